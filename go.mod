@@ -43,6 +43,7 @@ require (
 	k8s.io/utils v0.0.0-20261023123148-ca04ba58ecab
 	pgregory.net/rapid v1.3.0
 	sigs.k8s.io/controller-runtime v0.25.2
+	sigs.k8s.io/gateway-api v1.6.3
 	sigs.k8s.io/yaml v1.6.0
 )
 
@@ -137,3 +138,6 @@ require (
 )
 
 replace fairlead.dev/fairlead/api => ./api
+
+// Gateway API requires this version. Kubernetes uses the previous one, and all modules share a build cache.
+exclude github.com/google/gnostic-models v0.7.1

@@ -9,7 +9,7 @@ imagePullSecrets: []
 joinToken: ""
 
 ingress:
-  # Also serve Ingresses. This lets the agent read the cluster's Secrets.
+  # Also serve Ingresses and Gateways. This lets the agent read the cluster's Secrets and ConfigMaps.
   enabled: false
 
 agent:

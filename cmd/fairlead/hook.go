@@ -40,7 +40,7 @@ func newHookCommand() *cobra.Command {
 	add("uninstall-hub", "Fail if load balancers are in use; otherwise, delete all Tenants, classes, pools and proxies", func(ctx context.Context, h *install.Hub) error {
 		return h.PrepareUninstall(ctx)
 	})
-	add("uninstall-agent", "Fail if the agent serves Services or Ingresses in this cluster", func(ctx context.Context, h *install.Hub) error {
+	add("uninstall-agent", "Fail if the agent serves Services, Ingresses or Gateways in this cluster", func(ctx context.Context, h *install.Hub) error {
 		return h.CheckAgentUnused(ctx)
 	})
 	return c

@@ -37,8 +37,9 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Route routes HTTP requests by hostname and path. An agent creates
-          one for each Ingress.
+        description: |-
+          Route routes HTTP requests by hostname and path. An agent creates one for each Ingress, and for the
+          listeners and routes of Gateways.
         properties:
           apiVersion:
             description: |-
@@ -117,6 +118,39 @@ spec:
                       maxProperties: 8
                       minProperties: 1
                       type: object
+                    tls:
+                      description: BackendTLS encrypts the connections to a backend
+                        and verifies its certificate.
+                      properties:
+                        caBundle:
+                          description: caBundle holds the trusted CA certificates
+                            in PEM format.
+                          maxLength: 65536
+                          type: string
+                        clientCertificate:
+                          description: clientCertificate is the name of a RouteCertificate
+                            in the same namespace that the proxy presents.
+                          maxLength: 253
+                          type: string
+                        serverName:
+                          description: serverName is sent in the handshake (SNI).
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        subjectAltNames:
+                          description: |-
+                            subjectAltNames lists DNS names and URIs, of which the certificate must have one. Defaults to
+                            serverName.
+                          items:
+                            maxLength: 253
+                            type: string
+                          maxItems: 5
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - caBundle
+                      - serverName
+                      type: object
                   required:
                   - name
                   - port
@@ -132,6 +166,54 @@ spec:
                 maxLength: 253
                 minLength: 1
                 type: string
+              listeners:
+                description: listeners adds listeners to the LoadBalancer, which must
+                  be in the same namespace.
+                items:
+                  description: |-
+                    RouteListener divides a port by hostname, like a listener of a Gateway. Only the virtual hosts of
+                    the most specific listener can serve a request. On a port with mode HTTPS, a listener with neither
+                    certificate nor passthrough refuses connections.
+                  properties:
+                    allowUnverifiedClients:
+                      description: allowUnverifiedClients also accepts clients with
+                        an invalid certificate or none.
+                      type: boolean
+                    certificate:
+                      description: certificate is the name of a RouteCertificate in
+                        the same namespace.
+                      maxLength: 253
+                      type: string
+                    clientCABundle:
+                      description: |-
+                        clientCABundle holds CA certificates in PEM format. Clients must present a certificate that one
+                        of them has signed.
+                      maxLength: 65536
+                      type: string
+                    hostname:
+                      description: |-
+                        hostname is a DNS name, in which "*." at the start stands for one or more labels. Without it,
+                        the listener has the names that no other listener of the port has.
+                      maxLength: 253
+                      type: string
+                    passthrough:
+                      description: |-
+                        passthrough forwards connections to the passthrough backends of the virtual hosts, instead of
+                        routing HTTP requests. With a certificate, it decrypts them first.
+                      type: boolean
+                    port:
+                      description: port is a port of the LoadBalancer with mode HTTP
+                        or HTTPS.
+                      format: int32
+                      maximum: 65535
+                      minimum: 1
+                      type: integer
+                  required:
+                  - port
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               loadBalancer:
                 description: |-
                   loadBalancer names a LoadBalancer in the same namespace. Defaults to the class's
@@ -141,7 +223,7 @@ spec:
               precedence:
                 description: |-
                   precedence breaks ties between Routes: the value that sorts first wins. Agents set it to the
-                  creation time and name of the Ingress.
+                  creation time and name of the Ingress or route.
                 maxLength: 400
                 type: string
               virtualHosts:
@@ -157,20 +239,182 @@ spec:
                       type: string
                     hostnames:
                       description: |-
-                        hostnames lists DNS names. "*." at the start stands for exactly one label. Without hostnames,
-                        the rules apply to the names that no other virtual host has, except on a shared LoadBalancer.
+                        hostnames lists DNS names. "*." at the start stands for exactly one label, or for one or more if
+                        there is a listener. Without hostnames, the rules apply to the names that no other virtual host
+                        has, except on a shared LoadBalancer.
                       items:
                         maxLength: 253
                         type: string
                       maxItems: 16
                       type: array
                       x-kubernetes-list-type: set
+                    listener:
+                      description: |-
+                        listener restricts the virtual host to one listener. Without it, the virtual host applies to all
+                        ports that have no listeners.
+                      properties:
+                        hostname:
+                          description: |-
+                            hostname is a DNS name, in which "*." at the start stands for one or more labels. Without it,
+                            the listener has the names that no other listener of the port has.
+                          maxLength: 253
+                          type: string
+                        port:
+                          description: port is a port of the LoadBalancer with mode
+                            HTTP or HTTPS.
+                          format: int32
+                          maximum: 65535
+                          minimum: 1
+                          type: integer
+                      required:
+                      - port
+                      type: object
                     passthrough:
                       description: |-
-                        passthrough names a backend that receives the TLS connections for the hostnames, undecrypted.
+                        passthrough lists the backends that receive the TLS connections for the hostnames, undecrypted.
                         The rules then apply only to unencrypted requests.
-                      maxLength: 253
-                      type: string
+                      items:
+                        description: WeightedBackend receives a share of a rule's
+                          requests.
+                        properties:
+                          backend:
+                            description: backend is the name of an entry in spec.backends.
+                              Without it, this share gets status 500.
+                            maxLength: 253
+                            type: string
+                          requestHeaders:
+                            description: requestHeaders applies only to this share,
+                              in addition to the rule's changes.
+                            properties:
+                              add:
+                                description: add appends values.
+                                items:
+                                  description: Header is an HTTP header.
+                                  properties:
+                                    name:
+                                      description: name is the name of the header,
+                                        in any case.
+                                      maxLength: 256
+                                      minLength: 1
+                                      type: string
+                                    value:
+                                      description: value is used literally.
+                                      maxLength: 4096
+                                      minLength: 1
+                                      type: string
+                                  required:
+                                  - name
+                                  - value
+                                  type: object
+                                maxItems: 16
+                                type: array
+                                x-kubernetes-list-type: atomic
+                              remove:
+                                description: remove lists the names of headers to
+                                  remove before set and add apply.
+                                items:
+                                  maxLength: 256
+                                  type: string
+                                maxItems: 16
+                                type: array
+                                x-kubernetes-list-type: atomic
+                              set:
+                                description: set replaces all values of these headers.
+                                items:
+                                  description: Header is an HTTP header.
+                                  properties:
+                                    name:
+                                      description: name is the name of the header,
+                                        in any case.
+                                      maxLength: 256
+                                      minLength: 1
+                                      type: string
+                                    value:
+                                      description: value is used literally.
+                                      maxLength: 4096
+                                      minLength: 1
+                                      type: string
+                                  required:
+                                  - name
+                                  - value
+                                  type: object
+                                maxItems: 16
+                                type: array
+                                x-kubernetes-list-type: atomic
+                            type: object
+                          responseHeaders:
+                            description: responseHeaders applies only to this share,
+                              in addition to the rule's changes.
+                            properties:
+                              add:
+                                description: add appends values.
+                                items:
+                                  description: Header is an HTTP header.
+                                  properties:
+                                    name:
+                                      description: name is the name of the header,
+                                        in any case.
+                                      maxLength: 256
+                                      minLength: 1
+                                      type: string
+                                    value:
+                                      description: value is used literally.
+                                      maxLength: 4096
+                                      minLength: 1
+                                      type: string
+                                  required:
+                                  - name
+                                  - value
+                                  type: object
+                                maxItems: 16
+                                type: array
+                                x-kubernetes-list-type: atomic
+                              remove:
+                                description: remove lists the names of headers to
+                                  remove before set and add apply.
+                                items:
+                                  maxLength: 256
+                                  type: string
+                                maxItems: 16
+                                type: array
+                                x-kubernetes-list-type: atomic
+                              set:
+                                description: set replaces all values of these headers.
+                                items:
+                                  description: Header is an HTTP header.
+                                  properties:
+                                    name:
+                                      description: name is the name of the header,
+                                        in any case.
+                                      maxLength: 256
+                                      minLength: 1
+                                      type: string
+                                    value:
+                                      description: value is used literally.
+                                      maxLength: 4096
+                                      minLength: 1
+                                      type: string
+                                  required:
+                                  - name
+                                  - value
+                                  type: object
+                                maxItems: 16
+                                type: array
+                                x-kubernetes-list-type: atomic
+                            type: object
+                          weight:
+                            description: weight is the share, relative to the sum
+                              of all weights.
+                            format: int32
+                            maximum: 1000000
+                            minimum: 1
+                            type: integer
+                        required:
+                        - weight
+                        type: object
+                      maxItems: 16
+                      type: array
+                      x-kubernetes-list-type: atomic
                     rules:
                       description: rules lists the routing rules.
                       items:
@@ -243,7 +487,7 @@ spec:
                                 value:
                                   description: value is the exact value, or an RE2
                                     expression for the whole value.
-                                  maxLength: 1024
+                                  maxLength: 4096
                                   type: string
                               required:
                               - name
@@ -297,7 +541,7 @@ spec:
                               required:
                               - backend
                               type: object
-                            maxItems: 4
+                            maxItems: 16
                             type: array
                             x-kubernetes-list-type: atomic
                           path:
@@ -348,7 +592,7 @@ spec:
                                 value:
                                   description: value is the exact value, or an RE2
                                     expression for the whole value.
-                                  maxLength: 1024
+                                  maxLength: 4096
                                   type: string
                               required:
                               - name
@@ -546,6 +790,128 @@ spec:
                                     500.
                                   maxLength: 253
                                   type: string
+                                requestHeaders:
+                                  description: requestHeaders applies only to this
+                                    share, in addition to the rule's changes.
+                                  properties:
+                                    add:
+                                      description: add appends values.
+                                      items:
+                                        description: Header is an HTTP header.
+                                        properties:
+                                          name:
+                                            description: name is the name of the header,
+                                              in any case.
+                                            maxLength: 256
+                                            minLength: 1
+                                            type: string
+                                          value:
+                                            description: value is used literally.
+                                            maxLength: 4096
+                                            minLength: 1
+                                            type: string
+                                        required:
+                                        - name
+                                        - value
+                                        type: object
+                                      maxItems: 16
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                    remove:
+                                      description: remove lists the names of headers
+                                        to remove before set and add apply.
+                                      items:
+                                        maxLength: 256
+                                        type: string
+                                      maxItems: 16
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                    set:
+                                      description: set replaces all values of these
+                                        headers.
+                                      items:
+                                        description: Header is an HTTP header.
+                                        properties:
+                                          name:
+                                            description: name is the name of the header,
+                                              in any case.
+                                            maxLength: 256
+                                            minLength: 1
+                                            type: string
+                                          value:
+                                            description: value is used literally.
+                                            maxLength: 4096
+                                            minLength: 1
+                                            type: string
+                                        required:
+                                        - name
+                                        - value
+                                        type: object
+                                      maxItems: 16
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                  type: object
+                                responseHeaders:
+                                  description: responseHeaders applies only to this
+                                    share, in addition to the rule's changes.
+                                  properties:
+                                    add:
+                                      description: add appends values.
+                                      items:
+                                        description: Header is an HTTP header.
+                                        properties:
+                                          name:
+                                            description: name is the name of the header,
+                                              in any case.
+                                            maxLength: 256
+                                            minLength: 1
+                                            type: string
+                                          value:
+                                            description: value is used literally.
+                                            maxLength: 4096
+                                            minLength: 1
+                                            type: string
+                                        required:
+                                        - name
+                                        - value
+                                        type: object
+                                      maxItems: 16
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                    remove:
+                                      description: remove lists the names of headers
+                                        to remove before set and add apply.
+                                      items:
+                                        maxLength: 256
+                                        type: string
+                                      maxItems: 16
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                    set:
+                                      description: set replaces all values of these
+                                        headers.
+                                      items:
+                                        description: Header is an HTTP header.
+                                        properties:
+                                          name:
+                                            description: name is the name of the header,
+                                              in any case.
+                                            maxLength: 256
+                                            minLength: 1
+                                            type: string
+                                          value:
+                                            description: value is used literally.
+                                            maxLength: 4096
+                                            minLength: 1
+                                            type: string
+                                        required:
+                                        - name
+                                        - value
+                                        type: object
+                                      maxItems: 16
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                  type: object
                                 weight:
                                   description: weight is the share, relative to the
                                     sum of all weights.

@@ -10,6 +10,7 @@ import (
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	infrav1 "fairlead.dev/fairlead/api/infrastructure/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/source/node"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -24,6 +25,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
+	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
 // newRESTMapper returns a static mapper for the kinds that the agent uses, so that the agent can
@@ -38,6 +40,7 @@ func newRESTMapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 		"events":        eventsv1.SchemeGroupVersion.WithKind("Event"),
 
 		"ingresses":         networkingv1.SchemeGroupVersion.WithKind("Ingress"),
+		"configmaps":        v1.SchemeGroupVersion.WithKind("ConfigMap"),
 		"secrets":           v1.SchemeGroupVersion.WithKind("Secret"),
 		"routes":            v1alpha1.GroupVersion.WithKind("Route"),
 		"routecertificates": v1alpha1.GroupVersion.WithKind("RouteCertificate"),
@@ -57,6 +60,9 @@ func newRESTMapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 		"loadbalancerclasses": v1alpha1.GroupVersion.WithKind("LoadBalancerClass"),
 	} {
 		addMapping(m, kind, resource, meta.RESTScopeRoot)
+	}
+	for _, k := range gateway.Kinds() {
+		addMapping(m, gatewayv1.SchemeGroupVersion.WithKind(k.Name), k.Resource, k.Scope)
 	}
 	return m, nil
 }
@@ -104,6 +110,7 @@ func tenantCache(ingress bool) cache.Options {
 	}
 	if ingress {
 		o.ByObject[&v1.Secret{}] = cache.ByObject{Field: fields.OneTermEqualSelector("type", string(v1.SecretTypeTLS))}
+		o.ByObject[&v1.ConfigMap{}] = cache.ByObject{Transform: gateway.TrimConfigMap}
 	}
 	return o
 }

@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -115,7 +116,7 @@ func TestUnusableBackendAffectsOnlyItsIngress(t *testing.T) {
 	w.exhaustNodePorts()
 
 	for _, c := range []struct{ backend, reason, note string }{
-		{"late", ingress.ReasonCompanionFailed, "range is full"},
+		{"late", routing.ReasonCompanionFailed, "range is full"},
 		{"external", ingress.ReasonInvalidBackend, "ExternalName Services are not supported"},
 	} {
 		ing, route := w.createIngress(c.backend, c.backend)
@@ -182,7 +183,7 @@ func TestIngressLifecycle(t *testing.T) {
 	companion := &v1.Service{}
 	w.eventually("a copy of the EndpointSlice", func(ctx context.Context) error {
 		list := &discoveryv1.EndpointSliceList{}
-		if err := w.tenant.api.List(ctx, list, client.InNamespace(w.namespace), client.HasLabels{ingress.LabelBackend}); err != nil || len(list.Items) != 1 || list.Items[0].Endpoints[0].Addresses[0] != "10.1.0.2" {
+		if err := w.tenant.api.List(ctx, list, client.InNamespace(w.namespace), client.HasLabels{routing.LabelBackend}); err != nil || len(list.Items) != 1 || list.Items[0].Endpoints[0].Addresses[0] != "10.1.0.2" {
 			return fmt.Errorf("got %+v, error %v", list.Items, err)
 		}
 		companion.ObjectMeta = local(list.Items[0].Labels[discoveryv1.LabelServiceName])

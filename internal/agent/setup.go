@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/machine"
 	"fairlead.dev/fairlead/internal/agent/source/node"
@@ -48,7 +49,7 @@ type Options struct {
 	// SetupMachines adds the controllers for Cluster API Machines. Set it only in a management
 	// cluster that is not the hub. If it is nil, the agent syncs only Services and their targets.
 	SetupMachines machine.SetupFunc
-	// Ingress enables the source for Ingresses.
+	// Ingress enables the sources for Ingresses and Gateway API.
 	Ingress bool
 	// Metrics is the registry for the agent's metrics.
 	Metrics prometheus.Registerer
@@ -143,7 +144,7 @@ type managerWithClient struct {
 func (m managerWithClient) GetClient() client.Client { return m.client }
 
 // newSources returns one source for each kind of object that the agent syncs. After a hub restore
-// they resync in this order: Nodes, LoadBalancers for Machines, Services, then Ingresses.
+// they resync in this order: Nodes, LoadBalancers for Machines, Services, Ingresses, then Gateways.
 func newSources(mgr manager.Manager, o Options, env *syncer.Env) ([]syncer.Source, error) {
 	sources := []syncer.Source{node.NewSource(env)}
 	if o.SetupMachines != nil {
@@ -155,7 +156,7 @@ func newSources(mgr manager.Manager, o Options, env *syncer.Env) ([]syncer.Sourc
 	}
 	sources = append(sources, service.NewSource(env, o.Filter))
 	if o.Ingress {
-		sources = append(sources, ingress.NewSource(env))
+		sources = append(sources, ingress.NewSource(env), gateway.NewSource(env))
 	}
 	return sources, nil
 }

@@ -211,9 +211,9 @@ func rulesStage(o *Objects, r *v1alpha1.Route, hosts []v1alpha1.VirtualHost) (St
 			continue
 		}
 		host := cmp.Or(strings.Join(names, ","), "any host")
-		if h.Passthrough != "" {
-			used[h.Passthrough] = true
-			s.Evidence = append(s.Evidence, Evidence{State: OK, Text: host + " TLS passthrough to " + h.Passthrough})
+		for _, share := range h.Passthrough {
+			used[share.Backend] = true
+			s.Evidence = append(s.Evidence, Evidence{State: OK, Text: host + " TLS passthrough to " + cmp.Or(share.Backend, "no backend")})
 		}
 		for _, rule := range h.Rules {
 			used[rule.Backend] = true

@@ -43,8 +43,6 @@ func reasonText(reason string) string {
 		return "The class does not exist; use another class, or ask the hub administrator to create it."
 	case "ClusterUIDMismatch":
 		return "An agent in another cluster uses this Tenant's credentials; create a separate Tenant for that cluster."
-	case "CompanionFailed":
-		return "The agent cannot write the NodePort Service for a backend of the Ingress; free a node port, raise the quota, or use Pod targets."
 	case "ConnectionLimitReached":
 		return "A proxy refuses new connections because the tenant is at its connection limit; close connections, or ask the hub administrator to raise the limit."
 	case "DHCPFailed":

@@ -23,6 +23,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
 // maxListed limits the load balancers that an InUseError prints.
@@ -73,7 +74,7 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) error {
 			if err := h.each(ctx, list, namespace, func(o client.Object) error {
 				name := fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName())
 				origin, object, _ := strings.Cut(o.GetAnnotations()[v1alpha1.AnnotationOrigin], "/")
-				if origin == "Service" || origin == "Ingress" {
+				if slices.Contains([]string{"Service", "Ingress", "Gateway", "ListenerSet", "HTTPRoute", "GRPCRoute", "TLSRoute"}, origin) {
 					name = fmt.Sprintf("%s %s in tenant %s", origin, object, cmp.Or(tenants[o.GetNamespace()], o.GetNamespace()))
 				}
 				// The agent deletes the LoadBalancer of Ingresses after the last Ingress.
@@ -95,7 +96,7 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) error {
 	return cmp.Or(err, used.orNil())
 }
 
-// CheckAgentUnused returns an InUseError if the agent serves Services or Ingresses of the cluster.
+// CheckAgentUnused returns an InUseError if the agent serves Services, Ingresses or Gateways of the cluster.
 func (c *Cluster) CheckAgentUnused(ctx context.Context) error {
 	var used InUseError
 	for kind, list := range map[string]client.ObjectList{"Service": &corev1.ServiceList{}, "Ingress": &networkingv1.IngressList{}} {
@@ -107,6 +108,22 @@ func (c *Cluster) CheckAgentUnused(ctx context.Context) error {
 		}); err != nil && !(kind == "Ingress" && apierrors.IsForbidden(err)) { // The permissions for Ingresses are optional.
 			return err
 		}
+	}
+	classes := map[string]bool{}
+	err := c.each(ctx, &gatewayv1.GatewayClassList{}, "", func(o client.Object) error {
+		classes[o.GetName()] = o.(*gatewayv1.GatewayClass).Spec.ControllerName == v1alpha1.GatewayController
+		return nil
+	})
+	if err == nil {
+		err = c.each(ctx, &gatewayv1.GatewayList{}, "", func(o client.Object) error {
+			if g := o.(*gatewayv1.Gateway); classes[string(g.Spec.GatewayClassName)] && len(g.Status.Addresses) > 0 {
+				used = append(used, fmt.Sprintf("Gateway %s/%s", g.Namespace, g.Name))
+			}
+			return nil
+		})
+	}
+	if err != nil && !meta.IsNoMatchError(err) && !apierrors.IsForbidden(err) {
+		return err
 	}
 	return used.orNil()
 }

@@ -37,7 +37,7 @@ type HeaderMatch struct {
 }
 
 // CORS configures cross-origin requests. An origin is "*", or has at most one "*", which stands for
-// one DNS label. The other strings are header values.
+// one DNS label, or for several on a RouteListener. The other strings are header values.
 type CORS struct {
 	AllowOrigins                              []string
 	AllowMethods, AllowHeaders, ExposeHeaders string
@@ -70,6 +70,8 @@ type Share struct {
 	// Priority, unless it is 0, restricts the Share to times when it has an eligible target and no
 	// Share with a lower Priority does. See FailOver.
 	Priority int
+	// RequestHeaders and ResponseHeaders apply only to a Share of Rule.Split.
+	RequestHeaders, ResponseHeaders HeaderChanges
 }
 
 // Redirect answers with the request's URL after the Rule's rewrites.
@@ -133,22 +135,57 @@ type Rule struct {
 
 // Backend describes how to send HTTP requests to a Pool.
 type Backend struct {
-	// HTTP2 selects HTTP/2 with prior knowledge. TLS encrypts, without verifying the certificate.
+	// HTTP2 selects HTTP/2 with prior knowledge. TLS encrypts.
 	HTTP2, TLS bool
+	// Verify is nil if any certificate is accepted. Otherwise, TLS is true.
+	Verify *BackendTLS
 	// NodePort is true if the targets forward each connection to a Pod of their choice.
 	NodePort       bool
 	ConnectTimeout time.Duration
 }
 
+// BackendTLS says how to verify the certificate of a Backend.
+type BackendTLS struct {
+	// CABundle holds only valid certificates, in PEM format.
+	ServerName, CABundle string
+	// The certificate must have one of the SubjectAltNames. Those with a colon are URIs.
+	SubjectAltNames []string
+	// ClientCertificate is the name of one of the tenant's certificates, or "".
+	ClientCertificate string
+}
+
+// ListenerID identifies a RouteListener within its LoadBalancer. It is comparable.
+type ListenerID struct {
+	Port uint16
+	// Hostname is like VirtualHost.Name.
+	Hostname string
+}
+
+// RouteListener owns the hostnames of a port that match it more closely than any other.
+type RouteListener struct {
+	ListenerID
+	// Route is the name of the Route that declares the listener.
+	Route string
+	// Certificate is the name of one of the tenant's certificates, or "".
+	Certificate string
+	// Passthrough forwards connections instead of requests. It decrypts them if there is a Certificate.
+	Passthrough bool
+	// ClientCABundle, if set, holds the valid PEM certificates against which clients are verified.
+	ClientCABundle         string
+	AllowUnverifiedClients bool
+}
+
 // VirtualHost is one Route's part of the configuration of a hostname.
 type VirtualHost struct {
-	// Name is a hostname in lower case, a wildcard for one label such as *.example.com, or "" for all
-	// other hostnames.
+	// Listener is zero if the host applies to all ports without a RouteListener.
+	Listener ListenerID
+	// Name is a hostname in lower case, a wildcard such as *.example.com, or "" for all other
+	// hostnames. A wildcard stands for one label, or for one or more if there is a Listener.
 	Name string
 	// Certificate is the name of one of the tenant's certificates, or "".
 	Certificate string
 	// Passthrough, if set, receives the TLS connections.
-	Passthrough PoolID
+	Passthrough []Share
 	Rules       []*Rule
 }
 
@@ -160,11 +197,24 @@ type Route struct {
 	// Parent is the tenant of the LoadBalancer. The Route applies only if the frontend has its Class.
 	Parent              TenantID
 	LoadBalancer, Class string
+	Listeners           []RouteListener
 	Hosts               []VirtualHost
 	// Reserved lists hostnames of other tenants that the Route's wildcards must not match.
 	Reserved []string
 	// Backends describes the Pools that the Route uses. They are in its tenant's Snapshot.
 	Backends map[PoolID]Backend
+}
+
+// HostPatterns returns the hostnames that cover name, from the most specific to the least: name
+// itself, the wildcards of any depth, and "".
+func HostPatterns(name string) []string {
+	patterns := []string{name}
+	for i, c := range name {
+		if c == '.' {
+			patterns = append(patterns, "*"+name[i:])
+		}
+	}
+	return slices.Compact(append(patterns, ""))
 }
 
 // Denied returns a rule that matches the same requests as r and refuses them.

@@ -74,7 +74,10 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 	f.validateClassRef(&clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClassName: r.Spec.ClassName}}, class, tenant)
 	parent := ParentOf(r, class)
 	switch {
-	case len(f.problems) > 0, class.Spec.Contour != nil:
+	case len(f.problems) > 0:
+	case usesListeners(r) && (parent.Namespace != r.Namespace || parent.Name == ""):
+		f.reject("spec.loadBalancer", clusterv1.ReasonNotSupported, "listeners need a LoadBalancer in the Route's namespace that Fairlead's proxies serve; use another class")
+	case class.Spec.Contour != nil:
 	case class.Spec.Proxy == nil:
 		f.reject("spec.className", clusterv1.ReasonNotSupported, "load balancer class %q uses neither Fairlead's proxies nor Contour, so it cannot route HTTP requests; use another class", class.Name)
 	case parent.Name == "":
@@ -92,15 +95,25 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 			f.degrade("spec.backends", clusterv1.ReasonInvalid, "backend %q has an invalid selector: %v", b.Name, err)
 			continue
 		}
+		verify, err := backendTLS(b.TLS)
+		if err != nil {
+			f.degrade("spec.backends", clusterv1.ReasonInvalid, "backend %q has invalid TLS settings: %v", b.Name, err)
+			continue
+		}
 		out.Backends[RoutePool(r, b.Name)] = lb.Backend{
-			HTTP2: b.Protocol == v1alpha1.BackendHTTP2 || b.Protocol == v1alpha1.BackendHTTP2TLS, TLS: b.Protocol == v1alpha1.BackendHTTPS || b.Protocol == v1alpha1.BackendHTTP2TLS,
+			HTTP2: b.Protocol == v1alpha1.BackendHTTP2 || b.Protocol == v1alpha1.BackendHTTP2TLS,
+			TLS:   b.Protocol == v1alpha1.BackendHTTPS || b.Protocol == v1alpha1.BackendHTTP2TLS || verify != nil, Verify: verify,
 			NodePort: b.NodePort, ConnectTimeout: firstDuration(defaultConnectTimeout, b.ConnectTimeout),
 		}
 	}
+	out.Listeners = f.routeListeners(r.Spec.Listeners)
 	shared := parent.Namespace != r.Namespace || class.Spec.Contour != nil
 	for i, v := range r.Spec.VirtualHosts {
 		field := fmt.Sprintf("spec.virtualHosts[%d]", i)
-		host := lb.VirtualHost{Certificate: v.Certificate, Passthrough: f.backendRef(field+".passthrough", r, out, v.Passthrough)}
+		host := lb.VirtualHost{Certificate: v.Certificate, Listener: listenerID(v.Listener)}
+		for _, s := range v.Passthrough {
+			host.Passthrough = append(host.Passthrough, lb.Share{Backend: f.backendRef(field+".passthrough", r, out, s.Backend), Weight: int(s.Weight)})
+		}
 		for j := range v.Rules {
 			if rule := f.rule(fmt.Sprintf("%s.rules[%d]", field, j), r, out, &v.Rules[j]); rule != nil {
 				host.Rules = append(host.Rules, rule)
@@ -111,7 +124,7 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 		}
 		for _, host.Name = range v.Hostnames {
 			switch {
-			case len(validation.IsDNS1123Subdomain(strings.TrimPrefix(host.Name, "*."))) > 0:
+			case !isHostPattern(host.Name):
 				f.degrade(field, clusterv1.ReasonInvalid, "hostname %q is not served because it is not a DNS name in lower case; correct it", host.Name)
 			case shared && delegations().Owner(host.Name) != r.Namespace:
 				f.degrade(field, v1alpha1.ReasonHostnameNotAllowed, "hostname %s is not served because it is not delegated to this cluster; ask the hub administrator to add it to the Tenant's spec.hostnames", host.Name)
@@ -123,7 +136,7 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 			}
 		}
 	}
-	if len(out.Hosts) == 0 {
+	if len(out.Hosts)+len(out.Listeners) == 0 {
 		f.degrade("spec.virtualHosts", clusterv1.ReasonInvalid, "no hostname is served; add a hostname")
 		f.problems[0].Effect = lb.Rejected
 		return nil, f.problems
@@ -136,44 +149,26 @@ func RoutePool(r *v1alpha1.Route, backend string) lb.PoolID {
 	return lb.PoolID(routeKey(r.Name) + "/" + backend)
 }
 
-// backendRef returns the pool of the named backend, or "".
-func (f *validator) backendRef(field string, r *v1alpha1.Route, out *lb.Route, name string) lb.PoolID {
+func isHostPattern(name string) bool {
+	return len(validation.IsDNS1123Subdomain(strings.TrimPrefix(name, "*."))) == 0
+}
+
+// backendRef returns the ID of the named backend, or the zero value.
+func (f *validator) backendRef(field string, r *v1alpha1.Route, out *lb.Route, name string) lb.BackendID {
 	if _, ok := out.Backends[RoutePool(r, name)]; ok {
-		return RoutePool(r, name)
+		return lb.BackendID{Tenant: lb.TenantID(r.Namespace), Pool: RoutePool(r, name)}
 	}
 	if name != "" {
 		f.degrade(field, clusterv1.ReasonInvalid, "there is no backend %q, so requests fail; add it to spec.backends", name)
 	}
-	return ""
+	return lb.BackendID{}
 }
 
 // rule converts a rule. An invalid rule is omitted or denies its requests. It never allows more than
 // the valid rule would.
 func (f *validator) rule(field string, r *v1alpha1.Route, route *lb.Route, in *v1alpha1.RouteRule) *lb.Rule {
-	out := &lb.Rule{
-		Tenant: lb.TenantID(r.Namespace), Route: r.Name, PathType: lb.PathPrefix, Path: "/", Fallback: in.Path == nil, Percent: int(in.Percent) % 100,
-		RedirectToHTTPS: in.RedirectToHTTPS, RewritePath: in.RewritePath, MaxBodyBytes: in.MaxBodyBytes, IdleTimeout: firstDuration(0, in.IdleTimeout),
-		Method: in.Method, RewritePrefix: in.RewritePrefix, RewriteHostname: in.RewriteHostname, Timeout: firstDuration(0, in.Timeout),
-		RequestHeaders: headerChanges(in.RequestHeaders), ResponseHeaders: headerChanges(in.ResponseHeaders),
-	}
-	backend := func(at, name string) lb.BackendID {
-		if pool := f.backendRef(field+at, r, route, name); pool != "" {
-			return lb.BackendID{Tenant: out.Tenant, Pool: pool}
-		}
-		return lb.BackendID{}
-	}
-	out.Backend = backend(".backend", in.Backend)
-	for _, s := range in.Split {
-		out.Split = append(out.Split, lb.Share{Backend: backend(".split", s.Backend), Weight: int(s.Weight)})
-	}
-	for _, m := range in.Mirrors {
-		if id := backend(".mirrors", m.Backend); id != (lb.BackendID{}) {
-			out.Mirrors = append(out.Mirrors, lb.Share{Backend: id, Weight: int(cmp.Or(m.PerMillion, 1_000_000))})
-		}
-	}
-	if to := in.Redirect; to != nil {
-		out.Redirect = &lb.Redirect{Scheme: to.Scheme, Port: uint16(to.Port), Status: int(cmp.Or(to.StatusCode, 302))}
-	}
+	out := convertRule(in, func(at, name string) lb.BackendID { return f.backendRef(field+at, r, route, name) })
+	out.Tenant, out.Route = lb.TenantID(r.Namespace), r.Name
 	for _, text := range in.SourceRanges {
 		p, err := netip.ParsePrefix(text)
 		if err != nil {
@@ -182,6 +177,46 @@ func (f *validator) rule(field string, r *v1alpha1.Route, route *lb.Route, in *v
 			continue
 		}
 		out.Sources = append(out.Sources, p.Masked())
+	}
+	if err := checkMatch(out); err != nil {
+		f.degrade(field, clusterv1.ReasonInvalid, "the rule for path %q is not served: %v", out.Path, err)
+		return out.Unmatchable()
+	}
+	if err := checkActions(out); err != nil {
+		f.degrade(field, clusterv1.ReasonInvalid, "requests for path %q are refused: %v", out.Path, err)
+		return out.Denied()
+	}
+	return out
+}
+
+// CheckRule returns why a proxy cannot evaluate the match of a rule, and why it cannot perform its
+// actions. It assumes that the backends exist.
+func CheckRule(in *v1alpha1.RouteRule) (match, actions error) {
+	rule := convertRule(in, func(_, name string) lb.BackendID { return lb.BackendID{Pool: lb.PoolID(name)} })
+	return checkMatch(rule), checkActions(rule)
+}
+
+// convertRule converts all of a rule but its source ranges. backend resolves the name in a field.
+func convertRule(in *v1alpha1.RouteRule, backend func(field, name string) lb.BackendID) *lb.Rule {
+	out := &lb.Rule{
+		PathType: lb.PathPrefix, Path: "/", Fallback: in.Path == nil, Percent: int(in.Percent) % 100,
+		RedirectToHTTPS: in.RedirectToHTTPS, RewritePath: in.RewritePath, MaxBodyBytes: in.MaxBodyBytes, IdleTimeout: firstDuration(0, in.IdleTimeout),
+		Method: in.Method, RewritePrefix: in.RewritePrefix, RewriteHostname: in.RewriteHostname, Timeout: firstDuration(0, in.Timeout),
+		RequestHeaders: headerChanges(in.RequestHeaders), ResponseHeaders: headerChanges(in.ResponseHeaders),
+	}
+	out.Backend = backend(".backend", in.Backend)
+	for _, s := range in.Split {
+		out.Split = append(out.Split, lb.Share{
+			Backend: backend(".split", s.Backend), Weight: int(s.Weight), RequestHeaders: headerChanges(s.RequestHeaders), ResponseHeaders: headerChanges(s.ResponseHeaders),
+		})
+	}
+	for _, m := range in.Mirrors {
+		if id := backend(".mirrors", m.Backend); id != (lb.BackendID{}) {
+			out.Mirrors = append(out.Mirrors, lb.Share{Backend: id, Weight: int(cmp.Or(m.PerMillion, 1_000_000))})
+		}
+	}
+	if to := in.Redirect; to != nil {
+		out.Redirect = &lb.Redirect{Scheme: to.Scheme, Port: uint16(to.Port), Status: int(cmp.Or(to.StatusCode, 302))}
 	}
 	if p := in.Path; p != nil {
 		out.PathType, out.Path = lb.PathType(p.Type), p.Value
@@ -196,19 +231,11 @@ func (f *validator) rule(field string, r *v1alpha1.Route, route *lb.Route, in *v
 	for _, q := range in.QueryParams {
 		out.Query = append(out.Query, lb.HeaderMatch{Name: q.Name, Value: q.Value, Regex: q.RegularExpression})
 	}
-	if err := checkMatch(out); err != nil {
-		f.degrade(field, clusterv1.ReasonInvalid, "the rule for path %q is not served: %v", out.Path, err)
-		return out.Unmatchable()
-	}
 	if c := in.CORS; c != nil {
 		out.CORS = &lb.CORS{
 			AllowOrigins: c.AllowOrigins, AllowMethods: c.AllowMethods, AllowHeaders: c.AllowHeaders, ExposeHeaders: c.ExposeHeaders,
 			AllowCredentials: c.AllowCredentials, MaxAge: time.Duration(c.MaxAgeSeconds) * time.Second,
 		}
-	}
-	if err := checkActions(out); err != nil {
-		f.degrade(field, clusterv1.ReasonInvalid, "requests for path %q are refused: %v", out.Path, err)
-		return out.Denied()
 	}
 	return out
 }
@@ -307,6 +334,11 @@ func checkActions(r *lb.Rule) error {
 		return errors.New("rewritePrefix needs a path of type Prefix, and excludes rewritePath; correct the rule")
 	case r.RewriteHostname != "" && len(validation.IsDNS1123Subdomain(r.RewriteHostname)) > 0:
 		return fmt.Errorf("rewriteHostname %q is not a DNS name in lower case; correct it", r.RewriteHostname)
+	}
+	for _, s := range r.Split {
+		if err := cmp.Or(checkHeaderChanges(s.RequestHeaders), checkHeaderChanges(s.ResponseHeaders)); err != nil {
+			return err
+		}
 	}
 	return cmp.Or(checkPath(cmp.Or(r.RewritePath, r.RewritePrefix, "/")), checkHeaderChanges(r.RequestHeaders), checkHeaderChanges(r.ResponseHeaders))
 }

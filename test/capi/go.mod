@@ -18,6 +18,8 @@ require (
 	sigs.k8s.io/controller-runtime v0.25.2
 )
 
+require sigs.k8s.io/gateway-api v1.6.3 // indirect
+
 require (
 	fairlead.dev/fairlead/api v0.0.0
 	github.com/beorn7/perks v1.0.1 // indirect
@@ -78,3 +80,6 @@ require (
 )
 
 replace fairlead.dev/fairlead/api => ../../api
+
+// Gateway API requires this version. Kubernetes uses the previous one, and all modules share a build cache.
+exclude github.com/google/gnostic-models v0.7.1

@@ -9,6 +9,9 @@ import (
 // proxies use for hostnames without a certificate of their own.
 const DefaultCertificateSecret = "fairlead-default-certificate"
 
+// GatewayController is the spec.controllerName of the GatewayClasses that agents serve.
+const GatewayController = "fairlead.dev/gateway"
+
 // ClassIngress configures how a class serves Ingresses.
 type ClassIngress struct {
 	// domain is the hub's DNS domain. Each Ingress also answers at INGRESS.TENANT.DOMAIN, unless its
@@ -76,7 +79,7 @@ type HeaderMatch struct {
 	// +kubebuilder:validation:MaxLength=256
 	Name string `json:"name"`
 	// value is the exact value, or an RE2 expression for the whole value.
-	// +kubebuilder:validation:MaxLength=1024
+	// +kubebuilder:validation:MaxLength=4096
 	Value string `json:"value"`
 	// regularExpression is true if value is a regular expression.
 	// +optional
@@ -154,6 +157,12 @@ type WeightedBackend struct {
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=1000000
 	Weight int32 `json:"weight"`
+	// requestHeaders applies only to this share, in addition to the rule's changes.
+	// +optional
+	RequestHeaders *HeaderChanges `json:"requestHeaders,omitempty"`
+	// responseHeaders applies only to this share, in addition to the rule's changes.
+	// +optional
+	ResponseHeaders *HeaderChanges `json:"responseHeaders,omitempty"`
 }
 
 // Mirror sends a copy of requests to a backend, and ignores its responses.
@@ -230,7 +239,7 @@ type RouteRule struct {
 	Redirect *Redirect `json:"redirect,omitempty"`
 	// mirrors lists backends that get copies of the requests.
 	// +optional
-	// +kubebuilder:validation:MaxItems=4
+	// +kubebuilder:validation:MaxItems=16
 	// +listType=atomic
 	Mirrors []Mirror `json:"mirrors,omitempty"`
 	// +optional
@@ -280,10 +289,54 @@ type RouteRule struct {
 	CORS *CORS `json:"cors,omitempty"`
 }
 
+// MaxCABundle is the maximum length of a bundle of CA certificates, in bytes.
+const MaxCABundle = 64 << 10
+
+// ListenerReference identifies a listener of a LoadBalancer.
+type ListenerReference struct {
+	// port is a port of the LoadBalancer with mode HTTP or HTTPS.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=65535
+	Port int32 `json:"port"`
+	// hostname is a DNS name, in which "*." at the start stands for one or more labels. Without it,
+	// the listener has the names that no other listener of the port has.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	Hostname string `json:"hostname,omitempty"`
+}
+
+// RouteListener divides a port by hostname, like a listener of a Gateway. Only the virtual hosts of
+// the most specific listener can serve a request. On a port with mode HTTPS, a listener with neither
+// certificate nor passthrough refuses connections.
+type RouteListener struct {
+	ListenerReference `json:",inline"`
+	// certificate is the name of a RouteCertificate in the same namespace.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	Certificate string `json:"certificate,omitempty"`
+	// passthrough forwards connections to the passthrough backends of the virtual hosts, instead of
+	// routing HTTP requests. With a certificate, it decrypts them first.
+	// +optional
+	Passthrough bool `json:"passthrough,omitempty"`
+	// clientCABundle holds CA certificates in PEM format. Clients must present a certificate that one
+	// of them has signed.
+	// +optional
+	// +kubebuilder:validation:MaxLength=65536
+	ClientCABundle string `json:"clientCABundle,omitempty"`
+	// allowUnverifiedClients also accepts clients with an invalid certificate or none.
+	// +optional
+	AllowUnverifiedClients bool `json:"allowUnverifiedClients,omitempty"`
+}
+
 // VirtualHost holds the rules for a set of hostnames.
 type VirtualHost struct {
-	// hostnames lists DNS names. "*." at the start stands for exactly one label. Without hostnames,
-	// the rules apply to the names that no other virtual host has, except on a shared LoadBalancer.
+	// listener restricts the virtual host to one listener. Without it, the virtual host applies to all
+	// ports that have no listeners.
+	// +optional
+	Listener *ListenerReference `json:"listener,omitempty"`
+	// hostnames lists DNS names. "*." at the start stands for exactly one label, or for one or more if
+	// there is a listener. Without hostnames, the rules apply to the names that no other virtual host
+	// has, except on a shared LoadBalancer.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=253
@@ -294,11 +347,12 @@ type VirtualHost struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Certificate string `json:"certificate,omitempty"`
-	// passthrough names a backend that receives the TLS connections for the hostnames, undecrypted.
+	// passthrough lists the backends that receive the TLS connections for the hostnames, undecrypted.
 	// The rules then apply only to unencrypted requests.
 	// +optional
-	// +kubebuilder:validation:MaxLength=253
-	Passthrough string `json:"passthrough,omitempty"`
+	// +kubebuilder:validation:MaxItems=16
+	// +listType=atomic
+	Passthrough []WeightedBackend `json:"passthrough,omitempty"`
 	// rules lists the routing rules.
 	// +optional
 	// +kubebuilder:validation:MaxItems=256
@@ -307,7 +361,7 @@ type VirtualHost struct {
 }
 
 // BackendProtocol is the protocol between a proxy and a backend. With HTTPS and HTTP2TLS, the proxy
-// does not verify the backend's certificate.
+// verifies the backend's certificate only if the backend has tls.
 //
 // +kubebuilder:validation:Enum=HTTP;HTTPS;HTTP2;HTTP2TLS
 type BackendProtocol string
@@ -318,6 +372,28 @@ const (
 	BackendHTTP2    BackendProtocol = "HTTP2"
 	BackendHTTP2TLS BackendProtocol = "HTTP2TLS"
 )
+
+// BackendTLS encrypts the connections to a backend and verifies its certificate.
+type BackendTLS struct {
+	// serverName is sent in the handshake (SNI).
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=253
+	ServerName string `json:"serverName"`
+	// caBundle holds the trusted CA certificates in PEM format.
+	// +kubebuilder:validation:MaxLength=65536
+	CABundle string `json:"caBundle"`
+	// subjectAltNames lists DNS names and URIs, of which the certificate must have one. Defaults to
+	// serverName.
+	// +optional
+	// +kubebuilder:validation:MaxItems=5
+	// +kubebuilder:validation:items:MaxLength=253
+	// +listType=atomic
+	SubjectAltNames []string `json:"subjectAltNames,omitempty"`
+	// clientCertificate is the name of a RouteCertificate in the same namespace that the proxy presents.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	ClientCertificate string `json:"clientCertificate,omitempty"`
+}
 
 // RouteBackend is a port on a set of targets.
 type RouteBackend struct {
@@ -339,6 +415,8 @@ type RouteBackend struct {
 	// protocol defaults to HTTP, which is HTTP/1.1. gRPC needs HTTP2 or HTTP2TLS.
 	// +optional
 	Protocol BackendProtocol `json:"protocol,omitempty"`
+	// +optional
+	TLS *BackendTLS `json:"tls,omitempty"`
 	// nodePort is true if the targets forward to Pods. A connection is then tied to one Pod, so proxies
 	// reuse it for at most two seconds. Each proxy uses six of the targets.
 	// +optional
@@ -363,10 +441,15 @@ type RouteSpec struct {
 	// +kubebuilder:validation:MaxLength=63
 	LoadBalancer string `json:"loadBalancer,omitempty"`
 	// precedence breaks ties between Routes: the value that sorts first wins. Agents set it to the
-	// creation time and name of the Ingress.
+	// creation time and name of the Ingress or route.
 	// +optional
 	// +kubebuilder:validation:MaxLength=400
 	Precedence string `json:"precedence,omitempty"`
+	// listeners adds listeners to the LoadBalancer, which must be in the same namespace.
+	// +optional
+	// +kubebuilder:validation:MaxItems=64
+	// +listType=atomic
+	Listeners []RouteListener `json:"listeners,omitempty"`
 	// virtualHosts lists the hostnames and their rules.
 	// +optional
 	// +kubebuilder:validation:MaxItems=256
@@ -397,7 +480,8 @@ type RouteStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// Route routes HTTP requests by hostname and path. An agent creates one for each Ingress.
+// Route routes HTTP requests by hostname and path. An agent creates one for each Ingress, and for the
+// listeners and routes of Gateways.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status

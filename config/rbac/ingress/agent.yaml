@@ -13,6 +13,16 @@ rules:
 - apiGroups: [networking.k8s.io]
   resources: [ingressclasses]
   verbs: [list, watch]
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [gatewayclasses, gateways, listenersets, httproutes, grpcroutes, tlsroutes, tcproutes, udproutes, backendtlspolicies, referencegrants]
+  verbs: [list, watch]
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [gatewayclasses/status, gateways/status, listenersets/status, httproutes/status, grpcroutes/status, tlsroutes/status, tcproutes/status, udproutes/status, backendtlspolicies/status]
+  verbs: [update]
+# Gateways select Namespaces by label, and read CA certificates from ConfigMaps.
+- apiGroups: [""]
+  resources: [namespaces, configmaps]
+  verbs: [list, watch]
 # The agent watches only Secrets of type kubernetes.io/tls, but RBAC cannot select by type.
 - apiGroups: [""]
   resources: [secrets]

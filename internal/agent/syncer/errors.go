@@ -71,11 +71,11 @@ func isUnreachable(err error) bool {
 	return false
 }
 
-// hubProblem converts a failed hub write to a problem for the user and a retry interval, where 0
+// HubProblem converts a failed hub write to a problem for the user and a retry interval, where 0
 // means normal backoff. visible is false if the user should not be told yet, because the failure
 // may be transient. For example, a restarted API server briefly returns Forbidden for every
 // request.
-func hubProblem(err error, failing time.Duration) (p diag.Problem, retry time.Duration, visible bool) {
+func HubProblem(err error, failing time.Duration) (p diag.Problem, retry time.Duration, visible bool) {
 	retry = RejectedRetry
 	switch {
 	case errors.As(err, new(nameConflictError)):

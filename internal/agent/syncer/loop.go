@@ -194,7 +194,7 @@ func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.
 	if err == nil {
 		l.resetFailures(key)
 	} else {
-		problem, retry, visible := hubProblem(err, l.recordFailure(key, err))
+		problem, retry, visible := HubProblem(err, l.recordFailure(key, err))
 		if !visible {
 			return 0, errors.Join(finalizerErr, err)
 		}

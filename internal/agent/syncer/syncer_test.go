@@ -77,7 +77,7 @@ func TestHubProblem(t *testing.T) {
 		{"bad request", apierrors.NewBadRequest("x"), ReportDelay, ReasonRejectedByHub, ErrorRetry, true},
 		{"request too large", apierrors.NewRequestEntityTooLargeError("x"), ReportDelay, ReasonRejectedByHub, ErrorRetry, true},
 	} {
-		p, retry, visible := hubProblem(fmt.Errorf("writing: %w", c.err), c.failing)
+		p, retry, visible := HubProblem(fmt.Errorf("writing: %w", c.err), c.failing)
 		if p.Reason != c.reason || retry != c.retry || visible != c.tell || p.Message == "" {
 			t.Errorf("%s: %+v, %s, %t", c.name, p, retry, visible)
 		}

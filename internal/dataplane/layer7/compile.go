@@ -74,8 +74,8 @@ func (c *compiler) compile(in *lb.Config, certificates map[CertificateID]*Certif
 			continue
 		}
 		t := c.tenants[id]
-		if t == nil || t.snapshot != s || healthChanged {
-			t = c.tenant(id, s, in.Health, cmp.Or(t, &tenantState{}))
+		if t == nil || t.snapshot != s || healthChanged || certificatesChanged {
+			t = c.tenant(id, s, in.Health, certificates, cmp.Or(t, &tenantState{}))
 		}
 		tenants[id] = t
 		maps.Copy(out.Backends, t.backends)
@@ -84,6 +84,11 @@ func (c *compiler) compile(in *lb.Config, certificates map[CertificateID]*Certif
 			byParent[key] = append(byParent[key], attachment{id, served.route})
 			if served.missing != 0 {
 				problems = append(problems, c.unsupported(id, r, served.missing))
+			} else if missingCertificate(id, r, certificates) {
+				problems = append(problems, lb.Problem{
+					Object: lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(id), Name: r.Name}, Reason: "Pending",
+					Message: "a proxy does not have a certificate yet; if this persists, check that its key is RSA with at least 2048 bits, or ECDSA",
+				})
 			}
 		}
 	}
@@ -93,6 +98,8 @@ func (c *compiler) compile(in *lb.Config, certificates map[CertificateID]*Certif
 		old, routes := c.lastListener(f.ID), byParent[parent{f.ID.Tenant, f.ID.LoadBalancer, f.Class}]
 		if attached[f.ID] = routes; old.ID == f.ID && old.TLS == l.TLS && slices.Equal(routes, c.attached[f.ID]) && !(l.TLS && certificatesChanged) {
 			l.Hosts = old.Hosts
+		} else if hosts := mergeListeners(routes, f.ID.Port, l.TLS, certificates); len(hosts) > 0 {
+			l.Hosts = reuseHosts(old.Hosts, hosts)
 		} else {
 			l.Hosts = reuseHosts(old.Hosts, merge(routes, l.TLS, certificates))
 		}
@@ -118,7 +125,7 @@ func (c *compiler) lastListener(id lb.FrontendID) *Listener {
 	return &Listener{}
 }
 
-func (c *compiler) tenant(id lb.TenantID, s *lb.Snapshot, health lb.Health, old *tenantState) *tenantState {
+func (c *compiler) tenant(id lb.TenantID, s *lb.Snapshot, health lb.Health, certificates map[CertificateID]*Certificate, old *tenantState) *tenantState {
 	t := &tenantState{snapshot: s, routes: map[*lb.Route]supported{}, backends: map[lb.BackendID]*Backend{}}
 	for _, r := range s.Routes {
 		served, ok := old.routes[r]
@@ -128,7 +135,10 @@ func (c *compiler) tenant(id lb.TenantID, s *lb.Snapshot, health lb.Health, old 
 		t.routes[r] = served
 		for name, settings := range served.route.Backends {
 			key, pool := lb.BackendID{Tenant: id, Pool: name}, s.Pools[name]
-			b := &Backend{Backend: settings, MaxRequests: cmp.Or(s.Limits.Connections, defaultMaxRequests)}
+			b := &Backend{Backend: settings, Route: r.Name, MaxRequests: cmp.Or(s.Limits.Connections, defaultMaxRequests)}
+			if v := settings.Verify; v != nil {
+				b.ClientCertificate = certificates[CertificateID{id, v.ClientCertificate}]
+			}
 			targets := lb.Eligible(s.Groups[pool.Group], pool, health)
 			if settings.NodePort {
 				targets = lb.Subset(targets, c.proxy+"/"+string(name), nodesPerBackend)
@@ -138,7 +148,7 @@ func (c *compiler) tenant(id lb.TenantID, s *lb.Snapshot, health lb.Health, old 
 			}
 			slices.SortFunc(b.Endpoints, netip.AddrPort.Compare)
 			b.Endpoints = slices.Compact(b.Endpoints)
-			if o := old.backends[key]; o != nil && o.Backend == b.Backend && o.MaxRequests == b.MaxRequests && slices.Equal(o.Endpoints, b.Endpoints) {
+			if o := old.backends[key]; o != nil && o.Backend == b.Backend && o.ClientCertificate == b.ClientCertificate && o.MaxRequests == b.MaxRequests && slices.Equal(o.Endpoints, b.Endpoints) {
 				b = o
 			}
 			t.backends[key] = b
@@ -176,12 +186,12 @@ func matchFeatures(r *lb.Rule) Features {
 // restrict returns r if it needs only the given features. Otherwise, it returns a Route that refuses
 // the same requests, so that no other Route serves them without r's access restrictions.
 func restrict(r *lb.Route, features Features) supported {
-	var needed Features
+	needed := when(len(r.Listeners) > 0, FeatureListeners)
 	for _, b := range r.Backends {
-		needed |= when(b.HTTP2, FeatureHTTP2Backends) | when(b.TLS, FeatureTLSBackends)
+		needed |= when(b.HTTP2, FeatureHTTP2Backends) | when(b.TLS, FeatureTLSBackends) | when(b.Verify != nil, FeatureVerifyBackends)
 	}
 	for _, h := range r.Hosts {
-		needed |= when(h.Passthrough != "", FeaturePassthrough)
+		needed |= when(len(h.Passthrough) > 0, FeaturePassthrough) | when(len(h.Passthrough) > 1, FeatureSplit) | when(h.Listener.Port != 0, FeatureListeners)
 		for _, rule := range h.Rules {
 			needed |= matchFeatures(rule) | when(rule.RewritePath+rule.RewritePrefix+rule.RewriteHostname != "", FeatureRewrite) | when(rule.MaxBodyBytes > 0, FeatureBodyLimit) |
 				when(len(rule.Sources) > 0, FeatureSourceRanges) | when(rule.CORS != nil, FeatureCORS) | when(rule.IdleTimeout > 0, FeatureIdleTimeout) |
@@ -193,9 +203,9 @@ func restrict(r *lb.Route, features Features) supported {
 		return supported{route: r}
 	}
 	denied := *r
-	denied.Hosts, denied.Backends = nil, nil
+	denied.Listeners, denied.Hosts, denied.Backends = nil, nil, nil
 	for _, h := range r.Hosts {
-		host := lb.VirtualHost{Name: h.Name, Certificate: h.Certificate}
+		host := lb.VirtualHost{Listener: h.Listener, Name: h.Name, Certificate: h.Certificate}
 		for _, rule := range h.Rules {
 			switch {
 			case len(rule.Headers) > 0 || rule.Percent > 0: // Without a canary, the main rule gets the requests.
@@ -210,11 +220,18 @@ func restrict(r *lb.Route, features Features) supported {
 	return supported{&denied, needed &^ features}
 }
 
-// merge returns the sorted hosts of a listener.
+func byPrecedence(routes []attachment) []attachment {
+	return slices.SortedStableFunc(slices.Values(routes), func(a, b attachment) int { return strings.Compare(a.route.Precedence, b.route.Precedence) })
+}
+
+// merge returns the sorted hosts of a port without RouteListeners.
 func merge(routes []attachment, tls bool, certificates map[CertificateID]*Certificate) []*Host {
 	own := map[string]*Host{}
-	for _, a := range slices.SortedStableFunc(slices.Values(routes), func(a, b attachment) int { return strings.Compare(a.route.Precedence, b.route.Precedence) }) {
+	for _, a := range byPrecedence(routes) {
 		for _, v := range a.route.Hosts {
+			if v.Listener.Port != 0 {
+				continue
+			}
 			h := own[v.Name]
 			if h == nil {
 				h = &Host{Name: v.Name, Tenant: a.tenant}
@@ -227,8 +244,8 @@ func merge(routes []attachment, tls bool, certificates map[CertificateID]*Certif
 			if id := (CertificateID{a.tenant, v.Certificate}); certificates[id] != nil {
 				h.Certificate = cmp.Or(h.Certificate, id)
 			}
-			if v.Passthrough != "" {
-				h.Passthrough = cmp.Or(h.Passthrough, lb.BackendID{Tenant: a.tenant, Pool: v.Passthrough})
+			if h.Passthrough == nil {
+				h.Passthrough = v.Passthrough
 			}
 		}
 	}
@@ -278,8 +295,8 @@ func finishHost(own map[string]*Host, name string, tls bool, certificates map[Ce
 	h.Rules = append(h.Rules, fallbacks...)
 	switch {
 	case !tls:
-		h.Certificate, h.Passthrough = CertificateID{}, lb.BackendID{}
-	case h.Passthrough != lb.BackendID{}:
+		h.Certificate, h.Passthrough = CertificateID{}, nil
+	case len(h.Passthrough) > 0:
 		h.Certificate, h.Rules = CertificateID{}, nil
 	case h.Certificate == CertificateID{} && certificates[DefaultCertificate()] != nil:
 		h.Certificate = DefaultCertificate()

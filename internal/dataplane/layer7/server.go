@@ -57,6 +57,8 @@ const (
 	FeatureMirrors
 	FeatureHeaderChanges
 	FeatureTimeout
+	FeatureListeners
+	FeatureVerifyBackends
 
 	AllFeatures Features = 1<<iota - 1
 )
@@ -69,6 +71,7 @@ func (f Features) Name() string {
 		FeatureIdleTimeout: "request timeouts", FeatureHTTP2Backends: "HTTP/2 and gRPC backends", FeatureTLSBackends: "TLS backends",
 		FeaturePassthrough: "TLS passthrough", FeatureRequestMatches: "method and query matches", FeatureSplit: "weighted backends", FeatureRedirect: "redirects",
 		FeatureMirrors: "mirrors", FeatureHeaderChanges: "header changes", FeatureTimeout: "response time limits",
+		FeatureListeners: "Gateway listeners", FeatureVerifyBackends: "verification of backend certificates",
 	}[f]
 }
 
@@ -96,6 +99,9 @@ type Listener struct {
 	//
 	// With TLS, the server name (SNI) selects a host in the same way. The handshake fails if there is
 	// none. A request for a different host than the connection's gets status 421.
+	//
+	// Either all hosts have a Listener, or none. In the first case, the longest wildcard of any depth
+	// matches, and a connection can be used for all hosts of its Listener.
 	Hosts []*Host
 }
 
@@ -112,12 +118,18 @@ type Host struct {
 	// Name is as in lb.VirtualHost.
 	Name   string
 	Tenant lb.TenantID
-	// On a TLS listener, at most one of these is set. With neither, the handshake fails.
+	// Listener, if set, owns the host. There is always a host with the name of the Listener.
+	Listener *lb.RouteListener
+	// These are set only with TLS. With both, connections are decrypted and then forwarded. With
+	// neither, the handshake fails, unless the host uses the connections of its Listener's host.
 	Certificate CertificateID
-	Passthrough lb.BackendID
+	Passthrough []lb.Share
 	// Rules are in order, and the first match wins. On a TLS listener, none has RedirectToHTTPS.
 	Rules []*lb.Rule
 }
+
+// Nested reports whether h has a Listener with another name.
+func (h *Host) Nested() bool { return h.Listener != nil && h.Listener.Hostname != h.Name }
 
 // CertificateID identifies a certificate, and stays the same when the certificate is renewed.
 type CertificateID struct {
@@ -139,6 +151,10 @@ const NodePortReuse = 2 * time.Second
 // others. Without endpoints, requests get status 503.
 type Backend struct {
 	lb.Backend
+	// Route is the name of the Route that the backend belongs to.
+	Route string
+	// ClientCertificate is the certificate that Verify names, or nil.
+	ClientCertificate *Certificate
 	// Endpoints is sorted. Idle connections to a removed endpoint must close within a few seconds.
 	Endpoints []netip.AddrPort
 	// MaxRequests limits the concurrent requests. Further ones get status 503.

@@ -13,13 +13,14 @@ import (
 	clientgoscheme "k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
+	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
-// Scheme returns a new scheme with the built-in Kubernetes types and Fairlead's types.
+// Scheme returns a new scheme with the built-in Kubernetes types, Gateway API and Fairlead's types.
 func Scheme() (*runtime.Scheme, error) {
 	s := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{
-		clientgoscheme.AddToScheme, clusterv1.AddToScheme, controlplanev1.AddToScheme, infrav1.AddToScheme, v1alpha1.AddToScheme,
+		clientgoscheme.AddToScheme, clusterv1.AddToScheme, controlplanev1.AddToScheme, infrav1.AddToScheme, v1alpha1.AddToScheme, gatewayv1.Install,
 	} {
 		if err := add(s); err != nil {
 			return nil, fmt.Errorf("registering API types: %w", err)

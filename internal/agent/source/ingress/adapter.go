@@ -11,13 +11,13 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/policy"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/utils/keymutex"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/handler"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -36,9 +36,9 @@ const (
 // adapter implements syncer.Adapter for Ingresses.
 type adapter struct {
 	*syncer.Env
-	writer         *syncer.Writer
-	patches        syncer.Expectations[syncer.Key, struct{}]
-	companionLocks keymutex.KeyMutex
+	writer   *syncer.Writer
+	patches  syncer.Expectations[syncer.Key, struct{}]
+	resolver *routing.Resolver
 	// reported holds the last outcome of each Ingress.
 	reported sync.Map
 }
@@ -52,7 +52,8 @@ type ingressSource struct {
 // NewSource returns the source for Ingresses. It needs the EndpointSlice index of the source for
 // Services.
 func NewSource(env *syncer.Env) syncer.Source {
-	r := &adapter{Env: env, writer: syncer.NewWriter(env), companionLocks: keymutex.NewHashed(256)}
+	w := syncer.NewWriter(env)
+	r := &adapter{Env: env, writer: w, resolver: routing.NewResolver(env, w)}
 	return ingressSource{syncer.NewLoop[*networkingv1.Ingress, *v1alpha1.Route]("ingresses", r.writer, r), collector{r}}
 }
 
@@ -88,11 +89,11 @@ func references(o client.Object) []string {
 	}
 	for _, e := range entries(ing) {
 		if s := e.backend.Service; s != nil {
-			refs = append(refs, originOf(kindService, syncer.Key{Namespace: ing.Namespace, Name: s.Name}))
+			refs = append(refs, routing.OriginOf(kindService, syncer.Key{Namespace: ing.Namespace, Name: s.Name}))
 		}
 	}
 	for _, key := range secretsOf(ing) {
-		refs = append(refs, originOf(kindSecret, key))
+		refs = append(refs, routing.OriginOf(kindSecret, key))
 	}
 	return refs
 }
@@ -112,7 +113,7 @@ func (r *adapter) referring(ctx context.Context, reference string) []syncer.Key 
 
 // users returns the Ingresses that refer to an object, and the canaries that may inherit from them.
 func (r *adapter) users(ctx context.Context, kind, namespace, name string) []syncer.Key {
-	keys := r.referring(ctx, originOf(kind, syncer.Key{Namespace: namespace, Name: name}))
+	keys := r.referring(ctx, routing.OriginOf(kind, syncer.Key{Namespace: namespace, Name: name}))
 	if len(keys) > 0 {
 		keys = append(keys, r.referring(ctx, canaryReference+namespace)...)
 	}
@@ -145,10 +146,10 @@ func (r *adapter) Watches() []syncer.Watch {
 			return append(r.referring(ctx, nameReference+ing.Name), r.referring(ctx, canaryReference+ing.Namespace)...)
 		}),
 		watchChanges(func(ctx context.Context, s *v1.Service) []syncer.Key {
-			return append(r.users(ctx, kindService, s.Namespace, cmp.Or(s.Labels[LabelBackend], s.Name)), companionOwners(s)...)
+			return append(r.users(ctx, kindService, s.Namespace, cmp.Or(s.Labels[routing.LabelBackend], s.Name)), companionOwners(s)...)
 		}),
 		watchChanges(func(ctx context.Context, s *discoveryv1.EndpointSlice) []syncer.Key {
-			return r.users(ctx, kindService, s.Namespace, cmp.Or(s.Labels[LabelBackend], s.Labels[discoveryv1.LabelServiceName]))
+			return r.users(ctx, kindService, s.Namespace, cmp.Or(s.Labels[routing.LabelBackend], s.Labels[discoveryv1.LabelServiceName]))
 		}),
 		watchChanges(func(ctx context.Context, s *v1.Secret) []syncer.Key {
 			return r.users(ctx, kindSecret, s.Namespace, s.Name)
@@ -157,7 +158,7 @@ func (r *adapter) Watches() []syncer.Watch {
 			return e.Owners(ingressOf)
 		}),
 		syncer.WatchWrittenContext(r.writer, func(ctx context.Context, e syncer.WatchEvent[*v1alpha1.RouteCertificate]) []syncer.Key {
-			if key, ok := origin(kindSecret, e.Object); ok && e.Type != syncer.Listed {
+			if key, ok := routing.Origin(kindSecret, e.Object); ok && e.Type != syncer.Listed {
 				return r.users(ctx, kindSecret, key.Namespace, key.Name)
 			}
 			return nil
@@ -255,7 +256,7 @@ func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {
 
 // owns reports whether route exists and was created for ing.
 func (*adapter) owns(ing *networkingv1.Ingress, route *v1alpha1.Route) bool {
-	return route != nil && route.Annotations[v1alpha1.AnnotationOrigin] == originOf(kindIngress, client.ObjectKeyFromObject(ing))
+	return route != nil && route.Annotations[v1alpha1.AnnotationOrigin] == routing.OriginOf(kindIngress, client.ObjectKeyFromObject(ing))
 }
 
 // routeOf returns the Route of ing, or nil.

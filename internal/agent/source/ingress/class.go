@@ -3,10 +3,10 @@ package ingress
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
@@ -35,26 +35,6 @@ type placement struct {
 	problems     problems
 }
 
-// requestedClass returns the class that annotations select, or "" for the default. If they request
-// an internal address, internal is the annotation's key, and "" means that there is no such class.
-func requestedClass(annotations map[string]string, tenant *v1alpha1.Tenant) (class, internal string) {
-	if key := service.InternalAnnotation(annotations); key != "" {
-		return tenant.Spec.InternalClass, key
-	}
-	if class = strings.TrimSpace(annotations[v1alpha1.AnnotationClass]); class != "" {
-		return class, ""
-	}
-	exposure := ptr.Deref(tenant.Spec.Exposure, v1alpha1.Exposure{})
-	switch strings.TrimSpace(annotations[annotationExpose]) {
-	case "":
-		return "", ""
-	case "extern":
-		return exposure.Extern, ""
-	}
-	// A misspelled value must not expose the Ingress.
-	return cmp.Or(exposure.Intern, tenant.Spec.InternalClass), annotationExpose
-}
-
 // checkClass returns why Ingresses cannot use a class, or nil. Only they can use Contour.
 func checkClass(d syncer.Defaults, name string) *diag.Problem {
 	p := d.CheckClass(name)
@@ -69,7 +49,7 @@ func checkClass(d syncer.Defaults, name string) *diag.Problem {
 func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha1.Tenant, d syncer.Defaults) (p placement) {
 	current := ptr.Deref(route, v1alpha1.Route{})
 	previous := current.Annotations[v1alpha1.AnnotationClass]
-	requested, internal := requestedClass(annotations, tenant)
+	requested, internal := routing.RequestedClass(annotations, tenant)
 	p.class, p.requested = cmp.Or(requested, d.Class()), requested
 	if route != nil && requested == "" && previous == "" && checkClass(d, current.Spec.ClassName) == nil {
 		p.class = current.Spec.ClassName

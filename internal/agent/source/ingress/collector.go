@@ -10,6 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -59,7 +60,7 @@ func (c collector) Reconcile(ctx context.Context, _ reconcile.Request) (reconcil
 		return !isForIngresses(l) || l.DeletionTimestamp != nil
 	})
 	maps.DeleteFunc(certificates, func(_ syncer.Key, cert *v1alpha1.RouteCertificate) bool {
-		_, copied := origin(kindSecret, cert)
+		_, copied := routing.Origin(kindSecret, cert)
 		return !copied
 	})
 	for _, route := range routes {

@@ -2,17 +2,15 @@ package ingress
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -50,7 +48,7 @@ func (r *adapter) Desired(ctx context.Context, ing *networkingv1.Ingress, curren
 		b.route = current
 	}
 	if snapshot != nil {
-		b.hub, b.groups = r.HubLive, snapshot.ByOrigin[originOf(kindIngress, b.key)]
+		b.hub, b.groups = r.HubLive, snapshot.ByOrigin[routing.OriginOf(kindIngress, b.key)]
 	} else if b.groups, err = r.podGroups(ctx, b.key); err != nil {
 		return b.set, nil, err
 	}
@@ -127,9 +125,9 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	b.problems, b.rejected = append(b.problems, t.problems...), t.rejected
 	route := &v1alpha1.Route{
 		ObjectMeta: metav1.ObjectMeta{Name: RouteName(b.key), Annotations: map[string]string{
-			v1alpha1.AnnotationOrigin: originOf(kindIngress, b.key), v1alpha1.AnnotationOriginUID: string(b.ingress.UID), v1alpha1.AnnotationClass: at.requested,
+			v1alpha1.AnnotationOrigin: routing.OriginOf(kindIngress, b.key), v1alpha1.AnnotationOriginUID: string(b.ingress.UID), v1alpha1.AnnotationClass: at.requested,
 		}},
-		Spec: v1alpha1.RouteSpec{ClassName: at.class, LoadBalancer: at.loadBalancer, Precedence: precedence(b.ingress)},
+		Spec: v1alpha1.RouteSpec{ClassName: at.class, LoadBalancer: at.loadBalancer, Precedence: routing.Precedence(b.ingress)},
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.services)) {
 		backend, err := b.backend(ctx, name, t.services[name], &t.settings)
@@ -161,11 +159,11 @@ func (b *builder) certificates(ctx context.Context, ing *networkingv1.Ingress) (
 		if err != nil {
 			return nil, err
 		}
-		switch desired, err := copySecret(key, secret, current); {
+		switch desired, err := routing.CopySecret(CertificateName(key), routing.OriginOf(kindSecret, key), secret, current); {
 		case err == nil:
 			names[key.Name] = desired.Name
 			b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: desired, Current: current})
-		case current != nil && current.Annotations[v1alpha1.AnnotationOrigin] == originOf(kindSecret, key):
+		case current != nil && current.Annotations[v1alpha1.AnnotationOrigin] == routing.OriginOf(kindSecret, key):
 			names[key.Name] = current.Name
 			b.problems.add(ReasonInvalidCertificate, "HTTPS uses the previous certificate because Secret %s %v", key.Name, err)
 		default:
@@ -182,29 +180,6 @@ func secretsOf(ing *networkingv1.Ingress) (keys []syncer.Key) {
 		}
 	}
 	return keys
-}
-
-// copySecret returns the RouteCertificate for a Secret. secret and current may be nil. The error
-// completes a sentence about the Secret, and contains no key material.
-func copySecret(key syncer.Key, secret *v1.Secret, current *v1alpha1.RouteCertificate) (*v1alpha1.RouteCertificate, error) {
-	if secret == nil {
-		return nil, errors.New("does not exist or is not of type kubernetes.io/tls; create it, or wait until it is issued")
-	}
-	text := func(key string) string { return strings.ToValidUTF8(string(secret.Data[key]), "") }
-	spec := v1alpha1.RouteCertificateSpec{Certificate: text(v1.TLSCertKey), PrivateKey: text(v1.TLSPrivateKeyKey)}
-	if len(spec.Certificate) > 48<<10 || len(spec.PrivateKey) > 12<<10 {
-		return nil, errors.New("is too large; use at most 48 KiB for tls.crt and 12 KiB for tls.key")
-	}
-	// Parsing an RSA key is too slow to repeat in every reconcile.
-	if current == nil || current.Spec != spec {
-		if _, err := tls.X509KeyPair([]byte(spec.Certificate), []byte(spec.PrivateKey)); err != nil {
-			return nil, fmt.Errorf("is invalid (%w); put a PEM certificate in tls.crt and its key in tls.key", err)
-		}
-	}
-	return &v1alpha1.RouteCertificate{
-		ObjectMeta: metav1.ObjectMeta{Name: CertificateName(key), Annotations: map[string]string{v1alpha1.AnnotationOrigin: originOf(kindSecret, key)}},
-		Spec:       spec,
-	}, nil
 }
 
 // loadBalancer adds the LoadBalancer of a class to the dependencies.

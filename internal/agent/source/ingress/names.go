@@ -2,11 +2,11 @@ package ingress
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
@@ -21,11 +21,7 @@ const (
 	Controller = "fairlead.dev/ingress"
 	// Finalizer blocks the deletion of an Ingress until its Route is deleted.
 	Finalizer = "fairlead.dev/ingress"
-	// LabelBackend marks a companion Service and its EndpointSlices. The value is the name of the
-	// Service that it stands in for.
-	LabelBackend = "fairlead.dev/ingress-backend"
 
-	annotationExpose      = "kubelb.expose"
 	annotationLegacyClass = "kubernetes.io/ingress.class"
 
 	kindIngress, kindSecret, kindService = "Ingress", "Secret", "Service"
@@ -41,9 +37,6 @@ const (
 	// ReasonInvalidBackend: a backend Service or port of the Ingress is missing or cannot be used;
 	// create the Service or correct the Ingress.
 	ReasonInvalidBackend = "InvalidBackend"
-	// ReasonCompanionFailed: the agent cannot write the NodePort Service for a backend of the Ingress;
-	// free a node port, raise the quota, or use Pod targets.
-	ReasonCompanionFailed = "CompanionFailed"
 	// ReasonInvalidCertificate: a TLS Secret of the Ingress is missing or invalid; create or correct it.
 	ReasonInvalidCertificate = "InvalidCertificate"
 	// ReasonNoMainIngress: no Ingress has the host and path of a canary Ingress; create one in the same
@@ -63,11 +56,6 @@ func (p *problems) add(reason, format string, args ...any) {
 	}
 }
 
-// hashed returns prefix, shortened if necessary, with a hash of all arguments.
-func hashed(prefix string, identity ...any) string {
-	return service.Name(syncer.Key{Namespace: fmt.Sprintln(identity...), Name: prefix})
-}
-
 // RouteName returns the name of an Ingress's Route.
 func RouteName(ingress syncer.Key) string { return service.Name(ingress) }
 
@@ -78,30 +66,16 @@ func CertificateName(secret syncer.Key) string { return service.Name(secret) }
 func LoadBalancerName(class string) string {
 	name := "ingress-" + class
 	if len(name) > validation.DNS1123LabelMaxLength {
-		return hashed(name)
+		return routing.Hashed(name)
 	}
 	return name
 }
 
-func originOf(kind string, key syncer.Key) string { return kind + "/" + key.String() }
+func ingressOf(o metav1.Object) (syncer.Key, bool) { return routing.Origin(kindIngress, o) }
 
-// origin returns the tenant object of the given kind that a hub object was created for.
-func origin(kind string, o metav1.Object) (syncer.Key, bool) {
-	parts := strings.Split(o.GetAnnotations()[v1alpha1.AnnotationOrigin], "/")
-	if len(parts) != 3 || parts[0] != kind {
-		return syncer.Key{}, false
-	}
-	return syncer.Key{Namespace: parts[1], Name: parts[2]}, true
+func byAge(a, b *networkingv1.Ingress) int {
+	return cmp.Compare(routing.Precedence(a), routing.Precedence(b))
 }
-
-func ingressOf(o metav1.Object) (syncer.Key, bool) { return origin(kindIngress, o) }
-
-// precedence sorts Ingresses from oldest to newest.
-func precedence(ing *networkingv1.Ingress) string {
-	return ing.CreationTimestamp.UTC().Format("2006-01-02T15:04:05Z/") + ing.Namespace + "/" + ing.Name
-}
-
-func byAge(a, b *networkingv1.Ingress) int { return cmp.Compare(precedence(a), precedence(b)) }
 
 // generatedHostname returns the name of ing under domain, or "". namesakes are the served Ingresses
 // with the same name. A name with a hash is kept while route has it, because clients depend on it.

@@ -12,6 +12,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
@@ -22,6 +23,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
+
+const fieldOwner = client.FieldOwner(syncer.FieldManager)
 
 // outcome is what the owner of an Ingress has been told. Ingresses have no conditions, so only the
 // agent's memory prevents repeated events.
@@ -177,10 +180,10 @@ func Cleanup(ctx context.Context, tenant client.Client, log *slog.Logger) error 
 		log.Info("skipping Ingresses because listing them is forbidden")
 		return nil
 	}
-	companions, listErr := syncer.List[*v1.Service](ctx, tenant, &v1.ServiceList{}, client.HasLabels{LabelBackend})
+	companions, listErr := syncer.List[*v1.Service](ctx, tenant, &v1.ServiceList{}, client.HasLabels{routing.LabelBackend})
 	errs := []error{err, listErr}
 	for _, s := range companions {
-		if len(companionOwners(s)) > 0 {
+		if len(s.OwnerReferences) > 0 {
 			errs = append(errs, client.IgnoreNotFound(tenant.Delete(ctx, s)))
 		}
 	}

@@ -168,7 +168,7 @@ func (t *translation) addHost(in input, host string, paths []entry) {
 		v.Hostnames = []string{host}
 		if t.passthrough && len(paths) > 0 {
 			root := slices.IndexFunc(paths, func(e entry) bool { return e.path == "/" })
-			v.Passthrough = t.backend(paths[max(root, 0)].backend)
+			v.Passthrough = []v1alpha1.WeightedBackend{{Backend: t.backend(paths[max(root, 0)].backend), Weight: 1}}
 		}
 	}
 	if t.fits(len(v.Rules), "paths of a host"); t.fits(len(t.hosts)+1, "hosts") {
@@ -285,7 +285,9 @@ func keepBackends(hosts []v1alpha1.VirtualHost, backends []v1alpha1.RouteBackend
 	hosts = slices.Clone(hosts)
 	for i := range hosts {
 		h := &hosts[i]
-		h.Passthrough, h.Rules = known[h.Passthrough], slices.Clone(h.Rules)
+		if h.Rules = slices.Clone(h.Rules); len(h.Passthrough) > 0 && known[h.Passthrough[0].Backend] == "" {
+			h.Passthrough = nil
+		}
 		for j := range h.Rules {
 			h.Rules[j].Backend = known[h.Rules[j].Backend]
 		}

@@ -62,7 +62,9 @@ func describe(hosts []v1alpha1.VirtualHost) (lines []string) {
 			add(r.RedirectToHTTPS, "redirect", "")
 			add(r.RewritePath != "", "rewrite=", r.RewritePath)
 			add(r.SourceRanges != nil, "from=", r.SourceRanges)
-			add(h.Passthrough != "", "passthrough=", h.Passthrough)
+			for _, share := range h.Passthrough {
+				add(share.Backend != "", "passthrough=", share.Backend)
+			}
 			lines = append(lines, strings.Join(strings.Fields(line), " "))
 		}
 	}

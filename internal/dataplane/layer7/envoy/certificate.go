@@ -25,10 +25,11 @@ func newCertificate(id layer7.CertificateID, c *layer7.Certificate) *certificate
 	return &certificate{source: c, secret: newSecret(secretName(id), c.ChainPEM, c.KeyPEM), problem: checkCertificate(c)}
 }
 
+func inline(b []byte) *corev3.DataSource {
+	return &corev3.DataSource{Specifier: &corev3.DataSource_InlineBytes{InlineBytes: b}}
+}
+
 func newSecret(name string, chain, key []byte) *resource {
-	inline := func(b []byte) *corev3.DataSource {
-		return &corev3.DataSource{Specifier: &corev3.DataSource_InlineBytes{InlineBytes: b}}
-	}
 	return newResource(secretType, name, encode(&tlsv3.Secret{Name: name, Type: &tlsv3.Secret_TlsCertificate{
 		TlsCertificate: &tlsv3.TlsCertificate{CertificateChain: inline(chain), PrivateKey: inline(key)},
 	}}))

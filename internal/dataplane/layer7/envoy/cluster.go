@@ -3,6 +3,7 @@ package envoy
 import (
 	"cmp"
 	"math"
+	"strings"
 	"time"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
@@ -25,7 +26,8 @@ import (
 // maxAttempts is the number of endpoints that a request tries to connect to.
 const maxAttempts = 3
 
-// backendUse identifies a cluster. Passthrough has its own, which never adds a layer of TLS.
+// backendUse identifies a cluster. Passthrough has its own, which adds a layer of TLS only if the
+// backend is verified.
 type backendUse struct {
 	id          lb.BackendID
 	passthrough bool
@@ -42,6 +44,15 @@ func (u backendUse) clusterName() string {
 type backend struct {
 	source             *layer7.Backend
 	cluster, endpoints *resource
+	rejected           bool
+}
+
+// reject replaces the cluster with one that has no endpoints, so that Envoy stops using the previous
+// TLS settings.
+func (b *backend) reject() {
+	name := b.cluster.Name
+	b.rejected = true
+	b.cluster = newResource(clusterType, name, encode(&clusterv3.Cluster{Name: name, LoadAssignment: &endpointv3.ClusterLoadAssignment{ClusterName: name}}))
 }
 
 func newBackend(use backendUse, b *layer7.Backend) *backend {
@@ -77,6 +88,9 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 		CircuitBreakers:      &clusterv3.CircuitBreakers{Thresholds: []*clusterv3.CircuitBreakers_Thresholds{thresholds}},
 	}
 	if use.passthrough {
+		if b.Verify != nil {
+			c.TransportSocket = tlsSocket(upstreamTLS(b))
+		}
 		return c
 	}
 	// Idle connections of one worker must not make the requests of another wait.
@@ -97,12 +111,29 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 	}
 	c.TypedExtensionProtocolOptions = map[string]*anypb.Any{string(proto.MessageName(options)): pack(options)}
 	if b.TLS {
-		c.TransportSocket = tlsSocket(&tlsv3.UpstreamTlsContext{CommonTlsContext: &tlsv3.CommonTlsContext{
-			AlpnProtocols: []string{alpn},
-			TlsParams:     &tlsv3.TlsParameters{TlsMaximumProtocolVersion: tlsv3.TlsParameters_TLSv1_3},
-		}})
+		c.TransportSocket = tlsSocket(upstreamTLS(b, alpn))
 	}
 	return c
+}
+
+func upstreamTLS(b *layer7.Backend, alpn ...string) *tlsv3.UpstreamTlsContext {
+	common := &tlsv3.CommonTlsContext{AlpnProtocols: alpn, TlsParams: &tlsv3.TlsParameters{TlsMaximumProtocolVersion: tlsv3.TlsParameters_TLSv1_3}}
+	if b.Verify == nil {
+		return &tlsv3.UpstreamTlsContext{CommonTlsContext: common}
+	}
+	validation := &tlsv3.CertificateValidationContext{TrustedCa: inline([]byte(b.Verify.CABundle))}
+	for _, name := range b.Verify.SubjectAltNames {
+		m := &tlsv3.SubjectAltNameMatcher{SanType: tlsv3.SubjectAltNameMatcher_DNS, Matcher: exactMatcher(name)}
+		if strings.Contains(name, ":") {
+			m.SanType = tlsv3.SubjectAltNameMatcher_URI
+		}
+		validation.MatchTypedSubjectAltNames = append(validation.MatchTypedSubjectAltNames, m)
+	}
+	common.ValidationContextType = &tlsv3.CommonTlsContext_ValidationContext{ValidationContext: validation}
+	if c := b.ClientCertificate; c != nil {
+		common.TlsCertificates = []*tlsv3.TlsCertificate{{CertificateChain: inline(c.ChainPEM), PrivateKey: inline(c.KeyPEM)}}
+	}
+	return &tlsv3.UpstreamTlsContext{CommonTlsContext: common, Sni: b.Verify.ServerName}
 }
 
 // retryPolicy belongs to each cluster instead of each virtual host, because Envoy rebuilds all virtual

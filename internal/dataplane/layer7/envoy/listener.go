@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"regexp"
@@ -99,7 +100,7 @@ func (l *listener) assemble() {
 				continue
 			}
 			served, chains = append(served, h), append(chains, l.hosts[h].chain...)
-			if h.Passthrough == (lb.BackendID{}) {
+			if len(h.Passthrough) == 0 {
 				l.tables = append(l.tables, table(l.tableName(h), header, l.tlsVirtualHosts(h)))
 			}
 		}
@@ -115,7 +116,11 @@ func (l *listener) assemble() {
 	l.resource = newResource(listenerType, name, append(encode(message), chains...))
 
 	for _, h := range l.source.Hosts {
-		for _, part := range l.hosts[h].parts {
+		parts := l.hosts[h].parts
+		if h.Listener != nil {
+			parts = append(slices.Clip(parts), &routePart{route: lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(h.Tenant), Name: h.Listener.Route}})
+		}
+		for _, part := range parts {
 			if problem := l.unusable[h.Certificate]; problem != "" {
 				l.reject(part, fmt.Sprintf("the certificate for host %q cannot be used, because %.300s; replace it", h.Name, problem))
 			} else if part.rejection != "" {
@@ -142,23 +147,39 @@ func (l *listener) chain(h *layer7.Host) []byte {
 	switch {
 	case !l.source.TLS:
 		return nil
-	case h.Passthrough != lb.BackendID{}:
+	case len(h.Passthrough) > 0:
 		chain.Filters = passthroughFilters(h.Passthrough, l.source.Sources)
 	case h.Certificate != layer7.CertificateID{}:
 		chain.Filters = []*listenerv3.Filter{l.connectionManager(l.tableName(h))}
-		chain.TransportSocketConnectTimeout = durationpb.New(30 * time.Second)
-		chain.TransportSocket = tlsSocket(&tlsv3.DownstreamTlsContext{CommonTlsContext: &tlsv3.CommonTlsContext{
-			AlpnProtocols:                  []string{"h2", "http/1.1"},
-			TlsCertificateSdsSecretConfigs: []*tlsv3.SdsSecretConfig{{Name: secretName(h.Certificate), SdsConfig: fromStream()}},
-		}})
 	default:
 		return nil
+	}
+	if h.Certificate != (layer7.CertificateID{}) {
+		chain.TransportSocketConnectTimeout, chain.TransportSocket = durationpb.New(30*time.Second), tlsSocket(downstreamTLS(h))
 	}
 	return encode(&listenerv3.Listener{FilterChains: []*listenerv3.FilterChain{chain}})
 }
 
+func downstreamTLS(h *layer7.Host) *tlsv3.DownstreamTlsContext {
+	c := &tlsv3.DownstreamTlsContext{CommonTlsContext: &tlsv3.CommonTlsContext{
+		TlsCertificateSdsSecretConfigs: []*tlsv3.SdsSecretConfig{{Name: secretName(h.Certificate), SdsConfig: fromStream()}},
+	}}
+	if len(h.Passthrough) == 0 {
+		c.CommonTlsContext.AlpnProtocols = []string{"h2", "http/1.1"}
+	}
+	if l := h.Listener; l != nil && l.ClientCABundle != "" {
+		validation := &tlsv3.CertificateValidationContext{TrustedCa: inline([]byte(l.ClientCABundle))}
+		if l.AllowUnverifiedClients {
+			validation.TrustChainVerification = tlsv3.CertificateValidationContext_ACCEPT_UNTRUSTED
+		}
+		c.RequireClientCertificate = wrapperspb.Bool(!l.AllowUnverifiedClients)
+		c.CommonTlsContext.ValidationContextType = &tlsv3.CommonTlsContext_ValidationContext{ValidationContext: validation}
+	}
+	return c
+}
+
 // chainMatcher selects a chain by server name. The server_names of a chain cannot do this, because
-// their wildcards match any number of labels. served is a subsequence of hosts.
+// their wildcards match any number of labels. served holds the hosts with a chain.
 func chainMatcher(hosts, served []*layer7.Host) *xdsmatcherv3.Matcher {
 	use := func(chain string) *xdsmatcherv3.Matcher_OnMatch {
 		return &xdsmatcherv3.Matcher_OnMatch{OnMatch: &xdsmatcherv3.Matcher_OnMatch_Action{
@@ -172,18 +193,23 @@ func chainMatcher(hosts, served []*layer7.Host) *xdsmatcherv3.Matcher {
 	// A host without a chain needs an entry only to keep its clients from a wildcard or default host.
 	// Otherwise it is left out, so that adding it does not update the listener.
 	inexact := slices.ContainsFunc(served, func(h *layer7.Host) bool { return h.Name == "" || isWildcard(h) })
-	for _, h := range hosts {
-		chain := closeChain
-		if len(served) > 0 && served[0] == h {
-			chain, served = chainName(h), served[1:]
-		}
-		switch {
-		case chain == closeChain && !inexact:
+	chains := make(map[*layer7.Host]string, len(served))
+	for _, h := range served {
+		chains[h] = chainName(h)
+	}
+	// The first wildcard that matches wins.
+	for _, h := range slices.SortedStableFunc(slices.Values(hosts), func(a, b *layer7.Host) int { return len(b.Name) - len(a.Name) }) {
+		switch chain := cmp.Or(chains[h], closeChain); {
+		case chain == closeChain && (!inexact || h.Nested()):
 		case h.Name == "":
 			fallback = use(chain)
 		case isWildcard(h):
+			labels := `[^.]+`
+			if h.Listener != nil {
+				labels = `.+`
+			}
 			wildcards = append(wildcards, &xdsmatcherv3.Matcher_MatcherList_FieldMatcher{
-				Predicate: matchesRegex(serverName, `[^.]+`+regexp.QuoteMeta(h.Name[1:])), OnMatch: use(chain),
+				Predicate: matchesRegex(serverName, labels+regexp.QuoteMeta(h.Name[1:])), OnMatch: use(chain),
 			})
 		default:
 			exact[h.Name] = use(chain)
@@ -220,13 +246,20 @@ func networkFilter(name string, config proto.Message) *listenerv3.Filter {
 	return &listenerv3.Filter{Name: name, ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: pack(config)}}
 }
 
-func passthroughFilters(id lb.BackendID, sources []netip.Prefix) (filters []*listenerv3.Filter) {
+func passthroughFilters(shares []lb.Share, sources []netip.Prefix) (filters []*listenerv3.Filter) {
 	if len(sources) > 0 {
 		filters = append(filters, networkFilter("sources", &networkrbacv3.RBAC{StatPrefix: "sources", Rules: allowOnly(sources)}))
 	}
+	// A Share without a Backend names a cluster that does not exist, which closes the connection.
+	weighted := &tcpproxyv3.TcpProxy_WeightedCluster{}
+	for _, s := range shares {
+		weighted.Clusters = append(weighted.Clusters, &tcpproxyv3.TcpProxy_WeightedCluster_ClusterWeight{
+			Name: backendUse{id: s.Backend, passthrough: true}.clusterName(), Weight: uint32(s.Weight),
+		})
+	}
 	return append(filters, networkFilter("tcp", &tcpproxyv3.TcpProxy{
 		StatPrefix:         "passthrough",
-		ClusterSpecifier:   &tcpproxyv3.TcpProxy_Cluster{Cluster: backendUse{id: id, passthrough: true}.clusterName()},
+		ClusterSpecifier:   &tcpproxyv3.TcpProxy_WeightedClusters{WeightedClusters: weighted},
 		MaxConnectAttempts: wrapperspb.UInt32(maxAttempts),
 		IdleTimeout:        durationpb.New(lb.DefaultRequestIdleTimeout),
 	}))

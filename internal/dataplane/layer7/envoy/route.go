@@ -52,7 +52,7 @@ func ruleRoutes(h *layer7.Host, rule *lb.Rule) []*routev3.Route {
 	route := &routev3.Route{
 		Name:                   string(rule.Tenant) + "/" + rule.Route,
 		Match:                  routeMatch(h, rule),
-		TypedPerFilterConfig:   filterConfigs(rule),
+		TypedPerFilterConfig:   filterConfigs(h, rule),
 		RequestHeadersToRemove: rule.RequestHeaders.Remove, RequestHeadersToAdd: headersToAdd(rule.RequestHeaders),
 		ResponseHeadersToRemove: rule.ResponseHeaders.Remove, ResponseHeadersToAdd: headersToAdd(rule.ResponseHeaders),
 	}
@@ -96,7 +96,11 @@ func forward(rule *lb.Rule) *routev3.RouteAction {
 		weighted := &routev3.WeightedCluster{}
 		for _, s := range rule.Split {
 			// A Share without a Backend names a cluster that does not exist.
-			weighted.Clusters = append(weighted.Clusters, &routev3.WeightedCluster_ClusterWeight{Name: backendUse{id: s.Backend}.clusterName(), Weight: wrapperspb.UInt32(uint32(s.Weight))})
+			weighted.Clusters = append(weighted.Clusters, &routev3.WeightedCluster_ClusterWeight{
+				Name: backendUse{id: s.Backend}.clusterName(), Weight: wrapperspb.UInt32(uint32(s.Weight)),
+				RequestHeadersToRemove: s.RequestHeaders.Remove, RequestHeadersToAdd: headersToAdd(s.RequestHeaders),
+				ResponseHeadersToRemove: s.ResponseHeaders.Remove, ResponseHeadersToAdd: headersToAdd(s.ResponseHeaders),
+			})
 		}
 		action.ClusterSpecifier = &routev3.RouteAction_WeightedClusters{WeightedClusters: weighted}
 		action.ClusterNotFoundResponseCode = routev3.RouteAction_INTERNAL_SERVER_ERROR
@@ -220,13 +224,13 @@ func rewrite(rule *lb.Rule) *matcherv3.RegexMatchAndSubstitute {
 	}
 }
 
-func filterConfigs(rule *lb.Rule) map[string]*anypb.Any {
+func filterConfigs(h *layer7.Host, rule *lb.Rule) map[string]*anypb.Any {
 	configs := map[string]*anypb.Any{}
 	if len(rule.Sources) > 0 {
 		configs[ruleSourcesFilter] = sourcesConfig(rule.Sources)
 	}
 	if rule.CORS != nil {
-		configs[corsFilter] = pack(corsPolicy(rule.CORS))
+		configs[corsFilter] = pack(corsPolicy(rule.CORS, h.Listener != nil))
 	}
 	if rule.MaxBodyBytes > 0 {
 		// Unlike the buffer filter, this one streams the body, so a large limit costs no memory.
@@ -256,10 +260,15 @@ func allowOnly(sources []netip.Prefix) *rbacv3.RBAC {
 	return &rbacv3.RBAC{Action: rbacv3.RBAC_ALLOW, Policies: map[string]*rbacv3.Policy{"sources": policy}}
 }
 
-func corsPolicy(c *lb.CORS) *corsv3.CorsPolicy {
+// corsPolicy follows Gateway API if gateway is true, and ingress-nginx otherwise.
+func corsPolicy(c *lb.CORS, gateway bool) *corsv3.CorsPolicy {
 	policy := &corsv3.CorsPolicy{
 		AllowMethods: c.AllowMethods, AllowHeaders: c.AllowHeaders, ExposeHeaders: c.ExposeHeaders,
 		AllowCredentials: wrapperspb.Bool(c.AllowCredentials),
+	}
+	labels := `[A-Za-z0-9-]+`
+	if gateway {
+		labels, policy.ForwardNotMatchingPreflights = `[A-Za-z0-9.-]+`, wrapperspb.Bool(false)
 	}
 	if c.MaxAge > 0 {
 		policy.MaxAge = strconv.Itoa(int(c.MaxAge.Seconds()))
@@ -271,7 +280,7 @@ func corsPolicy(c *lb.CORS) *corsv3.CorsPolicy {
 	for _, origin := range c.AllowOrigins {
 		matcher := exactMatcher(origin)
 		if before, after, ok := strings.Cut(origin, "*"); ok {
-			matcher = regexMatcher(regexp.QuoteMeta(before) + `[A-Za-z0-9-]+` + regexp.QuoteMeta(after))
+			matcher = regexMatcher(regexp.QuoteMeta(before) + labels + regexp.QuoteMeta(after))
 		}
 		policy.AllowOriginStringMatch = append(policy.AllowOriginStringMatch, matcher)
 	}

@@ -68,6 +68,7 @@ func (s *session) sync(ctx context.Context, c *layer7.Config) ([]lb.Problem, err
 func (s *session) addClusters(ctx context.Context, c *layer7.Config) (clusters, endpoints []*resource, err error) {
 	previous := s.backends
 	s.backends = make(map[backendUse]*backend, len(c.Backends))
+	var verified []*backend
 	add := func(use backendUse) {
 		if s.backends[use] != nil {
 			return
@@ -76,15 +77,21 @@ func (s *session) addClusters(ctx context.Context, c *layer7.Config) (clusters, 
 		if b == nil || b.source != c.Backends[use.id] {
 			b = newBackend(use, c.Backends[use.id])
 		}
-		s.backends[use], clusters, endpoints = b, append(clusters, b.cluster), append(endpoints, b.endpoints)
+		if s.backends[use], endpoints = b, append(endpoints, b.endpoints); b.source.Verify == nil {
+			clusters = append(clusters, b.cluster)
+		} else {
+			verified = append(verified, b)
+		}
 	}
 	for id := range c.Backends {
 		add(backendUse{id: id})
 	}
 	for _, l := range c.Listeners {
 		for _, h := range l.Hosts {
-			if c.Backends[h.Passthrough] != nil {
-				add(backendUse{id: h.Passthrough, passthrough: true})
+			for _, share := range h.Passthrough {
+				if c.Backends[share.Backend] != nil {
+					add(backendUse{id: share.Backend, passthrough: true})
+				}
 			}
 		}
 	}
@@ -93,12 +100,27 @@ func (s *session) addClusters(ctx context.Context, c *layer7.Config) (clusters, 
 	if err := x.settle(ctx, func() bool { return x.clusters.requested }); err != nil {
 		return nil, nil, err
 	}
-	for _, changed := range x.offer(x.clusters, clusters...) {
+	sent := x.offer(x.clusters, clusters...)
+	// A tenant's certificates can make a cluster invalid, so those get a response of their own.
+	for _, b := range verified {
+		sent = append(sent, x.offer(x.clusters, b.cluster)...)
+	}
+	for _, changed := range sent {
 		// A changed cluster waits for its endpoints, but does not request them again.
 		delete(x.endpoints.held, changed.Name)
 	}
 	x.greet(x.clusters)
 	x.offer(x.endpoints, endpoints...)
+	if err := x.settle(ctx); err != nil {
+		return nil, nil, err
+	}
+	for _, b := range verified {
+		if _, ok := x.clusters.rejected[b.cluster.Name]; ok {
+			b.reject()
+			x.offer(x.clusters, b.cluster)
+		}
+		clusters = append(clusters, b.cluster)
+	}
 	return clusters, endpoints, x.settle(ctx)
 }
 
@@ -250,6 +272,11 @@ func (s *session) collectProblems(c *layer7.Config) []lb.Problem {
 			if !seen[p.Object] {
 				seen[p.Object], problems = true, append(problems, p)
 			}
+		}
+	}
+	for use, b := range s.backends {
+		if route := (lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(use.id.Tenant), Name: b.source.Route}); b.rejected && !seen[route] {
+			seen[route], problems = true, append(problems, lb.Problem{Object: route, Reason: "Invalid", Message: "Envoy rejected the CA bundle or the client certificate for a backend; replace it"})
 		}
 	}
 	return problems

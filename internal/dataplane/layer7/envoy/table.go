@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -52,7 +53,7 @@ func virtualHost(domains []string, routes ...[]byte) []byte {
 // oneLabel returns the conditions that a request for h must meet besides matching its domain. Envoy's
 // wildcards match any number of labels, so the labels are counted.
 func oneLabel(h *layer7.Host) []*routev3.HeaderMatcher {
-	if !isWildcard(h) {
+	if !isWildcard(h) || h.Listener != nil {
 		return nil
 	}
 	return []*routev3.HeaderMatcher{headerMatcher(":authority", regexMatcher(fmt.Sprintf(`[\w-]+(?:\.[\w:-]+){%d}`, strings.Count(h.Name, "."))))}
@@ -95,7 +96,7 @@ func (l *listener) plainVirtualHosts() []byte {
 	for _, h := range l.source.Hosts {
 		switch cached := l.hosts[h]; {
 		case h == fallback:
-		case isWildcard(h):
+		case isWildcard(h) && h.Listener == nil:
 			all = append(all, virtualHost([]string{h.Name}, l.routes(h), others)...)
 		default:
 			if cached.virtualHost == nil {
@@ -110,6 +111,9 @@ func (l *listener) plainVirtualHosts() []byte {
 // tlsVirtualHosts returns the virtual hosts for connections to h. They answer requests for all other
 // hosts with status 421.
 func (l *listener) tlsVirtualHosts(h *layer7.Host) []byte {
+	if h.Listener != nil {
+		return l.listenerVirtualHosts(h)
+	}
 	cached := l.hosts[h]
 	if cached.virtualHost != nil {
 		return cached.virtualHost
@@ -137,6 +141,24 @@ func (l *listener) tlsVirtualHosts(h *layer7.Host) []byte {
 	}
 	if len(shadowing) > 0 {
 		all = append(all, virtualHost(shadowing, misdirected)...)
+	}
+	return all
+}
+
+// listenerVirtualHosts returns the virtual hosts for connections to the RouteListener named like h. A
+// request for another listener gets status 421, and one for no listener gets 404.
+func (l *listener) listenerVirtualHosts(h *layer7.Host) (all []byte) {
+	var foreign []string
+	for _, other := range l.source.Hosts {
+		switch domain := cmp.Or(other.Name, "*"); {
+		case other.Listener.Hostname == h.Name:
+			all = append(all, virtualHost([]string{domain}, l.routes(other))...)
+		case !other.Nested():
+			foreign = append(foreign, domain)
+		}
+	}
+	if len(foreign) > 0 {
+		all = append(all, virtualHost(foreign, respond(http.StatusMisdirectedRequest))...)
 	}
 	return all
 }

@@ -396,7 +396,7 @@ func testCORS(e *env) {
 
 func testPassthrough(e *env) {
 	e.backend("through", lb.Backend{TLS: true})
-	hosts := []*layer7.Host{{Name: "p.test", Tenant: tenant, Passthrough: backendID("through")}, e.host("", e.all("default"))}
+	hosts := []*layer7.Host{{Name: "p.test", Tenant: tenant, Passthrough: []lb.Share{{Backend: backendID("through"), Weight: 1}}}, e.host("", e.all("default"))}
 	e.apply(hosts...)
 	e.equal("certificate", e.expect("through", "https://p.test/").commonName(), "backend through")
 	e.expect("default", "https://other.test/")

@@ -18,8 +18,8 @@ func httpProxySpec(class *v1alpha1.ClassContour, h *layer7.Host, backends map[lb
 		spec["ingressClassName"] = class.IngressClassName
 	}
 	switch {
-	case h.Passthrough.Pool != "":
-		host["tls"], spec["tcpproxy"] = fields{"passthrough": true}, fields{"services": services(h.Passthrough.Pool, lb.Backend{})}
+	case len(h.Passthrough) > 0 && h.Passthrough[0].Backend.Pool != "":
+		host["tls"], spec["tcpproxy"] = fields{"passthrough": true}, fields{"services": services(h.Passthrough[0].Backend.Pool, lb.Backend{})}
 	case h.Certificate.Name != "":
 		host["tls"] = fields{"secretName": secretName(h.Certificate.Name)}
 	case class.DefaultCertificateSecret != "":

@@ -5,16 +5,19 @@ spec:
   className: edge
   loadBalancer: ingress-edge
   precedence: a
+  listeners:
+  - {port: 443, hostname: shop.example.com, certificate: shop, passthrough: true, clientCABundle: a, allowUnverifiedClients: true}
   virtualHosts:
-  - hostnames: [shop.example.com]
+  - listener: {port: 443, hostname: shop.example.com}
+    hostnames: [shop.example.com]
     certificate: shop
-    passthrough: web
+    passthrough: [{backend: web, weight: 1, requestHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}, responseHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}}]
     rules:
     - path: {type: RegularExpression, value: /(.*)}
       headers: [{name: canary, value: a.*, regularExpression: true}]
       method: GET
       queryParams: [{name: a, value: b, regularExpression: true}]
-      split: [{backend: web, weight: 1}]
+      split: [{backend: web, weight: 1, requestHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}, responseHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}}]
       redirect: {scheme: https, port: 8443, statusCode: 301}
       mirrors: [{backend: web, perMillion: 10}]
       requestHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}
@@ -31,7 +34,8 @@ spec:
       sourceRanges: [192.0.2.0/24]
       cors: {allowOrigins: ["*"], allowMethods: GET, allowHeaders: a, exposeHeaders: b, allowCredentials: true, maxAgeSeconds: 60}
   backends:
-  - {name: web, selector: {a: b}, port: 30080, ipFamily: IPv4, protocol: HTTP2, nodePort: true, connectTimeout: 5s}
+  - {name: web, selector: {a: b}, port: 30080, ipFamily: IPv4, protocol: HTTP2, nodePort: true, connectTimeout: 5s,
+    tls: {serverName: a, caBundle: a, subjectAltNames: [a], clientCertificate: a}}
 status:
   addresses: [192.0.2.1]
   conditions: [{type: Programmed, status: "True", reason: Programmed, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]

@@ -1,0 +1,85 @@
+// Package routing holds what the sources for Ingresses and Gateway API share: names, the choice of a
+// class, copies of TLS Secrets, and the resolution of Service ports to targets.
+package routing
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+)
+
+const annotationExpose = "kubelb.expose"
+
+// Hashed returns prefix, shortened if necessary, with a hash of all arguments.
+func Hashed(prefix string, identity ...any) string {
+	return service.Name(syncer.Key{Namespace: fmt.Sprintln(identity...), Name: prefix})
+}
+
+// OriginOf returns the origin annotation for the hub objects of a tenant object.
+func OriginOf(kind string, key syncer.Key) string { return kind + "/" + key.String() }
+
+// Origin returns the tenant object of the given kind that a hub object was created for.
+func Origin(kind string, o metav1.Object) (syncer.Key, bool) {
+	parts := strings.Split(o.GetAnnotations()[v1alpha1.AnnotationOrigin], "/")
+	if len(parts) != 3 || parts[0] != kind {
+		return syncer.Key{}, false
+	}
+	return syncer.Key{Namespace: parts[1], Name: parts[2]}, true
+}
+
+// Precedence returns a string that sorts objects from oldest to newest, and then by name.
+func Precedence(o metav1.Object) string {
+	return o.GetCreationTimestamp().UTC().Format("2006-01-02T15:04:05Z/") + o.GetNamespace() + "/" + o.GetName()
+}
+
+// RequestedClass returns the class that annotations select, or "" for the default. If they request
+// an internal address, internal is the annotation's key, and "" means that there is no such class.
+func RequestedClass(annotations map[string]string, tenant *v1alpha1.Tenant) (class, internal string) {
+	if key := service.InternalAnnotation(annotations); key != "" {
+		return tenant.Spec.InternalClass, key
+	}
+	if class = strings.TrimSpace(annotations[v1alpha1.AnnotationClass]); class != "" {
+		return class, ""
+	}
+	exposure := ptr.Deref(tenant.Spec.Exposure, v1alpha1.Exposure{})
+	switch strings.TrimSpace(annotations[annotationExpose]) {
+	case "":
+		return "", ""
+	case "extern":
+		return exposure.Extern, ""
+	}
+	// A misspelled value must not expose the Ingress.
+	return cmp.Or(exposure.Intern, tenant.Spec.InternalClass), annotationExpose
+}
+
+// CopySecret returns the RouteCertificate for a Secret. secret and current may be nil. The error
+// completes a sentence about the Secret, and contains no key material.
+func CopySecret(name, origin string, secret *v1.Secret, current *v1alpha1.RouteCertificate) (*v1alpha1.RouteCertificate, error) {
+	if secret == nil {
+		return nil, errors.New("does not exist or is not of type kubernetes.io/tls; create it, or wait until it is issued")
+	}
+	text := func(key string) string { return strings.ToValidUTF8(string(secret.Data[key]), "") }
+	spec := v1alpha1.RouteCertificateSpec{Certificate: text(v1.TLSCertKey), PrivateKey: text(v1.TLSPrivateKeyKey)}
+	if len(spec.Certificate) > 48<<10 || len(spec.PrivateKey) > 12<<10 {
+		return nil, errors.New("is too large; use at most 48 KiB for tls.crt and 12 KiB for tls.key")
+	}
+	// Parsing an RSA key is too slow to repeat in every reconcile.
+	if current == nil || current.Spec != spec {
+		if _, err := tls.X509KeyPair([]byte(spec.Certificate), []byte(spec.PrivateKey)); err != nil {
+			return nil, fmt.Errorf("is invalid (%w); put a PEM certificate in tls.crt and its key in tls.key", err)
+		}
+	}
+	return &v1alpha1.RouteCertificate{
+		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{v1alpha1.AnnotationOrigin: origin}},
+		Spec:       spec,
+	}, nil
+}
