@@ -70,9 +70,12 @@ type Share struct {
 	// Priority, unless it is 0, restricts the Share to times when it has an eligible target and no
 	// Share with a lower Priority does. See FailOver.
 	Priority int
-	// RequestHeaders and ResponseHeaders apply only to a Share of Rule.Split.
-	RequestHeaders, ResponseHeaders HeaderChanges
+	// Headers is nil, except in a Share of Rule.Split that changes headers.
+	Headers *ShareHeaders
 }
+
+// ShareHeaders holds the header changes of one Share.
+type ShareHeaders struct{ Request, Response HeaderChanges }
 
 // Redirect answers with the request's URL after the Rule's rewrites.
 type Redirect struct {

@@ -206,9 +206,11 @@ func convertRule(in *v1alpha1.RouteRule, backend func(field, name string) lb.Bac
 	}
 	out.Backend = backend(".backend", in.Backend)
 	for _, s := range in.Split {
-		out.Split = append(out.Split, lb.Share{
-			Backend: backend(".split", s.Backend), Weight: int(s.Weight), RequestHeaders: headerChanges(s.RequestHeaders), ResponseHeaders: headerChanges(s.ResponseHeaders),
-		})
+		share := lb.Share{Backend: backend(".split", s.Backend), Weight: int(s.Weight)}
+		if s.RequestHeaders != nil || s.ResponseHeaders != nil {
+			share.Headers = &lb.ShareHeaders{Request: headerChanges(s.RequestHeaders), Response: headerChanges(s.ResponseHeaders)}
+		}
+		out.Split = append(out.Split, share)
 	}
 	for _, m := range in.Mirrors {
 		if id := backend(".mirrors", m.Backend); id != (lb.BackendID{}) {
@@ -336,7 +338,8 @@ func checkActions(r *lb.Rule) error {
 		return fmt.Errorf("rewriteHostname %q is not a DNS name in lower case; correct it", r.RewriteHostname)
 	}
 	for _, s := range r.Split {
-		if err := cmp.Or(checkHeaderChanges(s.RequestHeaders), checkHeaderChanges(s.ResponseHeaders)); err != nil {
+		h := cmp.Or(s.Headers, &lb.ShareHeaders{})
+		if err := cmp.Or(checkHeaderChanges(h.Request), checkHeaderChanges(h.Response)); err != nil {
 			return err
 		}
 	}

@@ -135,6 +135,7 @@ func (p *servicePort) targets() v1alpha1.RouteBackend {
 func (d *desired) addBinding(b *binding, current *v1alpha1.Route) {
 	r := d.addRoute(b.hubName(), b.route.kind, b.route, b.gateway)
 	r.Spec.VirtualHosts = b.hosts
+	r.Annotations[v1alpha1.AnnotationMultiCluster] = b.route.GetAnnotations()[v1alpha1.AnnotationMultiCluster] // An empty value withdraws the consent.
 	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
 		use := b.backends[name]
 		out := use.port.targets()

@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"cmp"
 	"net/http"
 	"net/netip"
 	"regexp"
@@ -95,11 +96,12 @@ func forward(rule *lb.Rule) *routev3.RouteAction {
 	if len(rule.Split) > 0 {
 		weighted := &routev3.WeightedCluster{}
 		for _, s := range rule.Split {
+			headers := cmp.Or(s.Headers, &lb.ShareHeaders{})
 			// A Share without a Backend names a cluster that does not exist.
 			weighted.Clusters = append(weighted.Clusters, &routev3.WeightedCluster_ClusterWeight{
 				Name: backendUse{id: s.Backend}.clusterName(), Weight: wrapperspb.UInt32(uint32(s.Weight)),
-				RequestHeadersToRemove: s.RequestHeaders.Remove, RequestHeadersToAdd: headersToAdd(s.RequestHeaders),
-				ResponseHeadersToRemove: s.ResponseHeaders.Remove, ResponseHeadersToAdd: headersToAdd(s.ResponseHeaders),
+				RequestHeadersToRemove: headers.Request.Remove, RequestHeadersToAdd: headersToAdd(headers.Request),
+				ResponseHeadersToRemove: headers.Response.Remove, ResponseHeadersToAdd: headersToAdd(headers.Response),
 			})
 		}
 		action.ClusterSpecifier = &routev3.RouteAction_WeightedClusters{WeightedClusters: weighted}
