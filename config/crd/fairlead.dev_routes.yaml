@@ -282,6 +282,14 @@ spec:
                               Without it, this share gets status 500.
                             maxLength: 253
                             type: string
+                          priority:
+                            description: |-
+                              priority enables failover. A backend with a priority gets requests only while it has a healthy
+                              target and no backend with a lower number does. It has no effect on passthrough.
+                            format: int32
+                            maximum: 100
+                            minimum: 1
+                            type: integer
                           requestHeaders:
                             description: requestHeaders applies only to this share,
                               in addition to the rule's changes.
@@ -790,6 +798,14 @@ spec:
                                     500.
                                   maxLength: 253
                                   type: string
+                                priority:
+                                  description: |-
+                                    priority enables failover. A backend with a priority gets requests only while it has a healthy
+                                    target and no backend with a lower number does. It has no effect on passthrough.
+                                  format: int32
+                                  maximum: 100
+                                  minimum: 1
+                                  type: integer
                                 requestHeaders:
                                   description: requestHeaders applies only to this
                                     share, in addition to the rule's changes.

@@ -109,6 +109,12 @@ func reasonText(reason string) string {
 		return "LoadBalancers disappeared from a management cluster, but the agent did not see them being deleted; recreate the ones you need. The hub stops serving those that are still missing after 24 hours."
 	case "MachineClusterMismatch":
 		return "The selector matches Machines of another Cluster, which get no traffic; fix the selector or spec.clusterName."
+	case "MemberMismatch":
+		return "A member's class, ports or rules differ from those of the MultiClusterService; see the message, and make them equal."
+	case "MemberNotFound":
+		return "Fairlead does not serve a member of a MultiClusterService; check that the object and its Tenant exist, and that the agent is running."
+	case "MemberRestricted":
+		return "A member refuses clients or requests that the MultiClusterService would send to it; see the message, and restrict the MultiClusterService in the same way."
 	case "NameConflict":
 		return "Another object in the hub has the name that the LoadBalancer needs; rename one of them."
 	case "NamespaceConflict":
@@ -121,6 +127,8 @@ func reasonText(reason string) string {
 		return "The Service has no address in status.loadBalancer for Fairlead to forward to; check the cluster's load balancer controller."
 	case "NoClass":
 		return "No class is specified and there is no default class; specify one, or mark one as the default."
+	case "NoConsent":
+		return "The owner of a member has not allowed the MultiClusterService to use it; ask them to add its name to the annotation fairlead.dev/multi-cluster."
 	case "NoHealthyTargets":
 		return "Every target fails a proxy's health check; check the targets, and firewalls between them and the proxy."
 	case "NoInterface":

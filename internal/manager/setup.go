@@ -24,6 +24,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/controller/class"
 	"fairlead.dev/fairlead/internal/manager/controller/dns"
 	"fairlead.dev/fairlead/internal/manager/controller/loadbalancer"
+	"fairlead.dev/fairlead/internal/manager/controller/multicluster"
 	"fairlead.dev/fairlead/internal/manager/controller/proxyfencing"
 	"fairlead.dev/fairlead/internal/manager/controller/route"
 	"fairlead.dev/fairlead/internal/manager/controller/targetgroup"
@@ -40,7 +41,7 @@ import (
 
 // ControllerNames returns the names of all controllers.
 func ControllerNames() []string {
-	return append([]string{tenant.Name, class.Name, addresspool.Name, loadbalancer.Name, route.Name, targetgroup.Name, dns.Name}, capicontroller.Names()...)
+	return append([]string{tenant.Name, class.Name, addresspool.Name, loadbalancer.Name, route.Name, targetgroup.Name, multicluster.Name, dns.Name}, capicontroller.Names()...)
 }
 
 // Intervals overrides production intervals, so that tests need not wait for them. A zero field
@@ -149,11 +150,12 @@ type controller interface {
 func (s *state) controllers(backends backend.Registry) map[string][]controller {
 	m, fencing := s.mgr, setup.Recorder[*v1alpha1.Proxy](s.mgr, "Fence")
 	return map[string][]controller{
-		class.Name:       {&class.Reconciler{Client: m.Client}},
-		addresspool.Name: {s.pools},
-		targetgroup.Name: {s.groups},
-		dns.Name:         {dns.Controllers{Resolver: s.DNSResolver, Metrics: s.Metrics}},
-		route.Name:       {route.New(m.Client, s.tracker, s.versions)},
+		class.Name:        {&class.Reconciler{Client: m.Client}},
+		addresspool.Name:  {s.pools},
+		targetgroup.Name:  {s.groups},
+		dns.Name:          {dns.Controllers{Resolver: s.DNSResolver, Metrics: s.Metrics}},
+		route.Name:        {route.New(m.Client, s.tracker, s.versions)},
+		multicluster.Name: {&multicluster.Reconciler{Client: m.Client}},
 		tenant.Name: {
 			s.tenants,
 			epoch.New(epoch.Options{Logger: s.logger("epoch"), Client: m.Client, Tracker: s.tracker, Events: setup.Recorder[*v1alpha1.Tenant](m, "Wait"), Now: time.Now}),

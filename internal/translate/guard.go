@@ -51,7 +51,7 @@ func (g *targetGuard) touch(a netip.Addr) {
 // touchExcluded marks the namespaces whose right to use a changes when a claim on it changes.
 func (g *targetGuard) touchExcluded(a netip.Addr, old, next targetClaim) {
 	for _, n := range g.users[a] {
-		if c := n.claims[a]; old.excludes(c) != next.excludes(c) {
+		if c := n.claims[a]; old.excludes(c) != next.excludes(c) || n.name == v1alpha1.SystemNamespace { // See claimant.
 			g.stale[n.name] = n
 		}
 	}
@@ -137,16 +137,38 @@ func classAllowlist(class *v1alpha1.LoadBalancerClass, namespace string) allowli
 	return r
 }
 
+// copiedFrom returns the Tenant's namespace from which the manager copied a target of n for a
+// MultiClusterService, or "". The manager has applied that Tenant's targetCIDRs.
+func (n *namespace) copiedFrom(m lb.Target) string {
+	if n.name != v1alpha1.SystemNamespace {
+		return ""
+	}
+	return n.targetGroups[m.TargetGroup].object.Labels[v1alpha1.LabelCopiedFromNamespace]
+}
+
+// claimant returns the namespace on whose behalf n uses a target, and that namespace's claim. A copy
+// has no more rights to its address than the original.
+func (b *Builder) claimant(n *namespace, m lb.Target) (string, targetClaim) {
+	from := n.copiedFrom(m)
+	if from == "" {
+		return n.name, n.claims[m.Address]
+	}
+	if o := b.namespaces[from]; o != nil && o.claims[m.Address].tenant != "" {
+		return from, o.claims[m.Address]
+	}
+	return from, targetClaim{tenant: from, firstSeen: math.MaxInt64, tenantCreated: math.MaxInt64}
+}
+
 // isOwnAddress reports whether a identifies the proxy's host, even if it is also in an AddressPool.
 func (b *Builder) isOwnAddress(a netip.Addr) bool {
 	return b.guard.local.IPs[a] || slices.Contains(b.opts.Addresses, a)
 }
 
 // isHostPortAllowed reports whether a port of the proxy's host may receive traffic or health checks.
-func (b *Builder) isHostPortAllowed(n *namespace, protocol lb.Protocol, port uint16, addresses []netip.Addr) bool {
+func (b *Builder) isHostPortAllowed(forTenant bool, protocol lb.Protocol, port uint16, addresses []netip.Addr) bool {
 	allowed := b.opts.HostTargetPorts
 	if allowed == nil {
-		allowed = defaultHostTargetPorts(n.tenant)
+		allowed = defaultHostTargetPorts(forTenant)
 	}
 	return slices.ContainsFunc(allowed, func(r ipam.PortRange) bool { return r.Contains(int32(port)) }) &&
 		!slices.ContainsFunc(addresses, func(a netip.Addr) bool { // Forwarding to a frontend could loop.
@@ -156,9 +178,9 @@ func (b *Builder) isHostPortAllowed(n *namespace, protocol lb.Protocol, port uin
 
 // defaultHostTargetPorts returns the port of kube-proxy's health endpoint and the node ports. A
 // namespace without a Tenant can also use the API server's port.
-func defaultHostTargetPorts(tenant *v1alpha1.Tenant) []ipam.PortRange {
+func defaultHostTargetPorts(forTenant bool) []ipam.PortRange {
 	ports := []ipam.PortRange{{First: 10256, Last: 10256}, {First: 30000, Last: 32767}}
-	if tenant == nil {
+	if !forTenant {
 		ports = append(ports, ipam.PortRange{First: 6443, Last: 6443})
 	}
 	return ports
@@ -178,16 +200,18 @@ func (b *Builder) checkGroup(n *namespace, g *lb.Group, id lb.GroupID, class *v1
 	out, ranges := checkedGroup{group: g}, classAllowlist(class, n.name)
 	for i, m := range g.Targets {
 		a, reason, why := m.Address, clusterv1.ReasonTargetNotAllowed, ""
+		user, claim := b.claimant(n, m)
+		forTenant := n.tenant != nil || user != n.name
 		switch {
-		case n.tenant == nil && !ranges.allows(a):
+		case !forTenant && !ranges.allows(a):
 			why = "is outside the ranges allowed for this namespace; ask the hub administrator to add it to the class's spec.proxy.targetRanges"
-		case slices.ContainsFunc(b.guard.users[a], func(o *namespace) bool { return o != n && o.claims[a].excludes(n.claims[a]) }):
+		case slices.ContainsFunc(b.guard.users[a], func(o *namespace) bool { return o.name != user && o.claims[a].excludes(claim) }):
 			reason, why = clusterv1.ReasonTargetInUse, "is already used by another cluster; give each cluster its own Node and Pod ranges, or ask the hub administrator to allow sharing (spec.shareTargets)"
 		case slices.ContainsFunc(b.opts.AllowTargets, func(p netip.Prefix) bool { return p.Contains(a) }):
 		case b.guard.allocated[a] > 0 && !b.isOwnAddress(a):
 			why = "belongs to a load balancer; use another address, or ask the hub administrator to allow it (--allow-targets)"
 		case isSensitive(a):
-			if n.tenant == nil && ranges.unrestricted { // Otherwise, an allowed range names it explicitly.
+			if !forTenant && ranges.unrestricted { // Otherwise, an allowed range names it explicitly.
 				why = "is a loopback, link-local or cloud metadata address; use another address, or ask the hub administrator to add it to the class's spec.proxy.targetRanges"
 			}
 		case !b.isOwnAddress(a) && !b.guard.local.Contains(a):
@@ -249,8 +273,11 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 	// narrow checks the pool of an object. whole, if set, is the port that is rejected if no target is left.
 	narrow := func(p *lb.Pool, class string, protocol lb.Protocol, object, whole lb.ObjectRef) {
 		c := check(key{p.Group, class, true})
-		if len(c.onHost) > 0 && (!b.isHostPortAllowed(n, protocol, p.Port, c.onHost) || p.Check.Port != 0 && !b.isHostPortAllowed(n, lb.TCP, p.Check.Port, c.onHost)) {
-			c = check(key{p.Group, class, false})
+		if len(c.onHost) > 0 {
+			forTenant := n.tenant != nil || slices.ContainsFunc(c.group.Targets, func(m lb.Target) bool { return n.copiedFrom(m) != "" })
+			if !b.isHostPortAllowed(forTenant, protocol, p.Port, c.onHost) || p.Check.Port != 0 && !b.isHostPortAllowed(forTenant, lb.TCP, p.Check.Port, c.onHost) {
+				c = check(key{p.Group, class, false})
+			}
 		}
 		if groups[c.group.ID] = c.group; c.removed == nil {
 			return

@@ -177,6 +177,28 @@ func TestTenantCannotReachHostAPIServer(t *testing.T) {
 	f.expect("shop", clusterv1.ReasonTargetNotAllowed, "10.0.0.1")
 }
 
+func TestCopiedTargetHasTheRightsOfItsTenant(t *testing.T) {
+	const system = v1alpha1.SystemNamespace
+	f := newGuardFixture(t)
+	f.Set(withYAML(t, proxytest.Class(), "spec: {proxy: {targetRanges: [{cidrs: [172.16.0.0/12]}]}}"))
+	for i, name := range []string{"us", "eu"} {
+		f.Set(withYAML(t, proxytest.Tenant(name, 0, 0), "spec: {shareTargets: false}"))
+		f.serve(name, fmt.Sprint("192.0.2.", i+1), "")
+	}
+	f.setTargets("eu", "firstSeen: {10.0.0.1: 2}", "10.0.0.1", "10.0.0.2")
+	f.serve(system, "192.0.2.3", "")
+	copied := withYAML(t, proxytest.TargetGroup(system), `spec: {targets: [{uid: a, addresses: [10.0.0.1]}, {uid: b, addresses: [10.0.0.2]}]}`)
+	copied.Labels[v1alpha1.LabelCopiedFromNamespace] = "eu"
+	f.Set(copied)
+	f.expect(system, "", "10.0.0.1", "10.0.0.2")
+	f.setTargets("us", "firstSeen: {10.0.0.1: 1}", "10.0.0.1")
+	f.expect(system, clusterv1.ReasonTargetInUse, "10.0.0.2")
+
+	f.serve(system, "192.0.2.3", "ports: [{port: 80, targetPort: 6443}]")
+	f.Set(withYAML(t, copied.DeepCopy(), `spec: {targets: [{uid: a, addresses: [10.0.0.9]}, {uid: b, addresses: [10.0.0.2]}]}`))
+	f.expect(system, clusterv1.ReasonTargetNotAllowed, "10.0.0.2")
+}
+
 func TestForbiddenTargetDoesNotDrain(t *testing.T) {
 	f := newGuardFixture(t)
 	f.serve("dev", "192.0.2.1", "")

@@ -143,7 +143,7 @@ func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, sources []netip.
 		},
 		Name: p.Name, Mode: httpMode(p), Class: in.class.Name, Sources: sources,
 		IdleTimeout:   firstDuration(0, l.Spec.IdleTimeout),
-		ProxyProtocol: portProxyProtocol(l, p),
+		ProxyProtocol: PortProxyProtocol(l, p),
 		AssignAddress: in.class.Spec.Proxy.AssignAddresses && !g.onHost || needsAddress,
 		Announce:      announce,
 	}

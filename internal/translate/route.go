@@ -206,7 +206,7 @@ func convertRule(in *v1alpha1.RouteRule, backend func(field, name string) lb.Bac
 	}
 	out.Backend = backend(".backend", in.Backend)
 	for _, s := range in.Split {
-		share := lb.Share{Backend: backend(".split", s.Backend), Weight: int(s.Weight)}
+		share := lb.Share{Backend: backend(".split", s.Backend), Weight: int(s.Weight), Priority: int(s.Priority)}
 		if s.RequestHeaders != nil || s.ResponseHeaders != nil {
 			share.Headers = &lb.ShareHeaders{Request: headerChanges(s.RequestHeaders), Response: headerChanges(s.ResponseHeaders)}
 		}

@@ -105,8 +105,8 @@ func proxyProtocol(l *clusterv1.LoadBalancer) (int, bool) {
 	return 0, false
 }
 
-// portProxyProtocol returns the PROXY protocol version of port p, or 0 for none.
-func portProxyProtocol(l *clusterv1.LoadBalancer, p clusterv1.Port) int {
+// PortProxyProtocol returns the PROXY protocol version of port p, or 0 for none.
+func PortProxyProtocol(l *clusterv1.LoadBalancer, p clusterv1.Port) int {
 	if only := l.Spec.ProxyProtocolPorts; protocol(p) != lb.TCP || len(only) > 0 && !slices.Contains(only, p.Port) {
 		return 0
 	}
@@ -120,7 +120,7 @@ func checkProxyProtocol(l *clusterv1.LoadBalancer, targetPort uint16) int {
 	for _, p := range Ports(l) {
 		is := func(port int32) bool { return portNumber(cmp.Or(port, p.Port)) == targetPort }
 		if protocol(p) == lb.TCP && (len(p.Backends) == 0 && is(p.TargetPort) || slices.ContainsFunc(p.Backends, func(b clusterv1.PortBackend) bool { return is(b.Port) })) {
-			return portProxyProtocol(l, p)
+			return PortProxyProtocol(l, p)
 		}
 	}
 	return 0

@@ -150,6 +150,11 @@ func invalidSpecs() []invalidSpec {
 		class(`{proxy: {pool: edge}, defaults: {healthCheck: {type: TCP, path: /}}}`, "spec.defaults.healthCheck.path", "path requires type"),
 
 		pool(`null`, "spec", "Required"),
+		{"fairlead.dev/v1alpha1 MultiClusterService", `{className: a}`, []string{"spec", "set exactly one of layer4 and http"}},
+		{"fairlead.dev/v1alpha1 MultiClusterService", `{className: a, http: {hostnames: [a]}, members: [{tenant: a, kind: Service, namespace: a, name: a}]}`, []string{"spec.members", "layer4 requires members of kind Service"}},
+		{"fairlead.dev/v1alpha1 MultiClusterService", `{className: a, layer4: {ports: [{port: 1}]}, members: [{tenant: a, kind: Service, namespace: a, name: a, hostname: a}]}`, []string{"spec.members[0].hostname", "hostname requires kind"}},
+		{"fairlead.dev/v1alpha1 MultiClusterService", `{className: a, layer4: {ports: [{port: 1}], addresses: [a]}}`, []string{"spec.layer4.addresses", "addresses must be IP addresses"}},
+		{"fairlead.dev/v1alpha1 MultiClusterService", `{className: a, layer4: {ports: [{port: 1}], sourceRanges: [a]}}`, []string{"spec.layer4.sourceRanges", "sourceRanges must be CIDRs"}},
 		{"fairlead.dev/v1alpha1 DNSZone", `{zone: example.com, ownerID: a, allow: []}`, []string{"spec", "set exactly one of rfc2136, powerDNS, route53 and externalDNS"}},
 		{"fairlead.dev/v1alpha1 DNSZone", `{zone: example.com., ownerID: a, allow: [], externalDNS: {}}`, []string{"spec.zone", "zone must be a DNS name"}},
 		{"fairlead.dev/v1alpha1 DNSZone", `{zone: example.com, ownerID: a, allow: [], rfc2136: {server: "a:53"}}`, []string{"spec.rfc2136", "set exactly one of tsig and gssTSIG"}},

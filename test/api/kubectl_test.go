@@ -54,6 +54,10 @@ func testTables(t *testing.T, h *hub) {
 		"fairlead.dev/v1alpha1/addresses": `
 			NAME      POOL   PHASE     NAMESPACE HOLDER SHARED-WITH
 			192.0.2.7 public Releasing prod-eu   hello  api`,
+		"fairlead.dev/v1alpha1/multiclusterservices": `
+			NAME        READY ADDRESS   HOSTNAME         MEMBERS REASON
+			full-http   -     -         shop.example.com -       -
+			full-layer4 True  192.0.2.9 -                1/1     Ready`,
 		"fairlead.dev/v1alpha1/tenants": `
 			NAME READY AGENT LOADBALANCERS ADDRESSES
 			full True  -     1             1`,
@@ -132,7 +136,7 @@ func testShortNames(t *testing.T, h *hub) {
 	}
 	want := map[string]string{
 		"loadbalancers": "lb", "targetgroups": "tg", "loadbalancerclasses": "lbc", "addresspools": "pool",
-		"addresses": "addr", "proxies": "px", "proxyreports": "pxr", "proxypools": "", "dnszones": "", "dnsrecords": "", "routes": "flroute", "routecertificates": "", "tenants": "", "clusterendpoints": "cep",
+		"addresses": "addr", "proxies": "px", "proxyreports": "pxr", "proxypools": "", "multiclusterservices": "mcs", "dnszones": "", "dnsrecords": "", "routes": "flroute", "routecertificates": "", "tenants": "", "clusterendpoints": "cep",
 		"externalcontrolplanes": "xcp", "unmanagedclusters": "umc", "unmanagedclustertemplates": "umct",
 	}
 	for _, version := range []string{

@@ -43,6 +43,7 @@ func changes() []change {
 		{"pool of hosts changed", "fairlead.dev/v1alpha1 AddressPool", `{proxyHosts: {pool: edge, ports: 1-2}}`, `{proxyHosts: {pool: core, ports: 1-2}}`, "pool is immutable: create another AddressPool"},
 		{"leases reduced", "fairlead.dev/v1alpha1 AddressPool", `{dhcp: {proxyPool: a, clientID: a, leases: 2}}`, `{dhcp: {proxyPool: a, clientID: a, leases: 1}}`, "leases cannot be reduced"},
 		{"clientID changed", "fairlead.dev/v1alpha1 AddressPool", `{dhcp: {proxyPool: a, clientID: a, leases: 1}}`, `{dhcp: {proxyPool: a, clientID: b, leases: 1}}`, "clientID is immutable"},
+		{"class of a MultiClusterService changed", "fairlead.dev/v1alpha1 MultiClusterService", `{className: a, http: {hostnames: [a]}}`, `{className: b, http: {hostnames: [a]}}`, "className is immutable: create another MultiClusterService"},
 		{"zone changed", "fairlead.dev/v1alpha1 DNSZone", `{zone: a, ownerID: a, allow: [], externalDNS: {}}`, `{zone: b, ownerID: a, allow: [], externalDNS: {}}`, "zone is immutable"},
 		{"ownerID changed", "fairlead.dev/v1alpha1 DNSZone", `{zone: a, ownerID: a, allow: [], externalDNS: {}}`, `{zone: a, ownerID: b, allow: [], externalDNS: {}}`, "ownerID is immutable"},
 		{"ranges changed", "fairlead.dev/v1alpha1 AddressPool", `{ranges: [192.0.2.0/26]}`, `{ranges: [192.0.2.0/25]}`, ""},

@@ -2,11 +2,13 @@ package v1alpha1
 
 // Conditions of the kinds in this package.
 const (
-	// ConditionReady is true if a Tenant, AddressPool or Proxy is usable.
+	// ConditionReady is true if a Tenant, AddressPool, Proxy or MultiClusterService is usable.
 	ConditionReady = "Ready"
-	// ConditionAccepted is true if the spec of a LoadBalancerClass or TargetGroup is valid.
+	// ConditionAccepted is true if the spec of a LoadBalancerClass or TargetGroup is valid, or if a
+	// MultiClusterService can use a member.
 	ConditionAccepted = "Accepted"
-	// ConditionHealthy is true if no proxy reports a serving target of a TargetGroup as unhealthy.
+	// ConditionHealthy is true if no proxy reports a serving target of a TargetGroup as unhealthy,
+	// or if a member of a MultiClusterService has a healthy target.
 	ConditionHealthy = "Healthy"
 	// ConditionAgentConnected is true while a Tenant's agent renews its Lease.
 	ConditionAgentConnected = "AgentConnected"
@@ -75,6 +77,18 @@ const (
 	// ReasonHostnameNotAllowed: a hostname on a shared load balancer is not delegated to the tenant;
 	// ask the hub administrator to add it to the Tenant's spec.hostnames.
 	ReasonHostnameNotAllowed = "HostnameNotAllowed"
+	// ReasonMemberNotFound: Fairlead does not serve a member of a MultiClusterService; check that the
+	// object and its Tenant exist, and that the agent is running.
+	ReasonMemberNotFound = "MemberNotFound"
+	// ReasonNoConsent: the owner of a member has not allowed the MultiClusterService to use it; ask
+	// them to add its name to the annotation fairlead.dev/multi-cluster.
+	ReasonNoConsent = "NoConsent"
+	// ReasonMemberMismatch: a member's class, ports or rules differ from those of the
+	// MultiClusterService; see the message, and make them equal.
+	ReasonMemberMismatch = "MemberMismatch"
+	// ReasonMemberRestricted: a member refuses clients or requests that the MultiClusterService would
+	// send to it; see the message, and restrict the MultiClusterService in the same way.
+	ReasonMemberRestricted = "MemberRestricted"
 	// ReasonDelegated: Contour has accepted the Route's HTTPProxies; Fairlead cannot tell whether
 	// Envoy has applied them.
 	ReasonDelegated = "Delegated"

@@ -21,6 +21,7 @@ func AddToScheme(s *runtime.Scheme) error {
 		&ProxyPool{}, &ProxyPoolList{},
 		&Route{}, &RouteList{},
 		&RouteCertificate{}, &RouteCertificateList{},
+		&MultiClusterService{}, &MultiClusterServiceList{},
 		&ProxyReport{}, &ProxyReportList{},
 		&DNSZone{}, &DNSZoneList{},
 		&DNSRecord{}, &DNSRecordList{},

@@ -163,6 +163,12 @@ type WeightedBackend struct {
 	// responseHeaders applies only to this share, in addition to the rule's changes.
 	// +optional
 	ResponseHeaders *HeaderChanges `json:"responseHeaders,omitempty"`
+	// priority enables failover. A backend with a priority gets requests only while it has a healthy
+	// target and no backend with a lower number does. It has no effect on passthrough.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=100
+	Priority int32 `json:"priority,omitempty"`
 }
 
 // Mirror sends a copy of requests to a backend, and ignores its responses.

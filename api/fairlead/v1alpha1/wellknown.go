@@ -40,6 +40,15 @@ const (
 	LabelJoinIngress = "fairlead.dev/join-ingress"
 	// LabelTenant names the Tenant that the manager created an object for.
 	LabelTenant = "fairlead.dev/tenant"
+	// LabelMultiClusterService names the MultiClusterService that the manager created an object for.
+	LabelMultiClusterService = "fairlead.dev/multi-cluster-service"
+	// LabelMember has the same value on the copies of TargetGroups that form one backend of a
+	// MultiClusterService.
+	LabelMember = "fairlead.dev/member"
+	// LabelCopiedFromNamespace and LabelCopiedFromUID identify the original of such a copy. They have
+	// an effect only in the system namespace.
+	LabelCopiedFromNamespace = "fairlead.dev/copied-from-namespace"
+	LabelCopiedFromUID       = "fairlead.dev/copied-from-uid"
 )
 
 // TargetsNodes is LabelTargets' value for the Nodes of a tenant cluster.

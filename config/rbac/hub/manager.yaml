@@ -23,7 +23,7 @@ rules:
   resources: [addresses]
   verbs: [get, list, watch, create, update, delete]
 - apiGroups: [fairlead.dev]
-  resources: [targetgroups, routes, proxyreports, dnszones, dnsrecords]
+  resources: [targetgroups, routes, multiclusterservices, proxyreports, dnszones, dnsrecords]
   verbs: [get, list, watch]
 # Mark proxies as down (spec.fenced), and ask them to renew their Leases.
 - apiGroups: [fairlead.dev]
@@ -38,7 +38,7 @@ rules:
   resources: [addresspools, loadbalancerclasses]
   verbs: [get, list, watch, patch]
 - apiGroups: [fairlead.dev]
-  resources: [addresspools/status, loadbalancerclasses/status, routes/status, targetgroups/status, tenants/status]
+  resources: [addresspools/status, loadbalancerclasses/status, multiclusterservices/status, routes/status, targetgroups/status, tenants/status]
   verbs: [patch]
 # Manage each Tenant's finalizer, namespace, and agent ServiceAccount and RBAC.
 - apiGroups: [fairlead.dev]
@@ -69,13 +69,20 @@ rules:
   resources: [events]
   verbs: [create, patch]
 ---
-# Leader election.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: fairlead-manager
   namespace: fairlead-system
 rules:
+# Write the objects that implement MultiClusterServices.
+- apiGroups: [cluster.x-k8s.io]
+  resources: [loadbalancers]
+  verbs: [create]
+- apiGroups: [fairlead.dev]
+  resources: [routes, targetgroups]
+  verbs: [create, patch, delete]
+# Leader election.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [create]

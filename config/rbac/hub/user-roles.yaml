@@ -8,7 +8,7 @@ metadata:
   name: fairlead-operator
 rules:
 - apiGroups: [fairlead.dev]
-  resources: [addresspools, dnszones, loadbalancerclasses, proxypools, routes, tenants, targetgroups]
+  resources: [addresspools, dnszones, loadbalancerclasses, multiclusterservices, proxypools, routes, tenants, targetgroups]
   verbs: [get, list, watch, create, update, patch, delete]
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers, clusterendpoints]

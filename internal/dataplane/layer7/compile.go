@@ -49,6 +49,8 @@ type supported struct {
 	route *lb.Route
 	// missing holds the features that the Route needs and the Server lacks.
 	missing Features
+	// active is route after failover.
+	active *lb.Route
 }
 
 type attachment struct {
@@ -81,7 +83,7 @@ func (c *compiler) compile(in *lb.Config, certificates map[CertificateID]*Certif
 		maps.Copy(out.Backends, t.backends)
 		for _, r := range s.Routes {
 			served, key := t.routes[r], parent{r.Parent, r.LoadBalancer, r.Class}
-			byParent[key] = append(byParent[key], attachment{id, served.route})
+			byParent[key] = append(byParent[key], attachment{id, served.active})
 			if served.missing != 0 {
 				problems = append(problems, c.unsupported(id, r, served.missing))
 			} else if missingCertificate(id, r, certificates) {
@@ -132,6 +134,7 @@ func (c *compiler) tenant(id lb.TenantID, s *lb.Snapshot, health lb.Health, cert
 		if !ok {
 			served = restrict(r, c.features)
 		}
+		served.active = failOver(served.route, served.active, s, health)
 		t.routes[r] = served
 		for name, settings := range served.route.Backends {
 			key, pool := lb.BackendID{Tenant: id, Pool: name}, s.Pools[name]
@@ -196,7 +199,8 @@ func restrict(r *lb.Route, features Features) supported {
 			needed |= matchFeatures(rule) | when(rule.RewritePath+rule.RewritePrefix+rule.RewriteHostname != "", FeatureRewrite) | when(rule.MaxBodyBytes > 0, FeatureBodyLimit) |
 				when(len(rule.Sources) > 0, FeatureSourceRanges) | when(rule.CORS != nil, FeatureCORS) | when(rule.IdleTimeout > 0, FeatureIdleTimeout) |
 				when(len(rule.Split) > 0, FeatureSplit) | when(rule.Redirect != nil, FeatureRedirect) | when(len(rule.Mirrors) > 0, FeatureMirrors) |
-				when(!rule.RequestHeaders.Empty() || !rule.ResponseHeaders.Empty(), FeatureHeaderChanges) | when(rule.Timeout > 0, FeatureTimeout)
+				when(!rule.RequestHeaders.Empty() || !rule.ResponseHeaders.Empty(), FeatureHeaderChanges) | when(rule.Timeout > 0, FeatureTimeout) |
+				when(slices.ContainsFunc(rule.Split, func(s lb.Share) bool { return s.Headers != nil }), FeatureHeaderChanges)
 		}
 	}
 	if needed&^features == 0 {
@@ -217,11 +221,16 @@ func restrict(r *lb.Route, features Features) supported {
 		}
 		denied.Hosts = append(denied.Hosts, host)
 	}
-	return supported{&denied, needed &^ features}
+	return supported{route: &denied, missing: needed &^ features}
 }
 
+// byPrecedence sorts Routes by their right to a hostname. Those in the LoadBalancer's own namespace
+// come first, because a tenant chooses its precedence.
 func byPrecedence(routes []attachment) []attachment {
-	return slices.SortedStableFunc(slices.Values(routes), func(a, b attachment) int { return strings.Compare(a.route.Precedence, b.route.Precedence) })
+	guest := func(a attachment) Features { return when(a.tenant != a.route.Parent, 1) }
+	return slices.SortedStableFunc(slices.Values(routes), func(a, b attachment) int {
+		return cmp.Or(cmp.Compare(guest(a), guest(b)), strings.Compare(a.route.Precedence, b.route.Precedence))
+	})
 }
 
 // merge returns the sorted hosts of a port without RouteListeners.

@@ -104,6 +104,13 @@ func TestRoutesMergeIntoHosts(t *testing.T) {
 		},
 		want: []string{"a.example.com [default]: /admin>a/1 (?i)(?:/(.*)).*>a/1"},
 	}, {
+		name: "the LoadBalancer's own namespace keeps a hostname from a tenant",
+		routes: map[string]string{
+			"a/1":               `[{hostnames: [a.example.com], rules: [` + root + `]}]`,
+			"fairlead-system/1": `[{hostnames: [a.example.com], rules: [` + root + `]}]`,
+		},
+		want: []string{"a.example.com [default]: />fairlead-system/1"},
+	}, {
 		name: "a tenant gets only its own hostnames and certificates",
 		routes: map[string]string{
 			"a/1": `[{hostnames: [b.example.com, x.b.lb.test]}, {rules: [` + root + `]}]`,

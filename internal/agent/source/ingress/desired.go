@@ -129,6 +129,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 		}},
 		Spec: v1alpha1.RouteSpec{ClassName: at.class, LoadBalancer: at.loadBalancer, Precedence: routing.Precedence(b.ingress)},
 	}
+	syncer.CopyConsent(route.Annotations, b.ingress)
 	for _, name := range slices.Sorted(maps.Keys(t.services)) {
 		backend, err := b.backend(ctx, name, t.services[name], &t.settings)
 		if err != nil {

@@ -80,7 +80,7 @@ func New(o Options) (*Server, error) {
 
 // Features implements layer7.Server.
 func (*Server) Features() layer7.Features {
-	return layer7.FeatureSourceRanges | layer7.FeatureBodyLimit | layer7.FeatureHTTP2Backends | layer7.FeatureTLSBackends
+	return layer7.FeatureSourceRanges | layer7.FeatureBodyLimit | layer7.FeatureHTTP2Backends | layer7.FeatureTLSBackends | layer7.FeatureSplit
 }
 
 // Changed implements layer7.Server.

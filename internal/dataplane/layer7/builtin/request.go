@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"log/slog"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httputil"
 	"net/netip"
@@ -62,12 +63,20 @@ func (t *table) match(r *http.Request) (*lb.Rule, int) {
 			return rule, http.StatusPermanentRedirect
 		case rule.MaxBodyBytes > 0 && r.ContentLength > rule.MaxBodyBytes:
 			return rule, http.StatusRequestEntityTooLarge
-		case t.backends[rule.Backend] == nil:
+		case len(rule.Split) == 0 && t.backends[rule.Backend] == nil:
 			return rule, http.StatusServiceUnavailable
 		}
 		return rule, 0
 	}
 	return nil, http.StatusNotFound
+}
+
+func chooseBackend(rule *lb.Rule) lb.BackendID {
+	const positions = 1 << 24
+	if i := lb.PickShare(rule.Split, rand.Uint32N(positions), positions); i >= 0 {
+		return rule.Split[i].Backend
+	}
+	return rule.Backend
 }
 
 func hostname(r *http.Request) string {
@@ -134,11 +143,17 @@ func (s *Server) serve(t *table, w http.ResponseWriter, r *http.Request) {
 	if status == http.StatusPermanentRedirect {
 		w.Header().Set("Location", "https://"+hostname(r)+r.URL.RequestURI())
 	}
+	var b *backend
+	if status == 0 {
+		if b = t.backends[chooseBackend(rule)]; b == nil {
+			status = http.StatusInternalServerError
+		}
+	}
 	if status != 0 {
 		http.Error(w, http.StatusText(status), status)
 		return
 	}
-	s.forward(t.backends[rule.Backend], rule, w, r, func(code int) {
+	s.forward(b, rule, w, r, func(code int) {
 		status = code
 		s.requests.WithLabelValues(string(rule.Tenant), strconv.Itoa(code/100)+"xx").Inc()
 	})

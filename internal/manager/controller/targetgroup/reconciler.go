@@ -90,6 +90,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if f.delegatedTo, err = r.delegatedTo(ctx, g); err != nil {
 		return reconcile.Result{}, err
 	}
+	if f.drainingInCopies, err = r.drainingInCopies(ctx, g); err != nil {
+		return reconcile.Result{}, err
+	}
 	if isGenerated(g) {
 		f.targetVersions = r.updateTargetVersions(g)
 	}
@@ -98,6 +101,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	r.trackWaiting(g, &next.Status)
 	if _, err := kube.PatchStatus(ctx, r.Client, g, next); err != nil {
 		return reconcile.Result{}, fmt.Errorf("TargetGroup %s: %w", req, err)
+	}
+	if len(f.drainingInCopies) > 0 {
+		return reconcile.Result{RequeueAfter: StatusDelay}, nil
 	}
 	for _, m := range next.Status.Targets {
 		if m.State == draining && f.delegatedTo == "" {

@@ -39,6 +39,8 @@ type statusInputs struct {
 	delegatedTo string
 	// admission identifies the targets that exceed the Tenant's quota.
 	admission translate.Admission
+	// drainingInCopies holds the UIDs of the targets that a MultiClusterService still drains.
+	drainingInCopies map[string]bool
 	// proxies lists the proxies that may send traffic to the group, sorted by name.
 	proxies []*ack.Proxy
 	now     metav1.Time
@@ -148,6 +150,8 @@ func targetStatus(f statusInputs, i int) v1alpha1.TargetStatus {
 		m.State = drained
 		if pending := ack.PendingRemoval(removal, f.proxies); len(pending) > 0 {
 			m.State, m.Message = draining, diag.Message("Waiting for proxies: "+ack.FormatWaiting(pending)+".")
+		} else if f.drainingInCopies[t.UID] {
+			m.State, m.Message = draining, "Waiting for the connections of a MultiClusterService."
 		}
 		for _, p := range f.proxies {
 			for _, e := range entries(p, f.group, t) {

@@ -11,13 +11,13 @@ spec:
   - listener: {port: 443, hostname: shop.example.com}
     hostnames: [shop.example.com]
     certificate: shop
-    passthrough: [{backend: web, weight: 1, requestHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}, responseHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}}]
+    passthrough: [{backend: web, priority: 1, weight: 1, requestHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}, responseHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}}]
     rules:
     - path: {type: RegularExpression, value: /(.*)}
       headers: [{name: canary, value: a.*, regularExpression: true}]
       method: GET
       queryParams: [{name: a, value: b, regularExpression: true}]
-      split: [{backend: web, weight: 1, requestHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}, responseHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}}]
+      split: [{backend: web, weight: 1, priority: 1, requestHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}, responseHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}}]
       redirect: {scheme: https, port: 8443, statusCode: 301}
       mirrors: [{backend: web, perMillion: 10}]
       requestHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}

@@ -1,0 +1,208 @@
+package multicluster
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/translate"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/labels"
+)
+
+const (
+	// maxSplit and maxBackends are the limits in the CRD of Route.
+	maxSplit, maxBackends = 16, 256
+	// weightScale leaves room to divide a member's weight among its own weighted backends.
+	weightScale = 1000
+)
+
+// planRoute merges the members' rules. The first member to get traffic sets the rules, and the others
+// must have the same. Otherwise a member could take traffic from the others with a more specific
+// rule, or get requests that its own rules refuse.
+func planRoute(in inputs, members []*member) *v1alpha1.Route {
+	s := in.service
+	out := &v1alpha1.Route{ObjectMeta: objectMeta(s, s.Name, nil), Spec: v1alpha1.RouteSpec{
+		ClassName: s.Spec.ClassName, LoadBalancer: s.Spec.HTTP.LoadBalancer, Precedence: s.CreationTimestamp.UTC().Format(time.RFC3339),
+		VirtualHosts: []v1alpha1.VirtualHost{{Hostnames: s.Spec.HTTP.Hostnames, Certificate: s.Spec.HTTP.Certificate}},
+	}}
+	host := &out.Spec.VirtualHosts[0]
+	var first *member
+	for _, m := range slices.SortedStableFunc(slices.Values(members), func(a, b *member) int {
+		return cmp.Or(cmp.Compare(min(b.weight(), 1), min(a.weight(), 1)), cmp.Compare(a.priority(), b.priority()))
+	}) {
+		if m.problem != nil {
+			continue
+		}
+		route, rules, problem := m.rules(in, named(in.system.balancers, translate.ParentOf(out, in.class).Name))
+		if problem == nil && first != nil && !slices.EqualFunc(host.Rules, rules, sameRule) {
+			problem = m.mismatch("has other rules than %s; give both the same paths, matches, filters, redirects to HTTPS and source ranges", first)
+		}
+		if problem == nil {
+			problem = m.addRules(out, route, rules)
+		}
+		if m.problem = problem; problem == nil {
+			first = cmp.Or(first, m)
+		} else {
+			m.groups = nil
+		}
+	}
+	if first == nil {
+		host.Rules = []v1alpha1.RouteRule{{}} // Answer with status 503.
+	}
+	return out
+}
+
+func withoutBackends(r v1alpha1.RouteRule) v1alpha1.RouteRule {
+	r.Backend, r.Split, r.Mirrors = "", nil, nil
+	return r
+}
+
+func sameRule(a, b v1alpha1.RouteRule) bool {
+	return equality.Semantic.DeepEqual(withoutBackends(a), withoutBackends(b))
+}
+
+// rules returns the Route of m and the rules of the selected host. ours is the LoadBalancer of the
+// MultiClusterService, or nil.
+func (m *member) rules(in inputs, ours *clusterv1.LoadBalancer) (*v1alpha1.Route, []v1alpha1.RouteRule, *diag.Problem) {
+	route, problem := find(m, m.from.routes, func(r *v1alpha1.Route) string { return r.Spec.ClassName })
+	if problem != nil {
+		return nil, nil, problem
+	}
+	parent := translate.ParentOf(route, in.class)
+	theirs := named(m.from.balancers, parent.Name)
+	if parent.Namespace != route.Namespace {
+		theirs = named(in.system.balancers, parent.Name)
+	}
+	host, hostname := m.selectHost(route)
+	switch {
+	case host == nil || len(host.Rules) == 0:
+		problem = m.mismatch("has no rules for the host %q; add them, or change the member's hostname", hostname)
+	case len(host.Passthrough) > 0:
+		problem = m.mismatch("uses TLS passthrough, which cannot be combined; use spec.layer4 with its Service")
+	case slices.ContainsFunc(route.Spec.Backends, func(b v1alpha1.RouteBackend) bool { return b.TLS != nil && b.TLS.ClientCertificate != "" }):
+		problem = m.mismatch("presents a client certificate to its backends, which cannot be shared; use spec.layer4")
+	case ours == nil:
+		problem = diag.Problemf(clusterv1.ReasonNotServed, "there is no LoadBalancer for the hostnames; set spec.http.loadBalancer to one in namespace %s, or set the class's spec.ingress.sharedLoadBalancer", v1alpha1.SystemNamespace)
+	case theirs == nil:
+		problem = diag.Problemf(v1alpha1.ReasonMemberNotFound, "the load balancer of %s does not exist; check that object's status", m)
+	case policy.NarrowsSources(ours.Spec.SourceRanges, theirs.Spec.SourceRanges):
+		problem = m.restricted("allows only clients in %s; set spec.sourceRanges of LoadBalancer %s to ranges within those", diag.List(theirs.Spec.SourceRanges, 5), ours.Name)
+	case host.Listener != nil && !m.isOpen(theirs, *host.Listener):
+		problem = m.restricted("is attached to a listener that verifies client certificates or is invalid; attach it to another listener")
+	default:
+		problem = m.checkOtherRoutes(route, hostname, host.Rules)
+	}
+	if problem != nil {
+		return nil, nil, problem
+	}
+	rules := slices.Clone(host.Rules)
+	if !slices.ContainsFunc(route.Spec.VirtualHosts, func(v v1alpha1.VirtualHost) bool { return hasHostname(v, hostname) && allowsHTTP(theirs, v.Listener) }) {
+		for i := range rules {
+			rules[i].RedirectToHTTPS = true
+		}
+	}
+	return route, rules, nil
+}
+
+func hasHostname(v v1alpha1.VirtualHost, name string) bool {
+	return slices.Contains(v.Hostnames, name) || name == "" && len(v.Hostnames) == 0
+}
+
+// allowsHTTP reports whether a listener of l, or with nil any port of l, takes unencrypted requests.
+func allowsHTTP(l *clusterv1.LoadBalancer, listener *v1alpha1.ListenerReference) bool {
+	return slices.ContainsFunc(l.Spec.Ports, func(p clusterv1.Port) bool {
+		return p.Mode == clusterv1.ModeHTTP && (listener == nil || listener.Port == p.Port)
+	})
+}
+
+// isOpen reports whether a listener of l exists and serves clients without a certificate.
+func (m *member) isOpen(l *clusterv1.LoadBalancer, ref v1alpha1.ListenerReference) bool {
+	for _, r := range m.from.routes {
+		for _, listener := range r.Spec.Listeners {
+			if r.Spec.LoadBalancer == l.Name && listener.ListenerReference == ref {
+				return listener.ClientCABundle == "" && (listener.Certificate != "" || allowsHTTP(l, &ref))
+			}
+		}
+	}
+	return false
+}
+
+// selectHost returns the virtual host that m selects, or nil, and its hostname. That is "" for a
+// virtual host without hostnames.
+func (m *member) selectHost(r *v1alpha1.Route) (*v1alpha1.VirtualHost, string) {
+	wanted := m.service.Spec.HTTP.Hostnames
+	if m.Hostname != "" {
+		wanted = []string{m.Hostname}
+	}
+	for v := range policy.Items(r.Spec.VirtualHosts) {
+		if i := slices.IndexFunc(v.Hostnames, func(name string) bool { return slices.Contains(wanted, name) }); i >= 0 {
+			return v, v.Hostnames[i]
+		}
+	}
+	if m.Hostname != "" || len(r.Spec.VirtualHosts) == 0 {
+		return nil, wanted[0]
+	}
+	return &r.Spec.VirtualHosts[0], cmp.Or(r.Spec.VirtualHosts[0].Hostnames...)
+}
+
+// checkOtherRoutes returns a problem if another Route restricts a part of the host, such as /admin.
+// Without that Route, the member's rules would let those requests pass.
+func (m *member) checkOtherRoutes(route *v1alpha1.Route, hostname string, own []v1alpha1.RouteRule) *diag.Problem {
+	restricts := func(r v1alpha1.RouteRule) bool {
+		return r.Backend == "" && len(r.Split) == 0 && r.Redirect == nil ||
+			slices.ContainsFunc(own, func(o v1alpha1.RouteRule) bool { return policy.NarrowsSources(o.SourceRanges, r.SourceRanges) })
+	}
+	for _, other := range m.from.routes {
+		if other != route && other.Spec.ClassName == route.Spec.ClassName && other.Spec.LoadBalancer == route.Spec.LoadBalancer &&
+			slices.ContainsFunc(other.Spec.VirtualHosts, func(v v1alpha1.VirtualHost) bool {
+				return hasHostname(v, hostname) && slices.ContainsFunc(v.Rules, restricts)
+			}) {
+			return m.restricted("shares its host with %s, which refuses some requests; give the member a host of its own", cmp.Or(other.Annotations[v1alpha1.AnnotationOrigin], other.Name))
+		}
+	}
+	return nil
+}
+
+// addRules adds the backends of m's rules to the corresponding rules of to. It leaves to unchanged if
+// it returns a problem.
+func (m *member) addRules(to, from *v1alpha1.Route, rules []v1alpha1.RouteRule) *diag.Problem {
+	merged, backends := slices.Clone(to.Spec.VirtualHosts[0].Rules), slices.Clone(to.Spec.Backends)
+	for i, rule := range rules {
+		if i == len(merged) {
+			merged = append(merged, withoutBackends(rule))
+		}
+		shares, total := rule.Split, int64(0)
+		if len(shares) == 0 {
+			shares = []v1alpha1.WeightedBackend{{Backend: rule.Backend, Weight: 1}}
+		}
+		for _, s := range shares {
+			total += int64(s.Weight)
+		}
+		for _, s := range shares {
+			at := slices.IndexFunc(from.Spec.Backends, func(b v1alpha1.RouteBackend) bool { return b.Name == s.Backend })
+			if at < 0 {
+				continue
+			}
+			// A member with weight 0 keeps its backends, so that their health is known when it gets traffic.
+			b := from.Spec.Backends[at]
+			b.Name, b.Selector = m.Tenant+"-"+digest(m.MemberReference, b.Name), m.copyGroups(labels.SelectorFromSet(b.Selector), true, nil)
+			if !slices.ContainsFunc(backends, func(o v1alpha1.RouteBackend) bool { return o.Name == b.Name }) {
+				backends = append(backends, b)
+			}
+			if m.weight() > 0 {
+				s.Backend, s.Priority, s.Weight = b.Name, m.priority(), int32(max(1, int64(m.weight())*weightScale*int64(s.Weight)/total))
+				merged[i].Split = append(slices.Clip(merged[i].Split), s)
+			}
+		}
+		if len(merged[i].Split) > maxSplit || len(backends) > maxBackends {
+			return m.mismatch("exceeds the limit of %d backends per rule and %d in total, over all members; use fewer backends", maxSplit, maxBackends)
+		}
+	}
+	to.Spec.VirtualHosts[0].Rules, to.Spec.Backends = merged, backends
+	return nil
+}

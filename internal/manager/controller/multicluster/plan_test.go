@@ -1,0 +1,121 @@
+package multicluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"sigs.k8s.io/yaml"
+)
+
+func parse[T any](t *testing.T, text string, args ...any) *T {
+	t.Helper()
+	out := new(T)
+	if err := yaml.UnmarshalStrict(fmt.Appendf(nil, text, args...), out); err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+// newInputs returns a MultiClusterService whose members, in the Tenants a and b, are both usable.
+func newInputs(t *testing.T, kind v1alpha1.MemberKind) inputs {
+	in := inputs{
+		service: parse[v1alpha1.MultiClusterService](t, `{metadata: {name: web}, spec: {className: edge, layer4: {ports: [{protocol: TCP, port: 80}]}}}`),
+		class:   parse[v1alpha1.LoadBalancerClass](t, `{metadata: {name: edge}, spec: {ingress: {sharedLoadBalancer: shared}}}`),
+		system:  &namespace{balancers: []*clusterv1.LoadBalancer{parse[clusterv1.LoadBalancer](t, `{metadata: {name: shared}}`)}},
+		tenants: map[string]*namespace{},
+	}
+	if kind != v1alpha1.MemberService {
+		in.service.Spec.Layer4, in.service.Spec.HTTP = nil, &v1alpha1.MultiClusterHTTP{Hostnames: []string{"web.example"}}
+	}
+	const metadata = `metadata: {name: web, namespace: %s, annotations: {fairlead.dev/origin: %s/default/web, fairlead.dev/multi-cluster: "other, web"}}`
+	for _, name := range []string{"a", "b"} {
+		in.service.Spec.Members = append(in.service.Spec.Members, *parse[v1alpha1.Member](t, `{tenant: %s, kind: %s, namespace: default, name: web}`, name, kind))
+		in.tenants[name] = &namespace{
+			tenant: parse[v1alpha1.Tenant](t, `{metadata: {name: %s}, spec: {targetCIDRs: [10.0.0.0/8]}}`, name),
+			balancers: []*clusterv1.LoadBalancer{parse[clusterv1.LoadBalancer](t, `{`+metadata+`, spec: {className: edge, selector: {matchLabels: {a: b}},
+				ports: [{protocol: TCP, port: 80, targetPort: 30080}, {port: 81, mode: HTTP}]}}`, name, "Service")},
+			routes: []*v1alpha1.Route{parse[v1alpha1.Route](t, `{`+metadata+`, spec: {className: edge, loadBalancer: web,
+				backends: [{name: old, selector: {a: b}, port: 30080}, {name: new, selector: {a: b}, port: 30081}],
+				virtualHosts: [{hostnames: [own.example], rules: [{backend: old}]}]}}`, name, kind)},
+			groups: []*v1alpha1.TargetGroup{parse[v1alpha1.TargetGroup](t, `{metadata: {name: nodes, namespace: %s, labels: {a: b}}, spec: {targets: [
+				{name: ok, uid: "1", addresses: [10.0.0.1, "fd00::1"]}, {name: outside, uid: "2", addresses: [192.168.0.1]}, {name: dns, uid: "3", addresses: [a.example]}]}}`, name)},
+		}
+	}
+	return in
+}
+
+func TestPlanExcludesMembersThatMustGetNoTraffic(t *testing.T) {
+	const service, ingress = v1alpha1.MemberService, v1alpha1.MemberIngress
+	private := []string{"192.0.2.0/24"}
+	otherRoute := func(rule string) func(*namespace) {
+		return func(b *namespace) {
+			b.routes = append(b.routes, parse[v1alpha1.Route](t, `{spec: {className: edge, loadBalancer: web, virtualHosts: [{hostnames: [own.example], rules: [%s]}]}}`, rule))
+		}
+	}
+	for _, tc := range []struct {
+		name   string
+		kind   v1alpha1.MemberKind
+		change func(b *namespace)
+		want   string
+	}{
+		{"consent for another name", service, func(b *namespace) { b.balancers[0].Annotations[v1alpha1.AnnotationMultiCluster] = "website" }, v1alpha1.ReasonNoConsent},
+		{"missing object", service, func(b *namespace) { b.balancers = nil }, v1alpha1.ReasonMemberNotFound},
+		{"suspended Tenant", ingress, func(b *namespace) { b.tenant.Spec.Suspend = true }, clusterv1.ReasonSuspended},
+		{"revoked class", service, func(b *namespace) { b.tenant.Spec.Classes = []string{"other"} }, clusterv1.ReasonClassNotAllowed},
+		{"internal class", service, func(b *namespace) { b.balancers[0].Spec.ClassName = "internal" }, v1alpha1.ReasonMemberMismatch},
+		{"missing port", service, func(b *namespace) { b.balancers[0].Spec.Ports = nil }, v1alpha1.ReasonMemberMismatch},
+		{"PROXY protocol", service, func(b *namespace) { b.balancers[0].Spec.ProxyProtocol = "V2" }, v1alpha1.ReasonMemberMismatch},
+		{"source ranges of a Service", service, func(b *namespace) { b.balancers[0].Spec.SourceRanges = private }, v1alpha1.ReasonMemberRestricted},
+		{"source ranges of a route's load balancer", ingress, func(b *namespace) { b.balancers[0].Spec.SourceRanges = private }, v1alpha1.ReasonMemberRestricted},
+		{"source ranges of a rule", ingress, func(b *namespace) { b.routes[0].Spec.VirtualHosts[0].Rules[0].SourceRanges = private }, v1alpha1.ReasonMemberMismatch},
+		{"HTTPS only", ingress, func(b *namespace) { b.balancers[0].Spec.Ports = nil }, v1alpha1.ReasonMemberMismatch},
+		{"client certificates", v1alpha1.MemberHTTPRoute, func(b *namespace) {
+			l := v1alpha1.RouteListener{ListenerReference: v1alpha1.ListenerReference{Port: 443}, Certificate: "a", ClientCABundle: "ca"}
+			b.routes[0].Spec.Listeners, b.routes[0].Spec.VirtualHosts[0].Listener = []v1alpha1.RouteListener{l}, &l.ListenerReference
+		}, v1alpha1.ReasonMemberRestricted},
+		{"backend's client certificate", v1alpha1.MemberHTTPRoute, func(b *namespace) {
+			b.routes[0].Spec.Backends[0].TLS = &v1alpha1.BackendTLS{ClientCertificate: "of-the-hub"}
+		}, v1alpha1.ReasonMemberMismatch},
+		{"another route has source ranges", ingress, otherRoute(`{backend: a, sourceRanges: [192.0.2.0/24]}`), v1alpha1.ReasonMemberRestricted},
+		{"another route refuses requests", ingress, otherRoute(`{}`), v1alpha1.ReasonMemberRestricted},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			in := newInputs(t, tc.kind)
+			tc.change(in.tenants["b"])
+			p := newPlan(in)
+			if a, b := p.members[0], p.members[1]; a.problem != nil || b.problem == nil || b.problem.Reason != tc.want || len(b.groups) > 0 {
+				t.Fatalf("got the problems %v and %v, want none and %s", a.problem, b.problem, tc.want)
+			}
+			if p.balancer != nil && len(p.balancer.Spec.Ports[0].Backends) != 1 || p.route != nil && len(p.route.Spec.Backends) != 1 {
+				t.Errorf("got %+v and %+v, want one backend", p.balancer, p.route)
+			}
+		})
+	}
+}
+
+func TestPlanCopiesOnlyAllowedTargets(t *testing.T) {
+	got := newPlan(newInputs(t, v1alpha1.MemberService)).members[0].groups[0].Spec.Targets
+	if len(got) != 1 || !slices.Equal(got[0].Addresses, []string{"10.0.0.1"}) {
+		t.Errorf("got the targets %+v, want only 10.0.0.1", got)
+	}
+}
+
+func TestPlanDividesAMembersWeightAmongItsBackends(t *testing.T) {
+	in := newInputs(t, v1alpha1.MemberHTTPRoute)
+	l := v1alpha1.RouteListener{ListenerReference: v1alpha1.ListenerReference{Port: 81}}
+	in.tenants["a"].routes[0].Spec.Listeners, in.tenants["a"].routes[0].Spec.VirtualHosts[0].Listener = []v1alpha1.RouteListener{l}, &l.ListenerReference
+	in.service.Spec.Members[1].Weight, in.service.Spec.Members[1].Priority = new(int32(2)), 5
+	in.tenants["b"].routes[0].Spec.VirtualHosts[0].Rules[0] = *parse[v1alpha1.RouteRule](t, `{split: [{backend: old, weight: 30}, {backend: new, weight: 10}]}`)
+	var got []string
+	for _, s := range newPlan(in).route.Spec.VirtualHosts[0].Rules[0].Split {
+		tenant, _, _ := strings.Cut(s.Backend, "-")
+		got = append(got, fmt.Sprintf("%s %d %d", tenant, s.Weight, s.Priority))
+	}
+	if want := []string{"a 1000 1", "b 1500 5", "b 500 5"}; !slices.Equal(got, want) {
+		t.Errorf("got the tenants, weights and priorities %q, want %q", got, want)
+	}
+}
