@@ -8,7 +8,7 @@ imagePullSecrets: []
 addresses: []
 
 ingress:
-  # Serve the Ingresses of this cluster, and run Envoy beside each proxy.
+  # Serve the Ingresses and Gateways of this cluster, and run Envoy beside each proxy.
   enabled: false
   # Defaults to the image in config/proxy-envoy/envoy.yaml.
   envoyImage: ""

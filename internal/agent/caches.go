@@ -178,6 +178,8 @@ func newestObjects(hub client.Reader, namespace string) func(context.Context) ([
 		for i := range balancers.Items {
 			all = append(all, &balancers.Items[i])
 		}
+		// A terminating object is about to disappear, which would look like a restore.
+		all = slices.DeleteFunc(all, func(o client.Object) bool { return o.GetDeletionTimestamp() != nil })
 		slices.SortFunc(all, func(a, b client.Object) int {
 			switch x, y := a.GetResourceVersion(), b.GetResourceVersion(); {
 			case syncer.Older(x, y):

@@ -43,12 +43,7 @@ func (b *bench) changes() {
 			service := fmt.Sprint(app, "-", i) // Each Service needs a new node port.
 			b.expose(service, app)
 			must(errors.Join(b.applyIngress("shop", service, "shop"), b.applyIngress(service, service, "shop")))
-			b.until("a response from "+app, func(ctx context.Context) error {
-				if body, err := post(ctx, newClient(host, false), plain, host); !strings.Contains(body, `"`+app+"-") {
-					return fmt.Errorf("got %q and error %v", body, err)
-				}
-				return nil
-			})
+			b.awaitApp(plain, host, app)
 		}
 	})
 	b.addFailures("certificate rotation", false, urls, func() {
@@ -84,6 +79,16 @@ func (b *bench) changes() {
 	b.addFailures("control: Envoy killed", true, urls, func() {
 		must(errors.Join(b.envoy.Kill(), b.envoy.Start()))
 		b.await(plain, host)
+	})
+}
+
+// awaitApp returns once a Pod of app answers.
+func (b *bench) awaitApp(url, host, app string) {
+	b.until("a response from "+app, func(ctx context.Context) error {
+		if body, err := post(ctx, newClient(host, false), url, host); !strings.Contains(body, `"`+app+"-") {
+			return fmt.Errorf("got %q and error %v", body, err)
+		}
+		return nil
 	})
 }
 

@@ -1,6 +1,6 @@
-// Command bench-http measures Ingresses: requests per second beside a handwritten Envoy
+// Command bench-http measures Ingresses and Gateways: requests per second beside a handwritten Envoy
 // configuration, the time until a new Ingress answers beside Contour, failed requests during changes,
-// and memory. It needs root. Run it with `make bench-http`.
+// status writes, and memory. It needs root. Run it with `make bench-http`.
 //
 // The API servers, Fairlead, Envoy and Contour are real. Nodes and Pods are simulated, and all
 // traffic uses the loopback interface of a new network namespace.
@@ -39,7 +39,9 @@ type bench struct {
 	// dir keeps the logs if it is set.
 	dir                             string
 	rounds, routes, hosts, requests int
-	rows                            []row
+	// attached is the number of HTTPRoutes.
+	attached int
+	rows     []row
 
 	// These fields belong to the current part.
 	*fleet.Fleet
@@ -68,14 +70,14 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	b := &bench{ctx: ctx, rounds: 15, routes: 3000, hosts: 5000, requests: 10_000}
-	parts := flag.String("parts", "throughput,changes,scale", "comma-separated parts to run")
+	b := &bench{ctx: ctx, rounds: 15, routes: 3000, hosts: 5000, requests: 10_000, attached: 1000}
+	parts := flag.String("parts", "throughput,changes,scale,gateway", "comma-separated parts to run")
 	quick := flag.Bool("quick", false, "use a tenth of the routes and requests, and fewer rounds; the results prove no goal")
 	output := flag.String("o", "table", "output format: table or json")
 	flag.StringVar(&b.dir, "dir", "", "new directory in which to keep the logs")
 	flag.Parse()
 	if *quick {
-		b.rounds, b.routes, b.hosts, b.requests = 6, b.routes/10, b.hosts/10, b.requests/10
+		b.rounds, b.routes, b.hosts, b.requests, b.attached = 6, b.routes/10, b.hosts/10, b.requests/10, b.attached/10
 	}
 	if err := errors.Join(b.run(strings.Split(*parts, ",")), b.print(*output)); err != nil {
 		fmt.Fprintln(os.Stderr, "bench-http:", err)
@@ -109,7 +111,7 @@ func (b *bench) run(parts []string) (err error) {
 	b.output("ip", "link", "set", "lo", "up")
 	b.output("ip", "address", "add", contourNodes+"0/24", "dev", "lo")
 	for _, name := range parts {
-		part := map[string]func(){"throughput": b.throughput, "changes": b.changes, "scale": b.scale}[name]
+		part := map[string]func(){"throughput": b.throughput, "changes": b.changes, "scale": b.scale, "gateway": b.gateway}[name]
 		if part == nil {
 			return fmt.Errorf("unknown part %q", name)
 		}

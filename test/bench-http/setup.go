@@ -33,7 +33,7 @@ const (
 
 // start starts a hub, one tenant cluster, and a proxy for each HTTP data plane. The first is Envoy.
 func (b *bench) start(part string, others ...string) {
-	o := fleet.Options{Binary: binary("fairlead"), Ingress: true, Tenants: 1, Profiles: true, HTTPDataplanes: append([]string{"envoy"}, others...), Logf: func(string, ...any) {}}
+	o := fleet.Options{Binary: binary("fairlead"), Ingress: true, Tenants: 1, Profiles: true, Audit: part == "gateway", HTTPDataplanes: append([]string{"envoy"}, others...), Logf: func(string, ...any) {}}
 	if b.dir != "" {
 		o.Dir = filepath.Join(b.dir, part)
 	}

@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
+	"os/exec"
+	"strings"
 	"time"
 
 	"fairlead.dev/fairlead/test/framework/poll"
@@ -104,4 +107,17 @@ func waitDiscovered(ctx context.Context, cfg *rest.Config, kinds []schema.GroupV
 		}
 	}
 	return nil
+}
+
+// InstallGatewayAPI creates the standard CRDs of the Gateway API version in go.mod.
+func InstallGatewayAPI(ctx context.Context, cfg *rest.Config) error {
+	root, err := ModuleRoot()
+	if err != nil {
+		return err
+	}
+	dir, err := exec.CommandContext(ctx, "go", "-C", root, "list", "-m", "-f", "{{.Dir}}", "sigs.k8s.io/gateway-api").Output()
+	if err != nil {
+		return fmt.Errorf("finding the Gateway API module: %w", err)
+	}
+	return Create(ctx, cfg, os.DirFS(strings.TrimSpace(string(dir))+"/config/crd/standard"))
 }

@@ -137,15 +137,11 @@ func (g *gateway) findConflicts() {
 	for _, p := range g.all() {
 		supported := slices.DeleteFunc(slices.Clone(p.listeners), func(l *listener) bool { return l.mode == "" })
 		for _, l := range supported {
-			for _, other := range slices.Concat(taken[l.socket()], supported) {
-				switch {
-				case other == l || other.socket() != l.socket() || l.conflict != nil:
-				case other.mode != l.mode:
-					l.conflict = problemf(gwv1.ListenerReasonProtocolConflict, "another listener uses port %d with protocol %s; use another port", l.Port, other.Protocol)
-				case other.declared.Hostname == l.declared.Hostname:
-					l.conflict = problemf(gwv1.ListenerReasonHostnameConflict, "another listener has the same port and hostname; change one of them")
-				}
-			}
+			l.conflict = l.conflictWith(taken[l.socket()])
+		}
+		remaining := slices.DeleteFunc(slices.Clone(supported), func(l *listener) bool { return l.conflict != nil })
+		for _, l := range supported {
+			l.conflict = cmp.Or(l.conflict, l.conflictWith(remaining))
 			l.rejected, l.invalid = cmp.Or(l.conflict, l.rejected), cmp.Or(l.conflict, l.invalid)
 		}
 		// A Gateway without a usable certificate still gets its address, which an ACME challenge may need.
@@ -163,6 +159,19 @@ func (g *gateway) findConflicts() {
 			}
 		}
 	}
+}
+
+func (l *listener) conflictWith(others []*listener) *diag.Problem {
+	for _, other := range others {
+		switch {
+		case other == l || other.socket() != l.socket():
+		case other.mode != l.mode:
+			return problemf(gwv1.ListenerReasonProtocolConflict, "another listener uses port %d with protocol %s; use another port", l.Port, other.Protocol)
+		case other.declared.Hostname == l.declared.Hostname:
+			return problemf(gwv1.ListenerReasonHostnameConflict, "another listener has the same port and hostname; change one of them")
+		}
+	}
+	return nil
 }
 
 // hostnames returns the hostnames that both l and a route serve. ok is false if there are none. An

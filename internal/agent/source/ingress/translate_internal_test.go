@@ -195,7 +195,7 @@ func (fakeDefaults) CheckClass(name string) *diag.Problem {
 }
 
 func TestPlace(t *testing.T) {
-	const class, expose = v1alpha1.AnnotationClass, annotationExpose
+	const class, expose = v1alpha1.AnnotationClass, "kubelb.expose"
 	both := v1alpha1.TenantSpec{InternalClass: "private", Exposure: &v1alpha1.Exposure{Extern: "edge", Intern: "office"}}
 	for name, c := range map[string]struct {
 		key, value             string

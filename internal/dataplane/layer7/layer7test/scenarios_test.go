@@ -61,6 +61,8 @@ func scenarios() []scenario {
 		{name: "timeout", behavior: "Time limits for whole responses", run: testTimeout, features: layer7.FeatureTimeout},
 		{name: "cors", behavior: "CORS", run: testCORS, features: layer7.FeatureCORS},
 		{name: "passthrough", behavior: "TLS passthrough", run: testPassthrough, features: layer7.FeaturePassthrough},
+		{name: "listeners", behavior: "Gateway listeners, with wildcards of any depth and client certificates", run: testListeners, features: layer7.FeatureListeners},
+		{name: "verify-backend", behavior: "Verification of backend certificates", run: testVerifyBackend, features: layer7.FeatureVerifyBackends},
 		{name: "access-log", behavior: "Access logs", run: testAccessLog},
 		{name: "metrics", behavior: "Request metrics per tenant", run: testMetrics, only: func(d *dataplane) bool { return d.metrics != nil }},
 		{name: "injection", behavior: "Special characters in a route cannot inject configuration", run: testInjection},

@@ -1,0 +1,64 @@
+//go:build e2e
+
+package layer7test
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+func testListeners(e *env) {
+	identity := e.certificate("client", nil)
+	public, private := &lb.RouteListener{}, &lb.RouteListener{ClientCABundle: string(identity.ChainPEM)}
+	public.Hostname, private.Hostname = "*.a.test", "*.private.a.test"
+	hosts := []*layer7.Host{e.host(public.Hostname, e.all("public")), e.host("shop.a.test", e.all("shop")), e.host(private.Hostname, e.all("private"))}
+	hosts[0].Listener, hosts[1].Listener, hosts[2].Listener = public, public, private
+	hosts[1].Certificate = layer7.CertificateID{}
+	e.apply(hosts...)
+	e.expect("public", "http://two.labels.a.test/")
+	e.expect("private", "http://x.private.a.test/")
+	for host, want := range map[string]string{"two.labels.a.test": "public", "shop.a.test": "shop", "x.private.a.test": "421", "other.test": "404"} {
+		e.expect(want, "https://shop.a.test/", "Host", host)
+	}
+	for certificate, allowed := range map[*tls.Certificate]bool{identity.Parsed: true, e.certificate("stranger", nil).Parsed: false, {}: false} {
+		client := e.client(false)
+		client.TLSClientConfig.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil }
+		e.equal("the client is served", send(client, e.request(http.MethodGet, "https://x.private.a.test/", nil)).String() == "private", allowed)
+	}
+}
+
+func testVerifyBackend(e *env) {
+	identity := e.certificate("proxy", nil)
+	server := httptest.NewUnstartedServer(echo("secure"))
+	server.TLS = &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool()}
+	server.TLS.ClientCAs.AppendCertsFromPEM(identity.ChainPEM)
+	server.StartTLS()
+	defer server.Close()
+	ca := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
+	host := func(name, ca, subjectAltName string) *layer7.Host {
+		e.backends[backendID(name)] = &layer7.Backend{
+			Backend: lb.Backend{TLS: true, Verify: &lb.BackendTLS{ServerName: "example.com", CABundle: ca, SubjectAltNames: []string{subjectAltName}}},
+			Route:   name, ClientCertificate: identity, Endpoints: []netip.AddrPort{netip.MustParseAddrPort(server.Listener.Addr().String())},
+		}
+		return e.host(name+".test", e.all(name))
+	}
+	good := host("good", ca, "example.com")
+	e.apply(good, host("name", ca, "other.test"), host("issuer", string(identity.ChainPEM), "example.com"), host("rejected", ca, "example.com"))
+	e.expect("secure", "http://rejected.test/")
+	e.expect("503", "http://name.test/")
+	e.expect("503", "http://issuer.test/")
+
+	problems := e.try(e.config(good, host("rejected", "not PEM", "example.com")))
+	if len(problems) != 1 || problems[0].Object.Name != "rejected" {
+		e.Errorf("Apply returned %+v, want a problem for the Route with the invalid CA", problems)
+	}
+	e.expect("503", "http://rejected.test/")
+	e.expect("secure", "http://good.test/")
+}

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/testkit"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+func (b *bench) gateway() {
+	b.start("gateway")
+	must(testkit.InstallGatewayAPI(b.ctx, b.tenant.RESTConfig()))
+	b.startBackend(services)
+	must(b.tenant.API.Create(b.ctx, &gwv1.GatewayClass{ObjectMeta: metav1.ObjectMeta{Name: "fairlead"}, Spec: gwv1.GatewayClassSpec{ControllerName: v1alpha1.GatewayController}}))
+	must(b.apply(b.tenant.Cluster, `{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, metadata: {name: edge},
+  spec: {gatewayClassName: fairlead, listeners: [{name: http, protocol: HTTP, port: %d}]}}`, httpPort))
+	g := &gwv1.Gateway{}
+	attached := func(routes int) {
+		b.until(fmt.Sprint(routes, " attached routes"), func(ctx context.Context) error {
+			err := b.tenant.API.Get(ctx, client.ObjectKey{Namespace: v1.NamespaceDefault, Name: "edge"}, g)
+			if !meta.IsStatusConditionTrue(g.Status.Conditions, "Programmed") || int(g.Status.Listeners[0].AttachedRoutes) != routes {
+				return fmt.Errorf("got status %v and error %v", g.Status, err)
+			}
+			return nil
+		})
+	}
+	attached(0)
+	url := fmt.Sprintf("http://%s:%d/", g.Status.Addresses[0].Value, httpPort)
+
+	_, offset, err := b.tenant.Writes(0)
+	must(err)
+	start := time.Now()
+	createAll(0, b.attached, func(i int) error { return b.applyHTTPRoute(routeName(i), fmt.Sprint("static-", i%services)) })
+	created := time.Since(start)
+	attached(b.attached)
+	counted := time.Since(start)
+	for i := range b.attached {
+		b.await(url, hostname(routeName(i)))
+	}
+	b.add(row{Name: fmt.Sprintf("%d HTTPRoutes: created, counted, served", b.attached), Result: fmt.Sprintf("%.1f s, %.1f s, %.1f s", created.Seconds(), counted.Seconds(), time.Since(start).Seconds())})
+	b.settle()
+	writes, _, err := b.tenant.Writes(offset)
+	must(err)
+	writes = slices.DeleteFunc(writes, func(w testkit.Write) bool { return w.Resource != "gateways/status" })
+	b.add(row{Name: fmt.Sprintf("Gateway status writes for %d HTTPRoutes", b.attached), Result: fmt.Sprint(len(writes)), Goal: "1 to 200", Missed: len(writes) == 0 || len(writes) > 200})
+
+	host := hostname("shop")
+	b.deploy("blue", 0)
+	b.deploy("green", 0)
+	b.expose("first", "blue")
+	must(b.applyHTTPRoute("shop", "first"))
+	b.await(url, host)
+	b.addFailures("HTTPRoute changes", false, []string{url}, func() {
+		for i, app := range []string{"green", "blue", "green", "blue"} {
+			service := fmt.Sprint(app, "-", i) // Each Service needs a new node port.
+			b.expose(service, app)
+			must(errors.Join(b.applyHTTPRoute("shop", service), b.applyHTTPRoute(service, service)))
+			b.awaitApp(url, host, app)
+		}
+	})
+	b.addFailures("control: HTTPRoute to a missing Service", true, []string{url}, func() {
+		must(b.applyHTTPRoute("shop", "missing"))
+		b.sleep(3 * time.Second)
+	})
+}
+
+// applyHTTPRoute applies an HTTPRoute that answers at hostname(name).
+func (b *bench) applyHTTPRoute(name, service string) error {
+	return b.apply(b.tenant.Cluster, `{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: %s},
+  spec: {parentRefs: [{name: edge}], hostnames: [%s], rules: [{backendRefs: [{name: %s, port: 80}]}]}}`, name, hostname(name), service)
+}
