@@ -72,6 +72,10 @@ func targetsStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 		}
 	}
 	r.State, r.Message = OK, fmt.Sprintf("%d of %d targets receive connections; health check: %s", usable, len(evaluated), strings.Join(healthCheckNames(s), ", "))
+	backends := splitEvidence(s)
+	if len(backends) > 0 { // Weights and priorities decide which of the targets receive connections.
+		r.Message = fmt.Sprintf("%d of %d targets are available; health check: %s", usable, len(evaluated), strings.Join(healthCheckNames(s), ", "))
+	}
 	excuseNodesWithoutPods(l, evaluated)
 	switch {
 	case usable == 0 && anyDraining(evaluated):
@@ -89,13 +93,32 @@ func targetsStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 			r.Reason = v1alpha1.ReasonTargetsUnhealthy
 		}
 	}
-	r.Evidence = append(targetEvidence(evaluated), tcpFallbackEvidence(o, l)...)
+	r.Evidence = slices.Concat(backends, targetEvidence(evaluated), tcpFallbackEvidence(o, l))
 	for _, p := range problems {
 		if p.Object.Kind == lb.KindTargetGroup && p.Effect == lb.Rejected {
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: problemText(p)})
 		}
 	}
 	return r
+}
+
+// splitEvidence describes each weighted backend of each frontend.
+func splitEvidence(s *lb.Snapshot) (out []Evidence) {
+	for _, f := range s.Frontends {
+		for i, share := range f.Split {
+			pool := s.Pools[share.Backend.Pool]
+			e := Evidence{State: OK, Text: fmt.Sprintf("%s, backend %d: weight %d", f.ID.Socket(), i+1, share.Weight)}
+			if share.Priority > 0 {
+				e.Text += fmt.Sprintf(", priority %d", share.Priority)
+			}
+			targets := len(s.Groups[pool.Group].Targets)
+			if e.Text += fmt.Sprintf(", port %d on %s", pool.Port, count(targets, "target")); targets == 0 && share.Weight > 0 {
+				e.State = Warning
+			}
+			out = append(out, e)
+		}
+	}
+	return out
 }
 
 // excuseNodesWithoutPods marks the Nodes that fail a Service's own health check as Skipped, provided

@@ -191,11 +191,12 @@ func (d *diagnoser) track(config *lb.Config) {
 	d.config = config
 	for id, t := range config.Tenants {
 		for _, f := range t.Frontends {
-			for _, pool := range t.PoolsOf(f) {
-				if t.Groups[pool.Group] == nil {
+			for _, s := range f.Shares() {
+				pool := t.Pools[s.Backend.Pool]
+				if pool == nil || t.Groups[pool.Group] == nil {
 					continue
 				}
-				ref := dataplane.PoolRef{Tenant: id, Pool: pool.ID}
+				ref := dataplane.PoolRef{Tenant: id, Pool: s.Backend.Pool}
 				p := d.pools[ref]
 				if p == nil {
 					p = &poolDiagnosis{due: d.round}
