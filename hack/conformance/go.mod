@@ -4,9 +4,6 @@ go 1.26.0
 
 tool sigs.k8s.io/gateway-api/conformance/echo-basic
 
-// The suite requires a placeholder version of its parent module.
-replace sigs.k8s.io/gateway-api => sigs.k8s.io/gateway-api v1.6.3
-
 // Keep the main module's version, or client-go is compiled twice.
 exclude github.com/google/gnostic-models v0.7.1
 
@@ -99,7 +96,7 @@ require (
 	k8s.io/streaming v0.37.2 // indirect
 	k8s.io/utils v0.0.0-20261023123148-ca04ba58ecab // indirect
 	sigs.k8s.io/controller-runtime v0.25.2 // indirect
-	sigs.k8s.io/gateway-api v0.0.0-00010101000000-000000000000 // indirect
+	sigs.k8s.io/gateway-api v1.6.3 // indirect
 	sigs.k8s.io/json v0.0.0-20250730193827-2d320260d730 // indirect
 	sigs.k8s.io/randfill v1.0.0 // indirect
 	sigs.k8s.io/structured-merge-diff/v6 v6.4.2 // indirect

@@ -100,6 +100,21 @@ func TestGateway(t *testing.T) {
 		})
 	}
 
+	// Deleting the class changes nothing, even if the restriction came from there.
+	const ranges = "service.beta.kubernetes.io/load-balancer-source-ranges"
+	w.must(w.tenant.api.Patch(ctx, class, client.RawPatch(types.MergePatchType, fmt.Appendf(nil, `{"metadata": {"annotations": {%q: "192.0.2.0/24"}}}`, ranges))))
+	w.must(w.tenant.api.Patch(ctx, gateway, client.RawPatch(types.MergePatchType, fmt.Appendf(nil, `{"metadata": {"annotations": {%q: null}}}`, ranges))))
+	restricted := func(port int32) func(*clusterv1.LoadBalancer) bool {
+		return func(l *clusterv1.LoadBalancer) bool {
+			return open(l) && l.Spec.Ports[0].Port == port && slices.Equal(l.Spec.SourceRanges, []string{"192.0.2.0/24"})
+		}
+	}
+	waitForLoadBalancer("the class's ranges", restricted(80))
+	w.must(w.tenant.api.Delete(ctx, class))
+	w.must(w.tenant.api.Patch(ctx, gateway, client.RawPatch(types.JSONPatchType, []byte(`[{"op": "replace", "path": "/spec/listeners/0/port", "value": 81}]`))))
+	waitForLoadBalancer("the same ranges on another port", restricted(81))
+	w.createGatewayObject(class, "GatewayClass", "fairlead", `{controllerName: fairlead.dev/gateway}`)
+
 	// A Gateway that vanishes unobserved keeps its address, but serves nothing.
 	w.stop()
 	w.must(w.tenant.api.Delete(ctx, gateway))

@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 )
 
 // rejectionOfAllPorts returns the problem that prevents every port from being served, or false if
@@ -155,6 +156,9 @@ func degraded(req *Request, b Status) (reason, message string) {
 func trafficFailure(req *Request, b Status) *diag.Problem {
 	switch forService := translate.ForService(req.LoadBalancer); {
 	case !translate.NeedsTargets(req.LoadBalancer):
+		if problem := backendFailure(req, b.Addresses); problem != nil {
+			return problem
+		}
 	case req.Resolved != "":
 		if targetSyncProblem(req.Resolved, &req.LoadBalancer.Status).Reason != "" {
 			return nil // The caller reports the target sync problem, which is more specific.
@@ -183,6 +187,26 @@ func trafficFailure(req *Request, b Status) *diag.Problem {
 	for _, p := range b.Ignored {
 		if clusterv1.IsTrafficFailure(p.Reason) {
 			return &diag.Problem{Reason: p.Reason, Message: p.Message + ". " + translate.TrafficFix(req.LoadBalancer, p.Reason)}
+		}
+	}
+	return nil
+}
+
+// backendFailure returns a problem if a weighted backend has no usable target for one of the addresses.
+// It ignores backends with a priority, because their share goes to the others.
+func backendFailure(req *Request, addresses []clusterv1.LoadBalancerAddress) *diag.Problem {
+	for _, p := range req.LoadBalancer.Spec.Ports {
+		for _, backend := range p.Backends {
+			for _, a := range addresses {
+				usable := func(g v1alpha1.TargetGroup) bool {
+					return labels.SelectorFromSet(backend.Selector).Matches(labels.Set(g.Labels)) && translate.ServesFamily(&g, a.Family)
+				}
+				if len(backend.Selector) > 0 && backend.Weight > 0 && backend.Priority == 0 &&
+					(req.Unusable != nil || slices.Contains(req.RejectedFamilies, a.Family) || !slices.ContainsFunc(req.Groups, usable)) {
+					return diag.Problemf(clusterv1.ReasonNoTargets, "connections to port %d/%s may fail because a backend has no usable Node or Pod with an %s address; "+
+						"check that Pods are ready, and that the addresses are in the Tenant's spec.targetCIDRs", p.Port, cmp.Or(p.Protocol, clusterv1.ProtocolTCP), a.Family)
+				}
+			}
 		}
 	}
 	return nil

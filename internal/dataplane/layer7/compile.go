@@ -89,7 +89,7 @@ func (c *compiler) compile(in *lb.Config, certificates map[CertificateID]*Certif
 			} else if missingCertificate(id, r, certificates) {
 				problems = append(problems, lb.Problem{
 					Object: lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(id), Name: r.Name}, Reason: "Pending",
-					Message: "a proxy does not have a certificate yet; if this persists, check that its key is RSA with at least 2048 bits, or ECDSA",
+					Message: "a proxy has not received a certificate; if this persists, contact the hub administrator",
 				})
 			}
 		}

@@ -129,7 +129,7 @@ func (s *Source) update(pairs []pair, trusted bool) bool {
 	for _, p := range pairs {
 		c := s.current[p.ID]
 		if c == nil || !bytes.Equal(c.ChainPEM, p.Chain) || !bytes.Equal(c.KeyPEM, p.Key) {
-			if parsed, err := layer7.ParseCertificate(p.Chain, p.Key); err != nil {
+			if parsed, err := lb.ParseCertificate(p.Chain, p.Key); err != nil {
 				s.o.Logger.Warn("ignoring an invalid certificate", "tenant", p.ID.Tenant, "name", p.ID.Name, "err", err)
 			} else if trusted || c == nil || parsed.Leaf.NotBefore.After(c.Parsed.Leaf.NotBefore) {
 				c = &layer7.Certificate{ChainPEM: p.Chain, KeyPEM: p.Key, Parsed: parsed}

@@ -57,7 +57,7 @@ func listOwned[T syncer.Object](ctx context.Context, from client.Reader, namespa
 type desired struct {
 	loadBalancers map[string]*clusterv1.LoadBalancer
 	routes        map[string]*v1alpha1.Route
-	// postponed holds the objects that wait for a new node port to open.
+	// postponed holds the objects that wait for a backend.
 	postponed    map[client.Object]bool
 	requeueAfter time.Duration
 }
@@ -66,7 +66,7 @@ func originAnnotations(kind string, o client.Object) map[string]string {
 	return map[string]string{v1alpha1.AnnotationOrigin: routing.OriginOf(kind, keyOf(o)), v1alpha1.AnnotationOriginUID: string(o.GetUID())}
 }
 
-// desired returns the hub objects. The Service ports must have been resolved.
+// desired returns the hub objects.
 func (m *model) desired() *desired {
 	d := &desired{loadBalancers: map[string]*clusterv1.LoadBalancer{}, routes: map[string]*v1alpha1.Route{}, postponed: map[client.Object]bool{}}
 	for _, g := range m.gateways {
@@ -117,9 +117,9 @@ func (d *desired) addRoute(name, kind string, o client.Object, g *gateway) *v1al
 	return d.routes[name]
 }
 
-// await postpones the write of o while a node port that it gains may be closed.
+// await postpones the write of o while p is unresolved, or is a new node port that may be closed.
 func (d *desired) await(o client.Object, p *servicePort, inUse bool) {
-	if p.NodePortWait > 0 && !inUse {
+	if !p.resolved || p.NodePortWait > 0 && !inUse {
 		d.postponed[o], d.requeueAfter = true, syncer.Soonest(d.requeueAfter, p.NodePortWait)
 	}
 }
@@ -190,4 +190,20 @@ func (d *desired) addLoadBalancer(g *gateway, current *clusterv1.LoadBalancer) {
 			l.Spec.Ports = append(l.Spec.Ports, port)
 		}
 	}
+}
+
+// fallback returns the Route to write if the hub rejects next. It is current without the backends and
+// listener settings that next lacks, because their use may have been revoked.
+func fallback(current, next *v1alpha1.Route) *v1alpha1.Route {
+	out := &v1alpha1.Route{ObjectMeta: next.ObjectMeta, Spec: current.Spec}
+	out.Spec.Listeners = slices.Clone(current.Spec.Listeners)
+	for i, l := range out.Spec.Listeners {
+		if !slices.Contains(next.Spec.Listeners, l) {
+			out.Spec.Listeners[i] = v1alpha1.RouteListener{ListenerReference: l.ListenerReference}
+		}
+	}
+	out.Spec.Backends = slices.DeleteFunc(slices.Clone(current.Spec.Backends), func(old v1alpha1.RouteBackend) bool {
+		return !slices.ContainsFunc(next.Spec.Backends, func(b v1alpha1.RouteBackend) bool { return b.Name == old.Name })
+	})
+	return out
 }

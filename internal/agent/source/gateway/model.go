@@ -114,6 +114,8 @@ func (m *model) addGateway(o *gwv1.Gateway, class *gwv1.GatewayClass) {
 	current := m.hub.loadBalancers[g.hubName()]
 	if class == nil && current != nil && current.Annotations[v1alpha1.AnnotationOriginUID] == string(o.UID) {
 		class = &gwv1.GatewayClass{Spec: gwv1.GatewayClassSpec{ControllerName: v1alpha1.GatewayController}}
+		// The restrictions may have come from the class.
+		class.Annotations = map[string]string{v1.AnnotationLoadBalancerSourceRangesKey: strings.Join(current.Spec.SourceRanges, ",")}
 	}
 	if class == nil || class.Spec.ControllerName != v1alpha1.GatewayController || o.DeletionTimestamp != nil {
 		return
@@ -126,6 +128,9 @@ func (m *model) addGateway(o *gwv1.Gateway, class *gwv1.GatewayClass) {
 		annotations[string(k)] = string(v)
 	}
 	g.rejected = cmp.Or(checkGatewayClass(class), g.setAddresses(), g.setSourceRanges(annotations), m.place(g, annotations, current))
+	if class.Name == "" && len(current.Spec.Ports) == 0 {
+		g.rejected = problemf(gwv1.GatewayReasonInvalidParameters, "GatewayClass %s does not exist; create it", o.Spec.GatewayClassName)
+	}
 	if infrastructure.ParametersRef != nil {
 		g.rejected = problemf(gwv1.GatewayReasonInvalidParameters, "spec.infrastructure.parametersRef is set, but Fairlead has no parameters; remove it")
 	}

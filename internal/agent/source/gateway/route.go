@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/routing"
@@ -59,8 +60,12 @@ type backend struct {
 type servicePort struct {
 	service *v1.Service
 	port    v1.ServicePort
-	// Targets is set after the model is built.
+	id      string
+	// resolved is true once Targets is set, which happens after the model is built.
+	resolved bool
 	routing.Targets
+	// retryAt is set if the companion Service cannot be written.
+	retryAt time.Time
 }
 
 func (b *binding) hubName() string {
@@ -225,7 +230,7 @@ func (b *binding) backend(ref gwv1.BackendObjectReference, decrypted bool) strin
 	name := fmt.Sprintf("%s:%d", keyOf(s), port.Port)
 	id := name + "/" + string(port.Protocol)
 	if b.model.ports[id] == nil {
-		b.model.ports[id] = &servicePort{service: s, port: port}
+		b.model.ports[id] = &servicePort{service: s, port: port, id: id}
 	}
 	out := backend{port: b.model.ports[id]}
 	if decrypted {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -62,6 +63,8 @@ type source struct {
 	failures map[objectID]failure
 	unused   map[types.UID]time.Time
 	counted  map[types.UID]time.Time
+	// ports holds the Service ports of the previous pass.
+	ports map[string]*servicePort
 }
 
 // NewSource returns the source for Gateway API. It needs the EndpointSlice index of the source for
@@ -137,22 +140,19 @@ func (s *source) Resync(ctx context.Context, _ *syncer.Snapshot) (bool, error) {
 	return !p.pending, err
 }
 
-// objectID identifies a LoadBalancer or Route.
+// objectID identifies an object in the hub.
 type objectID struct {
-	route bool
-	name  string
+	kind reflect.Type
+	name string
 }
 
-func idOf(o client.Object) objectID {
-	_, route := o.(*v1alpha1.Route)
-	return objectID{route, o.GetName()}
-}
+func idOf(o client.Object) objectID { return objectID{reflect.TypeOf(o), o.GetName()} }
 
 // failure describes a hub object that cannot be written.
 type failure struct {
 	desired        client.Object
 	since, retryAt time.Time
-	// problem is nil until the user should be told.
+	// problem is nil until the failure is worth reporting.
 	problem *diag.Problem
 }
 
@@ -229,23 +229,36 @@ func (s *source) run(ctx context.Context, hub client.Reader) (*pass, error) {
 		}
 		return true
 	})
-	if p.resolve(ctx) {
-		p.desired = p.model.desired()
-		p.note(len(p.desired.postponed) > 0, p.desired.requeueAfter, nil)
-		p.apply(ctx)
-		p.writeStatus(ctx)
-	}
+	p.resolve(ctx)
+	p.desired = p.model.desired()
+	p.note(len(p.desired.postponed) > 0, p.desired.requeueAfter, nil)
+	p.apply(ctx)
+	p.writeStatus(ctx)
 	return p, errors.Join(p.errs...)
 }
 
-// resolve finds the targets of the Service ports, and reports whether it found all.
-func (p *pass) resolve(ctx context.Context) bool {
+// resolve finds the targets of the Service ports. Those that need no write go first, so that slow writes
+// delay only their own routes.
+func (p *pass) resolve(ctx context.Context) {
 	groups := map[string][]v1alpha1.TargetGroup{}
 	for _, name := range slices.Sorted(maps.Keys(p.model.hub.groups)) {
 		g := p.model.hub.groups[name]
 		groups[g.Annotations[v1alpha1.AnnotationOrigin]] = append(groups[g.Annotations[v1alpha1.AnnotationOrigin]], *g)
 	}
-	return each(ctx, p, p.model.usedPorts(), func(ctx context.Context, port *servicePort) {
+	var known, added []*servicePort
+	for _, port := range p.model.usedPorts() {
+		switch last := cmp.Or(p.ports[port.id], &servicePort{}); {
+		case time.Now().Before(last.retryAt) && last.service.ResourceVersion == port.service.ResourceVersion:
+			*port = *last
+			p.note(false, time.Until(last.retryAt), nil)
+		case last.resolved && last.retryAt.IsZero():
+			known = append(known, port)
+		default:
+			added = append(added, port)
+		}
+	}
+	p.ports = p.model.ports
+	each(ctx, p, append(known, added...), func(ctx context.Context, port *servicePort) {
 		s, origin := port.service, routing.OriginOf(originService, keyOf(port.service))
 		var err error
 		port.Targets, err = p.resolver.Resolve(ctx, routing.Request{
@@ -253,8 +266,11 @@ func (p *pass) resolve(ctx context.Context) bool {
 			// Routes of several namespaces share a companion, so its owner is the Service.
 			Suffix: "gateway", Owner: metav1.OwnerReference{APIVersion: "v1", Kind: kindService, Name: s.Name, UID: s.UID},
 		})
+		if port.resolved = err == nil; port.Companion != "" && port.RequeueAfter > 0 {
+			port.retryAt = time.Now().Add(port.RequeueAfter)
+		}
 		p.note(false, port.RequeueAfter, err)
-	}) && len(p.errs) == 0
+	})
 }
 
 // usedPorts returns the Service ports of the routes that are attached to a listener.
@@ -281,12 +297,6 @@ func (p *pass) apply(ctx context.Context) {
 	for _, port := range m.ports {
 		dependencies = append(dependencies, port.Changes...)
 	}
-	if !each(ctx, p, dependencies, func(ctx context.Context, c syncer.Change) {
-		res, err := p.writer.Apply(ctx, syncer.Objects{Dependencies: []syncer.Change{c}})
-		p.note(res.Changed, res.RequeueAfter, err)
-	}) {
-		return
-	}
 	changes := p.retire()
 	for name, l := range d.loadBalancers {
 		switch current := m.hub.loadBalancers[name]; {
@@ -303,17 +313,18 @@ func (p *pass) apply(ctx context.Context) {
 	}
 	previous := p.failures
 	p.failures = map[objectID]failure{}
-	for _, c := range changes {
+	for _, c := range slices.Concat(dependencies, changes) {
 		if id := idOf(cmp.Or(c.Desired, c.Current)); previous[id].desired != nil {
 			p.failures[id] = previous[id]
 		}
 	}
-	if each(ctx, p, changes, func(ctx context.Context, c syncer.Change) { p.write(ctx, c, previous) }) {
+	write := func(ctx context.Context, c syncer.Change) { p.write(ctx, c, previous) }
+	if each(ctx, p, dependencies, write) && each(ctx, p, changes, write) {
 		p.collect(ctx)
 	}
 }
 
-// write applies a change to a LoadBalancer or Route, and remembers a failure.
+// write applies a change, and remembers a failure.
 func (p *pass) write(ctx context.Context, c syncer.Change, previous map[objectID]failure) {
 	object := cmp.Or(c.Desired, c.Current)
 	last, failed := previous[idOf(object)]
@@ -323,20 +334,7 @@ func (p *pass) write(ctx context.Context, c syncer.Change, previous map[objectID
 	}
 	set := syncer.Objects{Primary: &c}
 	if r, _ := c.Desired.(*v1alpha1.Route); r != nil && p.model.hub.routes[r.Name] != nil {
-		// If the hub rejects an update, the previous version must not go on using a revoked reference.
-		refusing := &v1alpha1.Route{ObjectMeta: r.ObjectMeta, Spec: *p.model.hub.routes[r.Name].Spec.DeepCopy()}
-		refusing.Spec.Backends = nil
-		for i, l := range refusing.Spec.Listeners {
-			if !slices.Contains(r.Spec.Listeners, l) {
-				refusing.Spec.Listeners[i] = v1alpha1.RouteListener{ListenerReference: l.ListenerReference}
-			}
-		}
-		for _, b := range p.model.hub.routes[r.Name].Spec.Backends {
-			if slices.ContainsFunc(r.Spec.Backends, func(next v1alpha1.RouteBackend) bool { return next.Name == b.Name }) {
-				refusing.Spec.Backends = append(refusing.Spec.Backends, b)
-			}
-		}
-		set.Closed = &syncer.Change{Desired: refusing, Current: c.Current}
+		set.Closed = &syncer.Change{Desired: fallback(p.model.hub.routes[r.Name], r), Current: c.Current}
 	}
 	res, err := p.writer.Apply(ctx, set)
 	p.note(res.Changed, res.RequeueAfter, nil)

@@ -131,14 +131,14 @@ func (p *pass) routeProblem(name string) (problem, warning *diag.Problem) {
 	return p.hubProblem(p.desired.routes[name], current, ptr.Deref(current, v1alpha1.Route{}).Status.Conditions, clusterv1.ConditionProgrammed)
 }
 
-func (p *pass) loadBalancerProblem(g *gateway) *diag.Problem {
+func (p *pass) loadBalancerProblem(g *gateway) (problem, warning *diag.Problem) {
 	current := p.model.hub.loadBalancers[g.hubName()]
 	list := ptr.Deref(current, clusterv1.LoadBalancer{}).Status.Conditions
-	problem, _ := p.hubProblem(p.desired.loadBalancers[g.hubName()], current, list, clusterv1.ConditionReady)
+	problem, warning = p.hubProblem(p.desired.loadBalancers[g.hubName()], current, list, clusterv1.ConditionReady)
 	if problem == nil {
 		problem, _ = p.hubProblem(p.desired.loadBalancers[g.hubName()], current, list, clusterv1.ConditionProgrammed)
 	}
-	return problem
+	return problem, warning
 }
 
 // listenerProblem returns why a listener does not serve traffic.
@@ -155,7 +155,10 @@ func (p *pass) listenerProblem(l *listener) *diag.Problem {
 			return problemf(gwv1.ListenerReasonPortUnavailable, "%s", s.Message)
 		}
 	}
-	problem := p.loadBalancerProblem(g)
+	problem, _ := p.loadBalancerProblem(g)
+	if c := p.model.certificates[l.declared.Certificate]; problem == nil && c != nil {
+		problem = p.failures[idOf(c)].problem
+	}
 	if problem == nil && !l.layer4() {
 		problem, _ = p.routeProblem(l.parent.hubName())
 	}
@@ -222,7 +225,7 @@ func (p *pass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
 		}
 	}
 	if g.rejected == nil {
-		switch problem := p.loadBalancerProblem(g); {
+		switch problem, _ := p.loadBalancerProblem(g); {
 		case problem == nil:
 		case problem.Reason == pending:
 			// Keep the addresses while the hub is restored, so that DNS records stay.
@@ -295,6 +298,8 @@ func (p *pass) attachmentProblem(r *route, to routeParent) (problem, warning *di
 	}
 	if problem == nil && len(b.hosts) > 0 {
 		problem, warning = p.routeProblem(b.hubName())
+	} else if problem == nil {
+		_, warning = p.loadBalancerProblem(b.gateway)
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
 		if found := b.backends[name].port.Problems; len(found) > 0 {

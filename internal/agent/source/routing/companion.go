@@ -30,12 +30,16 @@ const (
 // companionFor returns the NodePort Service for one port of s. Node ports are scarce, so all
 // users of the port with the same suffix share it.
 func companionFor(s *v1.Service, port v1.ServicePort, suffix string) *v1.Service {
+	policy := v1.IPFamilyPolicySingleStack
+	if len(s.Spec.IPFamilies) > 1 { // A headless Service can have both families in a single-stack cluster.
+		policy = v1.IPFamilyPolicyPreferDualStack
+	}
 	return &v1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: Hashed(s.Name+"-"+suffix, port.Port, port.Protocol), Labels: map[string]string{LabelBackend: s.Name}},
 		Spec: v1.ServiceSpec{
 			Type: v1.ServiceTypeNodePort, Selector: s.Spec.Selector, PublishNotReadyAddresses: s.Spec.PublishNotReadyAddresses,
-			IPFamilies: s.Spec.IPFamilies[:min(1, len(s.Spec.IPFamilies))],
-			Ports:      []v1.ServicePort{{Name: port.Name, Protocol: port.Protocol, Port: port.Port, TargetPort: port.TargetPort}},
+			IPFamilies: s.Spec.IPFamilies[:min(1, len(s.Spec.IPFamilies))], IPFamilyPolicy: &policy,
+			Ports: []v1.ServicePort{{Name: port.Name, Protocol: port.Protocol, Port: port.Port, TargetPort: port.TargetPort}},
 		},
 	}
 }

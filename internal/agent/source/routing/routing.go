@@ -4,7 +4,6 @@ package routing
 
 import (
 	"cmp"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/lb"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
@@ -57,7 +57,7 @@ func RequestedClass(annotations map[string]string, tenant *v1alpha1.Tenant) (cla
 	case "extern":
 		return exposure.Extern, ""
 	}
-	// A misspelled value must not expose the Ingress.
+	// A misspelled value must not select a public address.
 	return cmp.Or(exposure.Intern, tenant.Spec.InternalClass), annotationExpose
 }
 
@@ -74,7 +74,7 @@ func CopySecret(name, origin string, secret *v1.Secret, current *v1alpha1.RouteC
 	}
 	// Parsing an RSA key is too slow to repeat in every reconcile.
 	if current == nil || current.Spec != spec {
-		if _, err := tls.X509KeyPair([]byte(spec.Certificate), []byte(spec.PrivateKey)); err != nil {
+		if _, err := lb.ParseCertificate([]byte(spec.Certificate), []byte(spec.PrivateKey)); err != nil {
 			return nil, fmt.Errorf("is invalid (%w); put a PEM certificate in tls.crt and its key in tls.key", err)
 		}
 	}

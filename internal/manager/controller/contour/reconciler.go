@@ -250,7 +250,7 @@ func (r *Reconciler) syncSecrets(ctx context.Context, in *inputs) error {
 				continue
 			}
 			if s.resourceVersion != c.ResourceVersion {
-				if _, err := layer7.ParseCertificate([]byte(c.Spec.Certificate), []byte(c.Spec.PrivateKey)); err != nil {
+				if _, err := lb.ParseCertificate([]byte(c.Spec.Certificate), []byte(c.Spec.PrivateKey)); err != nil {
 					s.resourceVersion = c.ResourceVersion
 				} else if err := r.apply(ctx, secretFor(c)); err != nil {
 					errs = append(errs, err)

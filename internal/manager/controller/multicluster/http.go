@@ -154,7 +154,8 @@ func (m *member) selectHost(r *v1alpha1.Route) (*v1alpha1.VirtualHost, string) {
 // Without that Route, the member's rules would let those requests pass.
 func (m *member) checkOtherRoutes(route *v1alpha1.Route, hostname string, own []v1alpha1.RouteRule) *diag.Problem {
 	restricts := func(r v1alpha1.RouteRule) bool {
-		return r.Backend == "" && len(r.Split) == 0 && r.Redirect == nil ||
+		forwards := r.Backend != "" || slices.ContainsFunc(r.Split, func(s v1alpha1.WeightedBackend) bool { return s.Backend != "" })
+		return !forwards && r.Redirect == nil ||
 			slices.ContainsFunc(own, func(o v1alpha1.RouteRule) bool { return policy.NarrowsSources(o.SourceRanges, r.SourceRanges) })
 	}
 	for _, other := range m.from.routes {

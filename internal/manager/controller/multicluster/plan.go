@@ -133,10 +133,14 @@ func planLoadBalancer(in inputs, members []*member) *clusterv1.LoadBalancer {
 		out.Spec.IPFamilyPolicy = clusterv1.RequireDualStack
 	}
 	// The manager fills in the addresses that it allocated.
-	if current := named(in.system.balancers, out.Name); current != nil && len(s.Addresses) == 0 {
-		out.Spec.Addresses = slices.DeleteFunc(slices.Clone(current.Spec.Addresses), func(a string) bool {
-			return len(s.IPFamilies) > 0 && !slices.ContainsFunc(s.IPFamilies, func(f clusterv1.IPFamily) bool { return translate.MatchesFamily(a, f) })
+	if current := named(in.system.balancers, out.Name); current != nil {
+		pinned := slices.DeleteFunc(slices.Clone(current.Spec.Addresses), func(a string) bool {
+			return !slices.Contains(s.Addresses, a) && len(s.IPFamilies)+len(s.Addresses) > 0 &&
+				!slices.ContainsFunc(s.IPFamilies, func(f clusterv1.IPFamily) bool { return translate.MatchesFamily(a, f) })
 		})
+		if !slices.ContainsFunc(s.Addresses, func(a string) bool { return !slices.Contains(pinned, a) }) {
+			out.Spec.Addresses = pinned
+		}
 	}
 	for _, p := range s.Ports {
 		out.Spec.Ports = append(out.Spec.Ports, clusterv1.Port{Protocol: p.Protocol, Port: p.Port})

@@ -1,4 +1,4 @@
-package layer7
+package lb
 
 import (
 	"crypto/ecdsa"
