@@ -40,8 +40,11 @@ func newHookCommand() *cobra.Command {
 	add("uninstall-hub", "Fail if load balancers are in use; otherwise, delete all Tenants, classes, pools and proxies", func(ctx context.Context, h *install.Hub) error {
 		return h.PrepareUninstall(ctx)
 	})
-	add("uninstall-agent", "Fail if the agent serves Services, Ingresses or Gateways in this cluster", func(ctx context.Context, h *install.Hub) error {
-		return h.CheckAgentUnused(ctx)
+	add("uninstall-agent", "Fail if the agent serves Services, Ingresses or Gateways in this cluster; otherwise, delete its companion Services", func(ctx context.Context, h *install.Hub) error {
+		if err := h.CheckAgentUnused(ctx); err != nil {
+			return err
+		}
+		return h.RemoveCompanions(ctx)
 	})
 	return c
 }

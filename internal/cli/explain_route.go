@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -76,6 +77,11 @@ func ExplainHostname(o *Objects, hostname string) Explanation {
 		hosts := hostsNamed(r, hostname)
 		if len(hosts) == 0 && !exact[o.parentOf(r)] {
 			hosts = hostsNamed(r, "*."+domain)
+		}
+		for _, pattern := range lb.HostPatterns(hostname) { // The wildcards of Gateways cover several labels.
+			if len(hosts) == 0 && !exact[o.parentOf(r)] {
+				hosts = slices.DeleteFunc(hostsNamed(r, pattern), func(h v1alpha1.VirtualHost) bool { return h.Listener == nil })
+			}
 		}
 		if len(hosts) == 0 {
 			continue

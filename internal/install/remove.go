@@ -11,6 +11,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/credential"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	appsv1 "k8s.io/api/apps/v1"
@@ -33,9 +34,9 @@ const maxListed = 50
 type InUseError []string
 
 func (e InUseError) Error() string {
-	names := slices.Sorted(slices.Values(e))
+	names := slices.Compact(slices.Sorted(slices.Values(e)))
 	if len(names) > maxListed {
-		names = append(names[:maxListed], fmt.Sprintf("and %d more", len(e)-maxListed))
+		names = append(names[:maxListed], fmt.Sprintf("and %d more", len(names)-maxListed))
 	}
 	// Helm prints a hook's output as one quoted line.
 	return "nothing was removed, because load balancers are in use; first delete " + strings.Join(names, ", ")
@@ -76,6 +77,11 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) error {
 				origin, object, _ := strings.Cut(o.GetAnnotations()[v1alpha1.AnnotationOrigin], "/")
 				if slices.Contains([]string{"Service", "Ingress", "Gateway", "ListenerSet", "HTTPRoute", "GRPCRoute", "TLSRoute"}, origin) {
 					name = fmt.Sprintf("%s %s in tenant %s", origin, object, cmp.Or(tenants[o.GetNamespace()], o.GetNamespace()))
+				}
+				if owner := o.GetLabels()[v1alpha1.LabelMultiClusterService]; owner != "" {
+					name = "MultiClusterService " + owner
+				} else if o.GetAnnotations()[v1alpha1.AnnotationRetainUntil] != "" {
+					name = fmt.Sprintf("%s %s/%s in the hub (kept for the missing %s %s)", kind, o.GetNamespace(), o.GetName(), origin, object)
 				}
 				// The agent deletes the LoadBalancer of Ingresses after the last Ingress.
 				if o.GetDeletionTimestamp() != nil || origin == "Ingresses" {
@@ -126,6 +132,17 @@ func (c *Cluster) CheckAgentUnused(ctx context.Context) error {
 		return err
 	}
 	return used.orNil()
+}
+
+// RemoveCompanions deletes the NodePort Services that the agent created for backends. The agent itself
+// keeps them for a while after their last use.
+func (c *Cluster) RemoveCompanions(ctx context.Context) error {
+	return c.each(ctx, &corev1.ServiceList{}, "", func(o client.Object) error {
+		if o.GetLabels()[routing.LabelBackend] == "" || len(o.GetOwnerReferences()) == 0 {
+			return nil
+		}
+		return client.IgnoreNotFound(c.Delete(ctx, o))
+	})
 }
 
 // remove deletes an object and waits until it is gone.
@@ -200,6 +217,9 @@ func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
 		return metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: name}
 	}
 	if err := h.remove(ctx, cluster, &appsv1.Deployment{ObjectMeta: named(agentName)}, client.PropagationPolicy(metav1.DeletePropagationForeground)); err != nil {
+		return err
+	}
+	if err := cluster.RemoveCompanions(ctx); err != nil {
 		return err
 	}
 	tenant, tenantErr := rbac.Tenant()

@@ -169,7 +169,7 @@ func (c *compiler) unsupported(tenant lb.TenantID, r *lb.Route, missing Features
 	}
 	return lb.Problem{
 		Object: lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(tenant), Name: r.Name}, Reason: "NotSupported",
-		Message: fmt.Sprintf("requests are refused because the %s data plane does not support %s; remove these settings, or ask the hub administrator for a class that uses Envoy", c.dialect, strings.Join(names, ", ")),
+		Message: fmt.Sprintf("requests are refused because the %s data plane does not support %s; do without them, or ask the hub administrator for a class that uses Envoy (Helm value ingress.enabled)", c.dialect, strings.Join(names, ", ")),
 	}
 }
 

@@ -82,6 +82,8 @@ func (m *member) rules(in inputs, ours *clusterv1.LoadBalancer) (*v1alpha1.Route
 	switch {
 	case host == nil || len(host.Rules) == 0:
 		problem = m.mismatch("has no rules for the host %q; add them, or change the member's hostname", hostname)
+	case len(route.Spec.Backends) == 0:
+		problem = m.mismatch("has no valid backend; see that object's status and events")
 	case len(host.Passthrough) > 0:
 		problem = m.mismatch("uses TLS passthrough, which cannot be combined; use spec.layer4 with its Service")
 	case slices.ContainsFunc(route.Spec.Backends, func(b v1alpha1.RouteBackend) bool { return b.TLS != nil && b.TLS.ClientCertificate != "" }):
@@ -186,12 +188,14 @@ func (m *member) addRules(to, from *v1alpha1.Route, rules []v1alpha1.RouteRule) 
 		}
 		for _, s := range shares {
 			at := slices.IndexFunc(from.Spec.Backends, func(b v1alpha1.RouteBackend) bool { return b.Name == s.Backend })
-			if at < 0 {
+			if at < 0 && len(shares) > 1 { // The other backends, such as a canary, must not take over its share.
+				return m.mismatch("has a rule with a missing or invalid backend; see that object's status")
+			} else if at < 0 {
 				continue
 			}
 			// A member with weight 0 keeps its backends, so that their health is known when it gets traffic.
 			b := from.Spec.Backends[at]
-			b.Name, b.Selector = m.Tenant+"-"+digest(m.MemberReference, b.Name), m.copyGroups(labels.SelectorFromSet(b.Selector), true, nil)
+			b.Name, b.Selector = m.Tenant+"-"+digest(m.MemberReference, b.Name), m.copyGroups(labels.SelectorFromSet(b.Selector), b.Port, true, nil)
 			if !slices.ContainsFunc(backends, func(o v1alpha1.RouteBackend) bool { return o.Name == b.Name }) {
 				backends = append(backends, b)
 			}

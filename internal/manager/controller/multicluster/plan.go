@@ -187,7 +187,7 @@ func (m *member) addService(to *clusterv1.LoadBalancer) *diag.Problem {
 	}
 	for i, p := range ports {
 		to.Spec.Ports[i].Backends = append(to.Spec.Ports[i].Backends, clusterv1.PortBackend{
-			Selector: m.copyGroups(selector, p.Protocol == clusterv1.ProtocolTCP, l.Spec.HealthCheck),
+			Selector: m.copyGroups(selector, 0, p.Protocol == clusterv1.ProtocolTCP, l.Spec.HealthCheck),
 			Port:     cmp.Or(p.TargetPort, p.Port), Weight: m.weight(), Priority: m.priority(),
 		})
 	}
@@ -195,9 +195,10 @@ func (m *member) addService(to *clusterv1.LoadBalancer) *diag.Problem {
 }
 
 // copyGroups adds copies of the selected TargetGroups to m.groups, and returns their selector. own is
-// the health check of the member's LoadBalancer, or nil.
-func (m *member) copyGroups(selector labels.Selector, tcp bool, own *clusterv1.HealthCheck) map[string]string {
-	set := digest(m.service.Name, m.MemberReference, selector, tcp)
+// the health check of the member's LoadBalancer, or nil. Each port has its own copies, because a
+// TargetGroup reports only one health status for a target. The ports of a Service all use 0.
+func (m *member) copyGroups(selector labels.Selector, port int32, tcp bool, own *clusterv1.HealthCheck) map[string]string {
+	set := digest(m.service.Name, m.MemberReference, selector, port, tcp)
 	for _, g := range m.from.groups {
 		name := "multicluster-" + digest(set, g.Name)
 		if !selector.Matches(labels.Set(g.Labels)) || named(m.groups, name) != nil {

@@ -82,6 +82,10 @@ func TestPlanExcludesMembersThatMustGetNoTraffic(t *testing.T) {
 		}, v1alpha1.ReasonMemberMismatch},
 		{"another route has source ranges", ingress, otherRoute(`{backend: a, sourceRanges: [192.0.2.0/24]}`), v1alpha1.ReasonMemberRestricted},
 		{"another route refuses requests", ingress, otherRoute(`{}`), v1alpha1.ReasonMemberRestricted},
+		{"another HTTPRoute refuses requests", ingress, otherRoute(`{split: [{weight: 1}]}`), v1alpha1.ReasonMemberRestricted},
+		{"invalid share", v1alpha1.MemberHTTPRoute, func(b *namespace) {
+			b.routes[0].Spec.VirtualHosts[0].Rules[0] = *parse[v1alpha1.RouteRule](t, `{split: [{weight: 9}, {backend: new, weight: 1}]}`)
+		}, v1alpha1.ReasonMemberMismatch},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			in := newInputs(t, tc.kind)
