@@ -62,7 +62,7 @@ func newRESTMapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 		addMapping(m, kind, resource, meta.RESTScopeRoot)
 	}
 	for _, k := range gateway.Kinds() {
-		addMapping(m, gatewayv1.SchemeGroupVersion.WithKind(k.Name), k.Resource, k.Scope)
+		addMapping(m, schema.GroupVersionKind{Group: gatewayv1.GroupName, Version: gatewayv1.GroupVersion.Version, Kind: k.Name}, k.Resource, k.Scope)
 	}
 	return m, nil
 }

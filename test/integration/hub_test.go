@@ -110,6 +110,7 @@ func TestScenarios(t *testing.T) {
 		"dual-stack":         testDualStack,
 		"sharing":            testAddressSharing,
 		"route":              testRouteStatus,
+		"multi-cluster":      testMultiClusterAddresses,
 	}
 	for name, scenario := range scenarios {
 		t.Run(name, func(t *testing.T) {
