@@ -62,8 +62,9 @@ func TestLayer2Failover(t *testing.T) {
 	if problem := report.CheckFailures(); problem != "" {
 		t.Error(problem)
 	}
-	if out, err := hub.fairlead("drain proxy " + standby.Name() + " --timeout 1m"); err != nil {
-		t.Errorf("%v\n%s", err, out)
+	// Conntrack keeps a half-open or half-closed connection for up to two minutes, and the drain counts it.
+	if out, err := hub.fairlead("drain proxy " + standby.Name() + " --timeout 150s"); err != nil {
+		t.Errorf("%v\n%s\n%s", err, out, hub.on(standby, "grep dport=20001 /proc/net/nf_conntrack | grep -v TIME_WAIT || true"))
 	}
 	hub.on(client, "fairlead drain proxy "+standby.Name()+" --undo --kubeconfig "+hub.Kubeconfig)
 	hub.eventually("both proxies announce", func() error {
