@@ -132,9 +132,27 @@ func (s *fixture) addKubeProxyEnvironment(n *network) []*testkit.Process {
 		all = append(all, startKubeProxy(s.t, s.ControlPlane, testkit.KubeProxy{
 			Node: fmt.Sprintf("node-%d", i+1), Host: m.host, ClusterCIDRs: podCIDRs, MinSyncPeriod: 10 * time.Millisecond,
 		}))
+		s.repeatZone(all[i], i)
 	}
 	s.environments = append(s.environments, &environment{name: "kube-proxy", client: c})
 	return all
+}
+
+// repeatZone makes the kube-proxy of a node notice its zone. kube-proxy 1.37 can handle its Node's
+// first event before it registers the handler for zones, and then ignores the label until it changes.
+func (s *fixture) repeatZone(kubeProxy *testkit.Process, index int) {
+	s.t.Helper()
+	poll.Eventually(s.t, waitTimeout, "kube-proxy to watch its Node", func(context.Context) error {
+		if !strings.Contains(kubeProxy.LogTail(), `controller="node config"`) {
+			return errors.New("its log does not mention the Node controller")
+		}
+		return nil
+	})
+	for _, zone := range []string{"other", zones[index]} {
+		kubetest.Update(s.t, s.API, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("node-%d", index+1)}}, func(n *corev1.Node) {
+			n.Labels[corev1.LabelTopologyZone] = zone
+		})
+	}
 }
 
 func startKubeProxy(t testing.TB, c *testkit.ControlPlane, k testkit.KubeProxy) *testkit.Process {
