@@ -230,6 +230,7 @@ func (k *Allocator) write(ctx context.Context, name string) (bool, error) {
 	if !known || !pending {
 		return false, nil
 	}
+	defer k.trackDeletions(name)()
 	var written *v1alpha1.Address
 	var err error
 	switch {
@@ -257,6 +258,10 @@ func (k *Allocator) write(ctx context.Context, name string) (bool, error) {
 	case err == nil:
 		written.ManagedFields = nil
 		k.mu.Lock()
+		if slices.Contains(k.inFlight[name], written.UID) {
+			k.mu.Unlock()
+			return false, k.refresh(ctx, name)
+		}
 		k.observe(written)
 		if r := k.objects[name]; r != nil && r.object.ResourceVersion == written.ResourceVersion {
 			k.syncEntry(r.object) // Clear the pending write here, because observe ignores an update that left the resource version unchanged.
@@ -310,11 +315,16 @@ func (k *Allocator) confirm(ctx context.Context, name string, ref ipam.Ref) erro
 
 // refresh replaces the in-memory state of an Address with the API server's.
 func (k *Allocator) refresh(ctx context.Context, name string) error {
+	defer k.trackDeletions(name)()
 	a, err := k.get(ctx, name)
 	if client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("reading address %s: %w", name, err)
 	}
 	k.mu.Lock()
+	if err == nil && slices.Contains(k.inFlight[name], a.UID) {
+		k.mu.Unlock()
+		return k.refresh(ctx, name)
+	}
 	if err != nil {
 		k.removeObject(name)
 	} else {

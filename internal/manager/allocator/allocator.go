@@ -59,6 +59,7 @@ type Allocator struct {
 	objects         map[string]*record
 	transient       map[string]*record      // Addresses that are being released or whose LoadBalancer is missing
 	tombstones      map[types.UID]struct{}  // deleted objects whose late watch events must be ignored
+	inFlight        map[string][]types.UID  // Addresses with a running request, and the objects deleted meanwhile
 	unwritten       map[string]refSet       // Addresses with changes that are not yet written to the API server
 	adopted         map[string][]ipam.Claim // what proxies report serving, used to recreate lost Addresses
 	conflicts       map[string]ClaimConflict
@@ -111,7 +112,7 @@ type waiter struct {
 // New returns an Allocator without pools or addresses.
 func New(o Options) *Allocator {
 	return &Allocator{
-		Options: o, allocations: ipam.New(), objects: map[string]*record{}, transient: map[string]*record{}, tombstones: map[types.UID]struct{}{}, unwritten: map[string]refSet{},
+		Options: o, allocations: ipam.New(), objects: map[string]*record{}, transient: map[string]*record{}, tombstones: map[types.UID]struct{}{}, inFlight: map[string][]types.UID{}, unwritten: map[string]refSet{},
 		waiters: map[ipam.Ref]waiter{}, partial: map[ipam.Ref]waiter{}, changedPools: map[string]struct{}{}, changedNS: map[string]struct{}{},
 		adopted: map[string][]ipam.Claim{}, conflicts: map[string]ClaimConflict{}, denied: map[ipam.Ref][]netip.Addr{}, published: map[netip.Addr]bool{},
 	}

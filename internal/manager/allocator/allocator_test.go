@@ -16,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/ipam"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 func newAllocator(t testing.TB, s *store, enqueue func(ipam.Ref), ranges ...string) *Allocator {
@@ -280,6 +281,36 @@ func TestLateEventsForDeletedAddressAreIgnored(t *testing.T) {
 	k.Forget(late) // This delete event is for the previous object with the same name.
 	if _, ok := k.Get("192.0.2.0"); !ok {
 		t.Error("a late delete event removed the recreated Address")
+	}
+}
+
+// slowCreate calls before once between a successful create and its response.
+type slowCreate struct {
+	*store
+	before func(*v1alpha1.Address)
+}
+
+func (s *slowCreate) Create(ctx context.Context, o client.Object, options ...client.CreateOption) error {
+	err := s.store.Create(ctx, o, options...)
+	if before := s.before; err == nil && before != nil {
+		s.before = nil
+		before(o.(*v1alpha1.Address).DeepCopy())
+	}
+	return err
+}
+
+func TestLateResponseForDeletedAddressIsIgnored(t *testing.T) {
+	s := newStore(1, 0)
+	k, other := newAllocator(t, s, ignore, "192.0.2.0/32"), newAllocator(t, s, ignore, "192.0.2.0/32")
+	k.Client = &slowCreate{s, func(a *v1alpha1.Address) {
+		k.Observe(a)
+		if err := other.Free(t.Context(), a); err != nil {
+			t.Error(err)
+		}
+		k.Forget(a)
+	}}
+	if g, err := k.Allocate(t.Context(), newRequest(1)); err != nil || len(g.Entries) != 1 || len(s.objects) != 1 {
+		t.Errorf("got %+v and error %v with %d stored Addresses, want one", g, err, len(s.objects))
 	}
 }
 

@@ -83,10 +83,26 @@ func (k *Allocator) syncEntry(a *v1alpha1.Address) {
 func (k *Allocator) Forget(a *v1alpha1.Address) {
 	k.mu.Lock()
 	delete(k.tombstones, a.UID)
+	if deleted, ok := k.inFlight[a.Name]; ok {
+		k.inFlight[a.Name] = append(deleted, a.UID)
+	}
 	if r := k.objects[a.Name]; r != nil && r.object.UID == a.UID {
 		k.removeObject(a.Name)
 	}
 	k.unlockAndNotify()
+}
+
+// trackDeletions records the deletions of an Address until stop is called, because a response can
+// arrive after the watch has reported that its object is gone. The caller must hold the stripe.
+func (k *Allocator) trackDeletions(name string) (stop func()) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.inFlight[name] = nil
+	return func() {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		delete(k.inFlight, name)
+	}
 }
 
 // removeObject forgets a deleted Address and enqueues the LoadBalancers that used it.
