@@ -62,8 +62,7 @@ func TestLayer2Failover(t *testing.T) {
 	if problem := report.CheckFailures(); problem != "" {
 		t.Error(problem)
 	}
-	// Conntrack keeps a half-open or half-closed connection for up to two minutes, and the drain counts it.
-	if out, err := hub.fairlead("drain proxy " + standby.Name() + " --timeout 150s"); err != nil {
+	if out, err := hub.fairlead("drain proxy " + standby.Name() + " --timeout 1m"); err != nil {
 		t.Errorf("%v\n%s\n%s", err, out, hub.on(standby, "grep dport=20001 /proc/net/nf_conntrack | grep -v TIME_WAIT || true"))
 	}
 	hub.on(client, "fairlead drain proxy "+standby.Name()+" --undo --kubeconfig "+hub.Kubeconfig)
