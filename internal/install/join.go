@@ -242,6 +242,9 @@ func (c *Cluster) describePods(ctx context.Context, d *appsv1.Deployment) string
 	return "its Pods are starting"
 }
 
+// lostElection is what client-go logs if another replica creates the leader election Lease first.
+const lostElection = "Error initially creating lease lock"
+
 // lastError returns the last error in a Pod's log, or "".
 func (c *Cluster) lastError(ctx context.Context, p *corev1.Pod) (problem string) {
 	core, err := corev1client.NewForConfig(c.Config)
@@ -250,8 +253,8 @@ func (c *Cluster) lastError(ctx context.Context, p *corev1.Pod) (problem string)
 	}
 	log, _ := core.Pods(p.Namespace).GetLogs(p.Name, &corev1.PodLogOptions{SinceSeconds: new(int64(30))}).DoRaw(ctx)
 	for line := range strings.Lines(string(log)) {
-		var entry struct{ Level, Err string }
-		if json.Unmarshal([]byte(line), &entry) == nil && entry.Level == "ERROR" {
+		var entry struct{ Level, Msg, Err string }
+		if json.Unmarshal([]byte(line), &entry) == nil && entry.Level == "ERROR" && entry.Msg != lostElection {
 			problem = entry.Err
 		}
 	}
