@@ -2,6 +2,7 @@ package multicluster
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -116,10 +117,20 @@ func TestPlanDividesAMembersWeightAmongItsBackends(t *testing.T) {
 	in.tenants["b"].routes[0].Spec.VirtualHosts[0].Rules[0] = *parse[v1alpha1.RouteRule](t, `{split: [{backend: old, weight: 30}, {backend: new, weight: 10}]}`)
 	var got []string
 	for _, s := range newPlan(in).route.Spec.VirtualHosts[0].Rules[0].Split {
-		tenant, _, _ := strings.Cut(s.Backend, "-")
-		got = append(got, fmt.Sprintf("%s %d %d", tenant, s.Weight, s.Priority))
+		name, _, _ := strings.Cut(s.Backend, "-")
+		got = append(got, fmt.Sprintf("%s %d %d", name, s.Weight, s.Priority))
 	}
-	if want := []string{"a 1000 1", "b 1500 5", "b 500 5"}; !slices.Equal(got, want) {
-		t.Errorf("got the tenants, weights and priorities %q, want %q", got, want)
+	if want := []string{"a/old 1000 1", "b/old 1500 5", "b/new 500 5"}; !slices.Equal(got, want) {
+		t.Errorf("got the backends, weights and priorities %q, want %q", got, want)
+	}
+}
+
+// A TargetGroup has one health status per target, so backends that share one would hide each other's failures.
+func TestPlanGivesEachBackendItsOwnTargetGroups(t *testing.T) {
+	in := newInputs(t, v1alpha1.MemberHTTPRoute)
+	in.tenants["a"].routes[0].Spec.VirtualHosts[0].Rules[0] = *parse[v1alpha1.RouteRule](t, `{split: [{backend: old, weight: 1}, {backend: new, weight: 1}]}`)
+	p := newPlan(in)
+	if backends := p.route.Spec.Backends; len(p.members[0].groups) != 2 || maps.Equal(backends[0].Selector, backends[1].Selector) {
+		t.Errorf("got %d TargetGroups for the backends %+v, want one each", len(p.members[0].groups), backends)
 	}
 }
