@@ -59,3 +59,28 @@ func TestDescribeReportsServiceWithoutNodes(t *testing.T) {
 		})
 	}
 }
+
+func TestDescribeReportsWeightedBackendWithoutTargets(t *testing.T) {
+	present, missing := map[string]string{"app": "present"}, map[string]string{"app": "missing"}
+	for name, c := range map[string]struct {
+		backend clusterv1.PortBackend
+		want    string
+	}{
+		"with targets":    {clusterv1.PortBackend{Selector: present, Weight: 1}, ""},
+		"without targets": {clusterv1.PortBackend{Selector: missing, Weight: 1}, clusterv1.ReasonNoTargets},
+		"without traffic": {clusterv1.PortBackend{Selector: missing}, ""},
+		"with failover":   {clusterv1.PortBackend{Selector: missing, Weight: 1, Priority: 1}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			req := &Request{LoadBalancer: &clusterv1.LoadBalancer{}}
+			req.LoadBalancer.Spec.Ports = []clusterv1.Port{{Port: 80, Backends: []clusterv1.PortBackend{c.backend}}}
+			req.Groups = []v1alpha1.TargetGroup{{
+				ObjectMeta: metav1.ObjectMeta{Labels: present},
+				Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Addresses: []string{"10.0.0.1"}}}},
+			}}
+			if reason, message := degraded(req, Status{Addresses: []clusterv1.LoadBalancerAddress{{Value: "192.0.2.1", Family: clusterv1.IPv4}}}); reason != c.want {
+				t.Errorf("got %q (%s), want %q", reason, message, c.want)
+			}
+		})
+	}
+}
