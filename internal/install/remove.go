@@ -264,6 +264,9 @@ func (h *Hub) PrepareUninstall(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := h.RemoveCompanions(ctx); err != nil { // The hub can run an agent too.
+		return err
+	}
 	// A proxy cleans up its node when its DaemonSet is deleted. It needs its permissions until then.
 	proxies := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyPodNamespace, Name: "fairlead-proxy"}}
 	if err := h.remove(ctx, h.Cluster, proxies, client.PropagationPolicy(metav1.DeletePropagationForeground)); err != nil {

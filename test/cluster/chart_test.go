@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
@@ -126,12 +127,19 @@ func TestQuickStart(t *testing.T) {
 	if hub.checkHostIsClean() == nil {
 		t.Error("the proxy's rules are not detected")
 	}
+	// This Service stands in for a companion that the agent still keeps after its last use.
+	for _, e := range []env{hub, tenant} {
+		e.kubectl("create service nodeport fairlead-companion --tcp 80")
+		e.kubectl(`patch service fairlead-companion -p '{"metadata": {"labels": {%q: "hello"},
+			"ownerReferences": [{"apiVersion": "v1", "kind": "Service", "name": "kubernetes", "uid": %q}]}}'`,
+			routing.LabelBackend, e.kubectl("get service kubernetes -o jsonpath='{.metadata.uid}'"))
+	}
 	g.run("Uninstall")
 	if err := hub.checkHostIsClean(); err != nil {
 		t.Error(err)
 	}
 	for _, e := range []env{hub, tenant} {
-		kinds := "namespaces,crds,clusterroles,clusterrolebindings,validatingadmissionpolicies,validatingadmissionpolicybindings,flowschemas,ingressclasses"
+		kinds := "services,namespaces,crds,clusterroles,clusterrolebindings,validatingadmissionpolicies,validatingadmissionpolicybindings,flowschemas,ingressclasses"
 		if left := regexp.MustCompile(`.*(fairlead|prod-eu|x-k8s).*`).FindAllString(e.kubectl("get %s -o name", kinds), -1); len(left) > 0 {
 			t.Errorf("cluster %s still has %q", e.Name, left)
 		}

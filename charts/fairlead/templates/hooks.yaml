@@ -9,6 +9,7 @@ kind: ClusterRole
 metadata: {name: fairlead-hook, annotations: {{ $annotations }}}
 rules:
 - {apiGroups: [""], resources: [namespaces], resourceNames: [kube-system], verbs: [get]}
+- {apiGroups: [""], resources: [services], verbs: [list, delete]} # the companions of the hub's own agent
 - {apiGroups: [apiextensions.k8s.io], resources: [customresourcedefinitions], verbs: [get, create, patch]}
 - {apiGroups: [fairlead.dev], resources: ["*"], verbs: [get, list, delete]}
 - {apiGroups: [cluster.x-k8s.io], resources: [loadbalancers, clusterendpoints], verbs: [list]}
