@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"net/netip"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -247,7 +248,9 @@ func (c *cluster) runScenario(s scenario) trafficStats {
 	c.t.Logf("%s: %s", c.namespace, v)
 	switch {
 	case c.targetMode == withHooks && v.unexpectedFailures() > 0:
-		c.t.Errorf("%d requests were lost", v.unexpectedFailures())
+		// The counters show whether the nftables proxy or a target refused the connections.
+		counters, err := exec.CommandContext(c.t.Context(), "nft", "list", "counters").CombinedOutput()
+		c.t.Errorf("%d requests were lost; nft list counters returned %v:\n%s", v.unexpectedFailures(), err, counters)
 	case c.targetMode == withHooks && s.unplanned && l.lostTime() > withSlack(maxOutage):
 		c.t.Errorf("lost %s of traffic, which exceeds the limit", l.lostTime())
 	case c.targetMode != withHooks && s.name == scenarios[0].name && l.failed == 0:
