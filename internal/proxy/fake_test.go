@@ -155,6 +155,16 @@ func (c *fakeChecker) SetProbes(p map[lb.TenantID]map[lb.Probe]struct{}) {
 		maps.Copy(seen, entries)
 	}
 	c.probes = slices.Collect(maps.Keys(seen))
+	kept := lb.Health{} // Like the real checker, drop the results of removed probes without a signal.
+	for p := range seen {
+		if v, ok := c.statuses[p.Check][p.Address]; ok {
+			if kept[p.Check] == nil {
+				kept[p.Check] = lb.HealthStatuses{}
+			}
+			kept[p.Check][p.Address] = v
+		}
+	}
+	c.statuses = kept
 }
 
 func (c *fakeChecker) Statuses() lb.Health      { c.mu.Lock(); defer c.mu.Unlock(); return c.statuses }

@@ -20,7 +20,7 @@ import (
 //     several, a target stays unhealthy only if it failed all of them, because one closed port does
 //     not mean that a node is down.
 //   - A new target starts unhealthy if its pool has another healthy target, because a host may have
-//     an address long before it serves.
+//     an address long before it serves. So does a target that returns from a drain.
 func presumedUnhealthy(running, next *lb.Config) lb.Health {
 	if running == nil {
 		return nil
@@ -55,23 +55,26 @@ func presumedUnhealthy(running, next *lb.Config) lb.Health {
 	return out
 }
 
-// forEachNewTarget calls yield for each target that is in next but not in previous and has no
-// health check result. It does nothing unless an existing target is healthy.
+// forEachNewTarget calls yield for each target that serves in next but was absent or draining in
+// previous. Such a target was not being checked, so its entry in found may be outdated.
+// forEachNewTarget does nothing unless an existing target is healthy.
 func forEachNewTarget(previous, next *lb.Group, found lb.HealthStatuses, yield func(netip.Addr)) {
 	if previous == nil || previous == next {
 		return
 	}
 	existing := map[netip.Addr]bool{}
 	for i := range previous.Targets {
-		existing[previous.Targets[i].Address] = true
+		if m := &previous.Targets[i]; !m.Draining {
+			existing[m.Address] = true
+		}
 	}
 	stays := func(m lb.Target) bool { return !m.Draining && existing[m.Address] && found[m.Address] == lb.Healthy }
 	if !slices.ContainsFunc(next.Targets, stays) {
 		return
 	}
 	for i := range next.Targets {
-		if a := next.Targets[i].Address; !existing[a] && found[a] == lb.Unchecked {
-			yield(a)
+		if m := &next.Targets[i]; !m.Draining && !existing[m.Address] {
+			yield(m.Address)
 		}
 	}
 }

@@ -220,6 +220,35 @@ func TestNewTargetWaitsForFirstCheck(t *testing.T) {
 	})
 }
 
+// A draining or removed target is not checked, so it must pass a check again when it returns.
+func TestReturningTargetWaitsForFirstCheck(t *testing.T) {
+	target := v1alpha1.Target{Name: "second", UID: "second", Addresses: []string{"10.0.0.2"}}
+	draining := target
+	draining.State = v1alpha1.TargetDraining
+	for name, away := range map[string][]v1alpha1.Target{"drained": {node1(), draining}, "removed": {node1()}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newFixture(t, "")
+				defer w.stop()
+				l, a := proxytest.LoadBalancer("shop", "api", "192.0.2.1")
+				w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", node1(), target))
+				advance(time.Second)
+				w.checker.setAll(lb.Healthy)
+				advance(time.Second)
+				for i, targets := range [][]v1alpha1.Target{away, {node1(), target}} {
+					g := proxytest.TargetGroup("shop", targets...)
+					g.Generation = int64(i + 2)
+					w.set(g)
+					advance(time.Second)
+				}
+				if got := w.healthOf("10.0.0.2"); got != "TCP:8080 Unhealthy" {
+					t.Errorf("got %s, want Unhealthy until the first check", got)
+				}
+			})
+		})
+	}
+}
+
 func TestReadyTargetsReachTheChecker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, "")
