@@ -28,12 +28,11 @@ linters:
             - "${base-path}/cmd/kubectl-fairlead/**"
             - "${base-path}/internal/**"
             - "${base-path}/provider/**"
-            - "!${base-path}/internal/demo/**"
             - "!${base-path}/internal/dataplane/dataplanetest/**"
           deny:
             - pkg: fairlead.dev/fairlead/test
             - pkg: fairlead.dev/fairlead/examples
-            - pkg: fairlead.dev/fairlead/internal/demo
+            - pkg: fairlead.dev/fairlead/cmd/fairlead-demo/demo
             - pkg: fairlead.dev/fairlead/internal/dataplane/dataplanetest
         # Any client can import the API types.
         api:
@@ -57,7 +56,7 @@ linters:
             - "${base-path}/internal/policy/**"
             - "${base-path}/internal/translate/**"
             - "${base-path}/internal/capi/endpoint/**"
-            - "${base-path}/internal/capi/lifecycle/**"
+            - "${base-path}/internal/lifecycle/**"
           deny:
             - pkg: k8s.io/client-go
             - pkg: sigs.k8s.io/controller-runtime
@@ -66,8 +65,6 @@ linters:
         dataplane:
           files:
             - "${base-path}/internal/dataplane/**"
-            - "${base-path}/internal/health/**"
-            - "${base-path}/internal/resolve/**"
             - "${base-path}/test/framework/traffic/**"
           deny:
             - pkg: k8s.io
@@ -97,7 +94,6 @@ linters:
         manager:
           files:
             - "${base-path}/internal/manager/**"
-            - "${base-path}/internal/backend/**"
           list-mode: lax
           allow:
             - fairlead.dev/fairlead/internal/dataplane/layer7$ # Contour's hosts are merged like a proxy's.

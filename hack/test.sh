@@ -29,7 +29,7 @@ e2e() {
   part capi "build kube capi nft" test/capi
   part bootstrap "kube moto" bootstrap/test
   part aws "build kube moto helm" providers/aws/test
-  race internal/{lb,health,dataplane/builtin} test/framework/traffic
+  race internal/{lb,dataplane/health,dataplane/builtin} test/framework/traffic
 }
 
 long() {
@@ -47,7 +47,7 @@ long() {
   part schema kube test/api
   part simulation "" test/simulation
   # Not in CI: Go's race detector crashes in the synctest bubbles of resolve once in 500 runs.
-  race internal/{resolve,dataplane/nftables}
+  race internal/dataplane/{resolve,nftables}
 }
 
 # gotest MODULE ARGS... runs go test. Results are never cached, because the cache does not track

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"fairlead.dev/fairlead/internal/demo"
+	"fairlead.dev/fairlead/cmd/fairlead-demo/demo"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 )

@@ -20,7 +20,7 @@ import (
 
 // exempt lists the folders that may use the wall clock, because they only display times or support
 // tests. To exempt a single line, end it with "//wallclock:" and a reason.
-var exempt = []string{"internal/cli", "internal/demo", "internal/dataplane/dataplanetest"}
+var exempt = []string{"internal/cli", "internal/dataplane/dataplanetest"}
 
 // timestampFields are API fields that are set from another machine's clock.
 var timestampFields = []string{"RenewTime", "AcquireTime", "CreationTimestamp", "DeletionTimestamp", "LastTransitionTime"}

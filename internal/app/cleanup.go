@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"log/slog"
 
-	"fairlead.dev/fairlead/internal/announce/relay"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 )
 
 // purger is a data plane that can remove the state that it leaves on the host after the process

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/capi/management"
+	"fairlead.dev/fairlead/internal/agent/source/machine"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -31,7 +31,7 @@ func mirroredStages(l *clusterv1.LoadBalancer, hub *RemoteHub) []Stage {
 		out[0].Message += " Use --hub-kubeconfig to also inspect the hub."
 	}
 	if hub != nil {
-		out = append(out, hubStages(hub, management.Key(l))...)
+		out = append(out, hubStages(hub, machine.Key(l))...)
 	} else {
 		for _, r := range []struct{ name, kind string }{
 			{"accepted", clusterv1.ConditionAccepted}, {"address", clusterv1.ConditionAddressAllocated}, {"programmed", clusterv1.ConditionProgrammed},
@@ -67,7 +67,7 @@ func conditionStage(l *clusterv1.LoadBalancer, name, kind, okMessage, pendingMes
 func hubStages(hub *RemoteHub, of types.NamespacedName) []Stage {
 	out := []Stage{tenantStage(hub.Objects, hub.Namespace)}
 	for _, l := range hub.LoadBalancers {
-		if origin, ok := management.Origin(l); ok && origin == of && l.Namespace == hub.Namespace {
+		if origin, ok := machine.Origin(l); ok && origin == of && l.Namespace == hub.Namespace {
 			return append(out, loadBalancerStages(hub.Objects, l)...)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/management"
+	"fairlead.dev/fairlead/internal/agent/source/machine"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -33,9 +33,9 @@ func TestExplainMirroredLoadBalancer(t *testing.T) {
 		setCondition(l, clusterv1.ConditionEndpointPublished, clusterv1.ReasonPublished, "", true)
 		return l
 	}
-	key := management.Key(fresh())
+	key := machine.Key(fresh())
 	inHub := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{
-		Namespace: "mgmt", Name: management.Name(key), Generation: 7, Annotations: map[string]string{v1alpha1.AnnotationOrigin: management.OriginOf(key)},
+		Namespace: "mgmt", Name: machine.Name(key), Generation: 7, Annotations: map[string]string{v1alpha1.AnnotationOrigin: machine.OriginOf(key)},
 	}}
 	setCondition(inHub, clusterv1.ConditionAccepted, clusterv1.ReasonClassNotFound, "There is no class edge.", false)
 	for name, c := range map[string]struct {

@@ -3,7 +3,7 @@ package cli
 import (
 	"time"
 
-	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
+	rules "fairlead.dev/fairlead/internal/lifecycle"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 

@@ -39,7 +39,7 @@ const (
 )
 
 // Backend holds the capabilities and validation rules of a backend type, for use by the manager,
-// the proxy and the CLI. The code that reconciles each type is under internal/backend.
+// the proxy and the CLI. The code that reconciles each type is under internal/manager/backend.
 type Backend struct {
 	Type BackendType
 	// Delegated is true if another system assigns the addresses and forwards the traffic, so that

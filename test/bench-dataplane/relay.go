@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/announce/relay"
+	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 )
 
 const (

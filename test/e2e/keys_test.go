@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/demo"
+	"fairlead.dev/fairlead/cmd/fairlead-demo/demo"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 )

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/capi/lifecycle"
-	"fairlead.dev/fairlead/internal/capi/management"
+	"fairlead.dev/fairlead/internal/agent/source/machine"
 	"fairlead.dev/fairlead/internal/cli"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/internal/lifecycle"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -32,7 +32,7 @@ func (h *hub) cliClient() *cli.Hub {
 // diagnostic step as name=state, and the full output. If withHub is true, it also queries the hub.
 func (m *managementFixture) runExplain(withHub bool) (served bool, stages, text string) {
 	m.t.Helper()
-	testCtx, key, here := m.t.Context(), management.Key(m.lb), m.cliClient()
+	testCtx, key, here := m.t.Context(), machine.Key(m.lb), m.cliClient()
 	objects, err := here.ReadNamespace(testCtx, m.name)
 	if err == nil {
 		err = here.ReadEvents(testCtx, key, objects)

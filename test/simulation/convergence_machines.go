@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/lifecycle"
 )
 
 // unfinishedMachines returns the reason why the Machines have not converged, or "" if they have.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/lifecycle"
 	corev1 "k8s.io/api/core/v1"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"fairlead.dev/fairlead/internal/proxyproto"
+	"fairlead.dev/fairlead/internal/dataplane/proxyproto"
 )
 
 // conn is a client's TCP connection and, once dialed, the upstream connection to its target.

@@ -1,5 +1,3 @@
-// Package machine copies LoadBalancers that target Cluster API Machines from a management cluster
-// to the hub, and copies their status back. Package management computes the desired objects.
 package machine
 
 import (
@@ -13,7 +11,6 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/capi/contract"
-	"fairlead.dev/fairlead/internal/capi/management"
 	"fairlead.dev/fairlead/internal/diag"
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -85,9 +82,9 @@ func (r *adapter) Reconcile(ctx context.Context, req reconcile.Request) (reconci
 	return r.Loop.Reconcile(ctx, req)
 }
 
-func (*adapter) HubName(key syncer.Key) string { return management.Name(key) }
+func (*adapter) HubName(key syncer.Key) string { return Name(key) }
 
-func (*adapter) Origin(o metav1.Object) (syncer.Key, bool) { return management.Origin(o) }
+func (*adapter) Origin(o metav1.Object) (syncer.Key, bool) { return Origin(o) }
 
 func (*adapter) NewLists() (tenant, hub client.ObjectList) {
 	return &clusterv1.LoadBalancerList{}, &clusterv1.LoadBalancerList{}
@@ -108,23 +105,23 @@ func (r *adapter) Watches() []syncer.Watch {
 			} else if e.Type == syncer.Deleted && !contract.IsMoving(e.Object) {
 				r.deletedGroups.Add(key)
 			}
-			if of, _, ok := management.ParseLocalGroup(e.Object); ok {
+			if of, _, ok := ParseLocalGroup(e.Object); ok {
 				return []syncer.Key{of}
 			}
 			return nil
 		}),
 		syncer.WatchKind(syncer.Hub, func(_ context.Context, e syncer.WatchEvent[*clusterv1.LoadBalancer]) []syncer.Key {
-			notify(e.Owners(management.Origin))
+			notify(e.Owners(Origin))
 			return nil // syncer.Loop already enqueues the LoadBalancer
 		}),
 		syncer.WatchWritten(r.writer, func(e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
-			return notify(e.Owners(management.Origin))
+			return notify(e.Owners(Origin))
 		}),
 	}
 }
 
 func owns(key syncer.Key, o metav1.Object) bool {
-	origin, ok := management.Origin(o)
+	origin, ok := Origin(o)
 	return ok && origin == key
 }
 
@@ -134,7 +131,7 @@ func (*adapter) Observe(e syncer.WatchEvent[*clusterv1.LoadBalancer]) bool {
 
 func (*adapter) Decide(l, _ *clusterv1.LoadBalancer) syncer.Action {
 	switch {
-	case l.DeletionTimestamp == nil && management.ShouldMirror(l):
+	case l.DeletionTimestamp == nil && ShouldMirror(l):
 		return syncer.Sync
 	case !controllerutil.ContainsFinalizer(l, clusterv1.MirrorFinalizer):
 		return syncer.Skip
@@ -165,7 +162,7 @@ func (r *adapter) Prepare(ctx context.Context, l, have *clusterv1.LoadBalancer) 
 }
 
 func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, snapshot *syncer.Snapshot) (set syncer.Objects, report syncer.ReportFunc, err error) {
-	of, want := management.Key(l), management.NewDesired(l, have)
+	of, want := Key(l), NewDesired(l, have)
 	var problem *diag.Problem
 	report = func(ctx context.Context, res syncer.Result) (time.Duration, error) {
 		if res.Problem != nil {
@@ -176,7 +173,7 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 			}
 		}
 		next := l.DeepCopy()
-		next.Status = management.Status(l, have, res.InSync, fmt.Sprintf("LoadBalancer %s in namespace %s of the hub", management.Name(of), r.Namespace), problem)
+		next.Status = Status(l, have, res.InSync, fmt.Sprintf("LoadBalancer %s in namespace %s of the hub", Name(of), r.Namespace), problem)
 		return 0, r.updateStatus(ctx, l, next)
 	}
 	classChanged := have != nil && have.Spec.ClassName != l.Spec.ClassName
@@ -205,7 +202,7 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 	case classChanged: // The class is immutable, so delete and recreate the hub's LoadBalancer.
 		set.Primary, set.RequeueAfter = &syncer.Change{Current: have}, syncer.DeletionPollInterval
 	default:
-		set.Primary = &syncer.Change{Desired: syncer.LoadBalancer(management.Name(of), want.Annotations, want.Spec), Current: have, Serial: true}
+		set.Primary = &syncer.Change{Desired: syncer.LoadBalancer(Name(of), want.Annotations, want.Spec), Current: have, Serial: true}
 	}
 	return set, report, err
 }
@@ -234,8 +231,8 @@ func (*adapter) RetentionEvent(of syncer.Key, until time.Time) syncer.Event {
 
 // isServed reports whether the hub's copy of l is up to date and served by the proxies.
 func (r *adapter) isServed(l, have *clusterv1.LoadBalancer) bool {
-	want := management.NewDesired(l, have)
-	return want.Matches(have) && management.IsProgrammed(have)
+	want := NewDesired(l, have)
+	return want.Matches(have) && IsProgrammed(have)
 }
 
 func (r *adapter) updateStatus(ctx context.Context, l, next *clusterv1.LoadBalancer) error {
@@ -261,7 +258,7 @@ func (r *adapter) patchLocal(ctx context.Context, l, next *clusterv1.LoadBalance
 	}
 	r.Metrics.RecordWrite(syncer.Tenant, "loadbalancer", err)
 	if err != nil {
-		return fmt.Errorf("writing LoadBalancer %s: %w", management.Key(l), err)
+		return fmt.Errorf("writing LoadBalancer %s: %w", Key(l), err)
 	}
 	return nil
 }

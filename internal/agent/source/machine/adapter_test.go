@@ -10,7 +10,7 @@ import (
 )
 
 // Only the hub whose proxies serve a LoadBalancer can confirm that a Machine is drained.
-func TestUnverifiedReason(t *testing.T) {
+func TestHubVerification(t *testing.T) {
 	looked := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClassName: "edge"}, Status: clusterv1.LoadBalancerStatus{Conditions: []metav1.Condition{{Type: clusterv1.ConditionAccepted, Status: metav1.ConditionTrue}}}}
 	other := looked.DeepCopy()
 	other.Spec.ClassName = "service"

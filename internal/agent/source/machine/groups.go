@@ -8,7 +8,6 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/capi/machines"
-	"fairlead.dev/fairlead/internal/capi/management"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -23,7 +22,7 @@ func (r *adapter) localGroups(ctx context.Context, of types.NamespacedName) (map
 	}
 	out := map[int]*v1alpha1.TargetGroup{}
 	for i := range list.Items {
-		if owner, n, ok := management.ParseLocalGroup(&list.Items[i]); ok && owner == of {
+		if owner, n, ok := ParseLocalGroup(&list.Items[i]); ok && owner == of {
 			out[n] = &list.Items[i]
 		}
 	}
@@ -33,7 +32,7 @@ func (r *adapter) localGroups(ctx context.Context, of types.NamespacedName) (map
 // hubGroups returns the hub's copies of a LoadBalancer's TargetGroups, keyed by the index in their
 // names. It reads them from snapshot, or from the cache if snapshot is nil.
 func (r *adapter) hubGroups(ctx context.Context, of syncer.Key, snapshot *syncer.Snapshot) (map[int]*v1alpha1.TargetGroup, error) {
-	name, list := management.Name(of), &v1alpha1.TargetGroupList{}
+	name, list := Name(of), &v1alpha1.TargetGroupList{}
 	if snapshot != nil {
 		list.Items = snapshot.Groups
 	} else if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace), client.MatchingLabels{v1alpha1.LabelTargets: name}); err != nil {
@@ -41,7 +40,7 @@ func (r *adapter) hubGroups(ctx context.Context, of syncer.Key, snapshot *syncer
 	}
 	groups := map[int]*v1alpha1.TargetGroup{}
 	for i := range list.Items {
-		if n, ok := management.GroupNumber(name, list.Items[i].Name); ok {
+		if n, ok := GroupNumber(name, list.Items[i].Name); ok {
 			groups[n] = &list.Items[i]
 		}
 	}
@@ -68,17 +67,17 @@ func (r *adapter) groups(ctx context.Context, of syncer.Key, snapshot *syncer.Sn
 	if err != nil {
 		return set, err
 	}
-	name := management.Name(of)
+	name := Name(of)
 	for _, n := range sets.List(sets.KeySet(local).Union(sets.KeySet(hub))) {
-		p := management.Pair{
+		p := Pair{
 			Local: local[n], Hub: hub[n], Now: time.Now(),
 			Deleted: r.deletedGroups.Has(syncer.Key{Namespace: of.Namespace, Name: machines.GroupName(of.Name, n)}),
 		}
-		targets, until := management.DesiredTargets(p)
+		targets, until := DesiredTargets(p)
 		// Optimistic locking keeps a former leader from undoing a drain that the new leader started.
 		change := syncer.Change{Current: p.Hub, Serial: true, Locked: true}
 		// Annotations that are not listed here keep their current values in the hub.
-		annotations := map[string]string{v1alpha1.AnnotationOrigin: management.OriginOf(of)}
+		annotations := map[string]string{v1alpha1.AnnotationOrigin: OriginOf(of)}
 		if !until.IsZero() {
 			annotations[v1alpha1.AnnotationRetainUntil] = until.UTC().Format(time.RFC3339)
 			set.RequeueAfter = syncer.Soonest(set.RequeueAfter, min(time.Until(until), syncer.RetentionPollInterval))
@@ -88,12 +87,12 @@ func (r *adapter) groups(ctx context.Context, of syncer.Key, snapshot *syncer.Sn
 				}
 			}
 		} else if p.Local != nil {
-			annotations = p.HubAnnotations(management.OriginOf(of))
+			annotations = p.HubAnnotations(OriginOf(of))
 		}
 		// Never delete a hub TargetGroup that was not created for this LoadBalancer. Request an update
 		// instead, which fails with a name conflict that the user can see.
 		if !p.CanDeleteHub(targets) || !owns(of, p.Hub) {
-			change.Desired = syncer.TargetGroup(management.GroupName(name, n), management.Labels(name), annotations, v1alpha1.TargetGroupSpec{Targets: targets})
+			change.Desired = syncer.TargetGroup(GroupName(name, n), Labels(name), annotations, v1alpha1.TargetGroupSpec{Targets: targets})
 		}
 		set.Dependencies = append(set.Dependencies, change)
 	}

@@ -8,8 +8,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/capi/lifecycle"
-	"fairlead.dev/fairlead/internal/capi/management"
+	"fairlead.dev/fairlead/internal/lifecycle"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
@@ -41,7 +40,7 @@ const hubReadTimeout = 2 * time.Second
 // unverifiedReason returns why the hub cannot be trusted to confirm that a Machine is drained, or
 // "" if it can. have is the hub's copy of l, or nil if there is none.
 func (r *adapter) unverifiedReason(l, have *clusterv1.LoadBalancer) string {
-	if !management.IsReconciled(have) {
+	if !IsReconciled(have) {
 		return "the manager in the hub has not reconciled the LoadBalancer yet"
 	}
 	if yes, _ := r.proxied(have.Spec.ClassName); !yes {
@@ -64,17 +63,17 @@ func (r *adapter) VerifyStatus(ctx context.Context, l *clusterv1.LoadBalancer) s
 	}
 	readCtx, cancel := context.WithTimeout(ctx, hubReadTimeout)
 	defer cancel()
-	have, err := r.loadBalancer(readCtx, management.Key(l), r.HubLive)
+	have, err := r.loadBalancer(readCtx, Key(l), r.HubLive)
 	r.breaker.record(readCtx.Err())
 	if err != nil {
 		return unreachable
 	}
-	return management.UnverifiedReason(l, have, r.HubUID)
+	return UnverifiedReason(l, have, r.HubUID)
 }
 
 // ObserveTargets implements Hub.
 func (r *adapter) ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) lifecycle.TargetObservation, error) {
-	of, n, ok := management.ParseLocalGroup(g)
+	of, n, ok := ParseLocalGroup(g)
 	if !ok {
 		return nil, fmt.Errorf("TargetGroup %s/%s was not generated from Machines", g.Namespace, g.Name)
 	}
@@ -91,12 +90,12 @@ func (r *adapter) ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, s
 			return nil, err
 		}
 		return func(int) lifecycle.TargetObservation {
-			return lifecycle.TargetObservation{Observer: management.ObserverName, WaitReason: "the agent has not been able to read from the hub yet"}
+			return lifecycle.TargetObservation{Observer: ObserverName, WaitReason: "the agent has not been able to read from the hub yet"}
 		}, nil
 	}
 	unverified := r.unverifiedReason(l, have)
 	return func(at int) lifecycle.TargetObservation {
-		return management.Observe(g, at, in, since(&g.Spec.Targets[at]), unverified)
+		return Observe(g, at, in, since(&g.Spec.Targets[at]), unverified)
 	}, nil
 }
 
@@ -107,7 +106,7 @@ func (r *adapter) hubCopies(ctx context.Context, of syncer.Key, number int) (*cl
 	if err != nil {
 		return nil, nil, err
 	}
-	g, err := syncer.Get[*v1alpha1.TargetGroup](ctx, r.Hub, r.HubKey(management.GroupName(management.Name(of), number)))
+	g, err := syncer.Get[*v1alpha1.TargetGroup](ctx, r.Hub, r.HubKey(GroupName(Name(of), number)))
 	if g != nil && !owns(of, g) {
 		g = nil
 	}
@@ -115,5 +114,5 @@ func (r *adapter) hubCopies(ctx context.Context, of syncer.Key, number int) (*cl
 }
 
 func (r *adapter) loadBalancer(ctx context.Context, of syncer.Key, from client.Reader) (*clusterv1.LoadBalancer, error) {
-	return syncer.Get[*clusterv1.LoadBalancer](ctx, from, r.HubKey(management.Name(of)))
+	return syncer.Get[*clusterv1.LoadBalancer](ctx, from, r.HubKey(Name(of)))
 }

@@ -10,7 +10,6 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/capi/management"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -151,11 +150,11 @@ func (r *adapter) reportPaused(ctx context.Context, of types.NamespacedName, rea
 	} else if err != nil {
 		return reconcile.Result{}, fmt.Errorf("reading LoadBalancer: %w", err)
 	}
-	if l.DeletionTimestamp != nil || !management.ShouldMirror(l) {
+	if l.DeletionTimestamp != nil || !ShouldMirror(l) {
 		return again, nil
 	}
 	next := l.DeepCopy()
-	next.Status.Conditions = management.PausedConditions(l, reason)
+	next.Status.Conditions = PausedConditions(l, reason)
 	return again, r.updateStatus(ctx, l, next)
 }
 

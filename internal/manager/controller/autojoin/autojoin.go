@@ -9,11 +9,11 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/capi/contract"
-	"fairlead.dev/fairlead/internal/capi/controller/clusterwatch"
-	"fairlead.dev/fairlead/internal/capi/controller/externalcontrolplane"
 	"fairlead.dev/fairlead/internal/install"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/manager/controller/capi/clusterwatch"
+	"fairlead.dev/fairlead/internal/manager/controller/capi/externalcontrolplane"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"

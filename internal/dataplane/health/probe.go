@@ -1,0 +1,166 @@
+package health
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane/proxyproto"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// CheckOnce runs a probe once without a Checker. It returns nil if the check passes.
+func CheckOnce(p lb.Probe) error { return runProbe(p) }
+
+func runProbe(p lb.Probe) error {
+	deadline := time.Now().Add(p.Check.Timeout)
+	address := netip.AddrPortFrom(p.Address, p.Check.Port)
+	d := newDialer(p.Check)
+	conn, err := d.DialTCP(context.Background(), "tcp", netip.AddrPort{}, address)
+	if err != nil {
+		return fmt.Errorf("connecting: %w", simplifyError(err))
+	}
+	// Close with a reset to avoid TIME_WAIT on both sides.
+	defer conn.Close()
+	if err := conn.SetLinger(0); err != nil {
+		return fmt.Errorf("connecting: %w", simplifyError(err))
+	}
+	return probeConn(conn, address.String(), p.Check, deadline)
+}
+
+func newDialer(c lb.Check) net.Dialer {
+	d := net.Dialer{Timeout: c.Timeout, KeepAlive: -1}
+	if c.Lenient {
+		d.Timeout = min(d.Timeout, lenientConnectTimeout)
+	}
+	return d
+}
+
+// probeConn runs a health check on an established connection.
+func probeConn(conn net.Conn, address string, c lb.Check, deadline time.Time) error {
+	if err := conn.SetDeadline(deadline); err != nil {
+		return fmt.Errorf("connecting: %w", simplifyError(err))
+	}
+	if v := c.ProxyProtocol; v != 0 {
+		header, ok := proxyproto.LocalHeader(v)
+		if !ok {
+			return fmt.Errorf("unsupported PROXY protocol version %d", v)
+		}
+		if _, err := io.WriteString(conn, header); err != nil {
+			return fmt.Errorf("sending the PROXY header: %w", simplifyError(err))
+		}
+	}
+	if c.Kind == lb.CheckTCP {
+		return nil
+	}
+	err := probeProtocol(conn, address, c)
+	if status := statusError(0); c.Lenient && !IsLocalError(err) && !errors.Is(err, errTimedOut) && (!errors.As(err, &status) || status < 500) {
+		return nil
+	}
+	return err
+}
+
+// lenientConnectTimeout caps the connect timeout of checks that set lb.Check.Lenient. Such a check
+// may wait long for an HTTP response, but must still detect an unreachable target quickly.
+const lenientConnectTimeout = time.Second
+
+var errTimedOut = errors.New("timed out")
+
+// statusError is an HTTP status code that fails the check.
+type statusError uint64
+
+func (s statusError) Error() string { return fmt.Sprintf("status %d", uint64(s)) }
+
+// probeProtocol runs the HTTP or HTTPS part of a check.
+func probeProtocol(conn net.Conn, address string, c lb.Check) error {
+	switch c.Kind {
+	case lb.CheckHTTP:
+		return probeHTTP(conn, address, c)
+	case lb.CheckHTTPS:
+		// The proxy knows neither the target's server name nor its CA. Like the kubelet's probes, it
+		// skips certificate verification.
+		secure := tls.Client(conn, &tls.Config{InsecureSkipVerify: true})
+		if err := secure.Handshake(); err != nil {
+			return fmt.Errorf("TLS handshake: %w", simplifyError(err))
+		}
+		return probeHTTP(secure, address, c)
+	}
+	return fmt.Errorf("unsupported health check type %q", c.Kind)
+}
+
+// probeHTTP sends a GET request and checks the status line. It ignores the rest of the response.
+func probeHTTP(conn io.ReadWriter, host string, c lb.Check) error {
+	path := c.Path
+	if path == "" {
+		path = "/"
+	}
+	if path[0] != '/' || strings.ContainsFunc(path, func(r rune) bool { return r <= ' ' || r == 0x7f }) {
+		return fmt.Errorf("invalid health check path %q", path)
+	}
+	request := "GET " + path + " HTTP/1.1\r\nHost: " + host + "\r\nUser-Agent: fairlead-health\r\nAccept: */*\r\nConnection: close\r\n\r\n"
+	if _, err := io.WriteString(conn, request); err != nil {
+		return fmt.Errorf("sending the request: %w", simplifyError(err))
+	}
+	line, err := bufio.NewReaderSize(io.LimitReader(conn, 4096), 256).ReadSlice('\n')
+	if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
+		return fmt.Errorf("reading the response: %w", simplifyError(err))
+	}
+	version, rest, _ := strings.Cut(string(line), " ")
+	code, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
+	status, err := strconv.ParseUint(code, 10, 31)
+	if _, _, known := http.ParseHTTPVersion(version); err != nil || len(code) != 3 || !known {
+		return errors.New("malformed HTTP response")
+	}
+	if status >= 200 && status <= 399 || containsCode(c.AdditionalStatusCodes, code) {
+		return nil
+	}
+	return statusError(status)
+}
+
+// containsCode reports whether the comma-separated list contains code.
+func containsCode(list, code string) bool {
+	for one := range strings.SplitSeq(list, ",") {
+		if one == code {
+			return true
+		}
+	}
+	return false
+}
+
+// IsLocalError reports whether err means that this host lacks a resource, such as file descriptors
+// or ephemeral ports. Such an error says nothing about the target.
+func IsLocalError(err error) bool {
+	var errno syscall.Errno
+	return errors.As(err, &errno) && slices.Contains([]syscall.Errno{
+		syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.ENOSPC, syscall.EADDRNOTAVAIL, syscall.EADDRINUSE, syscall.EAGAIN,
+	}, errno)
+}
+
+// simplifyError strips the address and system call from err, because reports already identify the
+// target and the check.
+func simplifyError(err error) error {
+	var timeout net.Error
+	if errors.As(err, &timeout) && timeout.Timeout() && !IsLocalError(err) {
+		return errTimedOut
+	}
+	var errno syscall.Errno
+	if errors.As(err, &errno) {
+		return errno
+	}
+	var op *net.OpError
+	if errors.As(err, &op) {
+		return op.Err
+	}
+	return err
+}

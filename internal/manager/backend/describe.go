@@ -1,0 +1,257 @@
+package backend
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/translate"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+)
+
+// rejectionOfAllPorts returns the problem that prevents every port from being served, or false if
+// at least one port is valid.
+func rejectionOfAllPorts(problems []lb.Problem, ports []clusterv1.Port) (lb.Problem, bool) {
+	if p, ok := translate.Rejection(problems); ok {
+		return p, true
+	}
+	var last lb.Problem
+	for _, port := range ports {
+		p, ok := translate.PortRejection(problems, port)
+		if !ok {
+			return lb.Problem{}, false
+		}
+		last = p
+	}
+	return last, len(ports) > 0
+}
+
+// These limits keep the fields of the status within the CRD's maximum
+// lengths.
+const (
+	maxSelector    = 4000
+	maxTargets     = 1000
+	maxAnnouncedBy = 500
+)
+
+// Describe returns the new status of a LoadBalancer. It keeps the fields that other controllers own.
+func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
+	s := *req.LoadBalancer.Status.DeepCopy()
+	ports := translate.Ports(req.LoadBalancer)
+	rejection, rejected := rejectionOfAllPorts(req.Problems, ports)
+	s.Addresses, s.TargetKind, s.TargetSelector = b.Addresses, req.TargetKind, diag.Truncate(req.Selector, maxSelector)
+	if req.Resolved == "" {
+		s.Targets, s.ActiveTargets, s.TargetSummary = nil, nil, ""
+		for i := range req.Groups[:min(len(req.Groups), maxTargets)] {
+			s.Targets = append(s.Targets, clusterv1.TargetStatus{Name: req.Groups[i].Name})
+		}
+	}
+	s.Ports, s.AnnouncedBy = b.Ports, diag.Truncate(b.AnnouncedBy, maxAnnouncedBy)
+
+	set := func(kind string, status metav1.ConditionStatus, reason, message string) {
+		conditions.Set(&s.Conditions, req.LoadBalancer.Generation, kind, status, reason, diag.Sentence(message))
+	}
+	const yes, no = metav1.ConditionTrue, metav1.ConditionFalse
+
+	// Ready takes its reason and message from the first condition that fails.
+	var cause *diag.Problem
+	fail := func(reason, message string) {
+		if cause == nil {
+			cause = &diag.Problem{Reason: reason, Message: message}
+		}
+	}
+	if rejected {
+		set(clusterv1.ConditionAccepted, no, rejection.Reason, messageWithField(rejection))
+		fail(rejection.Reason, messageWithField(rejection))
+	} else {
+		set(clusterv1.ConditionAccepted, yes, clusterv1.ReasonAccepted, "")
+	}
+	switch ok, reason, message := b.Allocated.OK, b.Allocated.Reason, b.Allocated.Message; {
+	case ok:
+		set(clusterv1.ConditionAddressAllocated, yes, reason, message)
+	case rejected:
+		set(clusterv1.ConditionAddressAllocated, no, clusterv1.ReasonPending, "no address is allocated because the LoadBalancer's configuration was rejected")
+	default:
+		set(clusterv1.ConditionAddressAllocated, no, reason, message)
+		fail(reason, message)
+	}
+	switch {
+	case rejected:
+		set(clusterv1.ConditionProgrammed, no, clusterv1.ReasonPending, "no traffic is served because the LoadBalancer's configuration was rejected")
+	case b.Programmed.OK:
+		set(clusterv1.ConditionProgrammed, yes, b.Programmed.Reason, b.Programmed.Message)
+	default:
+		set(clusterv1.ConditionProgrammed, no, b.Programmed.Reason, b.Programmed.Message)
+		fail(b.Programmed.Reason, b.Programmed.Message)
+	}
+	if c := translate.EndpointPublishFailure(req.LoadBalancer); c != nil {
+		fail(c.Reason, c.Message)
+	}
+	if cause == nil {
+		set(clusterv1.ConditionReady, yes, clusterv1.ReasonReady, "")
+	} else {
+		set(clusterv1.ConditionReady, no, cause.Reason, cause.Message)
+	}
+	if reason, message := degraded(req, b); b.Programmed.OK && !rejected && reason != "" {
+		set(clusterv1.ConditionDegraded, yes, reason, message)
+	} else {
+		set(clusterv1.ConditionDegraded, no, clusterv1.ReasonAsExpected, "")
+	}
+	copyProviderConditions(&s, b.Conditions, req.LoadBalancer.Generation)
+	return s
+}
+
+// messageWithField returns the message of p, prefixed with its field path if it has one.
+func messageWithField(p lb.Problem) string {
+	if p.Field == "" {
+		return p.Message
+	}
+	return p.Field + ": " + p.Message
+}
+
+// degraded returns the reason and message of the Degraded condition of a programmed LoadBalancer.
+// The reason is empty if there is no problem.
+func degraded(req *Request, b Status) (reason, message string) {
+	ports, failed := b.Ports, FailedPorts(b.Ports)
+	syncProblem := targetSyncProblem(req.Resolved, &req.LoadBalancer.Status)
+	switch failure := trafficFailure(req, b); {
+	case len(failed) > 0 && len(failed) == len(ports):
+		return clusterv1.ReasonNotServed, "every port is unavailable on at least one proxy: " + PortErrors(failed)
+	case len(failed) > 0:
+		return clusterv1.ReasonPartiallyServed, "some ports are not served: " + PortErrors(failed)
+	case failure != nil:
+		return failure.Reason, failure.Message
+	case b.AddressProblem != nil:
+		return b.AddressProblem.Reason, b.AddressProblem.Message
+	case req.Resolved != "" && syncProblem.Reason != "":
+		return syncProblem.Reason, syncProblem.Message
+	case b.Degraded != nil:
+		return b.Degraded.Reason, b.Degraded.Message
+	}
+	var fields []string
+	first := ""
+	for _, p := range req.Problems {
+		if p.Effect == lb.Degraded {
+			first = cmp.Or(first, p.Reason)
+			fields = append(fields, messageWithField(p))
+		}
+	}
+	for _, p := range b.Ignored {
+		first = cmp.Or(first, p.Reason)
+		fields = append(fields, p.Field+": "+p.Message)
+	}
+	return first, strings.Join(fields, "; ")
+}
+
+// trafficFailure returns why connections to a programmed LoadBalancer fail, or nil.
+func trafficFailure(req *Request, b Status) *diag.Problem {
+	switch forService := translate.ForService(req.LoadBalancer); {
+	case !translate.NeedsTargets(req.LoadBalancer):
+		if problem := backendFailure(req, b.Addresses); problem != nil {
+			return problem
+		}
+	case req.Resolved != "":
+		if targetSyncProblem(req.Resolved, &req.LoadBalancer.Status).Reason != "" {
+			return nil // The caller reports the target sync problem, which is more specific.
+		}
+	case req.Unusable != nil && forService && req.Unusable.Reason == clusterv1.ReasonTargetNotAllowed:
+		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: "the addresses of the Service's Nodes or Pods are outside the ranges allowed for this cluster, so connections are refused. " +
+			"Ask the hub administrator to add their range to your cluster's allowed ranges (spec.targetCIDRs), or select other Node addresses with the agent's --node-address-type"}
+	case req.Unusable != nil && forService:
+		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: req.Unusable.Message}
+	case req.Unusable != nil:
+		return req.Unusable
+	case len(req.Groups) == 0, req.Empty && (forService || !b.ReportsNoTargets):
+		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: translate.NoTargets(req.LoadBalancer)}
+	case forService && req.Class != nil && req.Class.Spec.Proxy != nil: // Proxies do not translate between IP families.
+		for _, a := range b.Addresses {
+			if !slices.ContainsFunc(req.Groups, func(g v1alpha1.TargetGroup) bool { return translate.ServesFamily(&g, a.Family) }) {
+				return diag.Problemf(clusterv1.ReasonNoTargets, "none of the Service's Nodes or Pods has an %[1]s address, so connections to %[2]s are refused. "+
+					"Give them %[1]s addresses (for Nodes, with the kubelet's --node-ip), or remove %[1]s from spec.ipFamilies", a.Family, a.Value)
+			}
+			if slices.Contains(req.RejectedFamilies, a.Family) {
+				return diag.Problemf(clusterv1.ReasonNoTargets, "the %s addresses of the Service's Nodes or Pods are not allowed for this cluster, so connections to %s are refused. "+
+					"Ask the hub administrator to add their range to your cluster's allowed ranges (spec.targetCIDRs)", a.Family, a.Value)
+			}
+		}
+	}
+	for _, p := range b.Ignored {
+		if clusterv1.IsTrafficFailure(p.Reason) {
+			return &diag.Problem{Reason: p.Reason, Message: p.Message + ". " + translate.TrafficFix(req.LoadBalancer, p.Reason)}
+		}
+	}
+	return nil
+}
+
+// backendFailure returns a problem if a weighted backend has no usable target for one of the addresses.
+// It ignores backends with a priority, because their share goes to the others.
+func backendFailure(req *Request, addresses []clusterv1.LoadBalancerAddress) *diag.Problem {
+	for _, p := range req.LoadBalancer.Spec.Ports {
+		for _, backend := range p.Backends {
+			for _, a := range addresses {
+				usable := func(g v1alpha1.TargetGroup) bool {
+					return labels.SelectorFromSet(backend.Selector).Matches(labels.Set(g.Labels)) && translate.ServesFamily(&g, a.Family)
+				}
+				if len(backend.Selector) > 0 && backend.Weight > 0 && backend.Priority == 0 &&
+					(req.Unusable != nil || slices.Contains(req.RejectedFamilies, a.Family) || !slices.ContainsFunc(req.Groups, usable)) {
+					return diag.Problemf(clusterv1.ReasonNoTargets, "connections to port %d/%s may fail because a backend has no usable Node or Pod with an %s address; "+
+						"check that Pods are ready, and that the addresses are in the Tenant's spec.targetCIDRs", p.Port, cmp.Or(p.Protocol, clusterv1.ProtocolTCP), a.Family)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// targetSyncProblem returns the problem with the selected Machines or Nodes that the targetsync
+// controller reported in s, or the zero Problem if there is none.
+func targetSyncProblem(kind lifecycle.Kind, s *clusterv1.LoadBalancerStatus) diag.Problem {
+	c := meta.FindStatusCondition(s.Conditions, clusterv1.ConditionTargetsSynced)
+	switch {
+	case c == nil:
+		return diag.Problem{}
+	case c.Status != metav1.ConditionTrue:
+		return diag.Problem{Reason: c.Reason, Message: c.Message}
+	case len(s.Targets) == 0:
+		return diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: fmt.Sprintf("no %s matches the selector, so connections are refused; label the intended targets, or correct the selector", kind)}
+	case len(s.ActiveTargets) == 0:
+		return diag.Problem{Reason: clusterv1.ReasonNoActiveTargets, Message: "no target accepts new connections; see status.targets for the reasons"}
+	}
+	return diag.Problem{}
+}
+
+// PortErrors summarizes failed ports for a condition message.
+func PortErrors(failed []clusterv1.PortStatus) string {
+	var out []string
+	for _, p := range failed {
+		name, message := fmt.Sprintf("%s/%d ", p.Protocol, p.Port), strings.TrimSuffix(p.Message, ".")
+		if strings.Contains(message, name) {
+			name = "" // The message already names the port.
+		}
+		out = append(out, fmt.Sprintf("%s%s (%s)", name, p.Error, message))
+	}
+	return diag.Clauses(out, 3)
+}
+
+// copyProviderConditions copies the provider object's conditions to s, and removes those that the
+// object does not report.
+func copyProviderConditions(s *clusterv1.LoadBalancerStatus, conditions []metav1.Condition, generation int64) {
+	for _, kind := range []string{clusterv1.ConditionExists, clusterv1.ConditionMatchesConfig} {
+		if c := meta.FindStatusCondition(conditions, kind); c != nil {
+			next := *c
+			next.ObservedGeneration, next.Message = generation, diag.Sentence(c.Message)
+			meta.SetStatusCondition(&s.Conditions, next)
+		} else {
+			meta.RemoveStatusCondition(&s.Conditions, kind)
+		}
+	}
+}

@@ -1,0 +1,136 @@
+package provider
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/capi/contract"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/translate"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// releasePollInterval is how often to check whether the cleanup of a provider object has finished.
+const releasePollInterval = 10 * time.Second
+
+var _ backend.Watcher = (*Backend)(nil)
+
+// Type implements backend.Backend.
+func (k *Backend) Type() translate.BackendType { return translate.BackendProvider }
+
+// Claim implements backend.Backend. It reports that this backend is responsible for a LoadBalancer
+// that is annotated with the name of a provider object. A forged annotation has no effect on an
+// object that the LoadBalancer does not own.
+func (k *Backend) Claim(req *backend.Request) backend.Claim {
+	if HasObject(req.LoadBalancer) {
+		return backend.ClaimTargets
+	}
+	return backend.ClaimNone
+}
+
+// Ensure implements backend.Backend.
+func (k *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Status, error) {
+	state, err := k.ensure(ctx, req)
+	if err != nil || state.Syncing {
+		return backend.Status{Unchanged: true, RequeueAfter: state.RequeueAfter}, err
+	}
+	if req.Tenant != nil {
+		state = state.forTenant(req.LoadBalancer)
+	}
+	invalid, err := k.copyEndpoint(ctx, req.LoadBalancer, state.Endpoint)
+	state.Degraded = cmp.Or(state.Degraded, invalid)
+	status := state.Status(req)
+	status.Conditions = state.Conditions
+	return status, err
+}
+
+// Release cleans up the provider object after the LoadBalancer switched to another backend. The new
+// backend can start before the cleanup finishes.
+func (k *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
+	if k.Claim(req) == backend.ClaimNone {
+		return backend.Wait{}, nil
+	}
+	if progress, err := k.detach(ctx, req.LoadBalancer); err != nil || progress == "" {
+		return backend.Wait{}, err
+	}
+	return backend.Wait{RequeueAfter: releasePollInterval}, nil
+}
+
+// Delete deletes the provider object, unless the LoadBalancer is moving to another hub.
+func (k *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wait, error) {
+	l := req.LoadBalancer
+	selected := translate.BackendOf(l, req.Class).Type == k.Type()
+	if contract.IsMoving(l) || !HasObject(l) && !selected {
+		return backend.Wait{}, nil
+	}
+	progress, err := k.PauseReason(ctx, l)
+	if err == nil && progress == "" {
+		progress, err = k.release(ctx, l, req.Class)
+	}
+	if progress != "" && req.Tenant != nil {
+		progress = "the provider is deleting the load balancer; if this takes more than 10 minutes, ask the hub administrator to check the provider"
+	}
+	return backend.Deleting(progress, releasePollInterval), err
+}
+
+// Forget does nothing, because Kubernetes garbage collection deletes the provider object.
+func (k *Backend) Forget(context.Context, ipam.Ref) error { return nil }
+
+// Watch implements backend.Watcher.
+func (k *Backend) Watch(m *setup.Manager, c controller.Controller) error {
+	return k.WatchTargets(m, c, func(*clusterv1.LoadBalancer) bool { return true })
+}
+
+// WatchTargets makes c watch provider objects, the custom resources in which providers report
+// target health. The watch for each kind starts when a LoadBalancer first uses that kind.
+func (k *Backend) WatchTargets(m *setup.Manager, c controller.Controller, match func(*clusterv1.LoadBalancer) bool) error {
+	k.watches = append(k.watches, func(kind client.Object) error {
+		return c.Watch(m.Kind(kind, func(ctx context.Context, o client.Object) []reconcile.Request {
+			name := OwnerOf(o)
+			return m.LoadBalancers(ctx, o.GetNamespace(), func(l *clusterv1.LoadBalancer) bool { return (l.Name == name || RefersTo(l, o)) && match(l) })
+		}))
+	})
+	return nil
+}
+
+func (k *Backend) watchKind(ctx context.Context, kind schema.GroupVersionKind) error {
+	if err := k.StartInformer(ctx, kind); err != nil {
+		return err
+	}
+	for _, watch := range k.watches {
+		if err := watch(setup.Unstructured(kind)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyEndpoint copies the provider object's endpoint to a LoadBalancer that has none. It returns a
+// Problem if the API server rejects the endpoint as invalid.
+func (k *Backend) copyEndpoint(ctx context.Context, l *clusterv1.LoadBalancer, e clusterv1.Endpoint) (invalid *diag.Problem, err error) {
+	if e.Host == "" || l.Spec.Endpoint != nil && (l.Spec.Endpoint.Host != "" || l.Spec.Endpoint.Port != 0) {
+		return nil, nil
+	}
+	next := l.DeepCopy()
+	next.Spec.Endpoint = &e
+	err = k.Client.Patch(ctx, next, client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager))
+	switch {
+	case apierrors.IsInvalid(err):
+		return &diag.Problem{Reason: clusterv1.ReasonEndpointMismatch, Message: fmt.Sprintf("cannot copy the endpoint that the provider reports to this LoadBalancer, because the endpoint is invalid; set spec.endpoint manually: %v", err)}, nil
+	case err != nil:
+		return nil, fmt.Errorf("setting the endpoint of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+	}
+	*l = *next
+	return nil, nil
+}

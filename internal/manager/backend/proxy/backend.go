@@ -1,0 +1,264 @@
+// Package proxy is the backend that allocates addresses from AddressPools and waits for Fairlead's
+// proxies to serve them.
+//
+// Whenever a proxy reports progress, the backend checks in memory whether the proxies now serve
+// each waiting LoadBalancer, and reconciles it only if the result changed. The WaitingForProxies
+// status is delayed and rate-limited. A new LoadBalancer therefore normally takes two API writes,
+// one for its Address and one for its status, regardless of the number of proxies.
+package proxy
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/capi/contract"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/kube/throttle"
+	"fairlead.dev/fairlead/internal/manager/allocator"
+	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/translate"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+const (
+	// waitingStatusDelay is how long to wait before reporting WaitingForProxies. Proxies usually
+	// apply a change within this time, which saves a status write.
+	waitingStatusDelay = time.Second
+	// waitingStatusInterval is the minimum time between updates of the WaitingForProxies message.
+	waitingStatusInterval = 10 * time.Second
+)
+
+// Options configures a Backend.
+type Options struct {
+	Logger    *slog.Logger
+	Client    client.Client
+	Allocator *allocator.Allocator
+	Tracker   *proxytracker.Tracker
+	Versions  *kube.Versions
+	Metrics   *Metrics
+	// Queue is the work queue of the LoadBalancer controller, and Addresses is that of the Address
+	// controller.
+	Queue, Addresses *kube.Queue
+	// QuotaUsed returns how many LoadBalancers of other backends count against a namespace's quota.
+	QuotaUsed func(namespace string) int
+	// ProxiesFor returns the proxies that may have connections to a group's targets, sorted by name.
+	ProxiesFor func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error)
+	Now        func() time.Time
+}
+
+// Backend implements LoadBalancers with proxies.
+type Backend struct {
+	Options
+	hosts         hosts
+	announcements announcements
+	// pending tracks LoadBalancers that are not Programmed yet. joining tracks Programmed
+	// LoadBalancers that use the proxy hosts' own addresses and cannot publish a new host's address
+	// until its proxy serves them.
+	pending, joining *pending
+	// deferrer postpones status writes during a burst of allocations.
+	deferrer *throttle.Deferrer[ipam.Ref]
+}
+
+var (
+	_ backend.Watcher = (*Backend)(nil)
+	_ backend.Primer  = (*Backend)(nil)
+)
+
+// New returns a Backend that is subscribed to proxy changes.
+func New(o Options) *Backend {
+	b := &Backend{Options: o, pending: newPending(), joining: newPending(), announcements: announcements{byPool: map[string][]ack.Subnet{}}}
+	b.deferrer = throttle.NewDeferrer(func(ref ipam.Ref) string { return ref.Namespace }, b.enqueue)
+	o.Tracker.Subscribe(b.proxiesChanged)
+	return b
+}
+
+func (b *Backend) enqueue(ref ipam.Ref) { b.Queue.Add(ref.Namespace, ref.Name) }
+
+func (b *Backend) proxiesChanged(c proxytracker.Change) {
+	if len(c.Pools) > 0 {
+		b.syncHosts()
+	}
+	for pool := range c.Pools {
+		b.syncAnnouncers(pool)
+		for _, waits := range []*pending{b.pending, b.joining} {
+			for _, ref := range waits.changed(pool, b.Tracker.Pool(pool)) {
+				b.enqueue(ref)
+			}
+		}
+	}
+	for key := range c.LoadBalancers {
+		b.enqueue(ipam.Ref{Namespace: key.Namespace, Name: key.Name})
+	}
+}
+
+// Prime queues the LoadBalancers that have no address, so that a newly elected manager allocates to
+// the oldest first.
+func (b *Backend) Prime(reqs []*backend.Request) {
+	b.syncHosts()
+	var needs []ipam.Request
+	for _, req := range reqs {
+		if !req.Rejected() && len(b.Allocator.HeldBy(req.Ref())) == 0 {
+			needs = append(needs, b.allocationRequest(req))
+		}
+	}
+	b.Allocator.AddWaiters(needs)
+}
+
+// Type implements backend.Backend.
+func (b *Backend) Type() translate.BackendType { return translate.BackendProxy }
+
+// Claim implements backend.Backend. It always returns ClaimNone: a LoadBalancer whose class is
+// missing falls back to this backend anyway, so it keeps its address without a claim.
+func (b *Backend) Claim(*backend.Request) backend.Claim { return backend.ClaimNone }
+
+// Ensure allocates addresses and reports whether the proxies serve them.
+func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Status, error) {
+	f, ref := evaluation{Request: *req}, req.Ref()
+	if err := b.allocate(ctx, &f); err != nil {
+		return backend.Status{}, err
+	}
+	b.evaluate(&f)
+	var requeue time.Duration
+	if isWaitingForProxies(f) {
+		switch delay, reported := b.pending.statusDelay(ref, b.Now()); {
+		case delay > 0 && !reported:
+			return backend.Status{Unchanged: true, RequeueAfter: delay}, nil
+		case delay > 0:
+			requeue, f.waitingMessage = delay, currentWaitingMessage(req.LoadBalancer)
+		default:
+			requeue = waitingStatusInterval
+		}
+	}
+	s := f.status()
+	s.RequeueAfter, s.AnnouncedBy = requeue, b.announcedBy(&f)
+	// Never postpone the status write if allocation failed, because the user may need to act.
+	s.Postpone = func() bool { return len(f.allocation.Entries) > 0 && b.deferrer.ShouldDefer(ref) }
+	s.Written = func() {
+		if !f.alreadyProgrammed && s.Programmed.OK {
+			b.pending.forget(ref)
+		}
+		if isWaitingForProxies(f) && f.waitingMessage == "" {
+			b.pending.markReported(ref, b.Now())
+		}
+	}
+	return s, nil
+}
+
+// evaluate records in f whether the proxies have applied the LoadBalancer.
+func (b *Backend) evaluate(f *evaluation) {
+	l, ref := f.LoadBalancer, f.Ref()
+	if f.Rejected() || len(f.allocation.Entries) == 0 {
+		b.stopWaiting(ref)
+		return
+	}
+	f.pool = f.allocation.Entries[0].ProxyPool
+	if isAlreadyProgrammed(l, f.allocation) && b.keepProgrammed(l, f) {
+		return
+	}
+	b.joining.forget(ref)
+	need := b.requiredVersions(f)
+	q := b.pending.expect(ref, expectation{l.UID, l.Generation, strings.Join(f.allocation.Addresses(), ","), f.pool, need, b.Now()})
+	proxies := b.Tracker.Pool(f.pool)
+	f.programmed = ack.EvaluateProgrammed(ref.Namespace, ref.Name, q.need, proxies)
+	f.hosts, _ = hostAddresses(l, f.allocation.Entries, q.need, proxies)
+	b.pending.setResult(ref, f.programmed)
+	f.splitUnpublishedProblems(q.need, proxies)
+}
+
+// requiredVersions returns the resource versions that a proxy must have applied before the
+// LoadBalancer is Programmed.
+func (b *Backend) requiredVersions(f *evaluation) ack.Vector {
+	var groups ack.Version
+	for i := range f.Groups {
+		groups = max(groups, b.Versions.Of(&f.Groups[i]))
+	}
+	need := ack.Vector{ack.LoadBalancers: b.Versions.Of(f.LoadBalancer), ack.Addresses: f.allocation.Version, ack.TargetGroups: groups}
+	if f.Class != nil {
+		need[ack.Classes] = b.Versions.Of(f.Class)
+	}
+	if f.Tenant != nil {
+		need[ack.Tenants] = b.Versions.Of(f.Tenant)
+	}
+	return need
+}
+
+// Release frees the addresses of a LoadBalancer that switched to another backend.
+func (b *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
+	if wait := b.frozen(req.Ref()); wait.Reason != "" {
+		return wait, nil
+	}
+	b.stopWaiting(req.Ref())
+	return backend.Wait{}, b.Allocator.Release(ctx, req.Ref())
+}
+
+// Delete releases the LoadBalancer's addresses. If the LoadBalancer is moving to another hub, its
+// addresses are still in use and stay reserved.
+func (b *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wait, error) {
+	ref := req.Ref()
+	if wait := b.frozen(ref); wait.Reason != "" {
+		wait.Message = "deletion is blocked because the addresses cannot be released yet. " + wait.Message
+		return wait, nil
+	}
+	b.stopWaiting(ref)
+	if contract.IsMoving(req.LoadBalancer) {
+		moved, err := b.Allocator.Move(ctx, ref)
+		if err != nil {
+			return backend.Wait{}, err
+		}
+		if len(moved) > 0 {
+			b.Logger.Info("handed addresses over to another hub", "loadbalancer", ref.String(), "addresses", strings.Join(moved, ","))
+		}
+	}
+	return backend.Wait{}, b.Allocator.Release(ctx, ref)
+}
+
+// frozen returns a reason to delay releasing ref's addresses if proxies still serve their
+// configuration from before a hub restore. Those proxies cannot recover until every address that
+// they serve has an Address object.
+func (b *Backend) frozen(ref ipam.Ref) backend.Wait {
+	for _, e := range b.Allocator.HeldBy(ref) {
+		if frozen := b.Allocator.FrozenBy(e.Pool); e.Phase == ipam.Allocated && len(frozen) > 0 {
+			return backend.Wait{Reason: clusterv1.ReasonHubChanged, Message: ack.FrozenMessage(frozen), RequeueAfter: waitingStatusDelay}
+		}
+	}
+	return backend.Wait{}
+}
+
+// Forget passes the addresses of a LoadBalancer that no longer exists to the Address controller,
+// which decides how long to retain them.
+func (b *Backend) Forget(ctx context.Context, ref ipam.Ref) error {
+	b.stopWaiting(ref)
+	b.Allocator.RemoveWaiter(ref)
+	held, err := b.Allocator.PersistedAddresses(ctx, ref)
+	for _, name := range held {
+		b.Addresses.Add("", name)
+	}
+	return err
+}
+
+// Watch retries allocations when namespace labels change, because pools select namespaces by label.
+func (b *Backend) Watch(m *setup.Manager, c controller.Controller) error {
+	return c.Watch(m.Kind(setup.Metadata(kube.NamespaceKind), func(_ context.Context, o client.Object) []reconcile.Request {
+		var out []reconcile.Request
+		for _, ref := range b.Allocator.Waiting(o.GetName()) {
+			out = append(out, setup.Request(ref.Namespace, ref.Name))
+		}
+		return out
+	}, setup.LabelsChanged))
+}
+
+// WatchTargets does nothing, because the proxy tracker already notifies controllers when the status
+// of a target changes.
+func (b *Backend) WatchTargets(*setup.Manager, controller.Controller, func(*clusterv1.LoadBalancer) bool) error {
+	return nil
+}

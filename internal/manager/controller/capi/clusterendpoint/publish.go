@@ -1,0 +1,249 @@
+package clusterendpoint
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	rules "fairlead.dev/fairlead/internal/capi/endpoint"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/translate"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// namePollInterval is how often to check whether a Cluster's control plane object, which is not
+// watched, has been annotated with the name of a LoadBalancer.
+const namePollInterval = time.Minute
+
+// loadBalancerSet holds the LoadBalancers that are relevant to a Cluster's endpoint.
+type loadBalancerSet struct {
+	// controlPlane lists the control plane LoadBalancers, sorted by name.
+	controlPlane []*clusterv1.LoadBalancer
+	// former lists LoadBalancers that no longer serve the control plane but still have the
+	// EndpointPublished condition.
+	former []*clusterv1.LoadBalancer
+	// primary is the LoadBalancer that provides the Cluster's endpoint. If none of the control plane
+	// LoadBalancers could be chosen, primary is nil and problem says why.
+	primary *clusterv1.LoadBalancer
+	problem *rules.Problem
+	// conflict is a message that is set if the LoadBalancer named by the Cluster belongs to another
+	// Cluster.
+	conflict string
+	// exists is true if the LoadBalancer that the Cluster refers to exists.
+	exists bool
+	// roleUnknown is true if a LoadBalancer has no spec.role and the Cluster does not yet refer to a
+	// control plane LoadBalancer.
+	roleUnknown bool
+	// rejection explains why no LoadBalancer in this namespace may publish an endpoint, or is empty.
+	rejection string
+}
+
+// listLoadBalancers lists a Cluster's LoadBalancers and determines which of them serve its control
+// plane, ignoring those being deleted. named is the LoadBalancer that the Cluster's annotations
+// select, if any.
+func (r *Reconciler) listLoadBalancers(ctx context.Context, cluster types.NamespacedName, named string, currentEndpoint rules.HostPort) (*loadBalancerSet, error) {
+	list := &clusterv1.LoadBalancerList{}
+	if err := r.Client.List(ctx, list, client.InNamespace(cluster.Namespace), client.UnsafeDisableDeepCopy); err != nil {
+		return nil, fmt.Errorf("listing the LoadBalancers of namespace %s: %w", cluster.Namespace, err)
+	}
+	out := &loadBalancerSet{}
+	for i := range list.Items {
+		l := &list.Items[i]
+		controlPlane := lifecycle.ClusterName(l)
+		out.exists = out.exists || l.Name == named
+		switch {
+		case controlPlane != "" && controlPlane != cluster.Name:
+			if l.Name == named {
+				out.conflict = fmt.Sprintf("LoadBalancer %s belongs to Cluster %s", l.Name, controlPlane)
+			}
+		case controlPlane == "" && l.Name != named:
+		case l.DeletionTimestamp != nil:
+		case lifecycle.RoleOf(l, named) == clusterv1.RoleControlPlane:
+			out.controlPlane = append(out.controlPlane, l.DeepCopy())
+		default:
+			out.roleUnknown = out.roleUnknown || l.Spec.Role == "" && named == ""
+			if meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished) != nil {
+				out.former = append(out.former, l.DeepCopy())
+			}
+		}
+	}
+	slices.SortFunc(out.controlPlane, func(a, b *clusterv1.LoadBalancer) int { return strings.Compare(a.Name, b.Name) })
+	if len(out.controlPlane) == 0 && named == "" {
+		return out, nil
+	}
+	var tenant *v1alpha1.Tenant
+	if r.RemoteHub == nil { // Tenants only exist in the hub.
+		var err error
+		if tenant, err = kube.TenantOf(ctx, r.Client, cluster.Namespace); err != nil {
+			return nil, err
+		}
+	}
+	if tenant != nil { // A tenant can write LoadBalancers in this namespace, and could use one to redirect the Cluster's API traffic.
+		out.rejection = fmt.Sprintf("control plane endpoints are not published in the namespace of Tenant %s: create the LoadBalancer and its Cluster in a namespace that does not belong to a Tenant", tenant.Name)
+		return out, nil
+	}
+	var facts []rules.LoadBalancer
+	for _, l := range out.controlPlane {
+		facts = append(facts, loadBalancerInput(l))
+	}
+	chosen, problem := rules.Choose(facts, named, currentEndpoint)
+	out.problem = problem
+	for _, l := range out.controlPlane {
+		if chosen != nil && l.Name == chosen.Name {
+			out.primary = l
+		}
+	}
+	return out, nil
+}
+
+func (f *loadBalancerSet) primaryInput() *rules.LoadBalancer {
+	if f.primary == nil {
+		return nil
+	}
+	out := loadBalancerInput(f.primary)
+	return &out
+}
+
+func loadBalancerInput(l *clusterv1.LoadBalancer) rules.LoadBalancer {
+	out := rules.LoadBalancer{Name: l.Name, Spec: hostPort(l.Spec.Endpoint)}
+	for i := range l.Spec.AlternateEndpoints {
+		out.Alternates = append(out.Alternates, hostPort(&l.Spec.AlternateEndpoints[i]))
+	}
+	tcp := slices.IndexFunc(translate.Ports(l), func(p clusterv1.Port) bool { return p.Protocol == clusterv1.ProtocolTCP || p.Protocol == "" })
+	if tcp >= 0 && len(l.Status.Addresses) > 0 {
+		out.Allocated = rules.HostPort{Host: l.Status.Addresses[0].Value, Port: translate.Ports(l)[tcp].Port}
+	}
+	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionProgrammed)
+	out.Programmed = c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == l.Generation && !out.Allocated.IsEmpty()
+	if _, err := netip.ParseAddr(out.Spec.Host); l.Spec.WaitForDNS && out.Spec.Host != "" && err != nil {
+		c = meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionDNSResolvable)
+		out.WaitsForDNS = c == nil || c.Status != metav1.ConditionTrue || c.ObservedGeneration != l.Generation
+	}
+	return out
+}
+
+func hostPort(e *clusterv1.Endpoint) rules.HostPort {
+	if e == nil {
+		return rules.HostPort{}
+	}
+	return rules.HostPort{Host: e.Host, Port: e.Port}
+}
+
+// verifyPrimary rereads the LoadBalancer that provides the Cluster's endpoint and returns a
+// conflict error if the cached copy is stale. This keeps an outdated endpoint from being published
+// and copied into certificates and kubeconfigs.
+func (r *Reconciler) verifyPrimary(ctx context.Context, f *loadBalancerSet) error {
+	l := &clusterv1.LoadBalancer{}
+	err := r.Reader.Get(ctx, client.ObjectKeyFromObject(f.primary), l)
+	if client.IgnoreNotFound(err) != nil {
+		return fmt.Errorf("reading LoadBalancer %s/%s: %w", f.primary.Namespace, f.primary.Name, err)
+	}
+	if err != nil || l.UID != f.primary.UID || l.DeletionTimestamp != nil || !sameEndpointState(loadBalancerInput(l), loadBalancerInput(f.primary)) {
+		return apierrors.NewConflict(clusterv1.GroupVersion.WithResource("loadbalancers").GroupResource(), f.primary.Name, fmt.Errorf("the cached object is out of date"))
+	}
+	return nil
+}
+
+func sameEndpointState(a, b rules.LoadBalancer) bool {
+	return a.Programmed == b.Programmed && a.WaitsForDNS == b.WaitsForDNS && a.Spec == b.Spec && a.Allocated == b.Allocated
+}
+
+// updateLoadBalancers sets spec.role to ControlPlane on the Cluster's control plane LoadBalancers,
+// because proxies do not read Clusters and cannot infer the role. If h has a host and a port, it
+// also writes h to the primary LoadBalancer's spec.endpoint.
+func (r *Reconciler) updateLoadBalancers(ctx context.Context, f *loadBalancerSet, h rules.HostPort) error {
+	for _, l := range f.controlPlane {
+		old := l.DeepCopy()
+		l.Spec.Role = clusterv1.RoleControlPlane
+		if l == f.primary && h.IsComplete() {
+			l.Spec.Endpoint = &clusterv1.Endpoint{Host: h.Host, Port: h.Port}
+		}
+		if l.Spec.Role == old.Spec.Role && hostPort(l.Spec.Endpoint) == hostPort(old.Spec.Endpoint) {
+			continue
+		}
+		if err := r.Client.Patch(ctx, l, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
+			return fmt.Errorf("writing role and endpoint to LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+		}
+		r.Logger.Info("updated LoadBalancer role and endpoint", "loadbalancer", l.Namespace+"/"+l.Name, "role", string(l.Spec.Role), "endpoint", hostPort(l.Spec.Endpoint).String())
+	}
+	return nil
+}
+
+// updateLoadBalancerStatus sets the EndpointPublished condition on the LoadBalancers that serve the
+// control plane and removes it from those that no longer do.
+func (r *Reconciler) updateLoadBalancerStatus(ctx context.Context, f *loadBalancerSet, conditionFor func(*clusterv1.LoadBalancer) metav1.Condition) error {
+	for _, l := range f.controlPlane {
+		next := l.DeepCopy()
+		c := conditionFor(l)
+		c.Type, c.ObservedGeneration = clusterv1.ConditionEndpointPublished, l.Generation
+		meta.SetStatusCondition(&next.Status.Conditions, c)
+		if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil {
+			return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+		}
+	}
+	for _, l := range f.former {
+		next := l.DeepCopy()
+		meta.RemoveStatusCondition(&next.Status.Conditions, clusterv1.ConditionEndpointPublished)
+		if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil {
+			return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+		}
+	}
+	return nil
+}
+
+// publishedCondition returns the EndpointPublished condition of l, given the Cluster's current
+// endpoint.
+func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, current rules.HostPort, p rules.Plan) metav1.Condition {
+	cond := func(status metav1.ConditionStatus, reason, message string) metav1.Condition {
+		return metav1.Condition{Status: status, Reason: reason, Message: message}
+	}
+	no := func(reason, message string) metav1.Condition {
+		return cond(metav1.ConditionFalse, reason, diag.Sentence(message))
+	}
+	at := slices.IndexFunc(p.Problems, func(x rules.Problem) bool {
+		return x.Source == rules.FromLoadBalancer && x.Reason == rules.ReasonEndpointConflict || x.Source == "" && x.Reason == rules.ReasonEndpointIncomplete
+	})
+	fact := loadBalancerInput(l)
+	switch {
+	case f.rejection != "":
+		return no(clusterv1.ReasonNotSupported, f.rejection)
+	case f.primary == nil && f.problem != nil:
+		return no(f.problem.Reason, f.problem.Message)
+	case f.primary != l:
+		return no(clusterv1.ReasonNotPrimary, fmt.Sprintf("the Cluster uses the endpoint of LoadBalancer %s instead of this LoadBalancer's endpoint", f.primary.Name))
+	case current.IsComplete() && (fact.Spec.Equivalent(current) || slices.ContainsFunc(fact.Alternates, current.Equivalent)):
+		if isUnassignedIP(l, current.Host) {
+			return cond(metav1.ConditionTrue, clusterv1.ReasonEndpointAddressNotAssigned, fmt.Sprintf("The Cluster's control plane endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's IP address in the LoadBalancer's spec.addresses, or forward traffic from that IP address to the LoadBalancer.", current, fact.Allocated.Host))
+		}
+		return cond(metav1.ConditionTrue, clusterv1.ReasonPublished, "")
+	case at >= 0:
+		return no(p.Problems[at].Reason, p.Problems[at].Message)
+	case p.WaitReason != "":
+		return no(clusterv1.ReasonPending, p.WaitReason)
+	}
+	return no(clusterv1.ReasonPending, "waiting for the Cluster's control plane endpoint to be set")
+}
+
+// isUnassignedIP reports whether host is an IP address that differs from all addresses of l. It
+// returns false if l has none yet.
+func isUnassignedIP(l *clusterv1.LoadBalancer, host string) bool {
+	want, err := netip.ParseAddr(host)
+	if err != nil || len(l.Status.Addresses) == 0 {
+		return false
+	}
+	return !slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool {
+		is, err := netip.ParseAddr(a.Value)
+		return err != nil || is.Unmap() == want.Unmap() // Treat a DNS name in the LoadBalancer's status as a match, because it might resolve to the wanted IP address.
+	})
+}

@@ -1,0 +1,69 @@
+package targetsync
+
+import (
+	"context"
+	"fmt"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube"
+	rules "fairlead.dev/fairlead/internal/lifecycle"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// maxTargets is the maximum length of status.targets.
+const maxTargets = 1000
+
+// updateStatus writes the targets and the TargetsSynced condition to the LoadBalancer's status. The
+// target list is left unchanged while reconciliation is paused.
+func (r *Reconciler) updateStatus(ctx context.Context, v *snapshot, plan *machines.Plan) error {
+	l := v.LoadBalancer
+	next := l.DeepCopy()
+	if v.Shared.FrozenReason == "" {
+		setTargetStatus(&next.Status, &l.Status, plan, metav1.NewTime(r.Now()))
+	}
+	c := metav1.Condition{Type: clusterv1.ConditionTargetsSynced, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, ObservedGeneration: l.Generation}
+	if v.problem != nil {
+		c.Status, c.Reason, c.Message = metav1.ConditionFalse, v.problem.Reason, diag.Sentence(v.problem.Message)
+	}
+	meta.SetStatusCondition(&next.Status.Conditions, c)
+	if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil {
+		return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+	}
+	return nil
+}
+
+// setTargetStatus fills in s.Targets from plan. before is the previous status; a target whose state
+// has not changed keeps its timestamp.
+func setTargetStatus(s, before *clusterv1.LoadBalancerStatus, plan *machines.Plan, now metav1.Time) {
+	old := map[string]clusterv1.TargetStatus{}
+	for _, t := range before.Targets {
+		old[t.Name] = t
+	}
+	s.Targets, s.ActiveTargets = nil, nil
+	active, all := 0, 0
+	for i := range plan.Targets {
+		m := &plan.Targets[i]
+		if m.Detached {
+			continue
+		}
+		all++
+		if m.State == rules.Active {
+			active++
+		}
+		if len(s.Targets) == maxTargets {
+			continue
+		}
+		t := clusterv1.TargetStatus{Name: m.Machine.Name, Address: m.Address, State: string(m.State), Reason: m.Reason, Message: diag.Sentence(m.Message), Since: &now}
+		if was, ok := old[t.Name]; ok && was.State == t.State && was.Since != nil {
+			t.Since = was.Since
+		}
+		s.Targets = append(s.Targets, t)
+		if m.State == rules.Active {
+			s.ActiveTargets = append(s.ActiveTargets, m.Machine.Name)
+		}
+	}
+	s.TargetSummary = fmt.Sprintf("%d/%d", active, all)
+}

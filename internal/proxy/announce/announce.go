@@ -1,0 +1,106 @@
+// Package announce attracts the traffic for load balancer addresses to a proxy's host.
+//
+//	data plane ─▶ Apply ───┐                ┌─▶ layer2.Responder  ARP and NDP, on the owner
+//	                       ├─▶ Coordinator ─┼─▶ bgp.Speaker       host routes, on every proxy
+//	hub ────▶ Configure ───┘       ▲        └─▶ relay.Ring        keeps connections across moves
+//	                               ▼
+//	                      membership.Group ◀─▶ other proxies
+//
+// Every proxy serves every address, so a failover changes only who announces it. The hub takes no
+// part in a failover. Membership, relay and ARP or NDP are separate for each subnet.
+package announce
+
+import (
+	"net/netip"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Announcer tells the network to send the traffic for an address to this host. Calls to Announce
+// and Withdraw alternate for each address.
+type Announcer interface {
+	Announce(netip.Addr) error
+	Withdraw(netip.Addr) error
+}
+
+// Config is the configuration from the hub. It can be saved as JSON.
+type Config struct {
+	// Pool lists only the BGP peers of this proxy.
+	Pool v1alpha1.ProxyPoolSpec
+	// Passwords holds the BGP passwords by peer address. A peer whose password is missing is not used.
+	Passwords map[string][]byte
+	Draining  bool
+	Peers     []Peer
+}
+
+// Peer is another proxy of the pool.
+type Peer struct {
+	Name      string
+	PublicKey []byte
+	Fenced    bool
+	Subnets   []v1alpha1.AnnouncementSubnet
+	// Advertises is true if the peer has an established BGP session.
+	Advertises bool
+}
+
+// Dataplane describes the data plane after an update.
+type Dataplane struct {
+	Version membership.Version
+	// Stopped is true if the proxy is fenced. Failing is true if the data plane cannot apply its
+	// configuration or reach any target.
+	Stopped, Failing bool
+	// Rejected lists the frontends that the data plane does not serve.
+	Rejected []lb.Problem
+	// Closing lists the removed frontends that still have connections.
+	Closing map[lb.FrontendID]int64
+}
+
+// Route is an address and the way in which it is announced.
+type Route struct {
+	Address netip.Addr
+	Mode    lb.AnnounceMode
+}
+
+// Problem has the reason and message of a condition.
+type Problem struct{ Reason, Message string }
+
+// Status is an immutable snapshot of a Coordinator.
+type Status struct {
+	v1alpha1.ProxyAnnouncement
+	// Problem is the most severe problem of this proxy, or the zero value.
+	Problem Problem
+	// Unreachable lists the routes that clients cannot use through any proxy.
+	Unreachable map[Route]Problem
+	// Drained is true if the proxy is draining and announces nothing.
+	Drained bool
+}
+
+// Metrics holds the metrics of a Coordinator.
+type Metrics struct {
+	announced, sessions, announcers *prometheus.GaugeVec
+	problem                         prometheus.Gauge
+	dropped                         *prometheus.CounterVec
+}
+
+// NewMetrics registers the metrics with r.
+func NewMetrics(r prometheus.Registerer) *Metrics {
+	gauges := func(name, help string, labels ...string) *prometheus.GaugeVec {
+		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "fairlead_proxy_" + name, Help: help}, labels)
+	}
+	m := &Metrics{
+		announced:  gauges("announced", "1 for each address that this proxy announces.", "address", "mode"),
+		sessions:   gauges("bgp_session_established", "1 if the BGP session with a router is established, and 0 otherwise.", "peer"),
+		announcers: gauges("announcers", "Proxies that share the addresses of a subnet, as this proxy sees them.", "subnet"),
+		problem: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "fairlead_proxy_announcement_problem", Help: "1 if a problem prevents announcement or failover. The Proxy's Announcing condition describes it.",
+		}),
+		dropped: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "fairlead_proxy_heartbeats_dropped_total", Help: "Heartbeats that were dropped. A few are unconfirmed or have an unknown sender whenever a proxy starts.",
+		}, []string{"reason"}),
+	}
+	r.MustRegister(m.announced, m.sessions, m.announcers, m.problem, m.dropped)
+	return m
+}
