@@ -208,18 +208,6 @@ type Route struct {
 	Backends map[PoolID]Backend
 }
 
-// HostPatterns returns the hostnames that cover name, from the most specific to the least: name
-// itself, the wildcards of any depth, and "".
-func HostPatterns(name string) []string {
-	patterns := []string{name}
-	for i, c := range name {
-		if c == '.' {
-			patterns = append(patterns, "*"+name[i:])
-		}
-	}
-	return slices.Compact(append(patterns, ""))
-}
-
 // Denied returns a rule that matches the same requests as r and refuses them.
 func (r *Rule) Denied() *Rule {
 	return &Rule{Tenant: r.Tenant, Route: r.Route, PathType: r.PathType, Path: r.Path, Method: r.Method, Headers: r.Headers, Query: r.Query, Percent: r.Percent, Fallback: r.Fallback, First: r.First}

@@ -449,3 +449,18 @@ func (n *namespace) routeModels() (out []*lb.Route) {
 	slices.SortFunc(out, func(a, b *lb.Route) int { return strings.Compare(a.Name, b.Name) })
 	return out
 }
+
+// Restricted reports whether a rule restricts access. See lb.Rule.Restricted.
+func Restricted(in *v1alpha1.RouteRule) bool {
+	forwards := in.Backend != "" || slices.ContainsFunc(in.Split, func(s v1alpha1.WeightedBackend) bool { return s.Backend != "" })
+	return in.DenyHost || len(in.SourceRanges) > 0 || !forwards && in.Redirect == nil
+}
+
+// Unmatchable returns the replacement for a rule whose match cannot be expressed or evaluated. It is
+// empty if the rule can be omitted. See lb.Rule.Unmatchable.
+func Unmatchable(in *v1alpha1.RouteRule) []v1alpha1.RouteRule {
+	if in.Canary || !Restricted(in) {
+		return nil
+	}
+	return []v1alpha1.RouteRule{{DenyHost: true}}
+}

@@ -70,7 +70,25 @@ type PathMatch struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=1024
 	Value string `json:"value"`
+	// rank orders the paths that are not Exact: the highest is tried first. Defaults to the length of
+	// value. An agent that rewrites an expression sets it to the length of the original.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	Rank int32 `json:"rank,omitempty"`
 }
+
+// WildcardDepth is the number of DNS labels that a "*" stands for.
+//
+// +kubebuilder:validation:Enum=OneLabel;AnyLabels
+type WildcardDepth string
+
+const (
+	// WildcardOneLabel is the rule of Ingresses: *.example.com matches a.example.com, but not
+	// a.b.example.com.
+	WildcardOneLabel WildcardDepth = "OneLabel"
+	// WildcardAnyLabels is the rule of Gateway API: *.example.com also matches a.b.example.com.
+	WildcardAnyLabels WildcardDepth = "AnyLabels"
+)
 
 // HeaderMatch selects requests by the value of a header or query parameter.
 type HeaderMatch struct {
@@ -93,6 +111,13 @@ type CORS struct {
 	// +kubebuilder:validation:items:MaxLength=270
 	// +listType=atomic
 	AllowOrigins []string `json:"allowOrigins"`
+	// wildcardDepth applies to the wildcards in allowOrigins. Defaults to OneLabel.
+	// +optional
+	WildcardDepth WildcardDepth `json:"wildcardDepth,omitempty"`
+	// answerAllPreflights makes the proxy also answer the preflight requests of other origins, without
+	// allowing them. By default, the backend gets those requests.
+	// +optional
+	AnswerAllPreflights bool `json:"answerAllPreflights,omitempty"`
 	// allowMethods is the value of Access-Control-Allow-Methods.
 	// +optional
 	// +kubebuilder:validation:MaxLength=1024
@@ -204,7 +229,7 @@ type Redirect struct {
 }
 
 // RouteRule sends matching requests to a backend. Among the rules of all Routes for a hostname, an
-// exact path wins, then the longest path, a method, the most headers, the most query parameters, a
+// exact path wins, then the highest rank, a method, the most headers, the most query parameters, a
 // percentage, and the oldest Route.
 type RouteRule struct {
 	// path selects requests by their path. A rule without it gets the requests that no other rule
@@ -231,6 +256,15 @@ type RouteRule struct {
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=100
 	Percent int32 `json:"percent,omitempty"`
+	// canary marks a rule that only diverts requests from another rule with the same path and the same
+	// access restrictions. If a canary cannot be applied, it is omitted and that rule gets the requests.
+	// +optional
+	Canary bool `json:"canary,omitempty"`
+	// denyHost refuses all requests for the hostnames with status 503, including those that other rules
+	// and Routes match. The other fields are ignored. It replaces a rule that restricts access if its
+	// match cannot be expressed, because another rule might serve the restricted requests.
+	// +optional
+	DenyHost bool `json:"denyHost,omitempty"`
 	// backend is the name of an entry in spec.backends. Set at most one of backend, split and redirect.
 	// Without any of them, requests get status 503.
 	// +optional
@@ -340,14 +374,18 @@ type VirtualHost struct {
 	// ports that have no listeners.
 	// +optional
 	Listener *ListenerReference `json:"listener,omitempty"`
-	// hostnames lists DNS names. "*." at the start stands for exactly one label, or for one or more if
-	// there is a listener. Without hostnames, the rules apply to the names that no other virtual host
-	// has, except on a shared LoadBalancer.
+	// hostnames lists DNS names, which can start with "*.". Without hostnames, the rules apply to the
+	// names that no other virtual host has, except on a shared LoadBalancer.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=set
 	Hostnames []string `json:"hostnames,omitempty"`
+	// wildcardDepth applies to the wildcards in hostnames. Defaults to OneLabel. If several virtual
+	// hosts have the same wildcard, the listener of that name or else the first Route sets the depth.
+	// AnyLabels is not allowed on a shared LoadBalancer.
+	// +optional
+	WildcardDepth WildcardDepth `json:"wildcardDepth,omitempty"`
 	// certificate is the name of a RouteCertificate in the same namespace. Without it, HTTPS uses the
 	// hub's default certificate.
 	// +optional
