@@ -184,7 +184,7 @@ func (b *binding) translate() {
 			if !l.open() || l.invalid != nil || l.layer4() {
 				continue
 			}
-			host := v1alpha1.VirtualHost{Listener: &l.declared.ListenerReference, Rules: forListener(rules, l)}
+			host := v1alpha1.VirtualHost{Listener: &l.declared.ListenerReference, WildcardDepth: v1alpha1.WildcardAnyLabels, Rules: forListener(rules, l)}
 			if host.Hostnames, _ = l.hostnames(r.hostnames); r.kind == kindTLS {
 				host.Passthrough = b.split(refs, l.declared.Certificate != "")
 			}

@@ -171,6 +171,7 @@ func (b *binding) addFilter(rule *v1alpha1.RouteRule, f gwv1.HTTPRouteFilter) er
 	case f.CORS != nil:
 		c := f.CORS
 		rule.CORS = &v1alpha1.CORS{
+			WildcardDepth: v1alpha1.WildcardAnyLabels, AnswerAllPreflights: true,
 			AllowOrigins: toStrings(c.AllowOrigins), AllowCredentials: ptr.Deref(c.AllowCredentials, false), MaxAgeSeconds: c.MaxAge,
 			AllowMethods: strings.Join(toStrings(c.AllowMethods), ", "), AllowHeaders: strings.Join(toStrings(c.AllowHeaders), ", "), ExposeHeaders: strings.Join(toStrings(c.ExposeHeaders), ", "),
 		}
