@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/version"
+	"fairlead.dev/fairlead/internal/wake"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -66,10 +67,7 @@ func (l *leaseRenewer) Start(ctx context.Context) error {
 }
 
 func (l *leaseRenewer) renewNow() {
-	select {
-	case l.trigger <- struct{}{}:
-	default:
-	}
+	wake.Signal(l.trigger)
 }
 
 // renew renews the Lease. sessionErr means that the agent must restart, for example because the hub

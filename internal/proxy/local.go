@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/backoff"
-	"fairlead.dev/fairlead/internal/proxy/wake"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 const localAddressInterval = 5 * time.Second

@@ -16,8 +16,8 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	"fairlead.dev/fairlead/internal/proxy/recovery"
 	"fairlead.dev/fairlead/internal/proxy/report"
-	"fairlead.dev/fairlead/internal/proxy/wake"
 	"fairlead.dev/fairlead/internal/proxy/watch"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/proxy/wake"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 // poolOf returns a frontend's target pool and group, or nil if it has none.

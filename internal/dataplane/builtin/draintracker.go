@@ -7,6 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 // drainTracker tracks the draining targets and removed frontends that still have open connections.
@@ -31,10 +32,7 @@ func newDrainTracker() *drainTracker {
 }
 
 func (l *drainTracker) notify() {
-	select {
-	case l.changed <- struct{}{}:
-	default:
-	}
+	wake.Signal(l.changed)
 }
 
 func (l *drainTracker) addTarget(m *target) {

@@ -13,6 +13,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/wake"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -388,10 +389,7 @@ func (c *Checker) setStatus(s *state, status lb.HealthStatus, now time.Time) {
 	}
 	s.Status, s.Since = status, now
 	c.statuses.set(s.Probe, status)
-	select {
-	case c.changed <- struct{}{}:
-	default:
-	}
+	wake.Signal(c.changed)
 }
 
 // earlyDelay returns the delay until the next check, if that should not wait for the interval.

@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 // countInterval is the time between counts of the connections that are draining.
@@ -80,19 +81,12 @@ func New(o Options) *Dataplane {
 	return d
 }
 
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // SetCertificates replaces the available certificates. The map must not be modified afterwards.
 func (d *Dataplane) SetCertificates(c map[CertificateID]*Certificate) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.certificates, d.certificatesChanged = c, true
-	signal(d.stale)
+	wake.Signal(d.stale)
 }
 
 // Changed implements dataplane.HTTP.
@@ -211,7 +205,7 @@ func (d *Dataplane) watch(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-d.o.Server.Changed():
-			signal(d.stale)
+			wake.Signal(d.stale)
 		case <-tick.C:
 			d.count()
 		}
@@ -253,7 +247,7 @@ func (d *Dataplane) count() {
 	}
 	if !maps.Equal(o.Closing, d.observation.Closing) || !maps.EqualFunc(o.Draining, d.observation.Draining, maps.Equal) {
 		d.observation = o
-		signal(d.changed)
+		wake.Signal(d.changed)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 // requiredEmptyScans is the number of consecutive conntrack scans that must find no connections
@@ -163,10 +164,7 @@ func (d *Dataplane) updateDrains(changes *lb.Changes, replaced replacedState) {
 	d.flushUnhealthy(changes, replaced)
 	d.flushChangedRoutes(replaced)
 	d.publish()
-	select {
-	case d.scanRequests <- struct{}{}:
-	default:
-	}
+	wake.Signal(d.scanRequests)
 }
 
 func (d *Dataplane) updateTargetDrain(now time.Time, tenant lb.TenantID, t tag, g *group, m lb.TargetChange) {
@@ -307,8 +305,5 @@ func (d *Dataplane) publish() {
 		return
 	}
 	d.observation.Store(&o)
-	select {
-	case d.changed <- struct{}{}:
-	default:
-	}
+	wake.Signal(d.changed)
 }

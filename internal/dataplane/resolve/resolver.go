@@ -15,6 +15,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/wake"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -342,10 +343,7 @@ func (r *Resolver) recordResult(name string, s *state, found []netip.Addr, err e
 }
 
 func (r *Resolver) notify() {
-	select {
-	case r.changed <- struct{}{}:
-	default:
-	}
+	wake.Signal(r.changed)
 }
 
 // markSeen records the addresses in a DNS answer. Above maxAddresses it keeps the most recently

@@ -12,6 +12,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/wake"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -184,10 +185,7 @@ func (f *Tracker) invalidate(pool string) {
 }
 
 func (f *Tracker) notify() {
-	select {
-	case f.changed <- struct{}{}:
-	default:
-	}
+	wake.Signal(f.changed)
 }
 
 // SetProxy adds or updates a Proxy.
@@ -256,10 +254,7 @@ func (f *Tracker) SetLease(l *coordinationv1.Lease) {
 			f.markReportedChanged(l.Name)
 		}
 		delete(f.expired, l.Name)
-		select {
-		case f.rearm <- struct{}{}:
-		default:
-		}
+		wake.Signal(f.rearm)
 	}
 	parsed, err := ack.ParseLease(l.Annotations)
 	if err != nil {

@@ -32,8 +32,8 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/announce/dhcp"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	"fairlead.dev/fairlead/internal/proxy/report"
-	"fairlead.dev/fairlead/internal/proxy/wake"
 	"fairlead.dev/fairlead/internal/proxy/watch"
+	"fairlead.dev/fairlead/internal/wake"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )

@@ -8,8 +8,8 @@ import (
 
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/backoff"
-	"fairlead.dev/fairlead/internal/proxy/wake"
 	"fairlead.dev/fairlead/internal/proxy/watch"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 const (

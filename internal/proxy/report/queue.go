@@ -3,8 +3,8 @@ package report
 import (
 	"sync"
 
-	"fairlead.dev/fairlead/internal/proxy/wake"
 	"fairlead.dev/fairlead/internal/proxy/watch"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 // Update passes the latest State, and the changes that led to it, from the proxy's reconcile loop

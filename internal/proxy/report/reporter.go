@@ -13,8 +13,8 @@ import (
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
-	"fairlead.dev/fairlead/internal/proxy/wake"
 	"fairlead.dev/fairlead/internal/proxy/watch"
+	"fairlead.dev/fairlead/internal/wake"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/proxy/recovery"
-	"fairlead.dev/fairlead/internal/proxy/wake"
 	"fairlead.dev/fairlead/internal/proxy/watch"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 const (

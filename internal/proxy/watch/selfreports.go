@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/proxy/wake"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 // ReportEvents holds the watch events for this proxy's ProxyReports since the last TakeReports.

@@ -3,7 +3,7 @@ package watch
 import (
 	"time"
 
-	"fairlead.dev/fairlead/internal/proxy/wake"
+	"fairlead.dev/fairlead/internal/wake"
 	"k8s.io/apimachinery/pkg/types"
 )
 

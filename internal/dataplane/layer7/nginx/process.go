@@ -11,6 +11,8 @@ import (
 	"runtime"
 	"syscall"
 	"time"
+
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 const (
@@ -52,10 +54,7 @@ func (s *Server) start(f *file) error {
 			_ = syscall.Kill(-command.Process.Pid, syscall.SIGKILL)
 		}
 		close(exited)
-		select {
-		case s.changed <- struct{}{}:
-		default:
-		}
+		wake.Signal(s.changed)
 	}()
 	if err := <-started; err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/capi/machines"
 	"fairlead.dev/fairlead/internal/diag"
 	rules "fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/wake"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -65,10 +66,7 @@ func (r *Reconciler) awaitsDiscovery(kind rules.Kind) bool {
 	if r.watches[kind].discovered {
 		return false
 	}
-	select {
-	case r.discoveryRequests <- struct{}{}:
-	default:
-	}
+	wake.Signal(r.discoveryRequests)
 	return true
 }
 

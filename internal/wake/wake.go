@@ -1,4 +1,4 @@
-// Package wake has the primitives with which the proxy's goroutines wake each other.
+// Package wake has the primitives with which goroutines wake each other.
 // Channels have a buffer of one, and a zero deadline means never.
 package wake
 
