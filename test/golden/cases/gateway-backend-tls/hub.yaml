@@ -1,0 +1,109 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  ports:
+  - mode: HTTP
+    name: tcp-80
+    port: 80
+    protocol: TCP
+  - backends:
+    - port: 30445
+      selector:
+        fairlead.dev/targets: nodes
+      weight: 1
+    mode: TCP
+    name: tcp-5000
+    port: 5000
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  listeners:
+  - port: 80
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:00Z/shop/edge
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/multi-cluster: ""
+    fairlead.dev/origin: HTTPRoute/shop/web
+    fairlead.dev/origin-uid: uid-15
+  name: web-ljg37vwo3m
+  namespace: prod
+spec:
+  backends:
+  - name: shop/web:443+tls
+    nodePort: true
+    port: 30443
+    selector:
+      fairlead.dev/targets: nodes
+    tls:
+      caBundle: $(ca)
+      clientCertificate: client-yl44mkibin
+      serverName: web.example.com
+  - name: shop/web:8444+tls
+    nodePort: true
+    port: 30444
+    selector:
+      fairlead.dev/targets: nodes
+    tls:
+      caBundle: $(ca)
+      clientCertificate: client-yl44mkibin
+      serverName: admin.example.com
+      subjectAltNames:
+      - a.example.com
+      - spiffe://example.com/admin
+  className: default
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:13Z/shop/web
+  virtualHosts:
+  - listener:
+      port: 80
+    rules:
+    - backend: shop/web:443+tls
+      path:
+        type: Prefix
+        value: /
+    - backend: shop/web:8444+tls
+      path:
+        type: Prefix
+        value: /admin
+    - path:
+        type: Prefix
+        value: /no-ca
+      split:
+      - weight: 1
+    - path:
+        type: Prefix
+        value: /system-ca
+      split:
+      - weight: 1
+    wildcardDepth: AnyLabels
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: RouteCertificate
+metadata:
+  annotations:
+    fairlead.dev/origin: GatewaySecret/shop/client
+  name: client-yl44mkibin
+  namespace: prod
+spec:
+  certificate: $(certificate)
+  privateKey: $(privateKey)

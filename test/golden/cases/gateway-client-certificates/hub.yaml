@@ -1,0 +1,107 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  ports:
+  - mode: HTTPS
+    name: tcp-443
+    port: 443
+    protocol: TCP
+  - mode: HTTPS
+    name: tcp-8443
+    port: 8443
+    protocol: TCP
+  - mode: HTTPS
+    name: tcp-8444
+    port: 8444
+    protocol: TCP
+  - mode: HTTPS
+    name: tcp-8445
+    port: 8445
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  listeners:
+  - certificate: site-ltup5qmok4
+    clientCABundle: $(ca)
+    port: 443
+  - allowUnverifiedClients: true
+    certificate: site-ltup5qmok4
+    clientCABundle: $(ca)
+    port: 8443
+  - certificate: site-ltup5qmok4
+    port: 8444
+  - port: 8445
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:00Z/shop/edge
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/multi-cluster: ""
+    fairlead.dev/origin: HTTPRoute/shop/web
+    fairlead.dev/origin-uid: uid-8
+  name: web-ljg37vwo3m
+  namespace: prod
+spec:
+  backends:
+  - name: shop/web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:06Z/shop/web
+  virtualHosts:
+  - listener:
+      port: 443
+    rules:
+    - backend: shop/web:80
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels
+  - listener:
+      port: 8443
+    rules:
+    - backend: shop/web:80
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels
+  - listener:
+      port: 8444
+    rules:
+    - backend: shop/web:80
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: RouteCertificate
+metadata:
+  annotations:
+    fairlead.dev/origin: GatewaySecret/shop/site
+  name: site-ltup5qmok4
+  namespace: prod
+spec:
+  certificate: $(certificate)
+  privateKey: $(privateKey)

@@ -1,0 +1,81 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  ports:
+  - mode: HTTP
+    name: tcp-80
+    port: 80
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/multi-cluster: ""
+    fairlead.dev/origin: HTTPRoute/shop/cors
+    fairlead.dev/origin-uid: uid-4
+  name: cors-t7ii22kh3i
+  namespace: prod
+spec:
+  backends:
+  - name: shop/web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:02Z/shop/cors
+  virtualHosts:
+  - listener:
+      port: 80
+    rules:
+    - backend: shop/web:80
+      cors:
+        allowCredentials: true
+        allowHeaders: Authorization, X-Token
+        allowMethods: GET, PUT
+        allowOrigins:
+        - https://www.example.com
+        - https://*.example.org
+        answerAllPreflights: true
+        exposeHeaders: X-Request-Id
+        maxAgeSeconds: 600
+        wildcardDepth: AnyLabels
+      path:
+        type: Prefix
+        value: /account
+    - backend: shop/web:80
+      cors:
+        allowMethods: '*'
+        allowOrigins:
+        - '*'
+        answerAllPreflights: true
+        maxAgeSeconds: 5
+        wildcardDepth: AnyLabels
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  listeners:
+  - port: 80
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:00Z/shop/edge

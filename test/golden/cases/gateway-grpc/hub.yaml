@@ -1,0 +1,113 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  ports:
+  - mode: HTTP
+    name: tcp-80
+    port: 80
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  listeners:
+  - port: 80
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:00Z/shop/edge
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/multi-cluster: ""
+    fairlead.dev/origin: GRPCRoute/shop/rpc
+    fairlead.dev/origin-uid: uid-4
+  name: rpc-rtyg7xxmkn
+  namespace: prod
+spec:
+  backends:
+  - name: shop/rpc:9090
+    nodePort: true
+    port: 30090
+    protocol: HTTP2
+    selector:
+      fairlead.dev/targets: nodes
+  - name: shop/rpc:9443
+    nodePort: true
+    port: 30443
+    protocol: HTTP2TLS
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:02Z/shop/rpc
+  virtualHosts:
+  - hostnames:
+    - rpc.example.com
+    listener:
+      port: 80
+    rules:
+    - backend: shop/rpc:9090
+      path:
+        type: Exact
+        value: /shop.Cart/Add
+      requestHeaders:
+        add:
+        - name: via
+          value: edge
+    - backend: shop/rpc:9090
+      headers:
+      - name: version
+        value: "2"
+      path:
+        type: Prefix
+        value: /shop.Search
+      requestHeaders:
+        add:
+        - name: via
+          value: edge
+    - backend: shop/rpc:9090
+      path:
+        type: RegularExpression
+        value: /.+/Check
+      requestHeaders:
+        add:
+        - name: via
+          value: edge
+    - backend: shop/rpc:9090
+      path:
+        type: RegularExpression
+        value: /(?:shop\.v[0-9]\.Order)/(?:[^/]+)
+      requestHeaders:
+        add:
+        - name: via
+          value: edge
+    - path:
+        type: Prefix
+        value: /shop.Gone
+    - path:
+        type: Prefix
+        value: /
+      split:
+      - backend: shop/rpc:9090
+        weight: 3
+      - backend: shop/rpc:9443
+        responseHeaders:
+          remove:
+          - server
+        weight: 1
+    wildcardDepth: AnyLabels

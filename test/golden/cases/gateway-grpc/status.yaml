@@ -1,0 +1,35 @@
+object: Gateway shop/edge
+status:
+  addresses:
+  - type: IPAddress
+    value: 192.0.2.1
+  attachedListenerSets: 0
+  conditions:
+  - Accepted=True (Accepted)
+  - Programmed=True (Programmed)
+  - ResolvedRefs=True (ResolvedRefs)
+  listeners:
+  - attachedRoutes: 1
+    conditions:
+    - Accepted=True (Accepted)
+    - Programmed=True (Programmed)
+    - ResolvedRefs=True (ResolvedRefs)
+    - Conflicted=False (NoConflicts)
+    name: http
+    supportedKinds:
+    - group: gateway.networking.k8s.io
+      kind: HTTPRoute
+    - group: gateway.networking.k8s.io
+      kind: GRPCRoute
+---
+object: GRPCRoute shop/rpc
+status:
+  parents:
+  - conditions:
+    - Accepted=True (Accepted)
+    - ResolvedRefs=False (BackendNotFound) Service shop/gone does not exist; create
+      it, or correct the reference.
+    - fairlead.dev/Programmed=True (Programmed)
+    controllerName: fairlead.dev/gateway
+    parentRef:
+      name: edge

@@ -1,0 +1,160 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  ports:
+  - mode: HTTP
+    name: tcp-80
+    port: 80
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/multi-cluster: ""
+    fairlead.dev/origin: HTTPRoute/shop/deep
+    fairlead.dev/origin-uid: uid-4
+  name: deep-gc53x7aldn
+  namespace: prod
+spec:
+  backends:
+  - name: shop/web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:02Z/shop/deep
+  virtualHosts:
+  - hostnames:
+    - '*.eu.example.com'
+    - a.b.example.com
+    listener:
+      hostname: '*.example.com'
+      port: 80
+    rules:
+    - backend: shop/web:80
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  listeners:
+  - port: 80
+  - hostname: '*.example.com'
+    port: 80
+  - hostname: www.example.com
+    port: 80
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:00Z/shop/edge
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/multi-cluster: ""
+    fairlead.dev/origin: HTTPRoute/shop/inherits
+    fairlead.dev/origin-uid: uid-6
+  name: inherits-hgu47mexdr
+  namespace: prod
+spec:
+  backends:
+  - name: shop/web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:04Z/shop/inherits
+  virtualHosts:
+  - hostnames:
+    - www.example.com
+    listener:
+      hostname: www.example.com
+      port: 80
+    rules:
+    - backend: shop/web:80
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels
+  - listener:
+      port: 80
+    rules:
+    - backend: shop/web:80
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/multi-cluster: ""
+    fairlead.dev/origin: HTTPRoute/shop/wide
+    fairlead.dev/origin-uid: uid-5
+  name: wide-soaakuekxy
+  namespace: prod
+spec:
+  backends:
+  - name: shop/web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:03Z/shop/wide
+  virtualHosts:
+  - hostnames:
+    - '*.com'
+    listener:
+      port: 80
+    rules:
+    - backend: shop/web:80
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels
+  - hostnames:
+    - '*.example.com'
+    listener:
+      hostname: '*.example.com'
+      port: 80
+    rules:
+    - backend: shop/web:80
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels
+  - hostnames:
+    - www.example.com
+    listener:
+      hostname: www.example.com
+      port: 80
+    rules:
+    - backend: shop/web:80
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels

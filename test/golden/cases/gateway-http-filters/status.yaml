@@ -1,0 +1,58 @@
+object: Gateway shop/edge
+status:
+  addresses:
+  - type: IPAddress
+    value: 192.0.2.1
+  attachedListenerSets: 0
+  conditions:
+  - Accepted=True (Accepted)
+  - Programmed=True (Programmed)
+  - ResolvedRefs=True (ResolvedRefs)
+  listeners:
+  - attachedRoutes: 2
+    conditions:
+    - Accepted=True (Accepted)
+    - Programmed=True (Programmed)
+    - ResolvedRefs=True (ResolvedRefs)
+    - Conflicted=False (NoConflicts)
+    name: http
+    supportedKinds:
+    - group: gateway.networking.k8s.io
+      kind: HTTPRoute
+    - group: gateway.networking.k8s.io
+      kind: GRPCRoute
+  - attachedRoutes: 1
+    conditions:
+    - Accepted=True (Accepted)
+    - Programmed=True (Programmed)
+    - ResolvedRefs=True (ResolvedRefs)
+    - Conflicted=False (NoConflicts)
+    name: alt
+    supportedKinds:
+    - group: gateway.networking.k8s.io
+      kind: HTTPRoute
+    - group: gateway.networking.k8s.io
+      kind: GRPCRoute
+---
+object: HTTPRoute shop/filters
+status:
+  parents:
+  - conditions:
+    - Accepted=True (Accepted)
+    - ResolvedRefs=True (ResolvedRefs)
+    - fairlead.dev/Programmed=True (Programmed)
+    controllerName: fairlead.dev/gateway
+    parentRef:
+      name: edge
+      sectionName: http
+---
+object: HTTPRoute shop/redirects
+status:
+  parents:
+  - conditions:
+    - Accepted=True (Accepted)
+    - ResolvedRefs=True (ResolvedRefs)
+    - fairlead.dev/Programmed=True (Programmed)
+    controllerName: fairlead.dev/gateway
+    parentRef:
+      name: edge

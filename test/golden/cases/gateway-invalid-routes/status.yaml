@@ -1,0 +1,88 @@
+object: Gateway shop/edge
+status:
+  addresses:
+  - type: IPAddress
+    value: 192.0.2.1
+  attachedListenerSets: 0
+  conditions:
+  - Accepted=True (Accepted)
+  - Programmed=True (Programmed)
+  - ResolvedRefs=True (ResolvedRefs)
+  listeners:
+  - attachedRoutes: 4
+    conditions:
+    - Accepted=True (Accepted)
+    - Programmed=True (Programmed)
+    - ResolvedRefs=True (ResolvedRefs)
+    - Conflicted=False (NoConflicts)
+    name: http
+    supportedKinds:
+    - group: gateway.networking.k8s.io
+      kind: HTTPRoute
+    - group: gateway.networking.k8s.io
+      kind: GRPCRoute
+---
+object: HTTPRoute shop/unsupported
+status:
+  parents:
+  - conditions:
+    - Accepted=True (Accepted)
+    - ResolvedRefs=False (InvalidKind) The filter kind Login is not supported; remove
+      the filter.
+    - fairlead.dev/Programmed=True (Programmed)
+    - 'PartiallyInvalid=True (UnsupportedValue) Dropped Rule spec.rules[0]: the filter
+      ExtensionRef is not supported; remove it; spec.rules[1]: retry and sessionPersistence
+      are not supported; remove them; spec.rules[2]: header "host" cannot be changed;
+      remove that change; 2 more.'
+    controllerName: fairlead.dev/gateway
+    parentRef:
+      name: edge
+---
+object: HTTPRoute shop/backends
+status:
+  parents:
+  - conditions:
+    - Accepted=True (Accepted)
+    - ResolvedRefs=False (InvalidKind) Backend web is not a Service; refer to a Service.
+    - fairlead.dev/Programmed=True (Programmed)
+    controllerName: fairlead.dev/gateway
+    parentRef:
+      name: edge
+---
+object: HTTPRoute shop/dropped-match
+status:
+  parents:
+  - conditions:
+    - Accepted=True (Accepted)
+    - ResolvedRefs=True (ResolvedRefs)
+    - fairlead.dev/Programmed=True (Programmed)
+    - 'PartiallyInvalid=True (UnsupportedValue) Dropped Rule spec.rules[0]: error
+      parsing regexp: invalid or unsupported Perl syntax: `(?!`; use RE2 syntax, which
+      has no lookarounds or backreferences.'
+    controllerName: fairlead.dev/gateway
+    parentRef:
+      name: edge
+---
+object: HTTPRoute shop/protected
+status:
+  parents:
+  - conditions:
+    - 'Accepted=False (UnsupportedValue) spec.rules[0]: the filter ExternalAuth is
+      not supported; remove it.'
+    - ResolvedRefs=True (ResolvedRefs)
+    - 'fairlead.dev/Programmed=False (UnsupportedValue) spec.rules[0]: the filter
+      ExternalAuth is not supported; remove it.'
+    controllerName: fairlead.dev/gateway
+    parentRef:
+      name: edge
+---
+object: HTTPRoute shop/public
+status:
+  parents:
+  - conditions:
+    - Accepted=True (Accepted)
+    - ResolvedRefs=True (ResolvedRefs)
+    - fairlead.dev/Programmed=True (Programmed)
+    controllerName: fairlead.dev/gateway
+    parentRef:
+      name: edge

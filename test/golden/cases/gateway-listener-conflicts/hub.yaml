@@ -1,0 +1,69 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  ports:
+  - mode: HTTP
+    name: tcp-80
+    port: 80
+    protocol: TCP
+  - mode: HTTP
+    name: tcp-81
+    port: 81
+    protocol: TCP
+  - mode: HTTP
+    name: tcp-82
+    port: 82
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  listeners:
+  - port: 80
+  - port: 81
+  - port: 82
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:00Z/shop/edge
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/multi-cluster: ""
+    fairlead.dev/origin: HTTPRoute/shop/web
+    fairlead.dev/origin-uid: uid-5
+  name: web-ljg37vwo3m
+  namespace: prod
+spec:
+  backends:
+  - name: shop/web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:03Z/shop/web
+  virtualHosts:
+  - listener:
+      port: 80
+    rules:
+    - backend: shop/web:80
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels

@@ -1,0 +1,126 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-4
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  ports:
+  - mode: HTTP
+    name: tcp-80
+    port: 80
+    protocol: TCP
+  - mode: HTTPS
+    name: tcp-443
+    port: 443
+    protocol: TCP
+---
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/no-sets
+    fairlead.dev/origin-uid: uid-8
+  name: no-sets-5lnjcsh37y
+  namespace: prod
+spec:
+  className: default
+  ports:
+  - mode: HTTP
+    name: tcp-80
+    port: 80
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-4
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  listeners:
+  - hostname: www.example.com
+    port: 80
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:02Z/shop/edge
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/no-sets
+    fairlead.dev/origin-uid: uid-8
+  name: no-sets-5lnjcsh37y
+  namespace: prod
+spec:
+  className: default
+  listeners:
+  - port: 80
+  loadBalancer: no-sets-5lnjcsh37y
+  precedence: 2000-01-01T00:00:06Z/shop/no-sets
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/origin: ListenerSet/team/older
+    fairlead.dev/origin-uid: uid-5
+  name: older-cydstpi22y
+  namespace: prod
+spec:
+  className: default
+  listeners:
+  - certificate: team-uofgy4n7zu
+    hostname: team.example.com
+    port: 443
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:03Z/team/older
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/multi-cluster: ""
+    fairlead.dev/origin: HTTPRoute/team/web
+    fairlead.dev/origin-uid: uid-12
+  name: web-prgatm7iq5
+  namespace: prod
+spec:
+  backends:
+  - name: team/web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:10Z/team/web
+  virtualHosts:
+  - hostnames:
+    - team.example.com
+    listener:
+      hostname: team.example.com
+      port: 443
+    rules:
+    - backend: team/web:80
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: RouteCertificate
+metadata:
+  annotations:
+    fairlead.dev/origin: GatewaySecret/team/team
+  name: team-uofgy4n7zu
+  namespace: prod
+spec:
+  certificate: $(certificate)
+  privateKey: $(privateKey)

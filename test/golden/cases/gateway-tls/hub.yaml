@@ -1,0 +1,125 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  ports:
+  - mode: HTTPS
+    name: tcp-443
+    port: 443
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/multi-cluster: ""
+    fairlead.dev/origin: TLSRoute/shop/db
+    fairlead.dev/origin-uid: uid-8
+  name: db-yam423kuax
+  namespace: prod
+spec:
+  backends:
+  - name: shop/db:5432
+    nodePort: true
+    port: 30432
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:06Z/shop/db
+  virtualHosts:
+  - hostnames:
+    - eu.db.example.com
+    listener:
+      hostname: '*.db.example.com'
+      port: 443
+    passthrough:
+    - backend: shop/db:5432
+      weight: 1
+    wildcardDepth: AnyLabels
+  - hostnames:
+    - mq.example.com
+    listener:
+      hostname: mq.example.com
+      port: 443
+    passthrough:
+    - backend: shop/db:5432
+      weight: 1
+    wildcardDepth: AnyLabels
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-2
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  listeners:
+  - certificate: site-ltup5qmok4
+    hostname: www.example.com
+    port: 443
+  - hostname: '*.db.example.com'
+    passthrough: true
+    port: 443
+  - certificate: site-ltup5qmok4
+    hostname: mq.example.com
+    passthrough: true
+    port: 443
+  - hostname: new.example.com
+    port: 443
+  - hostname: bad.example.com
+    port: 443
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:00Z/shop/edge
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/multi-cluster: ""
+    fairlead.dev/origin: HTTPRoute/shop/web
+    fairlead.dev/origin-uid: uid-7
+  name: web-ljg37vwo3m
+  namespace: prod
+spec:
+  backends:
+  - name: shop/web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:05Z/shop/web
+  virtualHosts:
+  - hostnames:
+    - www.example.com
+    listener:
+      hostname: www.example.com
+      port: 443
+    rules:
+    - backend: shop/web:80
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: RouteCertificate
+metadata:
+  annotations:
+    fairlead.dev/origin: GatewaySecret/shop/site
+  name: site-ltup5qmok4
+  namespace: prod
+spec:
+  certificate: $(certificate)
+  privateKey: $(privateKey)
