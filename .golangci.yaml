@@ -94,9 +94,6 @@ linters:
         manager:
           files:
             - "${base-path}/internal/manager/**"
-          list-mode: lax
-          allow:
-            - fairlead.dev/fairlead/internal/dataplane/layer7$ # Contour's hosts are merged like a proxy's.
           deny:
             - pkg: fairlead.dev/fairlead/internal/dataplane
             - pkg: fairlead.dev/fairlead/internal/proxy

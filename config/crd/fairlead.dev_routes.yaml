@@ -239,9 +239,8 @@ spec:
                       type: string
                     hostnames:
                       description: |-
-                        hostnames lists DNS names. "*." at the start stands for exactly one label, or for one or more if
-                        there is a listener. Without hostnames, the rules apply to the names that no other virtual host
-                        has, except on a shared LoadBalancer.
+                        hostnames lists DNS names, which can start with "*.". Without hostnames, the rules apply to the
+                        names that no other virtual host has, except on a shared LoadBalancer.
                       items:
                         maxLength: 253
                         type: string
@@ -428,7 +427,7 @@ spec:
                       items:
                         description: |-
                           RouteRule sends matching requests to a backend. Among the rules of all Routes for a hostname, an
-                          exact path wins, then the longest path, a method, the most headers, the most query parameters, a
+                          exact path wins, then the highest rank, a method, the most headers, the most query parameters, a
                           percentage, and the oldest Route.
                         properties:
                           backend:
@@ -437,6 +436,11 @@ spec:
                               Without any of them, requests get status 503.
                             maxLength: 253
                             type: string
+                          canary:
+                            description: |-
+                              canary marks a rule that only diverts requests from another rule with the same path and the same
+                              access restrictions. If a canary cannot be applied, it is omitted and that rule gets the requests.
+                            type: boolean
                           cors:
                             description: CORS makes the proxy answer cross-origin
                               preflight requests and add the response headers.
@@ -462,6 +466,11 @@ spec:
                                 maxItems: 64
                                 type: array
                                 x-kubernetes-list-type: atomic
+                              answerAllPreflights:
+                                description: |-
+                                  answerAllPreflights makes the proxy also answer the preflight requests of other origins, without
+                                  allowing them. By default, the backend gets those requests.
+                                type: boolean
                               exposeHeaders:
                                 description: exposeHeaders is the value of Access-Control-Expose-Headers.
                                 maxLength: 4096
@@ -473,9 +482,22 @@ spec:
                                 maximum: 2147483647
                                 minimum: 0
                                 type: integer
+                              wildcardDepth:
+                                description: wildcardDepth applies to the wildcards
+                                  in allowOrigins. Defaults to OneLabel.
+                                enum:
+                                - OneLabel
+                                - AnyLabels
+                                type: string
                             required:
                             - allowOrigins
                             type: object
+                          denyHost:
+                            description: |-
+                              denyHost refuses all requests for the hostnames with status 503, including those that other rules
+                              and Routes match. The other fields are ignored. It replaces a rule that restricts access if its
+                              match cannot be expressed, because another rule might serve the restricted requests.
+                            type: boolean
                           headers:
                             description: headers must all match.
                             items:
@@ -557,6 +579,14 @@ spec:
                               path selects requests by their path. A rule without it gets the requests that no other rule
                               matches.
                             properties:
+                              rank:
+                                description: |-
+                                  rank orders the paths that are not Exact: the highest is tried first. Defaults to the length of
+                                  value. An agent that rewrites an expression sets it to the length of the original.
+                                format: int32
+                                maximum: 2147483647
+                                minimum: 1
+                                type: integer
                               type:
                                 description: PathType selects how a request path is
                                   matched.
@@ -956,6 +986,15 @@ spec:
                       maxItems: 256
                       type: array
                       x-kubernetes-list-type: atomic
+                    wildcardDepth:
+                      description: |-
+                        wildcardDepth applies to the wildcards in hostnames. Defaults to OneLabel. If several virtual
+                        hosts have the same wildcard, the listener of that name or else the first Route sets the depth.
+                        AnyLabels is not allowed on a shared LoadBalancer.
+                      enum:
+                      - OneLabel
+                      - AnyLabels
+                      type: string
                   type: object
                 maxItems: 256
                 type: array

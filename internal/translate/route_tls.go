@@ -32,22 +32,37 @@ func (f *validator) routeListeners(in []v1alpha1.RouteListener) (out []lb.RouteL
 			f.degrade(field, clusterv1.ReasonInvalid, "listener %q is not served because it is not a DNS name in lower case; correct it", l.Hostname)
 			continue
 		}
-		next := lb.RouteListener{
-			ListenerID: listenerID(&l.ListenerReference), Route: f.object.Name, Certificate: l.Certificate, Passthrough: l.Passthrough, AllowUnverifiedClients: l.AllowUnverifiedClients,
+		listener, err := routeListener(&l)
+		if err != nil {
+			f.degrade(field, clusterv1.ReasonInvalid, "the listener on port %d refuses connections because clientCABundle %v", l.Port, err)
+			listener = lb.RouteListener{ListenerID: listenerID(&l.ListenerReference)}
 		}
-		if l.ClientCABundle != "" {
-			var err error
-			if next.ClientCABundle, err = CABundle(l.ClientCABundle); err == nil && l.Certificate == "" {
-				err = errors.New("needs a certificate")
-			}
-			if err != nil {
-				f.degrade(field, clusterv1.ReasonInvalid, "the listener on port %d refuses connections because clientCABundle %v", l.Port, err)
-				next = lb.RouteListener{ListenerID: next.ListenerID, Route: next.Route}
-			}
-		}
-		out = append(out, next)
+		listener.Route = f.object.Name
+		out = append(out, listener)
 	}
 	return out
+}
+
+// routeListener returns an error that completes a sentence about clientCABundle.
+func routeListener(in *v1alpha1.RouteListener) (lb.RouteListener, error) {
+	out := lb.RouteListener{
+		ListenerID:             listenerID(&in.ListenerReference),
+		Certificate:            in.Certificate,
+		Passthrough:            in.Passthrough,
+		AllowUnverifiedClients: in.AllowUnverifiedClients,
+	}
+	if in.ClientCABundle == "" {
+		return out, nil
+	}
+	bundle, err := CABundle(in.ClientCABundle)
+	if err != nil {
+		return out, err
+	}
+	if in.Certificate == "" {
+		return out, errors.New("needs a certificate")
+	}
+	out.ClientCABundle = bundle
+	return out, nil
 }
 
 func backendTLS(in *v1alpha1.BackendTLS) (*lb.BackendTLS, error) {

@@ -47,8 +47,8 @@ func route(t *testing.T, key, hosts string) *v1alpha1.Route {
 	return r
 }
 
-func newCompiler(f Features) *compiler {
-	return &compiler{features: f, bind: func(a netip.Addr) netip.Addr { return a }, last: &Config{}}
+func testCompiler(f lb.Features) *compiler {
+	return newCompiler(Options{Bind: func(a netip.Addr) netip.Addr { return a }}, lb.HTTPSupport{Features: f})
 }
 
 // describe returns "HOST [CERTIFICATE]: PATH>ROUTE ..." for each host. A rule that refuses requests
@@ -70,10 +70,10 @@ func describe(c *Config) (lines []string) {
 
 func TestRoutesMergeIntoHosts(t *testing.T) {
 	const root = `{path: {type: Prefix, value: /}, backend: web}`
-	certificates := map[CertificateID]*Certificate{DefaultCertificate(): {}, {"a", "own"}: {}}
+	certificates := map[lb.CertificateID]*Certificate{lb.DefaultCertificate(): {}, {Tenant: "a", Name: "own"}: {}}
 	for _, test := range []struct {
 		name     string
-		lacks    Features
+		lacks    lb.Features
 		routes   map[string]string
 		want     []string
 		problems int
@@ -94,13 +94,13 @@ func TestRoutesMergeIntoHosts(t *testing.T) {
 		},
 		want: []string{"a.example.com [default]: />a/4 />a/3 />a/2 />a/1"},
 	}, {
-		name: "an unsupported header change refuses its requests", lacks: FeatureHeaderChanges, problems: 1,
+		name: "an unsupported header change refuses its requests", lacks: lb.FeatureHeaderChanges, problems: 1,
 		routes: map[string]string{"a/1": `[{hostnames: [a.example.com], rules: [{requestHeaders: {remove: [cookie]}, backend: web}]}]`},
 		want:   []string{"a.example.com [default]: />503"},
 	}, {
-		name: "an Ingress's regular expression counts with its original length",
+		name: "a rank replaces the length of a path",
 		routes: map[string]string{
-			"a/1": `[{hostnames: [a.example.com], rules: [{path: {type: RegularExpression, value: "(?i)(?:/(.*)).*"}, backend: web}, {path: {type: Prefix, value: /admin}, backend: web}]}]`,
+			"a/1": `[{hostnames: [a.example.com], rules: [{path: {type: RegularExpression, value: "(?i)(?:/(.*)).*", rank: 5}, backend: web}, {path: {type: Prefix, value: /admin}, backend: web}]}]`,
 		},
 		want: []string{"a.example.com [default]: /admin>a/1 (?i)(?:/(.*)).*>a/1"},
 	}, {
@@ -143,19 +143,63 @@ func TestRoutesMergeIntoHosts(t *testing.T) {
 		},
 		want: []string{"a.example.com [default]: />503 /admin>a/2"},
 	}, {
-		name: "an unsupported restriction refuses its requests", lacks: FeatureSourceRanges, problems: 1,
+		name: "an unsupported restriction refuses its requests", lacks: lb.FeatureSourceRanges, problems: 1,
 		routes: map[string]string{
 			"a/1": `[{hostnames: [a.example.com], rules: [{path: {type: Prefix, value: /admin}, sourceRanges: [10.0.0.0/8], backend: web}]}]`,
 			"a/2": `[{hostnames: [a.example.com], rules: [` + root + `]}]`,
 		},
 		want: []string{"a.example.com [default]: /admin>503 />a/2"},
+	}, {
+		name: "a restricted rule with an invalid header match closes the host",
+		routes: map[string]string{
+			"a/1": `[{hostnames: [a.example.com], rules: [{headers: [{name: a, value: "(", regularExpression: true}], sourceRanges: [10.0.0.0/8], backend: web}]}]`,
+			"a/2": `[{hostnames: [a.example.com], rules: [` + root + `]}]`,
+		},
+		want: []string{"a.example.com [default]: />503 />a/2"},
+	}, {
+		name: "a restricted rule with an unsupported match closes the host", lacks: lb.FeatureHeaderMatches, problems: 1,
+		routes: map[string]string{
+			"a/1": `[{hostnames: [a.example.com], rules: [{headers: [{name: a, value: b}], sourceRanges: [10.0.0.0/8], backend: web}]}]`,
+			"a/2": `[{hostnames: [a.example.com], rules: [` + root + `]}]`,
+		},
+		want: []string{"a.example.com [default]: />503 />a/2"},
+	}, {
+		name: "an unsupported canary leaves the requests to the main rule", lacks: lb.FeaturePercent, problems: 1,
+		routes: map[string]string{
+			"a/1": `[{hostnames: [a.example.com], rules: [{canary: true, percent: 10, sourceRanges: [10.0.0.0/8], backend: web}]}]`,
+			"a/2": `[{hostnames: [a.example.com], rules: [{sourceRanges: [10.0.0.0/8], backend: web}]}]`,
+		},
+		want: []string{"a.example.com [default]: />a/2"},
+	}, {
+		name: "denyHost comes before the exact paths of older Routes",
+		routes: map[string]string{
+			"a/1": `[{hostnames: [a.example.com], rules: [{path: {type: Exact, value: /admin}, backend: web}]}]`,
+			"a/2": `[{hostnames: [a.example.com], rules: [{denyHost: true}]}]`,
+		},
+		want: []string{"a.example.com [default]: />503 /admin>a/1"},
+	}, {
+		name: "a wildcard passes its rules to longer names only with AnyLabels",
+		routes: map[string]string{
+			"fairlead-system/1": `[{hostnames: ["*.one.test"], rules: [` + root + `]}, {hostnames: [x.y.one.test, x.y.any.test]}]`,
+			"fairlead-system/2": `[{hostnames: ["*.any.test"], wildcardDepth: AnyLabels, rules: [` + root + `]}]`,
+		},
+		want: []string{
+			"*.any.test [default]: />fairlead-system/2", "*.one.test [default]: />fairlead-system/1",
+			"x.y.any.test [default]: />fairlead-system/2", "x.y.one.test [default]:",
+		},
+	}, {
+		name: "a tenant's wildcard on a shared LoadBalancer has one label",
+		routes: map[string]string{
+			"a/1": `[{hostnames: ["*.a.example.com"], wildcardDepth: AnyLabels, rules: [` + root + `]}, {hostnames: [x.y.a.example.com]}]`,
+		},
+		want: []string{"*.a.example.com [default]: />a/1", "x.y.a.example.com [default]:"},
 	}} {
 		t.Run(test.name, func(t *testing.T) {
 			b := sharedHub()
 			for key, hosts := range test.routes {
 				b.Set(route(t, key, hosts))
 			}
-			config, problems := newCompiler(AllFeatures&^test.lacks).compile(b.Config(), certificates, false, false)
+			config, problems := testCompiler(lb.AllFeatures &^ test.lacks).compile(compileInput{config: b.Config(), certificates: certificates})
 			if diff := cmp.Diff(test.want, describe(config)); diff != "" {
 				t.Errorf("hosts (-want +got):\n%s", diff)
 			}
@@ -167,17 +211,17 @@ func TestRoutesMergeIntoHosts(t *testing.T) {
 }
 
 func TestChangeReplacesOnlyItsOwnHost(t *testing.T) {
-	b, c := sharedHub(), newCompiler(AllFeatures)
+	b, c := sharedHub(), testCompiler(lb.AllFeatures)
 	other := route(t, "b/1", `[{hostnames: [b.example.com], rules: [{backend: web}]}]`)
 	b.Set(route(t, "a/1", `[{hostnames: [a.example.com], rules: [{backend: web}]}]`))
-	before, _ := c.compile(b.Config(), nil, false, false)
+	before, _ := c.compile(compileInput{config: b.Config()})
 	b.Set(other)
-	after, _ := c.compile(b.Config(), nil, false, false)
+	after, _ := c.compile(compileInput{config: b.Config()})
 	if hosts := after.Listeners[0].Hosts; len(hosts) != 2 || hosts[0] != before.Listeners[0].Hosts[0] {
 		t.Errorf("got hosts %q, want two, with the first one reused", describe(after))
 	}
 	b.Delete(other)
-	if after, _ = c.compile(b.Config(), nil, false, false); len(after.Listeners[0].Hosts) != 1 || len(after.Backends) != 1 {
+	if after, _ = c.compile(compileInput{config: b.Config()}); len(after.Listeners[0].Hosts) != 1 || len(after.Backends) != 1 {
 		t.Errorf("got hosts %q and %d backends after the deletion, want one of each", describe(after), len(after.Backends))
 	}
 }

@@ -52,12 +52,12 @@ type Dataplane struct {
 	latest atomic.Pointer[lb.Config]
 
 	// Only Apply uses these fields.
-	compiler compiler
+	compiler *compiler
 	config   *lb.Config
 	problems []lb.Problem
 
 	mu                  sync.Mutex
-	certificates        map[CertificateID]*Certificate
+	certificates        map[lb.CertificateID]*Certificate
 	certificatesChanged bool
 	// drains holds the time at which each drain ends, or zero for never.
 	drains      map[drain]time.Time
@@ -75,14 +75,14 @@ func New(o Options) *Dataplane {
 	ctx, cancel := context.WithCancel(context.Background())
 	d := &Dataplane{
 		o: o, changed: make(chan struct{}, 1), stale: make(chan struct{}, 1), stop: cancel, owner: hostaddr.HTTPOwner(), drains: map[drain]time.Time{},
-		compiler: compiler{proxy: o.Proxy, dialect: o.ServerName, features: o.Server.Features(), bind: o.Bind, last: &Config{}},
+		compiler: newCompiler(o, lb.HTTPSupport{Dataplane: o.ServerName, Features: o.Server.Features()}),
 	}
 	go d.watch(ctx)
 	return d
 }
 
 // SetCertificates replaces the available certificates. The map must not be modified afterwards.
-func (d *Dataplane) SetCertificates(c map[CertificateID]*Certificate) {
+func (d *Dataplane) SetCertificates(c map[lb.CertificateID]*Certificate) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.certificates, d.certificatesChanged = c, true
@@ -116,7 +116,12 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 	d.certificatesChanged = false
 	d.mu.Unlock()
 	before := d.compiler.last
-	config, problems := d.compiler.compile(next, certificates, len(changes.Health) > 0, certificatesChanged)
+	config, problems := d.compiler.compile(compileInput{
+		config:              next,
+		certificates:        certificates,
+		healthChanged:       len(changes.Health) > 0,
+		certificatesChanged: certificatesChanged,
+	})
 	problems = append(problems, d.addAddresses(next, config, len(changes.HTTPFrontends) > 0 || retry || d.config == nil)...)
 	problems = append(problems, d.o.Server.Apply(ctx, config)...)
 	slices.SortStableFunc(problems, func(a, b lb.Problem) int { return a.Compare(b) })

@@ -10,10 +10,7 @@ import (
 // failOver returns r without the shares that get no requests because of their priority. It returns r
 // itself if that has no priorities, and previous if the result is equal to it.
 func failOver(r, previous *lb.Route, s *lb.Snapshot, health lb.Health) *lb.Route {
-	hasPriority := func(rule *lb.Rule) bool {
-		return slices.ContainsFunc(rule.Split, func(s lb.Share) bool { return s.Priority > 0 })
-	}
-	if !slices.ContainsFunc(r.Hosts, func(h lb.VirtualHost) bool { return slices.ContainsFunc(h.Rules, hasPriority) }) {
+	if !usesPriorities(r) {
 		return r
 	}
 	available := map[lb.PoolID]bool{}
@@ -22,13 +19,14 @@ func failOver(r, previous *lb.Route, s *lb.Snapshot, health lb.Health) *lb.Route
 		pool.FailOpen = false
 		available[id] = len(lb.Eligible(s.Groups[pool.Group], &pool, health)) > 0
 	}
+
 	out := *r
 	out.Hosts = slices.Clone(r.Hosts)
 	for i, h := range r.Hosts {
 		out.Hosts[i].Rules = nil
 		for _, rule := range h.Rules {
 			active := *rule
-			active.Split = slices.DeleteFunc(lb.FailOver(rule.Split, func(i int) bool { return available[rule.Split[i].Backend.Pool] }), func(s lb.Share) bool { return s.Weight == 0 })
+			active.Split = activeShares(rule.Split, available)
 			out.Hosts[i].Rules = append(out.Hosts[i].Rules, &active)
 		}
 	}
@@ -36,4 +34,20 @@ func failOver(r, previous *lb.Route, s *lb.Snapshot, health lb.Health) *lb.Route
 		return previous
 	}
 	return &out
+}
+
+func usesPriorities(r *lb.Route) bool {
+	for _, h := range r.Hosts {
+		for _, rule := range h.Rules {
+			if slices.ContainsFunc(rule.Split, func(s lb.Share) bool { return s.Priority > 0 }) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func activeShares(shares []lb.Share, available map[lb.PoolID]bool) []lb.Share {
+	weighted := lb.FailOver(shares, func(i int) bool { return available[shares[i].Backend.Pool] })
+	return slices.DeleteFunc(weighted, func(s lb.Share) bool { return s.Weight == 0 })
 }

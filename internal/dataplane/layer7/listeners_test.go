@@ -3,10 +3,12 @@ package layer7
 import (
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
-	"github.com/google/go-cmp/cmp"
 )
 
 func TestListenersIsolateHosts(t *testing.T) {
@@ -33,7 +35,7 @@ func TestListenersIsolateHosts(t *testing.T) {
 		}
 		b.Set(r)
 	}
-	config, problems := newCompiler(AllFeatures).compile(b.Config(), map[CertificateID]*Certificate{{v1alpha1.SystemNamespace, "own"}: {}}, false, true)
+	config, problems := testCompiler(lb.AllFeatures).compile(compileInput{config: b.Config(), certificates: map[lb.CertificateID]*Certificate{{Tenant: v1alpha1.SystemNamespace, Name: "own"}: {}}})
 	want := []string{
 		" [own]:", "*.example.com [own]: />fairlead-system/wildcard", "a.test []: />fairlead-system/any", "admin.example.com [own]:",
 		"x.y.example.com []: />fairlead-system/deep />fairlead-system/wildcard",

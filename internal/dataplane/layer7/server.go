@@ -17,7 +17,7 @@ import (
 // and repeated slashes in the path before it matches rules.
 type Server interface {
 	// Features returns what the Server supports. A Config never needs anything else.
-	Features() Features
+	Features() lb.Features
 
 	// Apply returns once new requests are routed according to c. Requests in progress continue, even
 	// on removed listeners and backends. c is immutable and shares the pointers of unchanged listeners,
@@ -36,52 +36,13 @@ type Server interface {
 	Close(ctx context.Context) error
 }
 
-// Features is a set of optional capabilities of a Server.
-type Features uint
-
-const (
-	FeatureRegexPaths Features = 1 << iota
-	FeatureHeaderMatches
-	FeaturePercent
-	FeatureRewrite
-	FeatureBodyLimit
-	FeatureSourceRanges
-	FeatureCORS
-	FeatureIdleTimeout
-	FeatureHTTP2Backends
-	FeatureTLSBackends
-	FeaturePassthrough
-	FeatureRequestMatches
-	FeatureSplit
-	FeatureRedirect
-	FeatureMirrors
-	FeatureHeaderChanges
-	FeatureTimeout
-	FeatureListeners
-	FeatureVerifyBackends
-
-	AllFeatures Features = 1<<iota - 1
-)
-
-// Name describes a single feature to users.
-func (f Features) Name() string {
-	return map[Features]string{
-		FeatureRegexPaths: "regular expressions", FeatureHeaderMatches: "header matches", FeaturePercent: "percentages",
-		FeatureRewrite: "rewrites", FeatureBodyLimit: "body size limits", FeatureSourceRanges: "source ranges", FeatureCORS: "CORS",
-		FeatureIdleTimeout: "request timeouts", FeatureHTTP2Backends: "HTTP/2 and gRPC backends", FeatureTLSBackends: "TLS backends",
-		FeaturePassthrough: "TLS passthrough", FeatureRequestMatches: "method and query matches", FeatureSplit: "weighted backends", FeatureRedirect: "redirects",
-		FeatureMirrors: "mirrors", FeatureHeaderChanges: "header changes", FeatureTimeout: "response time limits",
-		FeatureListeners: "Gateway listeners", FeatureVerifyBackends: "verification of backend certificates",
-	}[f]
-}
-
 // Config is the complete configuration of a Server. Every backend and certificate that it refers to
 // is present.
 type Config struct {
 	// Listeners is sorted by frontend.
 	Listeners    []*Listener
 	Backends     map[lb.BackendID]*Backend
-	Certificates map[CertificateID]*Certificate
+	Certificates map[lb.CertificateID]*Certificate
 }
 
 // Listener is a port with mode HTTP or HTTPS.
@@ -93,16 +54,16 @@ type Listener struct {
 	// Sources lists the allowed clients. Connections of others are closed or get status 403. If it is
 	// empty, all are allowed.
 	Sources []netip.Prefix
-	// Hosts is sorted by name. A request uses the host with its exact name, else the wildcard for its
-	// first label, else the host named "". It gets status 404 if there is no such host or no rule of
-	// that host matches. The port and the case of the Host header are ignored.
+	// Hosts is sorted by name. A request uses the host that lb.FindHost returns. It gets status 404 if
+	// there is no such host or no rule of that host matches. The port and the case of the Host header
+	// are ignored.
 	//
 	// With TLS, the server name (SNI) selects a host in the same way. The handshake fails if there is
 	// none. A request for a different host than the connection's gets status 421.
 	//
-	// Either all hosts have a Listener, or none. In the first case, the longest wildcard of any depth
-	// matches, and a connection can be used for all hosts of its Listener.
-	Hosts []*Host
+	// Either all hosts have a Listener, or none. In the first case, a connection can be used for all
+	// hosts of its Listener.
+	Hosts []*lb.Host
 }
 
 // Problem returns the problem that reports that the listener is not served.
@@ -111,30 +72,6 @@ func (l *Listener) Problem(reason, message string) lb.Problem {
 		Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(l.ID.Tenant), Name: l.ID.LoadBalancer, Port: l.ID.Port, Protocol: lb.TCP, Address: l.ID.Address},
 		Reason: reason, Message: message,
 	}
-}
-
-// Host holds the merged rules of a hostname. All of them belong to Tenant.
-type Host struct {
-	// Name is as in lb.VirtualHost.
-	Name   string
-	Tenant lb.TenantID
-	// Listener, if set, owns the host. There is always a host with the name of the Listener.
-	Listener *lb.RouteListener
-	// These are set only with TLS. With both, connections are decrypted and then forwarded. With
-	// neither, the handshake fails, unless the host uses the connections of its Listener's host.
-	Certificate CertificateID
-	Passthrough []lb.Share
-	// Rules are in order, and the first match wins. On a TLS listener, none has RedirectToHTTPS.
-	Rules []*lb.Rule
-}
-
-// Nested reports whether h has a Listener with another name.
-func (h *Host) Nested() bool { return h.Listener != nil && h.Listener.Hostname != h.Name }
-
-// CertificateID identifies a certificate, and stays the same when the certificate is renewed.
-type CertificateID struct {
-	Tenant lb.TenantID
-	Name   string
 }
 
 // Certificate is a valid pair of a chain and an RSA or ECDSA key. Never log it, and write it only to

@@ -32,7 +32,7 @@ type Options struct {
 	Name, Dir string
 	Hub       *watch.Client
 	// Set receives all certificates after each change.
-	Set    func(map[layer7.CertificateID]*layer7.Certificate)
+	Set    func(map[lb.CertificateID]*layer7.Certificate)
 	Logger *slog.Logger
 	Expiry *prometheus.GaugeVec
 }
@@ -48,7 +48,7 @@ func NewExpiryMetric(r prometheus.Registerer) *prometheus.GaugeVec {
 
 // pair is a certificate as it is read from the hub and cached.
 type pair struct {
-	ID         layer7.CertificateID
+	ID         lb.CertificateID
 	Chain, Key []byte
 }
 
@@ -57,7 +57,7 @@ type Source struct {
 	o                 Options
 	tenants, defaults *watch.Mirror
 	changed           chan struct{}
-	current           map[layer7.CertificateID]*layer7.Certificate
+	current           map[lb.CertificateID]*layer7.Certificate
 }
 
 // New returns a Source and passes the cached certificates to Options.Set. Call it before the hub
@@ -110,11 +110,11 @@ func (s *Source) list() (pairs []pair, listed bool) {
 	defaults, listedDefaults := s.defaults.List()
 	for _, o := range tenants {
 		c := o.(*v1alpha1.RouteCertificate)
-		pairs = append(pairs, pair{layer7.CertificateID{Tenant: lb.TenantID(c.Namespace), Name: c.Name}, []byte(c.Spec.Certificate), []byte(c.Spec.PrivateKey)})
+		pairs = append(pairs, pair{lb.CertificateID{Tenant: lb.TenantID(c.Namespace), Name: c.Name}, []byte(c.Spec.Certificate), []byte(c.Spec.PrivateKey)})
 	}
 	for _, o := range defaults {
 		data := o.(*corev1.Secret).Data
-		pairs = append(pairs, pair{layer7.DefaultCertificate(), data[corev1.TLSCertKey], data[corev1.TLSPrivateKeyKey]})
+		pairs = append(pairs, pair{lb.DefaultCertificate(), data[corev1.TLSCertKey], data[corev1.TLSPrivateKeyKey]})
 	}
 	return pairs, listedTenants && listedDefaults
 }
@@ -122,7 +122,7 @@ func (s *Source) list() (pairs []pair, listed bool) {
 // update makes pairs the current certificates, and reports whether they changed. An invalid pair
 // keeps its previous version.
 func (s *Source) update(pairs []pair, trusted bool) bool {
-	next := map[layer7.CertificateID]*layer7.Certificate{}
+	next := map[lb.CertificateID]*layer7.Certificate{}
 	if !trusted {
 		maps.Copy(next, s.current)
 	}

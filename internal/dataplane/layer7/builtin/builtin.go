@@ -79,8 +79,8 @@ func New(o Options) (*Server, error) {
 }
 
 // Features implements layer7.Server.
-func (*Server) Features() layer7.Features {
-	return layer7.FeatureSourceRanges | layer7.FeatureBodyLimit | layer7.FeatureHTTP2Backends | layer7.FeatureTLSBackends | layer7.FeatureSplit
+func (*Server) Features() lb.Features {
+	return lb.FeatureSourceRanges | lb.FeatureBodyLimit | lb.FeatureHTTP2Backends | lb.FeatureTLSBackends | lb.FeatureSplit
 }
 
 // Changed implements layer7.Server.

@@ -1,7 +1,6 @@
 package builtin
 
 import (
-	"cmp"
 	"errors"
 	"log/slog"
 	"math/rand/v2"
@@ -23,22 +22,12 @@ import (
 type table struct {
 	*layer7.Listener
 	backends     map[lb.BackendID]*backend
-	certificates map[layer7.CertificateID]*layer7.Certificate
+	certificates map[lb.CertificateID]*layer7.Certificate
 }
 
 // host returns the host that serves a name, or nil.
-func (t *table) host(name string) *layer7.Host {
-	name = strings.ToLower(name)
-	wildcard := ""
-	if dot := strings.IndexByte(name, '.'); dot > 0 {
-		wildcard = "*" + name[dot:]
-	}
-	for _, candidate := range []string{name, wildcard, ""} {
-		if i, ok := slices.BinarySearchFunc(t.Hosts, candidate, func(h *layer7.Host, name string) int { return cmp.Compare(h.Name, name) }); ok {
-			return t.Hosts[i]
-		}
-	}
-	return nil
+func (t *table) host(name string) *lb.Host {
+	return lb.FindHost(t.Hosts, strings.ToLower(name))
 }
 
 // match returns the rule for a request, if any, and the status that rejects the request, or 0.

@@ -10,6 +10,7 @@ import (
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/lb"
 )
 
 type certificate struct {
@@ -19,9 +20,9 @@ type certificate struct {
 	problem string
 }
 
-func secretName(id layer7.CertificateID) string { return string(id.Tenant) + "/" + id.Name }
+func secretName(id lb.CertificateID) string { return string(id.Tenant) + "/" + id.Name }
 
-func newCertificate(id layer7.CertificateID, c *layer7.Certificate) *certificate {
+func newCertificate(id lb.CertificateID, c *layer7.Certificate) *certificate {
 	return &certificate{source: c, secret: newSecret(secretName(id), c.ChainPEM, c.KeyPEM), problem: checkCertificate(c)}
 }
 
@@ -44,12 +45,9 @@ func invalidSecret(name string) *resource {
 // checkCertificate applies the rules that Envoy is known to have, which gives a clearer message and
 // saves two listener updates.
 func checkCertificate(c *layer7.Certificate) string {
-	leaf := c.Parsed.Leaf
-	if leaf == nil {
-		var err error
-		if leaf, err = x509.ParseCertificate(c.Parsed.Certificate[0]); err != nil {
-			return err.Error()
-		}
+	leaf, err := x509.ParseCertificate(c.Parsed.Certificate[0])
+	if err != nil {
+		return err.Error()
 	}
 	switch key := leaf.PublicKey.(type) {
 	case *rsa.PublicKey:
@@ -74,8 +72,8 @@ func checkCertificate(c *layer7.Certificate) string {
 }
 
 // unusableCertificates returns the problems of the certificates that the listener needs.
-func unusableCertificates(l *layer7.Listener, certificates map[layer7.CertificateID]*certificate) map[layer7.CertificateID]string {
-	problems := map[layer7.CertificateID]string{}
+func unusableCertificates(l *layer7.Listener, certificates map[lb.CertificateID]*certificate) map[lb.CertificateID]string {
+	problems := map[lb.CertificateID]string{}
 	for _, h := range l.Hosts {
 		if c := certificates[h.Certificate]; l.TLS && c != nil && c.problem != "" {
 			problems[h.Certificate] = c.problem

@@ -26,6 +26,9 @@ import (
 // maxAttempts is the number of endpoints that a request tries to connect to.
 const maxAttempts = 3
 
+// backendFeatures holds the features that clusters implement.
+const backendFeatures = lb.FeatureHTTP2Backends | lb.FeatureTLSBackends | lb.FeatureVerifyBackends
+
 // backendUse identifies a cluster. Passthrough has its own, which adds a layer of TLS only if the
 // backend is verified.
 type backendUse struct {
@@ -41,6 +44,24 @@ func (u backendUse) clusterName() string {
 	return kind + string(u.id.Tenant) + "/" + string(u.id.Pool)
 }
 
+// backendUses returns the clusters that a Config needs. It can repeat them.
+func backendUses(c *layer7.Config) (uses []backendUse) {
+	for id := range c.Backends {
+		uses = append(uses, backendUse{id: id})
+	}
+	for _, l := range c.Listeners {
+		for _, h := range l.Hosts {
+			for _, share := range h.Passthrough {
+				if c.Backends[share.Backend] != nil {
+					uses = append(uses, backendUse{id: share.Backend, passthrough: true})
+				}
+			}
+		}
+	}
+	return uses
+}
+
+// backend holds the resources for one backendUse.
 type backend struct {
 	source             *layer7.Backend
 	cluster, endpoints *resource
@@ -52,7 +73,8 @@ type backend struct {
 func (b *backend) reject() {
 	name := b.cluster.Name
 	b.rejected = true
-	b.cluster = newResource(clusterType, name, encode(&clusterv3.Cluster{Name: name, LoadAssignment: &endpointv3.ClusterLoadAssignment{ClusterName: name}}))
+	empty := &clusterv3.Cluster{Name: name, LoadAssignment: &endpointv3.ClusterLoadAssignment{ClusterName: name}}
+	b.cluster = newResource(clusterType, name, encode(empty))
 }
 
 func newBackend(use backendUse, b *layer7.Backend) *backend {
@@ -72,20 +94,18 @@ func newBackend(use backendUse, b *layer7.Backend) *backend {
 }
 
 func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
-	limit := wrapperspb.UInt32(uint32(cmp.Or(b.MaxRequests, math.MaxInt32)))
-	thresholds := &clusterv3.CircuitBreakers_Thresholds{MaxRequests: limit, MaxPendingRequests: limit, MaxRetries: limit, MaxConnections: limit}
-	source := fromStream()
+	endpointSource := fromStream()
 	// If the proxy stops between a cluster and its endpoints, the default timeout unblocks Envoy.
-	source.InitialFetchTimeout = nil
+	endpointSource.InitialFetchTimeout = nil
 	c := &clusterv3.Cluster{
 		Name: use.clusterName(),
 		// The clusters of a tenant share their statistics.
 		AltStatName:          string(use.id.Tenant),
 		ClusterDiscoveryType: &clusterv3.Cluster_Type{Type: clusterv3.Cluster_EDS},
-		EdsClusterConfig:     &clusterv3.Cluster_EdsClusterConfig{EdsConfig: source},
+		EdsClusterConfig:     &clusterv3.Cluster_EdsClusterConfig{EdsConfig: endpointSource},
 		ConnectTimeout:       durationpb.New(cmp.Or(b.ConnectTimeout, 5*time.Second)),
 		CommonLbConfig:       &clusterv3.Cluster_CommonLbConfig{HealthyPanicThreshold: &typev3.Percent{}},
-		CircuitBreakers:      &clusterv3.CircuitBreakers{Thresholds: []*clusterv3.CircuitBreakers_Thresholds{thresholds}},
+		CircuitBreakers:      circuitBreakers(use, b),
 	}
 	if use.passthrough {
 		if b.Verify != nil {
@@ -93,31 +113,61 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 		}
 		return c
 	}
-	// Idle connections of one worker must not make the requests of another wait.
-	thresholds.MaxConnections = wrapperspb.UInt32(math.MaxInt32)
 
-	protocol, alpn := &httpv3.HttpProtocolOptions_ExplicitHttpConfig{}, "http/1.1"
-	protocol.ProtocolConfig = &httpv3.HttpProtocolOptions_ExplicitHttpConfig_HttpProtocolOptions{HttpProtocolOptions: &corev3.Http1ProtocolOptions{}}
-	if b.HTTP2 {
-		protocol.ProtocolConfig, alpn = &httpv3.HttpProtocolOptions_ExplicitHttpConfig_Http2ProtocolOptions{Http2ProtocolOptions: http2Options()}, "h2"
-	}
-	options := &httpv3.HttpProtocolOptions{
-		CommonHttpProtocolOptions: &corev3.HttpProtocolOptions{IdleTimeout: durationpb.New(time.Minute)},
-		UpstreamProtocolOptions:   &httpv3.HttpProtocolOptions_ExplicitHttpConfig_{ExplicitHttpConfig: protocol},
-		RetryPolicy:               retryPolicy(),
-	}
-	if b.NodePort {
-		options.CommonHttpProtocolOptions.MaxConnectionDuration = durationpb.New(layer7.NodePortReuse)
-	}
+	options := protocolOptions(b)
 	c.TypedExtensionProtocolOptions = map[string]*anypb.Any{string(proto.MessageName(options)): pack(options)}
-	if b.TLS {
-		c.TransportSocket = tlsSocket(upstreamTLS(b, alpn))
+	switch {
+	case b.TLS && b.HTTP2:
+		c.TransportSocket = tlsSocket(upstreamTLS(b, "h2"))
+	case b.TLS:
+		c.TransportSocket = tlsSocket(upstreamTLS(b, "http/1.1"))
 	}
 	return c
 }
 
+func circuitBreakers(use backendUse, b *layer7.Backend) *clusterv3.CircuitBreakers {
+	limit := wrapperspb.UInt32(uint32(cmp.Or(b.MaxRequests, math.MaxInt32)))
+	thresholds := &clusterv3.CircuitBreakers_Thresholds{
+		MaxRequests:        limit,
+		MaxPendingRequests: limit,
+		MaxRetries:         limit,
+		MaxConnections:     limit,
+	}
+	if !use.passthrough {
+		// Idle connections of one worker must not make the requests of another wait.
+		thresholds.MaxConnections = wrapperspb.UInt32(math.MaxInt32)
+	}
+	return &clusterv3.CircuitBreakers{Thresholds: []*clusterv3.CircuitBreakers_Thresholds{thresholds}}
+}
+
+func protocolOptions(b *layer7.Backend) *httpv3.HttpProtocolOptions {
+	version := &httpv3.HttpProtocolOptions_ExplicitHttpConfig{}
+	if b.HTTP2 {
+		version.ProtocolConfig = &httpv3.HttpProtocolOptions_ExplicitHttpConfig_Http2ProtocolOptions{
+			Http2ProtocolOptions: http2Options(),
+		}
+	} else {
+		version.ProtocolConfig = &httpv3.HttpProtocolOptions_ExplicitHttpConfig_HttpProtocolOptions{
+			HttpProtocolOptions: &corev3.Http1ProtocolOptions{},
+		}
+	}
+
+	connections := &corev3.HttpProtocolOptions{IdleTimeout: durationpb.New(time.Minute)}
+	if b.NodePort {
+		connections.MaxConnectionDuration = durationpb.New(layer7.NodePortReuse)
+	}
+	return &httpv3.HttpProtocolOptions{
+		CommonHttpProtocolOptions: connections,
+		UpstreamProtocolOptions:   &httpv3.HttpProtocolOptions_ExplicitHttpConfig_{ExplicitHttpConfig: version},
+		RetryPolicy:               retryPolicy(),
+	}
+}
+
 func upstreamTLS(b *layer7.Backend, alpn ...string) *tlsv3.UpstreamTlsContext {
-	common := &tlsv3.CommonTlsContext{AlpnProtocols: alpn, TlsParams: &tlsv3.TlsParameters{TlsMaximumProtocolVersion: tlsv3.TlsParameters_TLSv1_3}}
+	common := &tlsv3.CommonTlsContext{
+		AlpnProtocols: alpn,
+		TlsParams:     &tlsv3.TlsParameters{TlsMaximumProtocolVersion: tlsv3.TlsParameters_TLSv1_3},
+	}
 	if b.Verify == nil {
 		return &tlsv3.UpstreamTlsContext{CommonTlsContext: common}
 	}

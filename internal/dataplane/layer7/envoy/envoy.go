@@ -134,9 +134,6 @@ func listen(path string) (net.Listener, error) {
 	return socket, nil
 }
 
-// Features implements layer7.Server.
-func (*Server) Features() layer7.Features { return layer7.AllFeatures }
-
 // Changed implements layer7.Server.
 func (s *Server) Changed() <-chan struct{} { return s.changed }
 

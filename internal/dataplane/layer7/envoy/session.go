@@ -21,7 +21,7 @@ type session struct {
 
 	// These hold the resources of the last update, by the pointer that they were built from.
 	backends     map[backendUse]*backend
-	certificates map[layer7.CertificateID]*certificate
+	certificates map[lb.CertificateID]*certificate
 	listeners    map[string]*listener
 
 	// completed and problems are written under Server.mu.
@@ -35,98 +35,118 @@ func newSession(stream *stream, admin *admin, accessLog bool) *session {
 
 // sync updates Envoy in an order in which no resource ever refers to a missing one.
 func (s *session) sync(ctx context.Context, c *layer7.Config) ([]lb.Problem, error) {
-	clusters, endpoints, err := s.addClusters(ctx, c)
-	if err != nil {
+	s.buildBackends(c)
+	if err := s.addClusters(ctx); err != nil {
 		return nil, err
 	}
-	s.buildSecrets(c)
+
 	// Envoy sees a new certificate only when a listener uses it. If it rejects one, the listeners are
 	// built again without it.
-	for again := true; again; again = s.noteRejectedSecrets() {
-		s.stream.offer(s.stream.secrets, s.usableSecrets()...)
-		if err := s.stream.settle(ctx); err != nil {
+	s.buildSecrets(c)
+	for {
+		if err := s.updateListeners(ctx, c); err != nil {
 			return nil, err
 		}
-		s.noteRejectedSecrets()
-		if err := s.buildListeners(ctx, c); err != nil {
-			return nil, err
-		}
-		if err := s.replaceListeners(ctx, c); err != nil {
-			return nil, err
+		if newlyRejected := s.markRejectedSecrets(); newlyRejected == 0 {
+			break
 		}
 	}
-	s.stream.retain(s.stream.secrets, s.usableSecrets())
-	s.stream.retain(s.stream.clusters, clusters)
-	s.stream.retain(s.stream.endpoints, endpoints)
-	if err := s.stream.settle(ctx); err != nil {
+
+	if err := s.removeUnused(ctx); err != nil {
 		return nil, err
 	}
 	return s.collectProblems(c), nil
 }
 
-// addClusters returns once the clusters are ready for requests.
-func (s *session) addClusters(ctx context.Context, c *layer7.Config) (clusters, endpoints []*resource, err error) {
+// buildBackends encodes only the backends that have changed.
+func (s *session) buildBackends(c *layer7.Config) {
 	previous := s.backends
 	s.backends = make(map[backendUse]*backend, len(c.Backends))
-	var verified []*backend
-	add := func(use backendUse) {
-		if s.backends[use] != nil {
-			return
-		}
+	for _, use := range backendUses(c) {
 		b := previous[use]
 		if b == nil || b.source != c.Backends[use.id] {
 			b = newBackend(use, c.Backends[use.id])
 		}
-		if s.backends[use], endpoints = b, append(endpoints, b.endpoints); b.source.Verify == nil {
-			clusters = append(clusters, b.cluster)
-		} else {
-			verified = append(verified, b)
-		}
+		s.backends[use] = b
 	}
-	for id := range c.Backends {
-		add(backendUse{id: id})
-	}
-	for _, l := range c.Listeners {
-		for _, h := range l.Hosts {
-			for _, share := range h.Passthrough {
-				if c.Backends[share.Backend] != nil {
-					add(backendUse{id: share.Backend, passthrough: true})
-				}
-			}
-		}
+}
+
+// addClusters returns once the clusters are ready for requests.
+func (s *session) addClusters(ctx context.Context) error {
+	xds := s.stream
+	if err := xds.settle(ctx, func() bool { return xds.clusters.requested }); err != nil {
+		return err
 	}
 
-	x := s.stream
-	if err := x.settle(ctx, func() bool { return x.clusters.requested }); err != nil {
-		return nil, nil, err
-	}
-	sent := x.offer(x.clusters, clusters...)
-	// A tenant's certificates can make a cluster invalid, so those get a response of their own.
-	for _, b := range verified {
-		sent = append(sent, x.offer(x.clusters, b.cluster)...)
-	}
-	for _, changed := range sent {
-		// A changed cluster waits for its endpoints, but does not request them again.
-		delete(x.endpoints.held, changed.Name)
-	}
-	x.greet(x.clusters)
-	x.offer(x.endpoints, endpoints...)
-	if err := x.settle(ctx); err != nil {
-		return nil, nil, err
-	}
-	for _, b := range verified {
-		if _, ok := x.clusters.rejected[b.cluster.Name]; ok {
-			b.reject()
-			x.offer(x.clusters, b.cluster)
+	// Envoy rejects a response as a whole. A tenant's certificates can make a cluster invalid, so each
+	// cluster with certificates gets a response of its own.
+	var batch, endpoints []*resource
+	for _, b := range s.backends {
+		endpoints = append(endpoints, b.endpoints)
+		if b.source.Verify == nil {
+			batch = append(batch, b.cluster)
 		}
-		clusters = append(clusters, b.cluster)
 	}
-	return clusters, endpoints, x.settle(ctx)
+	sent := xds.offer(xds.clusters, batch...)
+	for _, b := range s.backends {
+		if b.source.Verify != nil {
+			sent = append(sent, xds.offer(xds.clusters, b.cluster)...)
+		}
+	}
+	xds.greet(xds.clusters)
+
+	for _, cluster := range sent {
+		// A changed cluster waits for its endpoints, but does not request them again.
+		delete(xds.endpoints.held, cluster.Name)
+	}
+	xds.offer(xds.endpoints, endpoints...)
+	if err := xds.settle(ctx); err != nil {
+		return err
+	}
+	return s.disableRejectedClusters(ctx)
+}
+
+func (s *session) disableRejectedClusters(ctx context.Context) error {
+	xds := s.stream
+	for _, b := range s.backends {
+		if _, rejected := xds.clusters.rejected[b.cluster.Name]; rejected && b.source.Verify != nil {
+			b.reject()
+			xds.offer(xds.clusters, b.cluster)
+		}
+	}
+	return xds.settle(ctx)
+}
+
+// updateListeners sends the usable certificates, and then the listeners that refer to them.
+func (s *session) updateListeners(ctx context.Context, c *layer7.Config) error {
+	s.stream.offer(s.stream.secrets, s.usableSecrets()...)
+	if err := s.stream.settle(ctx); err != nil {
+		return err
+	}
+	s.markRejectedSecrets()
+	if err := s.buildListeners(ctx, c); err != nil {
+		return err
+	}
+	return s.replaceListeners(ctx, c)
+}
+
+// removeUnused withdraws the secrets, clusters and endpoints that no listener refers to anymore.
+func (s *session) removeUnused(ctx context.Context) error {
+	var clusters, endpoints []*resource
+	for _, b := range s.backends {
+		clusters = append(clusters, b.cluster)
+		endpoints = append(endpoints, b.endpoints)
+	}
+	xds := s.stream
+	xds.retain(xds.secrets, s.usableSecrets())
+	xds.retain(xds.clusters, clusters)
+	xds.retain(xds.endpoints, endpoints)
+	return xds.settle(ctx)
 }
 
 func (s *session) buildSecrets(c *layer7.Config) {
 	previous := s.certificates
-	s.certificates = make(map[layer7.CertificateID]*certificate, len(c.Certificates))
+	s.certificates = make(map[lb.CertificateID]*certificate, len(c.Certificates))
 	for id, source := range c.Certificates {
 		cert := previous[id]
 		if cert == nil || cert.source != source {
@@ -146,43 +166,52 @@ func (s *session) usableSecrets() (secrets []*resource) {
 	return secrets
 }
 
-// noteRejectedSecrets reports whether Envoy has rejected a certificate since the last call.
-func (s *session) noteRejectedSecrets() (found bool) {
+// markRejectedSecrets makes the certificates unusable that Envoy has rejected since the last call, and
+// returns their number.
+func (s *session) markRejectedSecrets() (count int) {
 	for _, cert := range s.certificates {
-		if message, ok := s.stream.secrets.rejected[cert.secret.Name]; ok && cert.problem == "" {
-			cert.problem, found = "Envoy rejected it: "+message, true
+		message, rejected := s.stream.secrets.rejected[cert.secret.Name]
+		if rejected && cert.problem == "" {
+			cert.problem = "Envoy rejected it: " + message
 			s.stream.offer(s.stream.secrets, invalidSecret(cert.secret.Name))
+			count++
 		}
 	}
-	return found
+	return count
 }
 
 // buildListeners encodes and validates only the hosts that have changed.
 func (s *session) buildListeners(ctx context.Context, c *layer7.Config) error {
 	listeners := make(map[string]*listener, len(c.Listeners))
-	var stale []*listener
-	var parts []*routePart
+	var changed []*listener
+	var newParts []*routePart
 	for _, source := range c.Listeners {
 		name := listenerName(source)
-		l, unusable := s.listeners[name], unusableCertificates(source, s.certificates)
-		if l == nil || l.source != source || !maps.Equal(l.unusable, unusable) {
-			var added []*routePart
-			l, added = newListener(source, unusable, s.accessLog, l)
-			stale, parts = append(stale, l), append(parts, added...)
+		previous := s.listeners[name]
+		unusable := unusableCertificates(source, s.certificates)
+		if previous != nil && previous.source == source && maps.Equal(previous.unusable, unusable) {
+			listeners[name] = previous
+			continue
 		}
+		l := &listener{source: source, unusable: unusable, accessLog: s.accessLog}
+		newParts = append(newParts, l.encodeHosts(previous)...)
+		changed = append(changed, l)
 		listeners[name] = l
 	}
-	x := s.stream
-	if err := x.settle(ctx, func() bool { return x.routes.subscribed[validationTable] && x.listeners.requested }); err != nil {
+
+	xds := s.stream
+	envoyIsReady := func() bool { return xds.routes.subscribed[validationTable] && xds.listeners.requested }
+	if err := xds.settle(ctx, envoyIsReady); err != nil {
 		return err
 	}
 	// A starting Envoy waits for the table, even if there is nothing to validate.
-	if len(parts) > 0 || x.routes.held[validationTable] == "" {
-		if err := s.validate(ctx, parts); err != nil {
+	if len(newParts) > 0 || xds.routes.held[validationTable] == "" {
+		if err := s.validate(ctx, newParts); err != nil {
 			return err
 		}
 	}
-	for _, l := range stale {
+
+	for _, l := range changed {
 		l.assemble()
 	}
 	s.listeners = listeners
@@ -191,12 +220,12 @@ func (s *session) buildListeners(ctx context.Context, c *layer7.Config) error {
 
 // validate finds the parts that Envoy rejects, by bisection.
 func (s *session) validate(ctx context.Context, parts []*routePart) error {
-	x := s.stream
-	x.offer(x.routes, validationResource(parts))
-	if err := x.settle(ctx); err != nil {
+	xds := s.stream
+	xds.offer(xds.routes, validationResource(parts))
+	if err := xds.settle(ctx); err != nil {
 		return err
 	}
-	message, rejected := x.routes.rejected[validationTable]
+	message, rejected := xds.routes.rejected[validationTable]
 	switch {
 	case !rejected || len(parts) == 0:
 		return nil
@@ -212,37 +241,45 @@ func (s *session) validate(ctx context.Context, parts []*routePart) error {
 
 // replaceListeners returns once Envoy serves the route tables and listeners, and no others.
 func (s *session) replaceListeners(ctx context.Context, c *layer7.Config) error {
-	x := s.stream
+	xds := s.stream
 	var listeners, tables []*resource
 	for _, source := range c.Listeners {
 		l := s.listeners[listenerName(source)]
-		listeners, tables = append(listeners, l.resource), append(tables, l.tables...)
+		listeners = append(listeners, l.resource)
+		tables = append(tables, l.tables...)
 	}
-	x.offer(x.routes, tables...)
-	if err := x.settle(ctx); err != nil {
+
+	// The tables go first, so that a new listener finds its table at once.
+	xds.offer(xds.routes, tables...)
+	if err := xds.settle(ctx); err != nil {
 		return err
 	}
-	first := s.completed == nil
-	changed := len(x.offer(x.listeners, listeners...)) + len(x.retain(x.listeners, listeners))
-	x.greet(x.listeners)
-	if err := x.settle(ctx); err != nil {
+
+	sent := xds.offer(xds.listeners, listeners...)
+	removed := xds.retain(xds.listeners, listeners)
+	xds.greet(xds.listeners)
+	if err := xds.settle(ctx); err != nil {
 		return err
 	}
-	if changed > 0 || first {
+	isFirstUpdate := s.completed == nil
+	if len(sent) > 0 || len(removed) > 0 || isFirstUpdate {
 		if err := s.awaitListening(ctx); err != nil {
 			return err
 		}
 	}
-	// Open connections keep using the table of a removed host or listener until they are drained.
-	x.retain(x.routes, tables)
-	for name := range x.routes.subscribed {
-		if x.routes.offered[name] == nil && name != validationTable {
-			x.offer(x.routes, closedTable(name))
+
+	// Open connections keep using the table of a removed host or listener until they are drained. Such a
+	// table must no longer route to its backends.
+	xds.retain(xds.routes, tables)
+	for name := range xds.routes.subscribed {
+		if xds.routes.offered[name] == nil && name != validationTable {
+			xds.offer(xds.routes, closedTable(name))
 		}
 	}
-	return x.settle(ctx)
+	return xds.settle(ctx)
 }
 
+// awaitListening polls Envoy until its new listeners accept connections.
 func (s *session) awaitListening(ctx context.Context) error {
 	for delay := time.Millisecond; ; delay = min(2*delay, 200*time.Millisecond) {
 		if ok, err := s.admin.listening(ctx); ok || err != nil {
@@ -260,42 +297,63 @@ func (s *session) awaitListening(ctx context.Context) error {
 	}
 }
 
-func (s *session) collectProblems(c *layer7.Config) []lb.Problem {
-	var problems []lb.Problem
-	seen := map[lb.ObjectRef]bool{}
+// collectProblems returns at most one problem for each listener and each Route.
+func (s *session) collectProblems(c *layer7.Config) (problems []lb.Problem) {
+	reported := map[lb.ObjectRef]bool{}
+	report := func(p lb.Problem) {
+		if !reported[p.Object] {
+			reported[p.Object] = true
+			problems = append(problems, p)
+		}
+	}
 	for _, source := range c.Listeners {
 		l := s.listeners[listenerName(source)]
 		if p, ok := s.listenerProblem(l); ok {
-			problems = append(problems, p)
+			report(p)
 		}
 		for _, p := range l.problems {
-			if !seen[p.Object] {
-				seen[p.Object], problems = true, append(problems, p)
-			}
+			report(p)
 		}
 	}
 	for use, b := range s.backends {
-		if route := (lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(use.id.Tenant), Name: b.source.Route}); b.rejected && !seen[route] {
-			seen[route], problems = true, append(problems, lb.Problem{Object: route, Reason: "Invalid", Message: "Envoy rejected the CA bundle or the client certificate for a backend; replace it"})
+		if b.rejected {
+			report(lb.Problem{
+				Object:  routeRef(use.id.Tenant, b.source.Route),
+				Reason:  "Invalid",
+				Message: "Envoy rejected the CA bundle or the client certificate for a backend; replace it",
+			})
 		}
 	}
 	return problems
 }
 
 func (s *session) listenerProblem(l *listener) (lb.Problem, bool) {
-	x := s.stream
-	message, rejected := x.listeners.rejected[l.resource.Name]
+	message, rejected := s.stream.listeners.rejected[l.resource.Name]
 	if rejected {
 		// Envoy reports only text, so the proxy tries the address itself to find the reason.
 		if err := bind.Probe(l.source.Bind); err != nil {
 			return bind.Problem(l.source, err), true
 		}
-	} else if i := slices.IndexFunc(l.tables, func(r *resource) bool { return x.routes.rejected[r.Name] != "" }); i >= 0 {
-		message = x.routes.rejected[l.tables[i].Name]
-	} else if len(x.clusters.rejected) > 0 {
-		message = x.clusters.rejected[slices.Min(slices.Collect(maps.Keys(x.clusters.rejected)))]
 	} else {
+		message, rejected = s.rejectedDependency(l)
+	}
+	if !rejected {
 		return lb.Problem{}, false
 	}
-	return l.source.Problem("DataplaneUnavailable", fmt.Sprintf("Envoy rejected the configuration of %s: %.300s", l.source.Bind, message)), true
+	message = fmt.Sprintf("Envoy rejected the configuration of %s: %.300s", l.source.Bind, message)
+	return l.source.Problem("DataplaneUnavailable", message), true
+}
+
+// rejectedDependency returns Envoy's error if it has rejected a table of the listener, or any cluster.
+func (s *session) rejectedDependency(l *listener) (message string, rejected bool) {
+	for _, table := range l.tables {
+		if message, ok := s.stream.routes.rejected[table.Name]; ok {
+			return message, true
+		}
+	}
+	clusters := slices.Sorted(maps.Keys(s.stream.clusters.rejected))
+	if len(clusters) == 0 {
+		return "", false
+	}
+	return s.stream.clusters.rejected[clusters[0]], true
 }

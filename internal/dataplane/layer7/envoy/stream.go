@@ -70,23 +70,29 @@ func newStream(grpc discoveryv3.AggregatedDiscoveryService_DeltaAggregatedResour
 		listeners:  &collection{typeURL: listenerType, wildcard: true},
 	}
 	for _, c := range s.collections() {
-		c.subscribed, c.offered, c.held, c.rejected = map[string]bool{}, map[string]*resource{}, map[string]string{}, map[string]string{}
+		c.subscribed = map[string]bool{}
+		c.offered = map[string]*resource{}
+		c.held = map[string]string{}
+		c.rejected = map[string]string{}
 	}
-	go func() {
-		defer close(s.requests)
-		for {
-			request, err := grpc.Recv()
-			if err != nil {
-				return
-			}
-			select {
-			case s.requests <- request:
-			case <-grpc.Context().Done():
-				return
-			}
-		}
-	}()
+	go s.receive()
 	return s
+}
+
+// receive forwards Envoy's requests to s.requests, and closes that when the stream ends.
+func (s *stream) receive() {
+	defer close(s.requests)
+	for {
+		request, err := s.grpc.Recv()
+		if err != nil {
+			return
+		}
+		select {
+		case s.requests <- request:
+		case <-s.grpc.Context().Done():
+			return
+		}
+	}
 }
 
 func (s *stream) collections() []*collection {
@@ -112,6 +118,7 @@ func (s *stream) settle(ctx context.Context, conditions ...func() bool) error {
 	return nil
 }
 
+// step waits for one request and handles it, unless wake is signaled first.
 func (s *stream) step(ctx context.Context, wake <-chan struct{}) (woken bool, err error) {
 	select {
 	case request, ok := <-s.requests:
@@ -131,12 +138,14 @@ func (s *stream) step(ctx context.Context, wake <-chan struct{}) (woken bool, er
 	}
 }
 
+// handle processes a request, which can answer a response and change subscriptions at the same time.
 func (s *stream) handle(c *collection, request *discoveryv3.DeltaDiscoveryRequest) {
 	for _, r := range s.unanswered[request.ResponseNonce] {
 		if request.ErrorDetail == nil {
 			delete(c.rejected, r.Name)
 		} else {
-			c.rejected[r.Name], c.held[r.Name] = request.ErrorDetail.Message, ""
+			c.rejected[r.Name] = request.ErrorDetail.Message
+			c.held[r.Name] = ""
 		}
 	}
 	delete(s.unanswered, request.ResponseNonce)
@@ -211,7 +220,13 @@ func (s *stream) greet(c *collection) {
 func (s *stream) send(c *collection, resources []*resource, removed []string) {
 	s.nonce++
 	nonce := strconv.Itoa(s.nonce)
-	s.unanswered[nonce], c.answered = resources, true
+	s.unanswered[nonce] = resources
+	c.answered = true
 	// An error also ends Recv, which step reports.
-	_ = s.grpc.Send(&discoveryv3.DeltaDiscoveryResponse{TypeUrl: c.typeURL, Nonce: nonce, Resources: resources, RemovedResources: removed})
+	_ = s.grpc.Send(&discoveryv3.DeltaDiscoveryResponse{
+		TypeUrl:          c.typeURL,
+		Nonce:            nonce,
+		Resources:        resources,
+		RemovedResources: removed,
+	})
 }

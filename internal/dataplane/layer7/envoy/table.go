@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -12,33 +13,34 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/types/known/anypb"
 
-	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/lb"
 )
+
+// Envoy selects a virtual host by its exact domain, then by the longest wildcard, and then "*". Its
+// wildcards match any number of labels. The virtual host for a wildcard with lb.OneLabel therefore
+// counts the labels in each route, and ends with the routes of the host that serves the longer names.
 
 // virtualHostsField is the number of RouteConfiguration.virtual_hosts.
 const virtualHostsField = 2
 
+// table returns a route table. header and virtualHosts are RouteConfiguration messages.
 func table(name string, header, virtualHosts []byte) *resource {
-	return newResource(routeType, name, append(append(encode(&routev3.RouteConfiguration{Name: name}), header...), virtualHosts...))
+	return newResource(routeType, name, slices.Concat(encode(&routev3.RouteConfiguration{Name: name}), header, virtualHosts))
 }
 
 // tableHeader returns the settings that all tables of a listener share. The source ranges are here,
 // because changing them in a filter chain would drain its connections.
 func tableHeader(sources []netip.Prefix) []byte {
-	set := func(name, format string) *corev3.HeaderValueOption {
-		return &corev3.HeaderValueOption{
-			Header: &corev3.HeaderValue{Key: name, Value: format}, AppendAction: corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD,
-		}
-	}
 	header := &routev3.RouteConfiguration{
 		IgnorePortInHostMatching: true,
 		RequestHeadersToRemove:   []string{"forwarded"},
 		RequestHeadersToAdd: []*corev3.HeaderValueOption{
-			set("x-forwarded-for", "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"), set("x-forwarded-host", "%REQ(:AUTHORITY)%"),
+			setHeader("x-forwarded-for", "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"),
+			setHeader("x-forwarded-host", "%REQ(:AUTHORITY)%"),
 		},
 	}
 	if len(sources) > 0 {
-		header.TypedPerFilterConfig = map[string]*anypb.Any{listenerSourcesFilter: sourcesConfig(sources)}
+		header.TypedPerFilterConfig = map[string]*anypb.Any{listenerSourcesFilter.name: pack(sourcesConfig(sources))}
 	}
 	return encode(header)
 }
@@ -50,117 +52,147 @@ func virtualHost(domains []string, routes ...[]byte) []byte {
 	return appendField(nil, virtualHostsField, append([][]byte{header}, routes...)...)
 }
 
-// oneLabel returns the conditions that a request for h must meet besides matching its domain. Envoy's
-// wildcards match any number of labels, so the labels are counted.
-func oneLabel(h *layer7.Host) []*routev3.HeaderMatcher {
-	if !isWildcard(h) || h.Listener != nil {
+// domain returns the name of a host in Envoy's notation.
+func domain(h *lb.Host) string { return cmp.Or(h.Name, "*") }
+
+func isOneLabelWildcard(h *lb.Host) bool { return lb.IsWildcard(h.Name) && h.Depth == lb.OneLabel }
+
+// hostConditions returns the conditions that a request for h must meet besides matching its domain.
+func hostConditions(h *lb.Host) []*routev3.HeaderMatcher {
+	if !isOneLabelWildcard(h) {
 		return nil
 	}
-	return []*routev3.HeaderMatcher{headerMatcher(":authority", regexMatcher(fmt.Sprintf(`[\w-]+(?:\.[\w:-]+){%d}`, strings.Count(h.Name, "."))))}
+	sameNumberOfLabels := fmt.Sprintf(`[\w-]+(?:\.[\w:-]+){%d}`, strings.Count(h.Name, "."))
+	return []*routev3.HeaderMatcher{headerMatcher(":authority", regexMatcher(sameNumberOfLabels))}
 }
 
 // respond returns a VirtualHost message with a route that answers requests with a status.
 func respond(status uint32, conditions ...*routev3.HeaderMatcher) []byte {
 	return encode(&routev3.VirtualHost{Routes: []*routev3.Route{{
 		Match:  &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_Prefix{Prefix: "/"}, Headers: conditions},
-		Action: &routev3.Route_DirectResponse{DirectResponse: &routev3.DirectResponseAction{Status: status}},
+		Action: directResponse(status),
 	}}})
 }
 
-// routes returns a VirtualHost message with the valid rules of h, which answers every request for h.
-func (l *listener) routes(h *layer7.Host) []byte {
-	if h == nil {
-		return respond(http.StatusNotFound)
-	}
-	rejected := map[string]bool{}
+// routes returns a VirtualHost message that answers every request for h.
+func (l *listener) routes(h *lb.Host) (routes []byte) {
 	for _, part := range l.hosts[h].parts {
-		rejected[part.route.Name] = rejected[part.route.Name] || part.rejection != ""
+		routes = append(routes, part.served(h)...)
 	}
-	var routes []byte
-	for _, part := range l.hosts[h].parts {
-		if !rejected[part.route.Name] {
-			routes = append(routes, part.encoded...)
-		}
+	return append(routes, respond(http.StatusNotFound, hostConditions(h)...)...)
+}
+
+// outerHost returns the host that serves the names with too many labels for a wildcard, or nil.
+func (l *listener) outerHost(wildcard *lb.Host) *lb.Host {
+	return lb.FindHost(l.source.Hosts, "*."+wildcard.Name)
+}
+
+// ownVirtualHost returns the virtual host for a host that is not a one-label wildcard.
+func (l *listener) ownVirtualHost(h *lb.Host) []byte {
+	cached := l.hosts[h]
+	if cached.virtualHost == nil {
+		cached.virtualHost = virtualHost([]string{domain(h)}, l.routes(h))
 	}
-	return append(routes, respond(http.StatusNotFound, oneLabel(h)...)...)
+	return cached.virtualHost
 }
 
 // plainVirtualHosts returns the virtual hosts of a listener without TLS.
-func (l *listener) plainVirtualHosts() []byte {
-	var fallback *layer7.Host
-	if hosts := l.source.Hosts; len(hosts) > 0 && hosts[0].Name == "" {
-		fallback = hosts[0]
+func (l *listener) plainVirtualHosts() (all []byte) {
+	notFound := respond(http.StatusNotFound)
+	if lb.FindHost(l.source.Hosts, "") == nil {
+		all = virtualHost([]string{"*"}, notFound)
 	}
-	others := l.routes(fallback)
-	all := virtualHost([]string{"*"}, others)
 	for _, h := range l.source.Hosts {
-		switch cached := l.hosts[h]; {
-		case h == fallback:
-		case isWildcard(h) && h.Listener == nil:
-			all = append(all, virtualHost([]string{h.Name}, l.routes(h), others)...)
-		default:
-			if cached.virtualHost == nil {
-				cached.virtualHost = virtualHost([]string{h.Name}, l.routes(h))
-			}
-			all = append(all, cached.virtualHost...)
+		if !isOneLabelWildcard(h) {
+			all = append(all, l.ownVirtualHost(h)...)
+			continue
 		}
+		longerNames := notFound
+		if outer := l.outerHost(h); outer != nil {
+			longerNames = l.routes(outer)
+		}
+		all = append(all, virtualHost([]string{h.Name}, l.routes(h), longerNames)...)
 	}
 	return all
 }
 
-// tlsVirtualHosts returns the virtual hosts for connections to h. They answer requests for all other
-// hosts with status 421.
-func (l *listener) tlsVirtualHosts(h *layer7.Host) []byte {
-	if h.Listener != nil {
-		return l.listenerVirtualHosts(h)
+// tlsTable returns the table for the connections to a host.
+func (l *listener) tlsTable(h *lb.Host, header []byte) *resource {
+	if cached := l.hosts[h].table; cached != nil {
+		return cached
 	}
-	cached := l.hosts[h]
-	if cached.virtualHost != nil {
-		return cached.virtualHost
+	result := table(l.tableName(h), header, l.tlsVirtualHosts(h))
+	if isAloneInTable(h) {
+		l.hosts[h].table = result
 	}
-	misdirected, own := respond(http.StatusMisdirectedRequest), l.routes(h)
-	var all []byte
-	if h.Name == "" {
-		all = virtualHost([]string{"*"}, own)
-	} else {
-		all = append(virtualHost([]string{h.Name}, own, misdirected), virtualHost([]string{"*"}, misdirected)...)
-		if !isWildcard(h) {
-			cached.virtualHost = all
-			return all
-		}
-	}
-	var shadowing []string
-	for _, other := range l.source.Hosts {
+	return result
+}
+
+// isAloneInTable reports whether the table for connections to h names no other host.
+func isAloneInTable(h *lb.Host) bool {
+	return h.Listener == nil && h.Name != "" && !lb.IsWildcard(h.Name)
+}
+
+// tlsVirtualHosts returns the virtual hosts for the connections whose server name selected the host
+// connected. Requests for hosts that need other connections get status 421 (RFC 9110, section 15.5.20).
+func (l *listener) tlsVirtualHosts(connected *lb.Host) (all []byte) {
+	misdirected := respond(http.StatusMisdirectedRequest)
+	answer := func(h *lb.Host) []byte {
 		switch {
-		case other == h || !strings.HasSuffix(other.Name, strings.TrimPrefix(h.Name, "*")):
-		case !isWildcard(other):
-			shadowing = append(shadowing, other.Name)
-		case h.Name == "":
-			all = append(all, virtualHost([]string{other.Name}, respond(http.StatusMisdirectedRequest, oneLabel(other)...), own)...)
+		case h == nil:
+			return misdirected
+		case sharesConnections(connected, h):
+			return l.routes(h)
+		}
+		return respond(http.StatusMisdirectedRequest, hostConditions(h)...)
+	}
+
+	var foreignDomains []string
+	for _, h := range l.hostsInTable(connected) {
+		switch {
+		case isOneLabelWildcard(h):
+			all = append(all, virtualHost([]string{h.Name}, answer(h), answer(l.outerHost(h)))...)
+		case sharesConnections(connected, h):
+			all = append(all, l.ownVirtualHost(h)...)
+		default:
+			foreignDomains = append(foreignDomains, domain(h))
 		}
 	}
-	if len(shadowing) > 0 {
-		all = append(all, virtualHost(shadowing, misdirected)...)
+	// With a RouteListener, a name that no listener has gets Envoy's status 404, as Gateway API requires.
+	if connected.Listener == nil && connected.Name != "" {
+		foreignDomains = append(foreignDomains, "*")
+	}
+	if len(foreignDomains) > 0 {
+		all = append(all, virtualHost(foreignDomains, misdirected)...)
 	}
 	return all
 }
 
-// listenerVirtualHosts returns the virtual hosts for connections to the RouteListener named like h. A
-// request for another listener gets status 421, and one for no listener gets 404.
-func (l *listener) listenerVirtualHosts(h *layer7.Host) (all []byte) {
-	var foreign []string
-	for _, other := range l.source.Hosts {
-		switch domain := cmp.Or(other.Name, "*"); {
-		case other.Listener.Hostname == h.Name:
-			all = append(all, virtualHost([]string{domain}, l.routes(other))...)
-		case !other.Nested():
-			foreign = append(foreign, domain)
+// sharesConnections reports whether a TLS connection to one host can carry requests for the other.
+func sharesConnections(a, b *lb.Host) bool {
+	if a.Listener == nil {
+		return a == b
+	}
+	return a.Listener.Hostname == b.Listener.Hostname
+}
+
+// hostsInTable returns the hosts that the table for connections to a host must tell apart.
+func (l *listener) hostsInTable(connected *lb.Host) (hosts []*lb.Host) {
+	if isAloneInTable(connected) {
+		return []*lb.Host{connected}
+	}
+	for _, h := range l.source.Hosts {
+		var needed bool
+		if connected.Listener == nil {
+			needed = lb.HostCovers(connected.Name, lb.AnyLabels, h.Name)
+		} else {
+			needed = sharesConnections(connected, h) || !h.Nested() // Its own listener's domain covers a nested host.
+		}
+		if needed {
+			hosts = append(hosts, h)
 		}
 	}
-	if len(foreign) > 0 {
-		all = append(all, virtualHost(foreign, respond(http.StatusMisdirectedRequest))...)
-	}
-	return all
+	return hosts
 }
 
 // closedTable returns a table that tells clients to use a new connection.
@@ -168,10 +200,11 @@ func closedTable(name string) *resource {
 	return table(name, nil, virtualHost([]string{"*"}, respond(http.StatusMisdirectedRequest)))
 }
 
+// validationResource returns the validationTable, with a virtual host for each part.
 func validationResource(parts []*routePart) *resource {
 	var all []byte
 	for i, part := range parts {
-		all = appendField(all, virtualHostsField, encode(&routev3.VirtualHost{Name: "part", Domains: []string{strconv.Itoa(i)}}), part.encoded)
+		all = append(all, virtualHost([]string{strconv.Itoa(i)}, part.encoded)...)
 	}
 	return table(validationTable, nil, all)
 }

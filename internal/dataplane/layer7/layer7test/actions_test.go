@@ -56,7 +56,7 @@ func testPrefixRewrite(e *env) {
 
 func testRedirects(e *env) {
 	redirect := func(path string, to lb.Redirect, hostname, prefix string) *lb.Rule {
-		return &lb.Rule{Tenant: tenant, Route: "a", PathType: lb.PathPrefix, Path: path, Redirect: &to, RewriteHostname: hostname, RewritePrefix: prefix}
+		return &lb.Rule{Tenant: tenant, Route: "a", Match: lb.Match{PathType: lb.PathPrefix, Path: path}, Redirect: &to, RewriteHostname: hostname, RewritePrefix: prefix}
 	}
 	e.apply(e.host("a.test",
 		redirect("/scheme", lb.Redirect{Scheme: "https", Status: 301}, "", ""), redirect("/host", lb.Redirect{Status: 302}, "b.test", ""),

@@ -4,7 +4,6 @@ package layer7test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"log/slog"
 	"os"
@@ -22,9 +21,9 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/layer7/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/nginx"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/golden"
 )
-
-var update = flag.Bool("update", false, "regenerate the feature table")
 
 const (
 	pagePath = "../../../../docs/reference/http-data-planes.md"
@@ -201,7 +200,7 @@ func checkPage(t *testing.T, dataplanes []*dataplane) {
 		fmt.Fprintf(&page, " %s |", d.name)
 	}
 	page.WriteString("\n" + strings.Repeat("| --- ", len(dataplanes)+1) + "|\n")
-	var tested layer7.Features
+	var tested lb.Features
 	for _, s := range scenarios() {
 		tested |= s.features
 		fmt.Fprintf(&page, "| %s |", s.behavior)
@@ -211,10 +210,10 @@ func checkPage(t *testing.T, dataplanes []*dataplane) {
 		page.WriteString("\n")
 	}
 	page.WriteString(pageFooter)
-	if tested != layer7.AllFeatures {
-		t.Errorf("no scenario tests the features %b", layer7.AllFeatures&^tested)
+	if tested != lb.AllFeatures {
+		t.Errorf("no scenario tests the features %b", lb.AllFeatures&^tested)
 	}
-	if *update {
+	if golden.Updating() {
 		check(t, os.WriteFile(pagePath, []byte(page.String()), 0o644))
 	}
 	if current, _ := os.ReadFile(pagePath); string(current) != page.String() {

@@ -43,7 +43,7 @@ type env struct {
 	*dataplane
 	plain, secure layer7.Listener
 	backends      map[lb.BackendID]*layer7.Backend
-	certificates  map[layer7.CertificateID]*layer7.Certificate
+	certificates  map[lb.CertificateID]*layer7.Certificate
 	// connections counts the open connections of all backends.
 	connections atomic.Int64
 }
@@ -57,14 +57,14 @@ func newEnv(t *testing.T, d *dataplane, number uint32) *env {
 	}
 	return &env{
 		T: t, dataplane: d, plain: listener(28080, false), secure: listener(28443, true),
-		backends: map[lb.BackendID]*layer7.Backend{}, certificates: map[layer7.CertificateID]*layer7.Certificate{},
+		backends: map[lb.BackendID]*layer7.Backend{}, certificates: map[lb.CertificateID]*layer7.Certificate{},
 	}
 }
 
 // config gives both listeners the same hosts.
-func (e *env) config(hosts ...*layer7.Host) *layer7.Config {
+func (e *env) config(hosts ...*lb.Host) *layer7.Config {
 	plain, secure := e.plain, e.secure
-	plain.Hosts = slices.SortedFunc(slices.Values(hosts), func(a, b *layer7.Host) int { return cmp.Compare(a.Name, b.Name) })
+	plain.Hosts = slices.SortedFunc(slices.Values(hosts), func(a, b *lb.Host) int { return cmp.Compare(a.Name, b.Name) })
 	secure.Hosts = plain.Hosts
 	return &layer7.Config{Listeners: []*layer7.Listener{&plain, &secure}, Backends: maps.Clone(e.backends), Certificates: maps.Clone(e.certificates)}
 }
@@ -89,18 +89,18 @@ func (e *env) applyConfig(c *layer7.Config) {
 	}
 }
 
-func (e *env) apply(hosts ...*layer7.Host) {
+func (e *env) apply(hosts ...*lb.Host) {
 	e.Helper()
 	e.applyConfig(e.config(hosts...))
 }
 
 // host returns a host whose certificate has the common name "for " + name.
-func (e *env) host(name string, rules ...*lb.Rule) *layer7.Host {
-	id := layer7.CertificateID{Tenant: tenant, Name: "for " + name}
+func (e *env) host(name string, rules ...*lb.Rule) *lb.Host {
+	id := lb.CertificateID{Tenant: tenant, Name: "for " + name}
 	if e.certificates[id] == nil {
 		e.certificates[id] = e.certificate(id.Name, nil)
 	}
-	return &layer7.Host{Name: name, Tenant: tenant, Certificate: id, Rules: rules}
+	return &lb.Host{Name: name, Tenant: tenant, Certificate: id, Rules: rules}
 }
 
 func (e *env) certificate(commonName string, key crypto.Signer) *layer7.Certificate {
@@ -153,7 +153,7 @@ func (e *env) rule(pathType lb.PathType, path, backend string, changes ...func(*
 	if e.backends[backendID(backend)] == nil {
 		e.backend(backend, lb.Backend{})
 	}
-	rule := &lb.Rule{Tenant: tenant, Route: backend, PathType: pathType, Path: path, Backend: backendID(backend)}
+	rule := &lb.Rule{Tenant: tenant, Route: backend, Match: lb.Match{PathType: pathType, Path: path}, Backend: backendID(backend)}
 	for _, change := range changes {
 		change(rule)
 	}

@@ -27,29 +27,29 @@ func testInjection(e *env) {
 		"%ENVIRONMENT(" + secretName + ")%", "100%", `{{.}}%s%!`, `)|(.*`, "?#",
 	}
 	backend := e.backend("hostile", lb.Backend{})
-	hosts := []*layer7.Host{e.host("victim.test", e.all("victim"))}
+	hosts := []*lb.Host{e.host("victim.test", e.all("victim"))}
 	for i, payload := range payloads {
 		id := backendID(payload)
 		e.backends[id] = backend
 		host := e.host(fmt.Sprintf("h%d.test", i))
-		e.certificates[layer7.CertificateID{Tenant: tenant, Name: payload}] = e.certificates[host.Certificate]
+		e.certificates[lb.CertificateID{Tenant: tenant, Name: payload}] = e.certificates[host.Certificate]
 		host.Certificate.Name = payload
 		// Each rule is a Route of its own, so that one rejected rule does not hide the others.
-		add := func(features layer7.Features, rule lb.Rule) {
+		add := func(features lb.Features, rule lb.Rule) {
 			if e.Features()&features == features {
 				rule.Tenant, rule.Route, rule.Backend = tenant, fmt.Sprint("hostile", len(host.Rules), payload), id
 				host.Rules = append(host.Rules, &rule)
 			}
 		}
-		add(0, lb.Rule{PathType: lb.PathExact, Path: "/x" + payload})
-		add(0, lb.Rule{PathType: lb.PathPrefix, Path: "/x" + payload})
-		add(layer7.FeatureRegexPaths, lb.Rule{PathType: lb.PathRegex, Path: "/x" + payload})
-		add(layer7.FeatureHeaderMatches, lb.Rule{PathType: lb.PathExact, Path: "/x", Headers: []lb.HeaderMatch{{Name: strings.ToLower(payload), Value: payload}}})
-		add(layer7.FeatureRewrite, lb.Rule{PathType: lb.PathExact, Path: "/rewrite", RewritePath: "/" + payload})
-		add(layer7.FeatureCORS, lb.Rule{PathType: lb.PathExact, Path: "/cors", CORS: &lb.CORS{
+		add(0, lb.Rule{Match: lb.Match{PathType: lb.PathExact, Path: "/x" + payload}})
+		add(0, lb.Rule{Match: lb.Match{PathType: lb.PathPrefix, Path: "/x" + payload}})
+		add(lb.FeatureRegexPaths, lb.Rule{Match: lb.Match{PathType: lb.PathRegex, Path: "/x" + payload}})
+		add(lb.FeatureHeaderMatches, lb.Rule{Match: lb.Match{PathType: lb.PathExact, Path: "/x", Headers: []lb.HeaderMatch{{Name: strings.ToLower(payload), Value: payload}}}})
+		add(lb.FeatureRewrite, lb.Rule{Match: lb.Match{PathType: lb.PathExact, Path: "/rewrite"}, RewritePath: "/" + payload})
+		add(lb.FeatureCORS, lb.Rule{Match: lb.Match{PathType: lb.PathExact, Path: "/cors"}, CORS: &lb.CORS{
 			AllowOrigins: []string{"https://app.test", "*" + strings.ReplaceAll(payload, "*", "")}, AllowMethods: payload, AllowHeaders: payload, ExposeHeaders: payload,
 		}})
-		add(0, lb.Rule{PathType: lb.PathExact, Path: "/plain"})
+		add(0, lb.Rule{Match: lb.Match{PathType: lb.PathExact, Path: "/plain"}})
 		hosts = append(hosts, host)
 	}
 	for _, p := range e.try(e.config(hosts...)) {
@@ -82,12 +82,12 @@ func testBadRoute(e *env) {
 	long := "/" + strings.Repeat("~", 1023)
 	rules := []*lb.Rule{e.rule(lb.PathExact, "/before", "good"), e.rule(lb.PathExact, long, "long")}
 	urls := map[string]string{"long": "https://a.test" + long, "weak": "https://weak.test/", "odd": "https://odd.test/"}
-	if e.Features()&layer7.FeatureRegexPaths != 0 {
+	if e.Features()&lb.FeatureRegexPaths != 0 {
 		rules = append(rules, e.rule(lb.PathRegex, "/[a-z]{1000}[0-9]{1000}", "regex"))
 		urls["regex"] = "https://a.test/" + strings.Repeat("a", 1000) + strings.Repeat("0", 1000)
 	}
 	weak, odd := e.host("weak.test", e.all("weak")), e.host("odd.test", e.all("odd"))
-	hosts := []*layer7.Host{e.host("a.test", append(rules, e.rule(lb.PathExact, "/after", "good"))...), e.host("b.test", e.all("good")), weak, odd}
+	hosts := []*lb.Host{e.host("a.test", append(rules, e.rule(lb.PathExact, "/after", "good"))...), e.host("b.test", e.all("good")), weak, odd}
 	e.certificates[weak.Certificate] = e.certificate("weak", weakKey)
 	// Go ignores the damaged second certificate.
 	e.certificates[odd.Certificate].ChainPEM = append(e.certificates[odd.Certificate].ChainPEM, "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"...)
@@ -117,6 +117,23 @@ func testBadRoute(e *env) {
 	e.apply(hosts[1:]...)
 	e.expect("weak", urls["weak"])
 	e.expect("odd", urls["odd"])
+}
+
+// testBadRestrictedRoute uses paths that some data planes accept. Another Route must never serve them.
+func testBadRestrictedRoute(e *env) {
+	restrict := func(r *lb.Rule) { r.Sources = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")} }
+	long := "/" + strings.Repeat("~", 1023)
+	rules := map[string]*lb.Rule{long: e.rule(lb.PathExact, long, "admin", restrict)}
+	if e.Features().Has(lb.FeatureRegexPaths) {
+		rules["/admin"] = e.rule(lb.PathRegex, "/admin|/[a-z]{1000}[0-9]{1000}", "admin", restrict)
+	}
+	for path, rule := range rules {
+		e.try(e.config(e.host("a.test", e.rule(lb.PathExact, "/before", "open"), rule, e.all("open"))))
+		e.expect("open", "http://a.test/before")
+		if got := e.get("http://a.test" + path).String(); got != "403" && got != "503" {
+			e.Errorf("GET %.20s: got %s, want status 403 or 503", path, got)
+		}
+	}
 }
 
 func testBind(e *env) {
@@ -209,7 +226,7 @@ func testChanges(e *env) {
 	ping := e.webSocket("https://a.test/")
 	await, finish := e.load(100, func(r result) bool { return strings.HasPrefix(r.String(), "v") })
 	defer finish()
-	var others []*layer7.Host
+	var others []*lb.Host
 	for i := 1; i <= 12; i++ {
 		await()
 		version := fmt.Sprint("v", i)

@@ -18,9 +18,10 @@ func testListeners(e *env) {
 	identity := e.certificate("client", nil)
 	public, private := &lb.RouteListener{}, &lb.RouteListener{ClientCABundle: string(identity.ChainPEM)}
 	public.Hostname, private.Hostname = "*.a.test", "*.private.a.test"
-	hosts := []*layer7.Host{e.host(public.Hostname, e.all("public")), e.host("shop.a.test", e.all("shop")), e.host(private.Hostname, e.all("private"))}
+	hosts := []*lb.Host{e.host(public.Hostname, e.all("public")), e.host("shop.a.test", e.all("shop")), e.host(private.Hostname, e.all("private"))}
 	hosts[0].Listener, hosts[1].Listener, hosts[2].Listener = public, public, private
-	hosts[1].Certificate = layer7.CertificateID{}
+	hosts[0].Depth, hosts[2].Depth = lb.AnyLabels, lb.AnyLabels
+	hosts[1].Certificate = lb.CertificateID{}
 	e.apply(hosts...)
 	e.expect("public", "http://two.labels.a.test/")
 	e.expect("private", "http://x.private.a.test/")
@@ -42,7 +43,7 @@ func testVerifyBackend(e *env) {
 	server.StartTLS()
 	defer server.Close()
 	ca := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
-	host := func(name, ca, subjectAltName string) *layer7.Host {
+	host := func(name, ca, subjectAltName string) *lb.Host {
 		e.backends[backendID(name)] = &layer7.Backend{
 			Backend: lb.Backend{TLS: true, Verify: &lb.BackendTLS{ServerName: "example.com", CABundle: ca, SubjectAltNames: []string{subjectAltName}}},
 			Route:   name, ClientCertificate: identity, Endpoints: []netip.AddrPort{netip.MustParseAddrPort(server.Listener.Addr().String())},
@@ -61,4 +62,20 @@ func testVerifyBackend(e *env) {
 	}
 	e.expect("503", "http://rejected.test/")
 	e.expect("secure", "http://good.test/")
+}
+
+func testDeepWildcards(e *env) {
+	deep := e.host("*.a.test", e.all("deep"))
+	deep.Depth = lb.AnyLabels
+	e.apply(deep, e.host("*.b.a.test", e.all("shallow")), e.host("", e.all("default")))
+	for _, scheme := range []string{"http://", "https://"} {
+		for host, want := range map[string]string{
+			"x.a.test": "deep", "y.x.a.test": "deep", "x.b.a.test": "shallow", "y.x.b.a.test": "deep", "a.test": "default",
+		} {
+			e.expect(want, scheme+host+"/")
+		}
+	}
+	e.expect("421", "https://x.a.test/", "Host", "x.b.a.test")
+	e.expect("421", "https://x.b.a.test/", "Host", "y.x.b.a.test")
+	e.expect("421", "https://a.test/", "Host", "y.x.b.a.test")
 }

@@ -19,7 +19,7 @@ import (
 type scenario struct {
 	name, behavior string
 	run            func(*env)
-	features       layer7.Features
+	features       lb.Features
 	// only, if set, selects the data planes that have the behavior.
 	only func(*dataplane) bool
 }
@@ -43,30 +43,32 @@ func scenarios() []scenario {
 		{name: "max-requests", behavior: "Concurrent requests are limited per backend", run: testMaxRequests},
 		{name: "node-port", behavior: "Connections to node ports are replaced regularly", run: testNodePort},
 		{name: "listener-sources", behavior: "Source ranges of a load balancer", run: testListenerSources},
-		{name: "rule-sources", behavior: "Source ranges of a route", run: testRuleSources, features: layer7.FeatureSourceRanges},
-		{name: "body-limit", behavior: "Body size limits", run: testBodyLimit, features: layer7.FeatureBodyLimit},
-		{name: "idle-timeout", behavior: "Request timeouts", run: testIdleTimeout, features: layer7.FeatureIdleTimeout},
-		{name: "tls-backend", behavior: "TLS backends", run: testTLSBackend, features: layer7.FeatureTLSBackends},
-		{name: "grpc", behavior: "HTTP/2 and gRPC backends", run: testGRPC, features: layer7.FeatureHTTP2Backends},
-		{name: "regex", behavior: "Regular expressions in paths", run: testRegex, features: layer7.FeatureRegexPaths},
-		{name: "rewrite", behavior: "Path rewrites", run: testRewrite, features: layer7.FeatureRewrite | layer7.FeatureRegexPaths},
-		{name: "headers", behavior: "Header matches", run: testHeaders, features: layer7.FeatureHeaderMatches},
-		{name: "percent", behavior: "A percentage of requests goes to a canary", run: testPercent, features: layer7.FeaturePercent},
-		{name: "request-matches", behavior: "Method and query parameter matches", run: testRequestMatches, features: layer7.FeatureRequestMatches},
-		{name: "split", behavior: "Weighted backends", run: testSplit, features: layer7.FeatureSplit},
-		{name: "prefix-rewrite", behavior: "Prefix and hostname rewrites", run: testPrefixRewrite, features: layer7.FeatureRewrite},
-		{name: "redirects", behavior: "Redirects to another scheme, host, port or path", run: testRedirects, features: layer7.FeatureRedirect | layer7.FeatureRewrite},
-		{name: "header-changes", behavior: "Changes to request and response headers", run: testHeaderChanges, features: layer7.FeatureHeaderChanges},
-		{name: "mirrors", behavior: "Request mirrors", run: testMirrors, features: layer7.FeatureMirrors},
-		{name: "timeout", behavior: "Time limits for whole responses", run: testTimeout, features: layer7.FeatureTimeout},
-		{name: "cors", behavior: "CORS", run: testCORS, features: layer7.FeatureCORS},
-		{name: "passthrough", behavior: "TLS passthrough", run: testPassthrough, features: layer7.FeaturePassthrough},
-		{name: "listeners", behavior: "Gateway listeners, with wildcards of any depth and client certificates", run: testListeners, features: layer7.FeatureListeners},
-		{name: "verify-backend", behavior: "Verification of backend certificates", run: testVerifyBackend, features: layer7.FeatureVerifyBackends},
+		{name: "rule-sources", behavior: "Source ranges of a route", run: testRuleSources, features: lb.FeatureSourceRanges},
+		{name: "body-limit", behavior: "Body size limits", run: testBodyLimit, features: lb.FeatureBodyLimit},
+		{name: "idle-timeout", behavior: "Request timeouts", run: testIdleTimeout, features: lb.FeatureIdleTimeout},
+		{name: "tls-backend", behavior: "TLS backends", run: testTLSBackend, features: lb.FeatureTLSBackends},
+		{name: "grpc", behavior: "HTTP/2 and gRPC backends", run: testGRPC, features: lb.FeatureHTTP2Backends},
+		{name: "regex", behavior: "Regular expressions in paths", run: testRegex, features: lb.FeatureRegexPaths},
+		{name: "rewrite", behavior: "Path rewrites", run: testRewrite, features: lb.FeatureRewrite | lb.FeatureRegexPaths},
+		{name: "headers", behavior: "Header matches", run: testHeaders, features: lb.FeatureHeaderMatches},
+		{name: "percent", behavior: "A percentage of requests goes to a canary", run: testPercent, features: lb.FeaturePercent},
+		{name: "request-matches", behavior: "Method and query parameter matches", run: testRequestMatches, features: lb.FeatureRequestMatches},
+		{name: "split", behavior: "Weighted backends", run: testSplit, features: lb.FeatureSplit},
+		{name: "prefix-rewrite", behavior: "Prefix and hostname rewrites", run: testPrefixRewrite, features: lb.FeatureRewrite},
+		{name: "redirects", behavior: "Redirects to another scheme, host, port or path", run: testRedirects, features: lb.FeatureRedirect | lb.FeatureRewrite},
+		{name: "header-changes", behavior: "Changes to request and response headers", run: testHeaderChanges, features: lb.FeatureHeaderChanges},
+		{name: "mirrors", behavior: "Request mirrors", run: testMirrors, features: lb.FeatureMirrors},
+		{name: "timeout", behavior: "Time limits for whole responses", run: testTimeout, features: lb.FeatureTimeout},
+		{name: "cors", behavior: "CORS", run: testCORS, features: lb.FeatureCORS},
+		{name: "passthrough", behavior: "TLS passthrough", run: testPassthrough, features: lb.FeaturePassthrough},
+		{name: "listeners", behavior: "Gateway listeners, with client certificates", run: testListeners, features: lb.FeatureListeners},
+		{name: "deep-wildcards", behavior: "Wildcards for several labels", run: testDeepWildcards, features: lb.FeatureDeepWildcards},
+		{name: "verify-backend", behavior: "Verification of backend certificates", run: testVerifyBackend, features: lb.FeatureVerifyBackends},
 		{name: "access-log", behavior: "Access logs", run: testAccessLog},
 		{name: "metrics", behavior: "Request metrics per tenant", run: testMetrics, only: func(d *dataplane) bool { return d.metrics != nil }},
 		{name: "injection", behavior: "Special characters in a route cannot inject configuration", run: testInjection},
 		{name: "bad-route", behavior: "A route or certificate that the data plane rejects affects no other route", run: testBadRoute},
+		{name: "bad-restriction", behavior: "A restricted route that the data plane rejects stays closed", run: testBadRestrictedRoute},
 		{name: "bind", behavior: "A port that cannot be opened affects no other port", run: testBind},
 		{name: "removal", behavior: "Requests in progress finish after their backend and port are removed", run: testRemoval},
 		{name: "changes", behavior: "No request fails during route changes and certificate rotation", run: testChanges},
@@ -79,7 +81,7 @@ func scenarios() []scenario {
 
 func testHosts(e *env) {
 	long := strings.Repeat(strings.Repeat("x", 60)+".", 4) + "test"
-	hosts := []*layer7.Host{
+	hosts := []*lb.Host{
 		e.host("a.test", e.all("a")), e.host("*.w.test", e.rule(lb.PathExact, "/", "wildcard")), e.host("exact.w.test", e.rule(lb.PathExact, "/", "exact")),
 		e.host("reserved.w.test"), e.host("*."+long, e.all("long")), e.host("default", e.all("keyword")),
 	}
@@ -104,7 +106,7 @@ func testPaths(e *env) {
 	e.apply(e.host("a.test",
 		e.rule(lb.PathExact, "/api", "exact"), e.rule(lb.PathExact, "/dir/", "slash"), e.rule(lb.PathPrefix, "/api", "prefix"),
 		e.rule(lb.PathPrefix, "/api/shadowed", "shadowed"), e.rule(lb.PathPrefix, "/a.b", "dot"), e.rule(lb.PathExact, "/a%20b", "space"),
-		&lb.Rule{Tenant: tenant, Route: "missing", PathType: lb.PathPrefix, Path: "/missing"},
+		&lb.Rule{Tenant: tenant, Route: "missing", Match: lb.Match{PathType: lb.PathPrefix, Path: "/missing"}},
 		e.all("fallback", func(r *lb.Rule) { r.Fallback = true })))
 	for path, want := range map[string]string{
 		"/api": "exact", "/api?q=1": "exact", "/api/": "prefix", "/api/v1": "prefix", "/api/shadowed": "prefix", "/apix": "fallback", "/API": "fallback",
@@ -141,7 +143,7 @@ func testForwarded(e *env) {
 }
 
 func testServerNames(e *env) {
-	hosts := []*layer7.Host{e.host("a.test", e.all("a")), e.host("*.w.test", e.all("w")), {Name: "none.w.test", Tenant: tenant, Rules: []*lb.Rule{e.all("a")}}}
+	hosts := []*lb.Host{e.host("a.test", e.all("a")), e.host("*.w.test", e.all("w")), {Name: "none.w.test", Tenant: tenant, Rules: []*lb.Rule{e.all("a")}}}
 	e.apply()
 	e.expect("error", "https://a.test/")
 	e.apply(hosts...)
@@ -316,7 +318,7 @@ func testTLSBackend(e *env) {
 }
 
 func testGRPC(e *env) {
-	for _, tls := range []bool{false, e.Features()&layer7.FeatureTLSBackends != 0} {
+	for _, tls := range []bool{false, e.Features()&lb.FeatureTLSBackends != 0} {
 		e.backend("grpc", lb.Backend{HTTP2: true, TLS: tls})
 		e.apply(e.host("a.test", e.all("grpc")))
 		in, out := io.Pipe()
@@ -398,7 +400,7 @@ func testCORS(e *env) {
 
 func testPassthrough(e *env) {
 	e.backend("through", lb.Backend{TLS: true})
-	hosts := []*layer7.Host{{Name: "p.test", Tenant: tenant, Passthrough: []lb.Share{{Backend: backendID("through"), Weight: 1}}}, e.host("", e.all("default"))}
+	hosts := []*lb.Host{{Name: "p.test", Tenant: tenant, Passthrough: []lb.Share{{Backend: backendID("through"), Weight: 1}}}, e.host("", e.all("default"))}
 	e.apply(hosts...)
 	e.equal("certificate", e.expect("through", "https://p.test/").commonName(), "backend through")
 	e.expect("default", "https://other.test/")
@@ -422,9 +424,9 @@ func testMetrics(e *env) {
 	for _, name := range []string{"a", "b"} {
 		id := lb.BackendID{Tenant: "green", Pool: lb.PoolID(name)}
 		e.backends[id] = e.backend(name, lb.Backend{})
-		rules = append(rules, &lb.Rule{Tenant: id.Tenant, Route: name, PathType: lb.PathPrefix, Path: "/" + name, Backend: id})
+		rules = append(rules, &lb.Rule{Tenant: id.Tenant, Route: name, Match: lb.Match{PathType: lb.PathPrefix, Path: "/" + name}, Backend: id})
 	}
-	e.apply(&layer7.Host{Name: "a.test", Tenant: "green", Rules: rules})
+	e.apply(&lb.Host{Name: "a.test", Tenant: "green", Rules: rules})
 	e.expect("a", "http://a.test/a")
 	e.expect("b", "http://a.test/b")
 	e.eventually("two requests to be counted", func() bool {

@@ -62,7 +62,7 @@ type Server struct {
 
 // hostVersion changes whenever the configuration of a host does.
 type hostVersion struct {
-	host        *layer7.Host
+	host        *lb.Host
 	certificate *layer7.Certificate
 }
 
@@ -124,8 +124,8 @@ func claimDirectory(parent string) (*os.File, error) {
 func (s *Server) path(name string) string { return filepath.Join(s.dir.Name(), name) }
 
 // Features implements layer7.Server.
-func (*Server) Features() layer7.Features {
-	return layer7.FeatureSourceRanges | layer7.FeatureBodyLimit | layer7.FeatureIdleTimeout | layer7.FeatureTLSBackends
+func (*Server) Features() lb.Features {
+	return lb.FeatureSourceRanges | lb.FeatureBodyLimit | lb.FeatureIdleTimeout | lb.FeatureTLSBackends
 }
 
 // Changed implements layer7.Server.
@@ -208,7 +208,7 @@ func (s *Server) isolate(ctx context.Context, c *layer7.Config, hosts []hostVers
 		subset := &layer7.Config{Backends: c.Backends, Certificates: c.Certificates}
 		for _, l := range c.Listeners {
 			smaller := *l
-			smaller.Hosts = slices.DeleteFunc(slices.Clone(l.Hosts), func(h *layer7.Host) bool {
+			smaller.Hosts = slices.DeleteFunc(slices.Clone(l.Hosts), func(h *lb.Host) bool {
 				return !wanted[hostVersion{h, c.Certificates[h.Certificate]}]
 			})
 			subset.Listeners = append(subset.Listeners, &smaller)

@@ -153,71 +153,87 @@ func namePattern(prefix, name string) string {
 
 func (r *renderer) line(format string, args ...any) { fmt.Fprintf(&r.out, format+"\n", args...) }
 
-func (r *renderer) reject(rule *lb.Rule, h *layer7.Host, cause string) {
+func (r *renderer) reject(rule *lb.Rule, h *lb.Host, cause string) {
 	ref := lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(rule.Tenant), Name: rule.Route}
 	if ref.Name != "" && !r.reported[ref] {
 		r.reported[ref] = true
-		r.problems = append(r.problems, lb.Problem{Object: ref, Reason: "Invalid", Message: fmt.Sprintf("host %q is not served: %s", h.Name, cause)})
+		message := fmt.Sprintf("rules for host %q are not served: %s", h.Name, cause)
+		r.problems = append(r.problems, lb.Problem{Object: ref, Reason: "Invalid", Message: message})
 	}
 }
 
 func (r *renderer) listener(l *layer7.Listener) {
 	r.addresses[l.Bind] = true
-	var hosts []*layer7.Host
-	for _, h := range l.Hosts {
-		if h.Name == "" || isHostname(h.Name) {
-			hosts = append(hosts, h)
-			continue
-		}
-		for _, rule := range h.Rules {
-			r.reject(rule, h, "it is not a valid hostname")
-		}
-	}
-	if len(hosts) == 0 || hosts[0].Name != "" {
-		hosts = slices.Insert(hosts, 0, &layer7.Host{})
-	}
-	// This variable is the index of the host that the server name selects. The colon keeps hostnames
-	// apart from keywords such as "default".
-	selected := "sni_" + hash([]byte(l.Bind.String()))
+	hosts := r.servableHosts(l)
 	if l.TLS {
-		r.line(`map ":$ssl_server_name" $%s {`+"\ndefault 0;", selected)
+		// The colon keeps hostnames apart from keywords such as "default".
+		r.line(`map ":$ssl_server_name" $%s {`+"\ndefault 0;", connectedHostVariable(l))
 		for i, h := range hosts[1:] {
 			r.line("%s %d;", namePattern(":", h.Name), i+1)
 		}
 		r.line("}")
 	}
 	for i, h := range hosts {
-		r.line("server {")
-		options := ""
-		if l.TLS {
-			options = " ssl http2"
-		}
-		if i == 0 {
-			// No valid hostname can conflict with this name.
-			r.line("listen %s%s default_server reuseport backlog=4096;\nserver_name _;", l.Bind, options)
-		} else {
-			r.line("listen %s%s;\nserver_name %s;", l.Bind, options, namePattern("", h.Name))
-		}
-		r.allowOnly(l.Sources)
-		certificate := r.config.Certificates[h.Certificate]
-		cause, omitted := r.omitted[hostVersion{h, certificate}]
-		if l.TLS {
-			r.line("if ($%s != %d) { return 421; }", selected, i)
-			if certificate == nil || omitted {
-				r.line("ssl_reject_handshake on;")
-			} else {
-				r.certificate(certificate)
-			}
-		}
-		if omitted {
-			for _, rule := range h.Rules {
-				r.reject(rule, h, cause)
-			}
-		} else {
-			r.rules(h)
-		}
-		r.line("location / { return 404; }\n}")
+		r.server(l, i, h)
 	}
+}
+
+// servableHosts returns the hosts with valid names. The first is the default host.
+func (r *renderer) servableHosts(l *layer7.Listener) (hosts []*lb.Host) {
+	for _, h := range l.Hosts {
+		if h.Name == "" || isHostname(h.Name) {
+			hosts = append(hosts, h)
+		} else {
+			r.rejectHost(h, "it is not a valid hostname")
+		}
+	}
+	if len(hosts) == 0 || hosts[0].Name != "" {
+		hosts = slices.Insert(hosts, 0, &lb.Host{})
+	}
+	return hosts
+}
+
+func (r *renderer) rejectHost(h *lb.Host, cause string) {
+	for _, rule := range h.Rules {
+		r.reject(rule, h, cause)
+	}
+}
+
+// connectedHostVariable names the variable with the index of the host that the server name selects.
+func connectedHostVariable(l *layer7.Listener) string { return "sni_" + hash([]byte(l.Bind.String())) }
+
+// server writes the block for a host, which has the given index in the result of servableHosts.
+func (r *renderer) server(l *layer7.Listener, index int, h *lb.Host) {
+	r.line("server {")
+	options := ""
+	if l.TLS {
+		options = " ssl http2"
+	}
+	if index == 0 {
+		// No valid hostname can conflict with this name.
+		r.line("listen %s%s default_server reuseport backlog=4096;\nserver_name _;", l.Bind, options)
+	} else {
+		r.line("listen %s%s;\nserver_name %s;", l.Bind, options, namePattern("", h.Name))
+	}
+	r.allowOnly(l.Sources)
+
+	certificate := r.config.Certificates[h.Certificate]
+	cause, omitted := r.omitted[hostVersion{h, certificate}]
+	if l.TLS {
+		r.line("if ($%s != %d) { return 421; }", connectedHostVariable(l), index)
+		if certificate == nil || omitted {
+			r.line("ssl_reject_handshake on;")
+		} else {
+			r.certificate(certificate)
+		}
+	}
+
+	if omitted {
+		r.rejectHost(h, cause)
+	} else {
+		r.rules(h)
+	}
+	r.line("location / { return 404; }\n}")
 }
 
 func (r *renderer) certificate(c *layer7.Certificate) {
@@ -242,17 +258,14 @@ func (r *renderer) allowOnly(sources []netip.Prefix) {
 }
 
 // rules writes regular expressions, which are the only locations that nginx tries in order.
-func (r *renderer) rules(h *layer7.Host) {
-	invalid := map[string]bool{}
-	for _, rule := range h.Rules {
-		if len(pathPattern(rule)) > maxPattern {
-			invalid[rule.Route] = true
-			r.reject(rule, h, "a path is too long for nginx; shorten it")
-		}
-	}
+func (r *renderer) rules(h *lb.Host) {
 	r.line("%s", forwardNormalized)
 	for _, rule := range h.Rules {
-		if invalid[rule.Route] {
+		if len(pathPattern(rule)) > maxPattern {
+			r.reject(rule, h, "a path is too long for nginx; shorten it")
+			rule = rule.Unmatchable()
+		}
+		if rule == nil {
 			continue
 		}
 		r.line(`location ~ "%s" {`, pathPattern(rule))

@@ -6,12 +6,11 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
 // httpProxySpec returns the spec of the HTTPProxy for a host.
-func httpProxySpec(class *v1alpha1.ClassContour, h *layer7.Host, backends map[lb.PoolID]lb.Backend) fields {
+func httpProxySpec(class *v1alpha1.ClassContour, h *lb.Host, backends map[lb.PoolID]lb.Backend) fields {
 	host := fields{"fqdn": h.Name}
 	spec := fields{"virtualhost": host}
 	if class.IngressClassName != "" {

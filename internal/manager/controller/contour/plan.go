@@ -12,7 +12,6 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/policy"
@@ -39,9 +38,9 @@ var (
 	secretKind    = schema.GroupVersionKind{Version: "v1", Kind: "Secret"}
 	sliceKind     = discoveryv1.SchemeGroupVersion.WithKind("EndpointSlice")
 
-	dataplane = layer7.External{
-		Name:     "Contour",
-		Features: layer7.FeatureSourceRanges | layer7.FeatureIdleTimeout | layer7.FeatureHTTP2Backends | layer7.FeatureTLSBackends | layer7.FeaturePassthrough,
+	dataplane = lb.HTTPSupport{
+		Dataplane: "Contour",
+		Features:  lb.FeatureSourceRanges | lb.FeatureIdleTimeout | lb.FeatureHTTP2Backends | lb.FeatureTLSBackends | lb.FeaturePassthrough,
 	}
 )
 
@@ -117,11 +116,29 @@ func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
 		maps.Copy(backends, model.Backends)
 		models = append(models, model)
 	}
-	for _, h := range dataplane.Hosts(lb.TenantID(p.namespace), models, p.certificates) {
+	for _, h := range p.mergeHosts(models) {
 		name := strings.Replace(h.Name, "*", "wildcard", 1)
 		name = strings.TrimRight(name[:min(len(name), 200)], ".-") + "-" + hash(class.Name+"/"+h.Name)
 		p.add(httpProxyKind, name, fields{"spec": httpProxySpec(class.Spec.Contour, h, backends)}, owners[h.Name]...)
 	}
+}
+
+// mergeHosts returns hosts with the rules of the HTTP port, and the TLS settings of the HTTPS port,
+// because one HTTPProxy describes both.
+func (p *plan) mergeHosts(routes []*lb.Route) []*lb.Host {
+	tenant := lb.TenantID(p.namespace)
+	var attached []lb.Attachment
+	for _, r := range routes {
+		attached = append(attached, lb.Attachment{Tenant: tenant, Route: r})
+	}
+	hasCertificate := func(id lb.CertificateID) bool { return id.Tenant == tenant && p.certificates[id.Name] }
+
+	hosts := lb.MergeHosts(attached, lb.HTTPPort{HasCertificate: hasCertificate})
+	for i, secure := range lb.MergeHosts(attached, lb.HTTPPort{TLS: true, HasCertificate: hasCertificate}) {
+		hosts[i].Certificate = secure.Certificate
+		hosts[i].Passthrough = secure.Passthrough
+	}
+	return hosts
 }
 
 // restrict removes what an HTTPProxy cannot express, and records the reason.

@@ -156,20 +156,35 @@ func (m *member) selectHost(r *v1alpha1.Route) (*v1alpha1.VirtualHost, string) {
 // checkOtherRoutes returns a problem if another Route restricts a part of the host, such as /admin.
 // Without that Route, the member's rules would let those requests pass.
 func (m *member) checkOtherRoutes(route *v1alpha1.Route, hostname string, own []v1alpha1.RouteRule) *diag.Problem {
-	restricts := func(r v1alpha1.RouteRule) bool {
-		forwards := r.Backend != "" || slices.ContainsFunc(r.Split, func(s v1alpha1.WeightedBackend) bool { return s.Backend != "" })
-		return !forwards && r.Redirect == nil ||
-			slices.ContainsFunc(own, func(o v1alpha1.RouteRule) bool { return policy.NarrowsSources(o.SourceRanges, r.SourceRanges) })
-	}
 	for _, other := range m.from.routes {
-		if other != route && other.Spec.ClassName == route.Spec.ClassName && other.Spec.LoadBalancer == route.Spec.LoadBalancer &&
-			slices.ContainsFunc(other.Spec.VirtualHosts, func(v v1alpha1.VirtualHost) bool {
-				return hasHostname(v, hostname) && slices.ContainsFunc(v.Rules, restricts)
-			}) {
-			return m.restricted("shares its host with %s, which refuses some requests; give the member a host of its own", cmp.Or(other.Annotations[v1alpha1.AnnotationOrigin], other.Name))
+		if other == route || other.Spec.ClassName != route.Spec.ClassName || other.Spec.LoadBalancer != route.Spec.LoadBalancer {
+			continue
+		}
+		for _, host := range other.Spec.VirtualHosts {
+			if hasHostname(host, hostname) && restrictsMore(host.Rules, own) {
+				name := cmp.Or(other.Annotations[v1alpha1.AnnotationOrigin], other.Name)
+				return m.restricted("shares its host with %s, which refuses some requests; give the member a host of its own", name)
+			}
 		}
 	}
 	return nil
+}
+
+// restrictsMore reports whether one of rules refuses clients that one of own may allow. Only source
+// ranges can be compared, so any other restriction counts.
+func restrictsMore(rules, own []v1alpha1.RouteRule) bool {
+	for _, rule := range rules {
+		for _, ownRule := range own {
+			if policy.NarrowsSources(ownRule.SourceRanges, rule.SourceRanges) {
+				return true
+			}
+		}
+		rule.SourceRanges = nil
+		if translate.Restricted(&rule) {
+			return true
+		}
+	}
+	return false
 }
 
 // addRules adds the backends of m's rules to the corresponding rules of to. It leaves to unchanged if

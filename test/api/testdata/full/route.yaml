@@ -10,10 +10,13 @@ spec:
   virtualHosts:
   - listener: {port: 443, hostname: shop.example.com}
     hostnames: [shop.example.com]
+    wildcardDepth: AnyLabels
     certificate: shop
     passthrough: [{backend: web, priority: 1, weight: 1, requestHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}, responseHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}}]
     rules:
-    - path: {type: RegularExpression, value: /(.*)}
+    - path: {type: RegularExpression, value: /(.*), rank: 1}
+      canary: true
+      denyHost: true
       headers: [{name: canary, value: a.*, regularExpression: true}]
       method: GET
       queryParams: [{name: a, value: b, regularExpression: true}]
@@ -32,7 +35,8 @@ spec:
       idleTimeout: 1m0s
       maxBodyBytes: 1024
       sourceRanges: [192.0.2.0/24]
-      cors: {allowOrigins: ["*"], allowMethods: GET, allowHeaders: a, exposeHeaders: b, allowCredentials: true, maxAgeSeconds: 60}
+      cors: {allowOrigins: ["*"], allowMethods: GET, allowHeaders: a, exposeHeaders: b, allowCredentials: true, maxAgeSeconds: 60,
+        wildcardDepth: AnyLabels, answerAllPreflights: true}
   backends:
   - {name: web, selector: {a: b}, port: 30080, ipFamily: IPv4, protocol: HTTP2, nodePort: true, connectTimeout: 5s,
     tls: {serverName: a, caBundle: a, subjectAltNames: [a], clientCertificate: a}}

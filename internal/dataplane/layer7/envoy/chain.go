@@ -1,0 +1,134 @@
+package envoy
+
+import (
+	"net/netip"
+	"time"
+
+	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
+	streamv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/stream/v3"
+	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
+	networkrbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/rbac/v3"
+	tcpproxyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/tcp_proxy/v3"
+	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+func chainName(h *lb.Host) string { return "host/" + h.Name }
+
+// chain returns nil if the host has no filter chain. A chain contains little besides stable names,
+// because Envoy drains its connections when it changes.
+func (l *listener) chain(h *lb.Host) []byte {
+	decrypts := h.Certificate != lb.CertificateID{}
+	chain := &listenerv3.FilterChain{Name: chainName(h)}
+	switch {
+	case !l.source.TLS:
+		return nil
+	case len(h.Passthrough) > 0:
+		chain.Filters = passthroughFilters(h.Passthrough, l.source.Sources)
+	case decrypts:
+		chain.Filters = []*listenerv3.Filter{l.connectionManager(l.tableName(h))}
+	default:
+		return nil
+	}
+	if decrypts {
+		chain.TransportSocket = tlsSocket(downstreamTLS(h))
+		chain.TransportSocketConnectTimeout = durationpb.New(30 * time.Second)
+	}
+	return encode(&listenerv3.Listener{FilterChains: []*listenerv3.FilterChain{chain}})
+}
+
+func downstreamTLS(h *lb.Host) *tlsv3.DownstreamTlsContext {
+	c := &tlsv3.DownstreamTlsContext{CommonTlsContext: &tlsv3.CommonTlsContext{
+		TlsCertificateSdsSecretConfigs: []*tlsv3.SdsSecretConfig{{Name: secretName(h.Certificate), SdsConfig: fromStream()}},
+	}}
+	if len(h.Passthrough) == 0 {
+		c.CommonTlsContext.AlpnProtocols = []string{"h2", "http/1.1"}
+	}
+	if l := h.Listener; l != nil && l.ClientCABundle != "" {
+		validation := &tlsv3.CertificateValidationContext{TrustedCa: inline([]byte(l.ClientCABundle))}
+		if l.AllowUnverifiedClients {
+			validation.TrustChainVerification = tlsv3.CertificateValidationContext_ACCEPT_UNTRUSTED
+		}
+		c.RequireClientCertificate = wrapperspb.Bool(!l.AllowUnverifiedClients)
+		c.CommonTlsContext.ValidationContextType = &tlsv3.CommonTlsContext_ValidationContext{ValidationContext: validation}
+	}
+	return c
+}
+
+func networkFilter(name string, config proto.Message) *listenerv3.Filter {
+	return &listenerv3.Filter{Name: name, ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: pack(config)}}
+}
+
+func passthroughFilters(shares []lb.Share, sources []netip.Prefix) (filters []*listenerv3.Filter) {
+	if len(sources) > 0 {
+		filters = append(filters, networkFilter("sources", &networkrbacv3.RBAC{StatPrefix: "sources", Rules: allowOnly(sources)}))
+	}
+	// A Share without a Backend names a cluster that does not exist, which closes the connection.
+	weighted := &tcpproxyv3.TcpProxy_WeightedCluster{}
+	for _, share := range shares {
+		weighted.Clusters = append(weighted.Clusters, &tcpproxyv3.TcpProxy_WeightedCluster_ClusterWeight{
+			Name:   backendUse{id: share.Backend, passthrough: true}.clusterName(),
+			Weight: uint32(share.Weight),
+		})
+	}
+	return append(filters, networkFilter("tcp", &tcpproxyv3.TcpProxy{
+		StatPrefix:         "passthrough",
+		ClusterSpecifier:   &tcpproxyv3.TcpProxy_WeightedClusters{WeightedClusters: weighted},
+		MaxConnectAttempts: wrapperspb.UInt32(maxAttempts),
+		IdleTimeout:        durationpb.New(lb.DefaultRequestIdleTimeout),
+	}))
+}
+
+// connectionManager returns the filter that routes HTTP requests with the named table.
+func (l *listener) connectionManager(table string) *listenerv3.Filter {
+	requestFilters, upgradeFilters := httpFilterChain()
+	hcm := &hcmv3.HttpConnectionManager{
+		StatPrefix:     "http",
+		RouteSpecifier: &hcmv3.HttpConnectionManager_Rds{Rds: &hcmv3.Rds{RouteConfigName: table, ConfigSource: fromStream()}},
+		HttpFilters:    requestFilters,
+		UpgradeConfigs: []*hcmv3.HttpConnectionManager_UpgradeConfig{{UpgradeType: "websocket", Filters: upgradeFilters}},
+
+		// The route table sets X-Forwarded-For.
+		UseRemoteAddress:           wrapperspb.Bool(true),
+		SkipXffAppend:              true,
+		NormalizePath:              wrapperspb.Bool(true),
+		MergeSlashes:               true,
+		ServerHeaderTransformation: hcmv3.HttpConnectionManager_PASS_THROUGH,
+
+		RequestHeadersTimeout:     durationpb.New(30 * time.Second),
+		StreamIdleTimeout:         durationpb.New(lb.DefaultRequestIdleTimeout),
+		CommonHttpProtocolOptions: &corev3.HttpProtocolOptions{IdleTimeout: durationpb.New(5 * time.Minute)},
+		HttpProtocolOptions:       &corev3.Http1ProtocolOptions{AcceptHttp_10: true},
+		Http2ProtocolOptions:      http2Options(),
+	}
+	if l.accessLog {
+		hcm.AccessLog = []*accesslogv3.AccessLog{accessLog()}
+	}
+	return networkFilter("http", hcm)
+}
+
+// accessLog omits the query, which often contains credentials.
+func accessLog() *accesslogv3.AccessLog {
+	fields := &structpb.Struct{Fields: map[string]*structpb.Value{
+		"time":        structpb.NewStringValue("%START_TIME%"),
+		"client":      structpb.NewStringValue("%DOWNSTREAM_REMOTE_ADDRESS%"),
+		"method":      structpb.NewStringValue("%REQ(:METHOD)%"),
+		"host":        structpb.NewStringValue("%REQ(:AUTHORITY)%"),
+		"path":        structpb.NewStringValue("%PATH(NQ:ORIG_OR_PATH)%"),
+		"status":      structpb.NewStringValue("%RESPONSE_CODE%"),
+		"flags":       structpb.NewStringValue("%RESPONSE_FLAGS%"),
+		"duration_ms": structpb.NewStringValue("%DURATION%"),
+		"route":       structpb.NewStringValue("%ROUTE_NAME%"),
+		"endpoint":    structpb.NewStringValue("%UPSTREAM_HOST%"),
+	}}
+	format := &corev3.SubstitutionFormatString{Format: &corev3.SubstitutionFormatString_JsonFormat{JsonFormat: fields}}
+	stdout := &streamv3.StdoutAccessLog{AccessLogFormat: &streamv3.StdoutAccessLog_LogFormat{LogFormat: format}}
+	return &accesslogv3.AccessLog{Name: "stdout", ConfigType: &accesslogv3.AccessLog_TypedConfig{TypedConfig: pack(stdout)}}
+}

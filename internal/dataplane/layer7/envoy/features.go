@@ -1,0 +1,91 @@
+package envoy
+
+import (
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	routerv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/router/v3"
+	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// ruleFeature implements some of the fields of lb.Rule. Each one has a file of its own.
+type ruleFeature struct {
+	implements lb.Features
+	// apply adds the rule's settings to a route, which already has its type of action.
+	//
+	// Escape a tenant's string before putting it into a field that Envoy formats, such as a header
+	// value: %ENVIRONMENT(NAME)% would reveal Envoy's environment.
+	apply func(*routev3.Route, *lb.Rule)
+	// filter, if set, is the HTTP filter that apply enables for the route.
+	filter *httpFilter
+}
+
+// ruleFeatures is in the order of the filter chain, so the access restrictions come first.
+var ruleFeatures = []ruleFeature{
+	{implements: matchFeatures, apply: applyMatch},
+	{implements: lb.FeatureSourceRanges, apply: applySourceRanges, filter: &ruleSourcesFilter},
+	{implements: lb.FeatureCORS, apply: applyCORS, filter: &corsFilter},
+	{implements: lb.FeatureBodyLimit, apply: applyBodyLimit, filter: &bodyLimitFilter},
+	{implements: lb.FeatureSplit, apply: applyDestination},
+	{implements: lb.FeatureMirrors, apply: applyMirrors},
+	{implements: lb.FeatureRedirect, apply: applyRedirect},
+	{implements: lb.FeatureRewrite, apply: applyRewrites},
+	{implements: lb.FeatureHeaderChanges, apply: applyHeaderChanges},
+	{implements: lb.FeatureTimeout | lb.FeatureIdleTimeout, apply: applyTimeouts},
+}
+
+// Features implements layer7.Server.
+func (*Server) Features() lb.Features {
+	features := listenerFeatures | backendFeatures
+	for _, f := range ruleFeatures {
+		features |= f.implements
+	}
+	return features
+}
+
+// httpFilter is an HTTP filter that runs only for the routes that enable it.
+type httpFilter struct {
+	name   string
+	config proto.Message
+	// skipForUpgrades is true if the filter must not see WebSockets. A filter that restricts access
+	// must not set it, because the client decides whether a request is an upgrade.
+	skipForUpgrades bool
+}
+
+// enable makes the filter run for a route, with the given settings.
+func (f *httpFilter) enable(route *routev3.Route, settings proto.Message) {
+	if route.TypedPerFilterConfig == nil {
+		route.TypedPerFilterConfig = map[string]*anypb.Any{}
+	}
+	route.TypedPerFilterConfig[f.name] = pack(settings)
+}
+
+// httpFilterChain returns the filters for requests, and the same ones for upgrades, apart from those
+// that opt out.
+func httpFilterChain() (requests, upgrades []*hcmv3.HttpFilter) {
+	filters := []*httpFilter{&listenerSourcesFilter}
+	for _, f := range ruleFeatures {
+		if f.filter != nil {
+			filters = append(filters, f.filter)
+		}
+	}
+	for _, f := range filters {
+		filter := &hcmv3.HttpFilter{
+			Name:       f.name,
+			ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: pack(f.config)},
+			Disabled:   true,
+		}
+		requests = append(requests, filter)
+		if !f.skipForUpgrades {
+			upgrades = append(upgrades, filter)
+		}
+	}
+
+	router := &hcmv3.HttpFilter{
+		Name:       "router",
+		ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: pack(&routerv3.Router{SuppressEnvoyHeaders: true})},
+	}
+	return append(requests, router), append(upgrades, router)
+}

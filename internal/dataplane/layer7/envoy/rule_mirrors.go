@@ -1,0 +1,22 @@
+package envoy
+
+import (
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+func applyMirrors(route *routev3.Route, rule *lb.Rule) {
+	action := route.GetRoute()
+	if action == nil {
+		return
+	}
+	for _, mirror := range rule.Mirrors {
+		action.RequestMirrorPolicies = append(action.RequestMirrorPolicies, &routev3.RouteAction_RequestMirrorPolicy{
+			Cluster:                       httpClusterName(mirror.Backend),
+			RuntimeFraction:               fraction(mirror.Weight, typev3.FractionalPercent_MILLION),
+			DisableShadowHostSuffixAppend: true,
+		})
+	}
+}

@@ -1,0 +1,106 @@
+package envoy
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
+	xdsmatcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
+	inputsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/matching/common_inputs/network/v3"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// closeChain is a filter chain without filters, which closes connections.
+const closeChain = "close"
+
+// chainMatcher selects a filter chain by server name: first the exact names, then the wildcards, and
+// then the default host. The server_names of a chain cannot do this, because their wildcards match any
+// number of labels.
+func chainMatcher(hosts []*lb.Host, hasChain map[*lb.Host]bool) *xdsmatcherv3.Matcher {
+	exact := map[string]*xdsmatcherv3.Matcher_OnMatch{}
+	var wildcards []*xdsmatcherv3.Matcher_MatcherList_FieldMatcher
+	fallback := useChain(closeChain)
+	for _, h := range hostsToMatch(hosts, hasChain) {
+		chain := useChain(closeChain)
+		if hasChain[h] {
+			chain = useChain(chainName(h))
+		}
+		switch {
+		case h.Name == "":
+			fallback = chain
+		case lb.IsWildcard(h.Name):
+			wildcards = append(wildcards, &xdsmatcherv3.Matcher_MatcherList_FieldMatcher{Predicate: matchesWildcard(h), OnMatch: chain})
+		default:
+			exact[h.Name] = chain
+		}
+	}
+
+	// Each step is the OnNoMatch of the one before it. Envoy rejects an empty list or map.
+	matcher := &xdsmatcherv3.Matcher{OnNoMatch: fallback}
+	if len(wildcards) > 0 {
+		matcher.MatcherType = &xdsmatcherv3.Matcher_MatcherList_{MatcherList: &xdsmatcherv3.Matcher_MatcherList{Matchers: wildcards}}
+		fallback = &xdsmatcherv3.Matcher_OnMatch{OnMatch: &xdsmatcherv3.Matcher_OnMatch_Matcher{Matcher: matcher}}
+	}
+	if len(exact) > 0 {
+		matcher = &xdsmatcherv3.Matcher{MatcherType: matchExactNames(exact), OnNoMatch: fallback}
+	}
+	return matcher
+}
+
+// hostsToMatch returns the hosts that need an entry in the matcher. The longest name is first, because
+// the first wildcard that matches wins.
+func hostsToMatch(hosts []*lb.Host, hasChain map[*lb.Host]bool) (needed []*lb.Host) {
+	hasCatchAll := slices.ContainsFunc(hosts, func(h *lb.Host) bool {
+		return hasChain[h] && (h.Name == "" || lb.IsWildcard(h.Name))
+	})
+	for _, h := range hosts {
+		// A host without a chain needs an entry only to keep its clients from a wildcard or default host.
+		// Otherwise it is left out, so that adding it does not update the listener. The clients of a
+		// nested host are meant to reach the chain of its RouteListener.
+		if hasChain[h] || hasCatchAll && !h.Nested() {
+			needed = append(needed, h)
+		}
+	}
+	slices.SortStableFunc(needed, func(a, b *lb.Host) int { return cmp.Compare(len(b.Name), len(a.Name)) })
+	return needed
+}
+
+func useChain(name string) *xdsmatcherv3.Matcher_OnMatch {
+	action := &xdscorev3.TypedExtensionConfig{Name: "chain", TypedConfig: pack(wrapperspb.String(name))}
+	return &xdsmatcherv3.Matcher_OnMatch{OnMatch: &xdsmatcherv3.Matcher_OnMatch_Action{Action: action}}
+}
+
+func serverName() *xdscorev3.TypedExtensionConfig {
+	return &xdscorev3.TypedExtensionConfig{Name: "server-name", TypedConfig: pack(&inputsv3.ServerNameInput{})}
+}
+
+func matchExactNames(chains map[string]*xdsmatcherv3.Matcher_OnMatch) *xdsmatcherv3.Matcher_MatcherTree_ {
+	names := &xdsmatcherv3.Matcher_MatcherTree_MatchMap{Map: chains}
+	return &xdsmatcherv3.Matcher_MatcherTree_{MatcherTree: &xdsmatcherv3.Matcher_MatcherTree{
+		Input:    serverName(),
+		TreeType: &xdsmatcherv3.Matcher_MatcherTree_ExactMatchMap{ExactMatchMap: names},
+	}}
+}
+
+func matchesWildcard(h *lb.Host) *xdsmatcherv3.Matcher_MatcherList_Predicate {
+	labels := `[^.]+`
+	if h.Depth == lb.AnyLabels {
+		labels = `.+`
+	}
+	regex := &xdsmatcherv3.RegexMatcher{
+		EngineType: &xdsmatcherv3.RegexMatcher_GoogleRe2{GoogleRe2: &xdsmatcherv3.RegexMatcher_GoogleRE2{}},
+		Regex:      labels + regexp.QuoteMeta(strings.TrimPrefix(h.Name, "*")),
+	}
+	value := &xdsmatcherv3.StringMatcher{MatchPattern: &xdsmatcherv3.StringMatcher_SafeRegex{SafeRegex: regex}}
+	predicate := &xdsmatcherv3.Matcher_MatcherList_Predicate_SinglePredicate{
+		Input:   serverName(),
+		Matcher: &xdsmatcherv3.Matcher_MatcherList_Predicate_SinglePredicate_ValueMatch{ValueMatch: value},
+	}
+	return &xdsmatcherv3.Matcher_MatcherList_Predicate{
+		MatchType: &xdsmatcherv3.Matcher_MatcherList_Predicate_SinglePredicate_{SinglePredicate: predicate},
+	}
+}

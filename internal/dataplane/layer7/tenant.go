@@ -1,0 +1,117 @@
+package layer7
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const (
+	// nodesPerBackend limits the endpoints of a node port backend. An endpoint includes its port, so
+	// backends cannot share a list, and a change of one node would otherwise update all of them.
+	nodesPerBackend = 6
+	// defaultMaxRequests applies to the backends of a tenant without a connection quota.
+	defaultMaxRequests = 10_000
+)
+
+// tenantState is the part of a Config that depends on only one tenant.
+type tenantState struct {
+	snapshot *lb.Snapshot
+	routes   map[*lb.Route]servedRoute
+	backends map[lb.BackendID]*Backend
+	problems []lb.Problem
+}
+
+// servedRoute is the form in which a Route is served.
+type servedRoute struct {
+	// supported is the Route itself, or one that refuses its requests. In that case, unsupported says why.
+	supported   *lb.Route
+	unsupported *lb.Problem
+	// active is supported after failover.
+	active *lb.Route
+}
+
+// tenant returns the state of a tenant that has Routes. Unchanged Routes and backends keep their pointers.
+func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
+	snapshot := in.config.Tenants[id]
+	previous := cmp.Or(c.tenants[id], &tenantState{})
+	if previous.snapshot == snapshot && !in.healthChanged && !in.certificatesChanged {
+		return previous
+	}
+
+	t := &tenantState{snapshot: snapshot, routes: map[*lb.Route]servedRoute{}, backends: map[lb.BackendID]*Backend{}}
+	for _, r := range snapshot.Routes {
+		served, known := previous.routes[r]
+		if !known {
+			served.supported, served.unsupported = c.support.Restrict(id, r)
+		}
+		served.active = failOver(served.supported, served.active, snapshot, in.config.Health)
+		t.routes[r] = served
+
+		if served.unsupported != nil {
+			t.problems = append(t.problems, *served.unsupported)
+		} else if missesCertificate(id, r, in.certificates) {
+			t.problems = append(t.problems, lb.Problem{
+				Object:  lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(id), Name: r.Name},
+				Reason:  "Pending",
+				Message: "a proxy has not received a certificate; if this persists, contact the hub administrator",
+			})
+		}
+
+		for pool := range served.supported.Backends {
+			backendID := lb.BackendID{Tenant: id, Pool: pool}
+			backend := c.backend(backendID, r, in)
+			if old := previous.backends[backendID]; old != nil && old.equal(backend) {
+				backend = old
+			}
+			t.backends[backendID] = backend
+		}
+	}
+	return t
+}
+
+func (c *compiler) backend(id lb.BackendID, r *lb.Route, in compileInput) *Backend {
+	snapshot := in.config.Tenants[id.Tenant]
+	b := &Backend{
+		Backend:     r.Backends[id.Pool],
+		Route:       r.Name,
+		MaxRequests: cmp.Or(snapshot.Limits.Connections, defaultMaxRequests),
+	}
+	if b.Verify != nil {
+		b.ClientCertificate = in.certificates[lb.CertificateID{Tenant: id.Tenant, Name: b.Verify.ClientCertificate}]
+	}
+
+	pool := snapshot.Pools[id.Pool]
+	targets := lb.Eligible(snapshot.Groups[pool.Group], pool, in.config.Health)
+	if b.NodePort {
+		targets = lb.Subset(targets, c.proxy+"/"+string(id.Pool), nodesPerBackend)
+	}
+	for _, target := range targets {
+		b.Endpoints = append(b.Endpoints, netip.AddrPortFrom(target.Address, pool.Port))
+	}
+	slices.SortFunc(b.Endpoints, netip.AddrPort.Compare)
+	b.Endpoints = slices.Compact(b.Endpoints)
+	return b
+}
+
+func (b *Backend) equal(other *Backend) bool {
+	return b.Backend == other.Backend &&
+		b.ClientCertificate == other.ClientCertificate &&
+		b.MaxRequests == other.MaxRequests &&
+		slices.Equal(b.Endpoints, other.Endpoints)
+}
+
+// missesCertificate reports whether a listener or backend of r names an unavailable certificate.
+func missesCertificate(tenant lb.TenantID, r *lb.Route, certificates map[lb.CertificateID]*Certificate) bool {
+	missing := func(name string) bool {
+		return name != "" && certificates[lb.CertificateID{Tenant: tenant, Name: name}] == nil
+	}
+	for _, b := range r.Backends {
+		if b.Verify != nil && missing(b.Verify.ClientCertificate) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(r.Listeners, func(l lb.RouteListener) bool { return missing(l.Certificate) })
+}

@@ -1,0 +1,273 @@
+package lb
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// CertificateID identifies a certificate, and stays the same when the certificate is renewed.
+type CertificateID struct {
+	Tenant TenantID
+	Name   string
+}
+
+// DefaultCertificate identifies the certificate for hosts that have none of their own.
+func DefaultCertificate() CertificateID { return CertificateID{Name: "default"} }
+
+// Host holds the merged rules of a hostname on one port. All of them belong to Tenant.
+type Host struct {
+	// Name and Depth are as in VirtualHost.
+	Name   string
+	Depth  WildcardDepth
+	Tenant TenantID
+	// Listener, if set, owns the host. There is always a host with the name of the Listener.
+	Listener *RouteListener
+	// These are set only with TLS. With both, connections are decrypted and then forwarded. With
+	// neither, the handshake fails, unless the host uses the connections of its Listener's host.
+	Certificate CertificateID
+	Passthrough []Share
+	// Rules are in order, and the first match wins. With TLS, none has RedirectToHTTPS.
+	Rules []*Rule
+}
+
+// Nested reports whether h has a Listener with another name.
+func (h *Host) Nested() bool { return h.Listener != nil && h.Listener.Hostname != h.Name }
+
+// FindHost returns the most specific host that covers name, or nil. hosts must be sorted by name.
+func FindHost(hosts []*Host, name string) *Host {
+	for _, pattern := range HostPatterns(name) {
+		i, found := slices.BinarySearchFunc(hosts, pattern, func(h *Host, name string) int { return cmp.Compare(h.Name, name) })
+		if found && HostCovers(pattern, hosts[i].Depth, name) {
+			return hosts[i]
+		}
+	}
+	return nil
+}
+
+// Attachment is a Route and the tenant that it belongs to.
+type Attachment struct {
+	Tenant TenantID
+	Route  *Route
+}
+
+// HTTPPort describes a port with mode HTTP or HTTPS.
+type HTTPPort struct {
+	Number uint16
+	TLS    bool
+	// HasCertificate reports whether a certificate is available.
+	HasCertificate func(CertificateID) bool
+}
+
+// MergeHosts returns the hosts of a port, sorted by name. routes holds the Routes of its LoadBalancer.
+// Each host is complete, because data planes do not fall through from one host to another.
+func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
+	m := &hostMerger{port: port, listeners: map[string]*Host{}, declared: map[string]*Host{}}
+	routes = slices.SortedStableFunc(slices.Values(routes), compareAttachments)
+	for _, a := range routes {
+		m.addListeners(a)
+	}
+	for _, a := range routes {
+		for i := range a.Route.Hosts {
+			m.addVirtualHost(a.Tenant, &a.Route.Hosts[i])
+		}
+	}
+	for _, a := range routes {
+		m.reserve(a.Route.Reserved)
+	}
+	for _, h := range m.declared {
+		slices.SortStableFunc(h.Rules, compareRules)
+	}
+
+	var hosts []*Host
+	for _, name := range slices.Sorted(maps.Keys(m.declared)) {
+		hosts = append(hosts, m.complete(m.declared[name]))
+	}
+	return hosts
+}
+
+type hostMerger struct {
+	port HTTPPort
+	// declared holds, by name, what the Routes say about each host, without what it inherits.
+	declared map[string]*Host
+	// listeners is the part of declared that is named after a RouteListener.
+	listeners map[string]*Host
+}
+
+func (m *hostMerger) addListeners(a Attachment) {
+	for i, l := range a.Route.Listeners {
+		if l.Port != m.port.Number || m.listeners[l.Hostname] != nil {
+			continue
+		}
+		h := &Host{Name: l.Hostname, Depth: AnyLabels, Tenant: a.Tenant, Listener: &a.Route.Listeners[i]}
+		m.listeners[h.Name] = h
+		m.declared[h.Name] = h
+	}
+}
+
+// listenerFor returns the listener through which v is served, which is nil on a port without
+// listeners. ok is false if v does not apply to the port, or if a more specific listener owns its name.
+func (m *hostMerger) listenerFor(tenant TenantID, v *VirtualHost) (l *RouteListener, ok bool) {
+	if len(m.listeners) == 0 {
+		return nil, v.Listener == ListenerID{}
+	}
+	for _, pattern := range HostPatterns(v.Name) {
+		if owner := m.listeners[pattern]; owner != nil {
+			return owner.Listener, owner.Listener.ListenerID == v.Listener && owner.Tenant == tenant
+		}
+	}
+	return nil, false
+}
+
+// addVirtualHost must be called in the order of precedence. The first tenant gets the name.
+func (m *hostMerger) addVirtualHost(tenant TenantID, v *VirtualHost) {
+	listener, ok := m.listenerFor(tenant, v)
+	if !ok {
+		return
+	}
+	h := m.declared[v.Name]
+	if h == nil {
+		h = &Host{Name: v.Name, Depth: v.Depth, Tenant: tenant, Listener: listener}
+		m.declared[v.Name] = h
+	}
+	if h.Tenant != tenant {
+		return
+	}
+
+	h.Rules = append(h.Rules, v.Rules...)
+	if h.Passthrough == nil {
+		h.Passthrough = v.Passthrough
+	}
+	certificate := CertificateID{Tenant: tenant, Name: v.Certificate}
+	if h.Certificate == (CertificateID{}) && m.port.HasCertificate(certificate) {
+		h.Certificate = certificate
+	}
+}
+
+// reserve adds empty hosts, which keep a wildcard from matching another tenant's names.
+func (m *hostMerger) reserve(names []string) {
+	if len(m.listeners) > 0 { // The Routes of other tenants are not served on this port.
+		return
+	}
+	for _, name := range names {
+		if m.declared[name] == nil {
+			m.declared[name] = &Host{Name: name}
+		}
+	}
+}
+
+// complete returns a copy of a declared host with its inherited rules and its TLS settings.
+func (m *hostMerger) complete(declared *Host) *Host {
+	lineage := m.lineage(declared)
+	h := &Host{Name: declared.Name, Depth: declared.Depth, Tenant: declared.Tenant, Listener: declared.Listener}
+	switch {
+	case !m.port.TLS:
+		h.Rules = inheritRules(lineage)
+	case h.Listener != nil:
+		m.useListenerTLS(h, lineage)
+	case len(declared.Passthrough) > 0:
+		h.Passthrough = declared.Passthrough
+	default:
+		h.Rules = withoutHTTPSRedirects(inheritRules(lineage))
+		h.Certificate = m.inheritCertificate(lineage)
+	}
+	return h
+}
+
+// lineage returns h, and then the hosts of the same tenant and listener that cover its name, from the
+// most specific to the least.
+func (m *hostMerger) lineage(h *Host) (hosts []*Host) {
+	for _, pattern := range HostPatterns(h.Name) {
+		other := m.declared[pattern]
+		if other == nil || other.Tenant != h.Tenant || other.Listener != h.Listener {
+			continue
+		}
+		if HostCovers(other.Name, other.Depth, h.Name) {
+			hosts = append(hosts, other)
+		}
+	}
+	return hosts
+}
+
+// useListenerTLS completes a host whose listener decides how connections are handled.
+func (m *hostMerger) useListenerTLS(h *Host, lineage []*Host) {
+	certificate := CertificateID{Tenant: h.Tenant, Name: h.Listener.Certificate}
+	available := m.port.HasCertificate(certificate)
+	passthrough := lineage[0].Passthrough
+	switch {
+	case !h.Listener.Passthrough:
+		h.Rules = withoutHTTPSRedirects(inheritRules(lineage))
+		if available && !h.Nested() {
+			h.Certificate = certificate
+		}
+	case h.Listener.Certificate == "":
+		h.Passthrough = passthrough
+	case available && len(passthrough) > 0:
+		h.Passthrough = passthrough
+		h.Certificate = certificate
+	}
+}
+
+func (m *hostMerger) inheritCertificate(lineage []*Host) CertificateID {
+	for _, h := range lineage {
+		if h.Certificate != (CertificateID{}) {
+			return h.Certificate
+		}
+	}
+	if m.port.HasCertificate(DefaultCertificate()) {
+		return DefaultCertificate()
+	}
+	return CertificateID{}
+}
+
+// inheritRules returns the rules of all hosts in order, followed by their default backends.
+func inheritRules(lineage []*Host) []*Rule {
+	var rules, fallbacks []*Rule
+	for _, h := range lineage {
+		for _, rule := range h.Rules {
+			if rule.Fallback {
+				fallbacks = append(fallbacks, rule)
+			} else {
+				rules = append(rules, rule)
+			}
+		}
+	}
+	return append(rules, fallbacks...)
+}
+
+// withoutHTTPSRedirects modifies the slice, but not the rules.
+func withoutHTTPSRedirects(rules []*Rule) []*Rule {
+	for i, rule := range rules {
+		if rule.RedirectToHTTPS {
+			secure := *rule
+			secure.RedirectToHTTPS = false
+			rules[i] = &secure
+		}
+	}
+	return rules
+}
+
+// compareAttachments orders Routes by their right to a hostname. Those in the LoadBalancer's own
+// namespace come first, because a tenant chooses its precedence.
+func compareAttachments(a, b Attachment) int {
+	return cmp.Or(
+		trueFirst(a.Tenant == a.Route.Parent, b.Tenant == b.Route.Parent),
+		cmp.Compare(a.Route.Precedence, b.Route.Precedence),
+	)
+}
+
+// compareRules puts the more specific rule first, in the order that Gateway API defines for
+// HTTPRouteRule.Matches.
+func compareRules(a, b *Rule) int {
+	return cmp.Or(
+		trueFirst(a.First, b.First),
+		trueFirst(a.PathType == PathExact, b.PathType == PathExact),
+		cmp.Compare(b.Rank, a.Rank),
+		trueFirst(a.Method != "", b.Method != ""),
+		cmp.Compare(len(b.Headers), len(a.Headers)),
+		cmp.Compare(len(b.Query), len(a.Query)),
+		trueFirst(a.Percent > 0, b.Percent > 0),
+	)
+}
+
+func trueFirst(a, b bool) int { return compareBool(b, a) }

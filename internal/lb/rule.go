@@ -1,0 +1,158 @@
+package lb
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// DefaultRequestIdleTimeout applies to a Rule without an IdleTimeout.
+const DefaultRequestIdleTimeout = time.Hour
+
+// Rule selects HTTP requests and says what to do with them. Its strings come from tenants. They are
+// printable ASCII, but can contain any character that is special in a configuration language.
+//
+// A new field needs a row in featureTable, so that the data planes that ignore it refuse the rule.
+type Rule struct {
+	// Tenant and Route identify the Route that the rule belongs to.
+	Tenant TenantID
+	Route  string
+
+	Match
+
+	// Sources lists the allowed clients, in both IP families. Others get status 403. If it is empty,
+	// all are allowed.
+	Sources []netip.Prefix
+	// RedirectToHTTPS answers with status 308 and the same URL with the scheme https and no port.
+	RedirectToHTTPS bool
+
+	// At most one of Backend, Split and Redirect is set. With none, requests get status 503. A Share of
+	// Split without a Backend gets status 500.
+	Backend  BackendID
+	Split    []Share
+	Redirect *Redirect
+	// Mirrors get copies of Weight requests in a million.
+	Mirrors []Share
+
+	RequestHeaders, ResponseHeaders HeaderChanges
+	// RewritePath, if set, replaces the whole path. With PathRegex, $1 to $9 stand for groups.
+	RewritePath string
+	// RewritePrefix, if set, replaces the matched part of a PathPrefix. It excludes RewritePath.
+	RewritePrefix   string
+	RewriteHostname string
+
+	// Timeout, unless it is 0, limits the time from the end of a request to the end of its response.
+	Timeout time.Duration
+	// IdleTimeout ends a request or WebSocket after this time without data.
+	IdleTimeout time.Duration
+	// MaxBodyBytes, unless it is 0, rejects larger requests with status 413.
+	MaxBodyBytes int64
+	CORS         *CORS
+}
+
+// Match selects the requests of a Rule, and sets its position among the rules of a host.
+type Match struct {
+	PathType PathType
+	Path     string
+	// Method is empty for all methods.
+	Method         string
+	Headers, Query []HeaderMatch
+	// Percent, unless it is 0, makes the rule match only this share of the requests.
+	Percent int
+
+	// Rank orders the paths that are not exact. The highest comes first.
+	Rank int
+	// Fallback is true for a default backend. Such a rule has the prefix "/", and comes last.
+	Fallback bool
+	// First puts the rule before all others of its host.
+	First bool
+	// Canary is true if another rule has the same path and restrictions, so that this one can be omitted.
+	Canary bool
+}
+
+// PathType selects how a Rule matches the request path, which excludes the query.
+type PathType string
+
+const (
+	PathExact PathType = "Exact"
+	// PathPrefix matches whole path elements. The path has no trailing slash, unless it is "/".
+	PathPrefix PathType = "Prefix"
+	// PathRegex matches the whole path with an RE2 expression.
+	PathRegex PathType = "RegularExpression"
+)
+
+// HeaderMatch matches the whole value of a request header or query parameter. A header's Name is in
+// lower case.
+type HeaderMatch struct {
+	Name, Value string
+	Regex       bool
+}
+
+// CORS configures cross-origin requests.
+type CORS struct {
+	// An origin is "*", or has at most one "*", which stands for OriginDepth labels.
+	AllowOrigins []string
+	OriginDepth  WildcardDepth
+	// These are header values.
+	AllowMethods, AllowHeaders, ExposeHeaders string
+	AllowCredentials                          bool
+	MaxAge                                    time.Duration
+	// AnswerAllPreflights keeps the preflight requests of other origins from the backend.
+	AnswerAllPreflights bool
+}
+
+// Header is an HTTP header. Name is in lower case.
+type Header struct{ Name, Value string }
+
+// HeaderChanges removes, replaces and appends headers, in that order.
+type HeaderChanges struct {
+	Remove   []string
+	Set, Add []Header
+}
+
+// Empty reports whether c changes nothing.
+func (c HeaderChanges) Empty() bool { return len(c.Remove)+len(c.Set)+len(c.Add) == 0 }
+
+// ShareHeaders holds the header changes of one Share.
+type ShareHeaders struct{ Request, Response HeaderChanges }
+
+// Redirect answers with the request's URL after the Rule's rewrites.
+type Redirect struct {
+	// Scheme is "http", "https", or "" for that of the request.
+	Scheme string
+	// Port 0 is the scheme's standard port if the scheme or hostname changes, and otherwise the request's.
+	Port uint16
+	// Status is 301, 302, 303, 307 or 308.
+	Status int
+}
+
+// Restricted reports whether r refuses some or all of its requests because of who sends them, or
+// because it has no destination. Such a rule must never be omitted: a less specific rule would serve
+// its requests to everyone.
+func (r *Rule) Restricted() bool {
+	forwards := r.Backend != BackendID{} || slices.ContainsFunc(r.Split, func(s Share) bool { return s.Backend != BackendID{} })
+	if !forwards && r.Redirect == nil {
+		return true
+	}
+	return r.features(accessFeature) != 0
+}
+
+// Denied returns the replacement for a rule whose actions cannot be applied. It matches the same
+// requests as r and refuses them.
+func (r *Rule) Denied() *Rule {
+	return &Rule{Tenant: r.Tenant, Route: r.Route, Match: r.Match}
+}
+
+// Unmatchable returns the replacement for a rule whose match cannot be evaluated, or nil if the rule
+// can be omitted. The replacement for a restricted rule refuses all requests for the host.
+func (r *Rule) Unmatchable() *Rule {
+	if r.Canary || !r.Restricted() {
+		return nil
+	}
+	return DenyHost(r.Tenant, r.Route)
+}
+
+// DenyHost returns a rule that comes first and refuses all requests.
+func DenyHost(tenant TenantID, route string) *Rule {
+	return &Rule{Tenant: tenant, Route: route, Match: Match{PathType: PathPrefix, Path: "/", First: true}}
+}

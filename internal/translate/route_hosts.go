@@ -1,0 +1,164 @@
+package translate
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/policy"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/validation"
+)
+
+const defaultConnectTimeout = 5 * time.Second
+
+// routeConverter converts the backends, listeners and virtual hosts of one Route.
+type routeConverter struct {
+	*validator
+	in  *v1alpha1.Route
+	out *lb.Route
+	// shared is true if the LoadBalancer also serves other tenants.
+	shared      bool
+	delegations func() policy.Delegations
+}
+
+// convert returns nil if nothing of the Route can be served.
+func (c *routeConverter) convert() *lb.Route {
+	for i := range c.in.Spec.Backends {
+		c.addBackend(&c.in.Spec.Backends[i])
+	}
+	c.out.Listeners = c.routeListeners(c.in.Spec.Listeners)
+	for i := range c.in.Spec.VirtualHosts {
+		c.addVirtualHost(fmt.Sprintf("spec.virtualHosts[%d]", i), &c.in.Spec.VirtualHosts[i])
+	}
+
+	if len(c.out.Hosts)+len(c.out.Listeners) == 0 {
+		c.degrade("spec.virtualHosts", clusterv1.ReasonInvalid, "no hostname is served; add a hostname")
+		c.problems[0].Effect = lb.Rejected // The first problem is the most likely cause.
+		return nil
+	}
+	return c.out
+}
+
+func (c *routeConverter) addBackend(in *v1alpha1.RouteBackend) {
+	if _, err := labels.ValidatedSelectorFromSet(in.Selector); err != nil {
+		c.degrade("spec.backends", clusterv1.ReasonInvalid, "backend %q has an invalid selector: %v", in.Name, err)
+		return
+	}
+	verify, err := backendTLS(in.TLS)
+	if err != nil {
+		c.degrade("spec.backends", clusterv1.ReasonInvalid, "backend %q has invalid TLS settings: %v", in.Name, err)
+		return
+	}
+	c.out.Backends[RoutePool(c.in, in.Name)] = lb.Backend{
+		HTTP2:          in.Protocol == v1alpha1.BackendHTTP2 || in.Protocol == v1alpha1.BackendHTTP2TLS,
+		TLS:            in.Protocol == v1alpha1.BackendHTTPS || in.Protocol == v1alpha1.BackendHTTP2TLS || verify != nil,
+		Verify:         verify,
+		NodePort:       in.NodePort,
+		ConnectTimeout: firstDuration(defaultConnectTimeout, in.ConnectTimeout),
+	}
+}
+
+// backendRef returns the ID of the named backend, or the zero value.
+func (c *routeConverter) backendRef(field, name string) lb.BackendID {
+	pool := RoutePool(c.in, name)
+	if _, ok := c.out.Backends[pool]; ok {
+		return lb.BackendID{Tenant: lb.TenantID(c.in.Namespace), Pool: pool}
+	}
+	if name != "" {
+		c.degrade(field, clusterv1.ReasonInvalid, "there is no backend %q, so requests fail; add it to spec.backends", name)
+	}
+	return lb.BackendID{}
+}
+
+func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) {
+	host := lb.VirtualHost{
+		Listener:    listenerID(in.Listener),
+		Depth:       WildcardDepth(in.WildcardDepth),
+		Certificate: in.Certificate,
+	}
+	if c.shared && host.Depth != lb.OneLabel {
+		c.degrade(field+".wildcardDepth", clusterv1.ReasonNotSupported,
+			"wildcards match only one label because other clusters share the address; list the longer hostnames")
+		host.Depth = lb.OneLabel
+	}
+	for _, share := range in.Passthrough {
+		backend := c.backendRef(field+".passthrough", share.Backend)
+		host.Passthrough = append(host.Passthrough, lb.Share{Backend: backend, Weight: int(share.Weight)})
+	}
+	for i := range in.Rules {
+		if rule := c.rule(fmt.Sprintf("%s.rules[%d]", field, i), &in.Rules[i]); rule != nil {
+			host.Rules = append(host.Rules, rule)
+		}
+	}
+
+	if len(in.Hostnames) == 0 && !c.shared {
+		c.out.Hosts = append(c.out.Hosts, host)
+	}
+	for _, name := range in.Hostnames {
+		host.Name = name
+		c.addNamedHost(field, host)
+	}
+}
+
+func (c *routeConverter) addNamedHost(field string, host lb.VirtualHost) {
+	if !isHostPattern(host.Name) {
+		c.degrade(field, clusterv1.ReasonInvalid,
+			"hostname %q is not served because it is not a DNS name in lower case; correct it", host.Name)
+		return
+	}
+	if c.shared && c.delegations().Owner(host.Name) != c.in.Namespace {
+		c.degrade(field, v1alpha1.ReasonHostnameNotAllowed,
+			"hostname %s is not served because it is not delegated to this cluster; "+
+				"ask the hub administrator to add it to the Tenant's spec.hostnames", host.Name)
+		return
+	}
+	c.out.Hosts = append(c.out.Hosts, host)
+	if c.shared && lb.IsWildcard(host.Name) {
+		c.out.Reserved = append(c.out.Reserved, c.delegations().Foreign(host.Name, c.in.Namespace)...)
+	}
+}
+
+// rule converts a rule. An invalid rule is omitted or denies its requests. It never allows more than
+// the valid rule would.
+func (c *routeConverter) rule(field string, in *v1alpha1.RouteRule) *lb.Rule {
+	tenant := lb.TenantID(c.in.Namespace)
+	if in.DenyHost {
+		return lb.DenyHost(tenant, c.in.Name)
+	}
+	rule, matchErr, actionErr := convertRule(in, func(subfield, name string) lb.BackendID {
+		return c.backendRef(field+subfield, name)
+	})
+	rule.Tenant = tenant
+	rule.Route = c.in.Name
+	if matchErr == nil {
+		if actionErr != nil {
+			c.degrade(field, clusterv1.ReasonInvalid, "requests for path %q are refused: %v", rule.Path, actionErr)
+		}
+		return rule
+	}
+
+	denial := rule.Unmatchable()
+	if denial == nil {
+		c.degrade(field, clusterv1.ReasonInvalid, "the rule for path %q is not served: %v", rule.Path, matchErr)
+	} else {
+		c.degrade(field, clusterv1.ReasonInvalid,
+			"all requests for the host are refused because the rule for path %q restricts access and is invalid: %v", rule.Path, matchErr)
+	}
+	return denial
+}
+
+// WildcardDepth converts a field of the API, which defaults to OneLabel.
+func WildcardDepth(depth v1alpha1.WildcardDepth) lb.WildcardDepth {
+	if depth == v1alpha1.WildcardAnyLabels {
+		return lb.AnyLabels
+	}
+	return lb.OneLabel
+}
+
+func isHostPattern(name string) bool {
+	return len(validation.IsDNS1123Subdomain(strings.TrimPrefix(name, "*."))) == 0
+}

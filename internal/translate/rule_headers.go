@@ -1,0 +1,82 @@
+package translate
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
+	"k8s.io/apimachinery/pkg/util/validation"
+)
+
+func (c *ruleConverter) convertHeaderChanges() (err error) {
+	c.out.RequestHeaders, err = headerChanges(c.in.RequestHeaders)
+	if err != nil {
+		return err
+	}
+	c.out.ResponseHeaders, err = headerChanges(c.in.ResponseHeaders)
+	return err
+}
+
+// shareHeaders returns nil if the backend changes no headers of its own.
+func shareHeaders(in *v1alpha1.WeightedBackend) (*lb.ShareHeaders, error) {
+	if in.RequestHeaders == nil && in.ResponseHeaders == nil {
+		return nil, nil
+	}
+	request, err := headerChanges(in.RequestHeaders)
+	if err != nil {
+		return nil, err
+	}
+	response, err := headerChanges(in.ResponseHeaders)
+	if err != nil {
+		return nil, err
+	}
+	return &lb.ShareHeaders{Request: request, Response: response}, nil
+}
+
+func headerChanges(in *v1alpha1.HeaderChanges) (lb.HeaderChanges, error) {
+	if in == nil {
+		return lb.HeaderChanges{}, nil
+	}
+	out := lb.HeaderChanges{Set: convertHeaders(in.Set), Add: convertHeaders(in.Add)}
+	changed := slices.Concat(out.Set, out.Add)
+	for _, name := range in.Remove {
+		name = strings.ToLower(name)
+		out.Remove = append(out.Remove, name)
+		changed = append(changed, lb.Header{Name: name})
+	}
+
+	for _, h := range changed {
+		if err := checkHeader(h.Name, h.Value); err != nil {
+			return out, err
+		}
+		if isReservedHeader(h.Name) {
+			return out, fmt.Errorf("header %q cannot be changed; remove that change", h.Name)
+		}
+	}
+	return out, nil
+}
+
+func convertHeaders(in []v1alpha1.Header) (out []lb.Header) {
+	for _, h := range in {
+		out = append(out, lb.Header{Name: strings.ToLower(h.Name), Value: h.Value})
+	}
+	return out
+}
+
+func checkHeader(name, value string) error {
+	if len(validation.IsHTTPHeaderName(name)) > 0 || !isPrintable(value) {
+		return fmt.Errorf("header %q has an invalid name or value; use letters, digits and hyphens in the name, and ASCII in the value", name)
+	}
+	return nil
+}
+
+// isReservedHeader reports whether a header delimits messages, controls Envoy, or is the proxy's own.
+func isReservedHeader(name string) bool {
+	switch name {
+	case "host", "connection", "content-length", "transfer-encoding", "upgrade", "forwarded", "x-forwarded-for", "x-forwarded-host":
+		return true
+	}
+	return strings.HasPrefix(name, "x-envoy-")
+}

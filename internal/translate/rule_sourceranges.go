@@ -1,0 +1,17 @@
+package translate
+
+import (
+	"fmt"
+	"net/netip"
+)
+
+func (c *ruleConverter) convertSourceRanges() error {
+	for _, text := range c.in.SourceRanges {
+		prefix, err := netip.ParsePrefix(text)
+		if err != nil {
+			return fmt.Errorf("source range %q is not a CIDR; correct it", text)
+		}
+		c.out.Sources = append(c.out.Sources, prefix.Masked())
+	}
+	return nil
+}
