@@ -59,6 +59,11 @@ generate: ## Generate deep copy functions, CRDs, and the API and command referen
 	go run ./hack/crdgen
 	$(BIG) go test -count=1 -vet=off ./cmd/fairlead -run TestCLIReference -update
 
+.PHONY: golden
+golden: ## Write the expected output of the cases in test/golden; review the difference
+	go test -count=1 -vet=off ./internal/agent/source/gateway ./internal/agent/source/ingress -run Golden -update
+	go test -count=1 -vet=off ./internal/dataplane/layer7/envoy ./internal/dataplane/layer7/nginx -run Golden -update
+
 bench: build kube ## Benchmark one tenant, then 50 tenants with 10,000 LoadBalancers
 	@test "$$(id -u)" != 0 || hack/deps.sh nft
 	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench $(ARGS); one=$$?; go run ./test/bench -scale $(ARGS) && exit $$one

@@ -1,0 +1,105 @@
+package envoy
+
+import (
+	"net/http"
+	"net/netip"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
+	"google.golang.org/protobuf/proto"
+
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/framework/fields"
+)
+
+// exampleRules sets every field of a rule.
+func exampleRules() []*lb.Rule {
+	web := lb.BackendID{Tenant: "blue", Pool: "web"}
+	changes := func() lb.HeaderChanges {
+		return lb.HeaderChanges{Remove: []string{"a"}, Set: []lb.Header{{Name: "b", Value: "c"}}, Add: []lb.Header{{Name: "d", Value: "e"}}}
+	}
+	return []*lb.Rule{{
+		Tenant: "blue",
+		Route:  "shop",
+		Match: lb.Match{
+			PathType: lb.PathRegex,
+			Path:     "/(.*)",
+			Method:   "GET",
+			Headers:  []lb.HeaderMatch{{Name: "a", Value: "b", Regex: true}},
+			Query:    []lb.HeaderMatch{{Name: "a", Value: "b", Regex: true}},
+			Percent:  10,
+		},
+		Sources:         []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")},
+		Backend:         web,
+		Mirrors:         []lb.Share{{Backend: web, Weight: 10}},
+		RequestHeaders:  changes(),
+		ResponseHeaders: changes(),
+		RewritePath:     "/$1",
+		RewriteHostname: "a.test",
+		Timeout:         time.Second,
+		IdleTimeout:     time.Minute,
+		MaxBodyBytes:    1024,
+		CORS: &lb.CORS{
+			AllowOrigins:        []string{"https://*.a.test"},
+			OriginDepth:         lb.AnyLabels,
+			AllowMethods:        "GET",
+			AllowHeaders:        "a",
+			ExposeHeaders:       "b",
+			AllowCredentials:    true,
+			MaxAge:              time.Minute,
+			AnswerAllPreflights: true,
+		},
+	}, {
+		Split:         []lb.Share{{Backend: web, Weight: 1, Headers: &lb.ShareHeaders{Request: changes(), Response: changes()}}},
+		RewritePrefix: "/a",
+	}, {
+		Redirect: &lb.Redirect{Scheme: "https", Port: 8443, Status: http.StatusFound},
+	}, {
+		RedirectToHTTPS: true,
+	}}
+}
+
+func TestEveryFieldOfARuleReachesEnvoy(t *testing.T) {
+	// Package layer7 applies the first five before a rule gets here. Mirrors share their type with Split.
+	irrelevant := regexp.MustCompile(`^(Match\.(Rank|Fallback|First|Canary)|Split\.Priority|Mirrors\.(Priority|Headers\..*))$`)
+	ignored := fields.Ignored(exampleRules, func(rule *lb.Rule) any { return encodeRule(&lb.Host{}, rule) })
+	ignored = slices.DeleteFunc(ignored, irrelevant.MatchString)
+	if len(ignored) > 0 {
+		t.Errorf("these fields have no effect; add them to ruleFeatures, and set them in exampleRules: %q", ignored)
+	}
+}
+
+func TestEnvoyImplementsEveryFeature(t *testing.T) {
+	if missing := lb.AllFeatures &^ new(Server).Features(); missing != 0 {
+		t.Errorf("Envoy does not support %s", missing)
+	}
+}
+
+func TestUpgradesPassEveryFilterButTheBodyLimit(t *testing.T) {
+	names := func(filters []*hcmv3.HttpFilter) (names []string) {
+		for _, f := range filters {
+			names = append(names, f.Name)
+		}
+		return names
+	}
+	requests, upgrades := httpFilterChain()
+	want := slices.DeleteFunc(names(requests), func(name string) bool { return name == bodyLimitFilter.name })
+	if !slices.Equal(names(upgrades), want) {
+		t.Errorf("got %q, want %q", names(upgrades), want)
+	}
+
+	// Envoy ignores the settings for a filter that is not in the chain.
+	for _, rule := range exampleRules() {
+		var host routev3.VirtualHost
+		must(t, proto.Unmarshal(encodeRule(&lb.Host{}, rule), &host))
+		for name := range host.Routes[0].TypedPerFilterConfig {
+			if !slices.Contains(names(requests), name) {
+				t.Errorf("a route enables the filter %s, which is not in the chain", name)
+			}
+		}
+	}
+}
