@@ -23,10 +23,8 @@ unreachable. With --state-dir, it can also start without the hub.
 On SIGTERM, the proxy closes its listeners and drains connections for up to --shutdown-timeout. The
 hub expects it to return. To remove it permanently, use "fairlead proxy decommission".
 
-For a hot restart or upgrade, start a second process with the same --name and --state-dir. It takes
-over the sockets and UDP flows. The old process exits when its last connection closes, or after
---handover-timeout. The nftables data plane keeps forwarding without a process, so with nftables,
-stop the old process and then start the new one.`,
+The nftables data plane keeps forwarding while the proxy restarts. The builtin data plane closes its
+connections, so run "kubectl fairlead drain proxy" first.`,
 		Args: cobra.NoArgs,
 		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
@@ -50,12 +48,11 @@ stop the old process and then start the new one.`,
 	f.BoolVar(&o.Announce, "announce", true, "announce addresses by ARP, NDP or BGP, as their class specifies; turn it off if the network routes all addresses to this host")
 	f.StringSliceVar(&o.BindAs, "bind-as", nil, "FROM=TO pairs of CIDRs for hosts behind NAT: serve each address in FROM on the matching address in TO (only with --dataplane=builtin)")
 	f.IntVar(&o.ConnectAttempts, "connect-attempts", 0, "maximum number of targets to try per connection; 0 means 3 (only with --dataplane=builtin)")
-	f.StringVar(&o.StateDir, "state-dir", "", "directory in which the proxy saves its configuration; required to restart without dropping connections, and to start while the hub is unreachable")
+	f.StringVar(&o.StateDir, "state-dir", "", "directory in which the proxy saves its configuration; required to restart without dropping nftables connections, and to start while the hub is unreachable")
 	addTokenLifetimeFlag(c, &o.TokenLifetime, "in --state-dir")
 	f.StringVar(&o.DaemonSet, "daemonset", "", "name of this Pod's DaemonSet in the hub's namespace fairlead-hosts; the proxy decommissions itself when its Node is deleted or no longer selected")
 	addMetricsFlags(c, &o.Metrics)
-	f.DurationVar(&o.HandoverTimeout, "handover-timeout", 0, "how long this process drains connections after a new proxy process takes over its sockets; 0 means no limit")
-	f.DurationVar(&o.ShutdownTimeout, "shutdown-timeout", 10*time.Second, "how long to drain connections after SIGTERM, unless a new proxy process has taken over")
+	f.DurationVar(&o.ShutdownTimeout, "shutdown-timeout", 10*time.Second, "how long to drain connections after SIGTERM")
 	c.AddCommand(newDecommissionCommand(log), newProxyJoinCommand(), newProxyCleanupCommand(log))
 	return c
 }

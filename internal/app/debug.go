@@ -8,7 +8,7 @@ import (
 
 // ServeDebug serves pprof profiles under /debug/pprof/ until the process exits. Profiles are
 // sensitive, so address should be a loopback address. ServeDebug retries while the address is in
-// use, for example by an old proxy process that is draining after a hot restart.
+// use, for example by a previous process that is still stopping.
 func ServeDebug(address string, log *slog.Logger) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/debug/pprof/", pprof.Index)

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
 	"fairlead.dev/fairlead/internal/dataplane/resolve"
@@ -52,7 +51,6 @@ type ProxyOptions struct {
 	// Metrics configures the metrics endpoint. The hub's API server checks scrapers' tokens.
 	Metrics         MetricsOptions
 	ShutdownTimeout time.Duration
-	HandoverTimeout time.Duration
 	Logger          *slog.Logger
 }
 
@@ -108,8 +106,8 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 	if err != nil {
 		return err
 	}
-	_, inKernel := dp.(dataplane.PathMonitor)
-	if inKernel { // The kernel does not report failed connections.
+	capabilities := dp.Capabilities()
+	if !capabilities.ReportsFailedConnections {
 		go checker.RunHeartbeats(ctx)
 	}
 	routes, err := newHTTPDataplane(&o, registry)
@@ -119,17 +117,14 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 	keys := certificates.New(certificates.Options{
 		Name: o.Name, Dir: o.HTTP.RuntimeDir, Hub: hub, Set: routes.SetCertificates, Logger: log, Expiry: certificates.NewExpiryMetric(registry),
 	})
-	build.Check, build.Announce, build.BindsSockets = dp.Check, o.Announce, !inKernel
+	build.Check, build.Announce, build.BindsSockets = dp.Check, o.Announce, capabilities.BindsSockets
 	var announcements proxy.Announcer
 	if o.Announce {
 		announcements = announcer.New(announcer.Options{
 			Name: o.Name, Pool: o.Pool, Zone: o.Zone, StateDir: o.StateDir, Hub: hub, Dataplane: dp, HTTP: routes, Logger: log, Metrics: announce.NewMetrics(registry),
 		})
 	}
-	var p *proxy.Proxy
-	stop := func() {}
-	defer func() { stop() }()
-	p = proxy.New(proxy.Options{
+	p := proxy.New(proxy.Options{
 		Name: o.Name, Pool: o.Pool, Zone: o.Zone, Addresses: hostAddrs, Version: version.String(),
 		Hub: hub, Source: hub, LocalAddresses: hostaddr.Local,
 		NewBuilder: func() proxy.Builder {
@@ -153,20 +148,15 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 			}
 			return ""
 		},
-		StateDir: o.StateDir, ShutdownTimeout: o.ShutdownTimeout, HandoverTimeout: o.HandoverTimeout,
-		// During a hot restart, the old proxy process may still listen on the metrics address. Retry
-		// listening in the background, so that this process can serve traffic without waiting.
-		OnActive: func() {
-			stop = serveWithRetry(func() (func(), error) {
-				return serveMetrics(o.Metrics, cfg, healthMux(p.Ready, "no configuration has been applied yet"), registry, log)
-			}, log)
-		},
-		OnReplaced: func() {
-			stop()
-			names.Close() // After a hot restart, this process only drains connections and no longer needs DNS.
-		},
+		StateDir: o.StateDir, ShutdownTimeout: o.ShutdownTimeout,
 		Logger: log, Metrics: proxy.NewMetrics(registry),
 	})
+
+	stopMetrics := serveWithRetry(func() (func(), error) {
+		return serveMetrics(o.Metrics, cfg, healthMux(p.Ready, "no configuration has been applied yet"), registry, log)
+	}, log)
+	defer stopMetrics()
+
 	go keys.Run(ctx, p.HubTrusted)
 	return p.Run(ctx)
 }

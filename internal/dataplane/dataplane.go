@@ -13,6 +13,9 @@ type Dataplane interface {
 	// Name returns the name of the data plane as used in flags, reports and metrics.
 	Name() string
 
+	// Capabilities returns how the data plane forwards traffic. The result never changes.
+	Capabilities() Capabilities
+
 	// Check returns the settings in one tenant's configuration that this data plane does not support.
 	// The result depends only on the argument. The caller does not pass rejected ports to Apply.
 	Check(*lb.Snapshot) []lb.Problem
@@ -39,6 +42,18 @@ type Dataplane interface {
 	// Close closes the listeners and then waits for open connections until ctx is done. A data plane
 	// that forwards in the kernel, such as nftables, keeps forwarding after Close.
 	Close(ctx context.Context) error
+}
+
+// Capabilities describes the properties of a Dataplane that the rest of the proxy depends on.
+type Capabilities struct {
+	// ForwardsInKernel is true if traffic continues while no proxy process runs. The proxy then keeps
+	// its addresses during a restart, and decommissioning has to remove the rules.
+	ForwardsInKernel bool
+	// BindsSockets is true if the data plane can serve only addresses that are assigned to the host.
+	BindsSockets bool
+	// ReportsFailedConnections is true if the data plane tells the health checker when a connection to
+	// a target fails. Otherwise, the health checker sends heartbeats to detect failures quickly.
+	ReportsFailedConnections bool
 }
 
 // HTTP serves the frontends with mode HTTP or HTTPS, beside a Dataplane. Apply is called from one

@@ -14,8 +14,6 @@ type Exit int
 
 const (
 	ExitStopped Exit = iota
-	// ExitReplaced means that a new process has taken over in a hot restart.
-	ExitReplaced
 	ExitDecommissioned
 )
 
@@ -45,7 +43,7 @@ func (p *Proxy) startAnnouncer() (stop func(Exit)) {
 }
 
 func (l *loop) announce(changes []lb.FrontendChange) {
-	if l.o.Announcer == nil || l.role == replaced {
+	if l.o.Announcer == nil {
 		return
 	}
 	versions := l.state.Versions
@@ -70,6 +68,6 @@ func (l *loop) reportFailures(urgent bool) {
 		next := *l.state
 		next.Failures = failures
 		l.state = &next
-		l.submit(report.Update{State: l.state, Urgent: urgent})
+		l.reporter.Submit(report.Update{State: l.state, Urgent: urgent})
 	}
 }

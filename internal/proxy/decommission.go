@@ -5,19 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
-	"fairlead.dev/fairlead/internal/proxy/hotrestart"
-	"fairlead.dev/fairlead/internal/proxy/hotrestart/wire"
+	"fairlead.dev/fairlead/internal/proxy/control"
 	"fairlead.dev/fairlead/internal/proxy/report"
 )
 
 // Decommissioning removes a proxy from service permanently. The client (decommission_client.go)
-// requests it over the hot restart socket:
+// requests it over the control socket:
 //
 //	client              running process
 //	decommission ─────▶ rejects the request if the hub is unreachable, unless forced
@@ -30,9 +28,8 @@ import (
 // again when it restarts.
 
 const (
-	// oldProcessTimeout is how long decommissioning waits for the process from before the last hot
-	// restart to close its connections.
-	oldProcessTimeout = 10 * time.Second
+	// drainPollInterval is how often decommissioning checks whether the connections have closed.
+	drainPollInterval = 200 * time.Millisecond
 	// minDrainTimeout is used instead of a drain timeout of 0, which would mean no timeout.
 	minDrainTimeout = time.Millisecond
 )
@@ -41,112 +38,109 @@ const (
 type purger interface{ Purge() error }
 
 type decommissionRequest struct {
-	conn    *wire.Conn
-	message hotrestart.Message
-	unlock  func()
-	// drainErr is set if the process from before the last hot restart may still have open
-	// connections.
-	drainErr error
+	conn    *control.Conn
+	message control.Message
 }
 
-// validateDecommission returns the reason to reject the request, or "" to accept it.
-func (p *Proxy) validateDecommission(ctx context.Context, m hotrestart.Message) string {
-	if m.Proxy != p.o.Name {
-		return fmt.Sprintf("the running process is proxy %s, not %s", p.o.Name, m.Proxy)
+// handleRequests serves the control socket. It returns nil when ctx is done. If it accepts a
+// decommission request first, it drains the connections and returns the request.
+func (p *Proxy) handleRequests(ctx context.Context, l *loop) *decommissionRequest {
+	listener := p.listen()
+	defer listener.Close()
+
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case conn := <-listener.Conns():
+			request, err := p.acceptRequest(ctx, conn)
+			if err != nil {
+				p.o.Logger.Warn("rejected a request on the control socket", "err", err)
+				conn.Close()
+				continue
+			}
+			p.decommission(ctx, request, l, listener)
+			return request
+		}
 	}
-	if m.Force {
-		return ""
+}
+
+// listen opens the control socket. It returns nil if there is no usable state directory.
+func (p *Proxy) listen() *control.Listener {
+	if p.o.StateDir == "" {
+		return nil
 	}
-	if err := p.departure().Check(ctx); err != nil {
-		return err.Error()
+	listener, err := control.Listen(p.o.StateDir, p.o.Name)
+	if err != nil {
+		p.o.Logger.Error("failed to listen on the control socket; to decommission the proxy, stop this process first", "err", err)
 	}
-	return ""
+	return listener
+}
+
+// acceptRequest reads a decommission request. If it is not acceptable, it tells the client why and
+// returns an error.
+func (p *Proxy) acceptRequest(ctx context.Context, conn *control.Conn) (*decommissionRequest, error) {
+	message, err := conn.Receive(control.Timeout)
+	if err != nil {
+		return nil, err
+	}
+	if err := p.validateDecommission(ctx, message); err != nil {
+		conn.Send(control.Message{Step: control.StepRejected, Reason: err.Error()})
+		return nil, err
+	}
+	return &decommissionRequest{conn: conn, message: message}, nil
+}
+
+func (p *Proxy) validateDecommission(ctx context.Context, m control.Message) error {
+	switch {
+	case m.Step != control.StepDecommission:
+		return fmt.Errorf("unexpected message %q, want %q", m.Step, control.StepDecommission)
+	case m.Proxy != p.o.Name:
+		return fmt.Errorf("the running process is proxy %s, not %s", p.o.Name, m.Proxy)
+	case m.Force:
+		return nil
+	}
+	return p.departure().Check(ctx)
 }
 
 // decommission stops accepting connections. It returns when all connections have closed, the
 // request's timeout expires or ctx is done.
-func (p *Proxy) decommission(ctx context.Context, g *decommissionRequest, l *loop, w *writers, next *hotrestart.Listener) {
-	log := p.o.Logger
-	log.Info("decommissioning proxy", "proxy", p.o.Name, "timeout", g.message.Timeout)
-	if release, ok := l.pause(ctx); ok {
-		l.capDrainTimeouts(ctx, g.message.Timeout)
-		release()
-	}
+func (p *Proxy) decommission(ctx context.Context, request *decommissionRequest, l *loop, listener *control.Listener) {
+	timeout := request.message.Timeout
+	p.o.Logger.Info("decommissioning proxy", "proxy", p.o.Name, "timeout", timeout)
+	l.do(ctx, func() { l.capDrainTimeouts(ctx, timeout) })
 	p.self.Decommission()
-	waiting, cancel := context.WithTimeout(ctx, g.message.Timeout)
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	tick := time.NewTicker(hotrestart.PollInterval)
+	tick := time.NewTicker(drainPollInterval)
 	defer tick.Stop()
-	for finished := false; !finished; {
-		open, started := int64(0), false
-		ran := l.do(waiting, func() {
-			open, started = countClosing(l.observe()), l.state != nil && l.state.Decommissioning
+	for {
+		var open int64
+		var stopped bool
+		ran := l.do(ctx, func() {
+			open = countClosing(l.observe())
+			stopped = l.state != nil && l.state.Decommissioning
 		})
-		if finished = !ran || started && open == 0; finished {
-			break
+		if !ran || stopped && open == 0 {
+			return
 		}
-		g.sendProgress(open)
+		request.conn.Send(control.Message{Step: control.StepConnections, Count: open}) // The client may have left.
+
 		select {
-		case <-waiting.Done():
-			finished = true
-		case c := <-next.Conns():
-			go hotrestart.Reject(c)
+		case <-ctx.Done():
+			return
+		case conn := <-listener.Conns():
+			go rejectDuringDecommission(conn)
 		case <-tick.C:
 		}
 	}
-	next.Close()
-	p.stopOldProcess(ctx, g)
-	w.stop()
 }
 
-// sendProgress sends the number of open connections to the client. It ignores errors because the
-// client may have disconnected.
-func (g *decommissionRequest) sendProgress(open int64) {
-	g.conn.SetDeadline(time.Now().Add(hotrestart.StepTimeout))
-	g.conn.Send(hotrestart.Message{Step: hotrestart.StepConnections, Count: open})
-}
-
-// stopOldProcess tells the previous proxy process, if it is still draining after a hot restart, to
-// close its remaining connections.
-func (p *Proxy) stopOldProcess(ctx context.Context, g *decommissionRequest) {
-	if p.oldProcess == nil {
-		return
-	}
-	select {
-	case <-p.oldProcess.Done:
-		return
-	default:
-	}
-	if err := p.oldProcess.Conn.Send(hotrestart.Message{Step: hotrestart.StepDecommission}); err != nil {
-		p.o.Logger.Warn("failed to send the decommission request to the old proxy process", "err", err)
-	}
-	select {
-	case <-p.oldProcess.Done:
-	case <-time.After(oldProcessTimeout):
-		g.drainErr = errors.New("an older process of this proxy still has open connections; stop that process and rerun this command")
-	case <-ctx.Done():
-		g.drainErr = errors.New("decommissioning was interrupted while a process from before the last restart of this proxy still had open connections; stop that process and rerun this command")
-	}
-}
-
-// waitForDecommission runs in the old process after a hot restart. It calls abort if the new
-// process forwards a decommission request.
-func (p *Proxy) waitForDecommission(ctx context.Context, c *wire.Conn, abort func()) {
-	for ctx.Err() == nil {
-		m, files, err := hotrestart.Receive(c)
-		hotrestart.CloseFiles(files)
-		switch {
-		case err == nil && m.Step == hotrestart.StepDecommission:
-			p.skipDrain.Store(true)
-			abort()
-			return
-		case err != nil && !errors.Is(err, os.ErrDeadlineExceeded):
-			return
-		}
-		select { // Retry after a read timeout. It is harmless: the deadline that is set on c for sending also applies to reads.
-		case <-ctx.Done():
-		case <-time.After(hotrestart.PollInterval):
-		}
+func rejectDuringDecommission(conn *control.Conn) {
+	defer conn.Close()
+	if _, err := conn.Receive(control.Timeout); err == nil {
+		conn.Send(control.Message{Step: control.StepRejected, Reason: "the proxy is being decommissioned; retry after its process has exited"})
 	}
 }
 
@@ -155,10 +149,8 @@ func (p *Proxy) waitForDecommission(ctx context.Context, c *wire.Conn, abort fun
 // must have stopped.
 func (p *Proxy) finishDecommission(ctx context.Context, g *decommissionRequest) error {
 	defer g.conn.Close()
-	defer g.unlock()
 	ctx = context.WithoutCancel(ctx)
-	errs := []error{g.drainErr}
-	errs = append(errs, purge(p.o.Dataplane), p.close(ctx))
+	errs := []error{purge(p.o.Dataplane), p.close(ctx, 0)}
 	if p.o.StateDir != "" {
 		errs = append(errs, checkpoint.NewWriter(p.o.env.Disk, p.o.StateDir, checkpoint.Header{Proxy: p.o.Name}).Remove())
 	}
@@ -166,11 +158,10 @@ func (p *Proxy) finishDecommission(ctx context.Context, g *decommissionRequest) 
 	if err == nil {
 		err = p.departure().Publish(ctx, g.message.Force)
 	}
-	last := hotrestart.Message{Step: hotrestart.StepDecommissioned, Force: g.message.Force}
+	last := control.Message{Step: control.StepDecommissioned, Force: g.message.Force}
 	if err != nil {
 		last.Reason = err.Error()
 	}
-	g.conn.SetDeadline(time.Now().Add(hotrestart.StepTimeout))
 	if failed := g.conn.Send(last); failed != nil {
 		p.o.Logger.Debug("client disconnected before decommissioning finished", "err", failed)
 	}
@@ -180,8 +171,7 @@ func (p *Proxy) finishDecommission(ctx context.Context, g *decommissionRequest) 
 // purge removes the state that a data plane leaves on the host. In-process data planes are skipped
 // because they clean up after themselves.
 func purge(dp dataplane.Dataplane) error {
-	_, inProcess := dp.(dataplane.HotRestarter)
-	if d, ok := dp.(purger); ok && !inProcess {
+	if d, ok := dp.(purger); ok && dp.Capabilities().ForwardsInKernel {
 		return d.Purge()
 	}
 	return nil
@@ -200,8 +190,7 @@ func countClosing(o dataplane.Observation) (n int64) {
 	return n
 }
 
-// capDrainTimeouts reapplies the configuration with drain timeouts of at most timeout. The caller
-// must first pause the reconcile loop.
+// capDrainTimeouts reapplies the configuration with drain timeouts of at most timeout.
 func (l *loop) capDrainTimeouts(ctx context.Context, timeout time.Duration) {
 	if l.applied == nil {
 		return

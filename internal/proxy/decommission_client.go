@@ -14,8 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
-	"fairlead.dev/fairlead/internal/proxy/hotrestart"
-	"fairlead.dev/fairlead/internal/proxy/hotrestart/wire"
+	"fairlead.dev/fairlead/internal/proxy/control"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -55,16 +54,16 @@ func Decommission(ctx context.Context, o DecommissionOptions) error {
 	if o.StateDir == "" {
 		return o.decommissionStopped(ctx)
 	}
-	if _, err := os.Stat(hotrestart.LockFile(o.StateDir, o.Name)); err != nil {
+	if _, err := os.Stat(control.LockFile(o.StateDir, o.Name)); err != nil {
 		return fmt.Errorf("proxy %s has never run with state directory %s; check --name and --state-dir, or omit --state-dir if the directory is lost (%w)", o.Name, o.StateDir, err)
 	}
-	dialCtx, cancel := context.WithTimeout(ctx, hotrestart.StepTimeout)
+	dialCtx, cancel := context.WithTimeout(ctx, control.Timeout)
 	defer cancel()
-	c, err := wire.Dial(dialCtx, o.StateDir, hotrestart.SocketName(o.Name))
+	c, err := control.Dial(dialCtx, o.StateDir, o.Name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
-		lock, err := hotrestart.Lock(ctx, o.StateDir, o.Name, hotrestart.LockTimeout)
-		if errors.Is(err, hotrestart.ErrLocked) {
+		lock, err := control.Lock(ctx, o.StateDir, o.Name, control.LockTimeout)
+		if errors.Is(err, control.ErrLocked) {
 			return fmt.Errorf("%w, but it does not accept decommission requests; stop that process and rerun this command", err)
 		}
 		if err != nil {
@@ -80,18 +79,15 @@ func Decommission(ctx context.Context, o DecommissionOptions) error {
 }
 
 // request sends the decommission request to the running process and waits for the result.
-func (o *DecommissionOptions) request(ctx context.Context, c *wire.Conn) error {
+func (o *DecommissionOptions) request(ctx context.Context, c *control.Conn) error {
 	stop := context.AfterFunc(ctx, func() { c.Close() })
 	defer stop()
-	c.SetDeadline(time.Now().Add(hotrestart.StepTimeout))
-	if err := c.Send(hotrestart.Message{Step: hotrestart.StepDecommission, Proxy: o.Name, Timeout: o.Timeout, Force: o.Force}); err != nil {
+	if err := c.Send(control.Message{Step: control.StepDecommission, Proxy: o.Name, Timeout: o.Timeout, Force: o.Force}); err != nil {
 		return err
 	}
 	started, lastCount := false, int64(-1)
 	for {
-		c.SetDeadline(time.Now().Add(responseTimeout))
-		m, files, err := hotrestart.Receive(c)
-		hotrestart.CloseFiles(files)
+		m, err := c.Receive(responseTimeout)
 		switch {
 		case ctx.Err() != nil && started:
 			return fmt.Errorf("%w; decommissioning continues in the background, rerun this command to check the result", context.Cause(ctx))
@@ -103,14 +99,15 @@ func (o *DecommissionOptions) request(ctx context.Context, c *wire.Conn) error {
 			return fmt.Errorf("the proxy exited before decommissioning finished; rerun this command (%w)", err)
 		}
 		switch m.Step {
-		case hotrestart.StepConnections:
-			if started = true; m.Count != lastCount {
+		case control.StepConnections:
+			started = true
+			if m.Count != lastCount {
 				lastCount = m.Count
 				o.Logger.Info("waiting for open connections to close", "proxy", o.Name, "open", m.Count)
 			}
-		case hotrestart.StepRejected:
+		case control.StepRejected:
 			return errors.New(m.Reason)
-		case hotrestart.StepDecommissioned:
+		case control.StepDecommissioned:
 			if m.Reason != "" {
 				return errors.New(m.Reason)
 			}
@@ -239,7 +236,7 @@ func (o *DecommissionOptions) clearDataplane(ctx context.Context, g *checkpoint.
 		return fmt.Errorf("inspecting the data plane: %w", err)
 	}
 	var last *lb.Config
-	if _, inProcess := dp.(dataplane.HotRestarter); !inProcess && running != nil {
+	if dp.Capabilities().ForwardsInKernel && running != nil {
 		last = capDrainTimeouts(running, o.Timeout)
 		if _, err := dp.Apply(ctx, last, lb.Diff(nil, last)); err != nil {
 			return fmt.Errorf("limiting the drain timeouts to the decommission timeout: %w", err)
@@ -251,7 +248,7 @@ func (o *DecommissionOptions) clearDataplane(ctx context.Context, g *checkpoint.
 	}
 	timeout := time.NewTimer(o.Timeout)
 	defer timeout.Stop()
-	tick := time.NewTicker(hotrestart.PollInterval)
+	tick := time.NewTicker(drainPollInterval)
 	defer tick.Stop()
 	for finished := false; !finished && countClosing(dp.Observe()) > 0; {
 		select {

@@ -69,13 +69,19 @@ func (s *hostFixture) expectPhase(phase v1alpha1.ProxyPhase, reason string) {
 // openConnection opens a connection and waits until p relays it.
 func (s *hostFixture) openConnection(p *process) net.Conn {
 	s.t.Helper()
+	s.waitFor("earlier connections are closed", func() bool { return !p.hasConnections() })
 	c, err := net.Dial("tcp", s.tcp.String())
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(func() { c.Close() })
-	s.waitFor("the connection is relayed", func() bool { o := p.o.Dataplane.(*builtin.Dataplane).OpenConnections(); return !o.Empty() })
+	s.waitFor("the connection is relayed", p.hasConnections)
 	return c
+}
+
+func (p *process) hasConnections() bool {
+	open, err := p.o.Dataplane.(dataplane.ConnectionCounter).CountConnections()
+	return err == nil && open > 0
 }
 
 func expectClosed(t *testing.T, c net.Conn) {
@@ -121,10 +127,8 @@ func TestDecommissionDrainsConnections(t *testing.T) {
 	if !errors.Is(exitError(p), errRunning) {
 		t.Error("proxy exited with an open connection")
 	}
-	// A hot restart is rejected during decommissioning.
-	next := s.startUnsynced(nil)
-	if err := <-next.ended; err == nil || !strings.Contains(err.Error(), "being decommissioned") {
-		t.Errorf("hot restart during decommissioning: got %v, want a rejection", err)
+	if err := s.decommission(time.Minute, nil); !strings.Contains(errorText(err), "being decommissioned") {
+		t.Errorf("second request: got %v, want a rejection", err)
 	}
 	held.Close()
 	if err := <-left; err != nil {
@@ -153,27 +157,6 @@ func TestDecommissionClosesConnectionsAfterTimeout(t *testing.T) {
 	s.expectPhase(v1alpha1.ProxyDecommissioned, report.ReasonDecommissioned)
 }
 
-func TestDecommissionStopsOldProcess(t *testing.T) {
-	s, old := startServing(t)
-	held := s.openConnection(old)
-	next := s.start(nil)
-	s.waitActive(next)
-	if !errors.Is(exitError(old), errRunning) {
-		t.Fatal("old process exited early")
-	}
-	if err := s.decommission(100*time.Millisecond, nil); err != nil {
-		t.Fatal(err)
-	}
-	s.expectPhase(v1alpha1.ProxyDecommissioned, report.ReasonDecommissioned)
-	if o := old.o.Dataplane.(*builtin.Dataplane).OpenConnections(); !o.Empty() {
-		t.Errorf("old process has connections after decommissioning: %+v", o)
-	}
-	expectClosed(t, held)
-	if err := <-old.ended; err != nil {
-		t.Error(err)
-	}
-}
-
 func TestDecommissionNeedsHubOrForce(t *testing.T) {
 	s, p := startServing(t)
 	held := s.openConnection(p)
@@ -184,7 +167,7 @@ func TestDecommissionNeedsHubOrForce(t *testing.T) {
 	if err := s.get(); err != nil {
 		t.Errorf("proxy stopped serving after a rejected request: %v", err)
 	}
-	s.waitFor("the connection is still open", func() bool { o := p.o.Dataplane.(*builtin.Dataplane).OpenConnections(); return !o.Empty() })
+	s.waitFor("the connection is still open", p.hasConnections)
 
 	if err := s.decommission(0, forced); err != nil {
 		t.Errorf("forced: %v", err)

@@ -90,8 +90,7 @@ func (l *loop) diagnose(ctx context.Context) {
 		case <-tick.C:
 		}
 		var config *lb.Config
-		var done bool
-		if !l.do(ctx, func() { config, done = l.applied, l.role == replaced }) || done {
+		if !l.do(ctx, func() { config = l.applied }) {
 			return
 		}
 		if config == nil {

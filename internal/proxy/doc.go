@@ -11,6 +11,6 @@
 // The manager relies on that order when it reuses an address or releases a target.
 //
 // At startup, a proxy serves the configuration saved on disk (its checkpoint), if any, until it has
-// listed all objects from the hub and registered there. If a proxy with the same name and state
-// directory is already running, the new process takes over from it using package hotrestart.
+// listed all objects from the hub and registered there. A lock stops a second process
+// with the same name and state directory from starting.
 package proxy

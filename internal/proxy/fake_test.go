@@ -44,6 +44,8 @@ type fakeDataplane struct {
 
 func (d *fakeDataplane) Name() string { return "fake" }
 
+func (d *fakeDataplane) Capabilities() dataplane.Capabilities { return dataplane.Capabilities{} }
+
 func (d *fakeDataplane) Check(s *lb.Snapshot) []lb.Problem {
 	var out []lb.Problem
 	for _, f := range s.Frontends {

@@ -110,7 +110,7 @@ func TestFencedProxyDoesNotFreeze(t *testing.T) {
 	in := watch.NewInbox(func(watch.Resource, string) {})
 	o := Options{Pool: "edge", NewBuilder: func() Builder { return translate.New(translate.Options{ProxyPool: "edge"}) }, Logger: slog.New(slog.DiscardHandler)}
 	o.Metrics = NewMetrics(prometheus.NewRegistry())
-	l := (&Proxy{o: o, inbox: in, self: watch.NewSelf(in)}).newLoop(nil, nil, coldStarted)
+	l := (&Proxy{o: o, inbox: in, self: watch.NewSelf(in)}).newLoop(nil, nil)
 	in.RecordWrite(0, "one", "", 5)
 	list := func(version, hub string, objects ...watch.Object) {
 		for r := range watch.NumResources {

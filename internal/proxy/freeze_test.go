@@ -540,7 +540,7 @@ func TestHubChangedIsSetBeforeLeaseRenewal(t *testing.T) {
 	})
 }
 
-func TestHotRestartWhileFrozen(t *testing.T) {
+func TestRestartWhileFrozenKeepsServingAndClaiming(t *testing.T) {
 	s := newHostFixture(t)
 	first := s.start(nil)
 	s.waitActive(first)
@@ -549,6 +549,11 @@ func TestHotRestartWhileFrozen(t *testing.T) {
 		first.inbox.Lost(r)
 	}
 	s.waitFrozen(first)
+	first.stop()
+	if err := <-first.ended; err != nil {
+		t.Error(err)
+	}
+
 	next := s.startUnsynced(nil)
 	s.waitFrozen(next)
 	for r := range watch.NumResources {
@@ -560,12 +565,6 @@ func TestHotRestartWhileFrozen(t *testing.T) {
 		r := s.hub.reports[watch.Key{Namespace: "red", Name: "edge-1"}]
 		return r != nil && r.InstanceID == next.instanceID && len(r.AddressClaims) == 1 && r.AddressClaims[0].LoadBalancer == "web" && len(r.AddressClaims[0].Ports) == 2
 	})
-	if err := s.get(); err != nil {
-		t.Error(err)
-	}
-	if err := <-first.ended; err != nil {
-		t.Error(err)
-	}
 	if err := s.get(); err != nil {
 		t.Error(err)
 	}

@@ -96,7 +96,13 @@ type loop struct {
 	unverified bool
 
 	healthDirty, observeDirty bool
-	restartState
+	// These fields provide the health of targets whose health checks have not run yet.
+	// inheritedHealth holds results from before the restart. presumedHealth holds the assumed health
+	// of new targets and of targets whose health check settings changed.
+	inheritedHealth, presumedHealth lb.Health
+	inheritedUntil                  time.Time
+	// calls carries functions that the loop runs between reconciles.
+	calls chan func()
 	// retryAt is when to call Dataplane.Apply again after it failed or rejected some ports.
 	retryAt    time.Time
 	failures   int
@@ -111,10 +117,9 @@ type changeKey struct {
 }
 
 // newLoop returns a loop that starts from the checkpoint g, which may be nil.
-func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint, role role) *loop {
+func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint) *loop {
 	o := p.o
-	l := &loop{source: sourceNone, o: o, log: o.Logger, inbox: p.inbox, self: p.self, reporter: r, ready: &p.ready, builder: o.NewBuilder(), index: report.NewIndex(o.Pool, o.Addresses), changes: map[changeKey]watch.Change{}, restartState: newRestartState()}
-	l.role = role
+	l := &loop{source: sourceNone, o: o, log: o.Logger, inbox: p.inbox, self: p.self, reporter: r, ready: &p.ready, builder: o.NewBuilder(), index: report.NewIndex(o.Pool, o.Addresses), changes: map[changeKey]watch.Change{}, calls: make(chan func())}
 	l.builder.SetLocalAddresses(o.local)
 	var saved watch.Objects
 	if g != nil {
@@ -124,10 +129,10 @@ func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint, role role)
 			l.checkpointBuilder.Set(c.Object)
 			l.recordChange(c)
 		}
-		l.checkpointConfig, l.fenceUnknown = l.buildConfig(l.checkpointBuilder), role == coldStarted
+		l.checkpointConfig, l.fenceUnknown = l.buildConfig(l.checkpointBuilder), true
 	}
 	l.store = recovery.NewStore(o.Pool, saved)
-	if role == hotStarted || g != nil && g.Hub.Frozen != "" {
+	if g != nil && g.Hub.Frozen != "" {
 		l.source = sourceCheckpoint // The checkpoint has the configuration to serve, so do not wait for the hub.
 	}
 	return l
@@ -218,6 +223,18 @@ func (l *loop) run(ctx context.Context) error {
 	}
 }
 
+// do runs f in the loop's goroutine and waits for it. It returns false if ctx is done first.
+func (l *loop) do(ctx context.Context, f func()) bool {
+	done := make(chan struct{})
+	select {
+	case l.calls <- func() { defer close(done); f() }:
+		<-done
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
 // due returns the time of the next scheduled reconcile: the initial sync deadline or the next
 // retry, whichever is earlier.
 func (l *loop) due() time.Time { return wake.Earlier(l.syncDeadline, l.retryAt) }
@@ -274,10 +291,8 @@ func (l *loop) reconcile(ctx context.Context) {
 		p.Health = p.Health || len(changes.Health) > 0
 		l.base, l.applied, frontends = base, &next, slices.Concat(changes.Frontends, changes.HTTPFrontends)
 		if all, distinct, changed := l.probes.update(&next); changed {
-			if l.role != replaced {
-				l.o.Checker.SetRateLimits(checkRateLimits(&next))
-				l.o.Checker.SetProbes(all)
-			}
+			l.o.Checker.SetRateLimits(checkRateLimits(&next))
+			l.o.Checker.SetProbes(all)
 			l.prunePresumedHealth(all)
 			l.o.Metrics.probes(distinct)
 		}
@@ -297,10 +312,8 @@ func (l *loop) reconcile(ctx context.Context) {
 		l.hintHealth()
 		clear(l.changes)
 	}
-	if !l.ready.Swap(true) {
-		close(l.first)
-	}
-	l.submit(p)
+	l.ready.Store(true)
+	l.reporter.Submit(p)
 }
 
 func (l *loop) observe() dataplane.Observation {
@@ -383,8 +396,6 @@ func (l *loop) desiredConfig(self watch.SelfState) *lb.Config {
 	case l.source == sourceCheckpoint && !l.fenceUnknown && l.checkpointConfig != nil:
 		switch {
 		case l.base == l.checkpointConfig:
-		case l.role == hotStarted:
-			l.log.Info("serving the previous process's configuration")
 		case l.inbox.Frozen() != nil:
 			l.log.Warn("hub was restored or replaced; serving the configuration from the checkpoint file")
 		default:
@@ -436,11 +447,11 @@ func (l *loop) apply(ctx context.Context, next *lb.Config, changes lb.Changes, s
 			failed.ApplyError = err
 			l.state = &failed
 			l.announce(nil)
-			l.submit(report.Update{State: l.state, Lazy: true})
+			l.reporter.Submit(report.Update{State: l.state, Lazy: true})
 		}
 		return false
 	}
-	if l.o.HTTP != nil && l.role != replaced {
+	if l.o.HTTP != nil {
 		outcome.Rejected = slices.Concat(outcome.Rejected, l.o.HTTP.Apply(ctx, next, changes, wake.Due(l.retryAt)))
 	}
 	l.failures, l.failed = 0, nil

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"net/netip"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,8 +14,6 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
-	"fairlead.dev/fairlead/internal/proxy/hotrestart"
-	"fairlead.dev/fairlead/internal/proxy/hotrestart/wire"
 	"fairlead.dev/fairlead/internal/proxy/recovery"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
@@ -72,8 +69,8 @@ type Checker interface {
 	Changed() <-chan struct{}
 }
 
-// Options configures a Proxy. Zone, Addresses, Probe, Names, Announcer, StateDir, Explain and the
-// callbacks are optional.
+// Options configures a Proxy. Zone, Addresses, Probe, Names, Announcer, StateDir and Explain are
+// optional.
 type Options struct {
 	// Name of the Proxy object, unique among all proxies of the hub.
 	Name string
@@ -105,20 +102,11 @@ type Options struct {
 	// Explain returns a readable reason for a probe's failure, or "" if it is unknown.
 	Explain func(lb.Probe) string
 
-	// StateDir is the directory for the saved configuration (checkpoint) and the hot restart socket.
-	// If it is empty, the proxy saves no configuration and cannot hot restart.
+	// StateDir is the directory for the saved configuration (checkpoint), the lock and the
+	// control socket. If it is empty, the proxy saves no configuration.
 	StateDir string
 	// ShutdownTimeout is how long connections may drain when the process stops.
 	ShutdownTimeout time.Duration
-	// HandoverTimeout is how long the old process keeps serving its open connections after a new
-	// process takes over in a hot restart. Zero means no limit.
-	HandoverTimeout time.Duration
-	// OnActive is called when this process starts acting as the proxy, at startup or after a hot
-	// restart. OnReplaced is called when a new process takes over, before OnActive runs in that
-	// process. Use them to acquire and release resources that only one process can hold. Either may
-	// be nil, and both should return quickly.
-	OnActive   func()
-	OnReplaced func()
 
 	Logger  *slog.Logger
 	Metrics *Metrics
@@ -146,20 +134,7 @@ type Proxy struct {
 	inbox      *watch.Inbox
 	self       *watch.Self
 	verifier   *recovery.Verifier
-	process    *hotrestart.Process
 	ready      atomic.Bool
-	// shutdownListener accepts hot restart connections from new proxy processes while this one shuts
-	// down.
-	shutdownListener *hotrestart.Listener
-	// In a hot restart, oldProcess is the process that this one replaces, and newProcess is the
-	// connection to the process that replaces this one. skipDrain is set when the new process passes
-	// on a request to remove the proxy permanently, so that this process does not wait for open
-	// connections.
-	oldProcess      *hotrestart.OldProcess
-	newProcess      *wire.Conn
-	decommissioning *decommissionRequest
-	skipDrain       atomic.Bool
-	httpClosed      sync.Once
 }
 
 // New returns a Proxy with a random instance ID.
@@ -174,14 +149,12 @@ func newProxy(o Options, env Environment) *Proxy {
 	return &Proxy{
 		o: o, instanceID: env.InstanceID, inbox: in, self: self,
 		verifier: &recovery.Verifier{Name: o.Name, Hub: o.Hub, Inbox: in, Self: self, Logger: o.Logger, Jitter: env.Jitter},
-		process:  &hotrestart.Process{Name: o.Name, Pool: o.Pool, InstanceID: env.InstanceID, StateDir: o.StateDir, Dataplane: o.Dataplane, Logger: o.Logger},
 	}
 }
 
 // load reads the state directory and returns the proxy's reconcile loop, including its status
-// reporter. After a hot restart, unhealthy lists the health checks that were failing in the old
-// process.
-func (p *Proxy) load(role role, unhealthy []lb.Probe) *loop {
+// reporter.
+func (p *Proxy) load() *loop {
 	o := p.o
 	var writer *checkpoint.Writer
 	if o.StateDir != "" {
@@ -189,18 +162,16 @@ func (p *Proxy) load(role role, unhealthy []lb.Probe) *loop {
 	}
 	saved := p.readCheckpoint()
 	if saved != nil {
-		p.inbox.RestoreIdentity(saved.Identity(), role == hotStarted)
+		p.inbox.RestoreIdentity(saved.Identity())
 		writer.Resume(saved)
 	}
 	r := report.New(report.Options{
 		Name: o.Name, Pool: o.Pool, Zone: o.Zone, Version: o.Version, Dataplane: o.Dataplane.Name(), Addresses: o.Addresses,
 		Hub: o.Hub, Explain: o.Explain, Names: o.Names, Announcer: o.Announcer, Logger: o.Logger, Metrics: o.Metrics.reporter, Jitter: o.env.Jitter, Go: o.env.Go,
 	}, p.instanceID, p.inbox, p.self, writer)
-	l := p.newLoop(r, saved, role)
-	if role == coldStarted {
-		unhealthy = p.readSavedHealth()
-	}
-	l.inheritedHealth, l.inheritedUntil = lb.HealthWithUnhealthy(unhealthy), time.Now().Add(inheritedHealthTTL)
+	l := p.newLoop(r, saved)
+	l.inheritedHealth = lb.HealthWithUnhealthy(p.readSavedHealth())
+	l.inheritedUntil = time.Now().Add(inheritedHealthTTL)
 	return l
 }
 

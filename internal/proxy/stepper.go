@@ -24,16 +24,10 @@ type Stepper struct {
 	loop *loop
 }
 
-// NewStepper starts a proxy. If old is not nil, the proxy takes over from it as in a hot restart.
-func NewStepper(ctx context.Context, o Options, env Environment, old *Stepper) (*Stepper, error) {
+// NewStepper starts a proxy.
+func NewStepper(ctx context.Context, o Options, env Environment) (*Stepper, error) {
 	p := newProxy(o, env)
-	var l *loop
-	if old != nil {
-		old.Reporter.Flush()
-		l = p.load(hotStarted, old.loop.currentHealth().Unhealthy())
-	} else {
-		l = p.load(coldStarted, nil)
-	}
+	l := p.load()
 	return &Stepper{p.inbox, p.self, p.verifier, l.reporter, report.NewLease(l.reporter), l}, l.start(ctx)
 }
 

@@ -138,13 +138,8 @@ func TestLayer2Problems(t *testing.T) {
 	routes := e.expose(e.Router, "web", "className: layer2, "+lan.DualStack)
 	owner := e.owner(routes[0], nil)
 
-	e.step("hot restart and drain", func(e env) {
+	e.step("drain", func(e env) {
 		e.keepsConnections(routes, func() {
-			c, before := owner.Command(), &v1alpha1.Proxy{}
-			e.must(e.API.Get(e.ctx, client.ObjectKey{Name: owner.Name()}, before))
-			_, err := e.Run(owner.Host, "replacement", c.Path, c.Args...)
-			e.must(err)
-			e.must(e.WaitForProxy(e.ctx, owner, func(p *v1alpha1.Proxy) bool { return p.Status.InstanceID != before.Status.InstanceID }))
 			e.must(e.Drain(e.ctx, owner, true))
 			e.owner(routes[0], isNot(owner))
 		})

@@ -25,9 +25,6 @@ const (
 // measureManyNodes adds many Nodes to a tenant cluster without Services, and counts the API writes
 // caused by updating one Node.
 func (b *bench) measureManyNodes(ctx context.Context) error {
-	if err := b.deleteAll(ctx, []string{"held"}); client.IgnoreNotFound(err) != nil { // measureRestarts may have created it.
-		return err
-	}
 	first := b.tenant.Nodes()[0].Address.As4()
 	wide := netip.PrefixFrom(netip.AddrFrom4([4]byte{first[0], first[1], 64, 0}), 20)
 	tenant := &v1alpha1.Tenant{}

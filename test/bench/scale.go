@@ -20,9 +20,8 @@ import (
 
 // Bounds and parameters of the -scale benchmark.
 const (
-	maxMemory       = 300 << 20 // bytes, for the manager and for each proxy
-	maxIdleCPU      = 0.05      // cores, for the manager, agent and proxies combined
-	openConnections = 500
+	maxMemory  = 300 << 20 // bytes, for the manager and for each proxy
+	maxIdleCPU = 0.05      // cores, for the manager, agent and proxies combined
 	// maxCPUGrowth limits the CPU time of adding a Service to a hub with many LoadBalancers, as a
 	// multiple of that time on a nearly empty hub.
 	maxCPUGrowth = 1.5
@@ -52,7 +51,7 @@ func (b *bench) measureScale(ctx context.Context) error {
 		do   func(context.Context) error
 	}{
 		{"rest", b.measureIdle},
-		{"restarts", h.measureRestarts},
+		{"restarts", h.measureRestart},
 		{"flood", h.measureFlood},
 		{"nodes", b.measureManyNodes},
 	} {
@@ -236,75 +235,19 @@ func (b *bench) sampleCPUUsage(ctx context.Context, d time.Duration) (float64, e
 	return (b.fairleadCPUTime() - before).Seconds() / time.Since(start).Seconds(), nil
 }
 
-// instanceID returns an ID that changes whenever the proxy restarts. It fails if the proxy is not
-// serving.
-func (b *bench) instanceID(ctx context.Context, name string) (string, error) {
-	o := &v1alpha1.Proxy{}
-	if err := b.Hub.API.Get(ctx, client.ObjectKey{Name: name}, o); err != nil {
-		return "", err
-	}
-	if o.Status.Phase != v1alpha1.ProxyServing {
-		return "", fmt.Errorf("proxy is in phase %q, want Serving", o.Status.Phase)
-	}
-	return o.Status.InstanceID, nil
-}
-
-// measureRestarts times two proxy restarts: a hot restart, which must keep connections open, and a
-// plain stop and start.
-func (h *tenantSimulator) measureRestarts(ctx context.Context) error {
-	if _, err := h.createAndWait(ctx, []string{"held"}, 1); err != nil {
-		return err
-	}
-	allocation, err := h.events.await(ctx, addressAllocated, "held")
-	if err != nil {
-		return err
-	}
+// measureRestart times how long a restarted proxy needs to accept connections.
+func (h *tenantSimulator) measureRestart(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	proxy := h.Proxies[0]
-	held, err := traffic.Hold(ctx, traffic.Service{Name: "held", Routes: []traffic.Route{proxy.Route(allocation.address, port)}, Held: openConnections})
-	if err != nil {
-		return fmt.Errorf("opening connections: %w", err)
-	}
-	defer held.Close()
-	before, err := h.instanceID(ctx, proxy.Name)
-	if err != nil {
-		return err
-	}
-	start := time.Now()
-	if err := proxy.HotRestart(filepath.Join(filepath.Dir(h.Dir), "fairlead")); err != nil {
-		return err
-	}
-	err = poll.Until(ctx, 20*time.Millisecond, proxy.Name+" to complete its hot restart", func(ctx context.Context) error {
-		now, err := h.instanceID(ctx, proxy.Name)
-		if err == nil && now == before {
-			err = fmt.Errorf("the proxy has not restarted yet: its instance ID is still %s", now)
-		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	h.add(fmt.Sprintf("hot restart of %s, %d LoadBalancers: time until the new process is serving", proxy.Name, h.options.loadBalancers), "s", time.Since(start).Seconds(), 0, "")
-	if err := h.settle(ctx, 3*time.Second); err != nil {
-		return err
-	}
-	lost := held.Lost()
-	details := "must be 0"
-	if len(lost) > 0 {
-		details += "; first lost connection: " + lost[0]
-	}
-	h.record(result{fmt.Sprintf("hot restart, %d LoadBalancers: connections lost out of %d", h.options.loadBalancers, openConnections), float64(len(lost)), 0, "", details, len(lost) == 0})
-
 	served, err := h.sampleFrontends(ctx)
 	if err != nil {
 		return err
 	}
-	proxy = h.Proxies[1]
+	proxy := h.Proxies[1]
 	if err := proxy.Stop(ctx); err != nil {
 		return err
 	}
-	start = time.Now()
+	start := time.Now()
 	if err := proxy.Start(); err != nil {
 		return err
 	}

@@ -24,7 +24,7 @@ import (
 )
 
 // testUnit runs the builtin data plane's systemd unit on a simulated host. The proxy serves a
-// privileged port and is then upgraded, killed and decommissioned.
+// privileged port and is then killed, restarted and decommissioned.
 func testUnit(t *testing.T, hub *cluster) {
 	const name, hostIP, target, assigned = "metal-1", "192.0.2.20", "192.0.2.30", "198.51.100.7"
 	network := netns.New()
@@ -47,16 +47,14 @@ func testUnit(t *testing.T, hub *cluster) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, version := range []string{"1.4", "1.5", "1.6"} {
-		host.writeFile(t, "opt/fairlead/"+version+"/fairlead", program, 0o755, 0)
-	}
+	host.writeFile(t, "usr/local/bin/fairlead", program, 0o755, 0)
 	kubeconfig, err := os.ReadFile(hub.account(t, "fairlead-proxies", name))
 	if err != nil {
 		t.Fatal(err)
 	}
 	host.writeFile(t, "etc/fairlead/hub.kubeconfig", kubeconfig, 0o640, host.user)
 	host.writeFile(t, "etc/fairlead/proxy.env", []byte("POOL=metal\nADDRESS="+hostIP+"\n"), 0o644, 0)
-	u := readUnit(t, "fairlead-proxy@.service")
+	u := readUnit(t, "fairlead-proxy-builtin.service")
 	for _, key := range []string{"AmbientCapabilities", "CapabilityBoundingSet"} { // Nothing is announced here.
 		u[key] = strings.TrimSuffix(u[key], " CAP_NET_ADMIN CAP_NET_RAW")
 	}
@@ -71,45 +69,28 @@ func testUnit(t *testing.T, hub *cluster) {
 	} {
 		hub.create(t, text)
 	}
-	old := host.start(t, u, "1.4")
+	first := host.start(t, u)
 	hub.create(t, `{apiVersion: cluster.x-k8s.io/v1beta1, kind: LoadBalancer, metadata: {name: web, namespace: metal}, spec: {role: Workload, className: metal, selector: {matchLabels: {app: web}}, ports: [{name: http, port: 80, targetPort: 30080}]}}`)
 	hub.waitForProgrammed(t, "web")
-	if got, want := procStatus(t, old, "Uid"), fmt.Sprint(host.user); got != want {
+	if got, want := procStatus(t, first, "Uid"), fmt.Sprint(host.user); got != want {
 		t.Errorf("the proxy runs as user %s, want %s", got, want)
 	}
-	if got := procStatus(t, old, "CapEff"); got != "0000000000000400" || procStatus(t, old, "CapBnd") != got || procStatus(t, old, "NoNewPrivs") != "1" {
+	if got := procStatus(t, first, "CapEff"); got != "0000000000000400" || procStatus(t, first, "CapBnd") != got || procStatus(t, first, "NoNewPrivs") != "1" {
 		t.Errorf("got capabilities %s, want only CAP_NET_BIND_SERVICE", got)
 	}
-	since := proxyStartTime(t.Context(), t, ns)
-	open := dialEcho(t, ns, hostIP+":80")
-	open.roundTrip(t, "before")
-
-	// Start the next version, which takes over from the running proxy. The old process exits when its
-	// last connection closes.
-	second := host.start(t, u, "1.5")
-	poll.Eventually(t, waitTimeout, "the new process to be ready and serve metrics", func(ctx context.Context) error {
-		if now := proxyStartTime(ctx, t, ns); now == 0 || now == since {
-			return fmt.Errorf("got process start time %v, want a new one", now)
+	dialEcho(t, ns, hostIP+":80").roundTrip(t, "before")
+	poll.Eventually(t, waitTimeout, "the proxy to be ready and serve metrics", func(ctx context.Context) error {
+		if proxyStartTime(ctx, t, ns) == 0 {
+			return errors.New("no process start time")
 		}
 		return nil
 	})
-	open.roundTrip(t, "meanwhile")
-	dialEcho(t, ns, hostIP+":80").roundTrip(t, "after the hot restart")
-	if !old.Running() {
-		t.Error("the old process exited before its last connection closed")
-	}
-	if err := open.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := old.Wait(timeoutContext(t)); err != nil {
-		t.Errorf("the old process failed, so systemd would restart it: %v", err)
-	}
 
 	// Kill the proxy and restart it with the same state directory.
-	if err := second.Kill(); err != nil {
+	if err := first.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	if err := second.Start(); err != nil {
+	if err := first.Start(); err != nil {
 		t.Fatal(err)
 	}
 	poll.Eventually(t, waitTimeout, "the proxy to accept connections again", func(ctx context.Context) error {
@@ -132,14 +113,14 @@ func testUnit(t *testing.T, hub *cluster) {
 	for _, key := range []string{"AmbientCapabilities", "CapabilityBoundingSet"} {
 		u[key] += " CAP_NET_ADMIN"
 	}
-	third := host.start(t, u, "1.6")
+	if err := first.Stop(timeoutContext(t)); err != nil {
+		t.Fatal(err)
+	}
+	second := host.start(t, u)
 	hub.waitForProgrammed(t, "put")
 	dialEcho(t, ns, assigned+":443").roundTrip(t, "on an assigned address")
-	if err := second.Wait(timeoutContext(t)); err != nil {
-		t.Error(err)
-	}
 
-	decommission := []string{"/opt/fairlead/1.6/fairlead", "proxy", "decommission", "--kubeconfig=/etc/fairlead/hub.kubeconfig", "--state-dir=/var/lib/fairlead", "--timeout=1s"}
+	decommission := []string{"/usr/local/bin/fairlead", "proxy", "decommission", "--kubeconfig=/etc/fairlead/hub.kubeconfig", "--state-dir=/var/lib/fairlead", "--timeout=1s"}
 	root := unit{"UMask": "0022", "StateDirectory": "fairlead"}
 	if err := host.run(t, root, decommission...).Wait(timeoutContext(t)); err == nil || !strings.Contains(err.Error(), "run this command as that user") {
 		t.Errorf("decommissioning as root: got %v, want an error about the wrong user", err)
@@ -147,7 +128,7 @@ func testUnit(t *testing.T, hub *cluster) {
 	if err := host.run(t, u, decommission...).Wait(timeoutContext(t)); err != nil {
 		t.Errorf("decommissioning the proxy: %v", err)
 	}
-	if err := third.Wait(timeoutContext(t)); err != nil {
+	if err := second.Wait(timeoutContext(t)); err != nil {
 		t.Errorf("the decommissioned proxy failed, so systemd would restart it: %v", err)
 	}
 	if left, err := ns.Addresses(); err != nil || len(left) != 2 {

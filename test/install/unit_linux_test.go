@@ -67,7 +67,7 @@ func newPlainHost(t *testing.T, name string, ns *netns.Namespace) *plainHost {
 	t.Helper()
 	h := &plainHost{Namespace: ns, name: name, root: t.TempDir(), user: fairleadUID}
 	kubetest.Must(t, os.Chmod(h.root, 0o755))
-	for _, dir := range []string{"proc", "sys", "tmp", "opt", "etc/fairlead", "usr/local/bin", "var/lib"} {
+	for _, dir := range []string{"proc", "sys", "tmp", "etc/fairlead", "usr/local/bin", "var/lib"} {
 		kubetest.Must(t, os.MkdirAll(filepath.Join(h.root, dir), 0o755))
 	}
 	h.writeFile(t, "dev/null", nil, 0o644, 0) // Mount point for /dev/null.
@@ -85,9 +85,9 @@ func (h *plainHost) writeFile(t *testing.T, path string, content []byte, mode os
 	}
 }
 
-// start runs an instance of a unit like systemd would, with its environment file, user, umask,
+// start runs a unit like systemd would, with its environment file, user, umask,
 // capabilities and state directory. It does not apply system call or address family filters.
-func (h *plainHost) start(t *testing.T, u unit, instance string) *testkit.Process {
+func (h *plainHost) start(t *testing.T, u unit) *testkit.Process {
 	t.Helper()
 	environment := map[string]string{}
 	file, err := os.ReadFile(filepath.Join(h.root, u["EnvironmentFile"]))
@@ -96,7 +96,7 @@ func (h *plainHost) start(t *testing.T, u unit, instance string) *testkit.Proces
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		environment[key] = value
 	}
-	words := strings.Fields(strings.ReplaceAll(u["ExecStart"], "%i", instance))
+	words := strings.Fields(u["ExecStart"])
 	for i, w := range words {
 		words[i] = regexp.MustCompile(`\$\{\w+\}`).ReplaceAllStringFunc(w, func(v string) string { return environment[v[2:len(v)-1]] })
 	}

@@ -87,9 +87,11 @@ func (w *World) injectFault() {
 		w.agents[w.n(len(w.agents))].renumber()
 	case 14:
 		if h.up && h.proxy.Applied().FromHub && w.n(2) == 0 {
-			h.startAfter(h.proxy)
+			h.proxy.Reporter.Flush()
+			h.crash(false)
+			h.start()
 			h.lag()
-			w.trace("%s hot restarts as %s", h.name, h.instanceID)
+			w.trace("%s stops in an orderly way and restarts as %s", h.name, h.instanceID)
 		}
 	case 15:
 		if ns := namespaces[w.n(len(namespaces))]; w.server.rejectReports[ns] || w.n(3) == 0 {

@@ -101,11 +101,8 @@ func newHost(w *World, i int) *host {
 	return h
 }
 
-func (h *host) start() { h.startAfter(nil) }
-
-// startAfter starts a proxy process. If old is not nil, the new process takes over from it in a hot
-// restart.
-func (h *host) startAfter(old *proxy.Stepper) {
+// start starts a proxy process.
+func (h *host) start() {
 	h.on, h.up, h.started = true, true, true
 	instanceID := h.instanceID
 	if !h.w.hasBug(InstanceIDReused) || instanceID == "" {
@@ -132,7 +129,7 @@ func (h *host) startAfter(old *proxy.Stepper) {
 		Jitter: func(d time.Duration, low, high float64) time.Duration {
 			return time.Duration((low + (high-low)*h.w.random.Float64()) * float64(d))
 		},
-	}, old)
+	})
 	if err != nil {
 		panic(err)
 	}

@@ -215,6 +215,10 @@ func (p *plane) traffic(n func(int) int) bool {
 // hostDataplane adapts a host's simulated data plane to dataplane.Dataplane.
 type hostDataplane struct{ *host }
 
+func (d hostDataplane) Capabilities() dataplane.Capabilities {
+	return dataplane.Capabilities{ForwardsInKernel: d.kernel, BindsSockets: !d.kernel}
+}
+
 func (hostDataplane) Name() string                    { return "simulated" }
 func (hostDataplane) Check(*lb.Snapshot) []lb.Problem { return nil }
 func (hostDataplane) Close(context.Context) error     { return nil }

@@ -28,18 +28,19 @@ func TestEachDataplane(t *testing.T) {
 	common := []scenario{
 		{name: "NodeScaleDown", run: nodeScaleDown},
 		{name: "ProxyDisconnected", run: proxyDisconnected},
-		{name: "HubReplaced", run: hubReplaced},
 		{name: "TenantReplaced", run: tenantReplaced},
 		{name: "LocalPodMoves", run: localPodMoves},
 		{name: "ServiceRemoved", run: serviceRemoved},
 	}
 	t.Run("builtin", func(t *testing.T) {
 		runScenarios(t, fleet.Options{}, append(common,
+			scenario{name: "HubReplaced", run: hubReplacedWithBuiltin},
 			scenario{name: "NodeCrash", run: nodeCrashWithRetries},
 			scenario{name: "HubService", run: hubService}))
 	})
 	t.Run("nftables", func(t *testing.T) {
 		runScenarios(t, fleet.Options{Dataplane: "nftables", Namespaces: true}, append(common,
+			scenario{name: "HubReplaced", run: hubReplacedWithNftables},
 			scenario{name: "NodeCrash", run: nodeCrashWithoutRetries},
 			scenario{name: "DualStackAndSourceIP", run: dualStackAndSourceIP},
 			scenario{name: "ProxyProtocolRejected", run: proxyProtocolRejected}))
@@ -159,25 +160,53 @@ func proxyDisconnected(t *testing.T, w *fixture) {
 	w.cleanUpContention(t, h, node)
 }
 
-// hubReplaced replaces the hub with an empty cluster. Every Service must keep its address, and
-// traffic must not be interrupted.
-func hubReplaced(t *testing.T, w *fixture) {
+// hubReplacedWithNftables expects no disruption at any time while the hub is replaced.
+func hubReplacedWithNftables(t *testing.T, w *fixture) {
+	hubReplaced(t, w, func(wipe, reinstall, resync func()) {
+		w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
+			wipe()
+			reinstall()
+			resync()
+		})
+	})
+}
+
+// hubReplacedWithBuiltin allows disruption only while the proxies restart with new credentials.
+func hubReplacedWithBuiltin(t *testing.T, w *fixture) {
+	hubReplaced(t, w, func(wipe, reinstall, resync func()) {
+		w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, wipe)
+		reinstall()
+		for i, tenant := range w.Tenants {
+			waitForResponses(t, tenant, w.web[i], w.allProxies()...)
+		}
+		w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, resync)
+	})
+}
+
+// hubReplaced replaces the hub with an empty cluster. Every Service must keep its address. measure
+// runs the three steps in order and checks the traffic.
+func hubReplaced(t *testing.T, w *fixture, measure func(wipe, reinstall, resync func())) {
 	tenant := w.Tenants[0]
 	createService(t, tenant, "recent", "")
 	w.waitForService(t, tenant, "recent")
 	recent, epoch := waitForAddress(t, tenant, "recent"), w.epoch(t)
 	responds := func(ctx context.Context) error { return checkResponds(ctx, tenant, recent, w.allProxies()...) }
-	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
+
+	wipe := func() {
 		kubetest.Must(t, w.Hub.Wipe(t.Context()))
 		consistently(t, 3*time.Second, "the Service responds", responds)
-		kubetest.Must(t, w.Reinstall(t.Context()))
+	}
+	reinstall := func() { kubetest.Must(t, w.Reinstall(t.Context())) }
+	resync := func() {
 		w.waitForResync(t, epoch, v1alpha1.ReasonHubReplaced, responds)
 		w.waitForAllocation(t, recent, tenant)
 		for i, tenant := range w.Tenants {
 			w.waitForAllocation(t, w.web[i], tenant)
 		}
 		w.checkNewService(t)
-	})
+	}
+	measure(wipe, reinstall, resync)
+
 	deleteService(t, tenant, "recent")
 	w.waitForAddressCount(t, tenant, 1)
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -45,6 +46,8 @@ type fixture struct {
 	commit               string
 	oldBinary, newBinary string
 	services             int
+	// pinned, if set, is a proxy that keeps its version and carries all measured traffic.
+	pinned *fleet.Proxy
 	// hasPortPools is true while the AddressPools that allocate individual ports exist.
 	hasPortPools bool
 	// inconclusive, if not empty, describes a measurement that sent too few requests to be trusted.
@@ -222,6 +225,14 @@ func (s *fixture) waitForNewInstance(ctx context.Context, p *fleet.Proxy, instan
 	})
 }
 
+// measuredRoutes returns the routes on which no traffic may be lost.
+func (s *fixture) measuredRoutes(routes []traffic.Route) []traffic.Route {
+	if s.pinned == nil {
+		return routes
+	}
+	return slices.DeleteFunc(routes, func(r traffic.Route) bool { return r.Name != s.pinned.Name })
+}
+
 // measure sends traffic to the web Service while event runs.
 func (s *fixture) measure(event func(context.Context) error) traffic.Report {
 	s.t.Helper()
@@ -229,6 +240,7 @@ func (s *fixture) measure(event func(context.Context) error) traffic.Report {
 	for _, p := range s.Proxies {
 		service.Routes = append(service.Routes, p.Route(s.web, webPort))
 	}
+	service.Routes = s.measuredRoutes(service.Routes)
 	g := traffic.NewGenerator()
 	defer g.Stop()
 	g.Add(s.t.Context(), service)

@@ -84,7 +84,7 @@ func (s *fixture) withPools(ctx context.Context, do func(context.Context) error)
 		if err != nil {
 			return err
 		}
-		g.Add(ctx, traffic.Service{Name: name, Rate: poolRate, Held: poolHeld, Allow: s.tenant.Pods.Allow("web"), Routes: routes})
+		g.Add(ctx, traffic.Service{Name: name, Rate: poolRate, Held: poolHeld, Allow: s.tenant.Pods.Allow("web"), Routes: s.measuredRoutes(routes)})
 	}
 	s.hasPortPools = true
 	reports, err := g.Measure(ctx, do)

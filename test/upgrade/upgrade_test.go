@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
 // component is a unit that is upgraded independently. All proxies count as one component.
@@ -42,13 +43,32 @@ func TestSequenceCoversAllCombinations(t *testing.T) {
 }
 
 // TestUpgradeBuiltin upgrades and rolls back each component while proxies forward in user space.
-func TestUpgradeBuiltin(t *testing.T) { upgrade(t, "builtin") }
+// A restart closes the connections of such a proxy, so the traffic uses one that keeps its version,
+// as if the others were drained. The sequence runs once for each version of that proxy.
+func TestUpgradeBuiltin(t *testing.T) {
+	s := start(t, "builtin")
+	s.pinned = s.Proxies[0]
+	s.testSequence()
+	kubetest.Must(t, s.changeProxy(t.Context(), s.pinned, s.newBinary))
+	s.testSequence()
+	s.pinned = nil
+
+	s.testCheckpoints(t.Context())
+	s.testDisruptionIsDetected()
+	s.testDecommission()
+}
 
 // TestUpgradeNftables upgrades and rolls back each component while proxies forward with nftables.
-func TestUpgradeNftables(t *testing.T) { upgrade(t, "nftables") }
+func TestUpgradeNftables(t *testing.T) {
+	s := start(t, "nftables")
+	s.testSequence()
+	s.testDisruptionIsDetected()
+	s.testDecommission()
+}
 
-func upgrade(t *testing.T, dataplane string) {
-	s := start(t, dataplane)
+// testSequence checks that runSequence disrupts no traffic.
+func (s *fixture) testSequence() {
+	t := s.t
 	report := s.measure(s.runSequence)
 	for try := 1; try < maxAttempts && report.CheckFailures() == "" && cmp.Or(report.CheckRate(), s.inconclusive) != ""; try++ {
 		t.Logf("repeating an inconclusive measurement: %s", cmp.Or(report.CheckRate(), s.inconclusive))
@@ -60,11 +80,6 @@ func upgrade(t *testing.T, dataplane string) {
 	if report.Sent < minRequests || report.Held != heldConns {
 		t.Errorf("measured only %d requests and %d connections", report.Sent, report.Held)
 	}
-	if dataplane == "builtin" {
-		s.testCheckpoints(t.Context())
-	}
-	s.testDisruptionIsDetected()
-	s.testDecommission()
 }
 
 // runSequence upgrades the CRDs and RBAC roles, then tests every combination of versions.
@@ -129,6 +144,9 @@ func (s *fixture) change(ctx context.Context, p component, binary string) error 
 		return s.tenant.Agent.Replace(ctx, binary)
 	}
 	for _, proxy := range s.Proxies {
+		if proxy == s.pinned {
+			continue
+		}
 		if err := s.changeProxy(ctx, proxy, binary); err != nil {
 			return err
 		}
@@ -136,19 +154,13 @@ func (s *fixture) change(ctx context.Context, p component, binary string) error 
 	return nil
 }
 
-// changeProxy switches a proxy to another binary. A user-space proxy passes its sockets to the new
-// process, while an nftables proxy is stopped and started.
+// changeProxy switches a proxy to another binary.
 func (s *fixture) changeProxy(ctx context.Context, p *fleet.Proxy, binary string) error {
 	o, err := s.getProxy(ctx, p)
 	if err != nil {
 		return err
 	}
-	if s.dataplane == "builtin" {
-		err = p.HotRestart(binary)
-	} else {
-		err = p.Replace(ctx, binary)
-	}
-	if err != nil {
+	if err := p.Replace(ctx, binary); err != nil {
 		return err
 	}
 	return s.waitForNewInstance(ctx, p, o.Status.InstanceID)

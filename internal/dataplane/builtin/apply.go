@@ -244,9 +244,6 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 			delete(d.drainingUDP, s)
 		}
 	}
-	if d.yielded {
-		return 0
-	}
 	for _, c := range changes {
 		if c.New == nil {
 			continue

@@ -10,7 +10,6 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
-	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
 )
 
@@ -36,22 +35,14 @@ type Dataplane struct {
 	tenantFlows sync.Map
 	// exhaustionLog and acceptErrorLog rate-limit error logs.
 	exhaustionLog, acceptErrorLog rate.Sometimes
-	// predecessor counts the connections that are still open in the old process after a hot restart.
-	predecessor atomic.Pointer[dataplane.OpenConnections]
 	// running counts accept loops and connections.
 	running sync.WaitGroup
 
 	// mu guards the fields below. It is never locked to accept or forward a connection.
 	mu     sync.Mutex
 	closed bool
-	// These fields track a hot restart, in which an old proxy process passes its sockets to a new
-	// one. In the new process, inherited holds the received sockets that are not in use yet, and
-	// inheriting pauses UDP reads until Adopt. In the old process, yielded is true after the
-	// transfer.
-	inherited           map[bindKey]int
-	inheriting, yielded bool
-	health              lb.Health
-	groups              map[groupKey]*group
+	health lb.Health
+	groups map[groupKey]*group
 	// removedGroups holds target groups that are no longer configured but may have open connections.
 	removedGroups map[groupKey]struct{}
 	targets       map[targetKey]*sharedTarget
@@ -82,7 +73,6 @@ func New(o Options) *Dataplane {
 		hostAddresses:   newHostAddresses(o.Logger),
 		buffers:         sync.Pool{New: func() any { return new([bufferSize]byte) }},
 		datagramBuffers: sync.Pool{New: func() any { return new([datagramSize]byte) }},
-		inherited:       map[bindKey]int{},
 		pipes:           newPipes(),
 		limiter:         &limiter{disabled: o.DisableLimits, tenants: map[lb.TenantID]tenantUsage{}},
 		groups:          map[groupKey]*group{},
@@ -100,6 +90,11 @@ func New(o Options) *Dataplane {
 
 // Name implements dataplane.Dataplane.
 func (*Dataplane) Name() string { return Name }
+
+// Capabilities implements dataplane.Dataplane.
+func (*Dataplane) Capabilities() dataplane.Capabilities {
+	return dataplane.Capabilities{BindsSockets: true, ReportsFailedConnections: true}
+}
 
 // Recover implements dataplane.Dataplane. It reports every frontend as missing, because sockets
 // close with their process. IP addresses that the previous process added to the host do remain, so
@@ -128,9 +123,7 @@ func (d *Dataplane) Changed() <-chan struct{} { return d.tracker.changed }
 // Observe implements dataplane.Dataplane. Its cost is proportional to the number of draining
 // targets and frontends.
 func (d *Dataplane) Observe() dataplane.Observation {
-	o := d.tracker.observe()
-	d.addPredecessorConnections(&o)
-	return o
+	return d.tracker.observe()
 }
 
 // Close closes all listeners and waits for open connections to end. If ctx is done first, Close
@@ -142,14 +135,7 @@ func (d *Dataplane) Close(ctx context.Context) error {
 	for _, l := range d.listeners {
 		l.close()
 		l.front.Store(nil)
-		if l.udp != nil {
-			l.udp.resume()
-		}
 	}
-	for _, fd := range d.inherited {
-		unix.Close(fd)
-	}
-	clear(d.inherited)
 	for _, s := range d.frontends {
 		open = append(open, s.distinct...)
 	}

@@ -43,10 +43,4 @@
 //
 // If a frontend sets AssignAddress, its address is added to the host before the listener opens and
 // removed after the last connection ends.
-//
-// # Hot restart
-//
-// The new process inherits the listening sockets and UDP flows, and starts accepting before the old
-// process stops. Established TCP connections stay in the old process, which reports their number to
-// the new one.
 package builtin

@@ -26,9 +26,6 @@ type hostAddresses struct {
 	// recovered holds the IP addresses that the previous proxy process was configured to add to the
 	// host.
 	recovered map[netip.Addr]bool
-	// yielded is true once a new proxy process has taken over. This process then removes no
-	// addresses.
-	yielded bool
 }
 
 func newHostAddresses(log *slog.Logger) *hostAddresses {
@@ -53,10 +50,9 @@ func (a *hostAddresses) release(addr netip.Addr) {
 	a.removeLocked(addr)
 }
 
-// removeLocked removes addr from the host if the proxy added it and no newer proxy process has
-// taken over. The caller must hold a.mu.
+// removeLocked removes addr from the host if the proxy added it. The caller must hold a.mu.
 func (a *hostAddresses) removeLocked(addr netip.Addr) {
-	if !a.owned[addr] || a.yielded {
+	if !a.owned[addr] {
 		return
 	}
 	delete(a.owned, addr)
@@ -109,7 +105,7 @@ func (a *hostAddresses) prune() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for addr := range a.recovered {
-		if a.refs[addr] > 0 || a.yielded {
+		if a.refs[addr] > 0 {
 			continue
 		}
 		if a.host == nil {
@@ -142,12 +138,6 @@ func (d *Dataplane) Purge() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-func (a *hostAddresses) yield() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.yielded = true
 }
 
 // assign records whether f needs its IP address on this host, according to its AssignAddress

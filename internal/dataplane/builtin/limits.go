@@ -124,11 +124,6 @@ func (d *Dataplane) CountConnections() (n int64, err error) {
 	for _, u := range d.Usage() {
 		n += int64(u.Open)
 	}
-	if old := d.predecessor.Load(); old != nil {
-		for _, f := range old.Frontends {
-			n += f.Count
-		}
-	}
 	return n, nil
 }
 

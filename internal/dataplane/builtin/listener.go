@@ -46,9 +46,6 @@ func (d *Dataplane) open(l *listener) error {
 	if l.socket.Protocol == lb.UDP {
 		return d.openUDP(l)
 	}
-	if f := d.takeInherited(l.socket); f != nil {
-		return d.listen(l, f)
-	}
 	lc := net.ListenConfig{KeepAlive: -1, Control: setListenerOptions}
 	lc.SetMultipathTCP(false) // Multipath TCP connections cannot be spliced.
 	address := netip.AddrPortFrom(BindAddress(d.opts.BindAs, l.socket.Address), l.socket.Port)
@@ -90,14 +87,6 @@ func (d *Dataplane) openUDP(l *listener) error {
 			l.udp = u
 			return nil
 		}
-	}
-	if f := d.takeInherited(l.socket); f != nil {
-		conn, err := filePacketConn(f)
-		if err != nil {
-			return err
-		}
-		l.udp = d.newUDPSocket(l, conn)
-		return nil
 	}
 	address := netip.AddrPortFrom(BindAddress(d.opts.BindAs, l.socket.Address), l.socket.Port)
 	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(address))

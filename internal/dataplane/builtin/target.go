@@ -56,18 +56,6 @@ func (m *target) admit(t *link) bool {
 	return true
 }
 
-// adopt registers an established session, even if the target is draining.
-func (m *target) adopt(t *link) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.sessions.add(t)
-	m.open.Add(1)
-	if m.draining {
-		m.tracker.addTarget(m)
-		m.arm()
-	}
-}
-
 func (m *target) remove(t *link) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"os"
 	"sync"
 	"syscall"
 	"time"
@@ -38,18 +37,11 @@ type udpSocket struct {
 	live     int
 	draining bool // the listener was removed, so close the socket when its last flow ends
 	closed   bool
-	// paused asks the receive goroutine to stop reading, and idle confirms that it has stopped. Both
-	// are signaled through cond.
-	paused, idle bool
-	// stopped is true once a new proxy process reads from the socket instead of this one.
-	stopped bool
-	cond    *sync.Cond
 }
 
 func (d *Dataplane) newUDPSocket(l *listener, conn *net.UDPConn) *udpSocket {
 	conn.SetReadBuffer(receiveBuffer) // Best effort: a smaller buffer also works.
-	u := &udpSocket{l: l, conn: conn, max: max(d.opts.MaxFlows/listenerFlowDivisor, 1), flows: map[netip.AddrPort]*flow{}, paused: d.inheriting}
-	u.cond = sync.NewCond(&u.mu)
+	u := &udpSocket{l: l, conn: conn, max: max(d.opts.MaxFlows/listenerFlowDivisor, 1), flows: map[netip.AddrPort]*flow{}}
 	d.metrics.listeners.Inc()
 	d.running.Add(1)
 	go d.receive(u)
@@ -87,7 +79,6 @@ func (u *udpSocket) closeIfDrained() {
 	if u.draining && u.live == 0 && !u.closed {
 		u.closed = true
 		u.conn.Close()
-		u.cond.Broadcast()
 	}
 }
 
@@ -97,60 +88,6 @@ func (u *udpSocket) flowEnded() {
 	defer u.mu.Unlock()
 	u.live--
 	u.closeIfDrained()
-}
-
-func (u *udpSocket) all() []*flow {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	out := make([]*flow, 0, len(u.flows))
-	for _, f := range u.flows {
-		out = append(out, f)
-	}
-	return out
-}
-
-// pause stops reading and waits until no datagram is being forwarded. The kernel queues further
-// datagrams.
-func (u *udpSocket) pause() {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.paused = true
-	u.conn.SetReadDeadline(time.Unix(1, 0))
-	for !u.idle && !u.closed {
-		u.cond.Wait()
-	}
-}
-
-func (u *udpSocket) resume() {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.paused {
-		u.paused = false
-		u.conn.SetReadDeadline(time.Time{})
-		u.cond.Broadcast()
-	}
-}
-
-// stop permanently stops reading client datagrams. Replies from targets are still forwarded. The
-// caller must call pause first.
-func (u *udpSocket) stop() {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.stopped, u.paused = true, false
-	u.cond.Broadcast()
-}
-
-// waitWhilePaused blocks while u is paused. It returns false if u was stopped.
-func (u *udpSocket) waitWhilePaused() bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for u.paused {
-		u.idle = true
-		u.cond.Broadcast()
-		u.cond.Wait()
-	}
-	u.idle = false
-	return !u.stopped
 }
 
 func (u *udpSocket) listener() *listener {
@@ -175,9 +112,6 @@ func (d *Dataplane) receive(u *udpSocket) {
 	buffer := make([]byte, datagramSize)
 	out := newSender()
 	pause := initialBackoff
-	if !u.waitWhilePaused() {
-		return
-	}
 	for {
 		n, from, err := u.conn.ReadFromUDPAddrPort(buffer)
 		switch {
@@ -187,11 +121,6 @@ func (d *Dataplane) receive(u *udpSocket) {
 			continue
 		case errors.Is(err, net.ErrClosed):
 			return
-		case errors.Is(err, os.ErrDeadlineExceeded):
-			if !u.waitWhilePaused() {
-				return
-			}
-			continue
 		}
 		d.metrics.acceptErrors.Inc()
 		d.acceptErrorLog.Do(func() {

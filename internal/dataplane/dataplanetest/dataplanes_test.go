@@ -23,7 +23,8 @@ func factories() []dataplanetest.Factory {
 			},
 			Addresses: dataplanetest.Local,
 			Limits: map[string]string{
-				"Crash": "connections pass through the proxy process and close when it exits",
+				"Crash":   "connections pass through the proxy process and close when it exits",
+				"Upgrade": "connections pass through the proxy process and close when it exits",
 			},
 		},
 		{

@@ -116,6 +116,12 @@ func (h *Host) Check(p ConfigArgs, out *CheckReply) error {
 	return nil
 }
 
+// Capabilities calls Dataplane.Capabilities.
+func (h *Host) Capabilities(_ Empty, out *dataplane.Capabilities) error {
+	*out = h.dp.Capabilities()
+	return nil
+}
+
 // Recover calls Dataplane.Recover.
 func (h *Host) Recover(p ConfigArgs, out *dataplane.Drift) (err error) {
 	h.mu.Lock()

@@ -71,6 +71,13 @@ func (p *proxy) recover(checkpoint *lb.Config) dataplane.Drift {
 	return d
 }
 
+func (p *proxy) capabilities() dataplane.Capabilities {
+	p.w.Helper()
+	var c dataplane.Capabilities
+	p.invoke("Capabilities", Empty{}, &c)
+	return c
+}
+
 // apply replaces the configuration with the given services. It fails the test if any are rejected.
 func (p *proxy) apply(services ...service) {
 	p.w.Helper()

@@ -36,6 +36,13 @@ func restartScenarios() []scenario {
 			name: "Upgrade", description: "A planned restart loses no requests, connections, UDP flows or drain counts", targets: 3,
 			requires: func() []service { return []service{httpService(m(1), m(2)), longLivedService(m(1)), dns(m(2), m(3))} },
 			run:      testUpgrade,
+			fallback: func(w *testEnv, p *proxy) {
+				p.apply(httpService(m(1), m(2)), openService())
+				w.dial(openService().addr).abort()
+				p = p.restart(httpService(m(1), m(2)), openService())
+				w.dial(openService().addr)
+				p.expectReconfigurable()
+			},
 		},
 		{
 			name: "Failover", description: "With source IP preservation, open connections survive a failover to another proxy host", targets: 2,
@@ -92,6 +99,14 @@ func (p *proxy) crash(services ...service) *proxy {
 	return next
 }
 
+// restart stops the process in an orderly way and returns a replacement that serves the given
+// services.
+func (p *proxy) restart(services ...service) *proxy {
+	p.w.Helper()
+	p.close(waitTimeout)
+	return p.crash(services...)
+}
+
 // expectReconfigurable checks that a restarted process can apply a new configuration.
 func (p *proxy) expectReconfigurable() {
 	p.w.Helper()
@@ -112,7 +127,6 @@ func testUpgrade(w *testEnv, p *proxy) {
 	p.apply(plain...)
 	c, other := w.dialTarget(longLivedService().addr, 1), w.dialTarget(longLivedService().addr, 2)
 	flows := openFlows(w, dns().addr, 40)
-	old := p
 	w.expectNoDisruption(func(context.Context) error {
 		for range 3 {
 			p = p.restart(plain...)
@@ -125,14 +139,7 @@ func testUpgrade(w *testEnv, p *proxy) {
 	// Mark m1 as draining in every service that contains it, as the proxy would.
 	drains := []service{httpService(draining(m(1)), m(2)), longLivedService(draining(m(1))), dns(m(2), m(3))}
 	p.apply(drains...)
-	hotRestart := p.supportsHotRestart()
-	counted := func() int64 {
-		if hotRestart { // After a hot restart, the old process keeps applying changes and reporting its connections.
-			old.apply(drains...)
-			p.invoke("Remain", old.open(), &Empty{})
-		}
-		return p.draining(shop, m(1))
-	}
+	counted := func() int64 { return p.draining(shop, m(1)) }
 	w.expectTargets(longLivedService().addr, 2)
 	w.waitUntil("only the existing connection is counted", func() bool { return counted() == 1 })
 	w.expectAlive("existing connection", c, other)

@@ -87,6 +87,9 @@ func testBackends(w *testEnv, p *proxy) {
 		}
 		w.expectAlive("connection to the backend with weight 0", kept)
 		expectFlowsUnmoved(w, flows, func(before string) bool { return before == "m3" })
+		if !p.capabilities().ForwardsInKernel {
+			break // A restart would close the connections.
+		}
 		p = p.restart(shifted...)
 	}
 	for flow := range flows {

@@ -149,6 +149,11 @@ func New(o Options) (*Dataplane, error) {
 // Name implements dataplane.Dataplane.
 func (*Dataplane) Name() string { return Name }
 
+// Capabilities implements dataplane.Dataplane.
+func (*Dataplane) Capabilities() dataplane.Capabilities {
+	return dataplane.Capabilities{ForwardsInKernel: true}
+}
+
 // Changed implements dataplane.Dataplane.
 func (d *Dataplane) Changed() <-chan struct{} { return d.changed }
 

@@ -87,7 +87,7 @@ type Announcer struct {
 
 // New returns an Announcer. Call it before the hub client starts watching.
 func New(o Options) *Announcer {
-	_, inKernel := o.Dataplane.(dataplane.PathMonitor)
+	inKernel := o.Dataplane.Capabilities().ForwardsInKernel
 	a := &Announcer{
 		o: o, hubChanged: make(chan struct{}, 1), changed: make(chan struct{}, 1),
 		coordinator: announce.New(announce.Options{Name: o.Name, ForwardsInKernel: inKernel, Logger: o.Logger, Metrics: o.Metrics}),
@@ -119,7 +119,11 @@ func (a *Announcer) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 		}
 	})
 	return func(exit proxy.Exit) {
-		cancel(map[proxy.Exit]error{proxy.ExitReplaced: announce.ExitReplaced, proxy.ExitDecommissioned: announce.ExitDecommissioned}[exit])
+		if exit == proxy.ExitDecommissioned {
+			cancel(announce.ExitDecommissioned)
+		} else {
+			cancel(nil)
+		}
 		wg.Wait()
 		a.dhcp.Wait()
 	}

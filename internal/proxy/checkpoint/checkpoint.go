@@ -102,10 +102,6 @@ func (f *Writer) Resumed() bool { return f.resumed }
 // replacement.
 func (f *Writer) Frozen() bool { return f.identity.Frozen != "" }
 
-// FreezeSaved reports whether the current value of HubIdentity.Frozen, which says whether the proxy
-// is recovering from a hub restore or replacement, has been written to disk.
-func (f *Writer) FreezeSaved() bool { return f.identityState != freezeChanged }
-
 // SetIdentity sets the hub identity that later writes record.
 func (f *Writer) SetIdentity(m watch.HubIdentity) {
 	m.Versions = watch.Versions{}

@@ -134,7 +134,7 @@ func New(o Options, instanceID string, inbox *watch.Inbox, self *watch.Self, fil
 func (r *Reporter) Submit(p Update) { r.updates.put(p) }
 
 // Run reports the proxy's status to the hub until ctx is done, and then saves pending configuration
-// changes to disk. It may be called again afterwards.
+// changes to disk.
 func (r *Reporter) Run(ctx context.Context) {
 	defer r.writers.Wait()
 	for ctx.Err() == nil {
@@ -159,8 +159,7 @@ func (r *Reporter) Step(ctx context.Context) bool {
 	return true
 }
 
-// Flush writes all submitted configuration changes to the checkpoint file and closes the file. Call
-// Persisted afterwards to learn whether the write succeeded.
+// Flush writes all submitted configuration changes to the checkpoint file and closes the file.
 func (r *Reporter) Flush() {
 	if p := r.updates.take(); p != nil {
 		r.take(p, time.Now())
@@ -169,13 +168,6 @@ func (r *Reporter) Flush() {
 	if r.file != nil {
 		r.file.Close()
 	}
-}
-
-// Persisted reports whether the checkpoint file contains all the configuration that the proxy has
-// applied. Call it after Flush.
-func (r *Reporter) Persisted() bool {
-	s := r.state
-	return s == nil || !s.FromHub && s.Fence == nil || len(r.unsaved) == 0 && !r.removal && r.file.FreezeSaved()
 }
 
 // step saves pending configuration changes to disk and reports the proxy's status to the hub. It

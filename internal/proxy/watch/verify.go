@@ -273,12 +273,11 @@ func (in *Inbox) startGeneration(change *HubChange, a HubState) {
 }
 
 // RestoreIdentity sets the expected hub identity to m, which was saved on disk. Call it before the
-// first watch event. hotRestart is true if this process is taking over from a proxy process that is
-// still serving traffic.
-func (in *Inbox) RestoreIdentity(m HubIdentity, hotRestart bool) {
+// first watch event.
+func (in *Inbox) RestoreIdentity(m HubIdentity) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.identity, in.fromCheckpoint = m, !hotRestart
+	in.identity, in.fromCheckpoint = m, true
 	in.identity.Frozen, in.identity.Stale = "", false
 	if m.Frozen != "" {
 		in.frozen = &HubChange{m.Frozen, "the hub was restored or replaced before this process started", m.Stale}

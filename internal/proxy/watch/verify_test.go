@@ -155,7 +155,7 @@ func TestMatchesDetectsHubChanges(t *testing.T) {
 
 func TestFrozenCheckpointUnfreezesOnOriginalHub(t *testing.T) {
 	in := NewInbox(func(Resource, string) {})
-	in.RestoreIdentity(HubIdentity{HubUID: "one", ProxyUID: "p", Sequence: 5, Frozen: v1alpha1.ReasonHubReplaced, Stale: true}, false)
+	in.RestoreIdentity(HubIdentity{HubUID: "one", ProxyUID: "p", Sequence: 5, Frozen: v1alpha1.ReasonHubReplaced, Stale: true})
 	if m := in.Identity(); m.Frozen != v1alpha1.ReasonHubReplaced || !m.Stale {
 		t.Fatalf("identity = %+v, want frozen and stale", m)
 	}
@@ -184,7 +184,7 @@ func TestRestoreIsRemembered(t *testing.T) {
 	connectTo(HubState{"one", self("p", 3)})
 	in.RecordWrite(1, "one", "p", 6)
 	next := NewInbox(func(Resource, string) {})
-	next.RestoreIdentity(in.Identity(), false)
+	next.RestoreIdentity(in.Identity())
 	next.RecordWrite(0, "one", "p", 7)
 	in = next
 	connectTo(HubState{"two", nil})

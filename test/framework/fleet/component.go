@@ -181,24 +181,6 @@ func (p *Component) Replace(ctx context.Context, binary string) error {
 	return nil
 }
 
-// startReplacement starts a new process from binary without stopping the old one. It returns the
-// old process, which is no longer supervised.
-func (p *Component) startReplacement(binary string) (before *testkit.Process, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	before = p.Process
-	c := before.Command()
-	c.Path = binary
-	next, err := testkit.StartProcess(c)
-	if err != nil {
-		return nil, err
-	}
-	p.stopWatcher()
-	p.Process = next
-	p.startWatcher()
-	return before, nil
-}
-
 // kill stops supervising the process and kills it.
 func (p *Component) kill() error {
 	p.mu.Lock()

@@ -107,31 +107,6 @@ type Proxy struct {
 	relay       *Relay       // connects the proxy to the hub
 	host        testkit.Host // the proxy's network namespace, or nil for the host network
 	dial        traffic.Dial // dials from the clients' network namespace; nil for the host network
-	// ownsSockets is true if the proxy forwards in user space, so that stopping its process would
-	// close client connections.
-	ownsSockets bool
-	// oldProcesses were replaced by HotRestart. Each runs until its last connection closes.
-	oldProcesses []*testkit.Process
-}
-
-// HotRestart starts a new proxy process from binary. The old process passes its listeners to the
-// new one and exits when its last connection closes.
-func (p *Proxy) HotRestart(binary string) error {
-	before, err := p.startReplacement(binary)
-	if err == nil {
-		p.oldProcesses = append(p.oldProcesses, before)
-	}
-	return err
-}
-
-// Restart restarts the proxy without disrupting clients, using a hot restart if the data plane
-// needs one. It returns once the new process has started, possibly before that process serves
-// traffic.
-func (p *Proxy) Restart(ctx context.Context) error {
-	if p.ownsSockets {
-		return p.HotRestart(p.Process.Command().Path)
-	}
-	return p.Component.Restart(ctx)
 }
 
 // Partition silently blocks all traffic between the proxy and the hub until Reconnect is called.
@@ -361,9 +336,6 @@ func (f *Fleet) Stop() error {
 	programs, relays := []*Component{f.Manager}, []*Relay{}
 	for _, p := range f.Proxies {
 		programs, relays = append(programs, p.Component), append(relays, p.relay)
-		for _, old := range p.oldProcesses {
-			errs = append(errs, old.Kill())
-		}
 	}
 	for _, t := range f.Tenants {
 		if t != nil {

@@ -150,7 +150,7 @@ func (f *Fleet) startProxy(ctx context.Context, number int, bindAddress func(net
 	}
 	f.Proxies = append(f.Proxies, &Proxy{
 		Component: p, Metrics: netip.AddrPortFrom(f.subnetAddress(proxyHost+number), metricsPort),
-		hostAddress: hostAddress, bindAddress: bindAddress, relay: relay, host: c.Host, dial: dial, ownsSockets: cmp.Or(f.options.Dataplane, builtin) == builtin,
+		hostAddress: hostAddress, bindAddress: bindAddress, relay: relay, host: c.Host, dial: dial,
 	})
 	return nil
 }

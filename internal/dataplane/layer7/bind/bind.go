@@ -15,7 +15,8 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// Listen listens with SO_REUSEPORT, so that a second process of the same user can take over.
+// Listen listens with SO_REUSEPORT, so that it can share the port with sockets of the same user that
+// are still closing.
 func Listen(ctx context.Context, addr netip.AddrPort) (net.Listener, error) {
 	config := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
 		var err error

@@ -125,7 +125,7 @@ func listen(path string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	// When this process stops, the path may already belong to its successor.
+	// When this process stops, the path may already belong to the next one.
 	socket.SetUnlinkOnClose(false)
 	if err := os.Chmod(path, 0o660); err != nil {
 		socket.Close()

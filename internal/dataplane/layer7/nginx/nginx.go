@@ -90,7 +90,7 @@ func New(o Options) (*Server, error) {
 	}, nil
 }
 
-// claimDirectory creates and locks a directory, so that two proxy processes can overlap. It deletes
+// claimDirectory creates and locks a directory, so that several proxies can share parent. It deletes
 // those of crashed processes, which contain keys.
 func claimDirectory(parent string) (*os.File, error) {
 	if err := os.MkdirAll(parent, 0o700); err != nil {

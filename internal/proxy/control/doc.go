@@ -1,0 +1,3 @@
+// Package control coordinates the processes that use a proxy's state directory. A lock lets only one
+// of them act as the proxy, and a Unix socket carries decommission requests to that process.
+package control
