@@ -25,6 +25,8 @@ manager:
 proxy:
   # Disable this if all proxies run on other hosts.
   enabled: true
+  # The layer 4 data plane: nftables, or builtin. Restarting a builtin proxy closes its connections.
+  dataplane: nftables
   # By default, every node runs a proxy. In a large cluster, select a few nodes.
   nodeSelector: {}
   resources: {}
