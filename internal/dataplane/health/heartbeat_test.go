@@ -68,9 +68,7 @@ func TestHeartbeatsRemoveOnlySilentHosts(t *testing.T) {
 }
 
 func TestHandshakeIsPendingOnlyWithoutResponse(t *testing.T) {
-	var config net.ListenConfig
-	config.SetMultipathTCP(false)                                // Multipath sockets do not support filters.
-	ln, err := config.Listen(t.Context(), "tcp4", "127.0.0.1:0") // It never accepts.
+	ln, err := net.Listen("tcp4", "127.0.0.1:0") // It never accepts.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,18 +83,37 @@ func TestHandshakeIsPendingOnlyWithoutResponse(t *testing.T) {
 		return nil
 	})
 
-	f, err := ln.(*net.TCPListener).File()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
-	if err := unix.SetsockoptSockFprog(int(f.Fd()), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll); err != nil {
-		t.Fatal(err)
-	}
+	fillAcceptQueue(t, ln.(*net.TCPListener))
 	dropped := startHandshake(to)
 	defer dropped.close()
 	if !dropped.pending() {
 		t.Error("the handshake is not pending although its SYN was dropped")
+	}
+}
+
+// fillAcceptQueue makes the kernel drop further SYNs for ln. Unlike a socket filter, that needs no
+// privileges.
+func fillAcceptQueue(t *testing.T, ln *net.TCPListener) {
+	t.Helper()
+	f, err := ln.File()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	fd := int(f.Fd())
+
+	conn, err := net.Dial("tcp4", ln.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	poll.True(t, time.Minute, "the connection is queued", func() bool {
+		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+		return err == nil && info.Unacked > 0 // For a listener, this is the length of the queue.
+	})
+
+	// A queue is full if it is longer than the backlog.
+	if err := unix.Listen(fd, 0); err != nil {
+		t.Fatal(err)
 	}
 }
