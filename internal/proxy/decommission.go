@@ -67,10 +67,10 @@ func (p *Proxy) handleRequests(ctx context.Context, l *loop) *decommissionReques
 
 // listen opens the control socket. It returns nil if there is no usable state directory.
 func (p *Proxy) listen() *control.Listener {
-	if p.o.StateDir == "" {
+	if p.o.StateDir == "" || p.o.env.Listen == nil {
 		return nil
 	}
-	listener, err := control.Listen(p.o.StateDir, p.o.Name)
+	listener, err := p.o.env.Listen(p.o.StateDir, p.o.Name)
 	if err != nil {
 		p.o.Logger.Error("failed to listen on the control socket; to decommission the proxy, stop this process first", "err", err)
 	}

@@ -254,6 +254,8 @@ type fixture struct {
 	stop          func()
 	version       int
 	hostAddresses []netip.Addr
+	// configure, if not nil, edits the options of each process.
+	configure func(*Options)
 }
 
 type fakeSource struct{}
@@ -287,7 +289,11 @@ func (w *fixture) start(stateDir string) {
 		Dataplane: w.dp, Checker: w.checker, Probe: w.probe, Names: w.names, StateDir: stateDir, ShutdownTimeout: time.Second,
 		Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
 	}
+	if w.configure != nil {
+		w.configure(&o)
+	}
 	w.proxy = New(o)
+	w.proxy.o.env.Listen = nil // A real socket would stop the clock of the synctest bubble.
 	w.hub.self = w.proxy.self
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)

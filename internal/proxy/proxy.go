@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
+	"fairlead.dev/fairlead/internal/proxy/control"
 	"fairlead.dev/fairlead/internal/proxy/recovery"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
@@ -125,6 +126,8 @@ type Environment struct {
 	Jitter func(d time.Duration, low, high float64) time.Duration
 	// Go runs a ProxyReport write, normally in a new goroutine.
 	Go func(func())
+	// Listen opens the control socket. If it is nil, the proxy accepts no decommission requests.
+	Listen func(dir, proxy string) (*control.Listener, error)
 }
 
 // Proxy is one proxy process.
@@ -139,7 +142,13 @@ type Proxy struct {
 
 // New returns a Proxy with a random instance ID.
 func New(o Options) *Proxy {
-	return newProxy(o, Environment{InstanceID: newInstanceID(), Disk: checkpoint.OS{}, Jitter: backoff.Jitter, Go: func(f func()) { go f() }})
+	return newProxy(o, Environment{
+		InstanceID: newInstanceID(),
+		Disk:       checkpoint.OS{},
+		Jitter:     backoff.Jitter,
+		Go:         func(f func()) { go f() },
+		Listen:     control.Listen,
+	})
 }
 
 func newProxy(o Options, env Environment) *Proxy {
