@@ -18,7 +18,6 @@ import (
 	"fairlead.dev/fairlead/test/framework/lan"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 func TestLayer2(t *testing.T) {

@@ -6,16 +6,11 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
-	"fairlead.dev/fairlead/test/framework/traffic"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // Bounds and parameters of the -scale benchmark.
