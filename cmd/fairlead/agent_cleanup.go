@@ -6,13 +6,14 @@ import (
 	"log/slog"
 
 	"fairlead.dev/fairlead/internal/app"
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/cleanup"
+	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
 )
 
 func newAgentCleanupCommand(log *app.LogOptions) *cobra.Command {
-	o, cleanup, management := app.AgentOptions{}, cli.CleanupOptions{Agent: true}, false
+	o, options, management := app.AgentOptions{}, cleanup.Options{Agent: true}, false
 	c := &cobra.Command{
 		Use:   "cleanup",
 		Short: "Remove the agent's finalizers and status from all Services and Ingresses",
@@ -31,7 +32,7 @@ skipped unless you use --include-paused. If any Machine is skipped, no finalizer
 		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
 			if management {
-				if err := cleanupMachines(ctx, o, cleanup); err != nil {
+				if err := cleanupMachines(ctx, o, options); err != nil {
 					return err
 				}
 			}
@@ -44,13 +45,13 @@ skipped unless you use --include-paused. If any Machine is skipped, no finalizer
 	f.StringVar(&o.Filter.ClassPrefix, "class-prefix", app.DefaultClassPrefix, "spec.loadBalancerClass prefix (before the slash) of the Services that the agent handles")
 	f.BoolVar(&o.Filter.Unclassed, "default-controller", false, "also clean up terminating Services that have neither spec.loadBalancerClass nor the fairlead.dev/loadbalancer annotation; use only if no other controller handles Services without a class")
 	f.BoolVar(&management, "management", false, "also clean up Machines and their LoadBalancers; use if the agent ran with --management")
-	f.BoolVar(&cleanup.Force, "force", false, "with --management, clean up even if an agent or manager appears to be running")
-	f.BoolVar(&cleanup.IncludePaused, "include-paused", false, "with --management, also clean up Machines if they or their Cluster are paused or in a clusterctl move")
+	f.BoolVar(&options.Force, "force", false, "with --management, clean up even if an agent or manager appears to be running")
+	f.BoolVar(&options.IncludePaused, "include-paused", false, "with --management, also clean up Machines if they or their Cluster are paused or in a clusterctl move")
 	return c
 }
 
 // cleanupMachines removes the agent's metadata from Machines and their LoadBalancers.
-func cleanupMachines(ctx context.Context, o app.AgentOptions, cleanup cli.CleanupOptions) error {
+func cleanupMachines(ctx context.Context, o app.AgentOptions, options cleanup.Options) error {
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "cli")
 	if err != nil {
 		return err
@@ -59,17 +60,17 @@ func cleanupMachines(ctx context.Context, o app.AgentOptions, cleanup cli.Cleanu
 	if err != nil {
 		return err
 	}
-	hub, err := cli.NewHub(cfg, scheme)
+	hub, err := inspect.NewHub(cfg, scheme)
 	if err != nil {
 		return err
 	}
-	l, err := hub.Cleanup(ctx, cleanup, func(m cli.CleanupLine) {
+	l, err := cleanup.Run(ctx, hub, options, func(m cleanup.Line) {
 		o.Logger.Info("processed Machine", "machine", m.Namespace+"/"+m.Name, "state", m.State, "removedKeys", m.RemovedKeys, "message", m.Message)
 	})
 	if err != nil {
 		return err
 	}
-	if l.State != cli.CleanupDone {
+	if l.State != cleanup.Done {
 		return fmt.Errorf("some Machines were not cleaned up: %s. %s", l.Message, l.Fix)
 	}
 	o.Logger.Info(l.Message)

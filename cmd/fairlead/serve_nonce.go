@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/check"
 	"github.com/spf13/cobra"
 )
 
@@ -16,7 +16,7 @@ func newServeNonceCommand() *cobra.Command {
 		Use: "serve-nonce NONCE", Short: `Run the workload of "check --connectivity"`, Hidden: true, Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			server := &http.Server{
-				Addr: fmt.Sprintf(":%d", cli.ConnectivityPort), ReadHeaderTimeout: 10 * time.Second,
+				Addr: fmt.Sprintf(":%d", check.ConnectivityPort), ReadHeaderTimeout: 10 * time.Second,
 				Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, args[0]) }),
 			}
 			context.AfterFunc(cmd.Context(), func() { _ = server.Close() })

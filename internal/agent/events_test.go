@@ -5,7 +5,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/explain"
+	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 )
 
@@ -19,15 +20,15 @@ func TestExplainShowsServiceEvents(t *testing.T) {
 	w.waitForReason("web", clusterv1.ReasonProgrammed)
 	scheme, err := kubeclient.Scheme()
 	w.must(err)
-	tenant, err := cli.NewTenant(w.tenant.RESTConfig(), scheme)
+	tenant, err := inspect.NewTenant(w.tenant.RESTConfig(), scheme)
 	w.must(err)
-	hub, err := cli.NewHub(w.agentHub, scheme)
+	hub, err := inspect.NewHub(w.agentHub, scheme)
 	w.must(err)
 	o, err := hub.ReadNamespace(t.Context(), w.hubNamespace)
 	w.must(err)
 	w.must(tenant.ReadService(t.Context(), service.Key(s), o))
-	w.must(hub.ReadEvents(t.Context(), cli.LoadBalancerOf(w.hubNamespace, service.Key(s)), o))
-	e := cli.ExplainService(o, w.hubNamespace, service.Key(s))
+	w.must(hub.ReadEvents(t.Context(), inspect.LoadBalancerOf(w.hubNamespace, service.Key(s)), o))
+	e := explain.Service(o, w.hubNamespace, service.Key(s))
 	if len(e.Events) != 1 || e.Events[0].Reason != clusterv1.ReasonProgrammed || e.Events[0].Name != service.Key(s).String() || e.Events[0].LastSeen.IsZero() {
 		t.Errorf("%+v", e.Events)
 	}

@@ -17,7 +17,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/drain"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
@@ -87,9 +87,9 @@ func testDrainNode(t *testing.T, s *testEnv) {
 		return marked
 	}
 	out, code := s.run(t, s.tenantArgs("drain", "node", node, "--dry-run", "-o", "json")...)
-	d := decodeOutput[cli.Drain](t, out)
-	i := slices.IndexFunc(d.LoadBalancers, func(l cli.DrainLine) bool { return l.Origin == "default/web" })
-	if code != 0 || d.State != cli.DrainPlanned || i < 0 {
+	d := decodeOutput[drain.Result](t, out)
+	i := slices.IndexFunc(d.LoadBalancers, func(l drain.LoadBalancerLine) bool { return l.Origin == "default/web" })
+	if code != 0 || d.State != drain.Planned || i < 0 {
 		t.Fatalf("%d\n%s", code, out)
 	}
 	if l := d.LoadBalancers[i]; l.Before != 3 || l.After != 2 || l.ShiftedPercent != 33 || l.DrainTimeout != "5m0s" {

@@ -17,7 +17,9 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/check"
+	"fairlead.dev/fairlead/internal/cli/explain"
+	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
@@ -160,7 +162,7 @@ func decodeOutput[T any](t *testing.T, out string) T {
 func testCheckHealthy(t *testing.T, s *testEnv) {
 	s.eventually(t, s.tenantArgs("check"), 0, "Checks passed with 1 warning", "resource versions are ordered integers", "Proxy edge-1: live", "Tenant "+s.other.Name()+": agent connected", "the Tenant is bound to this cluster", "no failed health checks (2 live proxies, 3 targets)")
 	out, _ := s.run(t, s.tenantArgs("check", "-o", "json")...)
-	r := decodeOutput[cli.Report](t, out)
+	r := decodeOutput[check.Report](t, out)
 	lease := &coordinationv1.Lease{}
 	if err := s.Hub.API.Get(t.Context(), types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-manager"}, lease); err != nil || lease.Annotations[v1alpha1.AnnotationVersion] == "" {
 		t.Errorf("the manager's Lease has no version annotation: %v, %v", lease.Annotations, err)
@@ -169,7 +171,7 @@ func testCheckHealthy(t *testing.T, s *testEnv) {
 	for _, c := range r.Checks {
 		areas[c.Area]++
 		// The test API servers run without API Priority and Fairness, so that warning is expected.
-		if c.State != cli.OK && !(c.State == cli.Warning && strings.HasPrefix(c.Object, "PriorityLevelConfiguration")) {
+		if c.State != output.OK && !(c.State == output.Warning && strings.HasPrefix(c.Object, "PriorityLevelConfiguration")) {
 			t.Errorf("%+v", c)
 		}
 	}
@@ -211,7 +213,7 @@ func testExplainHealthy(t *testing.T, s *testEnv) {
 			out, code := s.run(t, append(query.args, "-o", form)...)
 			b, err := yaml.YAMLToJSON([]byte(out))
 			kubetest.Must(t, err)
-			if e := decodeOutput[cli.Explanation](t, string(b)); e.Kind != query.kind || !e.Served || len(e.Stages) == 0 || code != 0 {
+			if e := decodeOutput[explain.Explanation](t, string(b)); e.Kind != query.kind || !e.Served || len(e.Stages) == 0 || code != 0 {
 				t.Errorf("%v: %d %+v", query.args, code, e)
 			}
 		}
@@ -320,7 +322,7 @@ func testCheckPermissions(t *testing.T, s *testEnv) {
 // testTrafficFailures checks how a Service that cannot carry traffic is reported. It uses the
 // second tenant's Service, which starts without Pods.
 func testTrafficFailures(t *testing.T, s *testEnv) {
-	explain := s.hubArgs("explain", "service", privateService, "--tenant", s.other.Name(), "--tenant-kubeconfig", s.other.Kubeconfig())
+	explainArgs := s.hubArgs("explain", "service", privateService, "--tenant", s.other.Name(), "--tenant-kubeconfig", s.other.Kubeconfig())
 	expect := func(status metav1.ConditionStatus, reason, hubReason, fix string) {
 		t.Helper()
 		poll.Eventually(t, waitTimeout, "reason "+reason, func(ctx context.Context) error {
@@ -335,7 +337,7 @@ func testTrafficFailures(t *testing.T, s *testEnv) {
 		})
 		if status == metav1.ConditionFalse {
 			s.eventually(t, s.hubArgs("status"), 1, hubReason, fix)
-			s.eventually(t, explain, 1, reason, hubReason, "→ "+fix)
+			s.eventually(t, explainArgs, 1, reason, hubReason, "→ "+fix)
 		}
 	}
 	exclude := func(value string) {

@@ -1,22 +1,27 @@
-package cli
+package cli_test
 
 import (
 	"strings"
 	"testing"
 	"time"
+
+	"fairlead.dev/fairlead/internal/cli/check"
+	"fairlead.dev/fairlead/internal/cli/explain"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/cli/status"
 )
 
 func TestOutputEscapesControlCharacters(t *testing.T) {
 	const odd = "node-1\x1b[2J\x1b]0;title\a\u202eexe\r\n\u0085\u200b\x00 узел ☃"
 	reports := map[string]func(*strings.Builder) error{
 		"explain": func(b *strings.Builder) error {
-			return (&Explanation{Subject: odd, Stages: []Stage{{Name: odd, State: Broken, Reason: "R", Message: odd, Fix: odd, Evidence: []Evidence{{State: Broken, Text: odd}}}}}).WriteText(b)
+			return (&explain.Explanation{Subject: odd, Stages: []output.Stage{{Name: odd, State: output.Broken, Reason: "R", Message: odd, Fix: odd, Evidence: []output.Evidence{{State: output.Broken, Text: odd}}}}}).WriteText(b)
 		},
 		"check": func(b *strings.Builder) error {
-			return (&Report{Checks: []Check{{Area: "agents", Object: odd, State: Warning, Message: odd, Fix: odd}}}).WriteText(b)
+			return (&check.Report{Checks: []check.Result{{Area: "agents", Object: odd, State: output.Warning, Message: odd, Fix: odd}}}).WriteText(b)
 		},
 		"status": func(b *strings.Builder) error {
-			return (&Overview{Problems: []Problem{{Object: odd, Reason: odd, Message: odd}}}).WriteText(b, time.Now(), Wide)
+			return (&status.Overview{Problems: []status.Problem{{Object: odd, Reason: odd, Message: odd}}}).WriteText(b, time.Now(), status.Wide)
 		},
 	}
 	for name, write := range reports {

@@ -5,7 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/explain"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/status"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"golang.org/x/sync/errgroup"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -40,7 +42,7 @@ func testCLI(t *testing.T, h *hub) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hub, err := cli.NewHub(h.config, scheme)
+	hub, err := inspect.NewHub(h.config, scheme)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,13 +63,13 @@ func testCLI(t *testing.T, h *hub) {
 		t.Errorf("read %d LoadBalancers, %d classes, %d pools, %d addresses, %d tenants, %d proxies, %d reports; hidden %v",
 			len(o.LoadBalancers), len(o.Classes), len(o.Pools), len(o.Addresses), len(o.Tenants), len(o.Proxies), len(o.Reports), o.Forbidden)
 	}
-	if v := cli.Summarize(o); v.Healthy || v.Totals.Total < 2 {
+	if v := status.Summarize(o); v.Healthy || v.Totals.Total < 2 {
 		t.Errorf("hub without a manager: got totals %+v, want unhealthy and at least 2 LoadBalancers", v.Totals)
 	}
 	if o, err = hub.ReadNamespace(t.Context(), namespace); err != nil {
 		t.Fatal(err)
 	}
-	if e := cli.ExplainLoadBalancer(o, types.NamespacedName{Namespace: namespace, Name: "full-class"}, nil); e.FirstFailure() == nil || e.FirstFailure().Reason != "ClassNotFound" {
+	if e := explain.LoadBalancer(o, types.NamespacedName{Namespace: namespace, Name: "full-class"}, nil); e.FirstFailure() == nil || e.FirstFailure().Reason != "ClassNotFound" {
 		t.Errorf("%+v", e)
 	}
 
@@ -79,7 +81,7 @@ func testCLI(t *testing.T, h *hub) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if hub, err = cli.NewHub(unprivileged, scheme); err != nil {
+	if hub, err = inspect.NewHub(unprivileged, scheme); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := hub.ReadAll(t.Context()); err == nil || !strings.Contains(err.Error(), "no permission to list LoadBalancers") {

@@ -8,20 +8,22 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/agent/source/machine"
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/cleanup"
+	"fairlead.dev/fairlead/internal/cli/explain"
+	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/lifecycle"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // cliClient returns the client that CLI commands use for this API server.
-func (h *hub) cliClient() *cli.Hub {
+func (h *hub) cliClient() *inspect.Hub {
 	h.t.Helper()
 	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	out, err := cli.NewHub(h.RESTConfig(), scheme)
+	out, err := inspect.NewHub(h.RESTConfig(), scheme)
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -40,14 +42,14 @@ func (m *managementFixture) runExplain(withHub bool) (served bool, stages, text 
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	var hub *cli.RemoteHub
+	var hub *explain.RemoteHub
 	if withHub {
-		hub = &cli.RemoteHub{Namespace: m.remote.name}
+		hub = &explain.RemoteHub{Namespace: m.remote.name}
 		if hub.Objects, err = m.remote.cliClient().ReadNamespace(testCtx, m.remote.name); err != nil {
 			m.t.Fatal(err)
 		}
 	}
-	e, out := cli.ExplainLoadBalancer(objects, key, hub), &strings.Builder{}
+	e, out := explain.LoadBalancer(objects, key, hub), &strings.Builder{}
 	if err := e.WriteText(out); err != nil {
 		m.t.Fatal(err)
 	}
@@ -78,31 +80,31 @@ func (m *managementFixture) testAgentCleanup(stop func()) {
 	m.t.Helper()
 	testCtx, here := m.t.Context(), m.cliClient()
 	a3 := m.newMachine("a3", "prod")
-	cleanup := func(o cli.CleanupOptions) (cli.Cleanup, []cli.CleanupLine) {
+	runCleanup := func(o cleanup.Options) (cleanup.Result, []cleanup.Line) {
 		m.t.Helper()
 		o.Agent = true
-		var lines []cli.CleanupLine
-		out, err := here.Cleanup(testCtx, o, func(l cli.CleanupLine) { lines = append(lines, l) })
+		var lines []cleanup.Line
+		out, err := cleanup.Run(testCtx, here, o, func(l cleanup.Line) { lines = append(lines, l) })
 		if err != nil {
 			m.t.Fatal(err)
 		}
 		return out, lines
 	}
-	if out, lines := cleanup(cli.CleanupOptions{}); out.State != cli.CleanupRejected || !strings.HasPrefix(out.Message, "agent ") || len(lines) > 0 {
+	if out, lines := runCleanup(cleanup.Options{}); out.State != cleanup.Rejected || !strings.HasPrefix(out.Message, "agent ") || len(lines) > 0 {
 		m.t.Errorf("cleanup with a running agent = %+v, %+v; want it rejected", out, lines)
 	}
 	stop()
 	wantKeys := []string{lifecycle.StatusAnnotation, lifecycle.NameAnnotation}
-	out, lines := cleanup(cli.CleanupOptions{DryRun: true})
-	if out.State != cli.CleanupPlanned || len(lines) != 1 || lines[0].Name != "a3" || slices.ContainsFunc(wantKeys, func(k string) bool { return !slices.Contains(lines[0].RemovedKeys, k) }) {
+	out, lines := runCleanup(cleanup.Options{DryRun: true})
+	if out.State != cleanup.Planned || len(lines) != 1 || lines[0].Name != "a3" || slices.ContainsFunc(wantKeys, func(k string) bool { return !slices.Contains(lines[0].RemovedKeys, k) }) {
 		m.t.Errorf("unexpected dry run result: %+v, %+v", out, lines)
 	}
 	if has, err := m.hasHook(testCtx, a3); err != nil || !has {
 		m.t.Errorf("dry run removed the hook: %v, %v", a3.GetAnnotations(), err)
 	}
-	out, lines = cleanup(cli.CleanupOptions{})
+	out, lines = runCleanup(cleanup.Options{})
 	const done = "cleaned up 1 Machine; removed finalizers from 1 LoadBalancer"
-	if out.State != cli.CleanupDone || out.Message != done || len(lines) != 1 || lines[0].State != cli.CleanupDone {
+	if out.State != cleanup.Done || out.Message != done || len(lines) != 1 || lines[0].State != cleanup.Done {
 		m.t.Errorf("%+v, %+v", out, lines)
 	}
 	if has, err := m.hasHook(testCtx, a3); err != nil || has || a3.GetAnnotations()[lifecycle.StatusAnnotation] != "" || a3.GetLabels()[lifecycle.NameAnnotation] != "" {

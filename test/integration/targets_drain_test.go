@@ -5,7 +5,8 @@ import (
 	"errors"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/drain"
+	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -21,18 +22,18 @@ func testDrainCommand(f *targetFixture) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	hub, err := cli.NewHub(f.RESTConfig(), scheme)
+	hub, err := inspect.NewHub(f.RESTConfig(), scheme)
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	targets := cli.Targets{Namespace: f.name, Group: "api-targets-0", Target: "a1"}
-	plan := func() cli.Drain {
+	targets := drain.Targets{Namespace: f.name, Group: "api-targets-0", Target: "a1"}
+	plan := func() drain.Result {
 		f.t.Helper()
 		o, err := hub.ReadNamespace(f.t.Context(), targets.Namespace)
-		if err := errors.Join(err, hub.ReadMachines(f.t.Context(), o, targets)); err != nil {
+		if err := errors.Join(err, drain.ReadMachines(f.t.Context(), hub, o, targets)); err != nil {
 			f.t.Fatal(err)
 		}
-		d, err := cli.PlanDrain(o, targets)
+		d, err := drain.Plan(o, targets)
 		if err != nil {
 			f.t.Fatal(err)
 		}
@@ -43,7 +44,7 @@ func testDrainCommand(f *targetFixture) {
 		f.t.Errorf("unexpected drain plan: %+v", d)
 	}
 	f.proxy.targetConns = map[string]int64{"a1": 2}
-	if _, err := hub.DrainTargets(f.t.Context(), targets, false); err != nil {
+	if _, err := drain.Apply(f.t.Context(), hub, targets, false); err != nil {
 		f.t.Fatal(err)
 	}
 	f.waitForStates("a1=disabling", "a2=active")
@@ -53,7 +54,7 @@ func testDrainCommand(f *targetFixture) {
 		f.eventually("the drain to report "+until, func(ctx ctx) error {
 			once, stop := context.WithCancel(ctx)
 			defer stop()
-			if err := d.Wait(once, hub, targets, waitTimeout, func(*cli.Drain) { stop() }); err != nil {
+			if err := d.Wait(once, hub, targets, waitTimeout, func(*drain.Result) { stop() }); err != nil {
 				return err
 			}
 			if text := string(d.State) + " " + d.Message; !strings.Contains(text, until) {
@@ -67,7 +68,7 @@ func testDrainCommand(f *targetFixture) {
 	follow("Drained no proxy has open connections")
 	f.waitForStates("a1=disabled", "a2=active")
 	f.waitForGroupTargets("a1=Draining", "a2=Serving")
-	if still, err := hub.DrainTargets(f.t.Context(), targets, true); err != nil || still != "" {
+	if still, err := drain.Apply(f.t.Context(), hub, targets, true); err != nil || still != "" {
 		f.t.Errorf("%q, %v", still, err)
 	}
 	f.waitForStates("a1=active", "a2=active")

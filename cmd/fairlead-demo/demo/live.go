@@ -11,8 +11,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/cli"
 	"fairlead.dev/fairlead/internal/cli/dashboard"
+	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/traffic"
@@ -69,7 +69,7 @@ func startDashboard(ctx context.Context, out *screen, f *fleet.Fleet, running *s
 	}
 	config := f.Hub.RESTConfig()
 	config.QPS = -1 // The dashboard limits its own reads.
-	hub, err := cli.NewHub(config, scheme)
+	hub, err := inspect.NewHub(config, scheme)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/check"
+	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/version"
 	"github.com/spf13/cobra"
 )
@@ -17,7 +18,7 @@ const connectivityTimeout = 3 * time.Minute
 type checkFlags struct {
 	tenantFlags
 	management, connectivity bool
-	workload                 cli.ConnectivityOptions
+	workload                 check.ConnectivityOptions
 }
 
 func newCheckCommand() *cobra.Command {
@@ -82,7 +83,7 @@ Exit codes:
 	return withUsageExitCode(c)
 }
 
-func (o *checkFlags) checkConnectivity(cmd *cobra.Command, r *cli.Report) error {
+func (o *checkFlags) checkConnectivity(cmd *cobra.Command, r *check.Report) error {
 	target := o.tenantFlags
 	if o.tenantKubeconfig+o.tenantContext == "" {
 		target.tenantKubeconfig, target.tenantContext = o.kubeconfig, o.context
@@ -96,39 +97,39 @@ func (o *checkFlags) checkConnectivity(cmd *cobra.Command, r *cli.Report) error 
 		o.workload.Timeout = o.timeout
 	}
 	o.workload.Progress = func(s string) { fmt.Fprintln(cmd.ErrOrStderr(), s) }
-	return cluster.CheckConnectivity(cmd.Context(), o.workload, r)
+	return check.Connectivity(cmd.Context(), cluster, o.workload, r)
 }
 
-func (o *checkFlags) check(ctx context.Context, hub *cli.Hub) (cli.Report, error) {
+func (o *checkFlags) check(ctx context.Context, hub *inspect.Hub) (check.Report, error) {
 	cluster, err := o.cluster()
 	if err != nil {
-		return cli.Report{}, err
+		return check.Report{}, err
 	}
 	if !o.connectivity && o.workload.Class+o.workload.Image != "" {
-		return cli.Report{}, errors.New("--class and --image require --connectivity")
+		return check.Report{}, errors.New("--class and --image require --connectivity")
 	}
 	if o.connectivity && o.tenant == "" {
 		cluster = nil // The other checks of a tenant cluster need the name of its Tenant.
 	}
 	if o.management && cluster == nil {
-		return cli.Report{}, errors.New("--management requires --tenant and --tenant-kubeconfig")
+		return check.Report{}, errors.New("--management requires --tenant and --tenant-kubeconfig")
 	}
 	if (cluster == nil) != (o.tenant == "") {
-		return cli.Report{}, errors.New("--tenant and --tenant-kubeconfig must be used together")
+		return check.Report{}, errors.New("--tenant and --tenant-kubeconfig must be used together")
 	}
-	facts, err := hub.Check(ctx, version.String())
+	facts, err := check.CollectHub(ctx, hub, version.String())
 	if err != nil {
-		return cli.Report{}, err
+		return check.Report{}, err
 	}
 	if cluster != nil {
-		if facts.Cluster, err = cluster.Check(ctx, o.tenant); err != nil {
-			return cli.Report{}, err
+		if facts.Cluster, err = check.CollectTenant(ctx, cluster, o.tenant); err != nil {
+			return check.Report{}, err
 		}
 		if o.management {
-			if facts.Cluster.Management, err = cluster.CheckManagement(ctx, hub); err != nil {
-				return cli.Report{}, err
+			if facts.Cluster.Management, err = check.CollectManagement(ctx, cluster, hub); err != nil {
+				return check.Report{}, err
 			}
 		}
 	}
-	return cli.Diagnose(facts), nil
+	return check.Diagnose(facts), nil
 }

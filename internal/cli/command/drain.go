@@ -6,7 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/drain"
+	"fairlead.dev/fairlead/internal/cli/inspect"
 	"github.com/spf13/cobra"
 )
 
@@ -69,26 +70,26 @@ loadbalancer.cluster.x-k8s.io/disabled. This does not evict Pods; use "kubectl d
   fairlead drain node node-2 --tenant prod-eu --tenant-kubeconfig prod-eu.kubeconfig`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.run(cmd, func(ctx context.Context, hub *cli.Hub) (cli.Targets, func(context.Context) (string, error), error) {
+			return o.run(cmd, func(ctx context.Context, hub *inspect.Hub) (drain.Targets, func(context.Context) (string, error), error) {
 				namespace, err := o.namespace(ctx, hub)
 				if err != nil {
-					return cli.Targets{}, nil, err
+					return drain.Targets{}, nil, err
 				}
 				cluster, err := o.cluster()
 				if err != nil {
-					return cli.Targets{}, nil, err
+					return drain.Targets{}, nil, err
 				}
 				if cluster == nil && !o.dryRun {
-					return cli.Targets{}, nil, errors.New("--tenant-kubeconfig is required to drain a Node, except with --dry-run")
+					return drain.Targets{}, nil, errors.New("--tenant-kubeconfig is required to drain a Node, except with --dry-run")
 				}
-				t := cli.Targets{Namespace: namespace, Node: args[0]}
-				return t, func(ctx context.Context) (string, error) { return cluster.DrainNode(ctx, args[0], o.undo) }, nil
+				t := drain.Targets{Namespace: namespace, Node: args[0]}
+				return t, func(ctx context.Context) (string, error) { return drain.ApplyToNode(ctx, cluster, args[0], o.undo) }, nil
 			})
 		},
 	}
 	o.add(c, "name of the Tenant that owns the Node")
 	o.addDrain(c)
-	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.names(cmd, cli.NamesOfNodes) })
+	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.names(cmd, inspect.NamesOfNodes) })
 	return withUsageExitCode(c)
 }
 
@@ -113,12 +114,12 @@ The change depends on who manages the TargetGroup:
   fairlead drain target databases -n prod-eu --force`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.run(cmd, func(_ context.Context, hub *cli.Hub) (cli.Targets, func(context.Context) (string, error), error) {
-				t := cli.Targets{Namespace: o.hubNamespace, Group: args[0]}
+			return o.run(cmd, func(_ context.Context, hub *inspect.Hub) (drain.Targets, func(context.Context) (string, error), error) {
+				t := drain.Targets{Namespace: o.hubNamespace, Group: args[0]}
 				if len(args) > 1 {
 					t.Target = args[1]
 				}
-				return t, func(ctx context.Context) (string, error) { return hub.DrainTargets(ctx, t, o.undo) }, nil
+				return t, func(ctx context.Context) (string, error) { return drain.Apply(ctx, hub, t, o.undo) }, nil
 			})
 		},
 	}
@@ -128,9 +129,9 @@ The change depends on who manages the TargetGroup:
 	c.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		switch len(args) {
 		case 0:
-			return o.names(cmd, cli.NamesOfTargetGroups), cobra.ShellCompDirectiveNoFileComp
+			return o.names(cmd, inspect.NamesOfTargetGroups), cobra.ShellCompDirectiveNoFileComp
 		case 1:
-			return o.names(cmd, cli.NamesOfTargets+args[0]), cobra.ShellCompDirectiveNoFileComp
+			return o.names(cmd, inspect.NamesOfTargets+args[0]), cobra.ShellCompDirectiveNoFileComp
 		}
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
@@ -140,7 +141,7 @@ The change depends on who manages the TargetGroup:
 // run plans a drain, starts it and waits for it. prepare returns the targets and a function that
 // starts or undoes the drain. After an undo, that function returns the reason why a target stays
 // drained, if any.
-func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *cli.Hub) (cli.Targets, func(context.Context) (string, error), error)) error {
+func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *inspect.Hub) (drain.Targets, func(context.Context) (string, error), error)) error {
 	if o.undo && (o.dryRun || o.force) {
 		return ExitError{2, errors.New("--undo cannot be used with --dry-run or --force")}
 	}
@@ -158,10 +159,10 @@ func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *cli.
 	if err != nil {
 		return ExitError{2, err}
 	}
-	if err := hub.ReadMachines(ctx, objects, targets); err != nil {
+	if err := drain.ReadMachines(ctx, hub, objects, targets); err != nil {
 		return ExitError{2, err}
 	}
-	d, err := cli.PlanDrain(objects, targets)
+	d, err := drain.Plan(objects, targets)
 	if err != nil {
 		return ExitError{2, err}
 	}
@@ -171,35 +172,35 @@ func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *cli.
 		if err != nil {
 			return ExitError{2, err}
 		}
-		d.State, d.Message = cli.DrainUndone, "Drain canceled"
-		d.Targets, d.LoadBalancers = []cli.DrainTarget{}, []cli.DrainLine{} // The plan describes the state before the undo.
+		d.State, d.Message = drain.Undone, "Drain canceled"
+		d.Targets, d.LoadBalancers = []drain.TargetLine{}, []drain.LoadBalancerLine{} // The plan describes the state before the undo.
 		if blocker != "" {
 			d.Message += ", but " + blocker
 		}
 	case d.RejectIfUnsafe() && !o.force:
 		return exitStatus(false, o.print(cmd, d, d.WriteText))
 	case o.dryRun:
-		d.State, d.Message, d.Fix = cli.DrainPlanned, "", ""
+		d.State, d.Message, d.Fix = drain.Planned, "", ""
 	default:
 		if _, err := apply(ctx); err != nil {
 			return ExitError{2, err}
 		}
-		d.State, d.Message, d.Fix = cli.DrainDraining, "the drain was requested", ""
+		d.State, d.Message, d.Fix = drain.Draining, "the drain was requested", ""
 		if o.wait {
 			if err := o.waitForDrain(ctx, cmd, hub, targets, &d); err != nil {
 				return ExitError{2, err}
 			}
 		}
 	}
-	done := !o.wait || d.State != cli.DrainDraining && d.State != cli.DrainUnknown
+	done := !o.wait || d.State != drain.Draining && d.State != drain.Unknown
 	return exitStatus(done, o.print(cmd, d, d.WriteText))
 }
 
 // waitForDrain waits for the drain to finish. With text output, it prints a line whenever the
 // drain's progress changes.
-func (o *drainFlags) waitForDrain(ctx context.Context, cmd *cobra.Command, hub *cli.Hub, t cli.Targets, d *cli.Drain) error {
+func (o *drainFlags) waitForDrain(ctx context.Context, cmd *cobra.Command, hub *inspect.Hub, t drain.Targets, d *drain.Result) error {
 	start := time.Now()
-	return d.Wait(ctx, hub, t, drainPollInterval, func(d *cli.Drain) {
+	return d.Wait(ctx, hub, t, drainPollInterval, func(d *drain.Result) {
 		if o.output == "" {
 			fmt.Fprintf(cmd.OutOrStdout(), "%5s  … %s\n", time.Since(start).Round(time.Second), d.Message)
 		}

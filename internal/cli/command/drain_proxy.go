@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/backoff"
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/drain"
+	"fairlead.dev/fairlead/internal/cli/inspect"
 	"github.com/spf13/cobra"
 )
 
@@ -30,18 +31,18 @@ The exit code is 0 on success, 1 if the drain was rejected or timed out, and 2 f
 			if err != nil {
 				return ExitError{2, err}
 			}
-			return exitStatus(d.State != cli.DrainRejected && (d.State != cli.DrainDraining || !o.wait), o.print(cmd, d, d.WriteText))
+			return exitStatus(d.State != drain.Rejected && (d.State != drain.Draining || !o.wait), o.print(cmd, d, d.WriteText))
 		},
 	}
 	o.hubFlags.add(c, "json", "yaml")
 	o.addDrain(c)
 	c.Flags().Lookup("force").Usage = "drain even if no other proxy can take over"
 	c.Flags().Lookup("wait").Usage = "wait until the proxy has no open connections"
-	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.names(cmd, cli.NamesOfProxies) })
+	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.names(cmd, inspect.NamesOfProxies) })
 	return withUsageExitCode(c)
 }
 
-func (o *drainFlags) drainProxy(cmd *cobra.Command, name string) (*cli.ProxyDrain, error) {
+func (o *drainFlags) drainProxy(cmd *cobra.Command, name string) (*drain.ProxyResult, error) {
 	if o.undo && (o.dryRun || o.force) {
 		return nil, errors.New("--undo cannot be used with --dry-run or --force")
 	}
@@ -52,27 +53,27 @@ func (o *drainFlags) drainProxy(cmd *cobra.Command, name string) (*cli.ProxyDrai
 	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 	defer cancel()
 	if o.undo {
-		return &cli.ProxyDrain{Proxy: name, State: cli.DrainUndone}, hub.DrainProxy(ctx, name, false)
+		return &drain.ProxyResult{Proxy: name, State: drain.Undone}, drain.SetProxyDraining(ctx, hub, name, false)
 	}
-	plan := func(force bool) (*cli.ProxyDrain, error) {
+	plan := func(force bool) (*drain.ProxyResult, error) {
 		objects, err := hub.ReadProxies(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return cli.PlanProxyDrain(objects, name, force)
+		return drain.PlanProxy(objects, name, force)
 	}
 	d, err := plan(o.force)
 	switch {
-	case err != nil || d.State == cli.DrainRejected:
+	case err != nil || d.State == drain.Rejected:
 		return d, err
 	case o.dryRun:
-		d.State, d.Message = cli.DrainPlanned, ""
+		d.State, d.Message = drain.Planned, ""
 		return d, nil
 	}
-	if err := hub.DrainProxy(ctx, name, true); err != nil {
+	if err := drain.SetProxyDraining(ctx, hub, name, true); err != nil {
 		return nil, err
 	}
-	for start, shown := time.Now(), ""; o.wait && d.State == cli.DrainDraining && ctx.Err() == nil; {
+	for start, shown := time.Now(), ""; o.wait && d.State == drain.Draining && ctx.Err() == nil; {
 		if o.output == "" && d.Message != shown {
 			shown = d.Message
 			fmt.Fprintf(cmd.OutOrStdout(), "%5s  … %s\n", time.Since(start).Round(time.Second), shown)

@@ -5,7 +5,8 @@ import (
 	"errors"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/explain"
+	"fairlead.dev/fairlead/internal/cli/inspect"
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -45,16 +46,16 @@ With --tenant-kubeconfig, also inspect the Service and its events in the tenant 
   # Also inspect the tenant cluster, and print JSON
   fairlead explain service web --tenant prod-eu --tenant-kubeconfig prod-eu.kubeconfig -o json`,
 		Args: cobra.ExactArgs(1),
-		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *cli.Hub, name string) (cli.Explanation, error) {
+		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
 			key := types.NamespacedName{Namespace: namespace, Name: name}
-			objects, hubNamespace, err := o.read(ctx, hub, func(t *cli.Tenant, objects *cli.Objects) error { return t.ReadService(ctx, key, objects) })
+			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error { return t.ReadService(ctx, key, objects) })
 			if err != nil {
-				return cli.Explanation{}, err
+				return explain.Explanation{}, err
 			}
-			if err := hub.ReadEvents(ctx, cli.LoadBalancerOf(hubNamespace, key), objects); err != nil {
-				return cli.Explanation{}, err
+			if err := hub.ReadEvents(ctx, inspect.LoadBalancerOf(hubNamespace, key), objects); err != nil {
+				return explain.Explanation{}, err
 			}
-			e := cli.ExplainService(objects, hubNamespace, key)
+			e := explain.Service(objects, hubNamespace, key)
 			if connect {
 				e.Connect(context.WithoutCancel(ctx), objects, hubNamespace, key) // Connect has its own timeout.
 			}
@@ -66,7 +67,7 @@ With --tenant-kubeconfig, also inspect the Service and its events in the tenant 
 	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the Service in the tenant cluster")
 	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string {
 		var out []string
-		for _, key := range o.names(cmd, cli.NamesOfServices) {
+		for _, key := range o.names(cmd, inspect.NamesOfServices) {
 			if in, name, _ := strings.Cut(key, "/"); in == namespace {
 				out = append(out, name)
 			}
@@ -94,26 +95,26 @@ copied from the hub. Use --hub-kubeconfig to inspect the hub directly.
   # Diagnose a LoadBalancer in a separate management cluster
   fairlead explain loadbalancer my-cluster-api -n clusters --kubeconfig management.kubeconfig --hub-kubeconfig hub.kubeconfig`,
 		Args: cobra.ExactArgs(1),
-		RunE: runExplain(&o, func(ctx context.Context, hub *cli.Hub, name string) (cli.Explanation, error) {
+		RunE: runExplain(&o, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
 			key := types.NamespacedName{Namespace: namespace, Name: name}
 			objects, err := hub.ReadNamespace(ctx, namespace)
 			if err != nil {
-				return cli.Explanation{}, err
+				return explain.Explanation{}, err
 			}
 			if err := hub.ReadEvents(ctx, key, objects); err != nil {
-				return cli.Explanation{}, err
+				return explain.Explanation{}, err
 			}
 			remote, err := remoteFlags.read(ctx)
 			if err != nil {
-				return cli.Explanation{}, err
+				return explain.Explanation{}, err
 			}
-			return cli.ExplainLoadBalancer(objects, key, remote), nil
+			return explain.LoadBalancer(objects, key, remote), nil
 		}),
 	}
 	o.add(c, "json", "yaml")
 	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the LoadBalancer in the hub, or in the management cluster")
 	remoteFlags.add(c)
-	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.candidates(cmd, cli.NamesOfLoadBalancers, namespace) })
+	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.candidates(cmd, inspect.NamesOfLoadBalancers, namespace) })
 	return withUsageExitCode(c)
 }
 
@@ -128,16 +129,16 @@ use it. With --tenant-kubeconfig, also inspect the Node in the tenant cluster.
 		Example: `  fairlead explain node node-2 --tenant prod-eu
   fairlead explain node node-2 --tenant prod-eu --tenant-kubeconfig prod-eu.kubeconfig`,
 		Args: cobra.ExactArgs(1),
-		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *cli.Hub, name string) (cli.Explanation, error) {
-			objects, hubNamespace, err := o.read(ctx, hub, func(t *cli.Tenant, objects *cli.Objects) error { return t.ReadNode(ctx, name, objects) })
+		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
+			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error { return t.ReadNode(ctx, name, objects) })
 			if err != nil {
-				return cli.Explanation{}, err
+				return explain.Explanation{}, err
 			}
-			return cli.ExplainNode(objects, hubNamespace, name), nil
+			return explain.Node(objects, hubNamespace, name), nil
 		}),
 	}
 	o.add(c, "name of the Tenant that owns the Node")
-	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.names(cmd, cli.NamesOfNodes) })
+	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.names(cmd, inspect.NamesOfNodes) })
 	return withUsageExitCode(c)
 }
 
@@ -155,21 +156,21 @@ serve it. ADDRESS is an IP address or the name of an Address object. With tenant
 		Example: `  fairlead explain address 192.0.2.7
   fairlead explain address fd00::7 --hub-namespace prod-eu`,
 		Args: cobra.ExactArgs(1),
-		RunE: runExplain(&o, func(ctx context.Context, hub *cli.Hub, arg string) (cli.Explanation, error) {
-			a, err := cli.ParseAddress(arg)
+		RunE: runExplain(&o, func(ctx context.Context, hub *inspect.Hub, arg string) (explain.Explanation, error) {
+			a, err := explain.ParseAddress(arg)
 			if err != nil {
-				return cli.Explanation{}, err
+				return explain.Explanation{}, err
 			}
 			objects, err := readScope(ctx, hub, namespace)
 			if err != nil {
-				return cli.Explanation{}, err
+				return explain.Explanation{}, err
 			}
-			return cli.ExplainAddress(objects, a), nil
+			return explain.Address(objects, a), nil
 		}),
 	}
 	o.add(c, "json", "yaml")
 	c.Flags().StringVar(&namespace, "hub-namespace", "", "read LoadBalancers only from this hub namespace; use if you cannot list all namespaces")
-	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.candidates(cmd, cli.NamesOfAddresses, "") })
+	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.candidates(cmd, inspect.NamesOfAddresses, "") })
 	return withUsageExitCode(c)
 }
 
@@ -184,24 +185,24 @@ ports, unhealthy targets, and address releases that the proxy has not confirmed.
 ` + symbolLegend + exitCodes,
 		Example: "  fairlead explain proxy edge-1",
 		Args:    cobra.ExactArgs(1),
-		RunE: runExplain(&o, func(ctx context.Context, hub *cli.Hub, name string) (cli.Explanation, error) {
+		RunE: runExplain(&o, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
 			objects, err := hub.ReadAll(ctx)
 			if err != nil {
-				return cli.Explanation{}, err
+				return explain.Explanation{}, err
 			}
 			if objects.AnyForbidden("proxies", "leases", "proxyreports") {
-				return cli.Explanation{}, errors.New("no permission to list Proxies, Leases or ProxyReports; use a hub administrator's kubeconfig")
+				return explain.Explanation{}, errors.New("no permission to list Proxies, Leases or ProxyReports; use a hub administrator's kubeconfig")
 			}
-			return cli.ExplainProxy(objects, name), nil
+			return explain.Proxy(objects, name), nil
 		}),
 	}
 	o.add(c, "json", "yaml")
-	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.candidates(cmd, cli.NamesOfProxies, "") })
+	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.candidates(cmd, inspect.NamesOfProxies, "") })
 	return withUsageExitCode(c)
 }
 
 // readScope reads one namespace of the hub, or all of them if namespace is empty.
-func readScope(ctx context.Context, hub *cli.Hub, namespace string) (*cli.Objects, error) {
+func readScope(ctx context.Context, hub *inspect.Hub, namespace string) (*inspect.Objects, error) {
 	if namespace == "" {
 		return hub.ReadAll(ctx)
 	}
@@ -210,7 +211,7 @@ func readScope(ctx context.Context, hub *cli.Hub, namespace string) (*cli.Object
 
 // runExplain returns a cobra RunE function that explains the named object, prints the result and
 // sets the exit code.
-func runExplain(o *hubFlags, explain func(context.Context, *cli.Hub, string) (cli.Explanation, error)) func(*cobra.Command, []string) error {
+func runExplain(o *hubFlags, diagnose func(context.Context, *inspect.Hub, string) (explain.Explanation, error)) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		hub, err := o.hub()
 		if err != nil {
@@ -218,7 +219,7 @@ func runExplain(o *hubFlags, explain func(context.Context, *cli.Hub, string) (cl
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 		defer cancel()
-		e, err := explain(ctx, hub, args[0])
+		e, err := diagnose(ctx, hub, args[0])
 		if err != nil {
 			return ExitError{2, err}
 		}

@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/explain"
+	"fairlead.dev/fairlead/internal/cli/inspect"
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/types"
 )
 
 // requireRoutes returns err, or an error if the Routes could not be listed.
-func requireRoutes(objects *cli.Objects, err error) error {
+func requireRoutes(objects *inspect.Objects, err error) error {
 	if err == nil && objects.AnyForbidden("routes") {
 		return errors.New("no permission to list Routes; ask the hub administrator for the role fairlead-operator or fairlead-namespace-admin")
 	}
@@ -30,13 +31,13 @@ func newExplainIngressCommand() *cobra.Command {
 		Example:           "  fairlead explain ingress shop -n default --tenant prod-eu",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *cli.Hub, name string) (cli.Explanation, error) {
+		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
 			key := types.NamespacedName{Namespace: namespace, Name: name}
-			objects, hubNamespace, err := o.read(ctx, hub, func(t *cli.Tenant, objects *cli.Objects) error { return t.ReadIngress(ctx, key, objects) })
+			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error { return t.ReadIngress(ctx, key, objects) })
 			if err := requireRoutes(objects, err); err != nil {
-				return cli.Explanation{}, err
+				return explain.Explanation{}, err
 			}
-			return cli.ExplainIngress(objects, hubNamespace, key), nil
+			return explain.Ingress(objects, hubNamespace, key), nil
 		}),
 	}
 	o.add(c, "name of the Tenant that owns the Ingress")
@@ -54,12 +55,12 @@ func newExplainRouteCommand() *cobra.Command {
 		Example:           "  fairlead explain route shop-5f2c9x -n prod-eu",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: runExplain(&o, func(ctx context.Context, hub *cli.Hub, name string) (cli.Explanation, error) {
+		RunE: runExplain(&o, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
 			objects, err := hub.ReadNamespace(ctx, namespace)
 			if err := requireRoutes(objects, err); err != nil {
-				return cli.Explanation{}, err
+				return explain.Explanation{}, err
 			}
-			return cli.ExplainRoute(objects, types.NamespacedName{Namespace: namespace, Name: name}), nil
+			return explain.Route(objects, types.NamespacedName{Namespace: namespace, Name: name}), nil
 		}),
 	}
 	o.add(c, "json", "yaml")
@@ -80,12 +81,12 @@ backends and targets. With tenant credentials, set --hub-namespace.
 		Example:           "  fairlead explain hostname shop.example.com",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: runExplain(&o, func(ctx context.Context, hub *cli.Hub, name string) (cli.Explanation, error) {
+		RunE: runExplain(&o, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
 			objects, err := readScope(ctx, hub, namespace)
 			if err := requireRoutes(objects, err); err != nil {
-				return cli.Explanation{}, err
+				return explain.Explanation{}, err
 			}
-			return cli.ExplainHostname(objects, name), nil
+			return explain.Hostname(objects, name), nil
 		}),
 	}
 	o.add(c, "json", "yaml")

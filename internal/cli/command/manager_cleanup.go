@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"time"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/cleanup"
 	"github.com/spf13/cobra"
 )
 
 // NewManagerCleanup returns the command that removes the manager's hooks from Machines and Nodes.
 func NewManagerCleanup() *cobra.Command {
-	o, cleanup := hubFlags{}, cli.CleanupOptions{}
+	o, options := hubFlags{}, cleanup.Options{}
 	c := &cobra.Command{
 		Use:   "cleanup",
 		Short: "Remove the manager's hooks and annotations from Machines and Nodes",
@@ -42,15 +42,15 @@ Exit codes:
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 			defer cancel()
-			l, err := hub.Cleanup(ctx, cleanup, func(m cli.CleanupLine) {
-				if o.output == "" && !cleanup.DryRun {
+			l, err := cleanup.Run(ctx, hub, options, func(m cleanup.Line) {
+				if o.output == "" && !options.DryRun {
 					fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s %s\n", m.String(), m.State, m.Message)
 				}
 			})
 			if err != nil {
 				return ExitError{2, err}
 			}
-			return exitStatus(l.State == cli.CleanupDone || l.State == cli.CleanupPlanned, o.print(cmd, l, l.WriteText))
+			return exitStatus(l.State == cleanup.Done || l.State == cleanup.Planned, o.print(cmd, l, l.WriteText))
 		},
 	}
 	o.add(c, "json", "yaml")
@@ -58,8 +58,8 @@ Exit codes:
 	timeout.Usage, timeout.DefValue = "how long to wait for the cleanup to finish", "10m0s"
 	o.timeout = 10 * time.Minute
 	f := c.Flags()
-	f.BoolVar(&cleanup.DryRun, "dry-run", false, "print what would be removed without changing anything")
-	f.BoolVar(&cleanup.Force, "force", false, "skip the check for a running manager")
-	f.BoolVar(&cleanup.IncludePaused, "include-paused", false, "also clean up Machines if they or their Cluster are paused or in a clusterctl move")
+	f.BoolVar(&options.DryRun, "dry-run", false, "print what would be removed without changing anything")
+	f.BoolVar(&options.Force, "force", false, "skip the check for a running manager")
+	f.BoolVar(&options.IncludePaused, "include-paused", false, "also clean up Machines if they or their Cluster are paused or in a clusterctl move")
 	return withUsageExitCode(c)
 }

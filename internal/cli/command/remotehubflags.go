@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/explain"
+	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
 )
@@ -22,7 +23,7 @@ func (o *remoteHubFlags) add(c *cobra.Command) {
 }
 
 // read returns the management cluster's objects in the hub, or nil if no hub was specified.
-func (o *remoteHubFlags) read(ctx context.Context) (*cli.RemoteHub, error) {
+func (o *remoteHubFlags) read(ctx context.Context) (*explain.RemoteHub, error) {
 	if o.kubeconfig == "" && o.context == "" {
 		if o.namespace != "" {
 			return nil, errors.New("--hub-namespace requires --hub-kubeconfig")
@@ -40,7 +41,7 @@ func (o *remoteHubFlags) read(ctx context.Context) (*cli.RemoteHub, error) {
 	if err != nil {
 		return nil, err
 	}
-	hub, err := cli.NewHub(cfg, scheme)
+	hub, err := inspect.NewHub(cfg, scheme)
 	if err != nil {
 		return nil, err
 	}
@@ -48,5 +49,5 @@ func (o *remoteHubFlags) read(ctx context.Context) (*cli.RemoteHub, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &cli.RemoteHub{Objects: objects, Namespace: namespace}, nil
+	return &explain.RemoteHub{Objects: objects, Namespace: namespace}, nil
 }

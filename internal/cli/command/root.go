@@ -1,5 +1,5 @@
 // Package command defines the commands that fairlead and kubectl-fairlead share. It parses flags
-// and leaves the work to package cli.
+// and leaves the work to packages such as explain and drain.
 package command
 
 import (

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/cli/status"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
 )
@@ -37,7 +39,7 @@ func (h *hubFlags) add(c *cobra.Command, outputs ...string) {
 	}
 }
 
-func (h *hubFlags) hub() (*cli.Hub, error) {
+func (h *hubFlags) hub() (*inspect.Hub, error) {
 	if h.output != "" && !slices.Contains(h.outputs, h.output) {
 		return nil, fmt.Errorf("--output %q: must be one of %s", h.output, strings.Join(h.outputs, ", "))
 	}
@@ -52,7 +54,7 @@ func (h *hubFlags) hub() (*cli.Hub, error) {
 	if err != nil {
 		return nil, err
 	}
-	return cli.NewHub(cfg, scheme)
+	return inspect.NewHub(cfg, scheme)
 }
 
 // exitStatus maps an error to exit code 2 and an unhealthy result to exit code 1.
@@ -104,26 +106,26 @@ proxy and the hub are synchronized.
 	return withUsageExitCode(c)
 }
 
-func (h *hubFlags) status(ctx context.Context, hub *cli.Hub, out io.Writer) (healthy bool, err error) {
+func (h *hubFlags) status(ctx context.Context, hub *inspect.Hub, out io.Writer) (healthy bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, h.timeout)
 	defer cancel()
 	objects, err := hub.ReadAll(ctx)
 	if err != nil {
 		return false, err
 	}
-	v := cli.Summarize(objects)
+	v := status.Summarize(objects)
 	switch h.output {
 	case "":
-		err = v.WriteText(out, objects.Now, cli.Narrow)
+		err = v.WriteText(out, objects.Now, status.Narrow)
 	case "wide":
-		err = v.WriteText(out, objects.Now, cli.Wide)
+		err = v.WriteText(out, objects.Now, status.Wide)
 	default:
-		err = cli.WriteAs(out, h.output, v)
+		err = output.WriteAs(out, h.output, v)
 	}
 	return v.Healthy, err
 }
 
-func (h *hubFlags) watchStatus(ctx context.Context, hub *cli.Hub, out io.Writer, interval time.Duration) error {
+func (h *hubFlags) watchStatus(ctx context.Context, hub *inspect.Hub, out io.Writer, interval time.Duration) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {

@@ -6,7 +6,8 @@ import (
 	"io"
 	"time"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
 )
@@ -25,7 +26,7 @@ func (o *tenantFlags) add(c *cobra.Command, tenantUsage string) {
 	f.StringVar(&o.hubNamespace, "hub-namespace", "", "the Tenant's namespace in the hub; use instead of --tenant if you cannot read Tenants")
 	o.addCluster(c)
 	err := c.RegisterFlagCompletionFunc("tenant", func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-		return o.candidates(cmd, cli.NamesOfTenants, ""), cobra.ShellCompDirectiveNoFileComp
+		return o.candidates(cmd, inspect.NamesOfTenants, ""), cobra.ShellCompDirectiveNoFileComp
 	})
 	if err != nil {
 		panic(err)
@@ -39,7 +40,7 @@ func (o *tenantFlags) addCluster(c *cobra.Command) {
 }
 
 // namespace returns the Tenant's namespace in the hub.
-func (o *tenantFlags) namespace(ctx context.Context, hub *cli.Hub) (string, error) {
+func (o *tenantFlags) namespace(ctx context.Context, hub *inspect.Hub) (string, error) {
 	switch {
 	case o.hubNamespace != "":
 		return o.hubNamespace, nil
@@ -50,7 +51,7 @@ func (o *tenantFlags) namespace(ctx context.Context, hub *cli.Hub) (string, erro
 }
 
 // cluster returns a client for the tenant cluster, or nil if none was specified.
-func (o *tenantFlags) cluster() (*cli.Tenant, error) {
+func (o *tenantFlags) cluster() (*inspect.Tenant, error) {
 	if o.tenantKubeconfig == "" && o.tenantContext == "" {
 		return nil, nil
 	}
@@ -58,7 +59,7 @@ func (o *tenantFlags) cluster() (*cli.Tenant, error) {
 }
 
 // connectCluster is like cluster, but defaults to the current kubeconfig context.
-func (o *tenantFlags) connectCluster() (*cli.Tenant, error) {
+func (o *tenantFlags) connectCluster() (*inspect.Tenant, error) {
 	cfg, err := kubeclient.LoadConfig(o.tenantKubeconfig, o.tenantContext, "cli")
 	if err != nil {
 		return nil, err
@@ -67,12 +68,12 @@ func (o *tenantFlags) connectCluster() (*cli.Tenant, error) {
 	if err != nil {
 		return nil, err
 	}
-	return cli.NewTenant(cfg, scheme)
+	return inspect.NewTenant(cfg, scheme)
 }
 
 // read returns the objects in the Tenant's hub namespace and the name of that namespace. If a
 // tenant cluster was specified, it also calls readTenant.
-func (o *tenantFlags) read(ctx context.Context, hub *cli.Hub, readTenant func(*cli.Tenant, *cli.Objects) error) (*cli.Objects, string, error) {
+func (o *tenantFlags) read(ctx context.Context, hub *inspect.Hub, readTenant func(*inspect.Tenant, *inspect.Objects) error) (*inspect.Objects, string, error) {
 	namespace, err := o.namespace(ctx, hub)
 	if err != nil {
 		return nil, "", err
@@ -139,5 +140,5 @@ func (h *hubFlags) print(cmd *cobra.Command, result any, text func(io.Writer) er
 	if h.output == "" {
 		return text(cmd.OutOrStdout())
 	}
-	return cli.WriteAs(cmd.OutOrStdout(), h.output, result)
+	return output.WriteAs(cmd.OutOrStdout(), h.output, result)
 }

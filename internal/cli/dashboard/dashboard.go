@@ -1,5 +1,5 @@
 // Package dashboard serves a read-only web page with the results of the status and explain
-// commands. Package cli decides what is healthy; this package only presents it.
+// commands. Packages status and explain decide what is healthy; this package only presents it.
 //
 // The server renders complete pages. A script refreshes the open page by requesting it again.
 package dashboard
@@ -19,7 +19,9 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/explain"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -55,8 +57,8 @@ func isLoopback(host string) bool {
 }
 
 // Serve serves the dashboard on l until ctx is canceled. timeout limits each read of the hub.
-func Serve(ctx context.Context, l net.Listener, hub *cli.Hub, timeout time.Duration) error {
-	read := func() (*cli.Objects, error) {
+func Serve(ctx context.Context, l net.Listener, hub *inspect.Hub, timeout time.Duration) error {
+	read := func() (*inspect.Objects, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		return hub.ReadAll(ctx)
@@ -83,7 +85,7 @@ func newHandler(hub string, read readFunc) http.Handler {
 		"link": link, "clip": clip, "percentUsed": percentUsed, "join": strings.Join,
 		"age":   func(now, t time.Time) string { return age(now.Sub(t)) },
 		"ago":   func(t time.Time) string { return age(time.Since(t)) },
-		"first": func(e []cli.Evidence) page[cli.Evidence] { return paginate(e, url.Values{}, "", maxEvidence) },
+		"first": func(e []output.Evidence) page[output.Evidence] { return paginate(e, url.Values{}, "", maxEvidence) },
 	}).ParseFS(files, "pages.html"))
 	data := &source{read: read}
 	mux := http.NewServeMux()
@@ -160,14 +162,14 @@ func (c *content) list(r *http.Request) {
 
 // detail is the body of the page of one object. A proxy has no Row and no Drawing.
 type detail struct {
-	cli.Explanation
+	explain.Explanation
 	Row     *row
 	Drawing *drawing
 }
 
 // HasWarnings reports whether a stage of the explanation needs attention.
 func (d *detail) HasWarnings() bool {
-	return slices.ContainsFunc(d.Stages, func(s cli.Stage) bool { return s.State == cli.Warning })
+	return slices.ContainsFunc(d.Stages, func(s output.Stage) bool { return s.State == output.Warning })
 }
 
 func (c *content) detail(r *http.Request) {
@@ -178,14 +180,14 @@ func (c *content) detail(r *http.Request) {
 	}
 	key, d := types.NamespacedName{Namespace: row.Namespace, Name: row.Name}, &detail{Row: row}
 	if c.Section == "routes" {
-		d.Explanation, d.Drawing = cli.ExplainRoute(c.Objects, key), draw(cli.TraceRoute(c.Objects, key))
+		d.Explanation, d.Drawing = explain.Route(c.Objects, key), draw(explain.TraceRoute(c.Objects, key))
 	} else {
-		d.Explanation, d.Drawing = cli.ExplainLoadBalancer(c.Objects, key, nil), draw(cli.TraceLoadBalancer(c.Objects, key))
+		d.Explanation, d.Drawing = explain.LoadBalancer(c.Objects, key, nil), draw(explain.TraceLoadBalancer(c.Objects, key))
 	}
 	c.Template, c.Title, c.Body = "detail", row.Title, d
 }
 
 func (c *content) proxy(r *http.Request) {
-	e := cli.ExplainProxy(c.Objects, r.PathValue("name"))
+	e := explain.Proxy(c.Objects, r.PathValue("name"))
 	c.Template, c.Title, c.Body = "detail", e.Subject, &detail{Explanation: e}
 }

@@ -14,15 +14,17 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/explain"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // largeHub returns 50 Tenants with 10,000 LoadBalancers, of which every tenth is broken.
-func largeHub() *cli.Objects {
+func largeHub() *inspect.Objects {
 	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
 	class.Spec.Proxy = &v1alpha1.ClassProxy{Pool: "edge"}
-	o := &cli.Objects{Now: time.Now(), Classes: []*v1alpha1.LoadBalancerClass{class}}
+	o := &inspect.Objects{Now: time.Now(), Classes: []*v1alpha1.LoadBalancerClass{class}}
 	for i := range 10000 {
 		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: fmt.Sprint("tenant-", i%50), Name: fmt.Sprint("lb-", i)}}
 		l.Annotations = map[string]string{v1alpha1.AnnotationOrigin: fmt.Sprint("Service/default/web-", i)}
@@ -58,7 +60,7 @@ func TestPagesAreBoundedOnLargeHub(t *testing.T) {
 	newSnapshot(o)
 	t.Logf("summarized in %s", time.Since(start))
 	synctest.Test(t, func(t *testing.T) { // The fake clock keeps a busy machine from reaching maxWait.
-		h := newHandler("hub", func() (*cli.Objects, error) { return o, nil })
+		h := newHandler("hub", func() (*inspect.Objects, error) { return o, nil })
 		for path, want := range map[string]string{
 			"/":                                   "1–10 of 1002",
 			"/loadbalancers":                      "1–50 of 10000",
@@ -79,7 +81,7 @@ func TestPagesAreBoundedOnLargeHub(t *testing.T) {
 
 func BenchmarkPages(b *testing.B) {
 	o := largeHub()
-	h := newHandler("hub", func() (*cli.Objects, error) { return o, nil })
+	h := newHandler("hub", func() (*inspect.Objects, error) { return o, nil })
 	for _, path := range []string{"/", "/loadbalancers?q=web", "/loadbalancers/tenant-1/lb-1"} {
 		b.Run(path, func(b *testing.B) {
 			for b.Loop() {
@@ -90,7 +92,7 @@ func BenchmarkPages(b *testing.B) {
 }
 
 func TestHandlerAllowsOnlyLocalReads(t *testing.T) {
-	h := newHandler("hub", func() (*cli.Objects, error) { return &cli.Objects{}, nil })
+	h := newHandler("hub", func() (*inspect.Objects, error) { return &inspect.Objects{}, nil })
 	for line, want := range map[string]int{
 		"GET http://localhost:1/":             200,
 		"HEAD http://[::1]:1/":                200,
@@ -117,10 +119,10 @@ func TestListenRefusesNonLoopbackAddresses(t *testing.T) {
 func TestSourceSharesReadsAndStopsWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var reads atomic.Int32
-		s := &source{read: func() (*cli.Objects, error) {
+		s := &source{read: func() (*inspect.Objects, error) {
 			reads.Add(1)
 			time.Sleep(2 * time.Second)
-			return &cli.Objects{}, nil
+			return &inspect.Objects{}, nil
 		}}
 		var tabs sync.WaitGroup
 		for range 20 {
@@ -141,7 +143,7 @@ func TestSourceSharesReadsAndStopsWhenIdle(t *testing.T) {
 func TestSourceKeepsLastSnapshotDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results := make(chan error, 1)
-		s := &source{read: func() (*cli.Objects, error) { return &cli.Objects{}, <-results }}
+		s := &source{read: func() (*inspect.Objects, error) { return &inspect.Objects{}, <-results }}
 		results <- nil
 		good, _ := s.get()
 		time.Sleep(time.Minute)
@@ -164,18 +166,18 @@ func TestSourceKeepsLastSnapshotDuringOutage(t *testing.T) {
 }
 
 func TestDrawingShowsWhichProxyFails(t *testing.T) {
-	p := &cli.Path{
-		Proxies: []cli.Hop{{Name: "a", State: cli.OK}, {Name: "b", State: cli.OK}, {Name: "down", State: cli.Broken}},
-		Targets: []cli.Hop{{State: cli.Broken, FailsOn: []string{"b"}}},
+	p := &explain.Path{
+		Proxies: []explain.Hop{{Name: "a", State: output.OK}, {Name: "b", State: output.OK}, {Name: "down", State: output.Broken}},
+		Targets: []explain.Hop{{State: output.Broken, FailsOn: []string{"b"}}},
 	}
 	for range 5000 {
-		p.Targets = append(p.Targets, cli.Hop{State: cli.OK})
+		p.Targets = append(p.Targets, explain.Hop{State: output.OK})
 	}
 	d := draw(p)
 	if len(d.Targets) != maxHops || d.Targets[maxHops-1].Name != "4992 more" {
 		t.Fatalf("got targets %v", d.Targets)
 	}
-	for i, want := range []cli.State{cli.OK, cli.Broken, cli.Skipped} {
+	for i, want := range []output.State{output.OK, output.Broken, output.Skipped} {
 		if got := d.Out[i*maxHops].State; got != want {
 			t.Errorf("line from proxy %s: got %s, want %s", p.Proxies[i].Name, got, want)
 		}

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/inspect"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 )
 
 // readFunc reads all objects from the hub. It must time out, and is never called concurrently.
-type readFunc func() (*cli.Objects, error)
+type readFunc func() (*inspect.Objects, error)
 
 // source shares reads of the hub between requests. Only a request starts a read.
 type source struct {

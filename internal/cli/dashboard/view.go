@@ -10,14 +10,17 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/explain"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/cli/status"
 	"k8s.io/apimachinery/pkg/util/duration"
 )
 
 // snapshot is the immutable result of one read of the hub.
 type snapshot struct {
-	cli.Overview
-	Objects *cli.Objects
+	status.Overview
+	Objects *inspect.Objects
 	ReadAt  time.Time
 	// rows holds the LoadBalancers and Routes, keyed by the path of their list.
 	rows   map[string][]*row
@@ -26,7 +29,7 @@ type snapshot struct {
 
 // row is a LoadBalancer or a Route.
 type row struct {
-	cli.RouteLine
+	status.RouteLine
 	Link string
 	// Title is the Service or Ingress that the tenant knows, or else the name in the hub.
 	Title    string
@@ -36,15 +39,15 @@ type row struct {
 // listPaths maps the kinds that have a page to the first segment of its path.
 var listPaths = map[string]string{"LoadBalancer": "loadbalancers", "Route": "routes", "Proxy": "proxies"}
 
-func newSnapshot(o *cli.Objects) *snapshot {
-	s := &snapshot{Overview: cli.Summarize(o), Objects: o, ReadAt: time.Now(), rows: map[string][]*row{}, byLink: map[string]*row{}}
-	add := func(list string, l cli.RouteLine) {
+func newSnapshot(o *inspect.Objects) *snapshot {
+	s := &snapshot{Overview: status.Summarize(o), Objects: o, ReadAt: time.Now(), rows: map[string][]*row{}, byLink: map[string]*row{}}
+	add := func(list string, l status.RouteLine) {
 		r := &row{RouteLine: l, Link: "/" + list + "/" + l.Namespace + "/" + l.Name, Title: cmp.Or(strings.Replace(l.Origin, "/", " ", 1), l.Name)}
 		r.keywords = strings.ToLower(strings.Join(append([]string{l.Namespace, l.Name, r.Title, l.Address, l.Class, l.Reason, string(l.State)}, l.Hostnames...), " "))
 		s.rows[list], s.byLink[r.Link] = append(s.rows[list], r), r
 	}
 	for _, l := range s.Lines {
-		add("loadbalancers", cli.RouteLine{LoadBalancerLine: l})
+		add("loadbalancers", status.RouteLine{LoadBalancerLine: l})
 	}
 	for _, l := range s.RouteLines {
 		add("routes", l)
@@ -80,7 +83,7 @@ func (s *snapshot) Describe(object string) string {
 
 // LiveProxies counts the proxies that serve the current configuration.
 func (s *snapshot) LiveProxies() int {
-	return len(slices.DeleteFunc(slices.Clone(s.Proxies), func(p cli.ProxyLine) bool { return p.State != cli.OK }))
+	return len(slices.DeleteFunc(slices.Clone(s.Proxies), func(p status.ProxyLine) bool { return p.State != output.OK }))
 }
 
 // link returns the path of the page for "Kind name" or "Kind namespace/name", or "" if it has none.
@@ -122,9 +125,9 @@ const (
 	maxHops = 10
 )
 
-// drawing is a cli.Path laid out as three vertically centered columns.
+// drawing is a explain.Path laid out as three vertically centered columns.
 type drawing struct {
-	cli.Path
+	explain.Path
 	Height  int
 	In, Out []edge
 }
@@ -132,18 +135,18 @@ type drawing struct {
 // edge is a line between two columns. Curve is SVG path data for a box that is 100 units wide.
 type edge struct {
 	Curve string
-	State cli.State
+	State output.State
 }
 
-func draw(p *cli.Path) *drawing {
+func draw(p *explain.Path) *drawing {
 	noTargets := "No targets"
 	if len(p.Addresses) == 0 {
 		noTargets = "Not checked"
 	}
-	d := &drawing{Path: cli.Path{Addresses: column(p.Addresses, "No address"), Proxies: column(p.Proxies, "No proxies"), Targets: column(p.Targets, noTargets)}}
+	d := &drawing{Path: explain.Path{Addresses: column(p.Addresses, "No address"), Proxies: column(p.Proxies, "No proxies"), Targets: column(p.Targets, noTargets)}}
 	d.Height = hopPitch * max(len(d.Addresses), len(d.Proxies), len(d.Targets))
-	y := func(i int, hops []cli.Hop) int { return (d.Height + (2*i+1-len(hops))*hopPitch) / 2 }
-	connect := func(left, right []cli.Hop) (edges []edge) {
+	y := func(i int, hops []explain.Hop) int { return (d.Height + (2*i+1-len(hops))*hopPitch) / 2 }
+	connect := func(left, right []explain.Hop) (edges []edge) {
 		for i, from := range left {
 			for j, to := range right {
 				edges = append(edges, edge{fmt.Sprintf("M0 %[1]d C50 %[1]d 50 %[2]d 100 %[2]d", y(i, left), y(j, right)), edgeState(&from, &to)})
@@ -155,27 +158,27 @@ func draw(p *cli.Path) *drawing {
 	return d
 }
 
-func edgeState(from, to *cli.Hop) cli.State {
+func edgeState(from, to *explain.Hop) output.State {
 	switch {
-	case from.State != cli.OK && from.State != cli.Warning:
-		return cli.Skipped
-	case to.State == cli.Broken && len(to.FailsOn) > 0 && !slices.Contains(to.FailsOn, from.Name):
-		return cli.OK
+	case from.State != output.OK && from.State != output.Warning:
+		return output.Skipped
+	case to.State == output.Broken && len(to.FailsOn) > 0 && !slices.Contains(to.FailsOn, from.Name):
+		return output.OK
 	}
 	return to.State
 }
 
 // column returns 1 to maxHops hops. The last one stands for those that do not fit.
-func column(hops []cli.Hop, ifEmpty string) []cli.Hop {
+func column(hops []explain.Hop, ifEmpty string) []explain.Hop {
 	if len(hops) == 0 {
-		return []cli.Hop{{Name: ifEmpty, State: cli.Skipped}}
+		return []explain.Hop{{Name: ifEmpty, State: output.Skipped}}
 	}
 	if len(hops) <= maxHops {
 		return hops
 	}
 	rest := hops[maxHops-1:]
-	healthy := len(slices.DeleteFunc(slices.Clone(rest), func(h cli.Hop) bool { return h.State != cli.OK }))
-	return append(hops[:maxHops-1:maxHops-1], cli.Hop{Name: fmt.Sprintf("%d more", len(rest)), State: rest[0].State, Message: fmt.Sprintf("%d of them healthy", healthy)})
+	healthy := len(slices.DeleteFunc(slices.Clone(rest), func(h explain.Hop) bool { return h.State != output.OK }))
+	return append(hops[:maxHops-1:maxHops-1], explain.Hop{Name: fmt.Sprintf("%d more", len(rest)), State: rest[0].State, Message: fmt.Sprintf("%d of them healthy", healthy)})
 }
 
 func age(d time.Duration) string { return duration.HumanDuration(max(d, 0)) }
@@ -190,7 +193,7 @@ func clip(s string) string {
 }
 
 // percentUsed returns the share of a pool's addresses that are allocated or being released.
-func percentUsed(p cli.PoolLine) float64 {
+func percentUsed(p status.PoolLine) float64 {
 	used := float64(p.Allocated + p.Releasing)
 	return 100 * used / max(used+float64(p.Free), 1)
 }

@@ -1,0 +1,376 @@
+// Package check implements "fairlead check". The Collect functions read Facts from the clusters,
+// and Diagnose turns them into a Report.
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/diag"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// Sections of the check command's output, in order.
+const (
+	areaHub      = "hub"
+	areaCRDs     = "crds"
+	areaRoles    = "roles"
+	areaVersions = "versions"
+	areaManager  = "manager"
+	areaProxies  = "proxies"
+	areaAgents   = "agents"
+	areaTokens   = "tokens"
+	areaNodes    = "nodes"
+	areaTenant   = "tenant"
+
+	areaManagement   = "management"
+	areaConnectivity = "connectivity"
+)
+
+// oldestTestedMinor is the oldest minor version of Kubernetes that Fairlead is tested with.
+const oldestTestedMinor = 34
+
+// maxClockSkew is how far a proxy's clock may be ahead of the hub's before check warns. A fast
+// clock makes an expired Lease look current.
+const maxClockSkew = 5 * time.Second
+
+// Diagnose verifies installation, connectivity and RBAC permissions from the collected facts.
+func Diagnose(f *Facts) Report {
+	r := Report{Now: f.Now, Checks: []Result{}}
+	r.checkServer(areaHub, "hub", f.Server)
+	r.checkInstalled(f.Installed)
+	r.checkPermissions(f.Permissions)
+	r.checkVersions(f)
+	r.checkManager(f)
+	r.checkProxies(f)
+	r.checkAgents(f)
+	r.checkTokens(f)
+	r.checkNodes(f)
+	if f.Cluster != nil {
+		r.checkTenantCluster(f)
+	}
+	r.OK = !slices.ContainsFunc(r.Checks, func(c Result) bool { return c.State.IsFailing() })
+	return r
+}
+
+func (r *Report) add(c Result) { r.Checks = append(r.Checks, c) }
+
+func (r *Report) checkServer(area, object string, s Server) {
+	c := Result{Area: area, Object: object, State: output.OK, Message: "Kubernetes " + s.Version}
+	switch err := ack.CheckVersions(s.ResourceVersions...); {
+	case err != nil:
+		c.State = output.Broken
+		c.Message += ": " + err.Error()
+		c.Fix = "Use a hub that stores its objects in etcd. Fairlead compares resource versions to confirm that proxies have applied a change."
+	case s.Major == 1 && s.Minor < oldestTestedMinor:
+		c.State = output.Warning
+		c.Message += " is untested"
+		c.Fix = fmt.Sprintf("Upgrade the cluster to Kubernetes 1.%d or later.", oldestTestedMinor)
+	case len(s.ResourceVersions) > 0:
+		c.Message += "; resource versions are ordered integers, as Fairlead requires"
+	}
+	r.add(c)
+}
+
+// installCommand returns the kubectl command that installs missing objects. area is the section of
+// the "fairlead check" output that reports them.
+func installCommand(area string) string {
+	switch area {
+	case areaCRDs:
+		return "kubectl apply --server-side --force-conflicts -f config/crd"
+	case areaManagement:
+		return "In the management cluster: kubectl apply --server-side -k config/crd && kubectl apply --server-side -k config/rbac/management"
+	case areaTenant:
+		return "In the tenant's cluster: kubectl apply -k config/rbac/tenant"
+	}
+	return "kubectl apply -k config/rbac/hub"
+}
+
+// checkInstalled reports each missing or modified CRD or RBAC object, and a count of the correct
+// ones.
+func (r *Report) checkInstalled(all []Installed) {
+	var areas []string
+	for _, i := range all {
+		if !slices.Contains(areas, i.Area) {
+			areas = append(areas, i.Area)
+		}
+	}
+	for _, area := range areas {
+		good := 0
+		var unserved []string
+		for _, i := range all {
+			c := Result{Area: area, Object: i.Kind + " " + i.Name, Fix: installCommand(area)}
+			switch {
+			case i.Area != area:
+				continue
+			case i.State == InstalledMissing:
+				c.State, c.Message = output.Broken, "not found"
+			case i.State == InstalledDifferent:
+				c.State, c.Message = output.Warning, "differs from this version's manifest; the object was edited, or was installed by another version of Fairlead"
+			case i.State == InstalledForbidden:
+				c.State, c.Message, c.Fix = output.Skipped, "no permission to read this object", "Use a cluster administrator's kubeconfig."
+			case i.State == InstalledUnserved:
+				unserved = append(unserved, c.Object)
+				continue
+			default:
+				good++
+				continue
+			}
+			r.add(c)
+		}
+		if len(unserved) > 0 {
+			r.add(Result{Area: area, Object: diag.List(unserved, output.MaxListedNames), State: output.Warning, Message: "the API server has API Priority and Fairness disabled, so a busy tenant can slow down others",
+				Fix: "Start the API server with --enable-priority-and-fairness, then run: " + installCommand(area)})
+		}
+		if good > 0 {
+			r.add(Result{Area: area, Object: output.Count(good, "object"), State: output.OK, Message: "installed"})
+		}
+	}
+}
+
+func (r *Report) checkPermissions(all []Permissions) {
+	for _, x := range all {
+		c := Result{Area: x.Area, Object: x.Identity, State: output.OK, Message: fmt.Sprintf("has all %d required permissions", x.Required)}
+		switch {
+		case x.Forbidden:
+			c.State, c.Message, c.Fix = output.Skipped, "no permission to create SubjectAccessReviews", "Use a cluster administrator's kubeconfig."
+		case len(x.Missing) > 0:
+			c.State, c.Message, c.Fix = output.Broken, fmt.Sprintf("lacks permission to %s", diag.List(x.Missing, output.MaxListedNames)), x.Fix
+		}
+		r.add(c)
+	}
+}
+
+// checkVersions warns if any component runs a different version than the CLI.
+func (r *Report) checkVersions(f *Facts) {
+	by := map[string][]string{}
+	if lease := f.Lease(v1alpha1.SystemNamespace, v1alpha1.ManagerLease); lease != nil {
+		if v := lease.Annotations[v1alpha1.AnnotationVersion]; v != "" {
+			by[v] = append(by[v], "manager")
+		}
+	}
+	for _, p := range f.Proxies {
+		if v := p.Status.Version; v != "" && p.Status.Phase != v1alpha1.ProxyDecommissioned {
+			by[v] = append(by[v], "proxy "+p.Name)
+		}
+	}
+	for _, t := range f.Tenants {
+		if v := cmp.Or(f.AgentLeases[t.NamespaceName()].Version, t.Status.AgentVersion); v != "" {
+			by[v] = append(by[v], "agent of "+t.Name)
+		}
+	}
+	c := Result{Area: areaVersions, Object: "manager, proxies and agents", State: output.OK, Message: fmt.Sprintf("all run version %s", f.Version)}
+	var texts []string
+	for _, v := range slices.Sorted(maps.Keys(by)) {
+		slices.Sort(by[v])
+		texts = append(texts, fmt.Sprintf("%s: %s", v, diag.List(by[v], output.MaxListedNames)))
+	}
+	switch {
+	case len(by) == 0:
+		c.State, c.Message = output.Skipped, "no component has reported its version"
+	case len(by) > 1 || by[f.Version] == nil:
+		c.State, c.Message = output.Warning, fmt.Sprintf("version skew: the CLI is %s; %s", f.Version, strings.Join(texts, "; "))
+		c.Fix = "This is expected during an upgrade. Otherwise, upgrade all components to the same version."
+	}
+	r.add(c)
+}
+
+func (r *Report) checkManager(f *Facts) {
+	c := Result{Area: areaManager, Object: "manager", State: output.OK}
+	if f.IsForbidden("leases") {
+		c.State, c.Message = output.Skipped, "no permission to list Leases"
+		r.add(c)
+		return
+	}
+	if ev, dead := inspect.ManagerEvidence(f.Objects); dead {
+		c.State, c.Message, c.Fix = output.Broken, ev.Text, "Check that the manager is running, and look for hub connection errors in its logs."
+		r.add(c)
+		return
+	}
+	lease := f.Lease(v1alpha1.SystemNamespace, v1alpha1.ManagerLease)
+	ago, _ := f.LeaseAge(lease)
+	c.Message = fmt.Sprintf("Lease renewed %s ago", output.FormatDuration(ago))
+	if h := lease.Spec.HolderIdentity; h != nil {
+		c.Message = fmt.Sprintf("%s is the leader; %s", *h, c.Message)
+	}
+	r.add(c)
+}
+
+// checkProxies checks that each proxy is in sync with the hub, and that each class has a live
+// proxy.
+func (r *Report) checkProxies(f *Facts) {
+	if f.IsForbidden("proxies") || f.IsForbidden("leases") {
+		r.add(Result{Area: areaProxies, Object: "proxies", State: output.Skipped, Message: "no permission to read proxy status", Fix: "Use a hub administrator's kubeconfig."})
+		return
+	}
+	live := map[string]int{}
+	for _, v := range inspect.ProxyViews(f.Objects, "") {
+		c := r.checkProxy(f, v)
+		if c.State == output.OK || c.State == output.Warning {
+			live[v.Pool]++
+		}
+	}
+	for _, class := range f.Classes {
+		if class.Spec.Proxy == nil || live[class.Spec.Proxy.Pool] > 0 {
+			continue
+		}
+		r.add(Result{Area: areaProxies, Object: "LoadBalancerClass " + class.Name, State: output.Broken,
+			Message: fmt.Sprintf("proxy pool %s has no live proxy, so no LoadBalancer of this class is served", class.Spec.Proxy.Pool), Fix: "Start fairlead proxy --pool " + class.Spec.Proxy.Pool + " on a proxy host."})
+	}
+}
+
+func (r *Report) checkProxy(f *Facts, v *ack.Proxy) Result {
+	i := slices.IndexFunc(f.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == v.Name })
+	p := f.Proxies[i]
+	stage := inspect.ProxyProcessStage(f.Objects, p, v)
+	c := Result{Area: areaProxies, Object: "Proxy " + v.Name, State: stage.State, Message: stage.Message, Since: stage.Since, Fix: stage.Fix}
+	if v.OutOfService {
+		// An operator took the proxy out of service, so this is not a failure.
+		c.State, c.Fix = output.Skipped, ""
+	}
+	if c.State.IsFailing() && c.Fix == "" {
+		c.Fix = output.Fix(stage.Reason)
+	}
+	lease := f.Lease(v1alpha1.SystemNamespace, v.Name)
+	announcing := inspect.CurrentCondition(p.Status.Conditions, v1alpha1.ConditionAnnouncing, 0)
+	switch hub := inspect.ProxyHubStage(f.Objects, p); {
+	case c.State != output.OK:
+	case hub.State != output.OK:
+		c.State, c.Message, c.Since, c.Fix = hub.State, hub.Message, hub.Since, "fairlead explain proxy "+v.Name
+	case announcing != nil && announcing.Status != metav1.ConditionTrue:
+		c.State, c.Message, c.Fix = inspect.AnnouncementSeverity(announcing), announcing.Reason+": "+announcing.Message, "fairlead explain proxy "+v.Name
+	case len(p.Status.UnconfirmedNamespaces) > 0:
+		c.State, c.Message = output.Warning, fmt.Sprintf("problems on this proxy may go unreported, because it failed to write ProxyReports in these namespaces: %s", diag.List(p.Status.UnconfirmedNamespaces, output.MaxListedNames))
+		c.Fix = "Check the proxy's logs. To restore the ClusterRole fairlead-proxy, run: kubectl apply -k config/rbac/hub"
+	case lease != nil && lease.Spec.RenewTime != nil && lease.Spec.RenewTime.Sub(f.Now) > maxClockSkew:
+		c.State = output.Warning
+		c.Message = fmt.Sprintf("the host's clock is %s ahead of the hub's", output.FormatDuration(lease.Spec.RenewTime.Sub(f.Now)))
+		c.Fix = "Synchronize the clocks with NTP. Until then, the Lease ages shown by the CLI are wrong."
+	}
+	r.add(c)
+	return c
+}
+
+// checkAgents checks that each Tenant's agent is connected to the hub.
+func (r *Report) checkAgents(f *Facts) {
+	if f.IsForbidden("tenants") {
+		r.add(Result{Area: areaAgents, Object: "tenants", State: output.Skipped, Message: "no permission to list Tenants", Fix: "Use a hub administrator's kubeconfig."})
+		return
+	}
+	tenants := slices.Clone(f.Tenants)
+	slices.SortFunc(tenants, func(a, b *v1alpha1.Tenant) int { return cmp.Compare(a.Name, b.Name) })
+	for _, t := range tenants {
+		c := Result{Area: areaAgents, Object: "Tenant " + t.Name, State: output.OK, Message: "agent connected"}
+		x := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation)
+		renewal, seen := f.AgentLeases[t.NamespaceName()]
+		ready := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation)
+		switch {
+		case ready != nil && ready.Status != metav1.ConditionTrue:
+			c.State, c.Message, c.Since, c.Fix = output.Broken, ready.Reason+": "+ready.Message, &ready.LastTransitionTime, output.Fix(ready.Reason)
+		case x != nil && x.Status != metav1.ConditionTrue:
+			c.State, c.Message, c.Since, c.Fix = output.Broken, x.Reason+": "+x.Message, &x.LastTransitionTime, output.Fix(x.Reason)
+		case f.AgentLeases != nil && !seen:
+			c.State, c.Message, c.Fix = output.Broken, "the agent has never connected to the hub", "Install the agent with fairlead join "+t.Name+", or check its logs for connection errors."
+		case seen && f.Now.Sub(renewal.RenewTime) > agentLeaseTimeout:
+			c.State, c.Message = output.Broken, fmt.Sprintf("the agent last renewed its Lease %s ago", output.FormatDuration(f.Now.Sub(renewal.RenewTime)))
+			c.Since, c.Fix = &metav1.Time{Time: renewal.RenewTime}, "Check the agent's logs and its connection to the hub. Existing load balancers keep working."
+		case renewal.RejectedCluster != "":
+			c.State, c.Message = output.Warning, "an agent in another cluster is using this Tenant's credentials: "+renewal.RejectedCluster
+			c.Fix = output.Fix(v1alpha1.ReasonClusterUIDMismatch)
+		case seen:
+			c.Message += fmt.Sprintf(" (Lease renewed %s ago)", output.FormatDuration(max(f.Now.Sub(renewal.RenewTime), 0)))
+		}
+		r.add(c)
+	}
+}
+
+// minTokenValidity is the longest hub outage that agents and proxies must survive.
+const minTokenValidity = 7 * 24 * time.Hour
+
+// checkTokens reports each token that expires soon, and the earliest expiry of the others.
+func (r *Report) checkTokens(f *Facts) {
+	var valid []time.Duration
+	check := func(object, expires, rejoin string) {
+		at, err := time.Parse(time.RFC3339, expires)
+		switch left := at.Sub(f.Now); {
+		case err != nil:
+		case left <= 0:
+			r.add(Result{Area: areaTokens, Object: object, State: output.Broken, Message: "the token expired " + output.FormatDuration(-left) + " ago", Fix: rejoin})
+		case left < minTokenValidity:
+			r.add(Result{Area: areaTokens, Object: object, State: output.Warning, Message: "the token expires in " + output.FormatDuration(left),
+				Fix: "Check the component's logs for failed renewals, and whether the hub's API server limits the lifetime of tokens."})
+		default:
+			valid = append(valid, left)
+		}
+	}
+	for _, t := range f.Tenants {
+		check("Tenant "+t.Name, f.AgentLeases[t.NamespaceName()].TokenExpires, "fairlead join "+t.Name+" --tenant-context CONTEXT")
+	}
+	for _, p := range f.Proxies {
+		if p.Spec.Fenced == nil && p.Status.Phase != v1alpha1.ProxyDecommissioned {
+			check("Proxy "+p.Name, p.Annotations[v1alpha1.AnnotationTokenExpires], "fairlead token create proxy "+p.Name+" | ssh root@"+p.Name+" fairlead proxy join")
+		}
+	}
+	if len(valid) > 0 {
+		r.add(Result{Area: areaTokens, Object: output.Count(len(valid), "token"), State: output.OK, Message: "renewed automatically, and valid for at least " + output.FormatDuration(slices.Min(valid))})
+	}
+}
+
+// agentLeaseTimeout is the Lease age at which an agent counts as disconnected. Agents renew every
+// minute.
+const agentLeaseTimeout = 3 * time.Minute
+
+func (r *Report) checkTenantCluster(f *Facts) {
+	x := f.Cluster
+	r.checkServer(areaTenant, "cluster", x.Server)
+	i := slices.IndexFunc(f.Tenants, func(t *v1alpha1.Tenant) bool { return t.Name == x.Tenant })
+	switch {
+	case i < 0 || x.UID == "":
+	case f.Tenants[i].Status.ClusterUID == "":
+		r.add(Result{Area: areaTenant, Object: "Tenant " + x.Tenant, State: output.Waiting, Message: "no cluster has connected as this Tenant yet", Fix: "Start the agent. The Tenant is bound to the first cluster that connects."})
+	case f.Tenants[i].Status.ClusterUID != x.UID:
+		r.add(Result{Area: areaTenant, Object: "Tenant " + x.Tenant, State: output.Broken,
+			Message: fmt.Sprintf("wrong cluster: the Tenant is bound to cluster %s, but this cluster's UID is %s", f.Tenants[i].Status.ClusterUID, x.UID),
+			Fix:     fmt.Sprintf("Check --tenant-kubeconfig. If the cluster was replaced, run: kubectl annotate tenant %s --overwrite %s=%s", x.Tenant, v1alpha1.AnnotationClusterUID, x.UID)})
+	default:
+		r.add(Result{Area: areaTenant, Object: "Tenant " + x.Tenant, State: output.OK, Message: "the Tenant is bound to this cluster"})
+	}
+	r.checkInstalled(x.Installed)
+	r.checkPermissions(x.Permissions)
+	if x.Management != nil {
+		r.checkManagement(x)
+	}
+}
+
+// checkManagement checks the prerequisites of an agent that runs with --management.
+func (r *Report) checkManagement(x *ClusterFacts) {
+	m := x.Management
+	cluster := Result{Area: areaManagement, Object: "cluster", State: output.OK, Message: "this cluster is separate from the hub, as --management requires"}
+	switch {
+	case m.HubUID == "" || x.UID == "":
+		cluster.State, cluster.Message, cluster.Fix = output.Skipped, "cannot verify that this cluster is not the hub: no permission to get namespace kube-system", "Use kubeconfigs that can get namespace kube-system in both clusters."
+	case m.HubUID == x.UID:
+		cluster.State, cluster.Message, cluster.Fix = output.Broken, "this cluster is the hub, so the manager already reconciles its Machines", "Run the agent without --management."
+	}
+	r.add(cluster)
+	if m.Manager != "" {
+		r.add(Result{Area: areaManagement, Object: "manager", State: output.Broken, Message: m.Manager + " and would conflict with the agent over Machines and Clusters",
+			Fix: "Uninstall the manager from this cluster, or use this cluster as the hub and run the agent without --management."})
+	} else if m.Forbidden {
+		r.add(Result{Area: areaManagement, Object: "manager", State: output.Skipped, Message: "cannot check for a conflicting manager: no permission to get its Lease",
+			Fix: "Use a kubeconfig that can get Leases in namespace " + v1alpha1.SystemNamespace + "."})
+	}
+	if len(m.MissingKinds) > 0 {
+		r.add(Result{Area: areaManagement, Object: diag.List(m.MissingKinds, output.MaxListedNames), State: output.Warning, Message: "these Cluster API CRDs are not installed", Fix: "Install Cluster API. The agent detects it without a restart."})
+	}
+	r.checkInstalled(m.Installed)
+	r.checkPermissions(m.Permissions)
+}

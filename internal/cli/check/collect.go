@@ -1,0 +1,300 @@
+package check
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/config/crd"
+	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/internal/capi/contract"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/discovery"
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/rest"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// agentRole is the ClusterRole to which the manager binds each Tenant's agent in the Tenant's namespace.
+const agentRole = "fairlead-agent"
+
+const maxConcurrentRequests = 16
+
+// inspector queries an API server for its version, installed manifests and RBAC permissions.
+type inspector struct {
+	config *rest.Config
+	client client.Client
+}
+
+// CollectHub reads the hub state that Diagnose evaluates.
+func CollectHub(ctx context.Context, h *inspect.Hub, version string) (*Facts, error) {
+	a := &inspector{h.Config, h.Client}
+	f := &Facts{Version: version}
+	var err error
+	// Check connectivity and CRDs first. If either is broken, later requests fail with confusing
+	// errors.
+	if f.Server, err = a.serverVersion(); err != nil {
+		return nil, err
+	}
+	kinds, err := crd.All()
+	if err != nil {
+		return nil, err
+	}
+	roles, err := rbac.Hub()
+	if err != nil {
+		return nil, err
+	}
+	if f.Installed, err = a.compareManifests(ctx, areaCRDs, kinds, crd.FieldManager); err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(f.Installed, func(i Installed) bool { return i.State == InstalledMissing }) {
+		// The remaining checks need the CRDs.
+		f.Objects = &inspect.Objects{Now: h.Now(), Forbidden: []string{"leases", "proxies", "proxyreports", "tenants"}}
+		return f, nil
+	}
+	more, err := a.compareManifests(ctx, areaRoles, roles, rbac.FieldManager)
+	if err != nil {
+		return nil, err
+	}
+	f.Installed = append(f.Installed, more...)
+	if f.Objects, err = h.ReadAll(ctx); err != nil {
+		return nil, err
+	}
+	if f.Server.ResourceVersions, err = sampleResourceVersions(ctx, h); err != nil {
+		return nil, err
+	}
+	if f.AgentLeases, err = agentLeases(ctx, h); err != nil {
+		return nil, err
+	}
+	requirements := requirementsFromBindings(areaRoles, roles)
+	for _, t := range f.Tenants {
+		requirements = append(requirements, agentRequirement(roles, t))
+	}
+	f.Permissions, err = a.reviewAccess(ctx, requirements)
+	return f, err
+}
+
+// sampleResourceVersions returns a few resource versions, oldest first, so that the check command
+// can verify that the hub's versions are increasing integers.
+func sampleResourceVersions(ctx context.Context, h *inspect.Hub) ([]string, error) {
+	var versions []string
+	for i := range 2 {
+		page := &clusterv1.LoadBalancerList{}
+		if err := h.Client.List(ctx, page, client.Limit(1)); err != nil {
+			return nil, fmt.Errorf("listing loadbalancers: %w", err)
+		}
+		if i == 0 && len(page.Items) > 0 {
+			versions = append(versions, page.Items[0].ResourceVersion)
+		}
+		versions = append(versions, page.ResourceVersion)
+	}
+	return versions, nil
+}
+
+// agentLeases returns the agents' Leases by namespace, or nil if listing them is forbidden.
+func agentLeases(ctx context.Context, h *inspect.Hub) (map[string]AgentLease, error) {
+	o := &inspect.Objects{}
+	leases, err := inspect.List(ctx, h, o, "leases", &coordinationv1.LeaseList{}, func(l *coordinationv1.LeaseList) []coordinationv1.Lease { return l.Items },
+		client.MatchingFields{"metadata.name": v1alpha1.AgentLease})
+	if err != nil || o.IsForbidden("leases") {
+		return nil, err
+	}
+	out := map[string]AgentLease{}
+	for _, l := range leases {
+		if l.Spec.RenewTime != nil {
+			out[l.Namespace] = AgentLease{RenewTime: l.Spec.RenewTime.Time, Version: l.Annotations[v1alpha1.AnnotationVersion], RejectedCluster: l.Annotations[v1alpha1.AnnotationRejectedCluster],
+				TokenExpires: l.Annotations[v1alpha1.AnnotationTokenExpires]}
+		}
+	}
+	return out, nil
+}
+
+// CollectTenant collects the facts about a tenant cluster that Diagnose needs. tenant is the
+// Tenant's name.
+func CollectTenant(ctx context.Context, t *inspect.Tenant, tenant string) (*ClusterFacts, error) {
+	a := &inspector{t.Config, t.Client}
+	f := &ClusterFacts{Tenant: tenant}
+	var err error
+	if f.Server, err = a.serverVersion(); err != nil {
+		return nil, err
+	}
+	kube := &corev1.Namespace{}
+	switch err := t.Client.Get(ctx, types.NamespacedName{Name: metav1.NamespaceSystem}, kube); {
+	case err == nil:
+		f.UID = string(kube.UID)
+	case !apierrors.IsForbidden(err):
+		return nil, fmt.Errorf("reading namespace %s of the tenant cluster: %w", metav1.NamespaceSystem, err)
+	}
+	roles, err := rbac.Tenant()
+	if err != nil {
+		return nil, err
+	}
+	if f.Installed, err = a.compareManifests(ctx, areaTenant, roles, rbac.FieldManager); err != nil {
+		return nil, err
+	}
+	f.Permissions, err = a.reviewAccess(ctx, requirementsFromBindings(areaTenant, roles))
+	return f, err
+}
+
+// CollectManagement collects the data that "fairlead check --management" needs about a Cluster API
+// management cluster.
+func CollectManagement(ctx context.Context, t *inspect.Tenant, hub *inspect.Hub) (*ManagementFacts, error) {
+	a, f := &inspector{t.Config, t.Client}, &ManagementFacts{}
+	kube := &corev1.Namespace{}
+	switch err := hub.Client.Get(ctx, types.NamespacedName{Name: metav1.NamespaceSystem}, kube); {
+	case err == nil:
+		f.HubUID = string(kube.UID)
+	case !apierrors.IsForbidden(err):
+		return nil, fmt.Errorf("reading namespace %s of the hub: %w", metav1.NamespaceSystem, err)
+	}
+	for _, kind := range []string{"Cluster", "Machine"} {
+		is, err := contract.ServedKind(t.Client.RESTMapper(), kind)
+		if err != nil {
+			return nil, err
+		}
+		if is.Empty() {
+			f.MissingKinds = append(f.MissingKinds, kind)
+		}
+	}
+	here := &inspect.Hub{Client: t.Client, Config: t.Config}
+	leader, err := here.DescribeLeader(ctx, v1alpha1.ManagerLease)
+	if err != nil && !errors.Is(err, inspect.ErrLeaseForbidden) {
+		return nil, err
+	}
+	f.Manager, f.Forbidden = leader, err != nil
+	kinds, err := crd.All()
+	if err != nil {
+		return nil, err
+	}
+	roles, err := rbac.Management()
+	if err != nil {
+		return nil, err
+	}
+	if f.Installed, err = a.compareManifests(ctx, areaManagement, kinds, crd.FieldManager); err != nil {
+		return nil, err
+	}
+	more, err := a.compareManifests(ctx, areaManagement, roles, rbac.FieldManager)
+	if err != nil {
+		return nil, err
+	}
+	f.Installed = append(f.Installed, more...)
+	f.Permissions, err = a.reviewAccess(ctx, requirementsFromBindings(areaManagement, roles))
+	return f, err
+}
+
+func (a *inspector) serverVersion() (Server, error) {
+	d, err := discovery.NewDiscoveryClientForConfig(a.config)
+	if err != nil {
+		return Server{}, fmt.Errorf("creating client for %s: %w", a.config.Host, err)
+	}
+	v, err := d.ServerVersion()
+	if err != nil {
+		return Server{}, fmt.Errorf("getting the server version of %s: %w", a.config.Host, err)
+	}
+	s := Server{Version: v.GitVersion}
+	// Some managed Kubernetes services report a minor version such as "35+".
+	if s.Major, err = strconv.Atoi(strings.TrimRight(v.Major, "+")); err != nil {
+		return s, fmt.Errorf("parsing the server version of %s (%q.%q): %w", a.config.Host, v.Major, v.Minor, err)
+	}
+	if s.Minor, err = strconv.Atoi(strings.TrimRight(v.Minor, "+")); err != nil {
+		return s, fmt.Errorf("parsing the server version of %s (%q.%q): %w", a.config.Host, v.Major, v.Minor, err)
+	}
+	return s, nil
+}
+
+// runParallel calls do for 0 to n-1 with bounded concurrency, and returns the error with the lowest
+// index.
+func runParallel(n int, do func(i int) error) error {
+	errs := make([]error, n)
+	free := make(chan struct{}, maxConcurrentRequests)
+	var all sync.WaitGroup
+	for i := range n {
+		free <- struct{}{}
+		all.Go(func() {
+			errs[i] = do(i)
+			<-free
+		})
+	}
+	all.Wait()
+	for _, err := range errs {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compareManifests compares objects with the cluster, using a dry-run server-side apply.
+func (a *inspector) compareManifests(ctx context.Context, area string, objects []*unstructured.Unstructured, manager string) ([]Installed, error) {
+	c, err := dynamic.NewForConfig(a.config)
+	if err != nil {
+		return nil, fmt.Errorf("creating client for %s: %w", a.config.Host, err)
+	}
+	out := make([]Installed, len(objects))
+	err = runParallel(len(objects), func(i int) error {
+		o := objects[i]
+		out[i] = Installed{Area: area, Kind: o.GetKind(), Name: strings.TrimPrefix(o.GetNamespace()+"/"+o.GetName(), "/")}
+		// Deriving the resource name from the kind is safe, because all of these kinds have regular
+		// plurals.
+		gvr, _ := meta.UnsafeGuessKindToResource(o.GroupVersionKind())
+		var r dynamic.ResourceInterface = c.Resource(gvr)
+		if ns := o.GetNamespace(); ns != "" {
+			r = c.Resource(gvr).Namespace(ns)
+		}
+		var err error
+		out[i].State, err = compareManifest(ctx, r, o, manager)
+		if err != nil {
+			return fmt.Errorf("checking %s %s on %s: %w", out[i].Kind, out[i].Name, a.config.Host, err)
+		}
+		return nil
+	})
+	return out, err
+}
+
+func compareManifest(ctx context.Context, r dynamic.ResourceInterface, o *unstructured.Unstructured, manager string) (InstalledState, error) {
+	existing, err := r.Get(ctx, o.GetName(), metav1.GetOptions{})
+	switch {
+	case apierrors.IsNotFound(err) && apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse):
+		return InstalledUnserved, nil // A plain 404 without a Status body means that the kind is not served.
+	case apierrors.IsNotFound(err):
+		return InstalledMissing, nil
+	case apierrors.IsForbidden(err):
+		return InstalledForbidden, nil
+	case err != nil:
+		return "", err
+	}
+	applied, err := r.Apply(ctx, o.GetName(), o, metav1.ApplyOptions{FieldManager: manager, Force: true, DryRun: []string{metav1.DryRunAll}})
+	switch {
+	case apierrors.IsForbidden(err):
+		return InstalledPresent, nil
+	case err != nil:
+		return "", err
+	}
+	if !equality.Semantic.DeepEqual(comparableFields(existing), comparableFields(applied)) {
+		return InstalledDifferent, nil
+	}
+	return InstalledSame, nil
+}
+
+// comparableFields returns u without its metadata and status.
+func comparableFields(u *unstructured.Unstructured) map[string]any {
+	c := maps.Clone(u.Object)
+	delete(c, "metadata")
+	delete(c, "status")
+	return c
+}

@@ -1,0 +1,316 @@
+package check
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/intstr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// ConnectivityPort is the port of the connectivity check's Pod and Service.
+const ConnectivityPort = 8080
+
+const (
+	// requestTimeout is how long a programmed address may take to answer.
+	requestTimeout = 30 * time.Second
+	// cleanupTimeout starts when the check ends, so that cleanup also follows a timeout.
+	cleanupTimeout = time.Minute
+)
+
+// ConnectivityOptions configures Connectivity.
+type ConnectivityOptions struct {
+	// Image overrides the agent's image. Class overrides the tenant's default LoadBalancerClass.
+	Image, Class string
+	// Timeout limits the check, excluding cleanup.
+	Timeout  time.Duration
+	Progress func(string)
+}
+
+// connectivityCheck is one run of Connectivity.
+type connectivityCheck struct {
+	ConnectivityOptions
+	client    client.Client
+	report    *Report
+	namespace string
+	// nonce is the name of the Pod, and its response. No request contains it.
+	nonce string
+}
+
+// Connectivity exposes a Pod in a temporary namespace, requests it from this machine, and adds
+// the results to r. It deletes the namespace even if ctx is canceled. It returns an error only if
+// it cannot start the check.
+func Connectivity(ctx context.Context, t *inspect.Tenant, o ConnectivityOptions, r *Report) error {
+	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
+	defer cancel()
+	random := strings.ToLower(rand.Text())
+	c := &connectivityCheck{ConnectivityOptions: o, client: t.Client, report: r, namespace: "fairlead-check-" + random[:6], nonce: "check-" + random[6:18]}
+
+	agent, key := &appsv1.Deployment{}, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-agent"}
+	found, err := t.Read(ctx, key, agent, "Deployment "+key.String())
+	if err != nil {
+		return err
+	}
+	if !found && o.Image == "" {
+		c.add(output.Broken, "Deployment "+key.String(), "not found, so the cluster has no agent",
+			"Select a tenant cluster with --tenant-context, or install the agent with fairlead join. If the agent runs elsewhere, set --image to the Fairlead image.")
+		return nil
+	}
+
+	// A canceled request could create the namespace after cleanup has looked for it.
+	create, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+	defer cancel()
+	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: c.namespace, Labels: map[string]string{"pod-security.kubernetes.io/enforce": "restricted"}}}
+	if err := c.client.Create(create, namespace); err != nil {
+		return fmt.Errorf("creating namespace %s for the connectivity check: %w", c.namespace, err)
+	}
+	defer c.cleanUp(ctx, namespace)
+	c.run(ctx, c.pod(agent.Spec.Template.Spec))
+	return nil
+}
+
+func (c *connectivityCheck) add(state output.State, object, message, fix string) {
+	c.report.add(Result{Area: areaConnectivity, Object: object, State: state, Message: message, Fix: fix})
+	c.report.OK = c.report.OK && !state.IsFailing()
+}
+
+func (c *connectivityCheck) run(ctx context.Context, pod *corev1.Pod) {
+	fail := func(object string, err error, fix string) {
+		if errors.Is(ctx.Err(), context.Canceled) {
+			err, fix = fmt.Errorf("interrupted: %w", err), "Run the check again."
+		}
+		c.add(output.Broken, object, err.Error(), fix)
+	}
+	svc := c.service()
+	if err := c.create(ctx, pod, svc); err != nil {
+		fail("Namespace "+c.namespace, err, "Use a cluster administrator's kubeconfig, and check the cluster's admission policies and quotas.")
+		return
+	}
+
+	image := pod.Spec.Containers[0].Image
+	if err := c.wait(ctx, "the Pod in namespace "+c.namespace+" to start", func() error { return c.podProblem(ctx, pod) }); err != nil {
+		fail("Pod", err, "Check that a node can run Pods and pull "+image+". If that image is older than the CLI, set --image to a newer one.")
+		return
+	}
+	c.add(output.OK, "Pod", "running on node "+pod.Spec.NodeName, "")
+
+	if err := c.wait(ctx, "the Service to get an address", func() error { return c.serviceProblem(ctx, svc) }); err != nil {
+		fix := "Check the agent's logs. If the agent serves only Services with spec.loadBalancerClass, set --class."
+		if x := meta.FindStatusCondition(svc.Status.Conditions, service.ConditionProgrammed); x != nil {
+			fix = cmp.Or(output.Fix(x.Reason), "Run fairlead status to list the problems in the hub.")
+		}
+		fail("Service", err, fix)
+		return
+	}
+	host := cmp.Or(svc.Status.LoadBalancer.Ingress[0].IP, svc.Status.LoadBalancer.Ingress[0].Hostname)
+	c.add(output.OK, "Service", "has address "+host, "")
+
+	url := "http://" + net.JoinHostPort(host, strconv.Itoa(ConnectivityPort))
+	requests, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if err := c.wait(requests, "a response from "+url, func() error { return requestNonce(requests, url, c.nonce) }); err != nil {
+		fail(url, err, "Check that this machine has a route to the address, that no other host uses it, and that firewalls and NetworkPolicies allow the traffic. To test the route, run the check from the proxies' subnet.")
+		return
+	}
+	c.add(output.OK, url, "the Pod answered a request from this machine", "")
+}
+
+// pod returns a Pod that pulls its image like the agent, whose spec may be empty.
+func (c *connectivityCheck) pod(agent corev1.PodSpec) *corev1.Pod {
+	var from corev1.Container
+	if i := slices.IndexFunc(agent.Containers, func(x corev1.Container) bool { return x.Name == "agent" }); i >= 0 {
+		from = agent.Containers[i]
+	}
+	size := corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("128Mi")}
+	return &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: c.nonce, Labels: map[string]string{"app": "check"}},
+		Spec: corev1.PodSpec{
+			// The deadline stops the Pod if the CLI is killed.
+			ActiveDeadlineSeconds:         new(int64((c.Timeout + cleanupTimeout).Seconds())),
+			TerminationGracePeriodSeconds: new(int64(1)),
+			ServiceAccountName:            "check",
+			AutomountServiceAccountToken:  new(false),
+			ImagePullSecrets:              agent.ImagePullSecrets,
+			NodeSelector:                  agent.NodeSelector,
+			Tolerations:                   append(agent.Tolerations, corev1.Toleration{Key: "node-role.kubernetes.io/control-plane", Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoSchedule}),
+			SecurityContext:               &corev1.PodSecurityContext{RunAsNonRoot: new(true), RunAsUser: new(int64(65532)), SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault}},
+			Containers: []corev1.Container{{
+				Name: "check", Image: cmp.Or(c.Image, from.Image), ImagePullPolicy: from.ImagePullPolicy,
+				Args:            []string{"serve-nonce", c.nonce},
+				Ports:           []corev1.ContainerPort{{ContainerPort: ConnectivityPort}},
+				ReadinessProbe:  &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(ConnectivityPort)}}},
+				Resources:       corev1.ResourceRequirements{Limits: size},
+				SecurityContext: &corev1.SecurityContext{AllowPrivilegeEscalation: new(false), ReadOnlyRootFilesystem: new(true), Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}}},
+			}},
+		},
+	}
+}
+
+func (c *connectivityCheck) service() *corev1.Service {
+	s := &corev1.Service{
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "check"},
+		Spec:       corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, Selector: map[string]string{"app": "check"}, Ports: []corev1.ServicePort{{Name: "http", Port: ConnectivityPort}}},
+	}
+	if strings.Contains(c.Class, "/") { // The agent has a custom class prefix.
+		s.Spec.LoadBalancerClass = &c.Class
+	} else if c.Class != "" {
+		s.Spec.LoadBalancerClass = new("fairlead.dev/" + c.Class)
+	}
+	return s
+}
+
+func (c *connectivityCheck) create(ctx context.Context, pod *corev1.Pod, svc *corev1.Service) error {
+	// A new namespace does not have its default ServiceAccount yet.
+	objects := []client.Object{&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: pod.Spec.ServiceAccountName}}}
+	for _, ref := range pod.Spec.ImagePullSecrets {
+		s := &corev1.Secret{}
+		if err := c.client.Get(ctx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: ref.Name}, s); err == nil {
+			objects = append(objects, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: s.Name}, Type: s.Type, Data: s.Data})
+		} else if !apierrors.IsNotFound(err) { // The kubelet ignores a missing pull secret too.
+			return fmt.Errorf("failed to read the agent's pull secret: %w", err)
+		}
+	}
+	for _, o := range append(objects, pod, svc) {
+		if err := c.client.Create(ctx, o); err != nil {
+			return fmt.Errorf("failed to create the workload: %w", err)
+		}
+	}
+	return nil
+}
+
+// wait calls check until it succeeds or ctx ends, and returns the last problem.
+func (c *connectivityCheck) wait(ctx context.Context, what string, check func() error) error {
+	c.Progress("Waiting for " + what)
+	var last error
+	for next := time.Now().Add(5 * time.Second); ; {
+		err := check()
+		if err == nil {
+			return nil
+		}
+		// A call that the deadline cuts short would hide the actual problem.
+		if deadline, _ := ctx.Deadline(); last == nil || ctx.Err() == nil && time.Until(deadline) > time.Second {
+			last = err
+		}
+		if time.Now().After(next) {
+			c.Progress("  " + last.Error())
+			next = time.Now().Add(20 * time.Second)
+		}
+		select {
+		case <-ctx.Done():
+			return last
+		case <-time.After(500 * time.Millisecond):
+		}
+	}
+}
+
+// podProblem refreshes p, and returns why it is not ready.
+func (c *connectivityCheck) podProblem(ctx context.Context, p *corev1.Pod) error {
+	if err := c.client.Get(ctx, client.ObjectKeyFromObject(p), p); err != nil {
+		return err
+	}
+	problem := string(p.Status.Phase)
+	for _, x := range p.Status.Conditions {
+		switch {
+		case x.Type == corev1.PodReady && x.Status == corev1.ConditionTrue:
+			return nil
+		case x.Type == corev1.PodScheduled && x.Status == corev1.ConditionFalse:
+			problem = x.Reason + " " + x.Message
+		}
+	}
+	for _, s := range p.Status.ContainerStatuses {
+		if w := s.State.Waiting; w != nil {
+			problem = w.Reason + " " + w.Message
+		}
+	}
+	return fmt.Errorf("not ready: %s", strings.TrimSpace(problem))
+}
+
+// serviceProblem refreshes s, and returns why Fairlead does not serve it. An address alone is not
+// enough, because another load balancer controller may have set it.
+func (c *connectivityCheck) serviceProblem(ctx context.Context, s *corev1.Service) error {
+	if err := c.client.Get(ctx, client.ObjectKeyFromObject(s), s); err != nil {
+		return err
+	}
+	switch x := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); {
+	case x == nil:
+		return errors.New("no agent has set the condition " + service.ConditionProgrammed)
+	case len(s.Status.LoadBalancer.Ingress) == 0:
+		return fmt.Errorf("no address: %s: %s", x.Reason, x.Message)
+	case x.Status != metav1.ConditionTrue:
+		return fmt.Errorf("not programmed: %s: %s", x.Reason, x.Message)
+	}
+	return nil
+}
+
+func requestNonce(ctx context.Context, url, nonce string) error {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	// Unlike the default client, this ignores HTTP_PROXY and redirects.
+	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return fmt.Errorf("unreachable from this machine: %w", err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, 4096))
+	if err != nil {
+		return fmt.Errorf("failed to read the response: %w", err)
+	}
+	if !strings.Contains(string(body), nonce) {
+		return fmt.Errorf("a server other than the Pod answered, with status %d", response.StatusCode)
+	}
+	return nil
+}
+
+func (c *connectivityCheck) cleanUp(ctx context.Context, namespace *corev1.Namespace) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+	remove := func(o client.Object) error {
+		switch err := c.client.Delete(ctx, o); {
+		case apierrors.IsNotFound(err):
+			return nil
+		case err == nil || apierrors.IsConflict(err):
+			return errors.New("deletion is in progress")
+		default:
+			return err
+		}
+	}
+	// Deleting the Service directly releases its address even if the namespace controller is stuck.
+	state := output.Broken
+	err := c.wait(ctx, "the deletion of namespace "+c.namespace, func() error {
+		err := remove(c.service())
+		if err == nil {
+			state = output.Warning
+		}
+		return cmp.Or(remove(namespace), err)
+	})
+	if err != nil {
+		c.add(state, "Namespace "+c.namespace, "not deleted: "+err.Error(), "Check that the agent is connected to the hub, then run: kubectl delete namespace "+c.namespace)
+		return
+	}
+	c.add(output.OK, "Namespace "+c.namespace, "deleted", "")
+}

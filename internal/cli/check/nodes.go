@@ -1,0 +1,96 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/diag"
+)
+
+// checkNodes uses the proxies' health check results to report unreachable targets.
+func (r *Report) checkNodes(f *Facts) {
+	if f.IsForbidden("proxies") || f.IsForbidden("proxyreports") || f.IsForbidden("leases") {
+		r.add(Result{Area: areaNodes, Object: "targets", State: output.Skipped, Message: "no permission to read health check results", Fix: "Use a hub administrator's kubeconfig."})
+		return
+	}
+	all := map[checkScope]map[inspect.TargetID]string{} // The values are target names.
+	pools := map[string]int{}                           // number of proxy pools per namespace
+	for _, g := range f.TargetGroups {
+		for _, pool := range inspect.ProxyPoolsFor(f.Objects, g) {
+			by := checkScope{g.Namespace, pool}
+			for i := range g.Spec.Targets {
+				if g.IsDraining(i) {
+					continue
+				}
+				if all[by] == nil {
+					all[by] = map[inspect.TargetID]string{}
+					pools[g.Namespace]++
+				}
+				all[by][inspect.IDOf(g, i)] = g.Spec.Targets[i].Name
+			}
+		}
+	}
+	for _, by := range slices.SortedFunc(maps.Keys(all), checkScope.compare) {
+		object := "namespace " + by.namespace
+		if t := f.TenantOf(by.namespace); t != nil {
+			object = "Tenant " + t.Name
+		}
+		if pools[by.namespace] > 1 {
+			object += ", pool " + by.pool
+		}
+		r.checkReachability(f, object, by, all[by])
+	}
+}
+
+// checkScope identifies the targets in one namespace that one proxy pool health checks.
+type checkScope struct{ namespace, pool string }
+
+func (b checkScope) compare(o checkScope) int {
+	return cmp.Or(cmp.Compare(b.namespace, o.namespace), cmp.Compare(b.pool, o.pool))
+}
+
+// checkReachability reports the targets that fail health checks on a pool's live proxies.
+func (r *Report) checkReachability(f *Facts, object string, by checkScope, targets map[inspect.TargetID]string) {
+	proxies := slices.DeleteFunc(inspect.ProxyViews(f.Objects, by.pool), func(v *ack.Proxy) bool { return !v.Live || v.OutOfService || !v.Reported })
+	if len(proxies) == 0 {
+		return
+	}
+	unhealthy := map[string][]string{} // Keyed by proxy name.
+	for _, v := range proxies {
+		for id, name := range targets {
+			if inspect.ReportsUnhealthy(f.Objects, v, id) {
+				unhealthy[v.Name] = append(unhealthy[v.Name], name)
+			}
+		}
+		slices.Sort(unhealthy[v.Name])
+	}
+	bad := slices.DeleteFunc(slices.Clone(proxies), func(v *ack.Proxy) bool { return len(unhealthy[v.Name]) == 0 })
+	if len(bad) == 0 {
+		r.add(Result{Area: areaNodes, Object: object, State: output.OK, Message: fmt.Sprintf("no failed health checks (%s, %s)", output.Count(len(proxies), "live proxy"), output.Count(len(targets), "target"))})
+		return
+	}
+	if len(bad) == len(proxies) && !slices.ContainsFunc(bad, func(v *ack.Proxy) bool { return !slices.Equal(unhealthy[v.Name], unhealthy[bad[0].Name]) }) {
+		names := unhealthy[bad[0].Name]
+		c := Result{Area: areaNodes, Object: object, State: output.Warning, Message: fmt.Sprintf("all live proxies check %s and report these as unhealthy: %s", output.Count(len(targets), "target"), diag.List(names, output.MaxListedNames))}
+		c.Fix = "fairlead explain node " + names[0] + " --hub-namespace " + by.namespace
+		if len(names) == len(targets) {
+			c.State = output.Broken
+			c.Fix = "Check the routes from the proxy hosts to the Nodes, and that firewalls allow node ports and health checks. For details, run: " + c.Fix
+		}
+		r.add(c)
+		return
+	}
+	for _, v := range bad {
+		c := Result{Area: areaNodes, Object: object, State: output.Warning, Message: fmt.Sprintf("proxies disagree on target health; proxy %s checks %s and reports these as unhealthy: %s", v.Name, output.Count(len(targets), "target"), diag.List(unhealthy[v.Name], output.MaxListedNames))}
+		if len(unhealthy[v.Name]) == len(targets) {
+			c.State = output.Broken
+		}
+		c.Fix = "Check the routes and firewalls between proxy " + v.Name + " and these targets. For details, run: fairlead explain node " + unhealthy[v.Name][0] + " --hub-namespace " + by.namespace
+		r.add(c)
+	}
+}

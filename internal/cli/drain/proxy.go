@@ -1,0 +1,95 @@
+package drain
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// ProxyResult is the plan or the result of draining a proxy.
+type ProxyResult struct {
+	Proxy   string `json:"proxy"`
+	State   State  `json:"state"`
+	Message string `json:"message"`
+	// Addresses is the number of addresses that the proxy announces.
+	Addresses int32 `json:"addresses"`
+	// OpenConnections is nil until the proxy has handed over its addresses.
+	OpenConnections *int64 `json:"openConnections,omitempty"`
+}
+
+// PlanProxy returns the current progress of draining a proxy. The state is Rejected if no
+// other proxy could take over, unless force is true.
+func PlanProxy(o *inspect.Objects, name string, force bool) (*ProxyResult, error) {
+	i := slices.IndexFunc(o.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == name })
+	if i < 0 {
+		return nil, fmt.Errorf("there is no Proxy %s, or no permission to read it; list proxies with kubectl get proxies", name)
+	}
+	p := o.Proxies[i]
+	a := p.Status.Announcement
+	if a == nil {
+		return nil, fmt.Errorf("proxy %s announces no addresses because it runs with --announce=false or has never started; route traffic away from its host instead", name)
+	}
+	d := &ProxyResult{Proxy: name, State: Draining, Addresses: a.Addresses, OpenConnections: a.OpenConnections}
+	switch {
+	case !force && !slices.ContainsFunc(o.Proxies, func(other *v1alpha1.Proxy) bool { return canTakeOver(o, p, other) }):
+		d.State, d.Message = Rejected, fmt.Sprintf("no other proxy in pool %s is ready to take over; check them with fairlead status, or use --force", p.Spec.Pool)
+	case !inspect.ProxyView(o, p).Live:
+		d.Message = "the proxy is unreachable, so its progress is unknown"
+	case a.OpenConnections == nil && a.Addresses == 0:
+		d.Message = "counting the open connections"
+	case a.OpenConnections == nil:
+		d.Message = "handing over " + output.CountAddresses(a.Addresses)
+	case *a.OpenConnections > 0:
+		d.Message = "the addresses have moved; waiting for " + output.Count(int(*a.OpenConnections), "open connection")
+	default:
+		d.State, d.Message = Drained, "the proxy announces no addresses and has no open connections"
+	}
+	return d, nil
+}
+
+func canTakeOver(o *inspect.Objects, p, other *v1alpha1.Proxy) bool {
+	state, _, _ := inspect.ProxyState(o, inspect.ProxyView(o, other))
+	a := other.Status.Announcement
+	if other == p || other.Spec.Pool != p.Spec.Pool || other.Spec.Draining || state != output.OK || a == nil {
+		return false
+	}
+	established := func(s v1alpha1.BGPSession) bool { return s.Established }
+	if slices.ContainsFunc(p.Status.Announcement.BGPSessions, established) {
+		return slices.ContainsFunc(a.BGPSessions, established)
+	}
+	return !slices.ContainsFunc(p.Status.Announcement.Subnets, func(s v1alpha1.AnnouncementSubnet) bool {
+		return len(s.Announcers) > 0 && !slices.Contains(s.Announcers, other.Name)
+	})
+}
+
+// SetProxyDraining sets or clears spec.draining of a Proxy.
+func SetProxyDraining(ctx context.Context, h *inspect.Hub, name string, draining bool) error {
+	p := &v1alpha1.Proxy{}
+	p.Name = name
+	return h.Client.Patch(ctx, p, client.RawPatch(types.MergePatchType, fmt.Appendf(nil, `{"spec":{"draining":%t}}`, draining)))
+}
+
+// WriteText prints the plan or result of a drain.
+func (d *ProxyResult) WriteText(w io.Writer) error {
+	p := output.NewPrinter(w)
+	switch d.State {
+	case Planned:
+		p.Line("Proxy %s announces %s. Dry run: nothing was changed.", d.Proxy, output.CountAddresses(d.Addresses))
+	case Rejected:
+		p.Line("✗ Rejected: %s.", d.Message)
+	case Undone:
+		p.Line("✓ Drain canceled. Proxy %s takes its addresses back.", d.Proxy)
+	case Drained:
+		p.Line("✓ Drained: %s. After the maintenance, run this command with --undo.", d.Message)
+	default:
+		p.Line("… Not drained yet: %s.", d.Message)
+	}
+	return p.Err()
+}

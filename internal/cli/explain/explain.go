@@ -1,0 +1,390 @@
+// Package explain implements "fairlead explain", which checks each stage that an object needs to
+// serve traffic. It also traces the paths that the dashboard draws.
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/translate"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// Service diagnoses a Service in a tenant cluster. namespace is the Tenant's namespace in
+// the hub.
+func Service(o *inspect.Objects, namespace string, key types.NamespacedName) Explanation {
+	e := Explanation{Kind: inspect.KindService, Subject: "Service " + key.String(), Now: o.Now}
+	if t := o.TenantOf(namespace); t != nil {
+		e.Subject += " of Tenant " + t.Name
+	}
+	s := serviceStage(o, key)
+	if svc := findService(o, key); svc != nil {
+		e.addEvents(eventsOf(o, inspect.KindService, svc))
+		if slices.Contains(o.EventsForbidden, inspect.KindService) {
+			e.EventsForbidden = append(e.EventsForbidden, inspect.KindService+" "+key.String())
+		}
+	}
+	e.Stages = append(e.Stages, s, tenantStage(o, namespace))
+	l := findLoadBalancerFor(o, namespace, key)
+	if l == nil {
+		e.Stages = append(e.Stages, noLoadBalancerStage(o, namespace, key))
+		e.Stages = append(e.Stages, skippedStages("class", "address", "programmed", "targets")...)
+	} else {
+		e.Stages = append(e.Stages, loadBalancerStages(o, l)...)
+		e.addEvents(eventsOf(o, inspect.KindLoadBalancer, l))
+	}
+	if o.Services != nil {
+		e.Stages = append(e.Stages, publishedStage(o, namespace, key, l))
+	}
+	e.conclude()
+	return e
+}
+
+// LoadBalancer diagnoses a LoadBalancer. For a LoadBalancer in a management cluster, hub
+// optionally holds the objects of the remote hub that serves it.
+func LoadBalancer(o *inspect.Objects, key types.NamespacedName, hub *RemoteHub) Explanation {
+	e := Explanation{Kind: inspect.KindLoadBalancer, Subject: "LoadBalancer " + key.String(), Now: o.Now}
+	i := slices.IndexFunc(o.LoadBalancers, func(l *clusterv1.LoadBalancer) bool { return l.Namespace == key.Namespace && l.Name == key.Name })
+	mirrored := i >= 0 && isMirrored(o.LoadBalancers[i])
+	if !mirrored {
+		e.Stages = append(e.Stages, tenantStage(o, key.Namespace))
+	}
+	if i < 0 {
+		e.Stages = append(e.Stages, output.Stage{Name: "accepted", State: output.Broken, Message: "there is no LoadBalancer " + key.String(), Fix: "List LoadBalancers with: kubectl get lb -A"})
+	} else {
+		l := o.LoadBalancers[i]
+		if origin, ok := service.Origin(l); ok { // The events for this LoadBalancer are recorded on its Service, so it does not matter whether the hub's events are readable.
+			e.Subject += ", created for Service " + origin.String()
+		} else if slices.Contains(o.EventsForbidden, inspect.KindLoadBalancer) {
+			e.EventsForbidden = append(e.EventsForbidden, inspect.KindLoadBalancer+" "+key.String())
+		}
+		if mirrored {
+			e.Stages = append(e.Stages, mirroredStages(l, hub)...)
+		} else {
+			e.Stages = append(e.Stages, loadBalancerStages(o, l)...)
+		}
+		e.addEvents(eventsOf(o, inspect.KindLoadBalancer, l))
+	}
+	e.conclude()
+	return e
+}
+
+func findLoadBalancerFor(o *inspect.Objects, namespace string, key types.NamespacedName) *clusterv1.LoadBalancer {
+	for _, l := range o.LoadBalancers {
+		if origin, ok := service.Origin(l); ok && l.Namespace == namespace && origin == key {
+			return l
+		}
+	}
+	return nil
+}
+
+func skippedStages(names ...string) []output.Stage {
+	var out []output.Stage
+	for _, n := range names {
+		out = append(out, output.Stage{Name: n, State: output.Skipped})
+	}
+	return out
+}
+
+func findService(o *inspect.Objects, key types.NamespacedName) *corev1.Service {
+	for _, s := range o.Services {
+		if service.Key(s) == key {
+			return s
+		}
+	}
+	return nil
+}
+
+func serviceStage(o *inspect.Objects, key types.NamespacedName) output.Stage {
+	r := output.Stage{Name: "service", State: output.Broken}
+	s := findService(o, key)
+	switch {
+	case o.Services == nil:
+		r.State, r.Message = output.Skipped, "the Service was not inspected; pass --tenant-kubeconfig to read it from the tenant cluster"
+	case s == nil:
+		r.Message, r.Fix = "the tenant cluster has no Service "+key.String(), "Create the Service, or check its name with: kubectl get services -A"
+	case s.DeletionTimestamp != nil:
+		r.Reason, r.Message, r.Since = clusterv1.ReasonDeleting, "the Service is being deleted", s.DeletionTimestamp
+	default:
+		filter := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}
+		class, ours := filter.Class(s)
+		switch {
+		case !ours && s.Spec.Type == corev1.ServiceTypeNodePort:
+			r.Message, r.Fix = "the Service has type NodePort, so it needs an annotation to get a load balancer", "Set the annotation "+v1alpha1.AnnotationExposeNodePort+" to \"true\", or spec.type to LoadBalancer."
+			return r
+		case !ours && s.Spec.Type != corev1.ServiceTypeLoadBalancer:
+			r.Message, r.Fix = fmt.Sprintf("the Service has type %s, so it gets no load balancer", s.Spec.Type), "Set spec.type to LoadBalancer."
+			return r
+		case !ours:
+			r.State = output.Warning
+			r.Message = fmt.Sprintf("spec.loadBalancerClass is %q; the agent handles the Service only if the part before the slash equals the agent's --class-prefix", *s.Spec.LoadBalancerClass)
+			return r
+		}
+		r.State, r.Message = output.OK, fmt.Sprintf("type %s, %s", s.Spec.Type, output.Count(len(s.Spec.Ports), "port"))
+		if class != "" {
+			r.Message += ", class " + class
+		}
+		if c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); c != nil && c.Status == metav1.ConditionTrue && c.Reason != clusterv1.ReasonProgrammed {
+			r.Evidence = append(r.Evidence, output.Evidence{State: output.Warning, Text: c.Reason + ": " + c.Message})
+		}
+	}
+	return r
+}
+
+// tenantStage checks that the Tenant is ready and its agent is connected.
+func tenantStage(o *inspect.Objects, namespace string) output.Stage {
+	r := output.Stage{Name: "tenant", State: output.OK}
+	t := o.TenantOf(namespace)
+	switch {
+	case t == nil && o.IsForbidden("tenants"):
+		r.State, r.Message = output.Skipped, "no permission to list Tenants"
+		return r
+	case t == nil:
+		r.Message = fmt.Sprintf("namespace %s does not belong to a Tenant, so there is no Tenant to check", namespace)
+		return r
+	case t.Spec.Suspend:
+		r.State, r.Reason, r.Message = output.Broken, clusterv1.ReasonSuspended, fmt.Sprintf("Tenant %s is suspended, so its load balancers are not served", t.Name)
+		return r
+	}
+	r.Message = t.Name
+	if c := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
+		r.FromCondition(c, output.Broken)
+		return r
+	}
+	c := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation)
+	switch {
+	case c == nil:
+		r.State, r.Message = output.Warning, t.Name+": the manager has not reported the agent's status yet"
+	case c.Status != metav1.ConditionTrue:
+		// This is only a warning, because existing load balancers keep working without the agent.
+		r.FromCondition(c, output.Warning)
+	default:
+		r.Message += ", agent connected"
+		if ago, ok := o.LeaseAge(o.Lease(namespace, v1alpha1.AgentLease)); ok {
+			r.Message += fmt.Sprintf(" (Lease renewed %s ago)", output.FormatDuration(ago))
+		}
+	}
+	return r
+}
+
+// noLoadBalancerStage explains why the hub has no LoadBalancer for a Service.
+func noLoadBalancerStage(o *inspect.Objects, namespace string, key types.NamespacedName) output.Stage {
+	r := output.Stage{Name: "accepted", State: output.Broken, Message: fmt.Sprintf("hub namespace %s has no LoadBalancer for Service %s", namespace, key)}
+	s, t := findService(o, key), o.TenantOf(namespace)
+	r.Fix = "Check that the Service exists with type LoadBalancer and that the agent is running. Look for errors in the Service's events and the agent's logs."
+	if t != nil {
+		if c := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
+			r.Reason, r.Fix = c.Reason, output.Fix(c.Reason)
+		}
+	}
+	if s != nil {
+		if c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); c != nil {
+			r.Reason, r.Fix = c.Reason, cmp.Or(output.Fix(c.Reason), r.Fix)
+			r.Evidence = append(r.Evidence, output.Evidence{State: output.Broken, Text: "Service condition: " + c.Message, Since: &c.LastTransitionTime})
+		}
+	}
+	return r
+}
+
+// loadBalancerStages checks the spec, class, address, proxies and targets of l, in that order.
+func loadBalancerStages(o *inspect.Objects, l *clusterv1.LoadBalancer) []output.Stage {
+	accepted := acceptedStage(o, l)
+	stages := []output.Stage{accepted}
+	if held, is := retainedStage(o, l); is {
+		stages = append(stages, held)
+	}
+	stages = append(stages, classStage(o, l))
+	if accepted.State.IsFailing() {
+		return append(stages, skippedStages("address", "programmed", "targets")...)
+	}
+	address := addressStage(o, l)
+	if stages = append(stages, address); address.State.IsFailing() {
+		return append(stages, skippedStages("programmed", "targets")...)
+	}
+	stages = append(append(stages, programmedStage(o, l)), machinesStages(l)...)
+	if c := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionDNSResolvable, l.Generation); c != nil && c.Status != metav1.ConditionTrue {
+		dns := output.Stage{Name: "dns"}
+		dns.FromCondition(c, output.Warning) // Clients may use another resolver than the manager.
+		stages = append(stages, dns)
+	}
+	if translate.HasHTTPPorts(l) {
+		stages = append(stages, routesStage(o, l))
+	}
+	if !translate.HasTargets(l) {
+		return stages
+	}
+	return append(stages, withTrafficFailure(targetsStage(o, l), l)...)
+}
+
+// acceptedStage reports the LoadBalancer's Accepted condition. If the condition is missing or
+// stale, the CLI validates the LoadBalancer's spec instead.
+func acceptedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
+	r := output.Stage{Name: "accepted", State: output.OK}
+	if l.DeletionTimestamp != nil {
+		r.State, r.Reason, r.Message, r.Since = output.Broken, clusterv1.ReasonDeleting, "the LoadBalancer is being deleted and is no longer served", l.DeletionTimestamp
+		return r
+	}
+	if c := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionAccepted, l.Generation); c != nil {
+		r.FromCondition(c, output.Broken)
+		if r.State == output.OK {
+			r.Message = fmt.Sprintf("LoadBalancer %s/%s, %s", l.Namespace, l.Name, output.Count(len(translate.Ports(l)), "port"))
+		}
+		return r
+	}
+	_, class := o.ClassOf(l)
+	if !o.IsForbidden("loadbalancerclasses") && !o.IsForbidden("tenants") {
+		if p, rejected := translate.Rejection(translate.Validate(l, class, o.TenantOf(l.Namespace))); rejected {
+			r.State, r.Reason, r.Message = output.Broken, p.Reason, p.Field+": "+p.Message
+			return r
+		}
+	}
+	r.State, r.Reason, r.Message = output.Waiting, clusterv1.ReasonPending, fmt.Sprintf("the manager has not reconciled generation %d yet", l.Generation)
+	if ev, dead := inspect.ManagerEvidence(o); dead {
+		r.State, r.Evidence, r.Fix = output.Broken, []output.Evidence{ev}, "Check that the manager is running, and check its logs."
+	}
+	return r
+}
+
+func addressStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
+	r := output.Stage{Name: "address", State: output.OK}
+	c := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation)
+	if c == nil {
+		r.State, r.Reason, r.Message = output.Waiting, clusterv1.ReasonPending, "no address is allocated yet"
+		return r
+	}
+	bad := output.Broken
+	if c.Reason == clusterv1.ReasonPending {
+		bad = output.Waiting
+	}
+	r.FromCondition(c, bad)
+	if r.State != output.OK {
+		r.Evidence = poolEvidence(o, l)
+		return r
+	}
+	if len(l.Status.Addresses) == 0 {
+		return r
+	}
+	var values []string
+	for _, a := range l.Status.Addresses {
+		values = append(values, a.Value)
+		if a.Pool != "" {
+			values[len(values)-1] += " from pool " + a.Pool
+		}
+	}
+	r.Message = strings.Join(values, ", ")
+	allocated := allocatedAddresses(o, l)
+	lost := slices.DeleteFunc(l.Status.DeepCopy().Addresses, func(a clusterv1.LoadBalancerAddress) bool { return allocated[a.Value] })
+	if len(lost) > 0 && !o.IsForbidden("addresses") && !o.BackendOf(l).Delegated {
+		r.State, r.Message, r.Since = output.Broken, r.Message+": status shows "+lost[0].Value+", but no Address object allocates it to this LoadBalancer", nil
+		r.Fix = "Wait for the manager to allocate an address and update the LoadBalancer's status to match. The address may change. If this persists, check the manager's logs."
+	}
+	return r
+}
+
+// allocatedAddresses returns the set of addresses that are allocated to l.
+func allocatedAddresses(o *inspect.Objects, l *clusterv1.LoadBalancer) map[string]bool {
+	allocated := map[string]bool{}
+	for _, a := range o.Addresses {
+		if a.Spec.Phase == v1alpha1.AddressAllocated && slices.ContainsFunc(a.Spec.Holders, func(h v1alpha1.Holder) bool { return h.Namespace == l.Namespace && h.Name == l.Name }) {
+			allocated[a.Spec.Address] = true
+			for _, shown := range l.Status.Addresses { // If the pool uses the proxy hosts' own IPs, one Address object allocates a port on all hosts, so it covers several addresses in the status.
+				if at, err := netip.ParseAddr(shown.Value); err == nil && shown.Pool == a.Spec.Pool && coversHostAddress(o, a, at) {
+					allocated[shown.Value] = true
+				}
+			}
+		}
+	}
+	return allocated
+}
+
+// poolEvidence reports the usage and pending releases of each AddressPool that l can use.
+func poolEvidence(o *inspect.Objects, l *clusterv1.LoadBalancer) []output.Evidence {
+	pools := l.Spec.AddressPools
+	if _, class := o.ClassOf(l); len(pools) == 0 && class != nil {
+		pools = class.Spec.AddressPools
+	}
+	var out []output.Evidence
+	for _, name := range pools {
+		i := slices.IndexFunc(o.Pools, func(p *v1alpha1.AddressPool) bool { return p.Name == name })
+		if i < 0 {
+			if !o.IsForbidden("addresspools") {
+				out = append(out, output.Evidence{State: output.Broken, Text: fmt.Sprintf("AddressPool %s not found", name)})
+			}
+			continue
+		}
+		s := o.Pools[i].Status
+		out = append(out, output.Evidence{State: output.StateIf(s.Free == 0, output.Broken), Text: fmt.Sprintf("address pool %s: %d free, %d allocated, %d being released", name, s.Free, s.Allocated, s.Releasing)})
+		for _, a := range o.Addresses {
+			if a.Spec.Pool == name && a.Spec.Phase == v1alpha1.AddressReleasing {
+				out = append(out, output.Evidence{State: output.Waiting, Text: fmt.Sprintf("%s is being released%s", describeAllocation(a), inspect.DescribeReleaseBlockers(o, a)), Since: a.Spec.ReleasingSince})
+			}
+		}
+	}
+	return out
+}
+
+// describeAllocation formats an Address object as an IP address, followed by the port if the object
+// allocates a single port.
+func describeAllocation(a *v1alpha1.Address) string {
+	if w, err := ipam.ParseName(a.Name); err == nil && w.Port != (ipam.Port{}) {
+		return w.String()
+	}
+	return a.Spec.Address
+}
+
+// publishedStage checks that the Service shows the LoadBalancer's addresses.
+func publishedStage(o *inspect.Objects, namespace string, key types.NamespacedName, l *clusterv1.LoadBalancer) output.Stage {
+	r := output.Stage{Name: "published", State: output.Skipped}
+	s := findService(o, key)
+	if s == nil || l == nil || len(l.Status.Addresses) == 0 {
+		return r
+	}
+	at, where := service.InStatus, "status"
+	if s.Spec.Type == corev1.ServiceTypeNodePort || slices.Contains(s.Finalizers, service.OwnFinalizer) {
+		at, where = service.InAnnotation, "annotation "+v1alpha1.AnnotationPublishedAddresses
+	}
+	var shown []string
+	for _, i := range service.PublishedIngress(s, at) {
+		shown = append(shown, cmp.Or(i.IP, i.Hostname))
+		for _, p := range i.Ports {
+			if p.Error != nil {
+				r.Evidence = append(r.Evidence, output.Evidence{State: output.Broken, Text: fmt.Sprintf("port %d: %s", p.Port, *p.Error)})
+			}
+		}
+	}
+	var want, missing []string
+	for _, a := range l.Status.Addresses {
+		if want = append(want, a.Value); !slices.Contains(shown, a.Value) {
+			missing = append(missing, a.Value)
+		}
+	}
+	switch c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); {
+	case c != nil && c.Status == metav1.ConditionFalse && (len(missing) == 0 || c.Reason != clusterv1.ReasonPending):
+		r.FromCondition(c, output.Broken) // Only the agent knows about some failures, such as an update that the hub rejected.
+	case len(missing) == 0:
+		r.State, r.Message = output.OK, fmt.Sprintf("the Service's %s shows %s", where, strings.Join(want, ", "))
+	default:
+		r.State, r.Reason, r.Message = output.Waiting, clusterv1.ReasonPending, fmt.Sprintf("the Service's %s does not show %s yet", where, strings.Join(missing, ", "))
+		if t := o.TenantOf(namespace); t != nil {
+			if c := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
+				r.State, r.Reason, r.Since = output.Broken, c.Reason, &c.LastTransitionTime
+			}
+		}
+		if c != nil {
+			r.Evidence = append(r.Evidence, output.Evidence{State: output.Waiting, Text: "Service condition: " + c.Message, Since: &c.LastTransitionTime})
+		}
+	}
+	return r
+}

@@ -1,0 +1,112 @@
+package explain
+
+import (
+	"fmt"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// programmedStage reports the Programmed condition of l and its current state on each proxy.
+func programmedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
+	r := output.Stage{Name: "programmed", State: output.Waiting, Reason: clusterv1.ReasonPending, Message: fmt.Sprintf("the manager has not reconciled generation %d yet", l.Generation)}
+	c := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation)
+	if c != nil {
+		r.FromCondition(c, output.Broken)
+		if c.Status != metav1.ConditionTrue && (c.Reason == clusterv1.ReasonPending || c.Reason == clusterv1.ReasonWaitingForProxies) {
+			r.State = output.Waiting
+		}
+	} else if ev, dead := inspect.ManagerEvidence(o); dead {
+		r.State, r.Evidence, r.Fix = output.Broken, []output.Evidence{ev}, "Check that the manager is running, and check its logs."
+	}
+	if r.State == output.OK {
+		r.Message = o.DescribeBackend(l).Programmed
+		if d := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation); d != nil && d.Status == metav1.ConditionTrue &&
+			(d.Reason == clusterv1.ReasonPartiallyServed || d.Reason == clusterv1.ReasonNotServed) {
+			r.State, r.Reason, r.Message, r.Since = output.Broken, d.Reason, d.Message, &d.LastTransitionTime
+		}
+	}
+	if r.State == output.Broken && (r.Reason == clusterv1.ReasonPartiallyServed || r.Reason == clusterv1.ReasonNotServed) {
+		r.Fix = portFix(l)
+	}
+	_, class := o.ClassOf(l)
+	if o.BackendOf(l).Delegated {
+		return r
+	}
+	if o.IsForbidden("proxies") || o.IsForbidden("loadbalancerclasses") || o.IsForbidden("leases") {
+		r.Evidence = append(r.Evidence, output.Evidence{State: output.Skipped, Text: "no permission to read proxy status"})
+		return r
+	}
+	if class == nil || class.Spec.Proxy == nil {
+		return r
+	}
+	serving, unreachable := 0, 0
+	for _, v := range inspect.ProxyViews(o, class.Spec.Proxy.Pool) {
+		e := proxyEvidence(o, l, v, r.State == output.OK || c != nil && c.Status == metav1.ConditionTrue)
+		switch {
+		case e.State == output.OK, e.State == output.Warning:
+			serving++
+		case !v.Live && !v.OutOfService:
+			unreachable++
+		}
+		r.Evidence = append(r.Evidence, e)
+	}
+	switch {
+	case r.State == output.OK && serving == 0:
+		// The Programmed condition stays true even if all proxies go down later.
+		r.State, r.Reason, r.Message, r.Since = output.Broken, clusterv1.ReasonNoProxies, "the LoadBalancer was programmed, but no live proxy serves it now", nil
+	case r.State == output.OK && unreachable > 0:
+		r.State, r.Reason, r.Since = output.Warning, "", nil
+		r.Message = fmt.Sprintf("%s; unreachable proxies: %d", onProxies(serving), unreachable)
+	case r.State == output.OK:
+		r.Message = onProxies(serving)
+	}
+	if !r.State.IsFailing() && l.Status.AnnouncedBy != "" {
+		r.Message += "; announced by " + l.Status.AnnouncedBy
+	}
+	return r
+}
+
+// portFix returns the fix for the first port error that has a known fix, or "".
+func portFix(l *clusterv1.LoadBalancer) string {
+	for _, p := range l.Status.Ports {
+		if fix := output.Fix(p.Error); p.Error != "" && fix != "" {
+			return fmt.Sprintf("%s/%d: %s", p.Protocol, p.Port, fix)
+		}
+	}
+	return ""
+}
+
+func onProxies(n int) string {
+	if n == 1 {
+		return "on 1 proxy"
+	}
+	return fmt.Sprintf("on %d proxies", n)
+}
+
+// proxyEvidence reports the state of l on one proxy. programmed is true if the manager has
+// confirmed that all live proxies applied l.
+func proxyEvidence(o *inspect.Objects, l *clusterv1.LoadBalancer, v *ack.Proxy, programmed bool) output.Evidence {
+	state, text, since := inspect.ProxyState(o, v)
+	if state != output.OK {
+		return output.Evidence{State: state, Text: v.Name + ": " + text, Since: since}
+	}
+	if report := v.Reports[l.Namespace]; report != nil {
+		for _, f := range report.Rejected {
+			if f.LoadBalancer == l.Name {
+				return output.Evidence{State: output.Broken, Text: fmt.Sprintf("%s: rejected %s: %s: %s", v.Name, portName(&f), f.Problem.Reason, f.Problem.Message)}
+			}
+		}
+	}
+	if programmed {
+		return output.Evidence{State: output.OK, Text: v.Name + ": serving, " + text}
+	}
+	version, err := ack.ParseVersion(l.ResourceVersion)
+	if err == nil && v.Applied[ack.LoadBalancers] >= version {
+		return output.Evidence{State: output.OK, Text: fmt.Sprintf("%s: up to date: the proxy has applied resource version %d, which includes the LoadBalancer's latest change (%d)", v.Name, v.Applied[ack.LoadBalancers], version)}
+	}
+	return output.Evidence{State: output.Waiting, Text: fmt.Sprintf("%s: not up to date: the proxy has applied resource version %d, but the LoadBalancer's latest change is %s", v.Name, v.Applied[ack.LoadBalancers], l.ResourceVersion)}
+}

@@ -1,0 +1,294 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/ingress"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/translate"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+const (
+	// maxListedEvidence limits the Routes, rules or backends that one stage lists.
+	maxListedEvidence = 20
+	// maxExplainedRoutes limits the Routes that are explained for one hostname.
+	maxExplainedRoutes = 5
+
+	seeIngressEvents = "Run kubectl describe ingress in the tenant cluster. Its events give the cause."
+)
+
+// Ingress diagnoses an Ingress in a tenant cluster. namespace is the Tenant's namespace in
+// the hub.
+func Ingress(o *inspect.Objects, namespace string, key types.NamespacedName) Explanation {
+	e := Explanation{Kind: inspect.KindIngress, Subject: "Ingress " + key.String(), Now: o.Now}
+	if t := o.TenantOf(namespace); t != nil {
+		e.Subject += " of Tenant " + t.Name
+	}
+	s := output.Stage{Name: "ingress", State: output.OK, Message: "the Ingress exists"}
+	switch {
+	case o.Ingresses == nil:
+		s.State, s.Message = output.Skipped, "the Ingress was not inspected; pass --tenant-kubeconfig to read its events from the tenant cluster"
+	case len(o.Ingresses) == 0:
+		s.State, s.Message, s.Fix = output.Broken, "the tenant cluster has no Ingress "+key.String(), "Create the Ingress, or check its name with: kubectl get ingress -A"
+	default:
+		e.addEvents(eventsOf(o, inspect.KindIngress, o.Ingresses[0]))
+		if slices.Contains(o.EventsForbidden, inspect.KindIngress) {
+			e.EventsForbidden = append(e.EventsForbidden, inspect.KindIngress+" "+key.String())
+		}
+	}
+	e.Stages = append([]output.Stage{s}, namedRouteStages(o, types.NamespacedName{Namespace: namespace, Name: ingress.RouteName(key)},
+		"Check that the agent runs with --ingress, and that the Ingress has Fairlead's IngressClass. "+seeIngressEvents)...)
+	e.conclude()
+	return e
+}
+
+// Route diagnoses a Route in the hub.
+func Route(o *inspect.Objects, key types.NamespacedName) Explanation {
+	e := Explanation{Kind: kindRoute, Subject: "Route " + key.String(), Now: o.Now}
+	e.Stages = namedRouteStages(o, key, "List Routes with: kubectl get routes.fairlead.dev -A")
+	e.conclude()
+	return e
+}
+
+// Hostname diagnoses the Routes that list a hostname, or a wildcard for it. If one of them
+// works, the failures of the others are only warnings.
+func Hostname(o *inspect.Objects, hostname string) Explanation {
+	hostname = strings.ToLower(strings.TrimSuffix(hostname, "."))
+	e := Explanation{Kind: kindHostname, Subject: "Hostname " + hostname, Now: o.Now}
+	// On each LoadBalancer, a served exact name hides the wildcards.
+	exact := map[types.NamespacedName]bool{}
+	for _, r := range o.Routes {
+		if len(hostsNamed(r, hostname)) > 0 && !inspect.RouteCondition(r).State.IsFailing() {
+			exact[o.ParentOf(r)] = true
+		}
+	}
+	_, domain, _ := strings.Cut(hostname, ".")
+	var working, failing [][]output.Stage
+	for _, r := range o.Routes {
+		hosts := hostsNamed(r, hostname)
+		if len(hosts) == 0 && !exact[o.ParentOf(r)] {
+			hosts = hostsNamed(r, "*."+domain)
+		}
+		for _, pattern := range lb.HostPatterns(hostname) { // The wildcards of Gateways cover several labels.
+			if len(hosts) == 0 && !exact[o.ParentOf(r)] {
+				hosts = slices.DeleteFunc(hostsNamed(r, pattern), func(h v1alpha1.VirtualHost) bool { return h.Listener == nil })
+			}
+		}
+		if len(hosts) == 0 {
+			continue
+		}
+		if stages := routeStages(o, r, hosts); slices.ContainsFunc(stages, func(s output.Stage) bool { return s.State.IsFailing() }) {
+			failing = append(failing, stages)
+		} else {
+			working = append(working, stages)
+		}
+	}
+	all := slices.Concat(working, failing)
+	e.Stages = slices.Concat(all[:min(len(all), maxExplainedRoutes)]...)
+	for i := range e.Stages {
+		if s := &e.Stages[i]; len(working) > 0 && s.State.IsFailing() {
+			s.State, s.Fix = output.Warning, ""
+		}
+	}
+	switch {
+	case len(all) == 0:
+		e.Stages = []output.Stage{{Name: "route", State: output.Broken, Message: "no Route lists this hostname, so only rules without a host can match it", Fix: "Add the hostname to spec.rules of an Ingress."}}
+	case len(all) > maxExplainedRoutes:
+		e.Stages = append(e.Stages, output.Stage{Name: "route", State: output.Skipped, Message: fmt.Sprintf("and %d more, of which %d fail", len(all)-maxExplainedRoutes, min(len(failing), len(all)-maxExplainedRoutes))})
+	}
+	e.conclude()
+	return e
+}
+
+// hostsNamed returns the virtual hosts of r that list name, without their other names.
+func hostsNamed(r *v1alpha1.Route, name string) (out []v1alpha1.VirtualHost) {
+	for _, h := range r.Spec.VirtualHosts {
+		if slices.Contains(h.Hostnames, name) {
+			h.Hostnames = []string{name}
+			out = append(out, h)
+		}
+	}
+	return out
+}
+
+func namedRouteStages(o *inspect.Objects, key types.NamespacedName, fixIfMissing string) []output.Stage {
+	stages := []output.Stage{tenantStage(o, key.Namespace)}
+	for _, r := range o.Routes {
+		if r.Namespace == key.Namespace && r.Name == key.Name {
+			return append(stages, routeStages(o, r, r.Spec.VirtualHosts)...)
+		}
+	}
+	return append(stages, output.Stage{Name: "route", State: output.Broken, Message: "the hub has no Route " + key.String(), Fix: fixIfMissing})
+}
+
+// routeStages checks the conditions of r, the rules of the given hosts, and their backends.
+func routeStages(o *inspect.Objects, r *v1alpha1.Route, hosts []v1alpha1.VirtualHost) []output.Stage {
+	on := ""
+	if parent := o.ParentOf(r); parent.Name != "" {
+		on = " on LoadBalancer " + parent.String()
+	}
+	rules, used := rulesStage(o, r, hosts)
+	backends := output.Stage{Name: "backends", State: output.Skipped}
+	for _, b := range r.Spec.Backends {
+		if used[b.Name] {
+			backends.Evidence = append(backends.Evidence, backendEvidence(o, r, b))
+		}
+	}
+	if len(backends.Evidence) > 0 {
+		summarize(&backends, "backend")
+		if backends.State == output.Broken {
+			backends.Reason = clusterv1.ReasonNoTargets
+			backends.Fix = "Check that the Pods are ready. For a Node, run: fairlead explain node NAME"
+		}
+	}
+	return []output.Stage{{Name: "route", State: output.OK, Message: inspect.DescribeRoute(r) + on + ", class " + r.Spec.ClassName}, inspect.RouteCondition(r), rules, backends}
+}
+
+// rulesStage lists the rules of hosts. It also returns the names of the backends that they use.
+func rulesStage(o *inspect.Objects, r *v1alpha1.Route, hosts []v1alpha1.VirtualHost) (output.Stage, map[string]bool) {
+	s, used := output.Stage{Name: "rules"}, map[string]bool{}
+	var owners policy.Delegations
+	if class := o.RouteClass(r); class != nil && o.ParentOf(r).Namespace != r.Namespace && !o.IsForbidden("tenants") {
+		owners = policy.Delegate(slices.Values(o.Tenants), class)
+	}
+	for _, h := range hosts {
+		names := slices.DeleteFunc(slices.Clone(h.Hostnames), func(name string) bool {
+			foreign := owners != nil && owners.Owner(name) != r.Namespace
+			if foreign {
+				s.Reason = v1alpha1.ReasonHostnameNotAllowed
+				s.Evidence = append(s.Evidence, output.Evidence{State: output.Broken, Text: name + " is not delegated to this Tenant"})
+			}
+			return foreign
+		})
+		if len(names) == 0 && len(h.Hostnames) > 0 {
+			continue
+		}
+		host := cmp.Or(strings.Join(names, ","), "any host")
+		for _, share := range h.Passthrough {
+			used[share.Backend] = true
+			s.Evidence = append(s.Evidence, output.Evidence{State: output.OK, Text: host + " TLS passthrough to " + cmp.Or(share.Backend, "no backend")})
+		}
+		for _, rule := range h.Rules {
+			used[rule.Backend] = true
+			for _, share := range rule.Split {
+				used[share.Backend] = true
+			}
+			s.Evidence = append(s.Evidence, output.Evidence{State: output.StateIf(rule.Backend == "" && len(rule.Split) == 0 && rule.Redirect == nil, output.Broken), Text: host + " " + describeRule(&rule, h.Certificate)})
+		}
+	}
+	summarize(&s, "rule")
+	if s.State == output.Broken && s.Reason == "" {
+		s.Fix = seeIngressEvents
+	}
+	return s, used
+}
+
+func describeRule(rule *v1alpha1.RouteRule, certificate string) string {
+	text := "default"
+	if rule.Path != nil {
+		text = string(rule.Path.Type) + " " + rule.Path.Value
+	}
+	text = strings.TrimSpace(rule.Method + " " + text)
+	for _, h := range slices.Concat(rule.Headers, rule.QueryParams) {
+		text += " with " + h.Name + "=" + h.Value
+	}
+	var shares []string
+	for _, s := range rule.Split {
+		shares = append(shares, fmt.Sprintf("%s (weight %d)", cmp.Or(s.Backend, "status 500"), s.Weight))
+	}
+	if rule.Redirect != nil {
+		shares = []string{"a redirect"}
+	}
+	text += " to " + cmp.Or(rule.Backend, strings.Join(shares, ", "), "no backend (status 503)")
+	if rule.Percent > 0 {
+		text += fmt.Sprintf(", %d%% of requests", rule.Percent)
+	}
+	if len(rule.SourceRanges) > 0 {
+		text += ", only from " + diag.List(rule.SourceRanges, output.MaxListedNames)
+	}
+	if certificate != "" {
+		text += ", certificate " + certificate
+	}
+	if rule.RedirectToHTTPS {
+		text += ", HTTPS only"
+	}
+	return text
+}
+
+// backendEvidence reports the targets of b according to the status of their TargetGroups.
+func backendEvidence(o *inspect.Objects, r *v1alpha1.Route, b v1alpha1.RouteBackend) output.Evidence {
+	only := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{Backends: []v1alpha1.RouteBackend{b}}}
+	var active, inactive []string
+	unknown := false
+	for _, g := range o.TargetGroups {
+		if g.Namespace != r.Namespace || !translate.RouteSelects(only, g) {
+			continue
+		}
+		for i, t := range g.Spec.Targets {
+			if s := inspect.TargetStatus(g, i); s == nil {
+				active = append(active, t.Name)
+			} else {
+				inactive, unknown = append(inactive, t.Name+" "+s.State), unknown || inspect.MayBeHealthy(g, s)
+			}
+		}
+	}
+	e := output.Evidence{State: output.StateIf(len(inactive) > 0, output.Warning), Text: fmt.Sprintf("%s: %d of %d targets are active on port %d", b.Name, len(active), len(active)+len(inactive), b.Port)}
+	if names := slices.Concat(inactive, active); len(names) > 0 {
+		e.Text += ": " + diag.List(names, maxListedTargets)
+	}
+	if len(active) == 0 && !unknown {
+		e.State = output.Broken
+	}
+	return e
+}
+
+// routesStage lists the Routes that are attached to l. A failing Route is only a warning, because
+// it does not affect the others.
+func routesStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
+	if o.IsForbidden("routes") {
+		return output.Stage{Name: "routes", State: output.Skipped, Message: "no permission to list Routes"}
+	}
+	s := output.Stage{Name: "routes"}
+	for _, r := range o.Routes {
+		if o.ParentOf(r) != (types.NamespacedName{Namespace: l.Namespace, Name: l.Name}) {
+			continue
+		}
+		c, text := inspect.RouteCondition(r), cmp.Or(diag.List(inspect.HostnamesOf(r), output.MaxListedNames), "any host")
+		if c.State != output.OK {
+			text = c.Reason + ": " + c.Message
+		}
+		s.Evidence = append(s.Evidence, output.Evidence{State: c.State, Text: inspect.DescribeRoute(r) + ": " + text, Since: c.Since})
+	}
+	summarize(&s, "Route")
+	if s.State == output.Broken {
+		s.State = output.Warning
+	}
+	return s
+}
+
+// summarize derives the state of s from its evidence: Broken if no item works, and Warning if some
+// do not. It keeps the most severe maxListedEvidence items.
+func summarize(s *output.Stage, noun string) {
+	slices.SortStableFunc(s.Evidence, func(a, b output.Evidence) int { return a.State.Compare(b.State) })
+	n := len(s.Evidence)
+	s.State, s.Message = output.Broken, output.Count(n, noun)
+	if broken := len(slices.DeleteFunc(slices.Clone(s.Evidence), func(e output.Evidence) bool { return e.State != output.Broken })); broken > 0 {
+		s.Message += fmt.Sprintf(", %d failing", broken)
+	}
+	if n > 0 && s.Evidence[n-1].State != output.Broken {
+		s.State = output.StateIf(s.Evidence[0].State != output.OK, output.Warning)
+	}
+	if n > maxListedEvidence {
+		s.Evidence = append(s.Evidence[:maxListedEvidence], output.Evidence{State: s.Evidence[maxListedEvidence].State, Text: fmt.Sprintf("and %d more", n-maxListedEvidence)})
+	}
+}

@@ -1,0 +1,215 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/translate"
+)
+
+// maxListedTargets is the maximum number of healthy targets that are listed by name.
+const maxListedTargets = 5
+
+// targetsStage reports which targets of l receive connections.
+func targetsStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
+	r := output.Stage{Name: "targets", State: output.Skipped}
+	switch o.BackendOf(l).Health {
+	case translate.HealthFromReadiness:
+		return readinessStage(o, l)
+	case translate.HealthFromAnnotations:
+		r.Message = "target health is reported by the external controller that manages this load balancer"
+		return r
+	case translate.HealthFromResource:
+		r.Message = "for target health, see status.targets of " + o.DescribeBackend(l).Owner
+		return r
+	}
+	if !o.CanEvaluateTargets() {
+		return groupStatusStage(o, l)
+	}
+	s := inspect.SnapshotOf(o, l)
+	if s == nil || len(s.Frontends) == 0 {
+		return r
+	}
+	// s.Problems covers the whole namespace, so drop those of TargetGroups that l does not select.
+	unrelated := map[string]bool{}
+	for _, g := range o.TargetGroups {
+		if g.Namespace == l.Namespace {
+			unrelated[g.Name] = !translate.Selects(l, g)
+		}
+	}
+	problems := slices.DeleteFunc(slices.Clone(s.Problems), func(p lb.Problem) bool {
+		return p.Object.Kind == lb.KindTargetGroup && unrelated[p.Object.Name]
+	})
+	if len(inspect.SnapshotTargets(s))+len(s.Unresolved) == 0 {
+		r.State, r.Reason, r.Message = output.Broken, clusterv1.ReasonNoTargets, translate.NoTargets(l)
+		for _, p := range problems {
+			if p.Object.Kind == lb.KindTargetGroup {
+				r.Message = "every target was rejected, so connections are refused"
+				r.Reason = p.Reason
+				r.Evidence = append(r.Evidence, output.Evidence{State: output.Broken, Text: problemText(p)})
+			}
+		}
+		return r
+	}
+	evaluated := inspect.EvaluateTargets(o, l, s)
+	usable := 0
+	for _, m := range evaluated {
+		if m.State == output.OK {
+			usable++
+		}
+	}
+	r.State, r.Message = output.OK, fmt.Sprintf("%d of %d targets receive connections; health check: %s", usable, len(evaluated), strings.Join(inspect.HealthCheckNames(s), ", "))
+	backends := splitEvidence(s)
+	if len(backends) > 0 { // Weights and priorities decide which of the targets receive connections.
+		r.Message = fmt.Sprintf("%d of %d targets are available; health check: %s", usable, len(evaluated), strings.Join(inspect.HealthCheckNames(s), ", "))
+	}
+	excuseNodesWithoutPods(l, evaluated)
+	switch {
+	case usable == 0 && anyDraining(evaluated):
+		r.State, r.Reason = output.Broken, v1alpha1.ReasonTargetsUnhealthy
+		r.Message = "all targets are unhealthy or draining"
+	case usable == 0 && failsOpen(s):
+		r.State, r.Reason = output.Broken, v1alpha1.ReasonTargetsUnhealthy
+		r.Message = "all targets fail their health check, but still receive connections because of failOpen"
+	case usable == 0:
+		r.State, r.Reason = output.Broken, v1alpha1.ReasonTargetsUnhealthy
+		r.Message = "all targets fail their health check"
+	case slices.ContainsFunc(evaluated, func(m inspect.EvaluatedTarget) bool { return m.State != output.OK && m.State != output.Skipped }):
+		r.State = output.Warning
+		if slices.ContainsFunc(evaluated, func(m inspect.EvaluatedTarget) bool { return m.State == output.Broken }) {
+			r.Reason = v1alpha1.ReasonTargetsUnhealthy
+		}
+	}
+	r.Evidence = slices.Concat(backends, targetEvidence(evaluated), tcpFallbackEvidence(o, l))
+	for _, p := range problems {
+		if p.Object.Kind == lb.KindTargetGroup && p.Effect == lb.Rejected {
+			r.Evidence = append(r.Evidence, output.Evidence{State: output.Warning, Text: problemText(p)})
+		}
+	}
+	return r
+}
+
+// splitEvidence describes each weighted backend of each frontend.
+func splitEvidence(s *lb.Snapshot) (out []output.Evidence) {
+	for _, f := range s.Frontends {
+		for i, share := range f.Split {
+			pool := s.Pools[share.Backend.Pool]
+			e := output.Evidence{State: output.OK, Text: fmt.Sprintf("%s, backend %d: weight %d", f.ID.Socket(), i+1, share.Weight)}
+			if share.Priority > 0 {
+				e.Text += fmt.Sprintf(", priority %d", share.Priority)
+			}
+			targets := len(s.Groups[pool.Group].Targets)
+			if e.Text += fmt.Sprintf(", port %d on %s", pool.Port, output.Count(targets, "target")); targets == 0 && share.Weight > 0 {
+				e.State = output.Warning
+			}
+			out = append(out, e)
+		}
+	}
+	return out
+}
+
+// excuseNodesWithoutPods marks the Nodes that fail a Service's own health check as Skipped, provided
+// that another target works.
+func excuseNodesWithoutPods(l *clusterv1.LoadBalancer, targets []inspect.EvaluatedTarget) {
+	if !translate.ForService(l) || l.Spec.HealthCheck == nil || !slices.ContainsFunc(targets, func(m inspect.EvaluatedTarget) bool { return m.State == output.OK }) {
+		return
+	}
+	for i := range targets {
+		if m := &targets[i]; m.OnlyUnhealthy {
+			m.State, m.Text = output.Skipped, "gets no connections, which is normal with externalTrafficPolicy: Local if it has no ready Pod of this Service"
+		}
+	}
+}
+
+// groupStatusStage reports target health from TargetGroup status. It is the fallback for users with
+// limited permissions.
+func groupStatusStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
+	r := output.Stage{Name: "targets", State: output.OK}
+	if _, err := translate.Selector(l); err != nil {
+		return output.Stage{Name: "targets", State: output.Skipped, Message: err.Error()}
+	}
+	active, all, unknown := 0, 0, 0
+	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
+		all += len(g.Spec.Targets)
+		active += len(g.Spec.Targets) - len(g.Status.Targets)
+		for _, t := range g.Status.Targets {
+			if inspect.MayBeHealthy(g, &t) {
+				unknown++
+			}
+			r.Evidence = append(r.Evidence, output.Evidence{State: output.Warning, Text: strings.TrimSpace(fmt.Sprintf("%s %s: %s", t.Name, t.State, t.Message)), Since: t.Since})
+		}
+	}
+	r.Message = fmt.Sprintf("%d of %d targets are active according to TargetGroup status", active, all)
+	r.Evidence = append(r.Evidence, tcpFallbackEvidence(o, l)...)
+	switch {
+	case all == 0:
+		r.State, r.Reason, r.Message = output.Broken, clusterv1.ReasonNoTargets, translate.NoTargets(l)
+	case active == 0 && unknown == 0:
+		r.State, r.Reason = output.Broken, v1alpha1.ReasonTargetsUnhealthy
+	case active == 0:
+		r.State, r.Message = output.Warning, fmt.Sprintf("%d of %d targets fail a health check on at least one node port; those ports may belong to other Services, but you lack permission to read per-Service results", unknown, all)
+	case active < all:
+		r.State = output.Warning
+	}
+	return r
+}
+
+// tcpFallbackEvidence explains why the proxies health check the Nodes of l over TCP instead of
+// through kube-proxy's health endpoint. It returns nil if l does not use this fallback.
+func tcpFallbackEvidence(o *inspect.Objects, l *clusterv1.LoadBalancer) []output.Evidence {
+	if l.Spec.HealthCheck != nil {
+		return nil
+	}
+	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
+		if by := g.TCPFallbackReason(); by != "" {
+			return []output.Evidence{{State: output.OK, Text: v1alpha1.ReasonTCPHealthCheckFallback + ": " + by}}
+		}
+	}
+	return nil
+}
+
+func problemText(p lb.Problem) string {
+	return fmt.Sprintf("%s %s, %s: %s: %s", p.Object.Kind, p.Object.Name, cmp.Or(p.Field, "spec"), p.Reason, p.Message)
+}
+
+func failsOpen(s *lb.Snapshot) bool {
+	for _, p := range s.Pools {
+		if !p.FailOpen {
+			return false
+		}
+	}
+	return true
+}
+
+func anyDraining(ms []inspect.EvaluatedTarget) bool {
+	return slices.ContainsFunc(ms, func(m inspect.EvaluatedTarget) bool { return m.Draining })
+}
+
+// targetEvidence lists all targets with problems, followed by up to maxListedTargets healthy ones.
+func targetEvidence(ms []inspect.EvaluatedTarget) []output.Evidence {
+	ms = slices.Clone(ms)
+	slices.SortStableFunc(ms, func(a, b inspect.EvaluatedTarget) int {
+		return cmp.Or(a.State.Compare(b.State), cmp.Compare(a.Name, b.Name))
+	})
+	var out []output.Evidence
+	active := 0
+	for _, m := range ms {
+		if m.State == output.OK {
+			if active++; active > maxListedTargets {
+				continue
+			}
+		}
+		out = append(out, output.Evidence{State: m.State, Text: fmt.Sprintf("%s %s %s", m.Name, m.Address, m.Text), Since: m.Since})
+	}
+	if active > maxListedTargets {
+		out = append(out, output.Evidence{State: output.OK, Text: fmt.Sprintf("%d more targets are active", active-maxListedTargets)})
+	}
+	return out
+}

@@ -1,0 +1,69 @@
+package explain
+
+import (
+	"io"
+	"unicode/utf8"
+
+	"fairlead.dev/fairlead/internal/cli/output"
+)
+
+// The explain command also supports these kinds, for which it shows no events.
+const (
+	kindRoute    = "Route"
+	kindHostname = "Hostname"
+	kindNode     = "Node"
+	kindAddress  = "Address"
+	kindProxy    = "Proxy"
+)
+
+// conclusion holds the last line of an explanation for each outcome.
+type conclusion struct{ ok, waiting, broken string }
+
+func conclusionFor(kind string) conclusion {
+	switch kind {
+	case kindNode:
+		return conclusion{"Receiving new connections", "Not receiving new connections", "Not receiving connections as expected"}
+	case kindProxy:
+		return conclusion{"Serving the current configuration", "Not serving the current configuration yet", "Not serving the current configuration"}
+	}
+	return conclusion{"Served", "Not served yet", "Not served correctly"}
+}
+
+// WriteText prints the explanation with one line per stage.
+func (e *Explanation) WriteText(w io.Writer) error {
+	p := output.NewPrinter(w)
+	p.Line("%s", e.Subject)
+	width := 0
+	for _, r := range e.Stages {
+		width = max(width, utf8.RuneCountInString(r.Name))
+	}
+	for _, r := range e.Stages {
+		text := r.Message
+		if r.State != output.OK && r.Reason != "" {
+			text = r.Reason
+			if r.Message != "" {
+				text += ": " + r.Message
+			}
+		}
+		p.Line("%s %-*s  %s%s", r.State.Symbol(), width, r.Name, text, output.FormatSince(e.Now, r.State, r.Since))
+		for _, ev := range r.Evidence {
+			p.Line("  %-*s  %s %s%s", width, "", ev.State.Symbol(), ev.Text, output.FormatSince(e.Now, ev.State, ev.Since))
+		}
+		if r.Fix != "" {
+			p.Line("  %-*s  → %s", width, "", r.Fix)
+		}
+	}
+	e.writeEvents(p)
+	words := conclusionFor(e.Kind)
+	switch first := e.FirstFailure(); {
+	case first == nil:
+		p.Line("%s.", words.ok)
+	case first.Name == connectStage:
+		p.Line("The load balancer is configured, but not reachable from this host.")
+	case first.State == output.Waiting:
+		p.Line("%s; see the %q line above.", words.waiting, first.Name)
+	default:
+		p.Line("%s; see the %q line above.", words.broken, first.Name)
+	}
+	return p.Err()
+}

@@ -1,0 +1,55 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	eventsv1 "k8s.io/api/events/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// Kinds whose events can be read.
+const (
+	KindService      = "Service"
+	KindLoadBalancer = "LoadBalancer"
+	KindIngress      = "Ingress"
+)
+
+// eventListLimit is the maximum number of events read per object.
+const eventListLimit = 500
+
+func eventListOptions(kind string, key types.NamespacedName) []client.ListOption {
+	return []client.ListOption{client.InNamespace(key.Namespace), client.Limit(eventListLimit), client.MatchingFieldsSelector{Selector: fields.AndSelectors(
+		fields.OneTermEqualSelector("regarding.kind", kind), fields.OneTermEqualSelector("regarding.name", key.Name))}}
+}
+
+// ReadEvents adds a LoadBalancer's events to o. A Forbidden error is recorded in o instead of being
+// returned.
+func (h *Hub) ReadEvents(ctx context.Context, key types.NamespacedName, o *Objects) error {
+	return readEvents(ctx, h.Client, KindLoadBalancer, key, o)
+}
+
+// LoadBalancerOf returns the key of the LoadBalancer that the agent creates for a Service.
+// namespace is the Tenant's namespace in the hub.
+func LoadBalancerOf(namespace string, key types.NamespacedName) types.NamespacedName {
+	return types.NamespacedName{Namespace: namespace, Name: service.Name(key)}
+}
+
+func readEvents(ctx context.Context, c client.Client, kind string, key types.NamespacedName, o *Objects) error {
+	events := &eventsv1.EventList{}
+	switch err := c.List(ctx, events, eventListOptions(kind, key)...); {
+	case apierrors.IsForbidden(err):
+		o.EventsForbidden = append(o.EventsForbidden, kind)
+		return nil
+	case err != nil:
+		return fmt.Errorf("listing the events of %s %s: %w", kind, key, err)
+	}
+	for i := range events.Items {
+		o.Events = append(o.Events, &events.Items[i])
+	}
+	return nil
+}

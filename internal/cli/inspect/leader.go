@@ -1,0 +1,53 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/cli/output"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// ManagerEvidence returns a finding and true if the manager's Lease is missing or expired.
+func ManagerEvidence(o *Objects) (output.Evidence, bool) {
+	if o.IsForbidden("leases") {
+		return output.Evidence{}, false
+	}
+	ago, ok := o.LeaseAge(o.Lease(v1alpha1.SystemNamespace, v1alpha1.ManagerLease))
+	switch {
+	case !ok:
+		return output.Evidence{State: output.Broken, Text: "no manager holds the Lease " + v1alpha1.SystemNamespace + "/" + v1alpha1.ManagerLease}, true
+	case ago > ack.LeaseTimeout:
+		return output.Evidence{State: output.Broken, Text: fmt.Sprintf("the manager last renewed its Lease %s ago", output.FormatDuration(ago))}, true
+	}
+	return output.Evidence{}, false
+}
+
+// ErrLeaseForbidden means that the user cannot read a leader Lease.
+var ErrLeaseForbidden = errors.New("permission denied")
+
+// DescribeLeader describes the holder of the named Lease. It returns "" if the Lease is missing,
+// released or expired.
+func (h *Hub) DescribeLeader(ctx context.Context, name string) (string, error) {
+	lease, by := &coordinationv1.Lease{}, strings.TrimPrefix(name, "fairlead-")
+	switch err := h.Client.Get(ctx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: name}, lease); {
+	case apierrors.IsNotFound(err):
+		return "", nil
+	case apierrors.IsForbidden(err):
+		return "", fmt.Errorf("%w: checking whether %s is running requires access to Lease %s/%s; use an administrator's kubeconfig or --force", ErrLeaseForbidden, output.WithArticle(by), v1alpha1.SystemNamespace, name)
+	case err != nil:
+		return "", fmt.Errorf("reading Lease %s/%s: %w", v1alpha1.SystemNamespace, name, err)
+	}
+	o := &Objects{Now: h.Now()}
+	ago, renewed := o.LeaseAge(lease)
+	if !renewed || ago > ack.LeaseTimeout || lease.Spec.HolderIdentity == nil || *lease.Spec.HolderIdentity == "" {
+		return "", nil
+	}
+	return fmt.Sprintf("%s %s is the leader (Lease renewed %s ago)", by, *lease.Spec.HolderIdentity, output.FormatDuration(ago)), nil
+}

@@ -1,0 +1,128 @@
+// Package inspect reads a hub or tenant cluster into Objects, and derives the state of proxies,
+// targets and Routes that several commands report. It modifies no objects.
+package inspect
+
+import (
+	"slices"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/translate"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	eventsv1 "k8s.io/api/events/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// Objects holds the objects that a command read from the hub and, optionally, a tenant cluster.
+type Objects struct {
+	// Now is the current time by the hub's clock.
+	Now           time.Time
+	LoadBalancers []*clusterv1.LoadBalancer
+	TargetGroups  []*v1alpha1.TargetGroup
+	Routes        []*v1alpha1.Route
+	Classes       []*v1alpha1.LoadBalancerClass
+	Pools         []*v1alpha1.AddressPool
+	Addresses     []*v1alpha1.Address
+	Tenants       []*v1alpha1.Tenant
+	Proxies       []*v1alpha1.Proxy
+	Reports       []*v1alpha1.ProxyReport
+	Leases        []*coordinationv1.Lease
+	// Services is nil if the tenant cluster was not queried.
+	Services []*corev1.Service
+	// Ingresses holds the Ingress being explained. It is nil if the tenant cluster was not queried.
+	Ingresses []*networkingv1.Ingress
+	// Nodes is nil if the tenant cluster was not queried.
+	Nodes []*corev1.Node
+	// Machines holds the Machines or hub Nodes that drain.ReadMachines loaded. PauseReasons maps the UID of
+	// a paused Machine to the reason.
+	Machines     []*unstructured.Unstructured
+	PauseReasons map[types.UID]string
+	// Events holds the events of the Service, Ingress and LoadBalancer being explained.
+	Events []*eventsv1.Event
+	// EventsForbidden lists the kinds (Service, Ingress, LoadBalancer) whose events the user cannot list.
+	EventsForbidden []string
+	// HubUID is the UID of the hub's kube-system namespace, or empty if it was not read.
+	HubUID string
+	// Forbidden lists the resources that the user cannot list, such as "proxies".
+	Forbidden []string
+}
+
+// IsForbidden reports whether the user lacks permission to list a resource, such as "proxies".
+func (o *Objects) IsForbidden(resource string) bool { return slices.Contains(o.Forbidden, resource) }
+
+// AnyForbidden reports whether the user lacks permission to list at least one of the resources.
+func (o *Objects) AnyForbidden(resources ...string) bool {
+	return slices.ContainsFunc(resources, o.IsForbidden)
+}
+
+// TenantOf returns the Tenant that owns a hub namespace, or nil.
+func (o *Objects) TenantOf(namespace string) *v1alpha1.Tenant {
+	return policy.TenantOf(namespace, slices.Values(o.Tenants))
+}
+
+// Admission determines which targets in a namespace fit within the Tenant's quota.
+func (o *Objects) Admission(namespace string) translate.Admission {
+	groups := slices.DeleteFunc(slices.Clone(o.TargetGroups), func(g *v1alpha1.TargetGroup) bool { return g.Namespace != namespace })
+	return translate.Admit(groups, o.TenantOf(namespace))
+}
+
+// ClassOf returns the class of l, falling back to the Tenant's default and then the hub's. If the
+// class does not exist, it returns the name and nil.
+func (o *Objects) ClassOf(l *clusterv1.LoadBalancer) (string, *v1alpha1.LoadBalancerClass) {
+	name := l.Spec.ClassName
+	if name == "" {
+		name = policy.DefaultClass(o.TenantOf(l.Namespace), slices.Values(o.Classes))
+	}
+	for _, c := range o.Classes {
+		if c.Name == name {
+			return name, c
+		}
+	}
+	return name, nil
+}
+
+// Lease returns the named Lease, or nil.
+func (o *Objects) Lease(namespace, name string) *coordinationv1.Lease {
+	for _, l := range o.Leases {
+		if l.Namespace == namespace && l.Name == name {
+			return l
+		}
+	}
+	return nil
+}
+
+// LeaseAge returns the time since l was renewed, or false if l is nil or was never renewed.
+func (o *Objects) LeaseAge(l *coordinationv1.Lease) (time.Duration, bool) {
+	if l == nil || l.Spec.RenewTime == nil {
+		return 0, false
+	}
+	return max(o.Now.Sub(l.Spec.RenewTime.Time), 0), true
+}
+
+// CurrentCondition returns the condition of the given type, or nil if it is missing or from another
+// generation.
+func CurrentCondition(conditions []metav1.Condition, kind string, generation int64) *metav1.Condition {
+	if c := meta.FindStatusCondition(conditions, kind); c != nil && (c.ObservedGeneration == generation || c.ObservedGeneration == 0) {
+		return c
+	}
+	return nil
+}
+
+// BackendOf returns the backend that implements l.
+func (o *Objects) BackendOf(l *clusterv1.LoadBalancer) translate.Backend {
+	_, class := o.ClassOf(l)
+	return translate.BackendOf(l, class)
+}
+
+// DescribeBackend returns the texts that describe the backend of l.
+func (o *Objects) DescribeBackend(l *clusterv1.LoadBalancer) translate.BackendDescription {
+	_, class := o.ClassOf(l)
+	return translate.BackendOf(l, class).Describe(l, class)
+}

@@ -1,0 +1,175 @@
+package inspect
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/kube"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// ProxyViews returns the liveness, applied resource versions and reports of each proxy in a pool,
+// sorted by name. If pool is "", it returns all proxies.
+func ProxyViews(o *Objects, pool string) []*ack.Proxy {
+	var out []*ack.Proxy
+	for _, p := range o.Proxies {
+		if pool == "" || p.Spec.Pool == pool {
+			out = append(out, ProxyView(o, p))
+		}
+	}
+	slices.SortFunc(out, func(a, b *ack.Proxy) int { return cmp.Compare(a.Name, b.Name) })
+	return out
+}
+
+// ProxyView returns the liveness, applied resource versions and reports of p.
+func ProxyView(o *Objects, p *v1alpha1.Proxy) *ack.Proxy {
+	lease := o.Lease(v1alpha1.SystemNamespace, p.Name)
+	ago, ok := o.LeaseAge(lease)
+	// The CLI reads ProxyReports after Proxies, so the reports are at least as recent as the Proxies.
+	observed := ack.Observation{Live: ok && ago < ack.LeaseTimeout, Renewed: true, ReportsCurrent: true, Reports: map[string]*v1alpha1.ProxyReport{}}
+	if lease != nil {
+		observed.Lease, _ = ack.ParseLease(lease.Annotations) // If the annotations are invalid, only the Proxy's status is used.
+	}
+	for _, r := range o.Reports {
+		if r.Name == p.Name {
+			observed.Reports[r.Namespace] = r
+		}
+	}
+	return ack.NewProxy(p, observed)
+}
+
+// ProxyState returns a proxy's state, a description and, if known, the time of the last transition.
+func ProxyState(o *Objects, v *ack.Proxy) (output.State, string, *metav1.Time) {
+	i := slices.IndexFunc(o.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == v.Name })
+	p, lease := o.Proxies[i], o.Lease(v1alpha1.SystemNamespace, v.Name)
+	ago, renewed := o.LeaseAge(lease)
+	switch {
+	case p.Spec.Fenced != nil:
+		return output.Skipped, fmt.Sprintf("taken out of service (spec.fenced) by %s: %s", p.Spec.Fenced.By, p.Spec.Fenced.Reason), nil
+	case p.Status.Phase == v1alpha1.ProxyDecommissioned:
+		return output.Skipped, "decommissioned", nil
+	case !renewed:
+		return output.Broken, "unreachable: the proxy has never renewed its Lease", nil
+	case !v.Live:
+		return output.Broken, fmt.Sprintf("unreachable: Lease last renewed %s ago", output.FormatDuration(ago)), &metav1.Time{Time: lease.Spec.RenewTime.Time}
+	case hubChangedCondition(p) != nil:
+		c := hubChangedCondition(p)
+		return output.Warning, fmt.Sprintf("serving its last configuration until the hub has recovered: %s: %s", c.Reason, c.Message), &c.LastTransitionTime
+	case !v.Reported && isDecommissioning(p):
+		return output.Waiting, "decommissioning: draining open connections", nil
+	case !v.Reported:
+		return output.Waiting, "starting: no configuration applied yet", nil
+	}
+	if c := CurrentCondition(p.Status.Conditions, v1alpha1.ConditionReady, 0); c != nil && c.Status != metav1.ConditionTrue {
+		return output.Broken, c.Reason + ": " + c.Message, &c.LastTransitionTime
+	}
+	return output.OK, fmt.Sprintf("live (Lease renewed %s ago)", output.FormatDuration(ago)), nil
+}
+
+// hubChangedCondition returns the HubChanged condition if the proxy is keeping its last configuration
+// because the hub was restored or replaced, and nil otherwise.
+func hubChangedCondition(p *v1alpha1.Proxy) *metav1.Condition {
+	if c := CurrentCondition(p.Status.Conditions, v1alpha1.ConditionHubChanged, 0); c != nil && c.Status == metav1.ConditionTrue {
+		return c
+	}
+	return nil
+}
+
+func isDecommissioning(p *v1alpha1.Proxy) bool {
+	c := CurrentCondition(p.Status.Conditions, v1alpha1.ConditionReady, 0)
+	return c != nil && c.Reason == "Decommissioning"
+}
+
+// DescribeReleaseBlockers returns a message suffix that names the proxies blocking the release of
+// a, or "" if none are known.
+func DescribeReleaseBlockers(o *Objects, a *v1alpha1.Address) string {
+	if o.IsForbidden("proxies") || o.IsForbidden("leases") {
+		return ""
+	}
+	waiting := ReleaseBlockers(o, a, ProxyViews(o, a.Spec.ProxyPool)...)
+	for i := range waiting {
+		if waiting[i].Unreachable {
+			waiting[i].Reason = "is unreachable"
+		}
+	}
+	if len(waiting) == 0 {
+		return ""
+	}
+	return ", waiting for proxies: " + ack.FormatWaiting(waiting)
+}
+
+// ReleaseBlockers returns the proxies that have not confirmed that they stopped serving Address a.
+// It does not check whether the namespaces of the Address's LoadBalancers still exist, and treats
+// them all as existing.
+func ReleaseBlockers(o *Objects, a *v1alpha1.Address, proxies ...*ack.Proxy) []ack.Waiting {
+	release := ack.Release{Name: a.Name, UID: string(a.UID)}
+	release.Version, _ = ack.ParseVersion(a.ResourceVersion) // If the resource version is invalid, a proxy counts as having released the address only if its ProxyReport says so.
+	release.IgnoreUnreachable = slices.ContainsFunc(o.Pools, func(p *v1alpha1.AddressPool) bool {
+		return p.Name == a.Spec.Pool && p.Spec.UnreachableProxyPolicy == kube.UnreachableProxyRelease
+	})
+	for _, h := range a.Spec.Holders {
+		release.Namespaces = append(release.Namespaces, h.Namespace)
+	}
+	return ack.PendingRelease(release, proxies)
+}
+
+// ProxyProcessStage reports whether the proxy process is running and ready.
+func ProxyProcessStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) output.Stage {
+	state, text, since := ProxyState(o, v)
+	r := output.Stage{Name: "process", State: state, Message: text, Since: since}
+	switch {
+	case p.Spec.Fenced != nil:
+		r.State, r.Reason = output.Broken, "Fenced"
+	case p.Status.Phase == v1alpha1.ProxyDecommissioned:
+		r.State, r.Reason = output.Broken, "Decommissioned"
+	case !v.Live:
+		r.Fix = "Check that the proxy is running and can reach the hub. If its host is permanently down, set spec.fenced on the Proxy to mark it as out of service, so that drains and address releases stop waiting for it."
+	case state == output.Waiting:
+		r.Reason = clusterv1.ReasonPending
+		r.Fix = "Wait, or check the proxy's logs for progress."
+	case state == output.Broken:
+		if c := CurrentCondition(p.Status.Conditions, v1alpha1.ConditionReady, 0); c != nil {
+			r.Reason, r.Message = c.Reason, c.Message
+		}
+		r.Fix = cmp.Or(output.Fix(r.Reason), "Check the proxy's logs.")
+	case hubChangedCondition(p) != nil:
+		r.State, r.Message, r.Since = output.OK, "live", nil
+	}
+	return r
+}
+
+// ProxyHubStage reports a problem if the proxy is recovering from a hub restore or last synced with a
+// different hub.
+func ProxyHubStage(o *Objects, p *v1alpha1.Proxy) output.Stage {
+	r := output.Stage{Name: "hub", State: output.OK, Message: "the proxy is synced with this hub"}
+	if c := hubChangedCondition(p); c != nil {
+		r.State, r.Reason, r.Message, r.Since = output.Waiting, c.Reason, "the proxy keeps its last configuration because the hub may have been restored or replaced: "+c.Message, &c.LastTransitionTime
+		return r
+	}
+	if o.HubUID != "" && p.Status.HubUID != "" && o.HubUID != p.Status.HubUID {
+		r.State, r.Message = output.Warning, fmt.Sprintf("the proxy last synced with a different hub (UID %s); this hub's UID is %s", p.Status.HubUID, o.HubUID)
+	}
+	return r
+}
+
+// AnnouncementSeverity returns the state for an Announcing condition that is not true.
+func AnnouncementSeverity(c *metav1.Condition) output.State {
+	if c.Reason == v1alpha1.ReasonProxyDraining || c.Reason == v1alpha1.ReasonHeartbeatsMissing {
+		return output.Warning
+	}
+	return output.Broken
+}
+
+// HostAddresses returns the addresses of the hosts in a proxy pool.
+func (o *Objects) HostAddresses(pool string) (out []netip.Addr) {
+	for _, v := range ProxyViews(o, pool) {
+		out = append(out, v.Addresses...)
+	}
+	return out
+}

@@ -1,0 +1,91 @@
+package status
+
+import (
+	"fairlead.dev/fairlead/internal/cli/output"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// The types in this file define the -o json and -o yaml output. Scripts depend on them, so do not
+// rename or remove fields or change their meaning.
+
+// Overview is the output of the status command.
+type Overview struct {
+	// Healthy is true if no problem is Broken or Waiting.
+	Healthy bool `json:"healthy"`
+	// Problems is sorted with the most severe first.
+	Problems []Problem    `json:"problems"`
+	Tenants  []TenantLine `json:"tenants"`
+	Totals   Totals       `json:"loadBalancers"`
+	// Routes counts a programmed Route as ready.
+	Routes Totals `json:"routes"`
+	// Lines lists the LoadBalancers for -o wide.
+	Lines []LoadBalancerLine `json:"-"`
+	// RouteLines lists the Routes for the dashboard.
+	RouteLines []RouteLine `json:"-"`
+	Pools      []PoolLine  `json:"pools"`
+	Proxies    []ProxyLine `json:"proxies"`
+	// Forbidden lists the resources that the user cannot list.
+	Forbidden []string `json:"forbidden,omitempty"`
+}
+
+// Problem describes an object that needs attention.
+type Problem struct {
+	State   output.State `json:"state"`
+	Object  string       `json:"object"`
+	Reason  string       `json:"reason,omitempty"`
+	Message string       `json:"message"`
+	Since   *metav1.Time `json:"since,omitempty"`
+}
+
+// Totals counts LoadBalancers or Routes by state.
+type Totals struct {
+	Total    int `json:"total"`
+	Ready    int `json:"ready"`
+	Degraded int `json:"degraded"` // included in Ready
+	Waiting  int `json:"waiting"`
+	NotReady int `json:"notReady"`
+	Deleting int `json:"deleting"`
+}
+
+// TenantLine summarizes a Tenant.
+type TenantLine struct {
+	Name          string `json:"name"`
+	Namespace     string `json:"namespace"`
+	Ready         string `json:"ready"`
+	Agent         string `json:"agent"`
+	LoadBalancers int    `json:"loadBalancers"`
+	Addresses     int    `json:"addresses"`
+	Targets       string `json:"targets"`
+}
+
+// LoadBalancerLine summarizes a LoadBalancer for -o wide.
+type LoadBalancerLine struct {
+	Namespace, Name, Origin string
+	State                   output.State
+	Address, Class, Reason  string
+}
+
+// RouteLine summarizes a Route.
+type RouteLine struct {
+	LoadBalancerLine
+	Hostnames []string
+}
+
+// PoolLine summarizes an AddressPool.
+type PoolLine struct {
+	Name      string `json:"name"`
+	Free      int64  `json:"free"`
+	Allocated int64  `json:"allocated"`
+	Releasing int64  `json:"releasing"`
+}
+
+// ProxyLine summarizes a Proxy.
+type ProxyLine struct {
+	Name                   string       `json:"name"`
+	Pool                   string       `json:"pool"`
+	State                  output.State `json:"state"`
+	Text                   string       `json:"text"`
+	Dataplane              string       `json:"dataplane"`
+	Frontends              int32        `json:"frontends"`
+	AppliedResourceVersion string       `json:"appliedResourceVersion"`
+}

@@ -1,0 +1,264 @@
+// Package status implements "fairlead status", which summarizes a hub and lists its problems.
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/translate"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// Summarize turns the hub's objects into an overview.
+func Summarize(o *inspect.Objects) Overview {
+	v := Overview{Forbidden: slices.Clone(o.Forbidden)}
+	if ev, dead := inspect.ManagerEvidence(o); dead {
+		v.add(Problem{State: output.Broken, Object: "manager", Message: ev.Text + "; check that the manager is running"})
+	}
+	v.addProxies(o)
+	v.addPools(o)
+	v.addClasses(o)
+	v.addLoadBalancers(o)
+	v.addRoutes(o)
+	v.addTenants(o)
+	v.addTargetGroups(o)
+	v.addAddresses(o)
+	slices.SortStableFunc(v.Problems, func(a, b Problem) int { return a.State.Compare(b.State) })
+	v.Healthy = len(v.Problems) == 0 || !v.Problems[0].State.IsFailing()
+	return v
+}
+
+func (v *Overview) add(p Problem) { v.Problems = append(v.Problems, p) }
+
+// addCondition adds a Problem if c exists and its status differs from want.
+func (v *Overview) addCondition(object string, c *metav1.Condition, want metav1.ConditionStatus, s output.State) {
+	if c != nil && c.Status != want {
+		v.add(Problem{State: s, Object: object, Reason: c.Reason, Message: c.Message, Since: &c.LastTransitionTime})
+	}
+}
+
+func (v *Overview) addProxies(o *inspect.Objects) {
+	if o.IsForbidden("proxies") || o.IsForbidden("leases") {
+		return
+	}
+	live := 0
+	for _, x := range inspect.ProxyViews(o, "") {
+		i := slices.IndexFunc(o.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == x.Name })
+		p := o.Proxies[i]
+		state, text, since := inspect.ProxyState(o, x)
+		if state == output.OK {
+			live++
+		}
+		if state == output.Broken || state == output.Waiting {
+			v.add(Problem{State: state, Object: "Proxy " + x.Name, Message: text, Since: since})
+		}
+		if c := inspect.CurrentCondition(p.Status.Conditions, v1alpha1.ConditionAnnouncing, 0); state == output.OK && c != nil && c.Status != metav1.ConditionTrue {
+			v.add(Problem{State: inspect.AnnouncementSeverity(c), Object: "Proxy " + x.Name, Reason: c.Reason, Message: c.Message, Since: &c.LastTransitionTime})
+		}
+		v.Proxies = append(v.Proxies, ProxyLine{
+			Name: x.Name, Pool: x.Pool, State: state, Text: text, Dataplane: p.Status.Dataplane, Frontends: p.Status.Frontends,
+			AppliedResourceVersion: p.Status.AppliedResourceVersions[ack.LoadBalancers],
+		})
+	}
+	if live == 0 {
+		v.add(Problem{State: output.Broken, Object: "proxies", Reason: clusterv1.ReasonNoProxies, Message: "no proxy is live; check that the proxies are running and can reach the hub"})
+	}
+}
+
+func (v *Overview) addPools(o *inspect.Objects) {
+	for _, p := range o.Pools {
+		v.Pools = append(v.Pools, PoolLine{p.Name, p.Status.Free, p.Status.Allocated, p.Status.Releasing})
+		c := inspect.CurrentCondition(p.Status.Conditions, v1alpha1.ConditionReady, p.Generation)
+		v.addCondition("AddressPool "+p.Name, c, metav1.ConditionTrue, output.Broken)
+		// A pool stays Ready until its DHCP leases expire.
+		if d := inspect.CurrentCondition(p.Status.Conditions, clusterv1.ConditionDegraded, p.Generation); d != nil && d.Reason == v1alpha1.ReasonDHCPFailed && (c == nil || c.Reason != d.Reason) {
+			v.addCondition("AddressPool "+p.Name, d, metav1.ConditionFalse, output.Warning)
+		}
+		if c != nil && c.Status == metav1.ConditionTrue && p.Status.Free == 0 {
+			v.add(Problem{State: output.Warning, Object: "AddressPool " + p.Name, Reason: clusterv1.ReasonPoolExhausted,
+				Message: fmt.Sprintf("no free addresses (%d allocated, %d being released)", p.Status.Allocated, p.Status.Releasing)})
+		}
+	}
+	slices.SortFunc(v.Pools, func(a, b PoolLine) int { return cmp.Compare(a.Name, b.Name) })
+}
+
+func (v *Overview) addClasses(o *inspect.Objects) {
+	for _, c := range o.Classes {
+		v.addCondition("LoadBalancerClass "+c.Name, inspect.CurrentCondition(c.Status.Conditions, v1alpha1.ConditionAccepted, c.Generation), metav1.ConditionTrue, output.Broken)
+	}
+}
+
+func (v *Overview) addLoadBalancers(o *inspect.Objects) {
+	for _, l := range o.LoadBalancers {
+		v.Totals.Total++
+		object := fmt.Sprintf("LoadBalancer %s/%s", l.Namespace, l.Name)
+		line := LoadBalancerLine{Namespace: l.Namespace, Name: l.Name, Origin: l.Annotations[v1alpha1.AnnotationOrigin], Class: l.Spec.ClassName}
+		for _, a := range l.Status.Addresses {
+			line.Address = a.Value
+			break
+		}
+		ready := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionReady, l.Generation)
+		switch degraded := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation); {
+		case l.DeletionTimestamp != nil:
+			v.Totals.Deleting++
+			line.State, line.Reason = output.Waiting, clusterv1.ReasonDeleting
+			if o.Now.Sub(l.DeletionTimestamp.Time) >= service.StuckDelay {
+				message := fmt.Sprintf("the deletion is waiting for the finalizers %v; check the controllers that own them", l.Finalizers)
+				if ready != nil && ready.Status != metav1.ConditionTrue {
+					message = ready.Message
+				}
+				line.State = output.Broken
+				v.add(Problem{State: output.Broken, Object: object, Reason: clusterv1.ReasonDeleting, Message: message, Since: l.DeletionTimestamp})
+			}
+		case ready == nil:
+			v.Totals.Waiting++
+			line.State, line.Reason = output.Waiting, clusterv1.ReasonPending
+			v.add(Problem{State: output.Waiting, Object: object, Reason: clusterv1.ReasonPending, Message: fmt.Sprintf("the manager has not reconciled generation %d yet", l.Generation)})
+		case ready.Status != metav1.ConditionTrue && (ready.Reason == clusterv1.ReasonPending || ready.Reason == clusterv1.ReasonWaitingForProxies):
+			v.Totals.Waiting++
+			line.State, line.Reason = output.Waiting, ready.Reason
+			v.addCondition(object, ready, metav1.ConditionTrue, output.Waiting)
+		case ready.Status != metav1.ConditionTrue:
+			v.Totals.NotReady++
+			line.State, line.Reason = output.Broken, ready.Reason
+			v.addCondition(object, ready, metav1.ConditionTrue, output.Broken)
+		default:
+			v.Totals.Ready++
+			line.State = output.OK
+			if c := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionDNSResolvable, l.Generation); c != nil && c.Status != metav1.ConditionTrue {
+				line.State, line.Reason = output.Warning, c.Reason
+				v.addCondition(object, c, metav1.ConditionTrue, output.Warning)
+			}
+			if degraded == nil || degraded.Status != metav1.ConditionTrue {
+				break
+			}
+			v.Totals.Degraded++
+			line.State, line.Reason = output.Warning, degraded.Reason
+			if degraded.Reason == clusterv1.ReasonNotServed || degraded.Reason == clusterv1.ReasonPartiallyServed || clusterv1.IsTrafficFailure(degraded.Reason) {
+				line.State = output.Broken
+			}
+			v.addCondition(object, degraded, metav1.ConditionFalse, line.State)
+		}
+		v.Lines = append(v.Lines, line)
+	}
+	slices.SortFunc(v.Lines, func(a, b LoadBalancerLine) int {
+		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
+	})
+}
+
+func (v *Overview) addRoutes(o *inspect.Objects) {
+	for _, r := range o.Routes {
+		v.Routes.Total++
+		c := inspect.RouteCondition(r)
+		line := LoadBalancerLine{Namespace: r.Namespace, Name: r.Name, Origin: r.Annotations[v1alpha1.AnnotationOrigin], Class: r.Spec.ClassName, State: c.State}
+		if len(r.Status.Addresses) > 0 {
+			line.Address = r.Status.Addresses[0]
+		}
+		if c.State != output.OK {
+			line.Reason = c.Reason
+		}
+		v.RouteLines = append(v.RouteLines, RouteLine{line, inspect.HostnamesOf(r)})
+		switch c.State {
+		case output.Waiting:
+			v.Routes.Waiting++
+		case output.Broken:
+			v.Routes.NotReady++
+		case output.Warning:
+			v.Routes.Degraded++
+			v.Routes.Ready++
+		default:
+			v.Routes.Ready++
+			continue
+		}
+		v.add(Problem{State: c.State, Object: inspect.DescribeRoute(r), Reason: c.Reason, Message: c.Message, Since: c.Since})
+	}
+}
+
+func (v *Overview) addTenants(o *inspect.Objects) {
+	lbs, targets, active, addresses := map[string]int{}, map[string]int{}, map[string]int{}, map[string]int{}
+	for _, l := range o.LoadBalancers {
+		lbs[l.Namespace]++
+	}
+	for _, g := range o.TargetGroups {
+		targets[g.Namespace] += len(g.Spec.Targets)
+		active[g.Namespace] += len(g.Spec.Targets) - len(g.Status.Targets)
+	}
+	for _, a := range o.Addresses {
+		namespaces := map[string]bool{}
+		for _, h := range a.Spec.Holders {
+			if a.Spec.Phase == v1alpha1.AddressAllocated && !namespaces[h.Namespace] {
+				namespaces[h.Namespace] = true
+				addresses[h.Namespace]++
+			}
+		}
+	}
+	for _, t := range o.Tenants {
+		n := t.NamespaceName()
+		object := "Tenant " + t.Name
+		if !t.InEffect() {
+			n = "" // The objects in the namespace are not this Tenant's.
+		}
+		v.Tenants = append(v.Tenants, TenantLine{
+			Name: t.Name, Namespace: t.NamespaceName(),
+			Ready:         statusOf(t.Status.Conditions, v1alpha1.ConditionReady),
+			Agent:         statusOf(t.Status.Conditions, v1alpha1.ConditionAgentConnected),
+			LoadBalancers: lbs[n], Addresses: addresses[n], Targets: fmt.Sprintf("%d/%d", active[n], targets[n]),
+		})
+		if t.Spec.Suspend && t.InEffect() {
+			v.add(Problem{State: output.Warning, Object: object, Reason: clusterv1.ReasonSuspended, Message: "the Tenant is suspended, so its load balancers are not served"})
+			continue
+		}
+		v.addCondition(object, inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation), metav1.ConditionTrue, output.Broken)
+		v.addCondition(object, inspect.CurrentCondition(t.Status.Conditions, clusterv1.ConditionDegraded, t.Generation), metav1.ConditionFalse, output.Warning)
+		v.addCondition(object, inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation), metav1.ConditionTrue, output.Warning)
+	}
+	slices.SortFunc(v.Tenants, func(a, b TenantLine) int { return cmp.Compare(a.Name, b.Name) })
+}
+
+func statusOf(conditions []metav1.Condition, kind string) string {
+	if c := meta.FindStatusCondition(conditions, kind); c != nil {
+		return string(c.Status)
+	}
+	return string(metav1.ConditionUnknown)
+}
+
+func (v *Overview) addTargetGroups(o *inspect.Objects) {
+	admitted := map[string]translate.Admission{} // Keyed by namespace.
+	for _, g := range o.TargetGroups {
+		admission, evaluated := admitted[g.Namespace]
+		if !evaluated {
+			admission = o.Admission(g.Namespace)
+			admitted[g.Namespace] = admission
+		}
+		object := fmt.Sprintf("TargetGroup %s/%s", g.Namespace, g.Name)
+		for _, p := range translate.ValidateTargetGroup(g, o.TenantOf(g.Namespace), admission) {
+			v.add(Problem{State: output.Warning, Object: object, Reason: p.Reason, Message: p.Field + ": " + p.Message})
+			break
+		}
+		unhealthy := inspect.CurrentCondition(g.Status.Conditions, v1alpha1.ConditionHealthy, g.Generation)
+		v.addCondition(object, unhealthy, metav1.ConditionTrue, output.Warning)
+	}
+}
+
+// slowReleaseThreshold is how long an address release may take before `fairlead status` warns about
+// it.
+const slowReleaseThreshold = ack.LeaseTimeout
+
+func (v *Overview) addAddresses(o *inspect.Objects) {
+	for _, a := range o.Addresses {
+		if a.Spec.Phase != v1alpha1.AddressReleasing || a.Spec.ReleasingSince == nil || o.Now.Sub(a.Spec.ReleasingSince.Time) < slowReleaseThreshold {
+			continue
+		}
+		if blockers := inspect.DescribeReleaseBlockers(o, a); blockers != "" {
+			v.add(Problem{State: output.Warning, Object: "Address " + a.Name, Reason: clusterv1.ReasonReleaseBlocked, Message: "the address cannot be reused yet" + blockers, Since: a.Spec.ReleasingSince})
+		}
+	}
+}
