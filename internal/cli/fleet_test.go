@@ -309,7 +309,7 @@ func testCheckPermissions(t *testing.T, s *testEnv) {
 	kubetest.Must(t, s.Hub.API.Get(t.Context(), types.NamespacedName{Name: "fairlead-proxy"}, role))
 	role.Rules = slices.DeleteFunc(role.Rules, func(r rbacv1.PolicyRule) bool { return slices.Contains(r.Resources, "namespaces") })
 	kubetest.Must(t, s.Hub.API.Update(t.Context(), role))
-	s.eventually(t, s.hubArgs("check"), 1, "lacks permission to get namespaces kube-system", "→ kubectl apply -k config/rbac/hub", "ClusterRole fairlead-proxy: differs from this version's manifest")
+	s.eventually(t, s.hubArgs("check"), 1, "lacks permission to get namespaces kube-system", "→ helm upgrade fairlead ", "ClusterRole fairlead-proxy: differs from this version's manifest")
 	after := &rbacv1.ClusterRole{}
 	kubetest.Must(t, s.Hub.API.Get(t.Context(), types.NamespacedName{Name: "fairlead-proxy"}, after))
 	if after.ResourceVersion != role.ResourceVersion {

@@ -161,7 +161,7 @@ func (m *managementFixture) startAgentWithoutEndpointRBAC() (stop func()) {
 	stop = m.startAgent()
 	kubetest.Wait(m.t, m.API, m.lb, "EndpointPublished to report Forbidden", func(l *clusterv1.LoadBalancer) error {
 		c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
-		if c == nil || c.Status != metav1.ConditionUnknown || c.Reason != clusterv1.ReasonForbidden || !strings.Contains(c.Message, "config/rbac/management/endpoints.yaml") {
+		if c == nil || c.Status != metav1.ConditionUnknown || c.Reason != clusterv1.ReasonForbidden || !strings.Contains(c.Message, "config/rbac/management from the unpacked Helm chart") {
 			return fmt.Errorf("unexpected condition: %+v", c)
 		}
 		return nil

@@ -186,7 +186,7 @@ func TestEndpointTracksService(t *testing.T) {
 	moves("=192.0.2.22")
 	step("address changed while in use", "192.0.2.21:6443", "False/EndpointConflict", "192.0.2.22:6443", "192.0.2.21:6443", "192.0.2.22:6443")
 	allowed = false
-	step("read forbidden", "192.0.2.21:6443", "False/Forbidden", ":0", "config/rbac/cluster-api", "keeps 192.0.2.21:6443")
+	step("read forbidden", "192.0.2.21:6443", "False/Forbidden", ":0", "add cluster-api to the Helm value permissions", "keeps 192.0.2.21:6443")
 	allowed = true
 	if err := cl.Delete(t.Context(), s); err != nil {
 		t.Fatal(err)

@@ -129,7 +129,7 @@ func TestKubeconfigSecretErrors(t *testing.T) {
 		wantText string
 	}{
 		"not found":       {interceptor.Funcs{}, secret("mine", nil), controlplanev1.ReasonKubeconfigMissing, "Secret mine-kubeconfig not found"},
-		"forbidden":       {fails(apierrors.NewForbidden(schema.GroupResource{Resource: "secrets"}, "mine-kubeconfig", nil)), nil, controlplanev1.ReasonKubeconfigForbidden, "config/rbac/cluster-api"},
+		"forbidden":       {fails(apierrors.NewForbidden(schema.GroupResource{Resource: "secrets"}, "mine-kubeconfig", nil)), nil, controlplanev1.ReasonKubeconfigForbidden, "add cluster-api to the Helm value permissions"},
 		"transient error": {fails(errors.New("unreachable")), nil, "", ""},
 		"wrong label":     {interceptor.Funcs{}, secret("other", map[string][]byte{"value": kubeconfig(t, nil)}), controlplanev1.ReasonKubeconfigInvalid, `cluster.x-k8s.io/cluster-name=mine for Cluster API to find it, but the value is "other"`},
 		"without a label": {interceptor.Funcs{}, secret("", map[string][]byte{"value": kubeconfig(t, nil)}), controlplanev1.ReasonKubeconfigInvalid, `the value is ""`},
