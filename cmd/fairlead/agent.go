@@ -53,7 +53,7 @@ Use --leader-elect to run multiple replicas. Existing load balancers keep workin
 	f.StringVar(&o.Filter.ClassPrefix, "class-prefix", app.DefaultClassPrefix, "spec.loadBalancerClass prefix (before the slash) of the Services that the agent handles")
 	f.BoolVar(&o.Filter.Unclassed, "default-controller", true, "also handle Services that have no spec.loadBalancerClass")
 	f.BoolVar(&o.Filter.ExposeLoadBalancers, "expose-loadbalancers", false, "put Fairlead in front of other load balancers, such as MetalLB: each of their Services gets a Fairlead address that forwards traffic to its existing address; a Service opts out with the annotation fairlead.dev/expose-loadbalancer: \"false\"")
-	f.BoolVar(&o.Ingress, "ingress", false, "also serve Ingresses and Gateways; needs the permissions in config/rbac/ingress to read Secrets and create Services")
+	f.BoolVar(&o.Ingress, "ingress", false, "also serve Ingresses and Gateways; needs permission to read Secrets and create Services (Helm value ingress.enabled, or config/rbac/ingress)")
 	f.BoolVar(&o.AllowLocalControlPlanes, "allow-local-control-planes", false, "allow the kubeconfigs of ExternalControlPlanes to point to loopback and link-local addresses")
 	f.StringVar((*string)(&o.NodeAddressType), "node-address-type", "InternalIP", "Node address that proxies connect to, InternalIP or ExternalIP; a Node without one uses the other")
 	f.BoolVar(&o.Management, "management", false, "also sync LoadBalancers that target Machines, and drain Machines before deletion; for a Cluster API management cluster that is not the hub")

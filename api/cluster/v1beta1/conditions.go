@@ -178,11 +178,10 @@ const (
 	// one of them.
 	ReasonNameConflict = "NameConflict"
 	// ReasonNotInstalled: the Machine, Cluster or ClusterEndpoint API is missing or not readable;
-	// install Cluster API, and apply config/rbac/cluster-api (for Machines) or config/crd (for
-	// endpoints).
+	// install Cluster API and Fairlead's CRDs, and grant the permissions that the message names.
 	ReasonNotInstalled = "NotInstalled"
-	// ReasonForbidden: the manager, or a management cluster's agent, lacks an RBAC permission; apply
-	// the manifest that the message names.
+	// ReasonForbidden: the manager, or a management cluster's agent, lacks an RBAC permission; grant
+	// it as the message says.
 	ReasonForbidden = "Forbidden"
 	// ReasonWriteFailed: updating a Machine, Node or TargetGroup failed and is being retried, without
 	// affecting other targets; see the error in the message.

@@ -80,18 +80,26 @@ func (r *Report) checkServer(area, object string, s Server) {
 	r.add(c)
 }
 
-// installCommand returns the kubectl command that installs missing objects. area is the section of
-// the "fairlead check" output that reports them.
+// installCommand returns the command that installs missing objects. area is the section of the
+// "fairlead check" output that reports them. The first command in each result needs only a chart,
+// because most users have no checkout.
 func installCommand(area string) string {
+	const (
+		helmFlags    = " --reset-then-reuse-values --force-conflicts"
+		upgradeHub   = "helm upgrade fairlead CHART" + helmFlags
+		upgradeAgent = "helm upgrade fairlead-agent CHART" + helmFlags
+	)
 	switch area {
 	case areaCRDs:
-		return "kubectl apply --server-side --force-conflicts -f config/crd"
+		return upgradeHub + " (without Helm: kubectl apply --server-side --force-conflicts -f config/crd)"
 	case areaManagement:
-		return "In the management cluster: kubectl apply --server-side -k config/crd && kubectl apply --server-side -k config/rbac/management"
+		// The charts contain these manifests, but do not install them in a management cluster.
+		return "In the management cluster, from the unpacked Helm chart fairlead: " +
+			"kubectl apply --server-side -f crds && kubectl apply --server-side -k config/rbac/management"
 	case areaTenant:
-		return "In the tenant's cluster: kubectl apply -k config/rbac/tenant"
+		return "In the tenant's cluster: " + upgradeAgent + " (without Helm: run fairlead join again)"
 	}
-	return "kubectl apply -k config/rbac/hub"
+	return upgradeHub + " (without Helm: kubectl apply -k config/rbac/hub)"
 }
 
 // checkInstalled reports each missing or modified CRD or RBAC object, and a count of the correct
@@ -249,7 +257,7 @@ func (r *Report) checkProxy(f *Facts, v *ack.Proxy) Result {
 		c.State, c.Message, c.Fix = inspect.AnnouncementSeverity(announcing), announcing.Reason+": "+announcing.Message, "fairlead explain proxy "+v.Name
 	case len(p.Status.UnconfirmedNamespaces) > 0:
 		c.State, c.Message = output.Warning, fmt.Sprintf("problems on this proxy may go unreported, because it failed to write ProxyReports in these namespaces: %s", diag.List(p.Status.UnconfirmedNamespaces, output.MaxListedNames))
-		c.Fix = "Check the proxy's logs. To restore the ClusterRole fairlead-proxy, run: kubectl apply -k config/rbac/hub"
+		c.Fix = "Check the proxy's logs. To restore the ClusterRole fairlead-proxy, run: " + installCommand(areaRoles)
 	case lease != nil && lease.Spec.RenewTime != nil && lease.Spec.RenewTime.Sub(f.Now) > maxClockSkew:
 		c.State = output.Warning
 		c.Message = fmt.Sprintf("the host's clock is %s ahead of the hub's", output.FormatDuration(lease.Spec.RenewTime.Sub(f.Now)))

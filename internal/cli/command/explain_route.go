@@ -74,7 +74,7 @@ func newExplainHostnameCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "hostname NAME",
 		Aliases: []string{"host"},
-		Short:   "Diagnose the Ingresses that serve a hostname",
+		Short:   "Diagnose the Routes that serve a hostname",
 		Long: `Find the Routes that list a hostname or a wildcard for it, and show their conditions, paths,
 backends and targets. With tenant credentials, set --hub-namespace.
 ` + symbolLegend + exitCodes,

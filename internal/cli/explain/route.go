@@ -23,8 +23,6 @@ const (
 	maxListedEvidence = 20
 	// maxExplainedRoutes limits the Routes that are explained for one hostname.
 	maxExplainedRoutes = 5
-
-	seeIngressEvents = "Run kubectl describe ingress in the tenant cluster. Its events give the cause."
 )
 
 // Ingress diagnoses an Ingress in a tenant cluster. namespace is the Tenant's namespace in
@@ -47,7 +45,7 @@ func Ingress(o *inspect.Objects, namespace string, key types.NamespacedName) Exp
 		}
 	}
 	e.Stages = append([]output.Stage{s}, namedRouteStages(o, types.NamespacedName{Namespace: namespace, Name: ingress.RouteName(key)},
-		"Check that the agent runs with --ingress, and that the Ingress has Fairlead's IngressClass. "+seeIngressEvents)...)
+		"Check that the agent runs with --ingress, and that the Ingress has Fairlead's IngressClass. "+describeInTenant(inspect.KindIngress, key))...)
 	e.conclude()
 	return e
 }
@@ -102,7 +100,12 @@ func Hostname(o *inspect.Objects, hostname string) Explanation {
 	}
 	switch {
 	case len(all) == 0:
-		e.Stages = []output.Stage{{Name: "route", State: output.Broken, Message: "no Route lists this hostname, so only rules without a host can match it", Fix: "Add the hostname to spec.rules of an Ingress."}}
+		e.Stages = []output.Stage{{
+			Name:    "route",
+			State:   output.Broken,
+			Message: "no Route lists this hostname, so only rules without a host can match it",
+			Fix:     "Add the hostname to spec.rules of an Ingress, or to spec.hostnames of an HTTPRoute, GRPCRoute or TLSRoute.",
+		}}
 	case len(all) > maxExplainedRoutes:
 		e.Stages = append(e.Stages, output.Stage{Name: "route", State: output.Skipped, Message: fmt.Sprintf("and %d more, of which %d fail", len(all)-maxExplainedRoutes, min(len(failing), len(all)-maxExplainedRoutes))})
 	}
@@ -188,9 +191,31 @@ func rulesStage(o *inspect.Objects, r *v1alpha1.Route, hosts []v1alpha1.VirtualH
 	}
 	summarize(&s, "rule")
 	if s.State == output.Broken && s.Reason == "" {
-		s.Fix = seeIngressEvents
+		s.Fix = rulesFix(r)
 	}
 	return s, used
+}
+
+// rulesFix says where to find out why the rules of r fail: on the tenant's object from which an
+// agent created r, or else on r itself.
+func rulesFix(r *v1alpha1.Route) string {
+	origin := strings.Split(r.Annotations[v1alpha1.AnnotationOrigin], "/")
+	if len(origin) != 3 {
+		return fmt.Sprintf("Check spec.virtualHosts with: kubectl describe routes.fairlead.dev %s -n %s", r.Name, r.Namespace)
+	}
+	kind, namespace, name := origin[0], origin[1], origin[2]
+	return describeInTenant(kind, types.NamespacedName{Namespace: namespace, Name: name})
+}
+
+// describeInTenant says how to see the problems that an agent reported on an Ingress or a Gateway
+// API object.
+func describeInTenant(kind string, key types.NamespacedName) string {
+	reportedIn := "conditions"
+	if kind == inspect.KindIngress {
+		reportedIn = "events"
+	}
+	command := fmt.Sprintf("kubectl describe %s %s -n %s", strings.ToLower(kind), key.Name, key.Namespace)
+	return fmt.Sprintf("Run %s in the tenant cluster. Its %s give the cause.", command, reportedIn)
 }
 
 func describeRule(rule *v1alpha1.RouteRule, certificate string) string {

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// DescribeRoute returns the kind and name of r, and those of its Ingress.
+// DescribeRoute returns the kind and name of r, and those of its origin, such as an Ingress.
 func DescribeRoute(r *v1alpha1.Route) string {
 	name := "Route " + r.Namespace + "/" + r.Name
 	if origin := r.Annotations[v1alpha1.AnnotationOrigin]; origin != "" {

@@ -74,7 +74,7 @@ func reasonText(reason string) string {
 	case "FieldConflict":
 		return "Another controller keeps reverting the agent's changes to the object; stop or reconfigure that controller. The message lists the object's other field managers."
 	case "Forbidden":
-		return "The manager, or a management cluster's agent, lacks an RBAC permission; apply the manifest that the message names."
+		return "The manager, or a management cluster's agent, lacks an RBAC permission; grant it as the message says."
 	case "ForwardingBlocked":
 		return "The firewall of a proxy host drops forwarded connections; allow these connections in the firewall's forward chain."
 	case "HealthChecksSlowed":
@@ -154,7 +154,7 @@ func reasonText(reason string) string {
 	case "NotAnnounced":
 		return "No proxy announces the address, so clients cannot reach it; see the Announcing condition of the Proxies."
 	case "NotInstalled":
-		return "The Machine, Cluster or ClusterEndpoint API is missing or not readable; install Cluster API, and apply config/rbac/cluster-api (for Machines) or config/crd (for endpoints)."
+		return "The Machine, Cluster or ClusterEndpoint API is missing or not readable; install Cluster API and Fairlead's CRDs, and grant the permissions that the message names."
 	case "NotResolvable":
 		return "The endpoint's host does not resolve; create its DNS record, or see the message for why Fairlead has not published it."
 	case "NotServed":

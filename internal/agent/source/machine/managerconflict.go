@@ -10,6 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/capi/contract"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -75,7 +76,7 @@ func (b *managerDetector) poll(ctx context.Context) (changed bool) {
 		b.leader, b.forbidden = "", false
 	case apierrors.IsForbidden(err):
 		if !b.forbidden {
-			b.log.Error("cannot check for a conflicting Fairlead manager because reading its Lease is forbidden; apply config/rbac/management", "err", err)
+			b.log.Error("cannot check for a conflicting Fairlead manager because reading its Lease is forbidden; "+contract.Agent().RBACFix, "err", err)
 		}
 		b.leader, b.forbidden = "", true
 	case err != nil:

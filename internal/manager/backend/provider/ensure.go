@@ -167,7 +167,7 @@ func (k *Backend) clusterOf(ctx context.Context, l *clusterv1.LoadBalancer) (c *
 	if name := lifecycle.ClusterName(l); name != "" {
 		c, err = contract.GetCluster(ctx, k.Reader, k.RESTMapper, types.NamespacedName{Namespace: l.Namespace, Name: name})
 		if apierrors.IsForbidden(err) {
-			return nil, fmt.Sprintf("the manager lacks RBAC permission to check whether Cluster %s is paused; apply config/rbac/hub (%v)", name, err), nil
+			return nil, fmt.Sprintf("the manager lacks RBAC permission to check whether Cluster %s is paused; run fairlead check for the fix (%v)", name, err), nil
 		}
 	}
 	switch {

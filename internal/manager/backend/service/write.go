@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -18,7 +19,7 @@ import (
 func classifyError(err error, action string, o client.Object) (*blocker, error) {
 	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 		if apierrors.IsForbidden(err) {
-			err = fmt.Errorf("%w; if a permission is missing, ask the hub administrator to apply config/rbac/service-backend", err)
+			err = fmt.Errorf("%w; if a permission is missing, ask the hub administrator to %s", err, diag.GrantPermissions("service-backend"))
 		}
 		return &blocker{reason: clusterv1.ReasonServiceRejected, requeueAfter: retryInterval, message: fmt.Sprintf("%s %s/%s: the hub's API server rejected the request: %v", action, o.GetNamespace(), o.GetName(), err)}, nil
 	}

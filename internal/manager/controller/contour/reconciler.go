@@ -194,7 +194,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 }
 
 func notWritten(err error) *diag.Problem {
-	return diag.Problemf(clusterv1.ReasonNotServed, "the hub cannot configure Contour (%v); ask the hub administrator to install Contour and apply config/rbac/contour", err)
+	return diag.Problemf(clusterv1.ReasonNotServed, "the hub cannot configure Contour (%v); ask the hub administrator to install Contour, then %s", err, diag.GrantPermissions("contour"))
 }
 
 func (r *Reconciler) publish(namespace string, results map[string]*Result) {

@@ -56,9 +56,9 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 	s.Usage = &f.usage
 	blockedMessage := ""
 	if len(f.blocking) > 0 {
-		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has LoadBalancers: %s. Delete their Services or Ingresses in the tenant cluster, or set spec.suspend to true to delete all of these LoadBalancers immediately.", diag.List(f.blocking, 3))
+		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has LoadBalancers: %s. Delete their Services, Ingresses or Gateways in the tenant cluster, or set spec.suspend to true to delete all of these LoadBalancers immediately.", diag.List(f.blocking, 3))
 	} else if len(f.blockingRoutes) > 0 {
-		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has Routes: %s. Delete their Ingresses in the tenant cluster, or set spec.suspend to true to stop serving them immediately.", diag.List(f.blockingRoutes, 3))
+		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has Routes: %s. Delete their Ingresses, Gateways, HTTPRoutes, GRPCRoutes or TLSRoutes in the tenant cluster, or set spec.suspend to true to stop serving them immediately.", diag.List(f.blockingRoutes, 3))
 	}
 	kube.SetDeletionBlocked(&s.Conditions, f.tenant.Generation, blockedMessage)
 	set := conditions.Setter(&s.Conditions, f.tenant.Generation)

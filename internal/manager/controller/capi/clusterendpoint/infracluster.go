@@ -33,7 +33,7 @@ func (r *Reconciler) infraSyncedCondition(infra contract.Reference, current rule
 	})
 	switch {
 	case infra.Object == nil:
-		out.Reason, out.Message = clusterv1.ReasonInfraNotFound, fmt.Sprintf("Cannot set the endpoint of %s %s. If the object does not exist, create it. Otherwise, %s lacks permission to read it: apply the RBAC manifests in %s.", infra.Kind.Kind, infra.Name, r.Component.Name, r.Component.RBACDir)
+		out.Reason, out.Message = clusterv1.ReasonInfraNotFound, fmt.Sprintf("Cannot set the endpoint of %s %s. If the object does not exist, create it. Otherwise, %s lacks permission to read it: %s.", infra.Kind.Kind, infra.Name, r.Component.Name, r.Component.RBACFix)
 	case at >= 0:
 		out.Reason, out.Message = p.Problems[at].Reason, diag.Sentence(p.Problems[at].Message)
 		if push.Policy == rules.PolicySelfManaged {

@@ -54,7 +54,7 @@ func (r *Reconciler) resolveServices(ctx context.Context, cluster types.Namespac
 		s, resolved := &corev1.Service{}, serviceEndpoint{}
 		switch err := r.Reader.Get(ctx, types.NamespacedName{Namespace: e.Namespace, Name: ref.Name}, s); {
 		case apierrors.IsForbidden(err):
-			resolved.problem = &rules.Problem{Reason: clusterv1.ReasonForbidden, Message: fmt.Sprintf("%s lacks permission to read Service %s: apply the RBAC manifests in %s", r.Component.Name, ref.Name, r.Component.RBACDir)}
+			resolved.problem = &rules.Problem{Reason: clusterv1.ReasonForbidden, Message: fmt.Sprintf("%s lacks permission to read Service %s: %s", r.Component.Name, ref.Name, r.Component.RBACFix)}
 		case apierrors.IsNotFound(err):
 			resolved.problem = &rules.Problem{Reason: clusterv1.ReasonServiceNotFound, Message: fmt.Sprintf("Service %s not found in this namespace: create it, or correct spec.serviceRef", ref.Name)}
 		case err != nil:

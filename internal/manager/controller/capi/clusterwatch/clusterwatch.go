@@ -55,7 +55,7 @@ func WhenServed(m *setup.Manager, component contract.Component, f func(cluster c
 			case ctx.Err() != nil:
 				return nil
 			case failing && !wasFailing: // Log only the first of consecutive failures.
-				m.Logger.Error("failed to check access to Cluster API resources; if access is forbidden, apply "+component.RBACDir, "kinds", kinds, "err", err)
+				m.Logger.Error("failed to check access to Cluster API resources; if access is forbidden, "+component.RBACFix, "kinds", kinds, "err", err)
 			case err == nil && !kind.Empty():
 				if err := f(setup.Metadata(kind)); err != nil {
 					return fmt.Errorf("watching Clusters: %w", err)
@@ -82,9 +82,9 @@ func WhenServed(m *setup.Manager, component contract.Component, f func(cluster c
 func unavailableReason(component contract.Component, err error) (reason, message string) {
 	switch {
 	case err == nil, apierrors.IsNotFound(err):
-		return clusterv1.ReasonNotInstalled, "Cannot publish the endpoint because the Cluster or ClusterEndpoint CRD is missing: install Cluster API and apply config/crd."
+		return clusterv1.ReasonNotInstalled, "Cannot publish the endpoint because the Cluster or ClusterEndpoint CRD is missing: install Cluster API and the CRDs in Fairlead's Helm chart."
 	case apierrors.IsForbidden(err):
-		return clusterv1.ReasonForbidden, fmt.Sprintf("%s lacks permission to watch Clusters and ClusterEndpoints, so it cannot publish the endpoint: apply %s/endpoints.yaml.", strings.ToUpper(component.Name[:1])+component.Name[1:], component.RBACDir)
+		return clusterv1.ReasonForbidden, fmt.Sprintf("%s lacks permission to watch Clusters and ClusterEndpoints, so it cannot publish the endpoint: %s.", strings.ToUpper(component.Name[:1])+component.Name[1:], component.RBACFix)
 	}
 	return "", ""
 }

@@ -157,7 +157,7 @@ func (r *Reconciler) probe(ctx context.Context, namespace, cluster string) *Prob
 	case apierrors.IsNotFound(err):
 		out = failure(controlplanev1.ReasonKubeconfigMissing, "Secret %s not found in this namespace: create it with the kubeconfig in data.%s.", s.Name, kubeconfigKey)
 	case apierrors.IsForbidden(err):
-		out = failure(controlplanev1.ReasonKubeconfigForbidden, "Secret %s cannot be read because %s lacks permission: apply %s, and bind the ClusterRole fairlead-kubeconfig-reader to its ServiceAccount in this namespace.", s.Name, r.Component.Name, r.Component.RBACDir)
+		out = failure(controlplanev1.ReasonKubeconfigForbidden, "Secret %s cannot be read because %s lacks permission: %s. Then bind the ClusterRole fairlead-kubeconfig-reader to its ServiceAccount in this namespace.", s.Name, r.Component.Name, r.Component.RBACFix)
 	default:
 		r.Logger.Warn("failed to read the kubeconfig Secret of an external control plane", "secret", namespace+"/"+s.Name, "err", err)
 		return nil

@@ -41,7 +41,7 @@ func (r *Reconciler) finalize(ctx context.Context, l *clusterv1.LoadBalancer, cl
 		observer, _ := r.observer(l, class, nil) // If the class is missing or invalid, consult the reports of all proxies.
 		blocker, err := r.cleanup(ctx, lbKey, translate.KindOf(l), observer)
 		if apierrors.IsForbidden(err) {
-			blocker, err = fmt.Sprintf("%s lacks permission to update the targets or delete the TargetGroups: apply %s (%v)", r.component().Name, r.rbacPath(translate.KindOf(l)), err), nil
+			blocker, err = fmt.Sprintf("%s lacks permission to update the targets or delete the TargetGroups: %s (%v)", r.component().Name, r.rbacFix(translate.KindOf(l)), err), nil
 		}
 		if err != nil {
 			return reconcile.Result{}, err
@@ -211,7 +211,7 @@ func (r *Reconciler) removeAnnotations(ctx context.Context, lbKey types.Namespac
 				return "", nil // Without the CRD there are no Machines.
 			}
 		}
-		return fmt.Sprintf("%s lacks permission to read %ss: apply %s", r.component().Name, kind, r.rbacPath(kind)), nil
+		return fmt.Sprintf("%s lacks permission to read %ss: %s", r.component().Name, kind, r.rbacFix(kind)), nil
 	}
 	objects, err := r.list(ctx, r.Reader, kind, lbKey.Namespace)
 	if err != nil {

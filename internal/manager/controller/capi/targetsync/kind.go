@@ -19,9 +19,6 @@ import (
 // NodeKind is the GroupVersionKind of Nodes.
 var NodeKind = corev1.SchemeGroupVersion.WithKind("Node")
 
-// NodeRBACPath is the directory of the manifests that give the manager access to Nodes.
-const NodeRBACPath = "config/rbac/nodes"
-
 // watchState records whether the controller watches one kind of target: Machines or Nodes.
 type watchState struct {
 	// gvk is the watched version. It is empty if the kind is not watched.
@@ -82,17 +79,17 @@ func (r *Reconciler) watched(kind rules.Kind) schema.GroupVersionKind {
 
 func (r *Reconciler) unwatchedProblem(kind rules.Kind) *diag.Problem {
 	if kind == rules.Nodes {
-		return diag.Problemf(clusterv1.ReasonForbidden, "%s lacks permission to read Nodes: apply %s", r.component().Name, r.rbacPath(kind))
+		return diag.Problemf(clusterv1.ReasonForbidden, "%s lacks permission to read Nodes: %s", r.component().Name, r.rbacFix(kind))
 	}
-	return diag.Problemf(clusterv1.ReasonNotInstalled, "the Machine CRD is not installed, or %s lacks permission to read Machines: install Cluster API and apply %s", r.component().Name, r.rbacPath(kind))
+	return diag.Problemf(clusterv1.ReasonNotInstalled, "the Machine CRD is not installed, or %s lacks permission to read Machines: install Cluster API, then %s", r.component().Name, r.rbacFix(kind))
 }
 
-// rbacPath returns the directory of the RBAC manifests for a kind.
-func (r *Reconciler) rbacPath(kind rules.Kind) string {
+// rbacFix returns a clause that says how to grant access to a kind.
+func (r *Reconciler) rbacFix(kind rules.Kind) string {
 	if kind == rules.Nodes {
-		return NodeRBACPath
+		return diag.GrantPermissions("nodes")
 	}
-	return r.component().RBACDir
+	return r.component().RBACFix
 }
 
 // object pairs a Machine or Node with its parsed fields.

@@ -184,7 +184,7 @@ func (r *Reconciler) classifyWriteError(kind rules.Kind, err error) (*diag.Probl
 		case apierrors.IsConflict(e), errors.Is(e, context.Canceled):
 			transient = append(transient, e)
 		case apierrors.IsForbidden(e) && (out == nil || out.Reason != clusterv1.ReasonForbidden):
-			out = diag.Problemf(clusterv1.ReasonForbidden, "%s cannot sync %s targets because the API server denied a write: apply %s, or check quotas and admission policies (%v)", r.component().Name, kind, r.rbacPath(kind), e)
+			out = diag.Problemf(clusterv1.ReasonForbidden, "%s cannot sync %s targets because the API server denied a write: %s, and check quotas and admission policies (%v)", r.component().Name, kind, r.rbacFix(kind), e)
 		case out == nil:
 			out = diag.Problemf(clusterv1.ReasonWriteFailed, "failed to update some targets, will retry: %v", e)
 		}
