@@ -58,40 +58,35 @@ func Route(o *inspect.Objects, key types.NamespacedName) Explanation {
 	return e
 }
 
-// Hostname diagnoses the Routes that list a hostname, or a wildcard for it. If one of them
-// works, the failures of the others are only warnings.
+// Hostname diagnoses the Routes that list a hostname, or a wildcard for it. If one of them works,
+// the failures of the others are only warnings.
 func Hostname(o *inspect.Objects, hostname string) Explanation {
 	hostname = strings.ToLower(strings.TrimSuffix(hostname, "."))
 	e := Explanation{Kind: kindHostname, Subject: "Hostname " + hostname, Now: o.Now}
-	// On each LoadBalancer, a served exact name hides the wildcards.
-	exact := map[types.NamespacedName]bool{}
-	for _, r := range o.Routes {
-		if len(hostsNamed(r, hostname)) > 0 && !inspect.RouteCondition(r).State.IsFailing() {
-			exact[o.ParentOf(r)] = true
+
+	matches := matchRoutes(o, hostname)
+	denied := map[types.NamespacedName]bool{} // Keyed by LoadBalancer.
+	for _, m := range matches {
+		if isServed(m.route) && slices.ContainsFunc(m.hosts, hasDenyRule) {
+			denied[o.ParentOf(m.route)] = true
 		}
 	}
-	_, domain, _ := strings.Cut(hostname, ".")
-	var working, failing [][]output.Stage
-	for _, r := range o.Routes {
-		hosts := hostsNamed(r, hostname)
-		if len(hosts) == 0 && !exact[o.ParentOf(r)] {
-			hosts = hostsNamed(r, "*."+domain)
-		}
-		for _, pattern := range lb.HostPatterns(hostname) { // The wildcards of Gateways cover several labels.
-			if len(hosts) == 0 && !exact[o.ParentOf(r)] {
-				hosts = slices.DeleteFunc(hostsNamed(r, pattern), func(h v1alpha1.VirtualHost) bool { return h.Listener == nil })
-			}
-		}
-		if len(hosts) == 0 {
-			continue
-		}
-		if stages := routeStages(o, r, hosts); slices.ContainsFunc(stages, func(s output.Stage) bool { return s.State.IsFailing() }) {
+
+	// An overridden Route has no fault of its own, but another Route denies the hostname.
+	var working, failing, overridden [][]output.Stage
+	for _, m := range matches {
+		stages := routeStages(o, m.route, m.hosts)
+		switch {
+		case slices.ContainsFunc(stages, func(s output.Stage) bool { return s.State.IsFailing() }):
 			failing = append(failing, stages)
-		} else {
+		case denied[o.ParentOf(m.route)]:
+			overridden = append(overridden, stages)
+		default:
 			working = append(working, stages)
 		}
 	}
-	all := slices.Concat(working, failing)
+
+	all := slices.Concat(working, failing, overridden)
 	e.Stages = slices.Concat(all[:min(len(all), maxExplainedRoutes)]...)
 	for i := range e.Stages {
 		if s := &e.Stages[i]; len(working) > 0 && s.State.IsFailing() {
@@ -107,10 +102,56 @@ func Hostname(o *inspect.Objects, hostname string) Explanation {
 			Fix:     "Add the hostname to spec.rules of an Ingress, or to spec.hostnames of an HTTPRoute, GRPCRoute or TLSRoute.",
 		}}
 	case len(all) > maxExplainedRoutes:
-		e.Stages = append(e.Stages, output.Stage{Name: "route", State: output.Skipped, Message: fmt.Sprintf("and %d more, of which %d fail", len(all)-maxExplainedRoutes, min(len(failing), len(all)-maxExplainedRoutes))})
+		omitted := len(all) - maxExplainedRoutes
+		message := fmt.Sprintf("and %d more, of which %d fail", omitted, min(len(failing)+len(overridden), omitted))
+		e.Stages = append(e.Stages, output.Stage{Name: "route", State: output.Skipped, Message: message})
 	}
 	e.conclude()
 	return e
+}
+
+// routeMatch is a Route and those of its virtual hosts that match a hostname.
+type routeMatch struct {
+	route *v1alpha1.Route
+	hosts []v1alpha1.VirtualHost
+}
+
+// matchRoutes returns the Routes that match hostname. On each LoadBalancer, a served Route with the
+// exact name hides the wildcards.
+func matchRoutes(o *inspect.Objects, hostname string) []routeMatch {
+	hasExactName := map[types.NamespacedName]bool{} // Keyed by LoadBalancer.
+	for _, r := range o.Routes {
+		if isServed(r) && len(hostsNamed(r, hostname)) > 0 {
+			hasExactName[o.ParentOf(r)] = true
+		}
+	}
+
+	var matches []routeMatch
+	for _, r := range o.Routes {
+		hosts := hostsCovering(r, hostname)
+		if hasExactName[o.ParentOf(r)] {
+			hosts = hostsNamed(r, hostname)
+		}
+		if len(hosts) > 0 {
+			matches = append(matches, routeMatch{route: r, hosts: hosts})
+		}
+	}
+	return matches
+}
+
+func isServed(r *v1alpha1.Route) bool { return !inspect.RouteCondition(r).State.IsFailing() }
+
+// hostsCovering returns the virtual hosts of r with the most specific name that covers hostname.
+func hostsCovering(r *v1alpha1.Route, hostname string) []v1alpha1.VirtualHost {
+	for _, pattern := range lb.HostPatterns(hostname) {
+		hosts := slices.DeleteFunc(hostsNamed(r, pattern), func(h v1alpha1.VirtualHost) bool {
+			return !lb.HostCovers(pattern, translate.WildcardDepth(h.WildcardDepth), hostname)
+		})
+		if len(hosts) > 0 {
+			return hosts
+		}
+	}
+	return nil
 }
 
 // hostsNamed returns the virtual hosts of r that list name, without their other names.
@@ -181,7 +222,15 @@ func rulesStage(o *inspect.Objects, r *v1alpha1.Route, hosts []v1alpha1.VirtualH
 			used[share.Backend] = true
 			s.Evidence = append(s.Evidence, output.Evidence{State: output.OK, Text: host + " TLS passthrough to " + cmp.Or(share.Backend, "no backend")})
 		}
+		denied := isDenied(h, hosts)
 		for _, rule := range h.Rules {
+			if rule.DenyHost {
+				text := host + " refuses all requests (status 503), because a rule that restricts access cannot be applied"
+				s.Evidence = append(s.Evidence, output.Evidence{State: output.Broken, Text: text})
+			}
+			if denied {
+				continue // The denial overrides the other rules.
+			}
 			used[rule.Backend] = true
 			for _, share := range rule.Split {
 				used[share.Backend] = true
@@ -194,6 +243,17 @@ func rulesStage(o *inspect.Objects, r *v1alpha1.Route, hosts []v1alpha1.VirtualH
 		s.Fix = rulesFix(r)
 	}
 	return s, used
+}
+
+// isDenied reports whether one of hosts refuses all requests for the hostnames of h.
+func isDenied(h v1alpha1.VirtualHost, hosts []v1alpha1.VirtualHost) bool {
+	return slices.ContainsFunc(hosts, func(other v1alpha1.VirtualHost) bool {
+		return hasDenyRule(other) && slices.Equal(other.Hostnames, h.Hostnames)
+	})
+}
+
+func hasDenyRule(h v1alpha1.VirtualHost) bool {
+	return slices.ContainsFunc(h.Rules, func(rule v1alpha1.RouteRule) bool { return rule.DenyHost })
 }
 
 // rulesFix says where to find out why the rules of r fail: on the tenant's object from which an
