@@ -1,4 +1,4 @@
-// Package conditions sets status conditions.
+// Package conditions reads and sets status conditions.
 package conditions
 
 import (
@@ -18,4 +18,20 @@ func Set(list *[]metav1.Condition, generation int64, conditionType string, statu
 	meta.SetStatusCondition(list, metav1.Condition{
 		Type: conditionType, Status: status, Reason: reason, Message: message, ObservedGeneration: generation,
 	})
+}
+
+// Current returns the condition of the given type, or nil if it is missing or was observed at
+// another generation.
+func Current(list []metav1.Condition, conditionType string, generation int64) *metav1.Condition {
+	c := meta.FindStatusCondition(list, conditionType)
+	if c == nil || c.ObservedGeneration != generation {
+		return nil
+	}
+	return c
+}
+
+// IsTrue reports whether the condition of the given type is true and was observed at generation.
+func IsTrue(list []metav1.Condition, conditionType string, generation int64) bool {
+	c := Current(list, conditionType, generation)
+	return c != nil && c.Status == metav1.ConditionTrue
 }

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/lifecycle"
-	"k8s.io/apimachinery/pkg/api/meta"
 )
 
 // ObserverName identifies the hub in target status messages.
@@ -20,8 +20,7 @@ const (
 
 // statusIsCurrent reports whether a TargetGroup's status reflects its current generation.
 func statusIsCurrent(g *v1alpha1.TargetGroup) bool {
-	c := meta.FindStatusCondition(g.Status.Conditions, v1alpha1.ConditionAccepted)
-	return c != nil && c.ObservedGeneration == g.Generation
+	return conditions.Current(g.Status.Conditions, v1alpha1.ConditionAccepted, g.Generation) != nil
 }
 
 // targetStatus returns a target's status entry. It returns nil for active targets, which are not

@@ -92,6 +92,5 @@ func IsProgrammed(hubCopy *clusterv1.LoadBalancer) bool {
 	if hubCopy == nil || hubCopy.DeletionTimestamp != nil {
 		return false
 	}
-	c := meta.FindStatusCondition(hubCopy.Status.Conditions, clusterv1.ConditionProgrammed)
-	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == hubCopy.Generation
+	return conditions.IsTrue(hubCopy.Status.Conditions, clusterv1.ConditionProgrammed, hubCopy.Generation)
 }

@@ -8,8 +8,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	v1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
@@ -131,10 +131,10 @@ func lostAddress(l *clusterv1.LoadBalancer, ip string) bool {
 	if l == nil || slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool { return a.Value == ip }) {
 		return false
 	}
-	if c := currentCondition(l, clusterv1.ConditionProgrammed); c != nil && !isTransient(c.Reason) && len(l.Status.Addresses) > 0 {
+	if c := conditions.Current(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation); c != nil && !isTransient(c.Reason) && len(l.Status.Addresses) > 0 {
 		return true // The LoadBalancer moved, but its new address is not served.
 	}
-	c := currentCondition(l, clusterv1.ConditionAddressAllocated)
+	c := conditions.Current(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation)
 	return c != nil && c.Reason == clusterv1.ReasonAddressLost
 }
 
@@ -142,8 +142,8 @@ func lostAddress(l *clusterv1.LoadBalancer, ip string) bool {
 // requests.
 func AddressRequestRejected(l *clusterv1.LoadBalancer) bool {
 	refused := func(kind string, status metav1.ConditionStatus) bool {
-		c := meta.FindStatusCondition(l.Status.Conditions, kind)
-		if c == nil || c.Status != status || c.ObservedGeneration != l.Generation {
+		c := conditions.Current(l.Status.Conditions, kind, l.Generation)
+		if c == nil || c.Status != status {
 			return false
 		}
 		switch c.Reason {

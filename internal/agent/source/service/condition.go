@@ -6,8 +6,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	v1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -104,15 +104,15 @@ func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outc
 	if l == nil || l.DeletionTimestamp != nil {
 		return Outcome{}
 	}
-	if c := currentCondition(l, clusterv1.ConditionAccepted); c != nil && c.Reason == clusterv1.ReasonNoPorts {
+	if c := conditions.Current(l.Status.Conditions, clusterv1.ConditionAccepted, l.Generation); c != nil && c.Reason == clusterv1.ReasonNoPorts {
 		return Outcome{} // The agent closed the ports because of a problem that has since been fixed.
 	}
 	for _, kind := range []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated} {
-		if c := currentCondition(l, kind); c != nil && c.Status != yes && !isTransient(c.Reason) {
+		if c := conditions.Current(l.Status.Conditions, kind, l.Generation); c != nil && c.Status != yes && !isTransient(c.Reason) {
 			return newOutcome(no, c.Reason, serviceMessage(c))
 		}
 	}
-	c := currentCondition(l, clusterv1.ConditionProgrammed)
+	c := conditions.Current(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation)
 	if c == nil {
 		return Outcome{}
 	}
@@ -127,7 +127,7 @@ func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outc
 	case len(failed) > 0:
 		return newOutcome(no, failed[0].Reason, failed[0].text())
 	}
-	if d := currentCondition(l, clusterv1.ConditionDegraded); d != nil && d.Status == yes {
+	if d := conditions.Current(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation); d != nil && d.Status == yes {
 		if clusterv1.IsTrafficFailure(d.Reason) {
 			return newOutcome(no, d.Reason, serviceMessage(d))
 		}
@@ -152,7 +152,7 @@ func PendingOutcome(l *clusterv1.LoadBalancer) Outcome {
 	v := newOutcome(metav1.ConditionFalse, clusterv1.ReasonPending, "The load balancer request has not been processed yet; ask the hub administrator to check that the Fairlead manager is running")
 	if l != nil {
 		for _, kind := range []string{clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed} {
-			if c := currentCondition(l, kind); c != nil && c.Status != metav1.ConditionTrue {
+			if c := conditions.Current(l.Status.Conditions, kind, l.Generation); c != nil && c.Status != metav1.ConditionTrue {
 				v = newOutcome(metav1.ConditionFalse, c.Reason, serviceMessage(c))
 				break
 			}
@@ -190,16 +190,6 @@ func (p Problem) text() string {
 // isTransient reports whether a reason resolves without user action.
 func isTransient(reason string) bool {
 	return reason == clusterv1.ReasonPending || reason == clusterv1.ReasonWaitingForProxies || reason == clusterv1.ReasonDeleting
-}
-
-// currentCondition returns a condition of l, or nil if it is missing or describes another
-// generation.
-func currentCondition(l *clusterv1.LoadBalancer, kind string) *metav1.Condition {
-	c := meta.FindStatusCondition(l.Status.Conditions, kind)
-	if c == nil || c.ObservedGeneration != l.Generation {
-		return nil
-	}
-	return c
 }
 
 func allPortsRejected(s *v1.Service, problems []Problem) bool {

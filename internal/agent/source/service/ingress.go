@@ -9,7 +9,6 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	v1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	utilnet "k8s.io/utils/net"
 )
 
@@ -51,7 +50,7 @@ func Ingress(s *v1.Service, at PublishMode, problems []Problem, l *clusterv1.Loa
 	shown := PublishedIngress(s, at)
 	var out []v1.LoadBalancerIngress
 	if l != nil && l.DeletionTimestamp == nil {
-		if c := currentCondition(l, clusterv1.ConditionProgrammed); c != nil && c.Status == metav1.ConditionTrue {
+		if Programmed(l) {
 			for _, a := range l.Status.Addresses {
 				out = append(out, entry(a, at))
 			}

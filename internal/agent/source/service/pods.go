@@ -10,6 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -63,8 +64,7 @@ func PodGroupOwner(g metav1.Object) (types.NamespacedName, bool) {
 
 // Programmed reports whether every live proxy has applied the current generation of l.
 func Programmed(l *clusterv1.LoadBalancer) bool {
-	c := currentCondition(l, clusterv1.ConditionProgrammed)
-	return c != nil && c.Status == metav1.ConditionTrue
+	return conditions.IsTrue(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation)
 }
 
 // BuildForPods is like Build, but the targets are the endpoints in the Service's EndpointSlices.

@@ -8,9 +8,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/manager/allocator"
-	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -143,8 +142,7 @@ func isAlreadyProgrammed(l *clusterv1.LoadBalancer, g allocator.Result) bool {
 		})
 	}
 	_, required := families(l)
-	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionProgrammed)
-	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == l.Generation &&
+	return conditions.IsTrue(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation) &&
 		slices.ContainsFunc(g.Entries, published) &&
 		!slices.ContainsFunc(g.Entries, func(e ipam.Entry) bool { return !published(e) && (required || !e.IsHostPort()) })
 }

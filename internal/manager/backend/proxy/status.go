@@ -11,10 +11,10 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/translate"
-	"k8s.io/apimachinery/pkg/api/meta"
 )
 
 // evaluation holds the allocation of a LoadBalancer and the proxies' reports about it.
@@ -157,8 +157,8 @@ func isWaitingForProxies(f evaluation) bool {
 // currentWaitingMessage returns the message of l's Programmed condition if the condition is up to
 // date and has the reason WaitingForProxies. Otherwise it returns "".
 func currentWaitingMessage(l *clusterv1.LoadBalancer) string {
-	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionProgrammed)
-	if c == nil || c.ObservedGeneration != l.Generation || c.Reason != clusterv1.ReasonWaitingForProxies {
+	c := conditions.Current(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation)
+	if c == nil || c.Reason != clusterv1.ReasonWaitingForProxies {
 		return ""
 	}
 	return c.Message

@@ -27,8 +27,8 @@ func waiting() *diag.Problem {
 
 // observe reads the conditions of a generated object. served is the type of the one that must be true.
 func observe(all []metav1.Condition, served string, generation int64) (o observation) {
-	switch c := meta.FindStatusCondition(all, served); {
-	case c == nil || c.ObservedGeneration != generation:
+	switch c := conditions.Current(all, served, generation); {
+	case c == nil:
 		o.failure = waiting()
 	case c.Status != metav1.ConditionTrue:
 		o.failure = &diag.Problem{Reason: c.Reason, Message: c.Message}

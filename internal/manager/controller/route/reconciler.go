@@ -203,8 +203,7 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 }
 
 func isProgrammed(r *v1alpha1.Route) bool {
-	c := meta.FindStatusCondition(r.Status.Conditions, clusterv1.ConditionProgrammed)
-	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == r.Generation
+	return conditions.IsTrue(r.Status.Conditions, clusterv1.ConditionProgrammed, r.Generation)
 }
 
 // describe updates s. It returns the reason of the Programmed condition, or WaitingForProxies if

@@ -13,6 +13,7 @@ import (
 	rules "fairlead.dev/fairlead/internal/capi/endpoint"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -124,11 +125,9 @@ func loadBalancerInput(l *clusterv1.LoadBalancer) rules.LoadBalancer {
 	if tcp >= 0 && len(l.Status.Addresses) > 0 {
 		out.Allocated = rules.HostPort{Host: l.Status.Addresses[0].Value, Port: translate.Ports(l)[tcp].Port}
 	}
-	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionProgrammed)
-	out.Programmed = c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == l.Generation && !out.Allocated.IsEmpty()
+	out.Programmed = conditions.IsTrue(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation) && !out.Allocated.IsEmpty()
 	if _, err := netip.ParseAddr(out.Spec.Host); l.Spec.WaitForDNS && out.Spec.Host != "" && err != nil {
-		c = meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionDNSResolvable)
-		out.WaitsForDNS = c == nil || c.Status != metav1.ConditionTrue || c.ObservedGeneration != l.Generation
+		out.WaitsForDNS = !conditions.IsTrue(l.Status.Conditions, clusterv1.ConditionDNSResolvable, l.Generation)
 	}
 	return out
 }

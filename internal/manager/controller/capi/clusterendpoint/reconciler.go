@@ -14,6 +14,7 @@ import (
 	rules "fairlead.dev/fairlead/internal/capi/endpoint"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/lifecycle"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -244,8 +245,7 @@ func endpointInput(e *clusterv1.ClusterEndpoint) rules.ClusterEndpoint {
 
 // isSurfaced reports whether the current generation of e has been applied to its Cluster.
 func isSurfaced(e *clusterv1.ClusterEndpoint) bool {
-	c := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
-	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == e.Generation
+	return conditions.IsTrue(e.Status.Conditions, clusterv1.ConditionSurfaced, e.Generation)
 }
 
 // surfacedCondition returns the Surfaced condition, which says whether the Cluster uses the host
