@@ -241,6 +241,12 @@ const (
 	ReasonReleaseBlocked = "ReleaseBlocked"
 )
 
+// IsTransient reports whether a reason means that work is in progress, so that the condition is
+// expected to become true without user action.
+func IsTransient(reason string) bool {
+	return reason == ReasonPending || reason == ReasonWaitingForProxies
+}
+
 // IsTrafficFailure reports whether a reason of the Degraded condition means that connections fail
 // although the LoadBalancer is programmed.
 func IsTrafficFailure(reason string) bool {

@@ -131,9 +131,13 @@ func lostAddress(l *clusterv1.LoadBalancer, ip string) bool {
 	if l == nil || slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool { return a.Value == ip }) {
 		return false
 	}
-	if c := conditions.Current(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation); c != nil && !isTransient(c.Reason) && len(l.Status.Addresses) > 0 {
+
+	programmed := conditions.Current(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation)
+	settled := programmed != nil && !clusterv1.IsTransient(programmed.Reason) && programmed.Reason != clusterv1.ReasonDeleting
+	if settled && len(l.Status.Addresses) > 0 {
 		return true // The LoadBalancer moved, but its new address is not served.
 	}
+
 	c := conditions.Current(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation)
 	return c != nil && c.Reason == clusterv1.ReasonAddressLost
 }

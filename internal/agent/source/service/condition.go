@@ -108,7 +108,7 @@ func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outc
 		return Outcome{} // The agent closed the ports because of a problem that has since been fixed.
 	}
 	for _, kind := range []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated} {
-		if c := conditions.Current(l.Status.Conditions, kind, l.Generation); c != nil && c.Status != yes && !isTransient(c.Reason) {
+		if c := conditions.Current(l.Status.Conditions, kind, l.Generation); c != nil && c.Status != yes && !clusterv1.IsTransient(c.Reason) {
 			return newOutcome(no, c.Reason, serviceMessage(c))
 		}
 	}
@@ -118,7 +118,7 @@ func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outc
 	}
 	failed := portProblems(s, problems, l)
 	switch {
-	case c.Status != yes && isTransient(c.Reason):
+	case c.Status != yes && clusterv1.IsTransient(c.Reason):
 		return Outcome{}
 	case c.Status != yes && c.Reason == clusterv1.ReasonNotServed && len(failed) > 0:
 		return newOutcome(no, failed[0].Reason, failed[0].text())
@@ -185,11 +185,6 @@ func (p Problem) text() string {
 		return p.Field + ": " + p.Message
 	}
 	return p.Message
-}
-
-// isTransient reports whether a reason resolves without user action.
-func isTransient(reason string) bool {
-	return reason == clusterv1.ReasonPending || reason == clusterv1.ReasonWaitingForProxies || reason == clusterv1.ReasonDeleting
 }
 
 func allPortsRejected(s *v1.Service, problems []Problem) bool {

@@ -133,7 +133,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	next := route.DeepCopy()
 	switch reason := in.describe(&next.Status); {
-	case reason != clusterv1.ReasonWaitingForProxies && reason != clusterv1.ReasonPending:
+	case !clusterv1.IsTransient(reason):
 		r.wait(req.NamespacedName, false)
 	case waited < waitingDelay:
 		return reconcile.Result{RequeueAfter: waitingDelay - waited}, nil
