@@ -74,17 +74,17 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) error {
 		for kind, list := range map[string]client.ObjectList{"LoadBalancer": &clusterv1.LoadBalancerList{}, "Route": &v1alpha1.RouteList{}} {
 			if err := h.each(ctx, list, namespace, func(o client.Object) error {
 				name := fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName())
-				origin, object, _ := strings.Cut(o.GetAnnotations()[v1alpha1.AnnotationOrigin], "/")
-				if slices.Contains([]string{"Service", "Ingress", "Gateway", "ListenerSet", "HTTPRoute", "GRPCRoute", "TLSRoute"}, origin) {
-					name = fmt.Sprintf("%s %s in tenant %s", origin, object, cmp.Or(tenants[o.GetNamespace()], o.GetNamespace()))
+				origin := v1alpha1.OriginOf(o)
+				if origin.Kind.RequestsLoadBalancing() {
+					name = fmt.Sprintf("%s %s in tenant %s", origin.Kind, origin.Key(), cmp.Or(tenants[o.GetNamespace()], o.GetNamespace()))
 				}
 				if owner := o.GetLabels()[v1alpha1.LabelMultiClusterService]; owner != "" {
 					name = "MultiClusterService " + owner
 				} else if o.GetAnnotations()[v1alpha1.AnnotationRetainUntil] != "" {
-					name = fmt.Sprintf("%s %s/%s in the hub (kept for the missing %s %s)", kind, o.GetNamespace(), o.GetName(), origin, object)
+					name = fmt.Sprintf("%s %s/%s in the hub (kept for the missing %s %s)", kind, o.GetNamespace(), o.GetName(), origin.Kind, origin.Key())
 				}
 				// The agent deletes the LoadBalancer of Ingresses after the last Ingress.
-				if o.GetDeletionTimestamp() != nil || origin == "Ingresses" {
+				if o.GetDeletionTimestamp() != nil || origin.Kind == v1alpha1.OriginIngresses {
 					deleting = append(deleting, name)
 				} else {
 					used = append(used, name)

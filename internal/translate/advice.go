@@ -3,7 +3,6 @@ package translate
 import (
 	"net/netip"
 	"slices"
-	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -20,7 +19,7 @@ const (
 )
 
 func targetSourceOf(l *clusterv1.LoadBalancer) targetSource {
-	if !strings.HasPrefix(l.Annotations[v1alpha1.AnnotationOrigin], "Service/") || l.Spec.Selector == nil {
+	if v1alpha1.OriginOf(l).Kind != v1alpha1.OriginService || l.Spec.Selector == nil {
 		return fromTargetGroups
 	}
 	if l.Spec.Selector.MatchLabels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes {

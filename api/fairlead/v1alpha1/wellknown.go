@@ -56,8 +56,8 @@ const TargetsNodes = "nodes"
 
 // Annotations.
 const (
-	// AnnotationOrigin identifies the source of an object that an agent created, as
-	// Service/namespace/name or LoadBalancer/namespace/name.
+	// AnnotationOrigin identifies the source of an object that Fairlead created, such as
+	// Service/namespace/name. See Origin for the format.
 	AnnotationOrigin = "fairlead.dev/origin"
 	// AnnotationOriginUID is the UID of the object in AnnotationOrigin.
 	AnnotationOriginUID = "fairlead.dev/origin-uid"

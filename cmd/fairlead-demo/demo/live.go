@@ -181,8 +181,8 @@ func (v *view) refresh(ctx context.Context) ([]string, error) {
 	seen := map[servicePort]bool{}
 	for _, b := range v.balancers.Items {
 		name := b.Name
-		if origin := b.Annotations[v1alpha1.AnnotationOrigin]; origin != "" {
-			name = origin[strings.LastIndexByte(origin, '/')+1:]
+		if origin := v1alpha1.OriginOf(&b); origin.Name != "" {
+			name = origin.Name
 		}
 		address := "-"
 		if len(b.Status.Addresses) > 0 {

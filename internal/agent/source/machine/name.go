@@ -12,8 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-const originKind = "LoadBalancer/"
-
 // FromMachine is the value of the v1alpha1.LabelGeneratedFrom label on TargetGroups that were
 // generated from Machines.
 const FromMachine = "Machine"
@@ -21,7 +19,8 @@ const FromMachine = "Machine"
 // Name returns the name under which the agent copies the management cluster's LoadBalancer key to
 // the hub. The name is deterministic and does not collide with names generated for Services.
 func Name(key types.NamespacedName) string {
-	return service.Name(types.NamespacedName{Namespace: originKind + key.Namespace, Name: key.Name})
+	namespace := string(v1alpha1.OriginLoadBalancer) + "/" + key.Namespace
+	return service.Name(types.NamespacedName{Namespace: namespace, Name: key.Name})
 }
 
 // GroupName returns the name of a TargetGroup's copy in the hub. It does not collide with names
@@ -40,17 +39,19 @@ func GroupNumber(hubName, group string) (int, bool) {
 
 // OriginOf returns the annotation value that links objects in the hub to the management cluster's
 // LoadBalancer that they were copied from.
-func OriginOf(key types.NamespacedName) string { return originKind + key.Namespace + "/" + key.Name }
+func OriginOf(key types.NamespacedName) string {
+	return v1alpha1.NewOrigin(v1alpha1.OriginLoadBalancer, key).String()
+}
 
 // Origin returns the management cluster's LoadBalancer that an object in the hub was copied from.
 // It returns false if the origin annotation is missing or does not match the object's name.
 func Origin(o metav1.Object) (types.NamespacedName, bool) {
-	rest, ok := strings.CutPrefix(o.GetAnnotations()[v1alpha1.AnnotationOrigin], originKind)
-	namespace, name, slash := strings.Cut(rest, "/")
-	key := types.NamespacedName{Namespace: namespace, Name: name}
-	if !ok || !slash || namespace == "" || name == "" {
+	origin := v1alpha1.OriginOf(o)
+	key := origin.Key()
+	if origin.Kind != v1alpha1.OriginLoadBalancer {
 		return key, false
 	}
+
 	_, isGroup := GroupNumber(Name(key), o.GetName())
 	return key, isGroup || o.GetName() == Name(key)
 }

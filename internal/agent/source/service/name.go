@@ -33,23 +33,14 @@ func Key(s *v1.Service) types.NamespacedName {
 	return types.NamespacedName{Namespace: s.Namespace, Name: s.Name}
 }
 
-const originKind = "Service/"
-
 // OriginOf returns the fairlead.dev/origin annotation value for a Service's hub objects.
 func OriginOf(service types.NamespacedName) string {
-	return originKind + service.Namespace + "/" + service.Name
+	return v1alpha1.NewOrigin(v1alpha1.OriginService, service).String()
 }
 
 // Origin returns the Service that a hub object was created for. It returns false if the origin
 // annotation is missing or does not match the object's name.
 func Origin(o metav1.Object) (types.NamespacedName, bool) {
-	key, ok := parseOrigin(o)
-	return key, ok && o.GetName() == Name(key)
-}
-
-func parseOrigin(o metav1.Object) (types.NamespacedName, bool) {
-	rest, ok := strings.CutPrefix(o.GetAnnotations()[v1alpha1.AnnotationOrigin], originKind)
-	namespace, name, slash := strings.Cut(rest, "/")
-	key := types.NamespacedName{Namespace: namespace, Name: name}
-	return key, ok && slash && namespace != "" && name != ""
+	origin := v1alpha1.OriginOf(o)
+	return origin.Key(), origin.Kind == v1alpha1.OriginService && o.GetName() == Name(origin.Key())
 }

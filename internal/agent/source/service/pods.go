@@ -58,8 +58,8 @@ func PodSet(spec *clusterv1.LoadBalancerSpec) string {
 
 // PodGroupOwner returns the Service that owns g, if g is a TargetGroup of Pods.
 func PodGroupOwner(g metav1.Object) (types.NamespacedName, bool) {
-	key, ok := parseOrigin(g)
-	return key, ok && g.GetLabels()[v1alpha1.LabelPods] != ""
+	origin := v1alpha1.OriginOf(g)
+	return origin.Key(), origin.Kind == v1alpha1.OriginService && g.GetLabels()[v1alpha1.LabelPods] != ""
 }
 
 // Programmed reports whether every live proxy has applied the current generation of l.

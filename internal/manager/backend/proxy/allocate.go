@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -89,8 +88,11 @@ func (b *Backend) allocationRequest(req *backend.Request) ipam.Request {
 		Excluded:  sets.New(parseAddresses(l.Spec.ExcludedAddresses)...),
 		Settings:  ipam.Settings{SharingKey: l.Spec.SharingKey, SharingNamespaces: l.Spec.SharingNamespaces},
 	}
-	if origin := strings.Split(l.Annotations[v1alpha1.AnnotationOrigin], "/"); len(origin) == 3 && origin[0] == "Service" && len(origin[1]) <= validation.DNS1123LabelMaxLength {
-		n.Settings.ServiceNamespace, n.Settings.Class, n.PoolsRequested = origin[1], l.Spec.ClassName, len(n.Pools) > 0
+	origin := v1alpha1.OriginOf(l)
+	if origin.Kind == v1alpha1.OriginService && len(origin.Namespace) <= validation.DNS1123LabelMaxLength {
+		n.Settings.ServiceNamespace = origin.Namespace
+		n.Settings.Class = l.Spec.ClassName
+		n.PoolsRequested = len(n.Pools) > 0
 	}
 	n.Families, n.RequireAllFamilies = families(l)
 	if req.Class != nil {

@@ -74,7 +74,8 @@ func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 }
 
 func (r *reconciler) sync(ctx context.Context, cluster *unstructured.Unstructured) error {
-	m, origin := r.manager, "Cluster/"+cluster.GetNamespace()+"/"+cluster.GetName()
+	m := r.manager
+	origin := v1alpha1.NewOrigin(v1alpha1.OriginCluster, client.ObjectKeyFromObject(cluster)).String()
 	tenant, name := &v1alpha1.Tenant{}, cluster.GetNamespace()+"-"+cluster.GetName()
 	if err := m.Client.Get(ctx, client.ObjectKey{Name: name}, tenant); client.IgnoreNotFound(err) != nil {
 		return err

@@ -101,9 +101,10 @@ func (m *member) checkTenant() *diag.Problem {
 // class. Requiring the same class keeps an internal Service off a public address.
 func find[T metav1.Object](m *member, objects []T, classOf func(T) string) (none T, problem *diag.Problem) {
 	problem = diag.Problemf(v1alpha1.ReasonMemberNotFound, "Fairlead does not serve %s; check that it exists and that the Tenant's agent is running, or correct spec.members", m)
+	origin := v1alpha1.Origin{Kind: v1alpha1.OriginKind(m.Kind), Namespace: m.Namespace, Name: m.Name}
 	for _, o := range objects {
 		switch {
-		case o.GetAnnotations()[v1alpha1.AnnotationOrigin] != fmt.Sprintf("%s/%s/%s", m.Kind, m.Namespace, m.Name), o.GetDeletionTimestamp() != nil:
+		case v1alpha1.OriginOf(o) != origin, o.GetDeletionTimestamp() != nil:
 		case !slices.ContainsFunc(strings.Split(o.GetAnnotations()[v1alpha1.AnnotationMultiCluster], ","), func(name string) bool { return strings.TrimSpace(name) == m.service.Name }):
 			problem = diag.Problemf(v1alpha1.ReasonNoConsent, "the owner of %s has not consented; ask them to annotate it with %s=%s", m, v1alpha1.AnnotationMultiCluster, m.service.Name)
 		case classOf(o) != m.service.Spec.ClassName:
