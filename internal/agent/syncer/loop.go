@@ -284,7 +284,7 @@ func (l *Loop[T, H]) collectOrphan(ctx context.Context, key Key, current H) (tim
 		log.Debug("keeping hub object", "reason", keep)
 		return 0, nil
 	}
-	if _, err := time.Parse(time.RFC3339, retainedUntil(current)); err != nil {
+	if !EvaluateRetention(retainedUntil(current), time.Now()).Recorded {
 		deadline := until.UTC().Format(time.RFC3339)
 		if err := l.writer.setRetention(ctx, current, &deadline); err != nil {
 			return 0, err

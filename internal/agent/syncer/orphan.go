@@ -4,10 +4,6 @@ import (
 	"time"
 )
 
-// RetentionPeriod is how long the agent keeps a LoadBalancer whose Service is missing, if it did
-// not see the Service being deleted.
-const RetentionPeriod = 24 * time.Hour
-
 // OrphanState describes a LoadBalancer whose Service is not in the cache.
 type OrphanState struct {
 	// Owned is true if an agent created the LoadBalancer for the missing Service.
@@ -41,12 +37,10 @@ func EvaluateOrphan(e OrphanState) (keep string, until time.Time) {
 	case e.Deleted:
 		return "", until
 	}
-	until, err := time.Parse(time.RFC3339, e.RetainUntil)
-	if err != nil {
-		until = e.Now.Add(RetentionPeriod)
-	}
-	if !e.Now.Before(until) {
+
+	retention := EvaluateRetention(e.RetainUntil, e.Now)
+	if retention.Expired {
 		return "", time.Time{}
 	}
-	return "the Service is missing, but the agent did not see it being deleted", until
+	return "the Service is missing, but the agent did not see it being deleted", retention.Until
 }

@@ -78,10 +78,7 @@ func DesiredTargets(p Pair) (targets []v1alpha1.Target, until time.Time) {
 		return targets, until
 	}
 	current := p.localIsCurrent()
-	retainUntil, err := time.Parse(time.RFC3339, p.Hub.Annotations[v1alpha1.AnnotationRetainUntil])
-	if err != nil {
-		retainUntil = p.Now.Add(syncer.RetentionPeriod)
-	}
+	retention := syncer.EvaluateRetention(p.Hub.Annotations[v1alpha1.AnnotationRetainUntil], p.Now)
 	for i := range p.Hub.Spec.Targets {
 		t := *p.Hub.Spec.Targets[i].DeepCopy()
 		if uids[t.UID] || names[t.Name] || len(targets) == lifecycle.MaxTargets {
@@ -92,8 +89,8 @@ func DesiredTargets(p Pair) (targets []v1alpha1.Target, until time.Time) {
 			if drained(p.Hub, t.UID) {
 				continue
 			}
-		case !current && p.Now.Before(retainUntil):
-			until = retainUntil
+		case !current && !retention.Expired:
+			until = retention.Until
 		default:
 			t.State = v1alpha1.TargetDraining
 		}

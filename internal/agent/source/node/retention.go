@@ -4,12 +4,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 )
-
-// RetentionPeriod is how long targets are kept if their Nodes are missing but the agent did not see
-// them being deleted.
-const RetentionPeriod = 24 * time.Hour
 
 // RetentionInput is the input of RetainedTargets.
 type RetentionInput struct {
@@ -19,9 +16,8 @@ type RetentionInput struct {
 	Nodes []v1.Node
 	// Deleted reports whether a watch observed the deletion of a Node.
 	Deleted func(uid string) bool
-	// Until is when the targets of missing Nodes will be removed, or zero if none are being kept.
-	Until time.Time
-	Now   time.Time
+	// Retention is the period for which the targets of missing Nodes are, or would be, kept.
+	Retention syncer.Retention
 }
 
 // RetainedTargets returns the targets to keep although their Nodes are missing, and the time at
@@ -52,17 +48,15 @@ func RetainedTargets(m RetentionInput) (retained []v1alpha1.Target, until time.T
 		known++
 		retained = append(retained, t)
 	}
-	switch {
-	case len(retained) == 0:
-		return nil, time.Time{}
-	case !m.Until.IsZero() && !m.Now.Before(m.Until):
-		return nil, time.Time{}
-	case !m.Until.IsZero():
-		return retained, m.Until
-	case 2*len(retained) <= known:
+
+	if len(retained) == 0 || m.Retention.Expired {
 		return nil, time.Time{}
 	}
-	return retained, m.Now.Add(RetentionPeriod)
+	mostAreMissing := 2*len(retained) > known
+	if !m.Retention.Recorded && !mostAreMissing {
+		return nil, time.Time{}
+	}
+	return retained, m.Retention.Until
 }
 
 func anyOf(existing map[string]bool, addresses []string) bool {

@@ -7,6 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/node"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -14,7 +15,7 @@ import (
 
 func TestRetainedTargets(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	later, day := now.Add(time.Hour), now.Add(node.RetentionPeriod)
+	later, day := now.Add(time.Hour), now.Add(syncer.RetentionPeriod)
 	target := func(n int) v1alpha1.Target {
 		return v1alpha1.Target{Name: fmt.Sprint("n", n), UID: fmt.Sprint("u", n), Addresses: []string{fmt.Sprint("10.0.0.", n)}}
 	}
@@ -45,7 +46,16 @@ func TestRetainedTargets(t *testing.T) {
 		{"address reused", four[:1], []v1.Node{there("x", "x", "10.0.0.1")}, "", time.Time{}, "", time.Time{}},
 		{"all are back", four[:1], []v1.Node{one}, "", later, "", time.Time{}},
 	} {
-		retained, until := node.RetainedTargets(node.RetentionInput{Have: c.have, Nodes: c.nodes, Deleted: func(uid string) bool { return uid == c.deleted }, Until: c.until, Now: now})
+		retainUntil := ""
+		if !c.until.IsZero() {
+			retainUntil = c.until.Format(time.RFC3339)
+		}
+		retained, until := node.RetainedTargets(node.RetentionInput{
+			Have:      c.have,
+			Nodes:     c.nodes,
+			Deleted:   func(uid string) bool { return uid == c.deleted },
+			Retention: syncer.EvaluateRetention(retainUntil, now),
+		})
 		got := ""
 		for _, h := range retained {
 			got += h.Name + " "

@@ -225,21 +225,21 @@ func (r *nodes) targets(all *v1.NodeList, have map[int][]v1alpha1.Target) (targe
 // annotations record when these targets will be removed; the caller sets them on the first
 // TargetGroup.
 func (r *nodes) retainTargets(have map[int][]v1alpha1.Target, first *v1alpha1.TargetGroup, all *v1.NodeList) (retained []v1alpha1.Target, annotations map[string]string, requeueAfter time.Duration) {
-	m := RetentionInput{Nodes: all.Items, Deleted: r.deleted.Has, Now: time.Now()}
+	retainUntil := ""
+	if first != nil {
+		retainUntil = first.Annotations[v1alpha1.AnnotationRetainUntil]
+	}
+	m := RetentionInput{Nodes: all.Items, Deleted: r.deleted.Has, Retention: syncer.EvaluateRetention(retainUntil, time.Now())}
 	for _, index := range slices.Sorted(maps.Keys(have)) {
 		m.Have = append(m.Have, have[index]...)
 	}
-	if first != nil {
-		// A missing or invalid annotation leaves Until zero, which means that the agent has not started
-		// to retain the targets of missing Nodes.
-		m.Until, _ = time.Parse(time.RFC3339, first.Annotations[v1alpha1.AnnotationRetainUntil])
-	}
+
 	retained, until := RetainedTargets(m)
 	if len(retained) == 0 {
 		return nil, nil, 0
 	}
 	text := until.UTC().Format(time.RFC3339)
-	if m.Until.IsZero() {
+	if !m.Retention.Recorded {
 		r.Log.Warn("keeping targets because most Nodes are missing and the agent did not see them being deleted", "nodes", len(retained), "until", text)
 		r.Emit(syncer.Event{Name: fmt.Sprintf("fairlead-agent.nodes.%x", until.Unix()), Warning: true, Reason: syncer.ReasonNodesMissing,
 			Note: fmt.Sprintf("Most Nodes (%d) are missing, but the agent did not see them being deleted; the cluster may have been restored from a backup. They remain load balancer targets until %s. To remove them sooner, ask the hub administrator to set an earlier time in annotation %s of TargetGroup %s in the hub",

@@ -106,14 +106,12 @@ func RetainBackend(e RetentionInput) (targets []v1alpha1.Target, until time.Time
 	if len(e.Backend) > 0 || len(e.Have) == 0 || e.RemovalObserved {
 		return e.Backend, until
 	}
-	until, err := time.Parse(time.RFC3339, e.RetainUntil)
-	if err != nil {
-		until = e.Now.Add(syncer.RetentionPeriod).Truncate(time.Second)
-	}
-	if !e.Now.Before(until) {
+
+	retention := syncer.EvaluateRetention(e.RetainUntil, e.Now)
+	if retention.Expired {
 		return nil, time.Time{}
 	}
-	return e.Have, until
+	return e.Have, retention.Until
 }
 
 // BackendProblem returns the problem to report if the load balancer that Fairlead forwards to has
