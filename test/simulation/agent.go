@@ -187,7 +187,7 @@ func (a *agent) step() bool {
 		if wanted || have.DeletionTimestamp != nil {
 			continue
 		}
-		if keep, _ := syncer.EvaluateOrphan(syncer.OrphanState{Owned: true, Listed: true, Absent: true, Deleted: true}); keep != "" {
+		if keep, _ := syncer.EvaluateOrphan(syncer.OrphanState{Absent: true, Deleted: true}); keep != "" {
 			continue
 		}
 		uid := have.UID

@@ -273,8 +273,7 @@ func (l *Loop[T, H]) collectOrphan(ctx context.Context, key Key, current H) (tim
 	if err != nil {
 		return 0, err
 	}
-	// Listed, which means that the cache has synced, is always true once a controller runs.
-	keep, until := EvaluateOrphan(OrphanState{Owned: true, Listed: true, Absent: !exists(obj), Deleted: l.deleted.Has(key), RetainUntil: retainedUntil(current), Now: time.Now()})
+	keep, until := EvaluateOrphan(OrphanState{Absent: !exists(obj), Deleted: l.deleted.Has(key), RetainUntil: retainedUntil(current), Now: time.Now()})
 	log := l.env.Log.With("source", l.name, "key", key, "name", current.GetName())
 	switch {
 	case keep == "":

@@ -4,12 +4,9 @@ import (
 	"time"
 )
 
-// OrphanState describes a LoadBalancer whose Service is not in the cache.
+// OrphanState describes a LoadBalancer that the agent created, and whose Service is not in the
+// synced cache.
 type OrphanState struct {
-	// Owned is true if an agent created the LoadBalancer for the missing Service.
-	Owned bool
-	// Listed is true if the Service cache has synced.
-	Listed bool
 	// Absent is true if an uncached read confirmed that the Service does not exist.
 	Absent bool
 	// Deleted is true if a watch observed the deletion of the Service.
@@ -28,10 +25,6 @@ type OrphanState struct {
 // partial backup.
 func EvaluateOrphan(e OrphanState) (keep string, until time.Time) {
 	switch {
-	case !e.Owned:
-		return "the LoadBalancer was not created by an agent", until
-	case !e.Listed:
-		return "the Service cache has not synced", until
 	case !e.Absent:
 		return "the Service still exists", until
 	case e.Deleted:

@@ -100,15 +100,13 @@ func TestEvaluateOrphan(t *testing.T) {
 		keep bool
 		held time.Duration
 	}{
-		{OrphanState{Owned: true, Listed: true, Absent: true, Deleted: true}, false, 0},
-		{OrphanState{Owned: true, Listed: true, Absent: true}, true, RetentionPeriod},
-		{OrphanState{Owned: true, Listed: true, Absent: true, RetainUntil: at(time.Hour)}, true, time.Hour},
-		{OrphanState{Owned: true, Listed: true, Absent: true, RetainUntil: at(0)}, false, 0},
-		{OrphanState{Owned: true, Listed: true, Absent: true, RetainUntil: "tomorrow"}, true, RetentionPeriod},
-		{OrphanState{Owned: true, Listed: true, Absent: true, Deleted: true, RetainUntil: at(time.Hour)}, false, 0},
-		{OrphanState{Listed: true, Absent: true, Deleted: true}, true, 0},
-		{OrphanState{Owned: true, Absent: true, Deleted: true}, true, 0},
-		{OrphanState{Owned: true, Listed: true, Deleted: true, RetainUntil: at(0)}, true, 0},
+		{OrphanState{Absent: true, Deleted: true}, false, 0},
+		{OrphanState{Absent: true}, true, RetentionPeriod},
+		{OrphanState{Absent: true, RetainUntil: at(time.Hour)}, true, time.Hour},
+		{OrphanState{Absent: true, RetainUntil: at(0)}, false, 0},
+		{OrphanState{Absent: true, RetainUntil: "tomorrow"}, true, RetentionPeriod},
+		{OrphanState{Absent: true, Deleted: true, RetainUntil: at(time.Hour)}, false, 0},
+		{OrphanState{Deleted: true, RetainUntil: at(0)}, true, 0},
 	} {
 		c.e.Now = now
 		keep, until := EvaluateOrphan(c.e)

@@ -377,7 +377,7 @@ func (p *pass) retire() (changes []syncer.Change) {
 		key, _ := routing.Origin(kindGateway, l)
 		retained := l.Annotations[v1alpha1.AnnotationRetainUntil]
 		deleted := existing[key] || p.deleted.Has(types.UID(l.Annotations[v1alpha1.AnnotationOriginUID])) || len(l.Spec.Ports) == 0 && retained == ""
-		keep, until := syncer.EvaluateOrphan(syncer.OrphanState{Owned: true, Listed: true, Absent: true, Deleted: deleted, RetainUntil: retained, Now: time.Now()})
+		keep, until := syncer.EvaluateOrphan(syncer.OrphanState{Absent: true, Deleted: deleted, RetainUntil: retained, Now: time.Now()})
 		change := syncer.Change{Current: l}
 		if keep != "" {
 			change.Desired = closed(l)
