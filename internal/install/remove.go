@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/credential"
+	"fairlead.dev/fairlead/internal/policy"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -60,13 +61,15 @@ func (c *Cluster) each(ctx context.Context, list client.ObjectList, namespace st
 // checkUnused returns an InUseError if a hub namespace has load balancers. "" means all namespaces.
 // It first waits for those that are being deleted.
 func (h *Hub) checkUnused(ctx context.Context, namespace string) error {
-	tenants := map[string]string{}
-	if err := h.each(ctx, &v1alpha1.TenantList{}, "", func(o client.Object) error {
-		tenants[o.(*v1alpha1.Tenant).NamespaceName()] = o.GetName()
-		return nil
-	}); err != nil {
+	var tenants v1alpha1.TenantList
+	if err := h.List(ctx, &tenants); err != nil {
 		return err
 	}
+	tenantNames := map[string]string{}
+	for owned, tenant := range policy.TenantsByNamespace(policy.Items(tenants.Items)) {
+		tenantNames[owned] = tenant.Name
+	}
+
 	var used InUseError
 	err := h.wait(ctx, "deleted load balancers", func() error {
 		var deleting []string
@@ -76,7 +79,7 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) error {
 				name := fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName())
 				origin := v1alpha1.OriginOf(o)
 				if origin.Kind.RequestsLoadBalancing() {
-					name = fmt.Sprintf("%s %s in tenant %s", origin.Kind, origin.Key(), cmp.Or(tenants[o.GetNamespace()], o.GetNamespace()))
+					name = fmt.Sprintf("%s %s in tenant %s", origin.Kind, origin.Key(), cmp.Or(tenantNames[o.GetNamespace()], o.GetNamespace()))
 				}
 				if owner := o.GetLabels()[v1alpha1.LabelMultiClusterService]; owner != "" {
 					name = "MultiClusterService " + owner

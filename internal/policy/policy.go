@@ -5,6 +5,7 @@ package policy
 import (
 	"cmp"
 	"iter"
+	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -20,6 +21,22 @@ func CompareAge[T metav1.Object](a, b T) int {
 // Tenants claim the namespace, the oldest one that is in effect owns it.
 func TenantOf(namespace string, tenants iter.Seq[*v1alpha1.Tenant]) *v1alpha1.Tenant {
 	return oldest(tenants, func(t *v1alpha1.Tenant) bool { return t.NamespaceName() == namespace && t.InEffect() })
+}
+
+// TenantsByNamespace returns the result of TenantOf for every namespace that has a Tenant.
+func TenantsByNamespace(tenants iter.Seq[*v1alpha1.Tenant]) map[string]*v1alpha1.Tenant {
+	claimants := map[string][]*v1alpha1.Tenant{}
+	for t := range tenants {
+		claimants[t.NamespaceName()] = append(claimants[t.NamespaceName()], t)
+	}
+
+	owners := make(map[string]*v1alpha1.Tenant, len(claimants))
+	for namespace, candidates := range claimants {
+		if owner := TenantOf(namespace, slices.Values(candidates)); owner != nil {
+			owners[namespace] = owner
+		}
+	}
+	return owners
 }
 
 // TenantEffectChanged reports whether an update puts a Tenant into or out of effect.

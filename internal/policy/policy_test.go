@@ -36,3 +36,40 @@ func TestOldestCandidateWinsInAnyOrder(t *testing.T) {
 		}
 	}
 }
+
+func TestNamespaceBelongsToOldestTenantInEffect(t *testing.T) {
+	tenant := func(name, namespace string, created int64) *v1alpha1.Tenant {
+		return &v1alpha1.Tenant{
+			ObjectMeta: metav1.ObjectMeta{Name: name, CreationTimestamp: metav1.Unix(created, 0)},
+			Spec:       v1alpha1.TenantSpec{Namespace: namespace},
+		}
+	}
+	unclaimed := func(x *v1alpha1.Tenant) *v1alpha1.Tenant {
+		x.Status.NamespaceState = v1alpha1.NamespaceUnclaimed
+		return x
+	}
+	older := tenant("older", "contested", 2)
+	only := tenant("only", "single", 1)
+	tenants := slices.Values([]*v1alpha1.Tenant{
+		tenant("newer", "contested", 3),
+		older,
+		unclaimed(tenant("oldest", "contested", 1)),
+		only,
+		unclaimed(tenant("waiting", "unclaimed", 1)),
+	})
+
+	owners := TenantsByNamespace(tenants)
+	for namespace, want := range map[string]*v1alpha1.Tenant{
+		"contested": older,
+		"single":    only,
+		"unclaimed": nil,
+		"unknown":   nil,
+	} {
+		if got := TenantOf(namespace, tenants); got != want {
+			t.Errorf("TenantOf(%s) = %v, want %v", namespace, got, want)
+		}
+		if got, listed := owners[namespace]; got != want || listed != (want != nil) {
+			t.Errorf("TenantsByNamespace()[%s] = %v, %t, want %v", namespace, got, listed, want)
+		}
+	}
+}

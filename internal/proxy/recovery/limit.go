@@ -34,7 +34,8 @@ func (p *Store) excessGroups(changes []watch.Change) (excess []watch.Key) {
 	for namespace, groups := range retained {
 		slices.SortFunc(groups, policy.CompareAge[*v1alpha1.TargetGroup])
 		keep := min(len(groups), retainedGroups+retainedGroupsPerAddress*p.allocatedIn[namespace])
-		if t := tenantsByNamespace(&p.effective)[namespace]; t != nil && t.Spec.Quota != nil && t.Spec.Quota.Targets != nil {
+		t := policy.TenantOf(namespace, tenantsIn(&p.effective))
+		if t != nil && t.Spec.Quota != nil && t.Spec.Quota.Targets != nil {
 			var live []*v1alpha1.TargetGroup
 			for k, g := range p.effective[watch.TargetGroups] {
 				if k.Namespace == namespace && !p.retained[watch.TargetGroups][k] {

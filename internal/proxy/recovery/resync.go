@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
@@ -91,7 +92,9 @@ func (p *Store) resync(changes []watch.Change) (out []watch.Change) {
 		out = append(out, p.advance(eligible, touched)...)
 	}
 	for {
-		resynced, observed, effective := map[string]bool{}, tenantsByNamespace(&p.observed), tenantsByNamespace(&p.effective)
+		observed := policy.TenantsByNamespace(tenantsIn(&p.observed))
+		effective := policy.TenantsByNamespace(tenantsIn(&p.effective))
+		resynced := map[string]bool{}
 		for ns := range p.pending {
 			if len(p.claimsByNamespace[ns]) == 0 && p.canResyncNamespace(ns, observed[ns], effective[ns]) {
 				resynced[ns] = true

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"iter"
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -141,12 +142,13 @@ func (p *Store) shouldRetain(r watch.Resource, k watch.Key) bool {
 
 // hasTenant reports whether the hub has a Tenant for the namespace.
 func (p *Store) hasTenant(namespace string) bool {
+	var inHub []*v1alpha1.Tenant
 	for k, x := range p.effective[watch.Tenants] {
-		if t := x.(*v1alpha1.Tenant); !p.retained[watch.Tenants][k] && t.InEffect() && t.NamespaceName() == namespace {
-			return true
+		if !p.retained[watch.Tenants][k] {
+			inHub = append(inHub, x.(*v1alpha1.Tenant))
 		}
 	}
-	return false
+	return policy.TenantOf(namespace, slices.Values(inHub)) != nil
 }
 
 func (p *Store) hasRetainedLoadBalancer(namespace string) bool {
@@ -158,15 +160,15 @@ func (p *Store) hasRetainedLoadBalancer(namespace string) bool {
 	return false
 }
 
-func tenantsByNamespace(o *watch.Objects) map[string]*v1alpha1.Tenant {
-	out := make(map[string]*v1alpha1.Tenant, len(o[watch.Tenants]))
-	for _, x := range o[watch.Tenants] {
-		t := x.(*v1alpha1.Tenant)
-		if other := out[t.NamespaceName()]; t.InEffect() && (other == nil || policy.CompareAge(t, other) < 0) {
-			out[t.NamespaceName()] = t
+// tenantsIn iterates over the Tenants in o.
+func tenantsIn(o *watch.Objects) iter.Seq[*v1alpha1.Tenant] {
+	return func(yield func(*v1alpha1.Tenant) bool) {
+		for _, x := range o[watch.Tenants] {
+			if !yield(x.(*v1alpha1.Tenant)) {
+				return
+			}
 		}
 	}
-	return out
 }
 
 func highestEpoch(o *watch.Objects) (n int64) {
