@@ -208,11 +208,7 @@ func (w *Writer) serverSideApply(ctx context.Context, c Change) (client.Object, 
 	u.SetNamespace(w.env.Namespace)
 	u.SetName(c.Desired.GetName())
 	u.SetLabels(c.Desired.GetLabels())
-	u.SetAnnotations(c.Desired.GetAnnotations())
-	// Server-side apply would not remove a consent that another client has written.
-	if exists(c.Current) && consent(c.Current) != "" && consent(c.Desired) == "" {
-		u.SetAnnotations(labels.Merge(c.Desired.GetAnnotations(), labels.Set{v1alpha1.AnnotationMultiCluster: ""}))
-	}
+	u.SetAnnotations(annotationsToApply(c.Current, c.Desired))
 	u.SetFinalizers(c.Desired.GetFinalizers())
 	return u, w.env.Hub.Apply(ctx, client.ApplyConfigurationFromUnstructured(u), client.FieldOwner(FieldManager), client.ForceOwnership)
 }
@@ -226,7 +222,7 @@ func (w *Writer) createOrPatch(ctx context.Context, c Change) (client.Object, er
 	next := clone(c.Current)
 	specOf(next).Set(specOf(desired))
 	delete(next.GetAnnotations(), v1alpha1.AnnotationRetainUntil)
-	delete(next.GetAnnotations(), v1alpha1.AnnotationMultiCluster)
+	deleteOwnedAnnotations(next)
 	next.SetLabels(labels.Merge(next.GetLabels(), desired.GetLabels()))
 	next.SetAnnotations(labels.Merge(next.GetAnnotations(), desired.GetAnnotations()))
 	return next, w.env.Hub.Patch(ctx, next, client.MergeFromWithOptions(c.Current, client.MergeFromWithOptimisticLock{}), client.FieldOwner(FieldManager))
@@ -282,20 +278,13 @@ func Matches(obj, desired client.Object) bool {
 		}
 		return true
 	}
-	return exists(obj) && includes(obj.GetLabels(), desired.GetLabels()) && includes(obj.GetAnnotations(), desired.GetAnnotations()) && consent(obj) == consent(desired) &&
+	return exists(obj) &&
+		includes(obj.GetLabels(), desired.GetLabels()) &&
+		includes(obj.GetAnnotations(), desired.GetAnnotations()) &&
+		sameOwnedAnnotations(obj, desired) &&
 		sets.New(obj.GetFinalizers()...).HasAll(desired.GetFinalizers()...) &&
 		equality.Semantic.DeepEqual(specOf(obj).Interface(), specOf(desired).Interface())
 }
-
-// CopyConsent copies the annotation that lets MultiClusterServices use a tenant's object to the
-// annotations of its hub object, which must not be nil.
-func CopyConsent(to map[string]string, from metav1.Object) {
-	if names := consent(from); names != "" {
-		to[v1alpha1.AnnotationMultiCluster] = names
-	}
-}
-
-func consent(obj metav1.Object) string { return obj.GetAnnotations()[v1alpha1.AnnotationMultiCluster] }
 
 func retainedUntil(obj client.Object) string {
 	if !exists(obj) {

@@ -1,0 +1,36 @@
+package syncer
+
+import (
+	"maps"
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+)
+
+func TestOnlyOwnedAnnotationsAreCleared(t *testing.T) {
+	type annotations = map[string]string
+	consent := func(value string) annotations { return annotations{v1alpha1.AnnotationMultiCluster: value} }
+
+	for name, c := range map[string]struct {
+		current, desired, wantApplied annotations
+		wantMatch                     bool
+	}{
+		"unchanged":       {current: consent("web"), desired: consent("web"), wantApplied: consent("web"), wantMatch: true},
+		"added":           {desired: consent("web"), wantApplied: consent("web")},
+		"changed":         {current: consent("web"), desired: consent("shop"), wantApplied: consent("shop")},
+		"withdrawn":       {current: consent("web"), wantApplied: consent("")},
+		"already cleared": {current: consent(""), wantMatch: true},
+		"not owned":       {current: annotations{"example.com/note": "x"}, wantMatch: true},
+	} {
+		current := LoadBalancer("web", c.current, clusterv1.LoadBalancerSpec{})
+		desired := LoadBalancer("web", c.desired, clusterv1.LoadBalancerSpec{})
+
+		if got := Matches(current, desired); got != c.wantMatch {
+			t.Errorf("%s: Matches() = %t, want %t", name, got, c.wantMatch)
+		}
+		if got := annotationsToApply(current, desired); !maps.Equal(got, c.wantApplied) {
+			t.Errorf("%s: annotationsToApply() = %v, want %v", name, got, c.wantApplied)
+		}
+	}
+}
