@@ -125,16 +125,12 @@ func (c *chooser) checkPorts(e Entry, ports []Port, additional int) *diag.Proble
 			continue
 		}
 		if both := intersect(ports, h.Ports); len(both) > 0 {
-			holder := "another tenant"
-			if h.Namespace == c.Namespace {
-				holder = "LoadBalancer " + h.Name
-			}
-			return diag.Problemf(clusterv1.ReasonPortInUse, "Port %s of %s is held by %s. Use another port or address.", both[0], e.Address, holder)
+			return diag.Problemf(clusterv1.ReasonPortInUse, "Port %s of %s is held by %s. Use another port or address.", both[0], e.Address, c.holderName(h))
 		}
 	}
 	u := c.usageOf(c.Namespace)
 	if q := c.Owner.Quota.Ports; q != Unlimited && additional > 0 && u.Ports+u.moved.ports+additional > q {
-		return quotaProblem("ports", u.Ports, q, 0, u.moved.ports, additional)
+		return c.quotaProblem("ports", u.Ports, q, 0, u.moved.ports, additional)
 	}
 	return nil
 }
@@ -159,11 +155,11 @@ func (c *chooser) checkQuota(pool *poolState, m usageDelta) *diag.Problem {
 	}
 	switch {
 	case newLoadBalancer > 0 && q.LoadBalancers != Unlimited && u.LoadBalancers+u.moved.entries+1 > q.LoadBalancers:
-		return quotaProblem("loadBalancers", u.LoadBalancers, q.LoadBalancers, 0, u.moved.entries, 1)
+		return c.quotaProblem("loadBalancers", u.LoadBalancers, q.LoadBalancers, 0, u.moved.entries, 1)
 	case morePorts > 0 && q.Ports != Unlimited && u.Ports+u.moved.ports+morePorts > q.Ports:
-		return quotaProblem("ports", u.Ports, q.Ports, 0, u.moved.ports, morePorts)
+		return c.quotaProblem("ports", u.Ports, q.Ports, 0, u.moved.ports, morePorts)
 	case addresses > 0 && q.Addresses != Unlimited && u.Addresses+u.moved.addresses+addresses > q.Addresses:
-		return quotaProblem("addresses", u.Addresses, q.Addresses, u.Releasing, u.moved.addresses, addresses)
+		return c.quotaProblem("addresses", u.Addresses, q.Addresses, u.Releasing, u.moved.addresses, addresses)
 	}
 	return c.checkMaxPerTenant(pool, m.entries)
 }
@@ -181,16 +177,16 @@ func (c *chooser) checkMaxPerTenant(pool *poolState, newEntries int) *diag.Probl
 		releasing = u.Releasing
 	}
 	if newEntries > 0 && pool.MaxPerTenant != Unlimited && held+moved+c.newEntries[pool.Name]+newEntries-c.releasedPorts[pool.Name] > pool.MaxPerTenant {
-		return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The tenant holds %d %s of pool %s%s, and the limit is %d. Delete an unused load balancer, or ask the hub administrator to raise the pool's maxPerTenant%s.",
-			held+moved, resource, pool.Name, describeInactive(releasing, moved), pool.MaxPerTenant, movedFix(moved))
+		return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The tenant holds %d %s of pool %s%s, and the limit is %d. Delete an unused %s, or ask the hub administrator to raise the pool's maxPerTenant%s.",
+			held+moved, resource, pool.Name, describeInactive(releasing, moved), pool.MaxPerTenant, c.deletableKinds(), movedFix(moved))
 	}
 	return nil
 }
 
 // quotaProblem returns the QuotaExceeded problem for one field of a Tenant's spec.quota.
-func quotaProblem(resource string, have, limit, releasing, moved, additional int) *diag.Problem {
-	return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The tenant has %d %s%s and needs %d more, but its quota is %d. Delete an unused load balancer, or ask the hub administrator to raise the tenant's spec.quota.%s%s.",
-		have+moved, strings.Replace(resource, "loadBalancers", "load balancers", 1), describeInactive(releasing, moved), additional, limit, resource, movedFix(moved))
+func (c *chooser) quotaProblem(resource string, have, limit, releasing, moved, additional int) *diag.Problem {
+	return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The tenant has %d %s%s and needs %d more, but its quota is %d. Delete an unused %s, or ask the hub administrator to raise the tenant's spec.quota.%s%s.",
+		have+moved, strings.Replace(resource, "loadBalancers", "load balancers", 1), describeInactive(releasing, moved), additional, limit, c.deletableKinds(), resource, movedFix(moved))
 }
 
 // describeInactive returns the part of a quota message that explains why unused allocations still

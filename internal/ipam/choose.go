@@ -164,8 +164,8 @@ func (c *chooser) checkProxies(e Entry) *diag.Problem {
 	if e.ProxyPool == c.ProxyPool {
 		return nil
 	}
-	return diag.Problemf(clusterv1.ReasonNotServed, "The proxy pool of the load balancer class changed from %s to %s after the allocation of %s. Recreate the load balancer, or ask the hub administrator to revert the class.",
-		e.ProxyPool, c.ProxyPool, e.Key())
+	return diag.Problemf(clusterv1.ReasonNotServed, "The proxy pool of the load balancer class changed from %s to %s after the allocation of %s. Recreate %s, or ask the hub administrator to revert the class.",
+		e.ProxyPool, c.ProxyPool, e.Key(), c.requesterName())
 }
 
 // portsOn returns the ports to allocate to the LoadBalancer on an address that it already has. It
@@ -266,7 +266,7 @@ func (c *chooser) tryAllocate(want netip.Addr, implicit bool) ([]Step, *diag.Pro
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is reserved for another Service, which shows it in its status. Request another address.", want)
 	}
 	if e, _ := c.At(want); e.Phase != Allocated && slices.Contains(c.Request.Denied, want) {
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The address %s was in use in another namespace when it was requested, so it is not handed over automatically. Recreate the load balancer to request it again.", want)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The address %s was in use in another namespace when it was requested, so it is not handed over automatically. Recreate %s to request it again.", want, c.requesterName())
 	}
 	if pool.ByPort {
 		return c.portsAt(pool, want)
@@ -371,7 +371,7 @@ func (c *chooser) exhausted(pool *poolState) *diag.Problem {
 	if n := c.CountsOf(pool.Name).Releasing; n > 0 {
 		releasing = fmt.Sprintf(" (%d are being released)", n)
 	}
-	return diag.Problemf(clusterv1.ReasonPoolExhausted, "Address pool %s has no free %s%s. Delete an unused load balancer, or ask the hub administrator to extend the pool. Allocation is retried automatically.", pool.Name, resource, releasing)
+	return diag.Problemf(clusterv1.ReasonPoolExhausted, "Address pool %s has no free %s%s. Delete an unused %s, or ask the hub administrator to extend the pool. Allocation is retried automatically.", pool.Name, resource, releasing, c.deletableKinds())
 }
 
 // rank orders failure reasons by how close the allocation came to succeeding. If all pools fail,

@@ -82,7 +82,7 @@ func (c *chooser) tryPublished() (steps []Step, problem *diag.Problem) {
 		case isInUseReason(problem.Reason), held && (c.isForeign(e) || c.checkPorts(e, c.Ports, 0) != nil) && problem.Reason != clusterv1.ReasonPending:
 			problem = diag.Problemf(clusterv1.ReasonAddressLost, "The address %s cannot be kept because it is allocated to another load balancer. Update DNS records and clients when this one has a new address.", a)
 		case problem.Reason == clusterv1.ReasonAddressNotInPool:
-			problem = diag.Problemf(problem.Reason, "The current address %s is not in any address pool available to this load balancer (%s). To keep it, select its pool or ask the hub administrator to add it to one. To give it up, request another address or recreate the load balancer.", a, joinOrNone(c.Pools))
+			problem = diag.Problemf(problem.Reason, "The current address %s is not in any address pool available to this load balancer (%s). To keep it, select its pool or ask the hub administrator to add it to one. To give it up, request another address or recreate %s.", a, joinOrNone(c.Pools), c.requesterName())
 		}
 	}
 	return steps, problem
@@ -141,7 +141,7 @@ func (c *chooser) checkShared(e Entry) *diag.Problem {
 	if len(others) == 0 || slices.Contains(c.Published, e.Address) || slices.ContainsFunc(others, func(o Entry) bool { return o.Address == e.Address }) {
 		return nil
 	}
-	return diag.Problemf(clusterv1.ReasonAddressNotShared, "This load balancer has the address %s, but another with the sharing key %q has %s. To share that address, use different ports and the same pool, which must allow sharing. Then request the address or recreate the load balancer.", e.Address, c.Settings.SharingKey, others[0].Address)
+	return diag.Problemf(clusterv1.ReasonAddressNotShared, "This load balancer has the address %s, but another with the sharing key %q has %s. To share that address, use different ports and the same pool, which must allow sharing. Then request the address or recreate %s.", e.Address, c.Settings.SharingKey, others[0].Address, c.requesterName())
 }
 
 // allocateAny chooses an address for a LoadBalancer that requests no specific one.

@@ -297,7 +297,7 @@ func (c *chooser) available(pool *poolState, at netip.Addr, p Port) bool {
 func (c *chooser) describeHolder(e Entry) string {
 	for _, h := range e.Holders {
 		if h.Namespace == c.Namespace {
-			return "LoadBalancer " + h.Name
+			return c.holderName(h)
 		}
 	}
 	return "another tenant"
@@ -351,7 +351,7 @@ func (c *chooser) keepPorts(kept Entry, allocated []Entry) ([]Step, *diag.Proble
 // address, kept.Address. It also returns a problem if some of them are unavailable.
 func (c *chooser) addPorts(pool *poolState, kept Entry, has map[Port]bool) (got []Step, problem *diag.Problem) {
 	if pool == nil {
-		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s no longer exists. Recreate the load balancer, or ask the hub administrator to restore the pool.", kept.Pool)
+		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s no longer exists. Recreate %s, or ask the hub administrator to restore the pool.", kept.Pool, c.requesterName())
 	}
 	if p := c.checkPool(pool); p != nil {
 		return nil, p
@@ -371,7 +371,7 @@ func (c *chooser) addPorts(pool *poolState, kept Entry, has map[Port]bool) (got 
 	u := c.usageOf(c.Namespace)
 	switch q := c.Owner.Quota.Ports; {
 	case q != Unlimited && len(got) > 0 && u.Ports+u.moved.ports+len(c.Ports)-c.portsHeld > q && len(c.Ports) > c.portsHeld:
-		return nil, quotaProblem("ports", u.Ports, q, 0, u.moved.ports, len(c.Ports)-c.portsHeld)
+		return nil, c.quotaProblem("ports", u.Ports, q, 0, u.moved.ports, len(c.Ports)-c.portsHeld)
 	case m.entries == 0:
 		return got, problem
 	}

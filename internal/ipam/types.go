@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -274,6 +275,9 @@ type Request struct {
 	Settings Settings
 	// ProxyPool is the proxy pool that will serve the addresses.
 	ProxyPool string
+	// OriginKind is the kind of the object that the LoadBalancer was created for, if any. It affects
+	// only the wording of messages.
+	OriginKind v1alpha1.OriginKind
 }
 
 // CompareRequests orders requests oldest first, then by namespace and name.

@@ -20,7 +20,7 @@ func (f *validator) parseAddresses(i int, t *v1alpha1.Target) (addrs []netip.Add
 		if err != nil {
 			switch n, ok := parseHostname(s); {
 			case !ok:
-				f.degrade(field, clusterv1.ReasonInvalid, "address %q of target %q is not an IP address or a DNS name; correct or remove it", s, t.Name)
+				f.degrade(field, clusterv1.ReasonInvalid, "address %q of %s is not an IP address or a DNS name; correct or remove it", s, f.target(t.Name))
 			case name == "":
 				name = n
 			}
@@ -28,7 +28,7 @@ func (f *validator) parseAddresses(i int, t *v1alpha1.Target) (addrs []netip.Add
 		}
 		some = true
 		if a.Zone() != "" {
-			f.degrade(field, clusterv1.ReasonInvalid, "address %q of target %q has an IPv6 zone, which is valid only on its own host; use an address without a zone", s, t.Name)
+			f.degrade(field, clusterv1.ReasonInvalid, "address %q of %s has an IPv6 zone, which is valid only on its own host; use an address without a zone", s, f.target(t.Name))
 		}
 	}
 	v4, v6 := t.IPs()
@@ -36,7 +36,7 @@ func (f *validator) parseAddresses(i int, t *v1alpha1.Target) (addrs []netip.Add
 		switch {
 		case !a.IsValid():
 		case !isHostAddress(a):
-			f.degrade(field, clusterv1.ReasonInvalid, "address %s of target %q is not a routable unicast address; use the target's own IP address", a, t.Name)
+			f.degrade(field, clusterv1.ReasonInvalid, "address %s of %s is not a routable unicast address; use the target's own IP address", a, f.target(t.Name))
 		default:
 			addrs = append(addrs, a)
 		}
@@ -75,9 +75,9 @@ func (f *validator) filterAllowed(i int, t *v1alpha1.Target, addrs []netip.Addr,
 	for _, a := range disallowed {
 		switch {
 		case r.contains(a):
-			f.degrade(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "address %s of target %q is ignored because loopback, link-local and cloud metadata addresses must be allowed explicitly; ask the hub administrator to add it to the Tenant's spec.targetCIDRs", a, t.Name)
+			f.degrade(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "address %s of %s is ignored because loopback, link-local and cloud metadata addresses must be allowed explicitly; ask the hub administrator to add it to the Tenant's spec.targetCIDRs", a, f.target(t.Name))
 		case len(out) == 0 || r.hasFamily(familyOf(a)):
-			f.degrade(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "address %s of target %q is ignored because it is outside the allowed CIDRs; ask the hub administrator to add its range to the Tenant's spec.targetCIDRs", a, t.Name)
+			f.degrade(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "address %s of %s is ignored because it is outside the allowed CIDRs; ask the hub administrator to add its range to the Tenant's spec.targetCIDRs", a, f.target(t.Name))
 		}
 	}
 	return out

@@ -227,7 +227,12 @@ func (b *Builder) checkGroup(n *namespace, g *lb.Group, id lb.GroupID, class *v1
 			out.group.Targets = append(out.group.Targets, m)
 		}
 		if why != "" {
-			out.removed = append(out.removed, lb.ForbiddenTarget{Target: m, Reason: reason, Message: fmt.Sprintf("target %q gets no traffic because its address %s", m.Name, why)})
+			noun := genericTarget
+			if source := n.targetGroups[m.TargetGroup]; source != nil {
+				noun = targetNoun(source.object)
+			}
+			message := fmt.Sprintf("%s %q gets no traffic because its address %s", noun, m.Name, why)
+			out.removed = append(out.removed, lb.ForbiddenTarget{Target: m, Reason: reason, Message: message})
 		}
 	}
 	return out

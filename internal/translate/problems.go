@@ -13,6 +13,8 @@ import (
 type validator struct {
 	object   lb.ObjectRef
 	problems []lb.Problem
+	// targetNoun is what messages call a target. It is set only for a TargetGroup.
+	targetNoun string
 }
 
 func (f *validator) reject(field, reason, format string, args ...any) {

@@ -100,7 +100,11 @@ func (f *validator) validateProviderClass(class *v1alpha1.LoadBalancerClass) {
 // validateForProvider reports a problem if l sets fields that a provider backend ignores.
 func (f *validator) validateForProvider(l *clusterv1.LoadBalancer, _ *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
 	if len(l.Spec.AddressPools)+len(l.Spec.Addresses) > 0 {
-		f.degrade("spec.addresses", clusterv1.ReasonNotSupported, "the provider assigns the addresses; remove addresses and addressPools, and use spec.endpoint to request a specific address")
+		fix := "remove addresses and addressPools, and use spec.endpoint to request a specific address"
+		if v1alpha1.OriginOf(l).Kind.HidesHub() {
+			fix = "remove the requested addresses and address pools"
+		}
+		f.degrade("spec.addresses", clusterv1.ReasonNotSupported, "the provider assigns the addresses; %s", fix)
 	}
 	if d := l.Spec.IdleTimeout; d != nil && d.Duration != 0 {
 		f.degrade("spec.idleTimeout", clusterv1.ReasonNotSupported, "providers ignore the idle timeout; remove it")

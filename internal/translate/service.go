@@ -92,7 +92,8 @@ type Endpoints struct {
 // tenant may be nil, and a is the result of Admit.
 func EndpointsOf(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Admission) Endpoints {
 	read := parseTargetGroup(g, allowlistFor(tenant), a, nil)
-	f := &validator{object: lb.ObjectRef{Kind: lb.KindTargetGroup, Namespace: g.Namespace, Name: g.Name}, problems: slices.Clone(read.problems)}
+	f := targetValidator(g)
+	f.problems = slices.Clone(read.problems)
 	for _, name := range read.names {
 		f.degrade("spec.targets", clusterv1.ReasonNotSupported, "target %s is ignored because this load balancer class does not support DNS names; add an IP address, or use a class with a proxy backend", name)
 	}
@@ -100,7 +101,7 @@ func EndpointsOf(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Admission) 
 	for family, to := range map[family]*[]lb.Target{ipv4: &out.IPv4, ipv6: &out.IPv6} {
 		for _, m := range read.targets[family] {
 			if isHostLocal(m.Address) {
-				f.degrade("spec.targets", clusterv1.ReasonTargetNotAllowed, "address %s of target %q is ignored because EndpointSlices cannot contain loopback or link-local addresses; use an address that the hub's Nodes can reach", m.Address, m.Name)
+				f.degrade("spec.targets", clusterv1.ReasonTargetNotAllowed, "address %s of %s is ignored because EndpointSlices cannot contain loopback or link-local addresses; use an address that the hub's Nodes can reach", m.Address, f.target(m.Name))
 				continue
 			}
 			*to = append(*to, m)

@@ -163,7 +163,7 @@ func CountUsableTargets(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Admi
 // parseTargetGroup validates a TargetGroup against the Tenant's allowed CIDRs and target quota.
 // names maps the DNS names of targets to their resolved addresses.
 func parseTargetGroup(g *v1alpha1.TargetGroup, r allowlist, quota Admission, names map[string][]netip.Addr) *targetGroup {
-	f := &validator{object: lb.ObjectRef{Kind: lb.KindTargetGroup, Namespace: g.Namespace, Name: g.Name}}
+	f := targetValidator(g)
 	f.validateHealthCheck("spec.healthCheck", g.Spec.HealthCheck)
 	out := &targetGroup{object: g, check: validOrNil(g.Spec.HealthCheck)}
 	if r.unrestricted && g.Status.Tenant != "" {
@@ -179,7 +179,7 @@ func parseTargetGroup(g *v1alpha1.TargetGroup, r allowlist, quota Admission, nam
 			continue
 		}
 		if quota.Excludes(g, i) {
-			f.degrade(fmt.Sprintf("spec.targets[%d]", i), clusterv1.ReasonQuotaExceeded, "target %q is ignored because the quota of %d targets is exceeded; remove other targets, or ask the hub administrator to raise the Tenant's spec.quota.targets", t.Name, quota.limit)
+			f.degrade(fmt.Sprintf("spec.targets[%d]", i), clusterv1.ReasonQuotaExceeded, "%s is ignored because the quota of %d targets is exceeded; remove other targets, or ask the hub administrator to raise the Tenant's spec.quota.targets", f.target(t.Name), quota.limit)
 			continue
 		}
 		m.TargetGroup, m.GroupUID = g.Name, string(g.UID)
@@ -201,7 +201,7 @@ func parseTargetGroup(g *v1alpha1.TargetGroup, r allowlist, quota Admission, nam
 		for _, a := range addresses {
 			m.Address = a
 			if seen[m.Key()] {
-				f.degrade(targetField(i, "uid"), clusterv1.ReasonInvalid, "target %q is ignored because an earlier target has the same UID and address; remove the duplicate", m.Name)
+				f.degrade(targetField(i, "uid"), clusterv1.ReasonInvalid, "%s is ignored because an earlier target has the same UID and address; remove the duplicate", f.target(m.Name))
 				continue
 			}
 			seen[m.Key()] = true
@@ -224,17 +224,17 @@ func targetField(i int, field string) string { return fmt.Sprintf("spec.targets[
 func (f *validator) parseTarget(i int, t *v1alpha1.Target) (lb.Target, bool) {
 	m := lb.Target{UID: t.UID, Name: t.Name, Zone: t.Zone, Weight: int(t.EffectiveWeight()), Ready: t.Ready == nil || *t.Ready, DrainTimeout: lb.DrainUnset}
 	if t.UID == "" {
-		f.degrade(targetField(i, "uid"), clusterv1.ReasonInvalid, "target %q is ignored because it has no UID; set one", t.Name)
+		f.degrade(targetField(i, "uid"), clusterv1.ReasonInvalid, "%s is ignored because it has no UID; set one", f.target(t.Name))
 		return m, false
 	}
 	switch t.State {
 	case "", v1alpha1.TargetServing, v1alpha1.TargetDraining:
 	default:
-		f.degrade(targetField(i, "state"), clusterv1.ReasonInvalid, "unknown state %q, so target %q is ignored; use Serving or Draining", t.State, t.Name)
+		f.degrade(targetField(i, "state"), clusterv1.ReasonInvalid, "unknown state %q, so %s is ignored; use Serving or Draining", t.State, f.target(t.Name))
 		return m, false
 	}
 	if w := t.Weight; w != nil && int(*w) != m.Weight {
-		f.degrade(targetField(i, "weight"), clusterv1.ReasonInvalid, "weight %d of target %q is out of range, so 1 is used; use 0 to 256", *w, t.Name)
+		f.degrade(targetField(i, "weight"), clusterv1.ReasonInvalid, "weight %d of %s is out of range, so 1 is used; use 0 to 256", *w, f.target(t.Name))
 	}
 	if d := t.DrainTimeout; d != nil {
 		f.validateDuration(targetField(i, "drainTimeout"), d, 0, maxDuration)

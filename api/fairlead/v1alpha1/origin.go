@@ -48,6 +48,12 @@ func (k OriginKind) RequestsLoadBalancing() bool {
 	return false
 }
 
+// HidesHub reports whether the status of a hub object with an origin of kind k is shown to a
+// tenant's user, who cannot see hub objects. Its messages must not refer to them.
+func (k OriginKind) HidesHub() bool {
+	return k.RequestsLoadBalancing() || k == OriginIngresses
+}
+
 // Origin identifies the object that a hub object was created for. AnnotationOrigin stores it as
 // KIND/NAMESPACE/NAME, or as Ingresses/CLASS. The zero value means that there is no origin.
 //

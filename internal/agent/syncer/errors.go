@@ -10,7 +10,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // Reasons of conditions and events in the tenant cluster.
@@ -96,6 +98,23 @@ func HubProblem(err error, failing time.Duration) (p diag.Problem, retry time.Du
 		p.Reason, p.Message = ReasonRejectedByHub, "the hub cluster rejected an update from the Fairlead agent, which keeps retrying; contact the hub administrator if this persists ("+err.Error()+")"
 	}
 	return p, retry, failing >= ReportDelay
+}
+
+// renameInvalidFields changes the causes in err, if the hub rejected a LoadBalancer as invalid, to
+// name the settings that its user knows. A field without such a setting keeps its name.
+func renameInvalidFields(err error, rejected client.Object) {
+	l, isLoadBalancer := rejected.(*clusterv1.LoadBalancer)
+	var status *apierrors.StatusError
+	if !isLoadBalancer || !errors.As(err, &status) || status.ErrStatus.Details == nil {
+		return
+	}
+
+	causes := status.ErrStatus.Details.Causes
+	for i := range causes {
+		if field := translate.UserField(l, causes[i].Field); field != "" {
+			causes[i].Field = field
+		}
+	}
 }
 
 // validationCauses returns the field errors of an Invalid error, without the object's name.

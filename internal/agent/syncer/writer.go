@@ -181,6 +181,7 @@ func (w *Writer) apply(ctx context.Context, c Change) (wrote bool, wait time.Dur
 		write = w.createOrPatch
 	}
 	stored, err := write(ctx, c)
+	renameInvalidFields(err, c.Desired)
 	if err := w.record("applying", id, err); err != nil {
 		return false, 0, err
 	}

@@ -41,7 +41,7 @@ func unsupportedField(f *lb.Frontend, p *lb.Pool) (field, message string) {
 	case f.ID.Protocol != lb.TCP && f.ID.Protocol != lb.UDP:
 		return "spec.ports.protocol", fmt.Sprintf("the builtin data plane does not support protocol %s; use TCP or UDP, or a class with another data plane", f.ID.Protocol)
 	case f.ID.Protocol == lb.UDP && f.ProxyProtocol != 0:
-		return "spec.proxyProtocol", "the builtin data plane does not support the PROXY protocol over UDP; disable it, or move this port to another load balancer"
+		return "spec.proxyProtocol", "the builtin data plane does not support the PROXY protocol over UDP; disable it, or limit it to TCP ports"
 	case f.ProxyProtocol < 0 || f.ProxyProtocol > 2:
 		return "spec.proxyProtocol", fmt.Sprintf("unsupported PROXY protocol version %d; use 1 or 2", f.ProxyProtocol)
 	case p != nil && !isSupportedCheck(p.Check.Kind):

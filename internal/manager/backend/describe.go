@@ -70,8 +70,9 @@ func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
 		}
 	}
 	if rejected {
-		set(clusterv1.ConditionAccepted, no, rejection.Reason, messageWithField(rejection))
-		fail(rejection.Reason, messageWithField(rejection))
+		message := translate.WithField(req.LoadBalancer, rejection.Field, rejection.Message)
+		set(clusterv1.ConditionAccepted, no, rejection.Reason, message)
+		fail(rejection.Reason, message)
 	} else {
 		set(clusterv1.ConditionAccepted, yes, clusterv1.ReasonAccepted, "")
 	}
@@ -79,14 +80,14 @@ func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
 	case ok:
 		set(clusterv1.ConditionAddressAllocated, yes, reason, message)
 	case rejected:
-		set(clusterv1.ConditionAddressAllocated, no, clusterv1.ReasonPending, "no address is allocated because the LoadBalancer's configuration was rejected")
+		set(clusterv1.ConditionAddressAllocated, no, clusterv1.ReasonPending, "no address is allocated because the load balancer's configuration was rejected")
 	default:
 		set(clusterv1.ConditionAddressAllocated, no, reason, message)
 		fail(reason, message)
 	}
 	switch {
 	case rejected:
-		set(clusterv1.ConditionProgrammed, no, clusterv1.ReasonPending, "no traffic is served because the LoadBalancer's configuration was rejected")
+		set(clusterv1.ConditionProgrammed, no, clusterv1.ReasonPending, "no traffic is served because the load balancer's configuration was rejected")
 	case b.Programmed.OK:
 		set(clusterv1.ConditionProgrammed, yes, b.Programmed.Reason, b.Programmed.Message)
 	default:
@@ -108,14 +109,6 @@ func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
 	}
 	copyProviderConditions(&s, b.Conditions, req.LoadBalancer.Generation)
 	return s
-}
-
-// messageWithField returns the message of p, prefixed with its field path if it has one.
-func messageWithField(p lb.Problem) string {
-	if p.Field == "" {
-		return p.Message
-	}
-	return p.Field + ": " + p.Message
 }
 
 // degraded returns the reason and message of the Degraded condition of a programmed LoadBalancer.
@@ -142,12 +135,12 @@ func degraded(req *Request, b Status) (reason, message string) {
 	for _, p := range req.Problems {
 		if p.Effect == lb.Degraded {
 			first = cmp.Or(first, p.Reason)
-			fields = append(fields, messageWithField(p))
+			fields = append(fields, translate.WithField(req.LoadBalancer, p.Field, p.Message))
 		}
 	}
 	for _, p := range b.Ignored {
 		first = cmp.Or(first, p.Reason)
-		fields = append(fields, p.Field+": "+p.Message)
+		fields = append(fields, translate.WithField(req.LoadBalancer, p.Field, p.Message))
 	}
 	return first, strings.Join(fields, "; ")
 }

@@ -77,7 +77,7 @@ func (r *Request) PortStatuses(check func(clusterv1.PortStatus) clusterv1.PortSt
 	for _, p := range translate.Ports(r.LoadBalancer) {
 		s := clusterv1.PortStatus{Port: p.Port, Protocol: cmp.Or(p.Protocol, clusterv1.ProtocolTCP)}
 		if rejection, ok := translate.PortRejection(r.Problems, p); ok {
-			s.Error, s.Message = rejection.Reason, messageWithField(rejection)
+			s.Error, s.Message = rejection.Reason, translate.WithField(r.LoadBalancer, rejection.Field, rejection.Message)
 		} else if check != nil {
 			s = check(s)
 		}

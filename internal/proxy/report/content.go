@@ -240,10 +240,10 @@ func addPartlyUsedNames(t *lb.Snapshot, add func(lb.Problem)) {
 		}
 		p := lb.Problem{Field: "spec.selector", Effect: lb.Degraded, Reason: clusterv1.ReasonTargetNotAllowed}
 		if a.Disallowed > 0 {
-			p.Message = fmt.Sprintf("ignoring %d of the addresses of %s (target %q in TargetGroup %s): they are not valid host addresses or are outside the Tenant's spec.targetCIDRs; ask the hub administrator to allow their range", a.Disallowed, a.Name, a.Target, a.TargetGroup)
+			p.Message = fmt.Sprintf("ignoring %d of the addresses of %s: they are not valid host addresses or are outside the Tenant's spec.targetCIDRs; ask the hub administrator to allow their range", a.Disallowed, a.Name)
 		} else {
 			p.Reason = clusterv1.ReasonInvalid
-			p.Message = fmt.Sprintf("%s (target %q in TargetGroup %s) resolves to %d addresses, but only %d are used; split them across several DNS names", a.Name, a.Target, a.TargetGroup, a.Used+a.OverLimit, a.Used)
+			p.Message = fmt.Sprintf("%s resolves to %d addresses, but only %d are used; split them across several DNS names", a.Name, a.Used+a.OverLimit, a.Used)
 		}
 		in := map[lb.GroupID]bool{}
 		for id, g := range t.Groups {

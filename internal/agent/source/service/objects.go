@@ -238,7 +238,7 @@ func podsAccepted(groups []v1alpha1.TargetGroup, want *Desired) bool {
 		accepted = accepted && c != nil && c.Status == metav1.ConditionTrue
 		if c != nil && c.Status == metav1.ConditionFalse {
 			want.Problems = append(want.Problems, Problem{Reason: c.Reason,
-				Message: "Some of the Service's Pods were rejected; set the annotation " + v1alpha1.AnnotationTargetType + " to NodePort, or fix the cause: " + nameTargets(c.Message, "Pod")})
+				Message: "Some of the Service's Pods were rejected; set the annotation " + v1alpha1.AnnotationTargetType + " to NodePort, or fix the cause: " + c.Message})
 		}
 	}
 	return accepted

@@ -8,6 +8,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -38,7 +39,7 @@ func (s State) forTenant(l *clusterv1.LoadBalancer) State {
 	s.Endpoint, s.Conditions, s.AddressSource = clusterv1.Endpoint{}, nil, ""
 	switch {
 	case s.cause.Reason == contract.ReasonNotSupported:
-		s.Reason, s.Message = clusterv1.ReasonNotSupported, strings.TrimPrefix(s.cause.Message, "LoadBalancer "+l.Name+": ")
+		s.Reason, s.Message = clusterv1.ReasonNotSupported, unsupportedMessage(l, s.cause.Message)
 	case s.Reason == clusterv1.ReasonWaitingForProvider:
 		s.Message = fmt.Sprintf("waiting for the load balancer to be provisioned; if this takes more than 10 minutes, "+ask, l.Spec.ClassName)
 	case s.Reason != "" && s.Reason != clusterv1.ReasonQuotaExceeded:
@@ -51,4 +52,15 @@ func (s State) forTenant(l *clusterv1.LoadBalancer) State {
 		s.Degraded = diag.Problemf(s.Degraded.Reason, "the load balancer could not be updated; "+ask, l.Spec.ClassName)
 	}
 	return s
+}
+
+// unsupportedMessage adapts a provider's NotSupported message to the user of l. The SDK writes it as
+// "LoadBalancer NAME: FIELD: TEXT", but other providers may omit either prefix.
+func unsupportedMessage(l *clusterv1.LoadBalancer, message string) string {
+	message = strings.TrimPrefix(message, "LoadBalancer "+l.Name+": ")
+	field, text, found := strings.Cut(message, ": ")
+	if !found || !strings.HasPrefix(field, "spec.") {
+		return message
+	}
+	return translate.WithField(l, field, text)
 }

@@ -89,6 +89,7 @@ func (b *Backend) allocationRequest(req *backend.Request) ipam.Request {
 		Settings:  ipam.Settings{SharingKey: l.Spec.SharingKey, SharingNamespaces: l.Spec.SharingNamespaces},
 	}
 	origin := v1alpha1.OriginOf(l)
+	n.OriginKind = origin.Kind
 	if origin.Kind == v1alpha1.OriginService && len(origin.Namespace) <= validation.DNS1123LabelMaxLength {
 		n.Settings.ServiceNamespace = origin.Namespace
 		n.Settings.Class = l.Spec.ClassName

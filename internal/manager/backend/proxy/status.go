@@ -54,7 +54,7 @@ func (f evaluation) status() backend.Status {
 func (f evaluation) addressProblem() *diag.Problem {
 	var unpublished []clusterv1.PortStatus
 	for _, p := range translate.Ports(f.LoadBalancer) {
-		if s := withPortError(f.unpublishedProblems, clusterv1.PortStatus{Port: p.Port, Protocol: cmp.Or(p.Protocol, clusterv1.ProtocolTCP)}); s.Error != "" {
+		if s := f.withPortError(f.unpublishedProblems, clusterv1.PortStatus{Port: p.Port, Protocol: cmp.Or(p.Protocol, clusterv1.ProtocolTCP)}); s.Error != "" {
 			unpublished = append(unpublished, s)
 		}
 	}
@@ -92,7 +92,7 @@ func portStatuses(f evaluation) []clusterv1.PortStatus {
 			s.Error, s.Message = f.allocation.Reason, f.allocation.Message
 			return s
 		}
-		return withPortError(f.programmed.Problems, s)
+		return f.withPortError(f.programmed.Problems, s)
 	})
 }
 
@@ -124,10 +124,15 @@ func programmedOutcome(f evaluation, ports []clusterv1.PortStatus) backend.Outco
 }
 
 // withPortError returns port with its Error field set from the first problem that affects the port.
-func withPortError(problems []ack.Problem, port clusterv1.PortStatus) clusterv1.PortStatus {
+func (f evaluation) withPortError(problems []ack.Problem, port clusterv1.PortStatus) clusterv1.PortStatus {
 	for _, x := range problems {
 		if x.Port == 0 || x.Port == port.Port && x.Protocol == string(port.Protocol) {
-			port.Error, port.Message = x.Reason, diag.Sentence(x.Message)
+			message := x.Message
+			if x.Reason == clusterv1.ReasonNotSupported && translate.ForService(f.LoadBalancer) {
+				// Data planes do not know which setting of the Service enables the feature.
+				message = translate.WithField(f.LoadBalancer, x.Field, message)
+			}
+			port.Error, port.Message = x.Reason, diag.Sentence(message)
 			break
 		}
 	}

@@ -29,7 +29,7 @@ func (w *Desired) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, p
 		targets[discoveryv1.AddressTypeIPv4] = append(targets[discoveryv1.AddressTypeIPv4], e.IPv4...)
 		targets[discoveryv1.AddressTypeIPv6] = append(targets[discoveryv1.AddressTypeIPv6], e.IPv6...)
 		if len(e.Problems) > 0 && problem == nil {
-			problem = diag.Problemf(e.Problems[0].Reason, "TargetGroup %s: %s", groups[i].Name, e.Problems[0].Message)
+			problem = &diag.Problem{Reason: e.Problems[0].Reason, Message: translate.WithGroup(w.LoadBalancer, &groups[i], e.Problems[0].Message)}
 			fix = problem.Message // This problem may explain why no target is active.
 		}
 	}

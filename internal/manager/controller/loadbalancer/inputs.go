@@ -95,14 +95,14 @@ func (r *Reconciler) resolveTargets(ctx context.Context, in *backend.Request) er
 		_, a, err := kube.Admit(ctx, r.Client, l.Namespace, in.Tenant)
 		return a, err
 	})
-	if in.Unusable, err = allTargetsRejected(groups, in.Tenant, admit); err != nil {
+	if in.Unusable, err = allTargetsRejected(l, groups, in.Tenant, admit); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(groups, func(g v1alpha1.TargetGroup) bool {
 		return meta.IsStatusConditionFalse(g.Status.Conditions, v1alpha1.ConditionAccepted)
 	}) {
 		for _, f := range l.Spec.IPFamilies {
-			if p, err := allTargetsRejected(onlyFamily(groups, f), in.Tenant, admit); err != nil {
+			if p, err := allTargetsRejected(l, onlyFamily(groups, f), in.Tenant, admit); err != nil {
 				return err
 			} else if p != nil {
 				in.RejectedFamilies = append(in.RejectedFamilies, f)
@@ -140,7 +140,9 @@ func onlyFamily(groups []v1alpha1.TargetGroup, f clusterv1.IPFamily) []v1alpha1.
 // allTargetsRejected returns a problem if the TargetGroups have targets but every target is invalid
 // or over quota. To avoid validating a shared TargetGroup once per LoadBalancer, it inspects
 // targets only if the group's Accepted condition is False.
-func allTargetsRejected(groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, admit func() (translate.Admission, error)) (*diag.Problem, error) {
+func allTargetsRejected(
+	l *clusterv1.LoadBalancer, groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, admit func() (translate.Admission, error),
+) (*diag.Problem, error) {
 	var first *diag.Problem
 	for i := range groups {
 		g := &groups[i]
@@ -158,7 +160,7 @@ func allTargetsRejected(groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, 
 			return nil, nil
 		}
 		if first == nil {
-			first = diag.Problemf(c.Reason, "all targets were rejected: TargetGroup %s: %s", g.Name, c.Message)
+			first = diag.Problemf(c.Reason, "all targets were rejected: %s", translate.WithGroup(l, g, c.Message))
 		}
 	}
 	return first, nil

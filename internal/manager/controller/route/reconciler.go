@@ -254,7 +254,7 @@ func (in *inputs) failure() *diag.Problem {
 	}
 	key := translate.ParentOf(in.route, in.class)
 	if l := in.parent; l == nil && key.Namespace == in.route.Namespace {
-		return diag.Problemf(clusterv1.ReasonPending, "load balancer %s does not exist yet", key.Name)
+		return diag.Problemf(clusterv1.ReasonPending, "the load balancer does not exist yet")
 	} else if l == nil || l.Spec.ClassName != in.class.Name || !translate.HasHTTPPorts(l) {
 		return diag.Problemf(clusterv1.ReasonNotServed, "load balancer %s does not exist, has no HTTP port, or does not have class %s; ask the hub administrator to correct it", key, in.class.Name)
 	}

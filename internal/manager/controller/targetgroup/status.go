@@ -83,11 +83,8 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 		// Proxies report no health problems for rejected targets, so exclude those from the active
 		// count explicitly.
 		active = min(active, translate.CountUsableTargets(f.group, f.tenant, f.admission))
-		var lines []string
-		for _, p := range problems {
-			lines = append(lines, p.Field+": "+p.Message)
-		}
-		set(v1alpha1.ConditionAccepted, metav1.ConditionFalse, problems[0].Reason, diag.Message(diag.Clauses(lines, 5)))
+		message := translate.DescribeGroupProblems(f.group, problems)
+		set(v1alpha1.ConditionAccepted, metav1.ConditionFalse, problems[0].Reason, diag.Message(message))
 	} else {
 		set(v1alpha1.ConditionAccepted, metav1.ConditionTrue, clusterv1.ReasonAccepted, "")
 	}
