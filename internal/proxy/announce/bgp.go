@@ -24,7 +24,7 @@ const (
 // bgpState is the part of a Coordinator that concerns BGP.
 type bgpState struct {
 	// speaker is nil if the pool has no BGP peers for this proxy.
-	speaker *bgp.Speaker
+	speaker speaker
 	// interfaceName is the interface towards the first directly connected router. Without such a
 	// router, it is the first interface of the ProxyPool, or "".
 	interfaceName string
@@ -52,7 +52,7 @@ func (c *Coordinator) configureBGP() {
 		b.speaker = nil
 	}
 	if b.speaker == nil && global.ASN != 0 {
-		b.speaker, b.err = bgp.Start(global, c.log.With("part", "bgp"))
+		b.speaker, b.err = c.host.StartSpeaker(global)
 	}
 	if b.speaker != nil {
 		var communities []uint32

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/ecdh"
 	"log/slog"
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -14,9 +13,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
-	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 )
 
 const (
@@ -56,6 +53,7 @@ type route struct {
 // Coordinator decides which addresses this proxy announces. It is safe for concurrent use.
 type Coordinator struct {
 	o       Options
+	host    host
 	log     *slog.Logger
 	key     *ecdh.PrivateKey
 	changed chan struct{}
@@ -81,7 +79,7 @@ type Coordinator struct {
 	// links are all subnets of the host, and layer2Links are those that the ProxyPool allows.
 	links, layer2Links []link
 	subnets            []*subnet
-	socket             *net.UDPConn
+	socket             socket
 	bgp                bgpState
 	// pruned is true if the kernel has no relay tables of other subnets.
 	pruned bool
@@ -92,9 +90,11 @@ type Coordinator struct {
 }
 
 // New returns a Coordinator. It only records the calls to Apply and Configure until Run is called.
-func New(o Options) *Coordinator {
+func New(o Options) *Coordinator { return newCoordinator(o, linuxHost{log: o.Logger}) }
+
+func newCoordinator(o Options, h host) *Coordinator {
 	return &Coordinator{
-		o: o, log: o.Logger, changed: make(chan struct{}, 1),
+		o: o, host: h, log: o.Logger, changed: make(chan struct{}, 1),
 		routes: map[Route]*route{}, probing: map[*route]bool{}, retired: map[*route]bool{},
 	}
 }
@@ -229,7 +229,7 @@ func (c *Coordinator) place(r *route) {
 		c.move(r, s)
 	}
 	if s != nil && is4 && r.Mode == lb.AnnounceLayer2 && r.assigned > 0 && !s.restricted {
-		s.restrictErr = layer2.RestrictARP(s.netInterface())
+		s.restrictErr = c.host.RestrictARP(s.link)
 		s.restricted = s.restrictErr == nil
 	}
 	c.decide(r)
@@ -381,7 +381,7 @@ const (
 // addresses to the peers before it returns. Otherwise, the peers and routers wait for a restart.
 // key is the X25519 key that authenticates this proxy's heartbeats.
 func (c *Coordinator) Run(ctx context.Context, key *ecdh.PrivateKey) error {
-	stop, err := watchLinks(&c.rescan)
+	stop, err := c.host.WatchLinks(&c.rescan)
 	if err != nil {
 		return err
 	}
@@ -420,7 +420,7 @@ func (c *Coordinator) Run(ctx context.Context, key *ecdh.PrivateKey) error {
 		r.subnet, r.announcer = nil, nil
 	}
 	if c.leaving {
-		return relay.Prune()
+		return c.host.PruneRings()
 	}
 	return nil
 }
@@ -434,7 +434,7 @@ func (c *Coordinator) tick() time.Duration {
 	}
 	if c.rescan.Swap(false) {
 		var links []link
-		if links, c.scanErr = listLinks(); c.scanErr != nil {
+		if links, c.scanErr = c.host.Links(); c.scanErr != nil {
 			c.rescan.Store(true)
 		} else if !c.active || !slices.Equal(links, c.links) {
 			c.links, c.active = links, true
@@ -499,7 +499,7 @@ func (c *Coordinator) prune() {
 			keep = append(keep, s.address.Masked())
 		}
 	}
-	if err := relay.Prune(keep...); err != nil {
+	if err := c.host.PruneRings(keep...); err != nil {
 		c.log.Warn("failed to delete unused relay tables", "err", err)
 	}
 }

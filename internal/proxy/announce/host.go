@@ -1,19 +1,71 @@
 package announce
 
 import (
-	"encoding/binary"
-	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 	"sync/atomic"
+	"time"
 
-	"github.com/mdlayher/netlink"
-	rtnetlink "github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
+	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
+	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 )
 
-const loopbackIndex = 1
+// host is a Coordinator's only access to the kernel and the network. linuxHost implements it.
+//
+// The Coordinator holds its lock while it uses the host, so callbacks must come from another
+// goroutine.
+type host interface {
+	// Links returns the host's subnets.
+	Links() ([]link, error)
+	// WatchLinks sets changed whenever the result of Links may have changed.
+	WatchLinks(changed *atomic.Bool) (stop func(), err error)
+	// RestrictARP stops the kernel from answering on a link for the addresses on lo.
+	RestrictARP(link) error
+	// OpenResponder calls claimed whenever another host on the link says that it has an address.
+	OpenResponder(l link, claimed func(netip.Addr, net.HardwareAddr)) (responder, error)
+	// OpenSocket calls receive for each packet that arrives on a UDP port.
+	OpenSocket(port int, receive func(packet []byte)) (socket, error)
+	StartSpeaker(bgp.Global) (speaker, error)
+	NewRing(link) ring
+	// PruneRings deletes the relay tables of all subnets except the given ones.
+	PruneRings(keep ...netip.Prefix) error
+}
+
+// responder has the methods of layer2.Responder.
+type responder interface {
+	Announcer
+	Repeat()
+	Tick()
+	Probe(netip.Addr) (sent bool)
+	Close()
+}
+
+// socket carries heartbeats.
+type socket interface {
+	Port() int
+	// Send ignores errors. The recipient reports missing heartbeats.
+	Send(packet []byte, to netip.AddrPort, timeout time.Duration)
+	Close()
+}
+
+// speaker has the methods of bgp.Speaker.
+type speaker interface {
+	Announcer
+	Global() bgp.Global
+	SetPeers([]bgp.Peer) error
+	SetCommunities([]uint32) error
+	Session(router netip.Addr) bgp.Session
+	Stop(keepRoutes bool)
+}
+
+// ring has the methods of relay.Ring.
+type ring interface {
+	Set(a netip.Addr, relayed bool)
+	Sync([]relay.Hop) error
+	Verify()
+	Close()
+}
 
 // link is a subnet of one of the host's Ethernet interfaces.
 type link struct {
@@ -23,61 +75,6 @@ type link struct {
 	name, mac string
 	// up is true if the interface has a carrier.
 	up bool
-}
-
-func (l link) netInterface() *net.Interface {
-	mac, _ := net.ParseMAC(l.mac) // listLinks formatted it.
-	return &net.Interface{Index: l.index, Name: l.name, HardwareAddr: mac}
-}
-
-// listLinks returns the host's subnets, each with its first stable address.
-func listLinks() ([]link, error) {
-	addresses, err := rtnetlink.AddrList(nil, rtnetlink.FAMILY_ALL)
-	if err != nil {
-		return nil, fmt.Errorf("listing the host's addresses: %w", err)
-	}
-	var out []link
-	for _, a := range addresses {
-		ip, _ := netip.AddrFromSlice(a.IP)
-		bits, _ := a.Mask.Size()
-		p := netip.PrefixFrom(ip.Unmap(), bits)
-		// For IPv4, the flag IFA_F_TEMPORARY marks secondary addresses.
-		if a.LinkIndex == loopbackIndex || !ip.IsGlobalUnicast() || p.IsSingleIP() || a.Flags&(unix.IFA_F_TEMPORARY|unix.IFA_F_TENTATIVE) != 0 {
-			continue
-		}
-		device, err := rtnetlink.LinkByIndex(a.LinkIndex)
-		if err != nil {
-			return nil, fmt.Errorf("reading the interface of %s: %w", p, err)
-		}
-		d := device.Attrs()
-		if len(d.HardwareAddr) == 6 && d.RawFlags&unix.IFF_NOARP == 0 {
-			out = append(out, link{p, d.Index, d.Name, d.HardwareAddr.String(), d.RawFlags&unix.IFF_LOWER_UP != 0})
-		}
-	}
-	return out, nil
-}
-
-// watchLinks sets changed whenever an interface other than lo or one of its addresses changes.
-func watchLinks(changed *atomic.Bool) (stop func(), err error) {
-	c, err := netlink.Dial(unix.NETLINK_ROUTE, &netlink.Config{Groups: unix.RTMGRP_LINK | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR})
-	if err != nil {
-		return nil, fmt.Errorf("watching the host's interfaces: %w", err)
-	}
-	var stopped atomic.Bool
-	go func() {
-		for !stopped.Load() {
-			messages, err := c.Receive() // An error means that events were lost.
-			if err != nil || slices.ContainsFunc(messages, func(m netlink.Message) bool {
-				return len(m.Data) < 8 || binary.NativeEndian.Uint32(m.Data[4:]) != loopbackIndex
-			}) {
-				changed.Store(true)
-			}
-		}
-	}()
-	return func() {
-		stopped.Store(true)
-		c.Close()
-	}, nil
 }
 
 // containing returns the link with the smallest subnet that contains a, or nil.

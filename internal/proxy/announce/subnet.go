@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 	"k8s.io/utils/ptr"
@@ -30,9 +29,9 @@ const (
 type subnet struct {
 	link
 	group *membership.Group
-	ring  *relay.Ring
+	ring  ring
 	// responder is nil if it could not be opened.
-	responder *layer2.Responder
+	responder responder
 	// macs holds the hardware addresses of the peers, by IP address.
 	macs map[netip.Addr]string
 	// restricted is true once the kernel no longer answers for the addresses on lo.
@@ -49,7 +48,7 @@ func (c *Coordinator) subnetOn(l *link) *subnet {
 	if i := slices.IndexFunc(c.subnets, func(s *subnet) bool { return s.address.Masked() == l.address.Masked() }); i >= 0 {
 		return c.subnets[i]
 	}
-	s := &subnet{link: *l, ring: relay.New(l.address.Masked(), l.index)}
+	s := &subnet{link: *l, ring: c.host.NewRing(*l)}
 	c.subnets = append(c.subnets, s)
 	c.openResponder(s)
 	c.join(s)
@@ -58,7 +57,7 @@ func (c *Coordinator) subnetOn(l *link) *subnet {
 }
 
 func (c *Coordinator) openResponder(s *subnet) {
-	s.responder, s.responderErr = layer2.Listen(s.netInterface(), s.address.Addr(), c.log, func(a netip.Addr, mac net.HardwareAddr) {
+	s.responder, s.responderErr = c.host.OpenResponder(s.link, func(a netip.Addr, mac net.HardwareAddr) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.claimed(s, a, mac.String())
@@ -134,28 +133,19 @@ func (c *Coordinator) tickSubnet(s *subnet, local membership.Local) {
 
 // listen opens the heartbeat socket, or moves it to another port.
 func (c *Coordinator) listen() {
-	if c.socket != nil && c.socket.LocalAddr().(*net.UDPAddr).Port != c.port() {
+	if c.socket != nil && c.socket.Port() != c.port() {
 		c.socket.Close()
 		c.socket = nil
 	}
 	if c.socket != nil || len(c.subnets) == 0 {
 		return
 	}
-	socket, err := net.ListenUDP("udp", &net.UDPAddr{Port: c.port()})
+	socket, err := c.host.OpenSocket(c.port(), c.receive)
 	if err != nil {
 		c.socketErr = fmt.Errorf("%w; free the port, or set spec.heartbeat.port in the ProxyPool", err)
 		return
 	}
 	c.socket, c.socketErr = socket, nil
-	go func() {
-		for buf := make([]byte, membership.MaxPacketSize); ; {
-			n, err := socket.Read(buf)
-			if errors.Is(err, net.ErrClosed) {
-				return
-			}
-			c.receive(buf[:n])
-		}
-	}()
 }
 
 func (c *Coordinator) receive(packet []byte) {
@@ -176,11 +166,9 @@ func (c *Coordinator) receive(packet []byte) {
 	}
 }
 
-// send ignores errors. The recipient reports missing heartbeats.
 func (c *Coordinator) send(p membership.Packet) {
 	if c.socket != nil {
-		c.socket.SetWriteDeadline(time.Now().Add(c.interval() / 2))
-		c.socket.WriteToUDPAddrPort(p.Data, netip.AddrPortFrom(p.To, uint16(c.port())))
+		c.socket.Send(p.Data, netip.AddrPortFrom(p.To, uint16(c.port())), c.interval()/2)
 	}
 }
 
