@@ -16,7 +16,6 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
-	"github.com/prometheus/client_golang/prometheus"
 )
 
 // Announcer tells the network to send the traffic for an address to this host. Calls to Announce
@@ -76,31 +75,4 @@ type Status struct {
 	Unreachable map[Route]Problem
 	// Drained is true if the proxy is draining and announces nothing.
 	Drained bool
-}
-
-// Metrics holds the metrics of a Coordinator.
-type Metrics struct {
-	announced, sessions, announcers *prometheus.GaugeVec
-	problem                         prometheus.Gauge
-	dropped                         *prometheus.CounterVec
-}
-
-// NewMetrics registers the metrics with r.
-func NewMetrics(r prometheus.Registerer) *Metrics {
-	gauges := func(name, help string, labels ...string) *prometheus.GaugeVec {
-		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "fairlead_proxy_" + name, Help: help}, labels)
-	}
-	m := &Metrics{
-		announced:  gauges("announced", "1 for each address that this proxy announces.", "address", "mode"),
-		sessions:   gauges("bgp_session_established", "1 if the BGP session with a router is established, and 0 otherwise.", "peer"),
-		announcers: gauges("announcers", "Proxies that share the addresses of a subnet, as this proxy sees them.", "subnet"),
-		problem: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "fairlead_proxy_announcement_problem", Help: "1 if a problem prevents announcement or failover. The Proxy's Announcing condition describes it.",
-		}),
-		dropped: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "fairlead_proxy_heartbeats_dropped_total", Help: "Heartbeats that were dropped. A few are unconfirmed or have an unknown sender whenever a proxy starts.",
-		}, []string{"reason"}),
-	}
-	r.MustRegister(m.announced, m.sessions, m.announcers, m.problem, m.dropped)
-	return m
 }

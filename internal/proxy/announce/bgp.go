@@ -1,7 +1,6 @@
 package announce
 
 import (
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -21,14 +20,22 @@ const (
 	defaultBFDInterval = 300 * time.Millisecond
 )
 
-// bgpState is the part of a Coordinator that concerns BGP.
-type bgpState struct {
-	// speaker is nil if the pool has no BGP peers for this proxy.
-	speaker speaker
+// bgpPlan is the BGP configuration of one host. It is zero if the pool has no routers for the proxy.
+type bgpPlan struct {
+	global bgp.Global
 	// interfaceName is the interface towards the first directly connected router. Without such a
 	// router, it is the first interface of the ProxyPool, or "".
 	interfaceName string
-	peers         []bgp.Peer
+	// peers lacks the routers whose password is missing.
+	peers       []bgp.Peer
+	communities []uint32
+}
+
+// bgpState is the part of a Coordinator that concerns BGP.
+type bgpState struct {
+	bgpPlan
+	// speaker is nil if the plan is zero, or if the speaker failed to start.
+	speaker speaker
 	// connected is true once the speaker has been given the peers.
 	connected bool
 	err       error
@@ -36,86 +43,153 @@ type bgpState struct {
 
 // configureBGP starts, replaces or stops the speaker. connectBGP adds the peers later.
 func (c *Coordinator) configureBGP() {
-	b, spec := &c.bgp, c.config.Pool.BGP
-	b.peers, b.interfaceName, b.connected, b.err = nil, "", false, nil
-	var global bgp.Global
-	if spec != nil && len(spec.Peers) > 0 {
-		global = c.planBGP(spec)
+	b := &c.bgp
+	b.bgpPlan = planBGP(c.options.Name, c.config, c.links)
+	b.connected = false
+	b.err = nil
+
+	if b.speaker != nil && b.speaker.Global() != b.global {
+		c.stopSpeaker()
 	}
-	if b.speaker != nil && b.speaker.Global() != global {
-		for _, r := range c.routes {
-			if r.Mode == lb.AnnounceBGP {
-				c.withdraw(r)
-			}
-		}
-		b.speaker.Stop(false)
-		b.speaker = nil
-	}
-	if b.speaker == nil && global.ASN != 0 {
-		b.speaker, b.err = c.host.StartSpeaker(global)
+	if b.speaker == nil && b.global.ASN != 0 {
+		b.speaker, b.err = c.host.StartSpeaker(b.global)
 	}
 	if b.speaker != nil {
-		var communities []uint32
-		for _, text := range spec.Communities {
-			var high, low uint32
-			fmt.Sscanf(text, "%d:%d", &high, &low) // The CRD validates the format.
-			communities = append(communities, high<<16|low)
-		}
-		b.err = b.speaker.SetCommunities(communities)
+		b.err = b.speaker.SetCommunities(b.communities)
 	}
 }
 
-// planBGP sets the peers and the interface, and returns the settings of the speaker.
-func (c *Coordinator) planBGP(spec *v1alpha1.BGP) bgp.Global {
-	b := &c.bgp
-	for _, p := range spec.Peers {
-		address, err := netip.ParseAddr(p.Address)
-		if l := containing(c.links, address); l != nil {
-			b.interfaceName = cmp.Or(b.interfaceName, l.name)
-		}
-		password, ok := c.config.Passwords[p.Address]
-		if err != nil || p.PasswordSecretRef != nil && !ok {
-			continue
-		}
-		peer := bgp.Peer{Address: address, ASN: uint32(p.ASN), Password: string(password), Multihop: p.Multihop, HoldTime: duration(p.HoldTime, defaultHoldTime)}
-		if p.BFD != nil {
-			peer.BFDInterval = duration(p.BFD.Interval, defaultBFDInterval)
-		} else {
-			peer.RestartTime = duration(p.RestartTime, defaultRestartTime)
-		}
-		b.peers = append(b.peers, peer)
-	}
-	if interfaces := c.config.Pool.Interfaces; len(interfaces) > 0 {
-		b.interfaceName = cmp.Or(b.interfaceName, interfaces[0])
-	}
-	id := binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE([]byte(c.o.Name)))
-	g := bgp.Global{ASN: uint32(spec.LocalASN), RouterID: netip.AddrFrom4([4]byte(id)), NextHop4: netip.IPv4Unspecified(), NextHop6: netip.IPv6Unspecified()}
-	if l := firstOn(c.links, true, b.interfaceName); l != nil {
-		g.RouterID = l.address.Addr()
-	}
-	// An IP family without a session of its own uses the sessions on the interface.
-	for is4, nextHop := range map[bool]*netip.Addr{true: &g.NextHop4, false: &g.NextHop6} {
-		own := firstOn(c.links, is4, b.interfaceName)
-		if own == nil || slices.ContainsFunc(b.peers, func(p bgp.Peer) bool { return p.Address.Is4() == is4 }) {
-			continue
-		}
-		*nextHop = own.address.Addr()
-		for i, p := range b.peers {
-			l := containing(c.links, p.Address)
-			b.peers[i].BothFamilies = l != nil && l.name == own.name
+func (c *Coordinator) stopSpeaker() {
+	for _, r := range c.routes {
+		if r.Mode == lb.AnnounceBGP {
+			c.withdraw(r)
 		}
 	}
-	return g
+
+	const keepRoutes = false
+	c.bgp.speaker.Stop(keepRoutes)
+	c.bgp.speaker = nil
 }
 
 // connectBGP opens the sessions. It runs once this proxy knows which routes to advertise.
 func (c *Coordinator) connectBGP() {
-	if b := &c.bgp; b.speaker != nil && !b.connected {
-		b.connected, b.err = true, cmp.Or(b.speaker.SetPeers(b.peers), b.err)
+	b := &c.bgp
+	if b.speaker == nil || b.connected {
+		return
+	}
+
+	b.connected = true
+	if err := b.speaker.SetPeers(b.peers); err != nil {
+		b.err = err
 	}
 }
 
-func duration(d *metav1.Duration, otherwise time.Duration) time.Duration {
+func planBGP(proxyName string, config *Config, links []link) bgpPlan {
+	spec := config.Pool.BGP
+	if spec == nil || len(spec.Peers) == 0 {
+		return bgpPlan{}
+	}
+
+	plan := bgpPlan{
+		interfaceName: bgpInterface(config.Pool, links),
+		peers:         usableRouters(spec.Peers, config.Passwords),
+		communities:   parseCommunities(spec.Communities),
+	}
+	plan.global = bgp.Global{
+		ASN:      uint32(spec.LocalASN),
+		RouterID: routerID(proxyName, firstLinkOn(links, ipv4, plan.interfaceName)),
+		NextHop4: netip.IPv4Unspecified(),
+		NextHop6: netip.IPv6Unspecified(),
+	}
+	plan.shareSessionsWith(ipv4, links)
+	plan.shareSessionsWith(ipv6, links)
+	return plan
+}
+
+// shareSessionsWith lets a family without a session of its own use the sessions on the interface.
+func (p *bgpPlan) shareSessionsWith(f family, links []link) {
+	hasSession := slices.ContainsFunc(p.peers, func(peer bgp.Peer) bool { return familyOf(peer.Address) == f })
+	own := firstLinkOn(links, f, p.interfaceName)
+	if hasSession || own == nil {
+		return
+	}
+
+	if f == ipv4 {
+		p.global.NextHop4 = own.address.Addr()
+	} else {
+		p.global.NextHop6 = own.address.Addr()
+	}
+	for i, peer := range p.peers {
+		l := linkContaining(links, peer.Address)
+		p.peers[i].BothFamilies = l != nil && l.name == p.interfaceName
+	}
+}
+
+func bgpInterface(pool v1alpha1.ProxyPoolSpec, links []link) string {
+	for _, router := range pool.BGP.Peers {
+		address, _ := netip.ParseAddr(router.Address) // No link contains an invalid address.
+		if l := linkContaining(links, address); l != nil {
+			return l.name
+		}
+	}
+	if len(pool.Interfaces) > 0 {
+		return pool.Interfaces[0]
+	}
+	return ""
+}
+
+// usableRouters omits the routers whose address is invalid or whose password is missing.
+func usableRouters(routers []v1alpha1.BGPPeer, passwords map[string][]byte) []bgp.Peer {
+	var peers []bgp.Peer
+	for _, router := range routers {
+		address, err := netip.ParseAddr(router.Address)
+		if err != nil {
+			continue
+		}
+		password, hasPassword := passwords[router.Address]
+		if router.PasswordSecretRef != nil && !hasPassword {
+			continue
+		}
+
+		peer := bgp.Peer{
+			Address:  address,
+			ASN:      uint32(router.ASN),
+			Password: string(password),
+			Multihop: router.Multihop,
+			HoldTime: durationOr(router.HoldTime, defaultHoldTime),
+		}
+		if router.BFD != nil {
+			peer.BFDInterval = durationOr(router.BFD.Interval, defaultBFDInterval)
+		} else {
+			peer.RestartTime = durationOr(router.RestartTime, defaultRestartTime)
+		}
+		peers = append(peers, peer)
+	}
+	return peers
+}
+
+// routerID returns the host's address on an IPv4 link, or a hash of the proxy's name if l is nil.
+func routerID(proxyName string, l *link) netip.Addr {
+	if l != nil {
+		return l.address.Addr()
+	}
+
+	var id [4]byte
+	binary.BigEndian.PutUint32(id[:], crc32.ChecksumIEEE([]byte(proxyName)))
+	return netip.AddrFrom4(id)
+}
+
+func parseCommunities(texts []string) []uint32 {
+	var communities []uint32
+	for _, text := range texts {
+		var high, low uint32
+		fmt.Sscanf(text, "%d:%d", &high, &low) // The CRD validates the format.
+		communities = append(communities, high<<16|low)
+	}
+	return communities
+}
+
+func durationOr(d *metav1.Duration, otherwise time.Duration) time.Duration {
 	if d == nil {
 		return otherwise
 	}

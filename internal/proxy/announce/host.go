@@ -3,7 +3,6 @@ package announce
 import (
 	"net"
 	"net/netip"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -65,34 +64,4 @@ type ring interface {
 	Sync([]relay.Hop) error
 	Verify()
 	Close()
-}
-
-// link is a subnet of one of the host's Ethernet interfaces.
-type link struct {
-	// address is the host's address in the subnet.
-	address   netip.Prefix
-	index     int
-	name, mac string
-	// up is true if the interface has a carrier.
-	up bool
-}
-
-// containing returns the link with the smallest subnet that contains a, or nil.
-func containing(links []link, a netip.Addr) (best *link) {
-	for i, l := range links {
-		if l.address.Contains(a) && (best == nil || l.address.Bits() > best.address.Bits()) {
-			best = &links[i]
-		}
-	}
-	return best
-}
-
-// firstOn returns the first link in an IP family on the named interfaces, in their order, or nil.
-func firstOn(links []link, is4 bool, interfaces ...string) *link {
-	for _, name := range interfaces {
-		if i := slices.IndexFunc(links, func(l link) bool { return l.name == name && l.address.Addr().Is4() == is4 }); i >= 0 {
-			return &links[i]
-		}
-	}
-	return nil
 }

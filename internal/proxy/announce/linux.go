@@ -36,48 +36,72 @@ func (linuxHost) Links() ([]link, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listing the host's addresses: %w", err)
 	}
-	var out []link
+
+	var links []link
 	for _, a := range addresses {
-		ip, _ := netip.AddrFromSlice(a.IP)
-		bits, _ := a.Mask.Size()
-		p := netip.PrefixFrom(ip.Unmap(), bits)
-		// For IPv4, the flag IFA_F_TEMPORARY marks secondary addresses.
-		if a.LinkIndex == loopbackIndex || !ip.IsGlobalUnicast() || p.IsSingleIP() || a.Flags&(unix.IFA_F_TEMPORARY|unix.IFA_F_TENTATIVE) != 0 {
+		address, ok := stableAddress(a)
+		if !ok {
 			continue
 		}
 		device, err := rtnetlink.LinkByIndex(a.LinkIndex)
 		if err != nil {
-			return nil, fmt.Errorf("reading the interface of %s: %w", p, err)
+			return nil, fmt.Errorf("reading the interface of %s: %w", address, err)
 		}
-		d := device.Attrs()
-		if len(d.HardwareAddr) == 6 && d.RawFlags&unix.IFF_NOARP == 0 {
-			out = append(out, link{p, d.Index, d.Name, d.HardwareAddr.String(), d.RawFlags&unix.IFF_LOWER_UP != 0})
+
+		attrs := device.Attrs()
+		if len(attrs.HardwareAddr) != macLength || attrs.RawFlags&unix.IFF_NOARP != 0 {
+			continue
 		}
+		links = append(links, link{
+			address: address,
+			index:   attrs.Index,
+			name:    attrs.Name,
+			mac:     attrs.HardwareAddr.String(),
+			up:      attrs.RawFlags&unix.IFF_LOWER_UP != 0,
+		})
 	}
-	return out, nil
+	return links, nil
+}
+
+// stableAddress converts an address, and reports whether peers on its subnet can rely on it.
+func stableAddress(a rtnetlink.Addr) (address netip.Prefix, ok bool) {
+	ip, _ := netip.AddrFromSlice(a.IP)
+	bits, _ := a.Mask.Size()
+	address = netip.PrefixFrom(ip.Unmap(), bits)
+
+	hasNeighbors := a.LinkIndex != loopbackIndex && ip.IsGlobalUnicast() && !address.IsSingleIP()
+	// For IPv4, the flag IFA_F_TEMPORARY marks secondary addresses.
+	stable := a.Flags&(unix.IFA_F_TEMPORARY|unix.IFA_F_TENTATIVE) == 0
+	return address, hasNeighbors && stable
 }
 
 // WatchLinks sets changed whenever an interface other than lo or one of its addresses changes.
 func (linuxHost) WatchLinks(changed *atomic.Bool) (stop func(), err error) {
-	c, err := netlink.Dial(unix.NETLINK_ROUTE, &netlink.Config{Groups: unix.RTMGRP_LINK | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR})
+	const groups = unix.RTMGRP_LINK | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR
+	conn, err := netlink.Dial(unix.NETLINK_ROUTE, &netlink.Config{Groups: groups})
 	if err != nil {
 		return nil, fmt.Errorf("watching the host's interfaces: %w", err)
 	}
+
 	var stopped atomic.Bool
 	go func() {
 		for !stopped.Load() {
-			messages, err := c.Receive() // An error means that events were lost.
-			if err != nil || slices.ContainsFunc(messages, func(m netlink.Message) bool {
-				return len(m.Data) < 8 || binary.NativeEndian.Uint32(m.Data[4:]) != loopbackIndex
-			}) {
+			messages, err := conn.Receive() // An error means that events were lost.
+			if err != nil || slices.ContainsFunc(messages, mayAffectLinks) {
 				changed.Store(true)
 			}
 		}
 	}()
 	return func() {
 		stopped.Store(true)
-		c.Close()
+		conn.Close()
 	}, nil
+}
+
+// mayAffectLinks reports false for the events of lo, which has the load balancer addresses.
+func mayAffectLinks(m netlink.Message) bool {
+	// Both ifinfomsg and ifaddrmsg have the interface index in bytes 4 to 7.
+	return len(m.Data) < 8 || binary.NativeEndian.Uint32(m.Data[4:]) != loopbackIndex
 }
 
 func (linuxHost) RestrictARP(l link) error { return layer2.RestrictARP(l.netInterface()) }
@@ -98,7 +122,7 @@ func (h linuxHost) StartSpeaker(global bgp.Global) (speaker, error) {
 	return s, nil
 }
 
-func (linuxHost) NewRing(l link) ring { return relay.New(l.address.Masked(), l.index) }
+func (linuxHost) NewRing(l link) ring { return relay.New(l.prefix(), l.index) }
 
 func (linuxHost) PruneRings(keep ...netip.Prefix) error { return relay.Prune(keep...) }
 

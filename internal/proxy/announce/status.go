@@ -1,7 +1,6 @@
 package announce
 
 import (
-	"cmp"
 	"encoding/base64"
 	"fmt"
 	"net/netip"
@@ -14,181 +13,353 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
-// sessionGrace is how long a BGP session may take to come up before that is reported.
-const sessionGrace = 10 * time.Second
+const (
+	// sessionGrace is how long a BGP session may take to come up before that is reported.
+	sessionGrace = 10 * time.Second
+	// maxListedLinks limits the length of a message.
+	maxListedLinks = 5
+)
 
-// publish recomputes the status and the metrics that derive from it.
-func (c *Coordinator) publish() {
-	c.dirty = false
-	s := &Status{Unreachable: map[Route]Problem{}}
-	s.PublicKey = base64.StdEncoding.EncodeToString(c.key.PublicKey().Bytes())
-	sessionProblem, advertises := c.describeSessions(s)
-	var first Route
-	var routeProblem Problem
-	serving := false
-	for _, r := range c.routes {
-		if r.announcer != nil {
-			s.Addresses++
-			serving = serving || r.frontends > 0
-		}
-		forService, forProxy := c.describeRoute(r, advertises)
-		if forService.Reason != "" {
-			s.Unreachable[r.Route] = forService
-		}
-		if forProxy.Reason != "" && (routeProblem.Reason == "" || r.Address.Less(first.Address)) {
-			first, routeProblem = r.Route, forProxy
+func problemf(reason, format string, args ...any) Problem {
+	return Problem{Reason: reason, Message: fmt.Sprintf(format, args...)}
+}
+
+func (p Problem) exists() bool { return p.Reason != "" }
+
+func firstProblem(problems ...Problem) Problem {
+	for _, p := range problems {
+		if p.exists() {
+			return p
 		}
 	}
-	s.Drained = c.config.Draining && !serving
-	hostProblem, peerProblem := c.describeSubnets(s)
-	if s.Problem = cmp.Or(hostProblem, routeProblem, sessionProblem, peerProblem); s.Problem.Reason != "" {
-		c.o.Metrics.problem.Set(1)
-	} else {
-		c.o.Metrics.problem.Set(0)
+	return Problem{}
+}
+
+func firstError(errs ...error) error {
+	for _, err := range errs {
+		if err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+// publishStatus recomputes the status and the metrics that derive from it.
+func (c *Coordinator) publishStatus() {
+	c.statusOutdated = false
+	status := c.computeStatus()
+	c.options.Metrics.observe(status)
+
 	old := c.status.Load()
-	if reflect.DeepEqual(old, s) {
+	if reflect.DeepEqual(old, status) {
 		return
 	}
-	if s.Problem.Reason != "" && (old == nil || old.Problem != s.Problem) {
-		c.log.Warn("cannot announce addresses reliably", "reason", s.Problem.Reason, "message", s.Problem.Message)
+	if status.Problem.exists() && (old == nil || old.Problem != status.Problem) {
+		c.log.Warn("cannot announce addresses reliably", "reason", status.Problem.Reason, "message", status.Problem.Message)
 	}
-	c.status.Store(s)
-	select {
-	case c.changed <- struct{}{}:
-	default:
+	c.status.Store(status)
+	wake.Signal(c.changed)
+}
+
+func (c *Coordinator) computeStatus() *Status {
+	sessions := c.describeSessions()
+	unreachable, routeProblem := c.describeRoutes(sessions.families)
+
+	var announced int32
+	serving := false
+	for _, r := range c.routes {
+		if r.announcer == nil {
+			continue
+		}
+		announced++
+		if r.frontends > 0 {
+			serving = true
+		}
+	}
+
+	return &Status{
+		ProxyAnnouncement: v1alpha1.ProxyAnnouncement{
+			Addresses:   announced,
+			PublicKey:   base64.StdEncoding.EncodeToString(c.key.PublicKey().Bytes()),
+			Subnets:     c.describeSubnets(),
+			BGPSessions: sessions.list,
+			BGPSummary:  sessions.summary,
+		},
+		Problem:     firstProblem(c.hostProblem(), routeProblem, sessions.problem, c.peerProblem()),
+		Unreachable: unreachable,
+		Drained:     c.config.Draining && !serving,
 	}
 }
 
-// describeRoute returns the problem of a route in the terms of a tenant and of the hub administrator.
-func (c *Coordinator) describeRoute(r *route, advertises map[bool]bool) (forService, forProxy Problem) {
-	unannounced := func(cause string) Problem {
-		return Problem{clusterv1.ReasonNotAnnounced, fmt.Sprintf("cannot announce %s because %s", r.Address, cause)}
+// routeProblems describes what is wrong with a route. Either field may be zero.
+type routeProblems struct {
+	// forTenant is set if clients cannot use the route. Its message follows the proxy's name.
+	forTenant Problem
+	// forAdministrator is set if the hub administrator has to act.
+	forAdministrator Problem
+}
+
+// describeRoutes returns the routes that clients cannot use, and the administrator's problem with
+// the lowest address. bgpFamilies are the families that this proxy's BGP sessions carry.
+func (c *Coordinator) describeRoutes(bgpFamilies map[family]bool) (unreachable map[Route]Problem, first Problem) {
+	unreachable = map[Route]Problem{}
+	var firstAddress netip.Addr
+	for _, r := range c.routes {
+		if r.frontends == 0 {
+			continue
+		}
+
+		var problems routeProblems
+		if r.Mode == lb.AnnounceBGP {
+			problems = c.bgpProblems(r, bgpFamilies)
+		} else {
+			problems = c.layer2Problems(r)
+		}
+
+		if problems.forTenant.exists() {
+			unreachable[r.Route] = problems.forTenant
+		}
+		if problems.forAdministrator.exists() && (!first.exists() || r.Address.Less(firstAddress)) {
+			first = problems.forAdministrator
+			firstAddress = r.Address
+		}
 	}
-	switch s := r.subnet; {
-	case r.frontends == 0:
-	case r.Mode == lb.AnnounceBGP:
-		if advertises[r.Address.Is4()] {
-			break
-		}
-		if !slices.ContainsFunc(c.config.Peers, func(p Peer) bool { return p.Advertises && !p.Fenced }) || len(advertises) > 0 {
-			forService = unannounced("it has no BGP session for this address")
-		}
-		if c.bgp.speaker == nil || len(advertises) > 0 {
-			forProxy = Problem{v1alpha1.ReasonBGPSessionDown, fmt.Sprintf(
-				"no BGP session can carry %s; create a ProxyPool with the name of the proxy pool, list a router for this proxy's zone in its spec.bgp.peers, and enable the IP family on that router", r.Address)}
-		}
-	case r.duplicate != "":
-		forService = Problem{clusterv1.ReasonDuplicateAddress, fmt.Sprintf("sees another host, with MAC address %s, answering for %s", r.duplicate, r.Address)}
-		forProxy = Problem{clusterv1.ReasonDuplicateAddress, fmt.Sprintf(
-			"the host with MAC address %s on %s answers for %s; remove the address from that host, or from the AddressPool", r.duplicate, s.name, r.Address)}
-	case s != nil && s.up && s.responder != nil, c.peerCovers(r.Address):
-	case s != nil:
-		forService = unannounced("its network interface is not usable")
-	default:
-		forService = unannounced("its host is not connected to that subnet")
-		forProxy = Problem{v1alpha1.ReasonNoInterface, fmt.Sprintf("%s is in no subnet of %s; use addresses from the host's subnet, "+
-			"name an interface that has a subnet of the same IP family in the ProxyPool's spec.interfaces, or set the class's spec.proxy.announce to BGP or None", r.Address, c.describeLinks())}
+	return unreachable, first
+}
+
+func notAnnounced(a netip.Addr, cause string) Problem {
+	return problemf(clusterv1.ReasonNotAnnounced, "cannot announce %s because %s", a, cause)
+}
+
+func (c *Coordinator) bgpProblems(r *route, families map[family]bool) routeProblems {
+	var problems routeProblems
+	if families[familyOf(r.Address)] {
+		return problems
 	}
-	return forService, forProxy
+
+	// If the sessions carry only the other family, those of the peers probably do too.
+	onlyOtherFamily := len(families) > 0
+	peerAdvertises := slices.ContainsFunc(c.config.Peers, Peer.attractsTraffic)
+	if onlyOtherFamily || !peerAdvertises {
+		problems.forTenant = notAnnounced(r.Address, "it has no BGP session for this address")
+	}
+
+	// If all sessions are down, describeSessions has better advice.
+	if onlyOtherFamily || c.bgp.speaker == nil {
+		problems.forAdministrator = problemf(v1alpha1.ReasonBGPSessionDown,
+			"no BGP session can carry %s; create a ProxyPool with the name of the proxy pool, "+
+				"list a router for this proxy's zone in its spec.bgp.peers, and enable the IP family on that router",
+			r.Address)
+	}
+	return problems
+}
+
+func (c *Coordinator) layer2Problems(r *route) routeProblems {
+	if r.probe.foundDuplicate() {
+		return routeProblems{
+			forTenant: problemf(clusterv1.ReasonDuplicateAddress,
+				"sees another host, with MAC address %s, answering for %s", r.probe.foreignMAC, r.Address),
+			forAdministrator: problemf(clusterv1.ReasonDuplicateAddress,
+				"the host with MAC address %s on %s answers for %s; remove the address from that host, or from the AddressPool",
+				r.probe.foreignMAC, r.subnet.name, r.Address),
+		}
+	}
+
+	if r.subnet.isUsable() || c.peerCovers(r.Address) {
+		return routeProblems{}
+	}
+	if r.subnet != nil {
+		// hostProblem tells the administrator.
+		return routeProblems{forTenant: notAnnounced(r.Address, "its network interface is not usable")}
+	}
+	return routeProblems{
+		forTenant: notAnnounced(r.Address, "its host is not connected to that subnet"),
+		forAdministrator: problemf(v1alpha1.ReasonNoInterface,
+			"%s is in no subnet of %s; use addresses from the host's subnet, "+
+				"name an interface that has a subnet of the same IP family in the ProxyPool's spec.interfaces, "+
+				"or set the class's spec.proxy.announce to BGP or None",
+			r.Address, c.describeLinks()),
+	}
 }
 
 func (c *Coordinator) describeLinks() string {
-	var out []string
-	for _, l := range c.layer2Links[:min(len(c.layer2Links), 5)] {
-		out = append(out, fmt.Sprintf("%s on %s", l.address.Masked(), l.name))
+	var descriptions []string
+	for _, l := range c.layer2Links[:min(len(c.layer2Links), maxListedLinks)] {
+		descriptions = append(descriptions, fmt.Sprintf("%s on %s", l.prefix(), l.name))
 	}
+	list := strings.Join(descriptions, ", ")
+
 	if names := c.config.Pool.Interfaces; len(names) > 0 {
-		return fmt.Sprintf("the ProxyPool's interfaces %v (%s)", names, cmp.Or(strings.Join(out, ", "), "none exists or has an address"))
-	}
-	return fmt.Sprintf("this host (%s)", cmp.Or(strings.Join(out, ", "), "no usable interface"))
-}
-
-// peerCovers reports whether another proxy announces on the subnet of an address.
-func (c *Coordinator) peerCovers(a netip.Addr) bool {
-	return slices.ContainsFunc(c.config.Peers, func(p Peer) bool {
-		return !p.Fenced && slices.ContainsFunc(p.Subnets, func(s v1alpha1.AnnouncementSubnet) bool {
-			prefix, _ := netip.ParsePrefix(s.Address)
-			return len(s.Announcers) > 0 && (prefix.Contains(a) || s.Fallback && prefix.Addr().Is4() == a.Is4())
-		})
-	})
-}
-
-// describeSubnets adds the subnets to s. It returns a problem of this host and one of its peers.
-func (c *Coordinator) describeSubnets(s *Status) (host, peers Problem) {
-	c.o.Metrics.announcers.Reset()
-	if err := cmp.Or(c.scanErr, c.socketErr, c.announceErr, c.bgp.err); err != nil {
-		host = Problem{v1alpha1.ReasonAnnouncementFailed, err.Error()}
-	}
-	for _, n := range c.subnets {
-		if err := n.err(); err != nil {
-			host = cmp.Or(host, Problem{v1alpha1.ReasonAnnouncementFailed, fmt.Sprintf("interface %s: %v", n.name, err)})
-		} else if !n.up {
-			host = cmp.Or(host, Problem{v1alpha1.ReasonNoInterface, fmt.Sprintf("interface %s is down; check its cable and switch port", n.name)})
+		if list == "" {
+			list = "none exists or has an address"
 		}
-		if n.responder == nil {
+		return fmt.Sprintf("the ProxyPool's interfaces %v (%s)", names, list)
+	}
+	if list == "" {
+		list = "no usable interface"
+	}
+	return fmt.Sprintf("this host (%s)", list)
+}
+
+// peerCovers reports whether another proxy announces on a subnet that is suitable for an address.
+func (c *Coordinator) peerCovers(a netip.Addr) bool {
+	for _, p := range c.config.Peers {
+		if p.Fenced {
 			continue
 		}
-		if missing := n.group.Missing(); len(missing) > 0 {
-			p := missing[0]
-			peers = cmp.Or(peers, Problem{v1alpha1.ReasonHeartbeatsMissing, fmt.Sprintf(
-				"the host of proxy %s is up, but its heartbeats do not arrive, so both proxies may announce the same addresses; start that proxy, or allow UDP port %d between %s and %s",
-				p.Name, c.port(), p.Address, n.address.Addr())})
+		for _, s := range p.Subnets {
+			prefix, _ := netip.ParsePrefix(s.Address) // An invalid prefix contains nothing.
+			isFallback := s.Fallback && familyOf(prefix.Addr()) == familyOf(a)
+			if len(s.Announcers) > 0 && (prefix.Contains(a) || isFallback) {
+				return true
+			}
 		}
-		fallback := firstOn(c.layer2Links, n.address.Addr().Is4(), c.config.Pool.Interfaces...)
-		s.Subnets = append(s.Subnets, v1alpha1.AnnouncementSubnet{
-			Address: n.address.String(), Interface: n.name, MAC: n.mac, Announcers: n.group.Announcers(), Fallback: fallback != nil && fallback.address == n.address,
-		})
-		c.o.Metrics.announcers.WithLabelValues(n.address.Masked().String()).Set(float64(len(n.group.Announcers())))
 	}
-	slices.SortFunc(s.Subnets, func(a, b v1alpha1.AnnouncementSubnet) int { return strings.Compare(a.Address, b.Address) })
-	return host, peers
+	return false
 }
 
-// describeSessions adds the BGP sessions to s and returns the first problem. advertises has an entry
-// for IPv4 (true) or IPv6 (false) if a session for that family is up or about to come up.
-func (c *Coordinator) describeSessions(s *Status) (problem Problem, advertises map[bool]bool) {
-	c.o.Metrics.sessions.Reset()
-	if c.bgp.speaker == nil {
-		return problem, nil
+// hostProblem returns the first failed operation or unusable interface.
+func (c *Coordinator) hostProblem() Problem {
+	if err := firstError(c.linksErr, c.socketErr, c.announceErr, c.bgp.err); err != nil {
+		return Problem{Reason: v1alpha1.ReasonAnnouncementFailed, Message: err.Error()}
 	}
-	advertises, established := map[bool]bool{}, 0
-	for _, spec := range c.config.Pool.BGP.Peers {
-		address, _ := netip.ParseAddr(spec.Address)
+
+	for _, s := range c.subnets {
+		if err := s.err(); err != nil {
+			return problemf(v1alpha1.ReasonAnnouncementFailed, "interface %s: %v", s.name, err)
+		}
+		if !s.up {
+			return problemf(v1alpha1.ReasonNoInterface, "interface %s is down; check its cable and switch port", s.name)
+		}
+	}
+	return Problem{}
+}
+
+// peerProblem describes the first peer whose heartbeats are missing.
+func (c *Coordinator) peerProblem() Problem {
+	for _, s := range c.subnets {
+		missing := s.group.Missing()
+		if s.responder == nil || len(missing) == 0 {
+			continue
+		}
+		return problemf(v1alpha1.ReasonHeartbeatsMissing,
+			"the host of proxy %s is up, but its heartbeats do not arrive, so both proxies may announce the same addresses; "+
+				"start that proxy, or allow UDP port %d between %s and %s",
+			missing[0].Name, c.heartbeatPort(), missing[0].Address, s.address.Addr())
+	}
+	return Problem{}
+}
+
+// describeSubnets returns the subnets on which the peers should expect this proxy, in order.
+func (c *Coordinator) describeSubnets() []v1alpha1.AnnouncementSubnet {
+	var subnets []v1alpha1.AnnouncementSubnet
+	for _, s := range c.subnets {
+		if s.responder == nil {
+			continue
+		}
+		fallback := c.fallbackLink(s.family())
+		subnets = append(subnets, v1alpha1.AnnouncementSubnet{
+			Address:    s.address.String(),
+			Interface:  s.name,
+			MAC:        s.mac,
+			Announcers: s.group.Announcers(),
+			Fallback:   fallback != nil && fallback.address == s.address,
+		})
+	}
+
+	slices.SortFunc(subnets, func(a, b v1alpha1.AnnouncementSubnet) int { return strings.Compare(a.Address, b.Address) })
+	return subnets
+}
+
+// sessionReport describes a proxy's BGP sessions.
+type sessionReport struct {
+	list    []v1alpha1.BGPSession
+	summary string
+	// families has an entry for each family with a session that is up or about to come up.
+	families map[family]bool
+	// problem describes the first session that is down.
+	problem Problem
+}
+
+func (c *Coordinator) describeSessions() sessionReport {
+	if c.bgp.speaker == nil {
+		return sessionReport{}
+	}
+
+	report := sessionReport{families: map[family]bool{}}
+	established := 0
+	for _, router := range c.config.Pool.BGP.Peers {
+		address, _ := netip.ParseAddr(router.Address) // The plan has no peer with an invalid address.
 		session := c.bgp.speaker.Session(address)
-		s.BGPSessions = append(s.BGPSessions, v1alpha1.BGPSession{Peer: spec.Address, Established: session.Established})
-		if gauge := c.o.Metrics.sessions.WithLabelValues(spec.Address); session.Established {
-			gauge.Set(1)
+		report.list = append(report.list, v1alpha1.BGPSession{Peer: router.Address, Established: session.Established})
+		if session.Established {
 			established++
 		}
-		i := slices.IndexFunc(c.bgp.peers, func(p bgp.Peer) bool { return p.Address == address })
-		if i >= 0 && (session.Established || session.Since.IsZero() || time.Since(session.Since) < sessionGrace) {
-			for is4, accepted := range map[bool]bool{true: session.IPv4, false: session.IPv6} {
-				if (is4 == address.Is4() || c.bgp.peers[i].BothFamilies) && (accepted || !session.Established) {
-					advertises[is4] = true
-				}
+
+		peer := c.bgp.peerAt(address)
+		if peer != nil && isUpOrOpening(session) {
+			for _, f := range carriedFamilies(*peer, session) {
+				report.families[f] = true
 			}
-			continue
+		} else if !report.problem.exists() {
+			report.problem = problemf(v1alpha1.ReasonBGPSessionDown,
+				"the BGP session with %s is down: %s", router.Address, sessionAdvice(router, peer, session))
 		}
-		problem = cmp.Or(problem, Problem{v1alpha1.ReasonBGPSessionDown, fmt.Sprintf("the BGP session with %s is down: %s", spec.Address, sessionAdvice(spec, session, i >= 0))})
 	}
-	s.BGPSummary = fmt.Sprintf("%d/%d", established, len(s.BGPSessions))
-	return problem, advertises
+
+	report.summary = fmt.Sprintf("%d/%d", established, len(report.list))
+	return report
 }
 
-func sessionAdvice(spec v1alpha1.BGPPeer, session bgp.Session, hasPassword bool) string {
-	const reachable = "that the AS numbers match, that the router lists this host as a neighbor, and that TCP port 179 is reachable"
-	switch ref := spec.PasswordSecretRef; {
-	case ref != nil && !hasPassword:
-		return fmt.Sprintf("the proxy cannot read a password of 1 to 80 bytes from key %s of Secret %s/%s; create it, and grant the proxies access unless it is named %s",
-			ref.Key, v1alpha1.SystemNamespace, ref.Name, v1alpha1.BGPSecret)
-	case session.LastError != "":
-		return fmt.Sprintf("%s; compare the AS numbers and IP families in the ProxyPool with the router's configuration", session.LastError)
-	case ref != nil:
-		return fmt.Sprintf("the session does not open, which is also the effect of a wrong password; check that key %s of Secret %s/%s has the router's password, %s",
-			ref.Key, v1alpha1.SystemNamespace, ref.Name, reachable)
+// peerAt returns the peer with an address, or nil if the plan omits that router.
+func (p *bgpPlan) peerAt(address netip.Addr) *bgp.Peer {
+	for i := range p.peers {
+		if p.peers[i].Address == address {
+			return &p.peers[i]
+		}
 	}
-	return "the session does not open; if the router expects a password, set passwordSecretRef in the ProxyPool; otherwise check " + reachable
+	return nil
+}
+
+func isUpOrOpening(s bgp.Session) bool {
+	notAddedYet := s.Since.IsZero()
+	return s.Established || notAddedYet || time.Since(s.Since) < sessionGrace
+}
+
+// carriedFamilies returns the families that a session offers, without those that the router refused.
+func carriedFamilies(peer bgp.Peer, session bgp.Session) []family {
+	offered := []family{familyOf(peer.Address)}
+	if peer.BothFamilies {
+		offered = []family{ipv4, ipv6}
+	}
+	if !session.Established {
+		return offered
+	}
+
+	accepted := map[family]bool{ipv4: session.IPv4, ipv6: session.IPv6}
+	return slices.DeleteFunc(offered, func(f family) bool { return !accepted[f] })
+}
+
+// sessionAdvice says how to repair a session. peer is nil if the plan omits the router.
+func sessionAdvice(router v1alpha1.BGPPeer, peer *bgp.Peer, session bgp.Session) string {
+	const basics = "that the AS numbers match, that the router lists this host as a neighbor, and that TCP port 179 is reachable"
+	secret := router.PasswordSecretRef
+	switch {
+	case secret != nil && peer == nil:
+		return fmt.Sprintf("the proxy cannot read a password of 1 to 80 bytes from key %s of Secret %s/%s; "+
+			"create it, and grant the proxies access unless it is named %s",
+			secret.Key, v1alpha1.SystemNamespace, secret.Name, v1alpha1.BGPSecret)
+	case session.LastError != "":
+		return session.LastError + "; compare the AS numbers and IP families in the ProxyPool with the router's configuration"
+	case secret != nil:
+		return fmt.Sprintf("the session does not open, which is also the effect of a wrong password; "+
+			"check that key %s of Secret %s/%s has the router's password, %s",
+			secret.Key, v1alpha1.SystemNamespace, secret.Name, basics)
+	default:
+		return "the session does not open; if the router expects a password, set passwordSecretRef in the ProxyPool; " +
+			"otherwise check " + basics
+	}
 }

@@ -1,28 +1,13 @@
 package announce
 
 import (
-	"cmp"
-	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"slices"
-	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 	"k8s.io/utils/ptr"
-)
-
-const (
-	// probeCount is the number of unanswered probes that show that no other host has an address.
-	probeCount = 2
-	// probesPerTick limits the broadcasts after a restart with many addresses.
-	probesPerTick = 1000
-	// In each recheckInterval, a proxy probes up to recheckCount of the addresses that it announces.
-	recheckInterval = 5 * time.Second
-	recheckCount    = 50
 )
 
 // subnet is a link on which this proxy announces addresses or relays packets.
@@ -32,75 +17,21 @@ type subnet struct {
 	ring  ring
 	// responder is nil if it could not be opened.
 	responder responder
-	// macs holds the hardware addresses of the peers, by IP address.
-	macs map[netip.Addr]string
-	// restricted is true once the kernel no longer answers for the addresses on lo.
-	restricted bool
+	// peerMACs holds the hardware addresses of the peers, by IP address.
+	peerMACs map[netip.Addr]string
+	// arpRestricted is true once the kernel no longer answers for the addresses on lo.
+	arpRestricted bool
 	// These are the last errors from opening the responder, restricting ARP and updating the ring.
 	responderErr, restrictErr, ringErr error
 }
 
-// subnetOn returns the subnet of a link, and opens it if needed. It returns nil if l is nil.
-func (c *Coordinator) subnetOn(l *link) *subnet {
-	if l == nil {
-		return nil
-	}
-	if i := slices.IndexFunc(c.subnets, func(s *subnet) bool { return s.address.Masked() == l.address.Masked() }); i >= 0 {
-		return c.subnets[i]
-	}
-	s := &subnet{link: *l, ring: c.host.NewRing(*l)}
-	c.subnets = append(c.subnets, s)
-	c.openResponder(s)
-	c.join(s)
-	c.log.Info("announcing on a subnet", "interface", s.name, "subnet", s.address.Masked().String())
-	return s
-}
+// isUsable reports whether the proxy can exchange packets on the subnet. s may be nil.
+func (s *subnet) isUsable() bool { return s != nil && s.up && s.responder != nil }
 
-func (c *Coordinator) openResponder(s *subnet) {
-	s.responder, s.responderErr = c.host.OpenResponder(s.link, func(a netip.Addr, mac net.HardwareAddr) {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.claimed(s, a, mac.String())
-	})
-}
+// isStarting reports whether the proxy is still contacting its peers on the subnet.
+func (s *subnet) isStarting() bool { return s.isUsable() && s.group.Status() == membership.Starting }
 
-// join starts the subnet's membership afresh.
-func (c *Coordinator) join(s *subnet) {
-	s.group = membership.NewGroup(membership.Options{Name: c.o.Name, Key: c.key, Subnet: s.address.Masked(), Relay: func(others []membership.Peer) bool {
-		if s.ringErr = nil; !c.relays() {
-			s.ring.Close()
-			return false
-		}
-		var hops []relay.Hop
-		for _, p := range others {
-			hops = append(hops, relay.Hop{Address: p.Address, MAC: s.macs[p.Address]})
-		}
-		s.ringErr = s.ring.Sync(hops)
-		return s.ringErr == nil
-	}})
-	c.configurePeers(s)
-}
-
-func (c *Coordinator) relays() bool { return ptr.Deref(c.config.Pool.Relay, true) && !c.leaving }
-
-func (c *Coordinator) configurePeers(s *subnet) {
-	var peers []membership.Peer
-	incomplete := false
-	s.macs = map[netip.Addr]string{}
-	for _, p := range c.config.Peers {
-		known := len(peers)
-		for _, on := range p.Subnets {
-			address, err := netip.ParsePrefix(on.Address)
-			mac, _ := net.ParseMAC(on.MAC)
-			if err == nil && len(mac) == 6 && address.Masked() == s.address.Masked() && len(peers) == known {
-				peers = append(peers, membership.Peer{Name: p.Name, PublicKey: p.PublicKey, Address: address.Addr(), Fenced: p.Fenced})
-				s.macs[address.Addr()] = mac.String()
-			}
-		}
-		incomplete = incomplete || len(peers) == known && !p.Fenced
-	}
-	s.group.Configure(c.interval(), peers, incomplete)
-}
+func (s *subnet) err() error { return firstError(s.responderErr, s.restrictErr, s.ringErr) }
 
 func (s *subnet) close() {
 	if s.responder != nil {
@@ -109,134 +40,159 @@ func (s *subnet) close() {
 	s.ring.Close()
 }
 
-// tickSubnet exchanges heartbeats on a subnet and acts on the result.
-func (c *Coordinator) tickSubnet(s *subnet, local membership.Local) {
-	if !s.up || s.responder == nil {
-		return
-	}
-	before := s.group.Status()
-	r := s.group.Tick(local)
-	for _, p := range r.Send {
-		c.send(p)
-	}
-	for _, a := range r.Probe {
-		s.responder.Probe(a)
-	}
-	if r.OwnersChanged || before != s.group.Status() {
-		c.log.Info("announcing proxies changed", "subnet", s.address.Masked().String(), "announcers", s.group.Announcers(), "status", s.group.Status().String())
-		c.decideAll()
-	}
-	if r.Repeat {
-		s.responder.Repeat()
-	}
-}
-
-// listen opens the heartbeat socket, or moves it to another port.
-func (c *Coordinator) listen() {
-	if c.socket != nil && c.socket.Port() != c.port() {
-		c.socket.Close()
-		c.socket = nil
-	}
-	if c.socket != nil || len(c.subnets) == 0 {
-		return
-	}
-	socket, err := c.host.OpenSocket(c.port(), c.receive)
-	if err != nil {
-		c.socketErr = fmt.Errorf("%w; free the port, or set spec.heartbeat.port in the ProxyPool", err)
-		return
-	}
-	c.socket, c.socketErr = socket, nil
-}
-
-func (c *Coordinator) receive(packet []byte) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	err := membership.ErrUnknownSender
+// ensureSubnet returns the subnet of a link, and opens it if needed.
+func (c *Coordinator) ensureSubnet(l link) *subnet {
 	for _, s := range c.subnets {
-		var reply *membership.Packet
-		if reply, err = s.group.Receive(packet); reply != nil {
-			c.send(*reply)
-		}
-		if !errors.Is(err, membership.ErrUnknownSender) {
-			break
+		if s.prefix() == l.prefix() {
+			return s
 		}
 	}
-	if err != nil {
-		c.o.Metrics.dropped.WithLabelValues(err.Error()).Inc()
+
+	s := &subnet{link: l, ring: c.host.NewRing(l)}
+	c.subnets = append(c.subnets, s)
+	c.openResponder(s)
+	c.joinGroup(s)
+	c.log.Info("announcing on a subnet", "interface", s.name, "subnet", s.prefix().String())
+	return s
+}
+
+// reconfigureSubnet applies a change of the configuration or of the host's links to a subnet.
+func (c *Coordinator) reconfigureSubnet(s *subnet) {
+	current := c.currentLink(s)
+	switch {
+	case current == nil:
+		c.closeSubnet(s)
+	case current.up != s.up:
+		s.up = current.up
+		c.log.Info("interface changed its state", "interface", s.name, "up", s.up)
+		c.joinGroup(s)
+	default:
+		c.configurePeers(s)
 	}
 }
 
-func (c *Coordinator) send(p membership.Packet) {
-	if c.socket != nil {
-		c.socket.Send(p.Data, netip.AddrPortFrom(p.To, uint16(c.port())), c.interval()/2)
+// currentLink returns the present state of a subnet's link. It returns nil if the link is gone, or
+// if neither layer 2 nor BGP may use it.
+func (c *Coordinator) currentLink(s *subnet) *link {
+	i := slices.IndexFunc(c.links, s.equalIgnoringCarrier)
+	if i < 0 {
+		return nil
 	}
+
+	l := &c.links[i]
+	if slices.Contains(c.layer2Links, *l) || l.name == c.bgp.interfaceName {
+		return l
+	}
+	return nil
 }
 
-// claimed handles an ARP or NDP packet in which another host says that it has address a.
-func (c *Coordinator) claimed(s *subnet, a netip.Addr, mac string) {
-	s.group.HostAnswered(a)
-	r := c.routes[Route{a, lb.AnnounceLayer2}]
-	if r == nil || r.subnet != s {
+func (c *Coordinator) closeSubnet(s *subnet) {
+	for _, r := range c.routes {
+		if r.subnet == s {
+			c.move(r, nil)
+		}
+	}
+	s.close()
+	c.subnets = slices.DeleteFunc(c.subnets, func(other *subnet) bool { return other == s })
+}
+
+func (c *Coordinator) openResponder(s *subnet) {
+	claimed := func(a netip.Addr, mac net.HardwareAddr) { c.handleClaim(s, a, mac.String()) }
+	s.responder, s.responderErr = c.host.OpenResponder(s.link, claimed)
+}
+
+func (c *Coordinator) restrictARP(s *subnet) {
+	if s.arpRestricted {
 		return
 	}
-	for own, known := range s.macs {
-		if mac == known && a != own {
-			if r.duplicate == "" || r.duplicate == mac {
-				c.verify(r)
+	s.restrictErr = c.host.RestrictARP(s.link)
+	s.arpRestricted = s.restrictErr == nil
+}
+
+// joinGroup starts the subnet's membership afresh.
+func (c *Coordinator) joinGroup(s *subnet) {
+	s.group = membership.NewGroup(membership.Options{
+		Name:   c.options.Name,
+		Key:    c.key,
+		Subnet: s.prefix(),
+		Relay:  func(others []membership.Peer) bool { return c.syncRing(s, others) },
+	})
+	c.configurePeers(s)
+}
+
+// configurePeers tells a subnet's group which proxies of the pool are on that subnet.
+func (c *Coordinator) configurePeers(s *subnet) {
+	var peers []membership.Peer
+	incomplete := false
+	s.peerMACs = map[netip.Addr]string{}
+	for _, p := range c.config.Peers {
+		address, mac, found := p.addressesOn(s.prefix())
+		if !found {
+			if !p.Fenced {
+				incomplete = true // The peer may be about to report this subnet.
 			}
-			return
+			continue
 		}
+
+		s.peerMACs[address] = mac
+		peers = append(peers, membership.Peer{
+			Name:      p.Name,
+			PublicKey: p.PublicKey,
+			Address:   address,
+			Fenced:    p.Fenced,
+		})
 	}
-	if r.duplicate == "" {
-		c.log.Warn("another host answers for a load balancer address", "address", a.String(), "mac", mac, "interface", s.name)
-	}
-	r.duplicate, r.unanswered, c.probing[r] = mac, 0, true
+	s.group.Configure(c.heartbeatInterval(), peers, incomplete)
 }
 
-// probe asks whether another host has a new address. It repeats the question for duplicates once
-// per second, until the other host is gone.
-func (c *Coordinator) probe(includeDuplicates bool) {
-	budget := probesPerTick
-	for r := range c.probing {
-		switch s := r.subnet; {
-		case budget == 0:
-			return
-		case s.responder == nil || !s.up || r.duplicate != "" && !includeDuplicates:
-		case r.unanswered >= probeCount:
-			c.verify(r)
-		case s.responder.Probe(r.Address):
-			r.unanswered++
-			budget--
-		default:
-			budget = 0
+// addressesOn returns the first valid IP and hardware address that the peer reports for a subnet.
+func (p Peer) addressesOn(prefix netip.Prefix) (address netip.Addr, mac string, found bool) {
+	for _, reported := range p.Subnets {
+		own, err := netip.ParsePrefix(reported.Address)
+		if err != nil || own.Masked() != prefix {
+			continue
+		}
+		hardware, err := net.ParseMAC(reported.MAC)
+		if err == nil && len(hardware) == macLength {
+			return own.Addr(), hardware.String(), true
 		}
 	}
+	return netip.Addr{}, "", false
 }
 
-// recheck looks for hosts that started answering for an address after this proxy did. Their replies
-// go only to the client, so the proxy has to ask.
-func (c *Coordinator) recheck() {
-	if time.Since(c.rechecked) < recheckInterval {
+func (c *Coordinator) relayEnabled() bool { return ptr.Deref(c.config.Pool.Relay, true) }
+
+// syncRing implements membership.Options.Relay.
+func (c *Coordinator) syncRing(s *subnet, others []membership.Peer) (relaying bool) {
+	if !c.relayEnabled() || c.departure == leavingPool {
+		s.ringErr = nil
+		s.ring.Close()
+		return false
+	}
+
+	var hops []relay.Hop
+	for _, p := range others {
+		hops = append(hops, relay.Hop{Address: p.Address, MAC: s.peerMACs[p.Address]})
+	}
+	s.ringErr = s.ring.Sync(hops)
+	return s.ringErr == nil
+}
+
+// pruneRings deletes the relay tables that earlier processes or settings left behind.
+func (c *Coordinator) pruneRings() {
+	if c.ringsPruned {
 		return
 	}
-	c.rechecked = time.Now()
-	budget := recheckCount
-	for _, r := range c.routes { // The order is random, so every address gets its turn.
-		if budget > 0 && r.Mode == lb.AnnounceLayer2 && r.announcer != nil && r.duplicate == "" {
-			r.subnet.responder.Probe(r.Address)
-			budget--
+	c.ringsPruned = true
+
+	// A proxy that leaves the pool needs its tables until the peers have taken it out of their rings.
+	var keep []netip.Prefix
+	if c.relayEnabled() || c.departure == leavingPool {
+		for _, s := range c.subnets {
+			keep = append(keep, s.prefix())
 		}
 	}
-}
-
-// verify records that no foreign host has the address.
-func (c *Coordinator) verify(r *route) {
-	if r.duplicate != "" && r.announcer != nil {
-		c.withdraw(r) // Announce it again, to take back the neighbors that learned the other host.
+	if err := c.host.PruneRings(keep...); err != nil {
+		c.log.Warn("failed to delete unused relay tables", "err", err)
 	}
-	r.verified, r.duplicate = true, ""
-	delete(c.probing, r)
-	c.decide(r)
 }
-
-func (s *subnet) err() error { return cmp.Or(s.responderErr, s.restrictErr, s.ringErr) }
