@@ -68,29 +68,48 @@ type Speaker struct {
 func Start(g Global, log *slog.Logger) (*Speaker, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Speaker{
-		global: g, stopWatch: cancel, routes: map[netip.Addr]bool{}, sessions: map[netip.Addr]Session{},
-		server: server.NewBgpServer(server.LoggerOption(log, new(slog.LevelVar))),
+		global:    g,
+		server:    server.NewBgpServer(server.LoggerOption(log, new(slog.LevelVar))),
+		stopWatch: cancel,
+		routes:    map[netip.Addr]bool{},
+		sessions:  map[netip.Addr]Session{},
 	}
 	go s.server.Serve()
+
+	if err := s.configure(ctx); err != nil {
+		s.Stop(false)
+		return nil, fmt.Errorf("starting the BGP speaker: %w", err)
+	}
+	return s, nil
+}
+
+// configure starts BGP without a listener, and watches the sessions until ctx is done.
+func (s *Speaker) configure(ctx context.Context) error {
+	global := &api.Global{Asn: s.global.ASN, RouterId: s.global.RouterID.String(), ListenPort: -1}
+	if err := s.server.StartBgp(ctx, &api.StartBgpRequest{Global: global}); err != nil {
+		return err
+	}
+	if err := s.rejectReceivedRoutes(ctx); err != nil {
+		return err
+	}
+	return s.server.WatchEvent(ctx, server.WatchEventMessageCallbacks{OnPeerUpdate: s.peerChanged}, server.WatchPeer())
+}
+
+func (s *Speaker) rejectReceivedRoutes(ctx context.Context) error {
 	localOnly := &api.Policy{Name: "local", Statements: []*api.Statement{{
 		Name:       "local",
 		Conditions: &api.Conditions{RouteType: api.Conditions_ROUTE_TYPE_LOCAL},
 		Actions:    &api.Actions{RouteAction: api.RouteAction_ROUTE_ACTION_ACCEPT},
 	}}}
-	err := s.server.StartBgp(ctx, &api.StartBgpRequest{Global: &api.Global{Asn: g.ASN, RouterId: g.RouterID.String(), ListenPort: -1}})
-	if err == nil {
-		err = errors.Join(
-			s.server.AddPolicy(ctx, &api.AddPolicyRequest{Policy: localOnly}),
-			s.server.AddPolicyAssignment(ctx, &api.AddPolicyAssignmentRequest{Assignment: &api.PolicyAssignment{
-				Direction: api.PolicyDirection_POLICY_DIRECTION_IMPORT, Policies: []*api.Policy{localOnly}, DefaultAction: api.RouteAction_ROUTE_ACTION_REJECT,
-			}}),
-			s.server.WatchEvent(ctx, server.WatchEventMessageCallbacks{OnPeerUpdate: s.peerChanged}, server.WatchPeer()))
+	if err := s.server.AddPolicy(ctx, &api.AddPolicyRequest{Policy: localOnly}); err != nil {
+		return err
 	}
-	if err != nil {
-		s.Stop(false)
-		return nil, fmt.Errorf("starting the BGP speaker: %w", err)
-	}
-	return s, nil
+
+	return s.server.AddPolicyAssignment(ctx, &api.AddPolicyAssignmentRequest{Assignment: &api.PolicyAssignment{
+		Direction:     api.PolicyDirection_POLICY_DIRECTION_IMPORT,
+		Policies:      []*api.Policy{localOnly},
+		DefaultAction: api.RouteAction_ROUTE_ACTION_REJECT,
+	}})
 }
 
 // Global returns the settings that were passed to Start.
@@ -104,20 +123,40 @@ func (s *Speaker) peerChanged(e *apiutil.WatchEventMessage_PeerEvent, _ time.Tim
 	if !ok {
 		return
 	}
-	if up := state.SessionState == bgp.BGP_FSM_ESTABLISHED; up != session.Established {
-		session = Session{Established: up, Since: time.Now()}
-		for _, c := range state.RemoteCap {
-			if c, ok := c.(*bgp.CapMultiProtocol); ok {
-				session.IPv4, session.IPv6 = session.IPv4 || c.CapValue == bgp.RF_IPv4_UC, session.IPv6 || c.CapValue == bgp.RF_IPv6_UC
-			}
-		}
-		session.IPv4 = session.IPv4 || !session.IPv6 // IPv4 needs no capability.
+
+	established := state.SessionState == bgp.BGP_FSM_ESTABLISHED
+	if established != session.Established {
+		session = Session{Established: established, Since: time.Now()}
+		session.IPv4, session.IPv6 = acceptedFamilies(state.RemoteCap)
 	}
+
 	switch state.DisconnectReason {
-	case api.PeerState_DISCONNECT_REASON_NOTIFICATION_SENT, api.PeerState_DISCONNECT_REASON_NOTIFICATION_RECEIVED, api.PeerState_DISCONNECT_REASON_BAD_PEER_AS:
+	case api.PeerState_DISCONNECT_REASON_NOTIFICATION_SENT,
+		api.PeerState_DISCONNECT_REASON_NOTIFICATION_RECEIVED,
+		api.PeerState_DISCONNECT_REASON_BAD_PEER_AS:
 		session.LastError = state.DisconnectMessage
 	}
 	s.sessions[state.NeighborAddress] = session
+}
+
+func acceptedFamilies(capabilities []bgp.ParameterCapabilityInterface) (ipv4, ipv6 bool) {
+	for _, capability := range capabilities {
+		multiProtocol, ok := capability.(*bgp.CapMultiProtocol)
+		if !ok {
+			continue
+		}
+		switch multiProtocol.CapValue {
+		case bgp.RF_IPv4_UC:
+			ipv4 = true
+		case bgp.RF_IPv6_UC:
+			ipv6 = true
+		}
+	}
+
+	if !ipv6 {
+		ipv4 = true // IPv4 needs no capability.
+	}
+	return ipv4, ipv6
 }
 
 // Session returns the state of the session with a router. Since is zero if it is not a peer.
@@ -129,53 +168,97 @@ func (s *Speaker) Session(router netip.Addr) Session {
 
 // SetPeers opens and closes sessions. It resets the sessions whose settings changed. Announce the
 // addresses first: after a graceful restart, a router drops the routes that a new session lacks.
-func (s *Speaker) SetPeers(peers []Peer) (err error) {
-	ctx, restarting := context.Background(), s.peers == nil
-	s.peers = slices.DeleteFunc(s.peers, func(p Peer) bool {
-		if slices.Contains(peers, p) {
-			return false
+func (s *Speaker) SetPeers(peers []Peer) error {
+	// Only the first sessions of a Speaker can continue those of an earlier process.
+	restarting := s.peers == nil
+
+	var errs []error
+	for _, p := range slices.Clone(s.peers) {
+		if !slices.Contains(peers, p) {
+			errs = append(errs, s.deletePeer(p))
 		}
-		err = errors.Join(err, s.server.DeletePeer(ctx, &api.DeletePeerRequest{Address: p.Address.String()}))
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.sessions, p.Address)
-		return true
-	})
-	for _, p := range peers {
-		if slices.Contains(s.peers, p) {
-			continue
-		}
-		s.mu.Lock()
-		s.sessions[p.Address] = Session{Since: time.Now()}
-		s.mu.Unlock()
-		if failed := s.server.AddPeer(ctx, &api.AddPeerRequest{Peer: p.toAPI(restarting)}); failed != nil {
-			err = errors.Join(err, fmt.Errorf("adding BGP peer %s: %w", p.Address, failed))
-			continue
-		}
-		s.peers = append(s.peers, p)
 	}
+	for _, p := range peers {
+		if !slices.Contains(s.peers, p) {
+			errs = append(errs, s.addPeer(p, restarting))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (s *Speaker) deletePeer(p Peer) error {
+	err := s.server.DeletePeer(context.Background(), &api.DeletePeerRequest{Address: p.Address.String()})
+	s.peers = slices.DeleteFunc(s.peers, func(other Peer) bool { return other == p })
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.sessions, p.Address)
 	return err
 }
 
-func (p Peer) toAPI(restarting bool) *api.Peer {
-	graceful, hold, bfd := p.RestartTime > 0, uint64(p.HoldTime/time.Second), uint32(p.BFDInterval.Microseconds())
-	out := &api.Peer{
-		Conf:         &api.PeerConf{NeighborAddress: p.Address.String(), PeerAsn: p.ASN, AuthPassword: p.Password},
-		Timers:       &api.Timers{Config: &api.TimersConfig{ConnectRetry: 2, HoldTime: hold, KeepaliveInterval: hold / 3, IdleHoldTimeAfterReset: 1}},
-		EbgpMultihop: &api.EbgpMultihop{Enabled: p.Multihop},
-		// DeferralTime keeps an unreachable router from delaying the routes for the others.
-		GracefulRestart: &api.GracefulRestart{Enabled: graceful, RestartTime: uint32(p.RestartTime / time.Second), LocalRestarting: graceful && restarting, DeferralTime: 1},
-		Bfd:             &api.BfdPeerConfig{Enabled: bfd > 0, Port: server.BfdServerPort, DesiredMinimumTxInterval: bfd, RequiredMinimumReceive: bfd, DetectionMultiplier: 3},
+func (s *Speaker) addPeer(p Peer, restarting bool) error {
+	s.mu.Lock()
+	s.sessions[p.Address] = Session{Since: time.Now()}
+	s.mu.Unlock()
+
+	if err := s.server.AddPeer(context.Background(), &api.AddPeerRequest{Peer: p.toAPI(restarting)}); err != nil {
+		return fmt.Errorf("adding BGP peer %s: %w", p.Address, err)
 	}
-	for _, afi := range []api.Family_Afi{api.Family_AFI_IP, api.Family_AFI_IP6} {
-		if p.BothFamilies || p.Address.Is4() == (afi == api.Family_AFI_IP) {
-			out.AfiSafis = append(out.AfiSafis, &api.AfiSafi{
-				Config:            &api.AfiSafiConfig{Enabled: true, Family: &api.Family{Afi: afi, Safi: api.Family_SAFI_UNICAST}},
-				MpGracefulRestart: &api.MpGracefulRestart{Config: &api.MpGracefulRestartConfig{Enabled: graceful}},
-			})
-		}
+	s.peers = append(s.peers, p)
+	return nil
+}
+
+func (p Peer) toAPI(restarting bool) *api.Peer {
+	graceful := p.RestartTime > 0
+	holdSeconds := uint64(p.HoldTime / time.Second)
+	bfdMicroseconds := uint32(p.BFDInterval.Microseconds())
+	out := &api.Peer{
+		Conf: &api.PeerConf{
+			NeighborAddress: p.Address.String(),
+			PeerAsn:         p.ASN,
+			AuthPassword:    p.Password,
+		},
+		Timers: &api.Timers{Config: &api.TimersConfig{
+			ConnectRetry:           2,
+			HoldTime:               holdSeconds,
+			KeepaliveInterval:      holdSeconds / 3,
+			IdleHoldTimeAfterReset: 1,
+		}},
+		EbgpMultihop: &api.EbgpMultihop{Enabled: p.Multihop},
+		GracefulRestart: &api.GracefulRestart{
+			Enabled:         graceful,
+			RestartTime:     uint32(p.RestartTime / time.Second),
+			LocalRestarting: graceful && restarting,
+			// DeferralTime keeps an unreachable router from delaying the routes for the others.
+			DeferralTime: 1,
+		},
+		Bfd: &api.BfdPeerConfig{
+			Enabled:                  bfdMicroseconds > 0,
+			Port:                     server.BfdServerPort,
+			DesiredMinimumTxInterval: bfdMicroseconds,
+			RequiredMinimumReceive:   bfdMicroseconds,
+			DetectionMultiplier:      3,
+		},
+	}
+
+	for _, afi := range p.families() {
+		out.AfiSafis = append(out.AfiSafis, &api.AfiSafi{
+			Config:            &api.AfiSafiConfig{Enabled: true, Family: &api.Family{Afi: afi, Safi: api.Family_SAFI_UNICAST}},
+			MpGracefulRestart: &api.MpGracefulRestart{Config: &api.MpGracefulRestartConfig{Enabled: graceful}},
+		})
 	}
 	return out
+}
+
+func (p Peer) families() []api.Family_Afi {
+	switch {
+	case p.BothFamilies:
+		return []api.Family_Afi{api.Family_AFI_IP, api.Family_AFI_IP6}
+	case p.Address.Is4():
+		return []api.Family_Afi{api.Family_AFI_IP}
+	default:
+		return []api.Family_Afi{api.Family_AFI_IP6}
+	}
 }
 
 // SetCommunities changes the communities of all routes.

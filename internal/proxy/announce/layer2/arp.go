@@ -50,7 +50,9 @@ func (p arpProtocol) send(op arp.Operation, sender netip.Addr, to net.HardwareAd
 	return errors.Join(p.client.SetWriteDeadline(time.Now().Add(writeTimeout)), p.client.WriteTo(out, to))
 }
 
-func (p arpProtocol) watch(netip.Addr, bool) error { return nil }
+// ARP requests are broadcasts, so they arrive without a subscription.
+func (p arpProtocol) watch(netip.Addr) error   { return nil }
+func (p arpProtocol) unwatch(netip.Addr) error { return nil }
 
 // announce sends both forms of gratuitous ARP, because some devices accept only one.
 func (p arpProtocol) announce(a netip.Addr) error {
@@ -73,13 +75,17 @@ func RestrictARP(ifi *net.Interface) error {
 		return err
 	}
 	defer c.Close()
+
 	var attrs nl.Attrs
-	spec, family, conf := attrs.Begin(unix.IFLA_AF_SPEC), attrs.Begin(unix.AF_INET), attrs.Begin(inetConf)
+	spec := attrs.Begin(unix.IFLA_AF_SPEC)
+	family := attrs.Begin(unix.AF_INET)
+	conf := attrs.Begin(inetConf)
 	attrs.Bytes(arpAnnounce, binary.NativeEndian.AppendUint32(nil, 2))
 	attrs.Bytes(arpIgnore, binary.NativeEndian.AppendUint32(nil, 1))
 	attrs.End(conf)
 	attrs.End(family)
 	attrs.End(spec)
+
 	head := make([]byte, unix.SizeofIfInfomsg)
 	binary.NativeEndian.PutUint32(head[4:], uint32(ifi.Index))
 	if err := c.Do(unix.RTM_SETLINK, 0, head, attrs); err != nil {

@@ -83,8 +83,10 @@ func (p *ndpProtocol) send(m ndp.Message, to netip.Addr) error {
 
 func (p *ndpProtocol) advertise(a, to netip.Addr) error {
 	return p.send(&ndp.NeighborAdvertisement{
-		Solicited: !to.IsMulticast(), Override: true, TargetAddress: a,
-		Options: []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Target, Addr: p.ifi.HardwareAddr}},
+		Solicited:     !to.IsMulticast(),
+		Override:      true,
+		TargetAddress: a,
+		Options:       []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Target, Addr: p.ifi.HardwareAddr}},
 	}, to)
 }
 
@@ -98,37 +100,49 @@ func (p *ndpProtocol) probe(a netip.Addr) error {
 		return err
 	}
 	return p.send(&ndp.NeighborSolicitation{
-		TargetAddress: a, Options: []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: p.ifi.HardwareAddr}},
+		TargetAddress: a,
+		Options:       []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: p.ifi.HardwareAddr}},
 	}, to)
 }
 
-func (p *ndpProtocol) watch(a netip.Addr, on bool) error {
+// watch joins the solicited-node group of an address.
+func (p *ndpProtocol) watch(a netip.Addr) error {
 	address, err := ndp.SolicitedNodeMulticast(a)
 	if err != nil {
 		return err
 	}
-	g, ip := p.groups[address], &net.IPAddr{IP: address.AsSlice()}
-	switch {
-	case on && g == nil:
-		s, err := p.freeSocket()
-		if err == nil {
-			err = s.JoinGroup(p.ifi, ip)
-		}
-		if err != nil {
-			return fmt.Errorf("joining multicast group %s: %w", address, err)
-		}
-		s.groups++
-		p.groups[address] = &group{s, 1}
-	case on:
+	if g := p.groups[address]; g != nil {
 		g.refs++
-	case g.refs > 1:
-		g.refs--
-	default:
-		delete(p.groups, address)
-		g.socket.groups--
-		return g.socket.LeaveGroup(p.ifi, ip)
+		return nil
 	}
+
+	s, err := p.freeSocket()
+	if err == nil {
+		err = s.JoinGroup(p.ifi, &net.IPAddr{IP: address.AsSlice()})
+	}
+	if err != nil {
+		return fmt.Errorf("joining multicast group %s: %w", address, err)
+	}
+	s.groups++
+	p.groups[address] = &group{socket: s, refs: 1}
 	return nil
+}
+
+// unwatch leaves the solicited-node group of an address, unless another address needs it.
+func (p *ndpProtocol) unwatch(a netip.Addr) error {
+	address, err := ndp.SolicitedNodeMulticast(a)
+	if err != nil {
+		return err
+	}
+	g := p.groups[address]
+	g.refs--
+	if g.refs > 0 {
+		return nil
+	}
+
+	delete(p.groups, address)
+	g.socket.groups--
+	return g.socket.LeaveGroup(p.ifi, &net.IPAddr{IP: address.AsSlice()})
 }
 
 func (p *ndpProtocol) freeSocket() (*groupSocket, error) {

@@ -34,8 +34,9 @@ type message struct {
 // protocol is ARP or NDP on one interface. Only read may be called concurrently.
 type protocol interface {
 	read() (message, error)
-	// watch starts or stops receiving the requests for an address.
-	watch(a netip.Addr, on bool) error
+	// watch and unwatch start and stop receiving the requests for an address.
+	watch(netip.Addr) error
+	unwatch(netip.Addr) error
 	announce(netip.Addr) error
 	probe(netip.Addr) error
 	close()
@@ -65,7 +66,14 @@ func Listen(ifi *net.Interface, local netip.Addr, log *slog.Logger, seen func(ne
 	if err != nil {
 		return nil, err
 	}
-	r := &Responder{log: log, errorLog: rate.Sometimes{Interval: time.Minute}, protocol: p, owned: map[netip.Addr]bool{}, fresh: map[netip.Addr]int{}}
+
+	r := &Responder{
+		log:      log,
+		errorLog: rate.Sometimes{Interval: time.Minute},
+		protocol: p,
+		owned:    map[netip.Addr]bool{},
+		fresh:    map[netip.Addr]int{},
+	}
 	go r.serve(ifi.HardwareAddr.String(), seen)
 	return r, nil
 }
@@ -81,7 +89,7 @@ func (r *Responder) serve(ownMAC string, seen func(netip.Addr, net.HardwareAddr)
 		}
 		r.mu.Lock()
 		if r.owned[m.target] {
-			r.check(m.answer())
+			r.logFailure(m.answer())
 		}
 		r.mu.Unlock()
 		if m.mac != nil && m.mac.String() != ownMAC {
@@ -96,21 +104,21 @@ func (r *Responder) isClosed() bool {
 	return r.owned == nil
 }
 
-func (r *Responder) check(err error) bool {
+func (r *Responder) logFailure(err error) {
 	if err != nil {
 		r.errorLog.Do(func() { r.log.Warn("failed to send an ARP or NDP packet", "err", err) })
 	}
-	return err == nil
 }
 
 // Announce starts answering for an address. The next Tick tells the neighbors.
 func (r *Responder) Announce(a netip.Addr) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.protocol.watch(a, true); err != nil {
+	if err := r.protocol.watch(a); err != nil {
 		return err
 	}
-	r.owned[a], r.fresh[a] = true, 0
+	r.owned[a] = true
+	r.fresh[a] = 0
 	return nil
 }
 
@@ -120,7 +128,7 @@ func (r *Responder) Withdraw(a netip.Addr) error {
 	defer r.mu.Unlock()
 	delete(r.owned, a)
 	delete(r.fresh, a)
-	return r.protocol.watch(a, false)
+	return r.protocol.unwatch(a)
 }
 
 // Repeat tells the neighbors about all addresses again.
@@ -148,12 +156,15 @@ func (r *Responder) Tick() {
 			r.fresh[a]++
 		}
 	}
+
 	due := append(first, again...)
 	for _, a := range due[:min(len(due), burst)] {
-		if !r.check(r.protocol.announce(a)) {
+		if err := r.protocol.announce(a); err != nil {
+			r.logFailure(err)
 			return
 		}
-		if r.fresh[a]++; r.fresh[a] > lastRepeat {
+		r.fresh[a]++
+		if r.fresh[a] > lastRepeat {
 			delete(r.fresh, a)
 		}
 	}
@@ -164,7 +175,9 @@ func (r *Responder) Tick() {
 func (r *Responder) Probe(a netip.Addr) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.check(r.protocol.probe(a))
+	err := r.protocol.probe(a)
+	r.logFailure(err)
+	return err == nil
 }
 
 // Close stops answering. The Responder must not be used afterwards.

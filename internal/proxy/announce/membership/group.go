@@ -63,8 +63,11 @@ const (
 // Version orders configurations by the hub's restore counter and resource version.
 type Version struct{ Epoch, ResourceVersion uint64 }
 
-func (v Version) before(o Version) bool {
-	return v.Epoch < o.Epoch || v.Epoch == o.Epoch && v.ResourceVersion < o.ResourceVersion
+func (v Version) before(other Version) bool {
+	if v.Epoch != other.Epoch {
+		return v.Epoch < other.Epoch
+	}
+	return v.ResourceVersion < other.ResourceVersion
 }
 
 // Local is the state of this proxy.
@@ -91,20 +94,63 @@ type Peer struct {
 
 type peer struct {
 	Peer
-	send, receive key
-	// last is the last accepted heartbeat. since is this proxy's Seq when it accepted that session.
-	last  heartbeat
-	since uint64
-	// status is the status that counts for ownership. It outlasts a restart of the peer.
+	sendKey, receiveKey key
+	// last is the last accepted heartbeat.
+	last heartbeat
+	// sessionAcceptedAt is this proxy's Seq when it accepted the peer's current session.
+	sessionAcceptedAt uint64
+	// status is the status that counts for ownership. It outlasts a restart of the peer. Starting
+	// means that the peer owns nothing.
 	status Status
+	// relays is true if the peer's host belongs in the ring.
 	relays bool
-	// These count the ticks since the last heartbeat, since the last sign of the host, and since the
-	// last heartbeat with a status other than Starting.
-	silent, hostSilent, starting int
+
+	// silentTicks counts the ticks since the last heartbeat.
+	silentTicks int
+	// hostSilentTicks counts the ticks since the last heartbeat, ARP packet or NDP packet.
+	hostSilentTicks int
+	// statusAge counts the ticks since the last heartbeat with a status other than Starting.
+	statusAge int
 }
 
-func (p *peer) dead() bool  { return p.hostSilent > deadTicks }
-func (p *peer) heard() bool { return p.last.Session != 0 && p.silent <= deadTicks && !p.Fenced }
+func (p *peer) hostIsDead() bool { return p.hostSilentTicks > deadTicks }
+
+func (p *peer) isSilent() bool { return p.silentTicks > deadTicks }
+
+// isHeard reports whether the peer's last heartbeat is recent, and whether its content counts.
+func (p *peer) isHeard() bool { return p.last.Session != 0 && !p.isSilent() && !p.Fenced }
+
+// record updates the peer from an accepted heartbeat.
+func (p *peer) record(h heartbeat) {
+	p.last = h
+	p.silentTicks = 0
+	p.hostSilentTicks = 0
+
+	if h.Status == Starting {
+		// A restarting peer keeps its status, and its relay table is still in the kernel.
+		p.relays = p.relays || h.Ring != 0
+		return
+	}
+	p.status = h.Status
+	p.statusAge = 0
+	p.relays = h.Ring != 0
+}
+
+// tick ages the peer by one interval. restartTicks is the time that a restart may take.
+func (p *peer) tick(restartTicks int) {
+	p.silentTicks++
+	p.hostSilentTicks++
+	p.statusAge++
+
+	stoppedForwarding := p.isSilent() && !p.last.ForwardsInKernel
+	restartTimedOut := p.statusAge > restartTicks
+	if p.hostIsDead() || stoppedForwarding || restartTimedOut {
+		p.status = Starting
+	}
+	if p.hostIsDead() {
+		p.relays = false
+	}
+}
 
 // Packet is a heartbeat and its destination.
 type Packet struct {
@@ -130,132 +176,213 @@ type member struct {
 	failed []netip.Addr
 }
 
+func (m member) equal(other member) bool {
+	return m.name == other.name && m.status == other.status && slices.Equal(m.failed, other.failed)
+}
+
+// lag tracks how long this proxy's configuration has been behind that of a peer.
+type lag struct {
+	// ticks is 0 unless this proxy is behind.
+	ticks int
+	// target is the peer's version when the lag began.
+	target Version
+	// difference is the XOR of this proxy's digest and the peer's when the lag began.
+	difference uint64
+}
+
 // Group is this proxy's view of one subnet. It is not safe for concurrent use.
 type Group struct {
-	o        Options
+	options  Options
 	interval time.Duration
 	// peers is in ring order, starting after this proxy.
 	peers []*peer
 	// incomplete is true if the pool has proxies that are not known to be on this subnet.
 	incomplete bool
-	self       heartbeat
-	age        int
+	// self is the template of this proxy's heartbeats.
+	self heartbeat
+	// age counts the calls to Tick.
+	age int
+	// discovered is true once this proxy no longer waits for the first answers of its peers.
 	discovered bool
-	ring       []string
+
+	// ring holds the sorted names of the hosts in the installed ring.
+	ring []string
 	// settling counts down while peers install a ring that has grown. The owners do not change
 	// meanwhile, because a proxy resets the connections that it cannot relay.
 	settling int
-	// lag counts the ticks for which this proxy has not reached the version lagsBehind.
-	lag        int
-	lagsBehind Version
-	// difference is the XOR of this proxy's digest and the peer's when the lag began. If it outlasts
-	// the lag, the proxies disagree for another reason, and it is recorded as harmless.
-	difference, harmless uint64
-	// fencedAt is the version of the peer that said that this proxy is fenced.
-	fencedAt   *Version
+
+	lag lag
+	// harmlessDifference is a difference of digests that outlasted a lag, and so has another cause.
+	harmlessDifference uint64
+	// fencedAt is the version of the peer that said that this proxy is fenced, or nil.
+	fencedAt *Version
+
 	members    []member
 	announcers []string
-	repeat     bool
+	// mustRepeat is true if a peer may have announced this proxy's addresses.
+	mustRepeat bool
 }
 
 // NewGroup returns a Group in status Starting.
 func NewGroup(o Options) *Group {
-	return &Group{o: o, self: heartbeat{header: header{Session: rand.Uint64() | 1}}}
+	g := &Group{options: o}
+	g.self.Session = rand.Uint64() | 1 // 0 stands for no session.
+	return g
 }
 
 // Configure sets the heartbeat interval and the peers. It ignores peers with invalid keys.
 // incomplete tells a starting Group that more peers may be about to appear.
 func (g *Group) Configure(interval time.Duration, peers []Peer, incomplete bool) {
-	old := g.peers
-	g.interval, g.peers, g.incomplete = interval, nil, incomplete
-	for _, next := range peers {
-		i := slices.IndexFunc(old, func(p *peer) bool { return p.Name == next.Name && bytes.Equal(p.PublicKey, next.PublicKey) })
-		if i >= 0 {
-			old[i].Peer = next
-			g.peers = append(g.peers, old[i])
-		} else if p, err := g.newPeer(next); err == nil {
-			g.peers = append(g.peers, p)
+	g.interval = interval
+	g.incomplete = incomplete
+
+	var next []*peer
+	for _, config := range peers {
+		if known := g.findPeer(config); known != nil {
+			known.Peer = config
+			next = append(next, known)
+			continue
+		}
+		added, err := g.newPeer(config)
+		if err == nil {
+			next = append(next, added)
 		}
 	}
-	slices.SortFunc(g.peers, func(a, b *peer) int {
-		if wraps := a.Name < g.o.Name; wraps != (b.Name < g.o.Name) {
-			return strings.Compare(b.Name, a.Name)
+	slices.SortFunc(next, g.compareRingOrder)
+	g.peers = next
+}
+
+// findPeer returns the peer with the same name and key, or nil.
+func (g *Group) findPeer(config Peer) *peer {
+	for _, p := range g.peers {
+		if p.Name == config.Name && bytes.Equal(p.PublicKey, config.PublicKey) {
+			return p
 		}
+	}
+	return nil
+}
+
+// compareRingOrder orders peers by name, starting after this proxy and wrapping around.
+func (g *Group) compareRingOrder(a, b *peer) int {
+	aWraps := a.Name < g.options.Name
+	bWraps := b.Name < g.options.Name
+	switch {
+	case aWraps == bWraps:
 		return strings.Compare(a.Name, b.Name)
-	})
+	case aWraps:
+		return 1
+	default:
+		return -1
+	}
 }
 
 func (g *Group) newPeer(config Peer) (*peer, error) {
-	public, err := ecdh.X25519().NewPublicKey(config.PublicKey)
+	theirs, err := ecdh.X25519().NewPublicKey(config.PublicKey)
 	if err != nil {
 		return nil, err
 	}
-	shared, err := g.o.Key.ECDH(public)
+	shared, err := g.options.Key.ECDH(theirs)
 	if err != nil {
 		return nil, err
 	}
-	// At startup, assume that a live host relays even if its process is stopped.
-	p := &peer{Peer: config, relays: !g.discovered || slices.Contains(g.ring, config.Name)}
-	if p.send, err = deriveKey(shared, g.o.Key.PublicKey(), public, g.o.Subnet); err != nil {
+
+	ours := g.options.Key.PublicKey()
+	sendKey, err := deriveKey(shared, ours, theirs, g.options.Subnet)
+	if err != nil {
 		return nil, err
 	}
-	p.receive, err = deriveKey(shared, public, g.o.Key.PublicKey(), g.o.Subnet)
-	return p, err
+	receiveKey, err := deriveKey(shared, theirs, ours, g.options.Subnet)
+	if err != nil {
+		return nil, err
+	}
+
+	return &peer{
+		Peer:       config,
+		sendKey:    sendKey,
+		receiveKey: receiveKey,
+		// At startup, assume that a live host relays even if its process is stopped.
+		relays: !g.discovered || slices.Contains(g.ring, config.Name),
+	}, nil
 }
 
 // Receive processes a heartbeat. It returns one of this package's errors if it drops the packet.
 // The caller must send the reply, if any, even then.
 func (g *Group) Receive(packet []byte) (reply *Packet, err error) {
-	h, err := parse(packet)
+	p, h, err := g.authenticate(packet)
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(g.peers, func(p *peer) bool { return p.receive.id == h.KeyID })
-	if i < 0 {
-		return nil, ErrUnknownSender
-	}
-	p := g.peers[i]
-	restarted := h.Session != p.last.Session
-	switch {
-	case !p.receive.verify(packet):
-		return nil, ErrBadSignature
-	case !restarted && h.Seq <= p.last.Seq:
+
+	newSession := h.Session != p.last.Session
+	if newSession {
+		confirmed := h.Ack == g.self.Session && h.AckSeq > p.sessionAcceptedAt
+		if !confirmed {
+			return g.packetFor(p, h.header), ErrUnconfirmed
+		}
+		p.sessionAcceptedAt = g.self.Seq
+	} else if h.Seq <= p.last.Seq {
 		return nil, ErrReplayed
-	case restarted && (h.Ack != g.self.Session || h.AckSeq <= p.since):
-		return g.packetFor(p, h.header), ErrUnconfirmed
-	case restarted:
-		p.since = g.self.Seq
 	}
-	if restarted || p.dead() {
+
+	if newSession || p.hostIsDead() {
 		reply = g.packetFor(p, h.header)
 	}
-	// The peer may have announced this proxy's addresses in the meantime.
-	g.repeat = g.repeat || h.View != p.last.View || p.silent > deadTicks
-	p.last, p.silent, p.hostSilent = h, 0, 0
-	if h.Status != Starting {
-		p.status, p.starting = h.Status, 0
+	if h.View != p.last.View || p.isSilent() {
+		g.mustRepeat = true
 	}
-	p.relays = h.Ring != 0 || p.relays && h.Status == Starting
-	if h.Fenced && !p.Fenced && !h.Version.before(g.self.Version) {
-		g.fencedAt = &h.Version
-	} else if !h.Fenced && !p.Fenced && g.fencedAt != nil && !h.Version.before(*g.fencedAt) {
-		g.fencedAt = nil
+	p.record(h)
+	if !p.Fenced {
+		g.recordFence(h)
 	}
 	return reply, nil
 }
 
+// authenticate returns the sender and the content of a packet with a valid signature.
+func (g *Group) authenticate(packet []byte) (*peer, heartbeat, error) {
+	h, err := parse(packet)
+	if err != nil {
+		return nil, heartbeat{}, err
+	}
+
+	i := slices.IndexFunc(g.peers, func(p *peer) bool { return p.receiveKey.id == h.KeyID })
+	if i < 0 {
+		return nil, heartbeat{}, ErrUnknownSender
+	}
+	sender := g.peers[i]
+	if !sender.receiveKey.verify(packet) {
+		return nil, heartbeat{}, ErrBadSignature
+	}
+	return sender, h, nil
+}
+
+// recordFence believes what a peer says about this proxy's fence, unless the peer is outdated.
+func (g *Group) recordFence(h heartbeat) {
+	if h.Fenced {
+		if !h.Version.before(g.self.Version) {
+			g.fencedAt = &h.Version
+		}
+		return
+	}
+	if g.fencedAt != nil && !h.Version.before(*g.fencedAt) {
+		g.fencedAt = nil
+	}
+}
+
+// packetFor returns the next heartbeat for a peer. It acknowledges the peer's heartbeat ack.
 func (g *Group) packetFor(p *peer, ack header) *Packet {
 	g.self.Seq++
 	h := g.self
-	h.Ack, h.AckSeq, h.Fenced = ack.Session, ack.Seq, p.Fenced
-	return &Packet{p.Address, p.send.seal(h)}
+	h.Ack = ack.Session
+	h.AckSeq = ack.Seq
+	h.Fenced = p.Fenced
+	return &Packet{To: p.Address, Data: p.sendKey.seal(h)}
 }
 
 // HostAnswered records an ARP or NDP packet from the host with address a.
 func (g *Group) HostAnswered(a netip.Addr) {
 	for _, p := range g.peers {
 		if p.Address == a {
-			p.hostSilent = 0
+			p.hostSilentTicks = 0
 		}
 	}
 }
@@ -276,123 +403,188 @@ type Result struct {
 func (g *Group) ticks(d time.Duration) int { return max(int(d/g.interval), 2*deadTicks) }
 
 // Tick advances the Group by one heartbeat interval.
-func (g *Group) Tick(local Local) (r Result) {
+func (g *Group) Tick(local Local) Result {
 	g.age++
 	for _, p := range g.peers {
-		p.silent++
-		p.hostSilent++
-		p.starting++
-		if p.dead() || p.starting > g.ticks(restartHold) || !p.last.ForwardsInKernel && p.silent > deadTicks {
-			p.status = Starting
-		}
-		p.relays = p.relays && !p.dead()
+		p.tick(g.ticks(restartHold))
 	}
-	g.self.ForwardsInKernel, g.self.Digest, g.self.Version = local.ForwardsInKernel, local.Digest, local.Version
-	g.self.failed = local.Failed[:min(len(local.Failed), maxFailed)]
-	if g.discovered = g.discovered || g.hasDiscoveredPeers(); g.discovered {
+
+	if !g.discovered {
+		g.discovered = g.hasDiscoveredPeers()
+	}
+	if g.discovered {
 		g.updateRing()
 	}
-	if status := g.fitness(local); status == Stopped || g.self.Status != Starting || g.discovered && g.settling == 0 {
-		g.self.Status = status
-	}
+	g.updateSelf(local)
+
+	var result Result
 	if g.settling == 0 || g.self.Status == Stopped {
-		r.OwnersChanged = g.updateMembers()
-		r.Repeat, g.repeat = g.repeat, false
+		result.OwnersChanged = g.updateMembers()
+		result.Repeat = g.mustRepeat
+		g.mustRepeat = false
 	}
+	result.Send, result.Probe = g.contactPeers()
+	return result
+}
+
+// contactPeers returns the heartbeats that are due, and the hosts whose heartbeat is late.
+func (g *Group) contactPeers() (send []Packet, probe []netip.Addr) {
 	for _, p := range g.peers {
-		if p.dead() && p.hostSilent%slowTicks != 0 {
+		if p.hostIsDead() && p.hostSilentTicks%slowTicks != 0 {
 			continue
 		}
-		r.Send = append(r.Send, *g.packetFor(p, p.last.header))
-		if p.silent > 1 && !p.Fenced {
-			r.Probe = append(r.Probe, p.Address)
+
+		packet := g.packetFor(p, p.last.header)
+		send = append(send, *packet)
+		if p.silentTicks > 1 && !p.Fenced {
+			probe = append(probe, p.Address)
 		}
 	}
-	return r
+	return send, probe
 }
 
 func (g *Group) hasDiscoveredPeers() bool {
 	if g.incomplete && g.age <= g.ticks(joinWait) {
 		return false
 	}
+	if g.age > g.ticks(restartHold) {
+		return true
+	}
+
 	// A peer answers only after the hub has told it about this proxy.
-	return g.age > g.ticks(restartHold) || !slices.ContainsFunc(g.peers, func(p *peer) bool { return !p.heard() && !p.dead() && !p.Fenced })
+	mayStillAnswer := func(p *peer) bool { return !p.isHeard() && !p.hostIsDead() && !p.Fenced }
+	return !slices.ContainsFunc(g.peers, mayStillAnswer)
 }
 
+// updateRing installs a ring of the hosts that relay, and tracks whether the peers have done so too.
 func (g *Group) updateRing() {
 	var others []Peer
-	ring := []string{g.o.Name}
+	ring := []string{g.options.Name}
 	for _, p := range g.peers {
 		if p.relays && !p.Fenced {
-			others, ring = append(others, p.Peer), append(ring, p.Name)
+			others = append(others, p.Peer)
+			ring = append(ring, p.Name)
 		}
 	}
-	if !g.o.Relay(others) {
-		g.ring, g.self.Ring, g.settling = nil, 0, 0
+	slices.Sort(ring)
+
+	relaying := g.options.Relay(others)
+	if !relaying {
+		g.ring = nil
+		g.self.Ring = 0
+		g.settling = 0
 		return
 	}
-	slices.Sort(ring)
-	g.settling = max(g.settling-1, 0)
-	if slices.ContainsFunc(ring, func(name string) bool { return !slices.Contains(g.ring, name) }) {
-		g.settling = settleTicks
-	}
-	g.ring, g.self.Ring = ring, digest(ring)
-	if !slices.ContainsFunc(g.peers, func(p *peer) bool { return p.heard() && p.relays && p.last.Ring != g.self.Ring }) {
+
+	grew := slices.ContainsFunc(ring, func(name string) bool { return !slices.Contains(g.ring, name) })
+	g.ring = ring
+	g.self.Ring = digest(ring)
+	switch {
+	case g.peersHaveSameRing():
 		g.settling = 0
+	case grew:
+		g.settling = settleTicks
+	case g.settling > 0:
+		g.settling--
 	}
+}
+
+func (g *Group) peersHaveSameRing() bool {
+	for _, p := range g.peers {
+		if p.isHeard() && p.relays && p.last.Ring != g.self.Ring {
+			return false
+		}
+	}
+	return true
+}
+
+// updateSelf sets what this proxy's heartbeats say about it.
+func (g *Group) updateSelf(local Local) {
+	g.self.ForwardsInKernel = local.ForwardsInKernel
+	g.self.Digest = local.Digest
+	g.self.Version = local.Version
+	g.self.failed = local.Failed[:min(len(local.Failed), maxFailed)]
+
+	g.updateLag(local)
+	if g.fencedAt != nil && g.fencedAt.before(local.Version) {
+		g.fencedAt = nil // This proxy has newer information from the hub.
+	}
+
+	status := g.fitness(local)
+	joined := g.discovered && g.settling == 0
+	stillStarting := g.self.Status == Starting && !joined
+	if status == Stopped || !stillStarting {
+		g.self.Status = status
+	}
+}
+
+// updateLag counts the ticks for which a peer has had a newer configuration with other addresses.
+func (g *Group) updateLag(local Local) {
+	caughtUp := g.lag.ticks > 0 && !local.Version.before(g.lag.target)
+	if caughtUp {
+		stillDiffers := func(p *peer) bool { return p.isHeard() && p.last.Digest^local.Digest == g.lag.difference }
+		if slices.ContainsFunc(g.peers, stillDiffers) {
+			g.harmlessDifference = g.lag.difference
+		}
+		g.lag = lag{}
+	}
+
+	ahead := g.peerAhead(local)
+	switch {
+	case ahead == nil:
+		g.lag = lag{}
+	case g.lag.ticks > 0:
+		g.lag.ticks++
+	default:
+		g.lag = lag{ticks: 1, target: ahead.last.Version, difference: ahead.last.Digest ^ local.Digest}
+		if g.self.Status == Starting {
+			g.lag.ticks += g.ticks(staleAfter) // An outdated checkpoint is stale at once.
+		}
+	}
+}
+
+// peerAhead returns the first peer that has a newer configuration with other addresses, or nil.
+func (g *Group) peerAhead(local Local) *peer {
+	for _, p := range g.peers {
+		if !p.isHeard() || p.last.Status == Stopped {
+			continue
+		}
+		difference := p.last.Digest ^ local.Digest
+		if difference != 0 && difference != g.harmlessDifference && local.Version.before(p.last.Version) {
+			return p
+		}
+	}
+	return nil
 }
 
 // fitness combines the local status with what the peers know.
 func (g *Group) fitness(local Local) Status {
-	differs := func(p *peer) uint64 { return p.last.Digest ^ local.Digest }
-	if g.lag > 0 && !local.Version.before(g.lagsBehind) {
-		if slices.ContainsFunc(g.peers, func(p *peer) bool { return p.heard() && differs(p) == g.difference }) {
-			g.harmless = g.difference
-		}
-		g.lag = 0
-	}
-	switch i := slices.IndexFunc(g.peers, func(p *peer) bool {
-		return p.heard() && p.last.Status != Stopped && differs(p) != 0 && differs(p) != g.harmless && local.Version.before(p.last.Version)
-	}); {
-	case i < 0:
-		g.lag = 0
-	case g.lag > 0:
-		g.lag++
-	default:
-		g.lag, g.lagsBehind, g.difference = 1, g.peers[i].last.Version, differs(g.peers[i])
-		if g.self.Status == Starting {
-			g.lag += g.ticks(staleAfter)
-		}
-	}
-	if g.fencedAt != nil && g.fencedAt.before(local.Version) {
-		g.fencedAt = nil
-	}
 	switch {
 	case g.fencedAt != nil:
 		return Stopped
-	case g.lag > g.ticks(staleAfter):
+	case g.lag.ticks > g.ticks(staleAfter):
 		return max(local.Status, Stale)
 	case len(local.Failed) > maxFailed:
 		return max(local.Status, Degraded)
+	default:
+		return local.Status
 	}
-	return local.Status
 }
 
 func (g *Group) updateMembers() (changed bool) {
-	members := []member{{g.o.Name, g.self.Status, g.self.failed}}
+	members := []member{{name: g.options.Name, status: g.self.Status, failed: g.self.failed}}
 	for _, p := range g.peers {
 		if !p.Fenced {
-			members = append(members, member{p.Name, p.status, p.last.failed})
+			members = append(members, member{name: p.Name, status: p.status, failed: p.last.failed})
 		}
 	}
 	members = slices.DeleteFunc(members, func(m member) bool { return m.status == Starting || m.status == Stopped })
-	if slices.EqualFunc(members, g.members, func(a, b member) bool {
-		return a.name == b.name && a.status == b.status && slices.Equal(a.failed, b.failed)
-	}) {
+	if slices.EqualFunc(members, g.members, member.equal) {
 		return false
 	}
+
 	g.members = members
-	g.announcers = g.Candidates(netip.Addr{})
+	g.announcers = g.Candidates(netip.Addr{}) // No member lists the zero address as failed.
 	slices.Sort(g.announcers)
 	g.self.View = digest(g.announcers)
 	return true
@@ -403,13 +595,14 @@ func (g *Group) Candidates(a netip.Addr) []string {
 	var names []string
 	best := Stopped
 	for _, m := range g.members {
-		switch {
-		case m.status > best || slices.Contains(m.failed, a):
-		case m.status < best:
-			names, best = []string{m.name}, m.status
-		default:
-			names = append(names, m.name)
+		if m.status > best || slices.Contains(m.failed, a) {
+			continue
 		}
+		if m.status < best {
+			best = m.status
+			names = nil
+		}
+		names = append(names, m.name)
 	}
 	return names
 }
@@ -437,7 +630,7 @@ func (g *Group) Status() Status { return g.self.Status }
 // Missing returns the peers whose hosts are up but whose heartbeats have long been missing.
 func (g *Group) Missing() (out []Peer) {
 	for _, p := range g.peers {
-		if !p.Fenced && !p.dead() && p.silent > g.ticks(missingAfter) {
+		if !p.Fenced && !p.hostIsDead() && p.silentTicks > g.ticks(missingAfter) {
 			out = append(out, p.Peer)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"net/netip"
+	"slices"
 )
 
 // Reasons for which Group.Receive drops a packet.
@@ -62,11 +63,12 @@ type key struct {
 
 // deriveKey expands the X25519 secret that two proxies share into the key for one direction.
 func deriveKey(shared []byte, from, to *ecdh.PublicKey, subnet netip.Prefix) (key, error) {
-	b, err := hkdf.Key(sha256.New, shared, nil, "fairlead heartbeat "+string(from.Bytes())+string(to.Bytes())+subnet.String(), 8+sha256.Size)
+	info := "fairlead heartbeat " + string(from.Bytes()) + string(to.Bytes()) + subnet.String()
+	b, err := hkdf.Key(sha256.New, shared, nil, info, 8+sha256.Size)
 	if err != nil {
 		return key{}, err
 	}
-	return key{[8]byte(b), b[8:]}, nil
+	return key{id: [8]byte(b), secret: b[8:]}, nil
 }
 
 func (k key) sum(body []byte) []byte {
@@ -91,15 +93,21 @@ func (k key) verify(packet []byte) bool {
 }
 
 // parse decodes a packet without authenticating it.
-func parse(packet []byte) (h heartbeat, err error) {
+func parse(packet []byte) (heartbeat, error) {
+	var h heartbeat
 	body := packet[:max(len(packet)-sha256.Size, 0)]
-	n, err := binary.Decode(body, binary.BigEndian, &h.header)
-	rest := body[n:]
-	if err != nil || h.Format != formatVersion || h.Status > Stopped || len(rest)%16 != 0 || len(rest) > 16*maxFailed {
+	headerSize, err := binary.Decode(body, binary.BigEndian, &h.header)
+	if err != nil || h.Format != formatVersion || h.Status > Stopped {
 		return heartbeat{}, ErrMalformed
 	}
-	for ; len(rest) > 0; rest = rest[16:] {
-		h.failed = append(h.failed, netip.AddrFrom16([16]byte(rest)).Unmap())
+
+	const addressSize = 16
+	addresses := body[headerSize:]
+	if len(addresses)%addressSize != 0 || len(addresses) > addressSize*maxFailed {
+		return heartbeat{}, ErrMalformed
+	}
+	for raw := range slices.Chunk(addresses, addressSize) {
+		h.failed = append(h.failed, netip.AddrFrom16([addressSize]byte(raw)).Unmap())
 	}
 	return h, nil
 }

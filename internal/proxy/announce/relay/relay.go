@@ -70,7 +70,13 @@ func New(subnet netip.Prefix, ifindex int) *Ring {
 	if subnet.Addr().Is6() {
 		table.Family, set.KeyType = nftables.TableFamilyIPv6, nftables.TypeIP6Addr
 	}
-	return &Ring{ifindex: ifindex, table: table, set: set, addresses: map[netip.Addr]bool{}, pending: map[netip.Addr]bool{}}
+	return &Ring{
+		ifindex:   ifindex,
+		table:     table,
+		set:       set,
+		addresses: map[netip.Addr]bool{},
+		pending:   map[netip.Addr]bool{},
+	}
 }
 
 func tableName(subnet netip.Prefix) string {
@@ -82,8 +88,11 @@ func (r *Ring) Set(a netip.Addr, relayed bool) {
 	if r.addresses[a] == relayed {
 		return
 	}
-	if delete(r.addresses, a); relayed {
+
+	if relayed {
 		r.addresses[a] = true
+	} else {
+		delete(r.addresses, a)
 	}
 	if _, undone := r.pending[a]; undone {
 		delete(r.pending, a)
@@ -94,44 +103,71 @@ func (r *Ring) Set(a netip.Addr, relayed bool) {
 
 // Sync updates the kernel in one transaction. hops lists the other hosts, starting with the next
 // one.
-func (r *Ring) Sync(hops []Hop) (err error) {
-	if r.installed && slices.Equal(hops, r.hops) && len(r.pending) == 0 {
+func (r *Ring) Sync(hops []Hop) error {
+	hopsChanged := !slices.Equal(hops, r.hops)
+	if r.installed && !hopsChanged && len(r.pending) == 0 {
 		return nil
 	}
-	if r.conn == nil {
-		// Closing a netfilter socket waits for an RCU grace period, so keep this one open.
-		if r.conn, err = nftables.New(nftables.AsLasting(), nftables.WithSockOptions(growBuffer)); err != nil {
-			return fmt.Errorf("opening a netlink socket (requires CAP_NET_ADMIN): %w", err)
-		}
+	if err := r.connect(); err != nil {
+		return err
 	}
-	changes := r.pending
-	if !r.installed {
-		changes, err = r.addresses, r.replaceTable()
+
+	var errs []error
+	if r.installed {
+		errs = append(errs, r.updateAddresses(r.pending))
+	} else {
+		errs = append(errs, r.replaceTable())
+		errs = append(errs, r.updateAddresses(r.addresses))
 	}
-	var added, removed []nftables.SetElement
-	for a, relayed := range changes {
-		if e := (nftables.SetElement{Key: a.AsSlice()}); relayed {
-			added = append(added, e)
-		} else {
-			removed = append(removed, e)
-		}
-	}
-	for part := range slices.Chunk(added, elementsPerMessage) {
-		err = errors.Join(err, r.conn.SetAddElements(r.set, part))
-	}
-	for part := range slices.Chunk(removed, elementsPerMessage) {
-		err = errors.Join(err, r.conn.SetDeleteElements(r.set, part))
-	}
-	if !r.installed || !slices.Equal(hops, r.hops) {
-		err = errors.Join(err, r.replaceHops(hops))
+	if !r.installed || hopsChanged {
+		errs = append(errs, r.replaceHops(hops))
 	}
 	clear(r.pending)
-	if err = errors.Join(err, r.conn.Flush()); err != nil {
+	errs = append(errs, r.conn.Flush())
+
+	if err := errors.Join(errs...); err != nil {
 		r.Close()
 		return fmt.Errorf("installing nftables table %s: %w", r.table.Name, err)
 	}
-	r.hops, r.installed = hops, true
+	r.hops = hops
+	r.installed = true
 	return nil
+}
+
+// connect opens a socket that stays open, because closing one waits for an RCU grace period.
+func (r *Ring) connect() error {
+	if r.conn != nil {
+		return nil
+	}
+
+	conn, err := nftables.New(nftables.AsLasting(), nftables.WithSockOptions(growBuffer))
+	if err != nil {
+		return fmt.Errorf("opening a netlink socket (requires CAP_NET_ADMIN): %w", err)
+	}
+	r.conn = conn
+	return nil
+}
+
+// updateAddresses adds the addresses that map to true to the set, and removes the others.
+func (r *Ring) updateAddresses(changes map[netip.Addr]bool) error {
+	var added, removed []nftables.SetElement
+	for a, relayed := range changes {
+		element := nftables.SetElement{Key: a.AsSlice()}
+		if relayed {
+			added = append(added, element)
+		} else {
+			removed = append(removed, element)
+		}
+	}
+
+	var errs []error
+	for part := range slices.Chunk(added, elementsPerMessage) {
+		errs = append(errs, r.conn.SetAddElements(r.set, part))
+	}
+	for part := range slices.Chunk(removed, elementsPerMessage) {
+		errs = append(errs, r.conn.SetDeleteElements(r.set, part))
+	}
+	return errors.Join(errs...)
 }
 
 func growBuffer(c *netlink.Conn) error {
@@ -171,22 +207,28 @@ type offsets struct {
 
 func (r *Ring) offsets() offsets {
 	if r.table.Family == nftables.TableFamilyIPv6 {
-		return offsets{7, 24, 16, unix.IPPROTO_ICMPV6}
+		return offsets{ttl: 7, destination: 24, addressLen: 16, icmp: unix.IPPROTO_ICMPV6}
 	}
-	return offsets{8, 16, 4, unix.IPPROTO_ICMP}
+	return offsets{ttl: 8, destination: 16, addressLen: 4, icmp: unix.IPPROTO_ICMP}
 }
 
 func (r *Ring) replaceTable() error {
 	c, o := r.conn, r.offsets()
-	c.DelTable(c.AddTable(r.table))
+	c.AddTable(r.table) // Deleting a missing table would fail the transaction.
+	c.DelTable(r.table)
 	c.AddTable(r.table)
 	c.AddChain(&nftables.Chain{Table: r.table, Name: "pass"})
 	hook := c.AddChain(&nftables.Chain{
-		Table: r.table, Name: "prerouting", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityRef(priority),
+		Table:    r.table,
+		Name:     "prerouting",
+		Type:     nftables.ChainTypeFilter,
+		Hooknum:  nftables.ChainHookPrerouting,
+		Priority: nftables.ChainPriorityRef(priority),
 	})
 	if err := c.AddSet(r.set, nil); err != nil {
 		return err
 	}
+
 	const flagsOffset, syn = 13, 0x02
 	pass := []expr.Any{
 		load(expr.PayloadBaseNetworkHeader, o.destination, o.addressLen),
@@ -206,36 +248,75 @@ func (r *Ring) replaceTable() error {
 }
 
 func (r *Ring) replaceHops(hops []Hop) error {
-	chain, o := &nftables.Chain{Table: r.table, Name: "pass"}, r.offsets()
+	chain := &nftables.Chain{Table: r.table, Name: "pass"}
 	r.conn.FlushChain(chain)
 	if len(hops) == 0 {
 		return nil
 	}
-	var start []expr.Any
+
+	notFromPeer, err := notFrom(hops)
+	if err != nil {
+		return err
+	}
+	enterRing := slices.Concat(notFromPeer, r.setMaxTTL())
+	r.conn.AddRule(&nftables.Rule{Table: r.table, Chain: chain, Exprs: enterRing})
+	r.conn.AddRule(&nftables.Rule{Table: r.table, Chain: chain, Exprs: r.passToNextHop(hops)})
+	return nil
+}
+
+// notFrom matches the frames that none of the hosts sent.
+func notFrom(hops []Hop) ([]expr.Any, error) {
+	const sourceOffset, macLength = 6, 6
+	var match []expr.Any
 	for _, h := range hops {
 		mac, err := net.ParseMAC(h.MAC)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		start = append(start, load(expr.PayloadBaseLLHeader, 6, 6), compare(expr.CmpOpNeq, mac...))
+		match = append(match, load(expr.PayloadBaseLLHeader, sourceOffset, macLength), compare(expr.CmpOpNeq, mac...))
 	}
-	// The kernel updates the IPv4 checksum in 16-bit words, so write the TTL together with the
-	// protocol.
-	write := &expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: o.ttl, Len: 1}
+	return match, nil
+}
+
+// setMaxTTL sets the TTL or hop limit to 255.
+func (r *Ring) setMaxTTL() []expr.Any {
+	write := &expr.Payload{
+		OperationType:  expr.PayloadWrite,
+		SourceRegister: 1,
+		Base:           expr.PayloadBaseNetworkHeader,
+		Offset:         r.offsets().ttl,
+		Len:            1,
+	}
 	if r.table.Family == nftables.TableFamilyIPv4 {
-		write.Len, write.CsumType, write.CsumOffset = 2, expr.CsumTypeInet, 10
+		// The kernel updates the checksum in 16-bit words, so write the TTL together with the protocol.
+		write.Len = 2
+		write.CsumType = expr.CsumTypeInet
+		write.CsumOffset = 10
 	}
-	start = append(start, load(expr.PayloadBaseNetworkHeader, o.ttl, write.Len),
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: write.Len, Mask: []byte{0, 0xff}[:write.Len], Xor: []byte{0xff, 0}[:write.Len]}, write)
-	r.conn.AddRule(&nftables.Rule{Table: r.table, Chain: chain, Exprs: start})
-	r.conn.AddRule(&nftables.Rule{Table: r.table, Chain: chain, Exprs: []expr.Any{
-		load(expr.PayloadBaseNetworkHeader, o.ttl, 1), compare(expr.CmpOpGt, byte(max(254-len(hops), 1))), &expr.Counter{},
+
+	setFirstByte := &expr.Bitwise{
+		SourceRegister: 1,
+		DestRegister:   1,
+		Len:            write.Len,
+		Mask:           []byte{0, 0xff}[:write.Len],
+		Xor:            []byte{0xff, 0}[:write.Len],
+	}
+	return []expr.Any{load(expr.PayloadBaseNetworkHeader, write.Offset, write.Len), setFirstByte, write}
+}
+
+// passToNextHop sends a packet to the first of the hops, unless it has been around the ring.
+func (r *Ring) passToNextHop(hops []Hop) []expr.Any {
+	ringSize := len(hops) + 1
+	ttlAfterFullCircle := byte(max(255-ringSize, 1))
+	return []expr.Any{
+		load(expr.PayloadBaseNetworkHeader, r.offsets().ttl, 1),
+		compare(expr.CmpOpGt, ttlAfterFullCircle),
+		&expr.Counter{},
 		&expr.Immediate{Register: 1, Data: hops[0].Address.AsSlice()},
 		&expr.Immediate{Register: 2, Data: binaryutil.NativeEndian.PutUint32(uint32(r.ifindex))},
 		&expr.Dup{RegAddr: 1, RegDev: 2, IsRegDevSet: true}, // dup decrements the TTL.
 		&expr.Verdict{Kind: expr.VerdictDrop},
-	}})
-	return nil
+	}
 }
 
 func load(base expr.PayloadBase, offset, n uint32) expr.Any {
@@ -266,11 +347,14 @@ func Prune(keep ...netip.Prefix) error {
 		return nil
 	}
 	for _, t := range tables {
-		if strings.HasPrefix(t.Name, tablePrefix) && !slices.ContainsFunc(keep, func(p netip.Prefix) bool { return tableName(p) == t.Name }) {
+		kept := slices.ContainsFunc(keep, func(p netip.Prefix) bool { return tableName(p) == t.Name })
+		if strings.HasPrefix(t.Name, tablePrefix) && !kept {
 			c.DelTable(t)
 		}
 	}
-	if err = errors.Join(err, c.Flush()); err != nil {
+
+	err = errors.Join(err, c.Flush())
+	if err != nil {
 		return fmt.Errorf("deleting relay tables: %w", err)
 	}
 	return nil
