@@ -1,0 +1,62 @@
+events:
+- Normal (Programmed) Ingress is ready at 192.0.2.1 for shop.example.com
+object: Ingress shop/allow-list
+status:
+  loadBalancer:
+    ingress:
+    - ip: 192.0.2.1
+---
+events:
+- Warning (IngressRejected) The Ingress answers with status 503 because the annotation
+  nginx.ingress.kubernetes.io/allowlist-source-range has the invalid range "office";
+  use CIDRs such as 192.0.2.0/24
+object: Ingress shop/invalid-range
+status:
+  loadBalancer:
+    ingress:
+    - ip: 192.0.2.1
+---
+events:
+- Warning (SettingIgnored) Unsupported annotations have no effect; remove nginx.ingress.kubernetes.io/affinity
+- Normal (Programmed) Ingress is ready at 192.0.2.1 for shop.example.com
+object: Ingress shop/public
+status:
+  loadBalancer:
+    ingress:
+    - ip: 192.0.2.1
+---
+events:
+- Warning (IngressRejected) The Ingress answers with status 503 because the annotation
+  nginx.ingress.kubernetes.io/rewrite-target is not a plain path; start it with a
+  slash, as in /v1/$2, without a query or nginx variables
+object: Ingress shop/rewrite-variable
+status:
+  loadBalancer:
+    ingress:
+    - ip: 192.0.2.1
+---
+events:
+- Warning (IngressRejected) The Ingress answers with status 503 because the annotation
+  nginx.ingress.kubernetes.io/whitelist-source-range differs from allowlist-source-range;
+  remove one of the two
+object: Ingress shop/two-lists
+status:
+  loadBalancer:
+    ingress:
+    - ip: 192.0.2.1
+---
+events:
+- Warning (IngressRejected) The Ingress answers with status 503 because the annotation
+  nginx.ingress.kubernetes.io/auth-url may restrict access and is not supported; enforce
+  the restriction in the application, then remove the annotation
+- Warning (IngressRejected) The Ingress answers with status 503 because the annotation
+  nginx.ingress.kubernetes.io/denylist-source-range may restrict access and is not
+  supported; enforce the restriction in the application, then remove the annotation
+- Warning (IngressRejected) The Ingress answers with status 503 because the annotation
+  nginx.ingress.kubernetes.io/server-snippet may restrict access and is not supported;
+  enforce the restriction in the application, then remove the annotation
+object: Ingress shop/unsupported
+status:
+  loadBalancer:
+    ingress:
+    - ip: 192.0.2.1

@@ -1,0 +1,126 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Ingresses/default
+  name: ingress-default
+  namespace: prod
+spec:
+  className: default
+  ipFamilyPolicy: PreferDualStack
+  ports:
+  - mode: HTTP
+    name: http
+    port: 80
+    protocol: TCP
+  - mode: HTTPS
+    name: https
+    port: 443
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/custom
+    fairlead.dev/origin-uid: uid-shop-custom
+  name: custom-zv5wwfjevd
+  namespace: prod
+spec:
+  backends:
+  - connectTimeout: 3s
+    ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:02Z/shop/custom
+  virtualHosts:
+  - hostnames:
+    - custom.example.com
+    rules:
+    - backend: web:80
+      cors:
+        allowCredentials: true
+        allowHeaders: X-Token
+        allowMethods: GET, POST
+        allowOrigins:
+        - https://app.example.com
+        - https://*.example.org:8443
+        exposeHeaders: X-Total
+        maxAgeSeconds: 60
+      idleTimeout: 2m0s
+      maxBodyBytes: 8388608
+      path:
+        type: Prefix
+        value: /
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/defaults
+    fairlead.dev/origin-uid: uid-shop-defaults
+  name: defaults-w24vyg52x7
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:01Z/shop/defaults
+  virtualHosts:
+  - hostnames:
+    - defaults.example.com
+    rules:
+    - backend: web:80
+      cors:
+        allowHeaders: Authorization, Cache-Control, Content-Type, DNT, If-Modified-Since,
+          Keep-Alive, Range, User-Agent, X-Requested-With
+        allowMethods: GET, PUT, POST, DELETE, PATCH, OPTIONS
+        allowOrigins:
+        - '*'
+        maxAgeSeconds: 1728000
+      maxBodyBytes: 524288
+      path:
+        type: Prefix
+        value: /
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/invalid
+    fairlead.dev/origin-uid: uid-shop-invalid
+  name: invalid-zbg62t5iy4
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:03Z/shop/invalid
+  virtualHosts:
+  - hostnames:
+    - invalid.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /

@@ -1,0 +1,74 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Ingresses/default
+  name: ingress-default
+  namespace: prod
+spec:
+  className: default
+  ipFamilyPolicy: PreferDualStack
+  ports:
+  - mode: HTTP
+    name: http
+    port: 80
+    protocol: TCP
+  - mode: HTTPS
+    name: https
+    port: 443
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/shop
+    fairlead.dev/origin-uid: uid-shop-shop
+  name: shop-bnsvh5bsiz
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: api:80
+    nodePort: true
+    port: 30081
+    selector:
+      fairlead.dev/targets: nodes
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:03Z/shop/shop
+  virtualHosts:
+  - hostnames:
+    - shop.example.com
+    rules:
+    - backend: api:80
+      path:
+        type: Prefix
+        value: /api
+    - backend: web:80
+  - certificate: tls-detuanraab
+    hostnames:
+    - tls-only.example.com
+    rules:
+    - backend: web:80
+      redirectToHTTPS: true
+  - rules:
+    - backend: web:80
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: RouteCertificate
+metadata:
+  annotations:
+    fairlead.dev/origin: Secret/shop/tls
+  name: tls-detuanraab
+  namespace: prod
+spec:
+  certificate: $(certificate)
+  privateKey: $(privateKey)

@@ -1,0 +1,195 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Ingresses/default
+  name: ingress-default
+  namespace: prod
+spec:
+  className: default
+  ipFamilyPolicy: PreferDualStack
+  ports:
+  - mode: HTTP
+    name: http
+    port: 80
+    protocol: TCP
+  - mode: HTTPS
+    name: https
+    port: 443
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/hostless
+    fairlead.dev/origin-uid: uid-shop-hostless
+  name: hostless-ntafoltxk5
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: api:80
+    nodePort: true
+    port: 30081
+    selector:
+      fairlead.dev/targets: nodes
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:04Z/shop/hostless
+  virtualHosts:
+  - hostnames:
+    - named.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+  - hostnames:
+    - hostless.lb.example.com
+    rules:
+    - backend: api:80
+      path:
+        type: Prefix
+        value: /status
+  - rules:
+    - backend: api:80
+      path:
+        type: Prefix
+        value: /status
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/listed
+    fairlead.dev/origin-uid: uid-shop-listed
+  name: listed-2oy3fkkwud
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: api:80
+    nodePort: true
+    port: 30081
+    selector:
+      fairlead.dev/targets: nodes
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:05Z/shop/listed
+  virtualHosts:
+  - hostnames:
+    - listed.lb.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+    - backend: api:80
+      path:
+        type: Prefix
+        value: /listed
+  - rules:
+    - backend: api:80
+      path:
+        type: Prefix
+        value: /listed
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/blog/shop
+    fairlead.dev/origin-uid: uid-blog-shop
+  name: shop-3h554sdytc
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30082
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:06Z/blog/shop
+  virtualHosts:
+  - hostnames:
+    - blog.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+  - hostnames:
+    - shop-3h554sdytc.lb.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/shop
+    fairlead.dev/origin-uid: uid-shop-shop
+  name: shop-bnsvh5bsiz
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: api:80
+    nodePort: true
+    port: 30081
+    selector:
+      fairlead.dev/targets: nodes
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:03Z/shop/shop
+  virtualHosts:
+  - hostnames:
+    - shop.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+  - hostnames:
+    - '*.example.com'
+    rules:
+    - backend: api:80
+      path:
+        type: Prefix
+        value: /
+  - hostnames:
+    - shop.lb.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /

@@ -1,0 +1,112 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Ingresses/default
+  name: ingress-default
+  namespace: prod
+spec:
+  className: default
+  ipFamilyPolicy: PreferDualStack
+  ports:
+  - mode: HTTP
+    name: http
+    port: 80
+    protocol: TCP
+  - mode: HTTPS
+    name: https
+    port: 443
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/allow-list
+    fairlead.dev/origin-uid: uid-shop-allow-list
+  name: allow-list-luaqap66rm
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:02Z/shop/allow-list
+  virtualHosts:
+  - hostnames:
+    - shop.example.com
+  - hostnames:
+    - blog.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /admin
+      sourceRanges:
+      - 10.0.0.0/8
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/authentication
+    fairlead.dev/origin-uid: uid-shop-authentication
+  name: authentication-4gtr6ovnb6
+  namespace: prod
+spec:
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:03Z/shop/authentication
+  virtualHosts:
+  - hostnames:
+    - sso.example.com
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/public
+    fairlead.dev/origin-uid: uid-shop-public
+  name: public-q7kywrik7m
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:01Z/shop/public
+  virtualHosts:
+  - hostnames:
+    - shop.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+  - hostnames:
+    - sso.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+  - hostnames:
+    - blog.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /

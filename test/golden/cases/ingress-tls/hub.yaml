@@ -1,0 +1,166 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Ingresses/default
+  name: ingress-default
+  namespace: prod
+spec:
+  className: default
+  ipFamilyPolicy: PreferDualStack
+  ports:
+  - mode: HTTP
+    name: http
+    port: 80
+    protocol: TCP
+  - mode: HTTPS
+    name: https
+    port: 443
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/forced-redirect
+    fairlead.dev/origin-uid: uid-shop-forced-redirect
+  name: forced-redirect-6r6qacuhpi
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:06Z/shop/forced-redirect
+  virtualHosts:
+  - hostnames:
+    - forced.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+      redirectToHTTPS: true
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/no-redirect
+    fairlead.dev/origin-uid: uid-shop-no-redirect
+  name: no-redirect-zegmpzgvuv
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:05Z/shop/no-redirect
+  virtualHosts:
+  - certificate: wildcard-lhzwxorurj
+    hostnames:
+    - plain.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/shop
+    fairlead.dev/origin-uid: uid-shop-shop
+  name: shop-bnsvh5bsiz
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:04Z/shop/shop
+  virtualHosts:
+  - certificate: exact-dhx55rjuet
+    hostnames:
+    - shop.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+      redirectToHTTPS: true
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /.well-known/acme-challenge/token
+      redirectToHTTPS: true
+  - certificate: wildcard-lhzwxorurj
+    hostnames:
+    - blog.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+      redirectToHTTPS: true
+  - certificate: others-34irvplxei
+    hostnames:
+    - a.b.example.com
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+      redirectToHTTPS: true
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: RouteCertificate
+metadata:
+  annotations:
+    fairlead.dev/origin: Secret/shop/exact
+  name: exact-dhx55rjuet
+  namespace: prod
+spec:
+  certificate: $(certificate)
+  privateKey: $(privateKey)
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: RouteCertificate
+metadata:
+  annotations:
+    fairlead.dev/origin: Secret/shop/others
+  name: others-34irvplxei
+  namespace: prod
+spec:
+  certificate: $(certificate)
+  privateKey: $(privateKey)
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: RouteCertificate
+metadata:
+  annotations:
+    fairlead.dev/origin: Secret/shop/wildcard
+  name: wildcard-lhzwxorurj
+  namespace: prod
+spec:
+  certificate: $(certificate)
+  privateKey: $(privateKey)
