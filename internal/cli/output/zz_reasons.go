@@ -96,7 +96,7 @@ func reasonText(reason string) string {
 	case "InUse":
 		return "Deletion is blocked because the object is in use; see the message for the objects that use it."
 	case "IngressRejected":
-		return "The Ingress restricts access in a way that Fairlead cannot enforce, so it answers with status 503; correct or remove the annotation that the message names."
+		return "The Ingress restricts access in a way that Fairlead cannot enforce, so it answers with status 503; correct or remove the annotation or path that the message names."
 	case "IngressesMissing":
 		return "Ingresses disappeared, but the agent did not see them being deleted; recreate the ones you need. The others are served for 24 hours."
 	case "Invalid":

@@ -269,6 +269,7 @@ func wrapRegex(prefix, pattern string) *regexp.Regexp {
 // so that it cannot bypass the restrictions of the main Ingress.
 func inherit(main, own settings, mainName string) settings {
 	s := main
+	s.rule.Canary = true
 	s.splits, s.problems, s.rejected = own.splits, own.problems, main.rejected || own.rejected
 	if main.rejected {
 		s.problems.add(ReasonIngressRejected, "The Ingress answers with status 503 because its main Ingress %s is rejected; see the events of that Ingress", mainName)

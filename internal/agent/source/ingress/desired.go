@@ -36,7 +36,7 @@ type builder struct {
 	problems problems
 	// companions and podSets name the companion Services and sets of Pod TargetGroups in use.
 	companions, podSets sets.Set[string]
-	// served and rejected are true if the Ingress gets a Route, and if that must have no backends.
+	// served and rejected are true if the Ingress gets a Route, and if that refuses requests on purpose.
 	served, rejected bool
 	// nodePortWait is the time until the node ports that the Route gains are open.
 	nodePortWait time.Duration
@@ -121,8 +121,9 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 			return nil, err
 		}
 	}
-	t := translate(in)
-	b.problems, b.rejected = append(b.problems, t.problems...), t.rejected
+	t := translateIngress(in)
+	b.problems = append(b.problems, t.problems...)
+	b.rejected = t.rejected || len(refusedHosts(t.hosts)) > 0
 	route := &v1alpha1.Route{
 		ObjectMeta: metav1.ObjectMeta{Name: RouteName(b.key), Annotations: map[string]string{
 			v1alpha1.AnnotationOrigin: routing.OriginOf(kindIngress, b.key), v1alpha1.AnnotationOriginUID: string(b.ingress.UID), v1alpha1.AnnotationClass: at.requested,
@@ -140,9 +141,12 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 		}
 	}
 	route.Spec.VirtualHosts = keepBackends(t.hosts, route.Spec.Backends)
-	if b.route != nil && t.narrows(&b.route.Spec) {
-		closed := &v1alpha1.Route{ObjectMeta: route.ObjectMeta, Spec: b.route.Spec}
-		closed.Spec.Backends, closed.Spec.VirtualHosts = nil, keepBackends(closed.Spec.VirtualHosts, nil)
+	var currentSpec *v1alpha1.RouteSpec
+	if b.route != nil {
+		currentSpec = &b.route.Spec
+	}
+	if spec := t.closedSpec(currentSpec, &route.Spec); spec != nil {
+		closed := &v1alpha1.Route{ObjectMeta: route.ObjectMeta, Spec: *spec}
 		b.set.Closed = &syncer.Change{Desired: closed, Current: b.route}
 	}
 	return route, nil

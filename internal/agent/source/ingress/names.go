@@ -32,7 +32,7 @@ const (
 // Reasons of events on Ingresses, in addition to those of the hub and of package service.
 const (
 	// ReasonIngressRejected: the Ingress restricts access in a way that Fairlead cannot enforce, so it
-	// answers with status 503; correct or remove the annotation that the message names.
+	// answers with status 503; correct or remove the annotation or path that the message names.
 	ReasonIngressRejected = "IngressRejected"
 	// ReasonInvalidBackend: a backend Service or port of the Ingress is missing or cannot be used;
 	// create the Service or correct the Ingress.

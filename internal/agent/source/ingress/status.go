@@ -104,6 +104,11 @@ func (b *builder) report(ctx context.Context, res syncer.Result) error {
 	if res.Problem != nil {
 		b.problems = append(b.problems, *res.Problem)
 	}
+	if res.Problem != nil && !res.InSync && b.route != nil {
+		if refused := refusedHosts(b.route.Spec.VirtualHosts); len(refused) > 0 {
+			b.problems.addRefusal(refused, "the hub has not accepted its rules; fix the cause that its other warnings name")
+		}
+	}
 	route := b.route
 	if !res.InSync {
 		route = nil

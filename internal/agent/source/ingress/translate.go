@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"cmp"
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -9,7 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/lb"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/utils/ptr"
 )
@@ -83,7 +84,7 @@ func mainIngress(canary *networkingv1.Ingress, candidates []*networkingv1.Ingres
 	return nil
 }
 
-func translate(in input) *translation {
+func translateIngress(in input) *translation {
 	t := &translation{settings: parseAnnotations(in.main.Annotations), services: map[string]networkingv1.IngressServiceBackend{}}
 	all := entries(in.main)
 	if in.canary != nil {
@@ -126,12 +127,13 @@ func translate(in input) *translation {
 		named = append(named, in.hostname)
 	}
 	if len(hostless)+len(fallback) == 0 {
+		t.dropExcessHosts()
 		return t
 	}
 	// A host that only spec.tls lists needs a virtual host to get its certificate.
 	for _, tls := range in.main.Spec.TLS {
 		for _, host := range tls.Hosts {
-			if !slices.ContainsFunc(named, func(name string) bool { return covers(host, name) }) {
+			if !slices.ContainsFunc(named, func(name string) bool { return lb.HostCovers(host, lb.OneLabel, name) }) {
 				add(host, hostless)
 				named = append(named, host)
 			}
@@ -142,15 +144,18 @@ func translate(in input) *translation {
 	} else if len(named) == 0 {
 		t.problems.add(clusterv1.ReasonNotSupported, "Rules without a host are not served because other clusters share the address; set spec.rules[].host")
 	}
+	t.dropExcessHosts()
 	return t
 }
 
 // addHost adds a virtual host. An empty host stands for all other hostnames.
 func (t *translation) addHost(in input, host string, paths []entry) {
 	v := v1alpha1.VirtualHost{Certificate: certificateFor(in, host)}
+	var denial []v1alpha1.RouteRule
 	for _, e := range paths {
-		rule, ok := t.ruleFor(e)
-		if !ok {
+		rule, invalid := t.ruleFor(e)
+		if invalid != nil {
+			denial = t.dropPath(host, invalid)
 			continue
 		}
 		rule.RedirectToHTTPS = t.forceRedirect || t.redirect && v.Certificate != ""
@@ -171,41 +176,35 @@ func (t *translation) addHost(in input, host string, paths []entry) {
 			v.Passthrough = []v1alpha1.WeightedBackend{{Backend: t.backend(paths[max(root, 0)].backend), Weight: 1}}
 		}
 	}
-	if t.fits(len(v.Rules), "paths of a host"); t.fits(len(t.hosts)+1, "hosts") {
-		v.Rules = v.Rules[:min(len(v.Rules), maxItems)]
-		t.hosts = append(t.hosts, v)
+	if len(v.Rules) > maxItems {
+		denial = t.dropExcessRules(host)
 	}
+	// The denial comes first, so that it is never cut off.
+	v.Rules = slices.Concat(denial, v.Rules)
+	v.Rules = v.Rules[:min(len(v.Rules), maxItems)]
+	t.hosts = append(t.hosts, v)
 }
 
-func (t *translation) fits(n int, what string) bool {
-	if n > maxItems {
-		t.problems.add(clusterv1.ReasonNotSupported, "Only the first %d %s are served; move the others to another Ingress", maxItems, what)
-	}
-	return n <= maxItems
-}
-
-// ruleFor returns the rule for e, without a backend. It returns false if the path is invalid.
-func (t *translation) ruleFor(e entry) (v1alpha1.RouteRule, bool) {
+// ruleFor returns the rule for e, without a backend.
+func (t *translation) ruleFor(e entry) (v1alpha1.RouteRule, *invalidPath) {
 	rule, groups := t.rule, 0
 	switch {
 	case e.path == defaultPath:
-		return rule, true
+		return rule, nil
 	case e.pathType == networkingv1.PathTypeExact:
 		rule.Path = &v1alpha1.PathMatch{Type: v1alpha1.PathExact, Value: e.path}
 	// Manifests for ingress-nginx often declare a regular expression as Prefix.
 	case t.regex && e.path != "/" && (e.pathType != networkingv1.PathTypePrefix || strings.ContainsAny(e.path, `()[]{}*+?|^$\`)):
 		re := wrapRegex("(?i)", e.path)
 		if re == nil {
-			t.problems.add(clusterv1.ReasonInvalid, "The path %q is ignored because it is not a valid regular expression; use RE2 syntax, which has no lookahead or backreferences", e.path)
-			return rule, false
+			return rule, &invalidPath{strconv.Quote(e.path), "is not a valid regular expression; use RE2 syntax, which has no lookahead or backreferences"}
 		}
-		rule.Path, groups = &v1alpha1.PathMatch{Type: v1alpha1.PathRegularExpression, Value: re.String()}, re.NumSubexp()
+		rule.Path, groups = &v1alpha1.PathMatch{Type: v1alpha1.PathRegularExpression, Value: re.String(), Rank: int32(len(e.path))}, re.NumSubexp()
 	default:
 		rule.Path = &v1alpha1.PathMatch{Type: v1alpha1.PathPrefix, Value: cmp.Or(strings.TrimRight(e.path, "/"), "/")}
 	}
 	if len(rule.Path.Value) > maxPath {
-		t.problems.add(clusterv1.ReasonInvalid, "The path %.40q... is ignored because it is too long; use at most 1,000 characters", e.path)
-		return rule, false
+		return rule, &invalidPath{fmt.Sprintf("%.40q...", e.path), "is too long; use at most 1,000 characters"}
 	}
 	// As in ingress-nginx, a target that equals the path disables the rewrite, and a missing group is empty.
 	if t.rewrite != "" && t.rewrite != e.path && !t.rejected {
@@ -216,7 +215,7 @@ func (t *translation) ruleFor(e entry) (v1alpha1.RouteRule, bool) {
 			return ref
 		}), "/")
 	}
-	return rule, true
+	return rule, nil
 }
 
 // canaryRules returns the variants of the main Ingress's rule for e.
@@ -247,7 +246,8 @@ func (t *translation) backend(b networkingv1.IngressBackend) string {
 		return ""
 	}
 	name := b.Service.Name + ":" + cmp.Or(b.Service.Port.Name, strconv.Itoa(int(b.Service.Port.Number)))
-	if _, known := t.services[name]; !known && !t.fits(len(t.services)+1, "backends") {
+	if _, known := t.services[name]; !known && len(t.services) >= maxItems {
+		t.problems.addExcess("backends")
 		return ""
 	}
 	t.services[name] = *b.Service
@@ -262,18 +262,13 @@ func certificateFor(in input, host string) string {
 		switch name := in.certificates[tls.SecretName]; {
 		case slices.Contains(tls.Hosts, host):
 			exact = cmp.Or(exact, name)
-		case slices.ContainsFunc(tls.Hosts, func(pattern string) bool { return covers(pattern, host) }):
+		case slices.ContainsFunc(tls.Hosts, func(pattern string) bool { return lb.HostCovers(pattern, lb.OneLabel, host) }):
 			wildcard = cmp.Or(wildcard, name)
 		case len(tls.Hosts) == 0 && (host == "" || host != in.hostname):
 			others = cmp.Or(others, name)
 		}
 	}
 	return cmp.Or(exact, wildcard, others)
-}
-
-func covers(pattern, host string) bool {
-	_, parent, _ := strings.Cut(host, ".")
-	return pattern == host || pattern == "*."+parent
 }
 
 // keepBackends returns a copy of hosts that refers only to the given backends.
@@ -293,12 +288,4 @@ func keepBackends(hosts []v1alpha1.VirtualHost, backends []v1alpha1.RouteBackend
 		}
 	}
 	return hosts
-}
-
-// narrows reports whether s excludes clients that can reach a backend through spec.
-func (s *settings) narrows(spec *v1alpha1.RouteSpec) bool {
-	open := func(r v1alpha1.RouteRule) bool {
-		return r.Backend != "" && (s.rejected || policy.NarrowsSources(r.SourceRanges, s.rule.SourceRanges))
-	}
-	return slices.ContainsFunc(spec.VirtualHosts, func(h v1alpha1.VirtualHost) bool { return slices.ContainsFunc(h.Rules, open) })
 }

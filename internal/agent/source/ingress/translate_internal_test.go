@@ -49,6 +49,9 @@ func describe(hosts []v1alpha1.VirtualHost) (lines []string) {
 	for _, h := range hosts {
 		for _, r := range h.Rules {
 			path := ptr.Deref(r.Path, v1alpha1.PathMatch{Type: "default"})
+			if r.DenyHost {
+				path.Type = "denyHost"
+			}
 			line := fmt.Sprint(cmp.Or(strings.Join(h.Hostnames, ","), "-"), " ", path.Type, " ", path.Value, " ", cmp.Or(r.Backend, "503"), " ", h.Certificate)
 			for _, m := range r.Headers {
 				line += " " + m.Name + "=" + m.Value
@@ -109,6 +112,16 @@ func TestTranslate(t *testing.T) {
 		"rewrite with a variable":  {main: lines{root, "rewrite-target=/$host"}, want: closed, reasons: "IngressRejected"},
 		"invalid expression": {main: lines{root, "a.test ImplementationSpecific /a)(b web", "use-regex=true"},
 			want: lines{"a.test Prefix / web:80"}, reasons: "Invalid"},
+		"invalid expression with source ranges": {
+			main:    lines{"a.test ImplementationSpecific /a)(b web", "b.test Prefix / web", "use-regex=true", "allowlist-source-range=10.0.0.0/8"},
+			want:    lines{"a.test denyHost 503", "b.test Prefix / web:80 from=[10.0.0.0/8]"},
+			reasons: "IngressRejected",
+		},
+		"canary of a restricted invalid expression": {
+			main:    lines{"a.test ImplementationSpecific /a)(b web", "use-regex=true", "allowlist-source-range=10.0.0.0/8"},
+			canary:  lines{"a.test ImplementationSpecific /a)(b new", "canary-weight=5"},
+			reasons: "Invalid",
+		},
 		"source ranges": {main: lines{root, "whitelist-source-range=10.1.2.3/8, 192.0.2.1"}, want: lines{"a.test Prefix / web:80 from=[10.0.0.0/8 192.0.2.1/32]"}},
 		"passthrough": {main: lines{"a.test Prefix /x other", root, "ssl-passthrough=true"},
 			want: lines{"a.test Prefix /x other:80 passthrough=web:80", "a.test Prefix / web:80 passthrough=web:80"}},
@@ -134,7 +147,7 @@ func TestTranslate(t *testing.T) {
 			if c.canary != nil {
 				in.canary = newIngress(c.canary...)
 			}
-			got := translate(in)
+			got := translateIngress(in)
 			if rules := describe(got.hosts); !slices.Equal(rules, c.want) || reasons(got.problems) != c.reasons {
 				t.Errorf("got %q with problems %v, want %q with reasons %q", rules, got.problems, c.want, c.reasons)
 			}
@@ -143,11 +156,32 @@ func TestTranslate(t *testing.T) {
 }
 
 func TestRegexIgnoresCaseAndIsAnchoredAtStart(t *testing.T) {
-	got := translate(input{main: newIngress("a.test ImplementationSpecific /v[12]|/old web", "use-regex=true")})
+	got := translateIngress(input{main: newIngress("a.test ImplementationSpecific /v[12]|/old web", "use-regex=true")})
 	whole := regexp.MustCompile("^(?:" + got.hosts[0].Rules[0].Path.Value + ")$")
 	for path, want := range map[string]bool{"/v1": true, "/V2/items": true, "/older": true, "/x/v1": false} {
 		if whole.MatchString(path) != want {
 			t.Errorf("%s: match is %t, want %t", path, !want, want)
+		}
+	}
+}
+
+func TestWrappedExpressionHasRankOfItsOwnSpelling(t *testing.T) {
+	got := translateIngress(input{main: newIngress("a.test ImplementationSpecific /v[12] web", "use-regex=true")})
+	if rank := got.hosts[0].Rules[0].Path.Rank; rank != 6 {
+		t.Errorf("got rank %d, want 6", rank)
+	}
+}
+
+func TestOnlyRulesOfCanaryAreMarked(t *testing.T) {
+	main := newIngress("a.test Prefix / web")
+	if translateIngress(input{main: main}).hosts[0].Rules[0].Canary {
+		t.Error("the rule of the main Ingress is marked as a canary")
+	}
+
+	canary := newIngress("a.test Prefix / new", "canary-by-header=x", "canary-weight=5")
+	for _, rule := range translateIngress(input{main: main, canary: canary}).hosts[0].Rules {
+		if !rule.Canary {
+			t.Errorf("the rule %+v is not marked as a canary", rule)
 		}
 	}
 }

@@ -1,0 +1,248 @@
+package ingress
+
+// A rule that is missing from a Route is not harmless: another Ingress with the same host then
+// serves its requests, without its access restrictions. This file decides what replaces such a rule.
+
+import (
+	"fmt"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/translate"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// maxHostnames is the Route schema's limit for the hostnames of one virtual host.
+const maxHostnames = 16
+
+// intendedRule returns what all rules of the Ingress have in common. It has a backend unless the
+// Ingress is rejected, so that a missing Service does not count as an access restriction.
+func (s *settings) intendedRule() *v1alpha1.RouteRule {
+	rule := s.rule
+	if !s.rejected {
+		rule.Backend = "intended"
+	}
+	return &rule
+}
+
+// denial returns the replacement for a rule that the Route cannot hold. It is empty if the rules of
+// the Ingress can be omitted.
+func (s *settings) denial() []v1alpha1.RouteRule {
+	return translate.Unmatchable(s.intendedRule())
+}
+
+// invalidPath describes a path that no rule can match.
+type invalidPath struct {
+	quoted string
+	// why completes a sentence about the path, and ends with the fix.
+	why string
+}
+
+// dropPath reports an invalid path of host, and returns the replacement for its rule.
+func (t *translation) dropPath(host string, path *invalidPath) []v1alpha1.RouteRule {
+	denial := t.denial()
+	if len(denial) == 0 {
+		t.problems.add(clusterv1.ReasonInvalid, "The path %s is ignored because it %s", path.quoted, path.why)
+		return nil
+	}
+	t.problems.addRefusal([]string{host}, "its path "+path.quoted+" "+path.why)
+	return denial
+}
+
+// dropExcessRules reports that host has too many rules, and returns the replacement for the last ones.
+func (t *translation) dropExcessRules(host string) []v1alpha1.RouteRule {
+	denial := t.denial()
+	if len(denial) == 0 {
+		t.problems.addExcess("paths of a host")
+		return nil
+	}
+	t.problems.addRefusal([]string{host}, fmt.Sprintf("has more than %d paths for one host; move some to another Ingress", maxItems))
+	return denial
+}
+
+// dropExcessHosts makes the virtual hosts fit into a Route, and reports those that are not served.
+func (t *translation) dropExcessHosts() {
+	if len(t.hosts) <= maxItems {
+		return
+	}
+
+	t.hosts = limitHosts(t.hosts, t.denial())
+	refused := refusedHosts(t.hosts)
+	if len(refused) == 0 {
+		t.problems.addExcess("hosts")
+		return
+	}
+	t.problems.addRefusal(refused, fmt.Sprintf("has more than %d hosts; move some to another Ingress", maxItems))
+}
+
+// addExcess reports that the Ingress has more items of some kind than a Route can hold.
+func (p *problems) addExcess(items string) {
+	p.add(clusterv1.ReasonNotSupported, "Only the first %d %s are served; move the others to another Ingress", maxItems, items)
+}
+
+// addRefusal reports that all requests for hosts are refused. why states the cause and the fix.
+func (p *problems) addRefusal(hosts []string, why string) {
+	names := slices.Clone(hosts)
+	if i := slices.Index(names, ""); i >= 0 {
+		names[i] = "unlisted hosts"
+	}
+	const format = "All requests for %s are refused with status 503, including those for other Ingresses, " +
+		"because this Ingress restricts access and %s"
+	p.add(ReasonIngressRejected, format, diag.List(names, 3), why)
+}
+
+// limitHosts returns at most maxItems virtual hosts. The hosts that it leaves out get the rules in
+// denial, if any. Those need room too, so fewer of the original hosts remain.
+func limitHosts(hosts []v1alpha1.VirtualHost, denial []v1alpha1.RouteRule) []v1alpha1.VirtualHost {
+	if len(hosts) <= maxItems {
+		return hosts
+	}
+
+	for kept := maxItems; kept >= 0; kept-- {
+		refusals := refuseHosts(hostsWithRules(hosts[kept:]), denial)
+		if kept+len(refusals) <= maxItems {
+			return slices.Concat(hosts[:kept], refusals)
+		}
+	}
+	// Not even the denials fit.
+	return refuseHosts(hostsWithRules(hosts), denial)[:maxItems]
+}
+
+// refuseHosts returns as few virtual hosts as possible that apply denial to all names. It returns
+// nil if denial is empty.
+func refuseHosts(names sets.Set[string], denial []v1alpha1.RouteRule) []v1alpha1.VirtualHost {
+	if len(denial) == 0 {
+		return nil
+	}
+
+	var hosts []v1alpha1.VirtualHost
+	if names.Has("") {
+		hosts = append(hosts, v1alpha1.VirtualHost{Rules: denial})
+	}
+	hostnames := sets.List(names.Clone().Delete(""))
+	for chunk := range slices.Chunk(hostnames, maxHostnames) {
+		hosts = append(hosts, v1alpha1.VirtualHost{Hostnames: chunk, Rules: denial})
+	}
+	return hosts
+}
+
+// namesOf returns the hostnames of a virtual host, where "" stands for all unlisted hosts.
+func namesOf(host v1alpha1.VirtualHost) []string {
+	if len(host.Hostnames) == 0 {
+		return []string{""}
+	}
+	return host.Hostnames
+}
+
+func hostsWithRules(hosts []v1alpha1.VirtualHost) sets.Set[string] {
+	names := sets.New[string]()
+	for _, host := range hosts {
+		if len(host.Rules) > 0 {
+			names.Insert(namesOf(host)...)
+		}
+	}
+	return names
+}
+
+// refusedHosts returns the sorted names of the hosts that refuse all requests.
+func refusedHosts(hosts []v1alpha1.VirtualHost) []string {
+	names := sets.New[string]()
+	for _, host := range hosts {
+		if slices.ContainsFunc(host.Rules, func(rule v1alpha1.RouteRule) bool { return rule.DenyHost }) {
+			names.Insert(namesOf(host)...)
+		}
+	}
+	return sets.List(names)
+}
+
+// closedSpec returns the spec to write if the hub rejects desired. It allows no request that desired
+// restricts. The result is nil if the same is true of current, which is nil without a Route.
+func (s *settings) closedSpec(current, desired *v1alpha1.RouteSpec) *v1alpha1.RouteSpec {
+	if current == nil {
+		current = &v1alpha1.RouteSpec{
+			ClassName:    desired.ClassName,
+			LoadBalancer: desired.LoadBalancer,
+			Precedence:   desired.Precedence,
+		}
+	}
+
+	narrows := s.narrows(current)
+	refusals := refuseHosts(hostsWithNewRules(current, desired), s.denial())
+	if !narrows && len(refusals) == 0 {
+		return nil
+	}
+
+	closed := current.DeepCopy()
+	if narrows {
+		closed.Backends = nil
+		closed.VirtualHosts = keepBackends(closed.VirtualHosts, nil)
+	}
+	closed.VirtualHosts = limitHosts(append(closed.VirtualHosts, refusals...), s.denial())
+	return closed
+}
+
+// narrows reports whether s excludes clients that can reach a backend through current.
+func (s *settings) narrows(current *v1alpha1.RouteSpec) bool {
+	next := s.intendedRule()
+	for _, host := range current.VirtualHosts {
+		for i := range host.Rules {
+			if narrowsRule(&host.Rules[i], next) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// narrowsRule reports whether next excludes clients that old forwards to a backend.
+func narrowsRule(old, next *v1alpha1.RouteRule) bool {
+	if old.Backend == "" || !translate.Restricted(next) {
+		return false
+	}
+	if next.Backend == "" || !translate.Restricted(old) {
+		return true
+	}
+	// Both restrict access, so compare each kind of restriction.
+	return policy.NarrowsSources(old.SourceRanges, next.SourceRanges)
+}
+
+// ruleMatch identifies the requests that a rule applies to.
+type ruleMatch struct {
+	host      string
+	pathType  v1alpha1.PathType
+	path      string
+	wholeHost bool
+}
+
+func ruleMatches(spec *v1alpha1.RouteSpec) sets.Set[ruleMatch] {
+	matches := sets.New[ruleMatch]()
+	for _, host := range spec.VirtualHosts {
+		for _, name := range namesOf(host) {
+			for _, rule := range host.Rules {
+				match := ruleMatch{host: name, wholeHost: rule.DenyHost}
+				if rule.Path != nil {
+					match.pathType = rule.Path.Type
+					match.path = rule.Path.Value
+				}
+				matches.Insert(match)
+			}
+		}
+	}
+	return matches
+}
+
+// hostsWithNewRules returns the hosts for which desired matches requests that current does not.
+func hostsWithNewRules(current, desired *v1alpha1.RouteSpec) sets.Set[string] {
+	existing := ruleMatches(current)
+	names := sets.New[string]()
+	for match := range ruleMatches(desired) {
+		refused := existing.Has(ruleMatch{host: match.host, wholeHost: true})
+		if !refused && !existing.Has(match) {
+			names.Insert(match.host)
+		}
+	}
+	return names
+}
