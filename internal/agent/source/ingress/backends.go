@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -18,62 +19,127 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// findPort returns the port that ref selects in s, which may be nil, or else the cause and fix.
-func findPort(s *v1.Service, ref networkingv1.ServiceBackendPort) (_ v1.ServicePort, problem string) {
-	switch {
-	case s == nil:
+// resolveBackends returns the usable backends of t, sorted by name.
+func (b *builder) resolveBackends(ctx context.Context, t *translation) ([]v1alpha1.RouteBackend, error) {
+	var backends []v1alpha1.RouteBackend
+	for _, name := range slices.Sorted(maps.Keys(t.services)) {
+		backend, err := b.resolveBackend(ctx, name, t.services[name])
+		if err != nil {
+			return nil, err
+		}
+		if backend.Port == 0 {
+			continue
+		}
+
+		backend.Name = name
+		backend.ConnectTimeout = t.connectTimeout
+		if t.protocol != "" {
+			backend.Protocol = t.protocol
+		}
+		backends = append(backends, backend)
+	}
+	return backends, nil
+}
+
+// resolveBackend resolves a reference to a Service port. The result has no port if it cannot be used.
+func (b *builder) resolveBackend(ctx context.Context, name string, ref networkingv1.IngressServiceBackend) (v1alpha1.RouteBackend, error) {
+	svc, err := syncer.Get[*v1.Service](ctx, b.Tenant, syncer.Key{Namespace: b.key.Namespace, Name: ref.Name})
+	if err != nil {
+		return v1alpha1.RouteBackend{}, err
+	}
+	port, problem := findPort(svc, ref.Port)
+	if problem != "" {
+		b.problems.add(ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, problem)
+		return v1alpha1.RouteBackend{}, nil
+	}
+
+	targetType := b.targetType()
+	targets, err := b.resolver.Resolve(ctx, routing.Request{
+		Service:    svc,
+		Port:       port,
+		TargetType: targetType,
+		Origin:     routing.OriginOf(kindIngress, b.key),
+		Groups:     b.groups,
+		Suffix:     "ingress",
+		Owner: metav1.OwnerReference{
+			APIVersion: networkingv1.SchemeGroupVersion.String(),
+			Kind:       kindIngress,
+			Name:       b.ingress.Name,
+			UID:        b.ingress.UID,
+		},
+	})
+	if err != nil {
+		return v1alpha1.RouteBackend{}, err
+	}
+	b.useTargets(targets)
+	return targets.Backend, nil
+}
+
+// findPort returns the port that ref selects in svc, which may be nil, or else the cause and fix.
+func findPort(svc *v1.Service, ref networkingv1.ServiceBackendPort) (_ v1.ServicePort, problem string) {
+	if svc == nil {
 		return v1.ServicePort{}, "the Service does not exist; create it, or correct the Ingress"
-	case s.Spec.Type == v1.ServiceTypeExternalName:
+	}
+	if svc.Spec.Type == v1.ServiceTypeExternalName {
 		return v1.ServicePort{}, "ExternalName Services are not supported; use a Service with a selector or EndpointSlices"
 	}
-	for _, p := range s.Spec.Ports {
-		if p.Protocol == v1.ProtocolTCP && (p.Port == ref.Number || ref.Name != "" && p.Name == ref.Name) {
-			return p, ""
+
+	for _, port := range svc.Spec.Ports {
+		selected := port.Port == ref.Number || (ref.Name != "" && port.Name == ref.Name)
+		if selected && port.Protocol == v1.ProtocolTCP {
+			return port, ""
 		}
 	}
 	return v1.ServicePort{}, "the Service has no such TCP port; add the port, or correct the Ingress"
 }
 
-// backend resolves a reference to a Service port. The result has no port if it cannot be used.
-func (b *builder) backend(ctx context.Context, name string, ref networkingv1.IngressServiceBackend, with *settings) (v1alpha1.RouteBackend, error) {
-	s, err := syncer.Get[*v1.Service](ctx, b.Tenant, syncer.Key{Namespace: b.key.Namespace, Name: ref.Name})
-	if err != nil {
-		return v1alpha1.RouteBackend{}, err
-	}
-	port, problem := findPort(s, ref.Port)
-	if problem != "" {
-		b.problems.add(ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, problem)
-		return v1alpha1.RouteBackend{}, nil
-	}
-	targetType, invalid := service.TargetType(&v1.Service{ObjectMeta: b.ingress.ObjectMeta}, b.Defaults.TargetType(), nil)
+// targetType returns the target type for the Services that do not select one.
+func (b *builder) targetType() v1alpha1.TargetType {
+	// The annotation means the same on an Ingress as on a Service.
+	asService := &v1.Service{ObjectMeta: b.ingress.ObjectMeta}
+	targetType, invalid := service.TargetType(asService, b.Defaults.TargetType(), nil)
 	for _, p := range invalid {
 		b.problems.add(p.Reason, "The annotation %s of Ingress %s is invalid: %s", v1alpha1.AnnotationTargetType, b.key.Name, p.Message)
 	}
-	t, err := b.resolver.Resolve(ctx, routing.Request{
-		Service: s, Port: port, TargetType: targetType, Origin: routing.OriginOf(kindIngress, b.key), Groups: b.groups, Suffix: "ingress",
-		Owner: metav1.OwnerReference{APIVersion: networkingv1.SchemeGroupVersion.String(), Kind: kindIngress, Name: b.ingress.Name, UID: b.ingress.UID},
-	})
-	for _, p := range t.Problems {
-		b.problems.add(p.Reason, "%s", p.Message)
-	}
-	b.companions.Insert(t.Companion)
-	b.podSets.Insert(t.PodSet)
-	b.set.Dependencies, b.set.RequeueAfter = append(b.set.Dependencies, t.Changes...), syncer.Soonest(b.set.RequeueAfter, t.RequeueAfter)
-	// Delay the update of a Route that has backends if it adds a node port that may not be open yet.
-	if b.route != nil && len(b.route.Spec.Backends) > 0 &&
-		!slices.ContainsFunc(b.route.Spec.Backends, func(old v1alpha1.RouteBackend) bool { return old.NodePort && old.Port == t.Backend.Port }) {
-		b.nodePortWait = max(b.nodePortWait, t.NodePortWait)
-	}
-	out := t.Backend
-	out.Name, out.ConnectTimeout, out.Protocol = name, with.connectTimeout, cmp.Or(with.protocol, out.Protocol)
-	return out, err
+	return targetType
 }
 
-// companionOwners returns the Ingresses that use a companion Service.
-func companionOwners(s metav1.Object) (keys []syncer.Key) {
-	for _, o := range s.GetOwnerReferences() {
-		if o.Kind == kindIngress && s.GetLabels()[routing.LabelBackend] != "" {
-			keys = append(keys, syncer.Key{Namespace: s.GetNamespace(), Name: o.Name})
+// useTargets records the problems of a backend, and the objects that it needs.
+func (b *builder) useTargets(targets routing.Targets) {
+	for _, p := range targets.Problems {
+		b.problems.add(p.Reason, "%s", p.Message)
+	}
+
+	b.companions.Insert(targets.Companion)
+	b.podSets.Insert(targets.PodSet)
+	b.set.Dependencies = append(b.set.Dependencies, targets.Changes...)
+	b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, targets.RequeueAfter)
+
+	if gainsNodePort(b.route, targets.Backend.Port) {
+		b.nodePortWait = max(b.nodePortWait, targets.NodePortWait)
+	}
+}
+
+// gainsNodePort reports whether route, which may be nil, has working backends but not this node port.
+func gainsNodePort(route *v1alpha1.Route, port int32) bool {
+	if route == nil || len(route.Spec.Backends) == 0 {
+		return false
+	}
+	return !slices.ContainsFunc(route.Spec.Backends, func(backend v1alpha1.RouteBackend) bool {
+		return backend.NodePort && backend.Port == port
+	})
+}
+
+// companionOwners returns the Ingresses that use svc, if it is a companion.
+func companionOwners(svc metav1.Object) []syncer.Key {
+	if svc.GetLabels()[routing.LabelBackend] == "" {
+		return nil
+	}
+
+	var keys []syncer.Key
+	for _, owner := range svc.GetOwnerReferences() {
+		if owner.Kind == kindIngress {
+			keys = append(keys, syncer.Key{Namespace: svc.GetNamespace(), Name: owner.Name})
 		}
 	}
 	return keys
@@ -82,14 +148,19 @@ func companionOwners(s metav1.Object) (keys []syncer.Key) {
 // releaseCompanions removes ing from the owners of its companions, except those in keep. It deletes
 // a companion that has no other owner.
 func (r *adapter) releaseCompanions(ctx context.Context, ing *networkingv1.Ingress, keep sets.Set[string]) error {
-	owned, err := syncer.List[*v1.Service](ctx, r.Tenant, &v1.ServiceList{}, client.MatchingFields{ownerIndex: client.ObjectKeyFromObject(ing).String()})
-	for key, s := range owned {
-		if keep.Has(s.Name) || s.DeletionTimestamp != nil {
-			continue
-		}
-		err = errors.Join(err, r.resolver.Release(ctx, key, kindIngress, ing.Name))
+	ownedByIngress := client.MatchingFields{ownerIndex: client.ObjectKeyFromObject(ing).String()}
+	companions, err := syncer.List[*v1.Service](ctx, r.Tenant, &v1.ServiceList{}, ownedByIngress)
+	if err != nil {
+		return err
 	}
-	return err
+
+	var errs []error
+	for key, companion := range companions {
+		if !keep.Has(companion.Name) && companion.DeletionTimestamp == nil {
+			errs = append(errs, r.resolver.Release(ctx, key, kindIngress, ing.Name))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // podGroups returns the cached TargetGroups of an Ingress, sorted by name.

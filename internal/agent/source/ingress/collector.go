@@ -2,9 +2,7 @@ package ingress
 
 import (
 	"context"
-	"errors"
 	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -23,82 +21,137 @@ const recheckInterval = 10 * time.Second
 // needs. Ingresses count because a Route is written last, and can be lost in a hub restore.
 type collector struct{ *adapter }
 
-func isForIngresses(l *clusterv1.LoadBalancer) bool {
-	class, ok := strings.CutPrefix(l.Annotations[v1alpha1.AnnotationOrigin], loadBalancerOrigin)
-	return ok && l.Name == LoadBalancerName(class)
+// garbage holds the hub objects for which the collector has not found a user yet.
+type garbage struct {
+	balancers    map[syncer.Key]*clusterv1.LoadBalancer
+	certificates map[syncer.Key]*v1alpha1.RouteCertificate
+}
+
+func (g garbage) objects() []client.Object {
+	var objects []client.Object
+	for _, balancer := range g.balancers {
+		objects = append(objects, balancer)
+	}
+	for _, certificate := range g.certificates {
+		objects = append(objects, certificate)
+	}
+	return objects
+}
+
+func isForIngresses(balancer *clusterv1.LoadBalancer) bool {
+	class, ok := strings.CutPrefix(balancer.Annotations[v1alpha1.AnnotationOrigin], loadBalancerOrigin)
+	return ok && balancer.Name == LoadBalancerName(class)
+}
+
+func (c collector) controller() syncer.Controller {
+	return syncer.Controller{
+		Name:       "ingress-collector",
+		Reconciler: c,
+		Workers:    1,
+		Watches: []syncer.Watch{
+			collectIf(func(e syncer.WatchEvent[*v1alpha1.Route]) bool { return e.Type != syncer.Created }),
+			collectIf(func(e syncer.WatchEvent[*v1alpha1.RouteCertificate]) bool { return !e.Gone() }),
+			collectIf(func(e syncer.WatchEvent[*clusterv1.LoadBalancer]) bool { return isForIngresses(e.Object) }),
+		},
+	}
 }
 
 // collectIf returns a Watch that starts a collection after the relevant events, except status updates.
 func collectIf[T syncer.Object](relevant func(syncer.WatchEvent[T]) bool) syncer.Watch {
 	return syncer.WatchKind(syncer.Hub, func(_ context.Context, e syncer.WatchEvent[T]) []syncer.Key {
-		if !relevant(e) || e.Type == syncer.Updated && e.Old.GetGeneration() == e.Object.GetGeneration() {
+		if !relevant(e) || keepsGeneration(e) {
 			return nil
 		}
 		return []syncer.Key{{Name: "all"}}
 	})
 }
 
-func (c collector) controller() syncer.Controller {
-	return syncer.Controller{Name: "ingress-collector", Reconciler: c, Workers: 1, Watches: []syncer.Watch{
-		collectIf(func(e syncer.WatchEvent[*v1alpha1.Route]) bool { return e.Type != syncer.Created }),
-		collectIf(func(e syncer.WatchEvent[*v1alpha1.RouteCertificate]) bool { return !e.Gone() }),
-		collectIf(func(e syncer.WatchEvent[*clusterv1.LoadBalancer]) bool { return isForIngresses(e.Object) }),
-	}}
-}
-
 func (c collector) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
 	defer cancel()
-	in := client.InNamespace(c.Namespace)
-	balancers, err1 := syncer.List[*clusterv1.LoadBalancer](ctx, c.Hub, &clusterv1.LoadBalancerList{}, in)
-	certificates, err2 := syncer.List[*v1alpha1.RouteCertificate](ctx, c.Hub, &v1alpha1.RouteCertificateList{}, in)
-	routes, err3 := syncer.List[*v1alpha1.Route](ctx, c.Hub, &v1alpha1.RouteList{}, in)
-	if err := errors.Join(err1, err2, err3); err != nil {
+
+	unused, err := c.listShared(ctx)
+	if err != nil {
 		return reconcile.Result{}, err
 	}
-	maps.DeleteFunc(balancers, func(_ syncer.Key, l *clusterv1.LoadBalancer) bool {
-		return !isForIngresses(l) || l.DeletionTimestamp != nil
-	})
-	maps.DeleteFunc(certificates, func(_ syncer.Key, cert *v1alpha1.RouteCertificate) bool {
-		_, copied := routing.Origin(kindSecret, cert)
-		return !copied
-	})
-	for _, route := range routes {
-		delete(balancers, c.HubKey(route.Spec.LoadBalancer))
-		for _, h := range route.Spec.VirtualHosts {
-			delete(certificates, c.HubKey(h.Certificate))
-		}
+	routes, err := syncer.List[*v1alpha1.Route](ctx, c.Hub, &v1alpha1.RouteList{}, client.InNamespace(c.Namespace))
+	if err != nil {
+		return reconcile.Result{}, err
 	}
-	if len(balancers)+len(certificates) == 0 {
+	c.keepForRoutes(unused, routes)
+	if len(unused.objects()) == 0 {
 		return reconcile.Result{}, nil
 	}
-	again := reconcile.Result{RequeueAfter: recheckInterval}
+
+	// The collector does not watch Ingresses, so it polls while they alone keep an object.
+	recheck := reconcile.Result{RequeueAfter: recheckInterval}
 	tenant := c.Defaults.Tenant()
 	if tenant == nil {
-		return again, nil
+		return recheck, nil
 	}
+	if err := c.keepForIngresses(ctx, unused, routes, tenant); err != nil {
+		return recheck, err
+	}
+
+	_, err = c.writer.Apply(ctx, syncer.Objects{Obsolete: unused.objects()})
+	return recheck, err
+}
+
+// listShared returns the LoadBalancers and RouteCertificates that the agent has written for Ingresses.
+func (c collector) listShared(ctx context.Context) (garbage, error) {
+	inNamespace := client.InNamespace(c.Namespace)
+
+	balancers, err := syncer.List[*clusterv1.LoadBalancer](ctx, c.Hub, &clusterv1.LoadBalancerList{}, inNamespace)
+	if err != nil {
+		return garbage{}, err
+	}
+	maps.DeleteFunc(balancers, func(_ syncer.Key, balancer *clusterv1.LoadBalancer) bool {
+		return !isForIngresses(balancer) || balancer.DeletionTimestamp != nil
+	})
+
+	certificates, err := syncer.List[*v1alpha1.RouteCertificate](ctx, c.Hub, &v1alpha1.RouteCertificateList{}, inNamespace)
+	if err != nil {
+		return garbage{}, err
+	}
+	maps.DeleteFunc(certificates, func(_ syncer.Key, certificate *v1alpha1.RouteCertificate) bool {
+		_, isCopy := routing.Origin(kindSecret, certificate)
+		return !isCopy
+	})
+
+	return garbage{balancers: balancers, certificates: certificates}, nil
+}
+
+// keepForRoutes removes the objects that Routes refer to from unused.
+func (c collector) keepForRoutes(unused garbage, routes map[syncer.Key]*v1alpha1.Route) {
+	for _, route := range routes {
+		delete(unused.balancers, c.HubKey(route.Spec.LoadBalancer))
+		for _, host := range route.Spec.VirtualHosts {
+			delete(unused.certificates, c.HubKey(host.Certificate))
+		}
+	}
+}
+
+// keepForIngresses removes the objects that Ingresses need from unused.
+func (c collector) keepForIngresses(ctx context.Context, unused garbage, routes map[syncer.Key]*v1alpha1.Route, tenant *v1alpha1.Tenant) error {
 	served, err := c.servedIngresses(ctx)
 	if err != nil {
-		return again, err
+		return err
 	}
-	for _, ing := range slices.DeleteFunc(served, isCanary) {
+
+	for _, ing := range served {
+		if isCanary(ing) {
+			continue // It uses the objects of its main Ingress.
+		}
 		route := routes[c.HubKey(RouteName(client.ObjectKeyFromObject(ing)))]
 		at := place(ing.Annotations, route, tenant, c.Defaults)
 		if at.class == "" {
 			continue
 		}
-		delete(balancers, c.HubKey(at.loadBalancer))
-		for _, key := range secretsOf(ing) {
-			delete(certificates, c.HubKey(CertificateName(key)))
+
+		delete(unused.balancers, c.HubKey(at.loadBalancer))
+		for _, secret := range secretsOf(ing) {
+			delete(unused.certificates, c.HubKey(CertificateName(secret)))
 		}
 	}
-	var unused syncer.Objects
-	for _, l := range balancers {
-		unused.Obsolete = append(unused.Obsolete, l)
-	}
-	for _, cert := range certificates {
-		unused.Obsolete = append(unused.Obsolete, cert)
-	}
-	_, err = c.writer.Apply(ctx, unused)
-	return again, err
+	return nil
 }

@@ -3,16 +3,11 @@ package ingress
 import (
 	"context"
 	"errors"
-	"maps"
-	"net/netip"
-	"slices"
 	"time"
 
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -36,205 +31,242 @@ type builder struct {
 	problems problems
 	// companions and podSets name the companion Services and sets of Pod TargetGroups in use.
 	companions, podSets sets.Set[string]
-	// served and rejected are true if the Ingress gets a Route, and if that refuses requests on purpose.
-	served, rejected bool
+	// served is true if the Ingress gets a Route.
+	served bool
+	// rejected is true if the Route refuses requests because a restriction cannot be enforced.
+	rejected bool
 	// nodePortWait is the time until the node ports that the Route gains are open.
 	nodePortWait time.Duration
+	// settled is true if no proxy uses a backend that the desired Route lacks.
+	settled bool
 }
 
-func (r *adapter) Desired(ctx context.Context, ing *networkingv1.Ingress, current *v1alpha1.Route, snapshot *syncer.Snapshot) (_ syncer.Objects, _ syncer.ReportFunc, err error) {
-	b := &builder{adapter: r, ingress: ing, key: client.ObjectKeyFromObject(ing), hub: r.Hub, companions: sets.New[string](), podSets: sets.New[string]()}
-	if r.owns(ing, current) {
-		b.route = current
-	}
-	if snapshot != nil {
-		b.hub, b.groups = r.HubLive, snapshot.ByOrigin[routing.OriginOf(kindIngress, b.key)]
-	} else if b.groups, err = r.podGroups(ctx, b.key); err != nil {
-		return b.set, nil, err
+func (r *adapter) Desired(
+	ctx context.Context, ing *networkingv1.Ingress, current *v1alpha1.Route, snapshot *syncer.Snapshot,
+) (syncer.Objects, syncer.ReportFunc, error) {
+	b, err := r.newBuilder(ctx, ing, current, snapshot)
+	if err != nil {
+		return syncer.Objects{}, nil, err
 	}
 	desired, err := b.build(ctx)
 	if err != nil {
-		return b.set, nil, err
+		return syncer.Objects{}, nil, err
 	}
-	// An update that may restrict access never waits.
-	waiting := b.nodePortWait > 0 && b.set.Closed == nil && desired.Spec.ClassName == b.route.Spec.ClassName
-	if waiting {
-		desired.Spec, b.set.RequeueAfter = *b.route.Spec.DeepCopy(), syncer.Soonest(b.set.RequeueAfter, b.nodePortWait)
+
+	if desired == nil {
+		b.deleteRoute()
+	} else {
+		b.writeRoute(desired, current)
 	}
-	if b.served = desired != nil; b.served {
-		// Write the Route even if a dependency fails, because it may restrict access.
-		b.set.Primary = &syncer.Change{Desired: desired, Current: current}
-		b.set.Fallback = b.set.Primary
-	} else if b.route != nil {
-		b.set.Primary = &syncer.Change{Current: b.route}
+	if b.settled {
+		b.deleteUnusedGroups()
 	}
-	// Proxies may use the previous backends until they have applied the Route.
-	settled := !b.served && b.route == nil || b.served && !waiting && syncer.Matches(b.route, desired) && isProgrammed(b.route)
-	for i, g := range b.groups {
-		if settled && !b.podSets.Has(g.Labels[v1alpha1.LabelPods]) {
+	return b.set, b.finish, nil
+}
+
+func (r *adapter) newBuilder(
+	ctx context.Context, ing *networkingv1.Ingress, current *v1alpha1.Route, snapshot *syncer.Snapshot,
+) (*builder, error) {
+	b := &builder{
+		adapter:    r,
+		ingress:    ing,
+		key:        client.ObjectKeyFromObject(ing),
+		hub:        r.Hub,
+		companions: sets.New[string](),
+		podSets:    sets.New[string](),
+	}
+	if r.owns(ing, current) {
+		b.route = current
+	}
+
+	if snapshot != nil {
+		b.hub = r.HubLive
+		b.groups = snapshot.ByOrigin[routing.OriginOf(kindIngress, b.key)]
+		return b, nil
+	}
+	groups, err := r.podGroups(ctx, b.key)
+	if err != nil {
+		return nil, err
+	}
+	b.groups = groups
+	return b, nil
+}
+
+// deleteRoute plans the deletion of the Route, if there is one.
+func (b *builder) deleteRoute() {
+	if b.route == nil {
+		b.settled = true
+		return
+	}
+	b.set.Primary = &syncer.Change{Current: b.route}
+}
+
+// writeRoute plans the write of desired. current is the Route that has its name, or nil.
+func (b *builder) writeRoute(desired, current *v1alpha1.Route) {
+	b.served = true
+	if b.waitsForNodePorts(desired) {
+		desired.Spec = *b.route.Spec.DeepCopy()
+		b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, b.nodePortWait)
+	} else {
+		// Proxies may use the previous backends until they have applied the Route.
+		b.settled = syncer.Matches(b.route, desired) && isProgrammed(b.route)
+	}
+
+	b.set.Primary = &syncer.Change{Desired: desired, Current: current}
+	// Write the Route even if a dependency fails, because it may restrict access.
+	b.set.Fallback = b.set.Primary
+}
+
+// waitsForNodePorts reports whether the Route keeps its spec until its new node ports are open. An
+// update that may restrict access never waits.
+func (b *builder) waitsForNodePorts(desired *v1alpha1.Route) bool {
+	if b.route == nil || b.nodePortWait == 0 {
+		return false
+	}
+	return b.set.Closed == nil && desired.Spec.ClassName == b.route.Spec.ClassName
+}
+
+func (b *builder) deleteUnusedGroups() {
+	for i, group := range b.groups {
+		if !b.podSets.Has(group.Labels[v1alpha1.LabelPods]) {
 			b.set.Obsolete = append(b.set.Obsolete, &b.groups[i])
 		}
 	}
-	return b.set, func(ctx context.Context, res syncer.Result) (time.Duration, error) {
-		err := b.report(ctx, res)
-		if settled && res.InSync == b.served {
-			err = errors.Join(err, r.releaseCompanions(ctx, ing, b.companions))
-		}
-		return 0, err
-	}, nil
 }
 
-// build returns the desired Route, or nil if the Ingress cannot be served.
+// finish runs after the writes to the hub. It reports the result and releases unused companions.
+func (b *builder) finish(ctx context.Context, result syncer.Result) (time.Duration, error) {
+	reportErr := b.report(ctx, result)
+
+	// The cached Route may be older than a write that uses other companions.
+	writePending := b.served && !result.InSync
+	if !b.settled || writePending {
+		return 0, reportErr
+	}
+	return 0, errors.Join(reportErr, b.releaseCompanions(ctx, b.ingress, b.companions))
+}
+
+// build returns the desired Route, or nil if the Ingress cannot be served. It adds the objects that the
+// Route depends on to b.set.
 func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	tenant := b.Defaults.Tenant()
 	if tenant == nil {
 		return nil, errNoTenant
 	}
-	in, mainRoute := input{main: b.ingress}, b.route
-	if isCanary(b.ingress) {
-		neighbors, err := b.servedIngresses(ctx, client.InNamespace(b.key.Namespace))
-		if err != nil {
-			return nil, err
-		}
-		if in.canary, in.main = b.ingress, mainIngress(b.ingress, neighbors); in.main == nil {
-			b.problems.add(ReasonNoMainIngress, "The canary is not served because no other Ingress in this namespace has the same host and path; create the main Ingress, or remove the annotation %scanary", nginxPrefix)
-			return nil, nil
-		}
-		if mainRoute, err = b.routeOf(ctx, b.hub, in.main); err != nil {
-			return nil, err
-		}
-	}
-	at := place(in.main.Annotations, mainRoute, tenant, b.Defaults)
-	if b.problems = at.problems; at.class == "" {
-		return nil, nil
-	}
-	namesakes, err := b.servedIngresses(ctx, client.MatchingFields{referenceIndex: nameReference + in.main.Name})
+
+	main, mainRoute, err := b.findMain(ctx)
 	if err != nil {
 		return nil, err
 	}
-	in.hostname, in.shared = generatedHostname(in.main, at.domain, namesakes, mainRoute), at.loadBalancer == ""
-	if in.certificates, err = b.certificates(ctx, in.main); err != nil {
+	if main == nil {
+		b.problems.add(ReasonNoMainIngress, "The canary is not served because no other Ingress in this namespace has the same host and path; "+
+			"create the main Ingress, or remove the annotation %scanary", nginxPrefix)
+		return nil, nil
+	}
+
+	at := place(main.Annotations, mainRoute, tenant, b.Defaults)
+	b.problems = append(b.problems, at.problems...)
+	if at.class == "" {
+		return nil, nil
+	}
+
+	in, err := b.gatherInput(ctx, main, mainRoute, at)
+	if err != nil {
 		return nil, err
 	}
 	if !in.shared {
-		if err := b.loadBalancer(ctx, at.class, tenant); err != nil {
+		if err := b.addLoadBalancer(ctx, at.class, tenant); err != nil {
 			return nil, err
 		}
 	}
+
 	t := translateIngress(in)
 	b.problems = append(b.problems, t.problems...)
 	b.rejected = t.rejected || len(refusedHosts(t.hosts)) > 0
-	route := &v1alpha1.Route{
-		ObjectMeta: metav1.ObjectMeta{Name: RouteName(b.key), Annotations: map[string]string{
-			v1alpha1.AnnotationOrigin: routing.OriginOf(kindIngress, b.key), v1alpha1.AnnotationOriginUID: string(b.ingress.UID), v1alpha1.AnnotationClass: at.requested,
-		}},
-		Spec: v1alpha1.RouteSpec{ClassName: at.class, LoadBalancer: at.loadBalancer, Precedence: routing.Precedence(b.ingress)},
-	}
-	syncer.CopyConsent(route.Annotations, b.ingress)
-	for _, name := range slices.Sorted(maps.Keys(t.services)) {
-		backend, err := b.backend(ctx, name, t.services[name], &t.settings)
-		if err != nil {
-			return nil, err
-		}
-		if backend.Port != 0 {
-			route.Spec.Backends = append(route.Spec.Backends, backend)
-		}
-	}
-	route.Spec.VirtualHosts = keepBackends(t.hosts, route.Spec.Backends)
-	var currentSpec *v1alpha1.RouteSpec
-	if b.route != nil {
-		currentSpec = &b.route.Spec
-	}
-	if spec := t.closedSpec(currentSpec, &route.Spec); spec != nil {
-		closed := &v1alpha1.Route{ObjectMeta: route.ObjectMeta, Spec: *spec}
-		b.set.Closed = &syncer.Change{Desired: closed, Current: b.route}
-	}
-	return route, nil
-}
 
-// certificates copies the TLS Secrets of ing. It returns the names of the usable copies by Secret.
-func (b *builder) certificates(ctx context.Context, ing *networkingv1.Ingress) (map[string]string, error) {
-	names := map[string]string{}
-	for _, key := range secretsOf(ing) {
-		secret, err := syncer.Get[*v1.Secret](ctx, b.Tenant, key)
-		if err != nil {
-			return nil, err
-		}
-		current, err := syncer.Get[*v1alpha1.RouteCertificate](ctx, b.hub, b.HubKey(CertificateName(key)))
-		if err != nil {
-			return nil, err
-		}
-		switch desired, err := routing.CopySecret(CertificateName(key), routing.OriginOf(kindSecret, key), secret, current); {
-		case err == nil:
-			names[key.Name] = desired.Name
-			b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: desired, Current: current})
-		case current != nil && current.Annotations[v1alpha1.AnnotationOrigin] == routing.OriginOf(kindSecret, key):
-			names[key.Name] = current.Name
-			b.problems.add(ReasonInvalidCertificate, "HTTPS uses the previous certificate because Secret %s %v", key.Name, err)
-		default:
-			b.problems.add(ReasonInvalidCertificate, "HTTPS uses a default certificate, if there is one, because Secret %s %v", key.Name, err)
-		}
-	}
-	return names, nil
-}
-
-func secretsOf(ing *networkingv1.Ingress) (keys []syncer.Key) {
-	for _, entry := range ing.Spec.TLS {
-		if key := (syncer.Key{Namespace: ing.Namespace, Name: entry.SecretName}); key.Name != "" && !slices.Contains(keys, key) {
-			keys = append(keys, key)
-		}
-	}
-	return keys
-}
-
-// loadBalancer adds the LoadBalancer of a class to the dependencies.
-func (b *builder) loadBalancer(ctx context.Context, class string, tenant *v1alpha1.Tenant) error {
-	current, err := syncer.Get[*clusterv1.LoadBalancer](ctx, b.hub, b.HubKey(LoadBalancerName(class)))
-	if err != nil {
-		return err
-	}
-	var published []string
-	switch last, _ := syncer.Pending(b.writer, LoadBalancerName(class), current); {
-	case last != nil:
-		published = last.Spec.PublishedAddresses
-	case current != nil:
-		published = current.Spec.PublishedAddresses
-	default:
-		if published, err = b.publishedAddresses(ctx, class, tenant); err != nil {
-			return err
-		}
-	}
-	b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: loadBalancerFor(class, published), Current: current})
-	return nil
-}
-
-// publishedAddresses returns the addresses that the agent published for a class, so that a
-// LoadBalancer that was lost in a hub restore gets them back.
-func (b *builder) publishedAddresses(ctx context.Context, class string, tenant *v1alpha1.Tenant) (addresses []string, err error) {
-	all, err := b.servedIngresses(ctx)
+	route := b.newRoute(at)
+	route.Spec.Backends, err = b.resolveBackends(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	slices.SortFunc(all, byAge)
-	for _, ing := range all {
-		shown := ing.Status.LoadBalancer.Ingress
-		if len(shown) == 0 || isCanary(ing) || !slices.Contains(ing.Finalizers, Finalizer) {
-			continue
-		}
-		route, err := b.routeOf(ctx, b.Hub, ing)
-		if err != nil {
-			return nil, err
-		}
-		// An Ingress that is changing its class still shows the address of the previous one.
-		if route != nil && route.Spec.LoadBalancer != LoadBalancerName(class) || place(ing.Annotations, route, tenant, b.Defaults).class != class {
-			continue
-		}
-		for _, a := range shown[:min(len(shown), 2)] { // one per IP family
-			if ip, err := netip.ParseAddr(a.IP); err == nil {
-				addresses = append(addresses, ip.String())
-			}
-		}
-		break
+	route.Spec.VirtualHosts = keepBackends(t.hosts, route.Spec.Backends)
+
+	b.closeIfRejected(route, &t.settings)
+	return route, nil
+}
+
+// findMain returns the Ingress that determines the class, hosts and paths, and its Route, if any. That
+// is b.ingress, unless it is a canary. The result is nil for a canary without a main Ingress.
+func (b *builder) findMain(ctx context.Context) (*networkingv1.Ingress, *v1alpha1.Route, error) {
+	if !isCanary(b.ingress) {
+		return b.ingress, b.route, nil
 	}
-	return addresses, nil
+
+	neighbors, err := b.servedIngresses(ctx, client.InNamespace(b.key.Namespace))
+	if err != nil {
+		return nil, nil, err
+	}
+	main := mainIngress(b.ingress, neighbors)
+	if main == nil {
+		return nil, nil, nil
+	}
+	route, err := b.routeOf(ctx, b.hub, main)
+	return main, route, err
+}
+
+// gatherInput chooses the generated hostname of main, and copies its certificates.
+func (b *builder) gatherInput(ctx context.Context, main *networkingv1.Ingress, mainRoute *v1alpha1.Route, at placement) (input, error) {
+	namesakes, err := b.servedIngresses(ctx, client.MatchingFields{referenceIndex: nameReference(main.Name)})
+	if err != nil {
+		return input{}, err
+	}
+	certificates, err := b.addCertificates(ctx, main)
+	if err != nil {
+		return input{}, err
+	}
+
+	in := input{
+		main:         main,
+		hostname:     generatedHostname(main, at.domain, namesakes, mainRoute),
+		shared:       at.loadBalancer == "",
+		certificates: certificates,
+	}
+	if isCanary(b.ingress) {
+		in.canary = b.ingress
+	}
+	return in, nil
+}
+
+// newRoute returns the Ingress's Route without hosts and backends.
+func (b *builder) newRoute(at placement) *v1alpha1.Route {
+	annotations := map[string]string{
+		v1alpha1.AnnotationOrigin:    routing.OriginOf(kindIngress, b.key),
+		v1alpha1.AnnotationOriginUID: string(b.ingress.UID),
+		v1alpha1.AnnotationClass:     at.requested,
+	}
+	syncer.CopyConsent(annotations, b.ingress)
+
+	return &v1alpha1.Route{
+		ObjectMeta: metav1.ObjectMeta{Name: RouteName(b.key), Annotations: annotations},
+		Spec: v1alpha1.RouteSpec{
+			ClassName:    at.class,
+			LoadBalancer: at.loadBalancer,
+			Precedence:   routing.Precedence(b.ingress),
+		},
+	}
+}
+
+// closeIfRejected plans what to write if the hub rejects desired, so that its restrictions still hold.
+func (b *builder) closeIfRejected(desired *v1alpha1.Route, s *settings) {
+	var current *v1alpha1.RouteSpec
+	if b.route != nil {
+		current = &b.route.Spec
+	}
+	spec := s.closedSpec(current, &desired.Spec)
+	if spec == nil {
+		return
+	}
+
+	closed := &v1alpha1.Route{ObjectMeta: desired.ObjectMeta, Spec: *spec}
+	b.set.Closed = &syncer.Change{Desired: closed, Current: b.route}
 }

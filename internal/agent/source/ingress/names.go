@@ -24,7 +24,10 @@ const (
 
 	annotationLegacyClass = "kubernetes.io/ingress.class"
 
-	kindIngress, kindSecret, kindService = "Ingress", "Secret", "Service"
+	kindIngress = "Ingress"
+	kindSecret  = "Secret"
+	kindService = "Service"
+
 	// loadBalancerOrigin precedes the class in the origin annotation of a LoadBalancer for Ingresses.
 	loadBalancerOrigin = "Ingresses/"
 )
@@ -50,9 +53,11 @@ const (
 // problems collects the warnings for one Ingress.
 type problems []diag.Problem
 
+// add appends a problem, unless it is a duplicate.
 func (p *problems) add(reason, format string, args ...any) {
-	if next := *diag.Problemf(reason, format, args...); !slices.Contains(*p, next) {
-		*p = append(*p, next)
+	problem := *diag.Problemf(reason, format, args...)
+	if !slices.Contains(*p, problem) {
+		*p = append(*p, problem)
 	}
 }
 
@@ -81,27 +86,39 @@ func byAge(a, b *networkingv1.Ingress) int {
 // with the same name. A name with a hash is kept while route has it, because clients depend on it.
 func generatedHostname(ing *networkingv1.Ingress, domain string, namesakes []*networkingv1.Ingress, route *v1alpha1.Route) string {
 	plain := ing.Name + "." + domain
-	unique := strings.ReplaceAll(RouteName(client.ObjectKeyFromObject(ing)), ".", "-") + "." + domain
-	taken := slices.ContainsFunc(namesakes, func(other *networkingv1.Ingress) bool { return byAge(other, ing) < 0 })
-	valid := func(name string) bool {
-		return len(validation.IsDNS1123Subdomain(name)) == 0 &&
-			!slices.ContainsFunc(strings.Split(name, "."), func(label string) bool { return len(label) > validation.DNS1123LabelMaxLength })
-	}
-	switch {
-	case valid(plain) && !taken && !slices.Contains(hostnames(route), unique):
+	hashed := strings.ReplaceAll(RouteName(client.ObjectKeyFromObject(ing)), ".", "-") + "." + domain
+
+	plainIsTaken := slices.ContainsFunc(namesakes, func(other *networkingv1.Ingress) bool { return byAge(other, ing) < 0 })
+	hashedIsInUse := slices.Contains(hostnames(route), hashed)
+
+	if isDNSName(plain) && !plainIsTaken && !hashedIsInUse {
 		return plain
-	case valid(unique):
-		return unique
+	}
+	if isDNSName(hashed) {
+		return hashed
 	}
 	return ""
 }
 
-// hostnames returns the hostnames of route, which may be nil.
-func hostnames(route *v1alpha1.Route) (names []string) {
-	if route != nil {
-		for _, h := range route.Spec.VirtualHosts {
-			names = append(names, h.Hostnames...)
+func isDNSName(name string) bool {
+	// IsDNS1123Subdomain does not limit the length of a label.
+	for label := range strings.SplitSeq(name, ".") {
+		if len(label) > validation.DNS1123LabelMaxLength {
+			return false
 		}
+	}
+	return len(validation.IsDNS1123Subdomain(name)) == 0
+}
+
+// hostnames returns the hostnames of route, which may be nil.
+func hostnames(route *v1alpha1.Route) []string {
+	if route == nil {
+		return nil
+	}
+
+	var names []string
+	for _, host := range route.Spec.VirtualHosts {
+		names = append(names, host.Hostnames...)
 	}
 	return names
 }

@@ -298,7 +298,7 @@ func TestAdvanceEmitsOnlyChanges(t *testing.T) {
 		if step.own != "" {
 			own.add(step.own, "")
 		}
-		next, events := advance(last, own, route, false)
+		next, events := advance(last, observation{problems: own, route: route})
 		for _, e := range events {
 			got.add(e.Reason, "")
 		}

@@ -1,0 +1,29 @@
+package ingress
+
+// httpsRedirect says which hosts redirect unencrypted requests to HTTPS.
+type httpsRedirect int
+
+const (
+	redirectNever httpsRedirect = iota
+	redirectWithCertificate
+	redirectAlways
+)
+
+func (p *parser) parseHTTPSRedirect() {
+	enabled := p.takeBool("ssl-redirect", true)
+	forced := p.takeBool("force-ssl-redirect", false)
+
+	switch {
+	case forced:
+		p.redirect = redirectAlways
+	case enabled:
+		p.redirect = redirectWithCertificate
+	default:
+		p.redirect = redirectNever
+	}
+}
+
+// appliesTo reports whether a host redirects. certificate is its RouteCertificate, or "".
+func (r httpsRedirect) appliesTo(certificate string) bool {
+	return r == redirectAlways || (r == redirectWithCertificate && certificate != "")
+}

@@ -1,0 +1,53 @@
+package ingress
+
+import (
+	"context"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	v1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+)
+
+// addCertificates copies the TLS Secrets of ing. It returns the names of the usable copies by Secret.
+func (b *builder) addCertificates(ctx context.Context, ing *networkingv1.Ingress) (map[string]string, error) {
+	names := map[string]string{}
+	for _, key := range secretsOf(ing) {
+		name, err := b.addCertificate(ctx, key)
+		if err != nil {
+			return nil, err
+		}
+		if name != "" {
+			names[key.Name] = name
+		}
+	}
+	return names, nil
+}
+
+// addCertificate copies one Secret. It returns the name of the copy, or "" if none is usable.
+func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, error) {
+	name := CertificateName(key)
+	origin := routing.OriginOf(kindSecret, key)
+
+	secret, err := syncer.Get[*v1.Secret](ctx, b.Tenant, key)
+	if err != nil {
+		return "", err
+	}
+	current, err := syncer.Get[*v1alpha1.RouteCertificate](ctx, b.hub, b.HubKey(name))
+	if err != nil {
+		return "", err
+	}
+
+	desired, invalid := routing.CopySecret(name, origin, secret, current)
+	if invalid == nil {
+		b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: desired, Current: current})
+		return name, nil
+	}
+	if current != nil && current.Annotations[v1alpha1.AnnotationOrigin] == origin {
+		b.problems.add(ReasonInvalidCertificate, "HTTPS uses the previous certificate because Secret %s %v", key.Name, invalid)
+		return name, nil
+	}
+	b.problems.add(ReasonInvalidCertificate, "HTTPS uses a default certificate, if there is one, because Secret %s %v", key.Name, invalid)
+	return "", nil
+}

@@ -1,0 +1,115 @@
+package ingress
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// hostPlan lists the entries that one virtual host serves.
+type hostPlan struct {
+	// name is "" for the host that stands for all unlisted hostnames.
+	name  string
+	paths []entry
+}
+
+// planHosts returns the virtual hosts of an Ingress: the hosts of its rules, its generated name, and
+// the hosts that only its rules without a host and its default backend serve.
+func planHosts(in input) []hostPlan {
+	pathsByHost := map[string][]entry{}
+	var defaultBackend []entry
+	for _, e := range entries(in.main) {
+		if e.isDefaultBackend() {
+			defaultBackend = append(defaultBackend, e)
+		} else {
+			pathsByHost[e.host] = append(pathsByHost[e.host], e)
+		}
+	}
+
+	plans := planNamedHosts(ruleHosts(in.main), in.hostname, pathsByHost)
+	if servesAnyHost(in) {
+		plans = appendUnlistedHosts(plans, in, pathsByHost[""])
+	}
+
+	for i := range plans {
+		plans[i].paths = slices.Concat(plans[i].paths, defaultBackend)
+	}
+	return plans
+}
+
+// planNamedHosts returns the hosts of the rules, and then the generated name unless it is "" or one of
+// them. The generated name gets the paths without a host, or else those of the first host.
+func planNamedHosts(hosts []string, generated string, pathsByHost map[string][]entry) []hostPlan {
+	hostless := pathsByHost[""]
+
+	var plans []hostPlan
+	for _, host := range hosts {
+		paths := pathsByHost[host]
+		if host == generated {
+			paths = slices.Concat(paths, hostless)
+		}
+		plans = append(plans, hostPlan{name: host, paths: paths})
+	}
+	if generated == "" || slices.Contains(hosts, generated) {
+		return plans
+	}
+
+	paths := hostless
+	if len(paths) == 0 && len(hosts) > 0 {
+		paths = pathsByHost[hosts[0]]
+	}
+	return append(plans, hostPlan{name: generated, paths: paths})
+}
+
+// servesAnyHost reports whether the Ingress has a default backend or a path without a host.
+func servesAnyHost(in input) bool {
+	return slices.ContainsFunc(entries(in.main), func(e entry) bool { return e.host == "" })
+}
+
+// appendUnlistedHosts adds the hosts that no rule names.
+func appendUnlistedHosts(plans []hostPlan, in input, hostless []entry) []hostPlan {
+	// A host that only spec.tls lists needs a virtual host to get its certificate.
+	for _, tls := range in.main.Spec.TLS {
+		for _, host := range tls.Hosts {
+			coversPlan := func(plan hostPlan) bool { return lb.HostCovers(host, lb.OneLabel, plan.name) }
+			if !slices.ContainsFunc(plans, coversPlan) {
+				plans = append(plans, hostPlan{name: host, paths: hostless})
+			}
+		}
+	}
+
+	// On a shared address, the other hostnames may belong to other tenants.
+	if !in.shared {
+		plans = append(plans, hostPlan{paths: hostless})
+	}
+	return plans
+}
+
+// certificateFor returns the RouteCertificate for host, or "". An exact entry in spec.tls is
+// preferred to a wildcard, and that to an entry without hosts. Among equals, the first usable one wins.
+func certificateFor(in input, host string) string {
+	isGenerated := host != "" && host == in.hostname
+	coversHost := func(pattern string) bool { return lb.HostCovers(pattern, lb.OneLabel, host) }
+
+	var exact, wildcard, others []string
+	for _, tls := range in.main.Spec.TLS {
+		certificate, usable := in.certificates[tls.SecretName]
+		if !usable {
+			continue
+		}
+		switch {
+		case slices.Contains(tls.Hosts, host):
+			exact = append(exact, certificate)
+		case slices.ContainsFunc(tls.Hosts, coversHost):
+			wildcard = append(wildcard, certificate)
+		case len(tls.Hosts) == 0 && !isGenerated:
+			others = append(others, certificate)
+		}
+	}
+
+	candidates := slices.Concat(exact, wildcard, others)
+	if len(candidates) == 0 {
+		return ""
+	}
+	return candidates[0]
+}

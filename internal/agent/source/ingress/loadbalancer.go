@@ -1,0 +1,81 @@
+package ingress
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	networkingv1 "k8s.io/api/networking/v1"
+)
+
+// addLoadBalancer adds the LoadBalancer of a class to the dependencies.
+func (b *builder) addLoadBalancer(ctx context.Context, class string, tenant *v1alpha1.Tenant) error {
+	name := LoadBalancerName(class)
+	current, err := syncer.Get[*clusterv1.LoadBalancer](ctx, b.hub, b.HubKey(name))
+	if err != nil {
+		return err
+	}
+	justWritten, _ := syncer.Pending(b.writer, name, current)
+
+	// The published addresses are chosen once, when the LoadBalancer is created.
+	var published []string
+	switch {
+	case justWritten != nil:
+		published = justWritten.Spec.PublishedAddresses
+	case current != nil:
+		published = current.Spec.PublishedAddresses
+	default:
+		published, err = b.publishedAddresses(ctx, class, tenant)
+		if err != nil {
+			return err
+		}
+	}
+
+	b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: loadBalancerFor(class, published), Current: current})
+	return nil
+}
+
+// publishedAddresses returns the addresses that the agent published for a class, so that a
+// LoadBalancer that was lost in a hub restore gets them back. The oldest Ingress of the class decides.
+func (b *builder) publishedAddresses(ctx context.Context, class string, tenant *v1alpha1.Tenant) ([]string, error) {
+	served, err := b.servedIngresses(ctx)
+	if err != nil {
+		return nil, err
+	}
+	slices.SortFunc(served, byAge)
+
+	for _, ing := range served {
+		if len(ing.Status.LoadBalancer.Ingress) == 0 || isCanary(ing) || !hasFinalizer(ing) {
+			continue
+		}
+		route, err := b.routeOf(ctx, b.Hub, ing)
+		if err != nil {
+			return nil, err
+		}
+		// An Ingress that is changing its class still shows the address of the previous one.
+		if route != nil && route.Spec.LoadBalancer != LoadBalancerName(class) {
+			continue
+		}
+		if place(ing.Annotations, route, tenant, b.Defaults).class == class {
+			return shownIPs(ing), nil
+		}
+	}
+	return nil, nil
+}
+
+// shownIPs returns the IP addresses in the status of ing, up to as many as a LoadBalancer can have.
+func shownIPs(ing *networkingv1.Ingress) []string {
+	const ipFamilies = 2
+	shown := ing.Status.LoadBalancer.Ingress
+
+	var ips []string
+	for _, address := range shown[:min(len(shown), ipFamilies)] {
+		if ip, err := netip.ParseAddr(address.IP); err == nil {
+			ips = append(ips, ip.String())
+		}
+	}
+	return ips
+}

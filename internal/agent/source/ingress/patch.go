@@ -1,0 +1,93 @@
+package ingress
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	networkingv1 "k8s.io/api/networking/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const fieldOwner = client.FieldOwner(syncer.FieldManager)
+
+// finalizerOperation is a key of a strategic merge patch. It changes one finalizer without conflicting
+// with other writers.
+type finalizerOperation string
+
+const (
+	addFinalizer    finalizerOperation = "finalizers"
+	removeFinalizer finalizerOperation = "$deleteFromPrimitiveList/finalizers"
+)
+
+func hasFinalizer(ing *networkingv1.Ingress) bool { return slices.Contains(ing.Finalizers, Finalizer) }
+
+// shownAddresses returns the IP addresses and hostnames in the status of ing.
+func shownAddresses(ing *networkingv1.Ingress) []string {
+	var addresses []string
+	for _, address := range ing.Status.LoadBalancer.Ingress {
+		addresses = append(addresses, address.IP+address.Hostname) // The agent sets only one of the two.
+	}
+	return addresses
+}
+
+// publish writes addresses to the status of ing, unless it has them.
+func (r *adapter) publish(ctx context.Context, ing *networkingv1.Ingress, addresses []string) error {
+	if slices.Equal(shownAddresses(ing), addresses) {
+		return nil
+	}
+	return r.recordPatch(patchAddresses(ctx, r.Tenant, ing, addresses))
+}
+
+// recordPatch takes the result of patching an Ingress, and makes the next reconcile wait until the
+// cache shows it. A deleted Ingress is not an error.
+func (r *adapter) recordPatch(patched *networkingv1.Ingress, err error) error {
+	key := client.ObjectKeyFromObject(patched)
+	r.Metrics.RecordWrite(syncer.Tenant, "ingress", err)
+	if apierrors.IsNotFound(err) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("patching Ingress %s: %w", key, err)
+	}
+
+	r.patches.Expect(key, struct{}{}, patched.ResourceVersion)
+	return nil
+}
+
+// patchAddresses returns a patched copy of ing. The UID in the patch protects a recreated Ingress.
+func patchAddresses(ctx context.Context, c client.Client, ing *networkingv1.Ingress, addresses []string) (*networkingv1.Ingress, error) {
+	var shown []networkingv1.IngressLoadBalancerIngress
+	for _, address := range addresses {
+		if _, err := netip.ParseAddr(address); err == nil {
+			shown = append(shown, networkingv1.IngressLoadBalancerIngress{IP: address})
+		} else {
+			shown = append(shown, networkingv1.IngressLoadBalancerIngress{Hostname: address})
+		}
+	}
+	patch, err := json.Marshal(map[string]any{
+		"metadata": map[string]any{"uid": ing.UID},
+		"status":   map[string]any{"loadBalancer": map[string]any{"ingress": shown}},
+	})
+	if err != nil {
+		return ing, err
+	}
+
+	patched := ing.DeepCopy()
+	err = c.Status().Patch(ctx, patched, client.RawPatch(types.MergePatchType, patch), fieldOwner)
+	return patched, err
+}
+
+// patchFinalizer returns a patched copy of ing. The UID in the patch protects a recreated Ingress.
+func patchFinalizer(ctx context.Context, c client.Client, ing *networkingv1.Ingress, op finalizerOperation) (*networkingv1.Ingress, error) {
+	patch := fmt.Appendf(nil, `{"metadata":{"uid":%q,%q:[%q]}}`, ing.UID, op, Finalizer)
+
+	patched := ing.DeepCopy()
+	err := c.Patch(ctx, patched, client.RawPatch(types.StrategicMergePatchType, patch), fieldOwner)
+	return patched, err
+}

@@ -1,0 +1,182 @@
+package ingress
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/handler"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+	"sigs.k8s.io/controller-runtime/pkg/source"
+)
+
+const (
+	// ownerIndex indexes companion Services and TargetGroups by their Ingresses' namespace/name.
+	ownerIndex = "ingress"
+	// referenceIndex indexes Ingresses by the result of references.
+	referenceIndex = "references"
+)
+
+// nameReference finds the Ingresses with this name in all namespaces. They compete for a hostname.
+func nameReference(name string) string { return "name/" + name }
+
+// canaryReference finds the canaries in a namespace. Any other Ingress there may be their main Ingress.
+func canaryReference(namespace string) string { return "canary/" + namespace }
+
+// references returns keys for the things that an Ingress depends on.
+func references(o client.Object) []string {
+	ing := o.(*networkingv1.Ingress)
+	refs := []string{nameReference(ing.Name)}
+	if isCanary(ing) {
+		refs = append(refs, canaryReference(ing.Namespace))
+	}
+
+	for _, e := range entries(ing) {
+		if e.backend.Service != nil {
+			key := syncer.Key{Namespace: ing.Namespace, Name: e.backend.Service.Name}
+			refs = append(refs, routing.OriginOf(kindService, key))
+		}
+	}
+	for _, key := range secretsOf(ing) {
+		refs = append(refs, routing.OriginOf(kindSecret, key))
+	}
+	return refs
+}
+
+func companionOwnerNames(svc client.Object) []string {
+	var names []string
+	for _, key := range companionOwners(svc) {
+		names = append(names, key.String())
+	}
+	return names
+}
+
+func (r *adapter) Watches() []syncer.Watch {
+	return []syncer.Watch{
+		syncer.IndexValues(syncer.Tenant, &networkingv1.Ingress{}, referenceIndex, references),
+		syncer.IndexValues(syncer.Tenant, &v1.Service{}, ownerIndex, companionOwnerNames),
+		syncer.Index(syncer.Hub, &v1alpha1.TargetGroup{}, ownerIndex, ingressOf),
+
+		watchChanges(r.affectedByIngressClass),
+		watchChanges(r.affectedByIngress),
+		watchChanges(r.affectedByService),
+		watchChanges(r.affectedByEndpointSlice),
+		watchChanges(r.affectedBySecret),
+
+		syncer.WatchWritten(r.writer, affectedByTargetGroup),
+		syncer.WatchWrittenContext(r.writer, r.affectedByCertificate),
+		syncer.WatchWrittenContext(r.writer, r.affectedByLoadBalancer),
+		syncer.WatchKind(syncer.Hub, r.affectedByRoute),
+		syncer.WatchSource(source.Channel(r.Defaults.SettingsChanged(), handler.EnqueueRequestsFromMapFunc(r.affectedBySettings))),
+	}
+}
+
+// watchChanges watches a kind in the tenant cluster. It skips the initial list, because all
+// Ingresses are reconciled at startup.
+func watchChanges[T syncer.Object](affected func(context.Context, T) []syncer.Key) syncer.Watch {
+	return syncer.WatchKind(syncer.Tenant, func(ctx context.Context, e syncer.WatchEvent[T]) []syncer.Key {
+		if e.Type == syncer.Listed {
+			return nil
+		}
+		return affected(ctx, e.Object)
+	})
+}
+
+func (r *adapter) affectedByIngressClass(ctx context.Context, _ *networkingv1.IngressClass) []syncer.Key {
+	return r.listKeys(ctx)
+}
+
+func (r *adapter) affectedByIngress(ctx context.Context, ing *networkingv1.Ingress) []syncer.Key {
+	namesakes := r.referring(ctx, nameReference(ing.Name))
+	canaries := r.referring(ctx, canaryReference(ing.Namespace))
+	return append(namesakes, canaries...)
+}
+
+func (r *adapter) affectedByService(ctx context.Context, svc *v1.Service) []syncer.Key {
+	// A companion stands for the Service in its label.
+	name := cmp.Or(svc.Labels[routing.LabelBackend], svc.Name)
+	users := r.users(ctx, kindService, syncer.Key{Namespace: svc.Namespace, Name: name})
+	return append(users, companionOwners(svc)...)
+}
+
+func (r *adapter) affectedByEndpointSlice(ctx context.Context, slice *discoveryv1.EndpointSlice) []syncer.Key {
+	name := cmp.Or(slice.Labels[routing.LabelBackend], slice.Labels[discoveryv1.LabelServiceName])
+	return r.users(ctx, kindService, syncer.Key{Namespace: slice.Namespace, Name: name})
+}
+
+func (r *adapter) affectedBySecret(ctx context.Context, secret *v1.Secret) []syncer.Key {
+	return r.users(ctx, kindSecret, client.ObjectKeyFromObject(secret))
+}
+
+func affectedByTargetGroup(e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
+	return e.Owners(ingressOf)
+}
+
+func (r *adapter) affectedByCertificate(ctx context.Context, e syncer.WatchEvent[*v1alpha1.RouteCertificate]) []syncer.Key {
+	secret, isCopy := routing.Origin(kindSecret, e.Object)
+	if !isCopy || e.Type == syncer.Listed {
+		return nil
+	}
+	return r.users(ctx, kindSecret, secret)
+}
+
+func (r *adapter) affectedByLoadBalancer(ctx context.Context, e syncer.WatchEvent[*clusterv1.LoadBalancer]) []syncer.Key {
+	if !isForIngresses(e.Object) || e.Type == syncer.Listed || keepsGeneration(e) {
+		return nil
+	}
+	return r.listKeys(ctx)
+}
+
+// affectedByRoute returns the canaries, which follow the class and the generated hostname in the Route
+// of their main Ingress. The Loop itself reconciles the Route's own Ingress.
+func (r *adapter) affectedByRoute(ctx context.Context, e syncer.WatchEvent[*v1alpha1.Route]) []syncer.Key {
+	owner, ok := ingressOf(e.Object)
+	if !ok || e.Type == syncer.Listed {
+		return nil
+	}
+	return r.referring(ctx, canaryReference(owner.Namespace))
+}
+
+func (r *adapter) affectedBySettings(ctx context.Context, _ client.Object) []reconcile.Request {
+	var requests []reconcile.Request
+	for _, key := range r.listKeys(ctx) {
+		requests = append(requests, reconcile.Request{NamespacedName: key})
+	}
+	return requests
+}
+
+// keepsGeneration reports whether e is an update of only the status or the metadata.
+func keepsGeneration[T syncer.Object](e syncer.WatchEvent[T]) bool {
+	return e.Type == syncer.Updated && e.Old.GetGeneration() == e.Object.GetGeneration()
+}
+
+// users returns the Ingresses that refer to an object, and the canaries that may inherit from them.
+func (r *adapter) users(ctx context.Context, kind string, object syncer.Key) []syncer.Key {
+	keys := r.referring(ctx, routing.OriginOf(kind, object))
+	if len(keys) == 0 {
+		return nil
+	}
+	return append(keys, r.referring(ctx, canaryReference(object.Namespace))...)
+}
+
+func (r *adapter) referring(ctx context.Context, reference string) []syncer.Key {
+	return r.listKeys(ctx, client.MatchingFields{referenceIndex: reference})
+}
+
+// listKeys returns the keys of the matching Ingresses. A watch handler cannot return an error.
+func (r *adapter) listKeys(ctx context.Context, opts ...client.ListOption) []syncer.Key {
+	all, err := syncer.List[*networkingv1.Ingress](ctx, r.Tenant, &networkingv1.IngressList{}, opts...)
+	if err != nil && ctx.Err() == nil {
+		r.Log.Warn("failed to list the Ingresses that a change affects", "err", err)
+	}
+	return slices.Collect(maps.Keys(all))
+}
