@@ -3,11 +3,13 @@ package manager
 import (
 	"log/slog"
 	"reflect"
+	"slices"
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/translate"
 	"github.com/prometheus/client_golang/prometheus"
@@ -39,13 +41,31 @@ func TestEveryBackendFieldIsClassifiedAndRegistered(t *testing.T) {
 			t.Fatalf("%s needs its own type in translate.BackendOfClass", field.Name)
 		}
 		seen[b.Type] = true
-		translate.Validate(l, class, nil) // This panics if a validation function is missing.
+		problems := translate.Validate(l, class, nil) // This panics if a validation function is missing.
 		if d := b.Describe(l, class); d.Class == "" || d.Programmed == "" || b.Delegated && d.Owner == "" {
 			t.Errorf("backend %q has an incomplete description: %+v", b.Type, d)
 		}
-		// Contour implements only Routes. The default backend reports that it rejects LoadBalancers.
-		if b.Type != translate.BackendContour && registry.For(&backend.Request{LoadBalancer: l, Class: class}).Type() != b.Type {
-			t.Errorf("backend %q is not registered", b.Type)
+		if b.Serves == (translate.Kinds{}) {
+			t.Errorf("backend %q does not state which kinds it serves", b.Type)
+		}
+
+		// The default backend keeps the addresses of a LoadBalancer whose class cannot serve it.
+		want := translate.BackendProxy
+		if b.Serves.LoadBalancers {
+			want = b.Type
+		}
+		if got := registry.For(&backend.Request{LoadBalancer: l, Class: class}).Type(); got != want {
+			t.Errorf("the LoadBalancers of backend %q go to backend %q, want %q", b.Type, got, want)
+		}
+		if !b.Serves.LoadBalancers && !slices.ContainsFunc(problems, rejectsClass) {
+			t.Errorf("backend %q serves no LoadBalancers, but does not reject them", b.Type)
+		}
+
+		needsRouteBackend := b.Serves.Routes == translate.RoutesWithoutParent
+		if registered := registry.ForRoutes(class) != nil; registered != needsRouteBackend {
+			t.Errorf("backend %q is registered as a RouteBackend: got %t, want %t", b.Type, registered, needsRouteBackend)
 		}
 	}
 }
+
+func rejectsClass(p lb.Problem) bool { return p.Field == "spec.className" && p.Effect == lb.Rejected }

@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/manager/backend/contour"
 	"fairlead.dev/fairlead/internal/manager/backend/external"
 	"fairlead.dev/fairlead/internal/manager/backend/provider"
 	"fairlead.dev/fairlead/internal/manager/backend/proxy"
@@ -139,6 +140,7 @@ func (s *state) backends() backend.Registry {
 		}),
 		s.services,
 		external.Backend{},
+		contour.New(),
 	}
 }
 
@@ -154,7 +156,7 @@ func (s *state) controllers(backends backend.Registry) map[string][]controller {
 		addresspool.Name:  {s.pools},
 		targetgroup.Name:  {s.groups},
 		dns.Name:          {dns.Controllers{Resolver: s.DNSResolver, Metrics: s.Metrics}},
-		route.Name:        {route.New(m.Client, s.tracker, s.versions)},
+		route.Name:        {route.New(m.Client, s.tracker, s.versions, backends)},
 		multicluster.Name: {&multicluster.Reconciler{Client: m.Client}},
 		tenant.Name: {
 			s.tenants,

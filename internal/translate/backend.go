@@ -8,7 +8,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
-// BackendType names an implementation of LoadBalancers.
+// BackendType names an implementation of LoadBalancers, of Routes, or of both.
 type BackendType string
 
 // Backend types.
@@ -38,10 +38,31 @@ const (
 	HealthFromResource
 )
 
+// RouteSupport says whether and how a backend serves Routes.
+type RouteSupport int
+
+const (
+	// RoutesUnsupported means that the backend cannot route HTTP requests.
+	RoutesUnsupported RouteSupport = iota
+	// RoutesWithParent means that each Route attaches to a LoadBalancer of the same class.
+	RoutesWithParent
+	// RoutesWithoutParent means that the backend serves Routes at its own address, which all tenants
+	// share.
+	RoutesWithoutParent
+)
+
+// Kinds states which kinds of objects a backend serves.
+type Kinds struct {
+	// LoadBalancers is true if the backend serves LoadBalancers with layer 4 ports.
+	LoadBalancers bool
+	Routes        RouteSupport
+}
+
 // Backend holds the capabilities and validation rules of a backend type, for use by the manager,
 // the proxy and the CLI. The code that reconciles each type is under internal/manager/backend.
 type Backend struct {
-	Type BackendType
+	Type   BackendType
+	Serves Kinds
 	// Delegated is true if another system assigns the addresses and forwards the traffic, so that
 	// no AddressPool or proxy is involved.
 	Delegated bool
@@ -88,32 +109,25 @@ func BackendOfClass(class *v1alpha1.LoadBalancerClass) Backend {
 	case class.Spec.HooksOnly != nil:
 		return externalBackend()
 	case class.Spec.Proxy != nil:
-		return proxyBackend(BackendProxy)
+		return proxyBackend()
 	}
-	return proxyBackend(BackendUnknown)
+	return unknownBackend()
 }
 
-// contourBackend implements only Routes, so it rejects every LoadBalancer.
-func contourBackend() Backend {
-	return Backend{
-		Type: BackendContour, Delegated: true,
-		validateClass: func(f *validator, class *v1alpha1.LoadBalancerClass) {
-			if in := class.Spec.Ingress; len(class.Spec.AddressPools) > 0 || class.Spec.Defaults != nil || in != nil && in.SharedLoadBalancer != "" {
-				f.degrade("spec", clusterv1.ReasonNotSupported, "Contour has its own address and settings; remove addressPools, defaults and ingress.sharedLoadBalancer")
-			}
-		},
-		validate: func(f *validator, _ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
-			f.reject("spec.className", clusterv1.ReasonNotSupported, "load balancer class %q uses Contour, which serves only Ingresses; use another class", class.Name)
-		},
-		Describe: func(*clusterv1.LoadBalancer, *v1alpha1.LoadBalancerClass) BackendDescription {
-			return BackendDescription{Class: "HTTPProxies for Contour in the hub cluster", Programmed: "Contour has accepted the HTTPProxies; traffic is not verified", Owner: "Contour"}
-		},
-	}
+// unknownBackend serves nothing. Its LoadBalancers are validated and described like the proxies'.
+func unknownBackend() Backend {
+	b := proxyBackend()
+	b.Type = BackendUnknown
+	b.Serves = Kinds{}
+	return b
 }
 
-func proxyBackend(t BackendType) Backend {
+func proxyBackend() Backend {
 	return Backend{
-		Type: t, validateClass: (*validator).validateProxyClass, validate: (*validator).validateForProxy,
+		Type:          BackendProxy,
+		Serves:        Kinds{LoadBalancers: true, Routes: RoutesWithParent},
+		validateClass: (*validator).validateProxyClass,
+		validate:      (*validator).validateForProxy,
 		Describe: func(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
 			d := BackendDescription{Programmed: "the configuration was applied by every proxy that was running when the LoadBalancer became Programmed"}
 			if class != nil && class.Spec.Proxy != nil {

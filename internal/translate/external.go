@@ -9,8 +9,12 @@ import (
 
 func externalBackend() Backend {
 	return Backend{
-		Type: BackendExternal, Delegated: true, Health: HealthFromAnnotations,
-		validateClass: (*validator).validateExternalClass, validate: (*validator).validateForExternal,
+		Type:          BackendExternal,
+		Serves:        Kinds{LoadBalancers: true},
+		Delegated:     true,
+		Health:        HealthFromAnnotations,
+		validateClass: (*validator).validateExternalClass,
+		validate:      (*validator).validateForExternal,
 		Describe: func(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
 			ref := class.Spec.HooksOnly.InfrastructureRef
 			return BackendDescription{

@@ -18,8 +18,12 @@ const templateSuffix = "Template"
 
 func providerBackend() Backend {
 	return Backend{
-		Type: BackendProvider, Delegated: true, ManagesEndpoint: true, Health: HealthFromResource,
-		validateClass: (*validator).validateProviderClass, validate: (*validator).validateForProvider,
+		Type:            BackendProvider,
+		Serves:          Kinds{LoadBalancers: true},
+		Delegated:       true,
+		ManagesEndpoint: true,
+		Health:          HealthFromResource,
+		validateClass:   (*validator).validateProviderClass, validate: (*validator).validateForProvider,
 		Describe: func(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
 			d := BackendDescription{Owner: providerObject(l), Programmed: "reported by " + providerObject(l)}
 			if ref := l.Spec.InfrastructureRef; ref != nil {

@@ -32,7 +32,7 @@ func NeedsTargets(l *clusterv1.LoadBalancer) bool {
 
 // ParentOf returns the LoadBalancer that a Route attaches to. The name is empty if there is none.
 func ParentOf(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass) types.NamespacedName {
-	if class != nil && class.Spec.Contour != nil {
+	if BackendOfClass(class).Serves.Routes == RoutesWithoutParent {
 		return types.NamespacedName{Namespace: v1alpha1.SystemNamespace}
 	}
 	if r.Spec.LoadBalancer == "" && class != nil && class.Spec.Ingress != nil {
@@ -55,14 +55,14 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 	f := &validator{object: lb.ObjectRef{Kind: lb.KindRoute, Namespace: r.Namespace, Name: r.Name}}
 	f.validateClassRef(&clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClassName: r.Spec.ClassName}}, class, tenant)
 	parent := ParentOf(r, class)
+	support := BackendOfClass(class).Serves.Routes
 	switch {
 	case len(f.problems) > 0:
 	case usesListeners(r) && (parent.Namespace != r.Namespace || parent.Name == ""):
 		f.reject("spec.loadBalancer", clusterv1.ReasonNotSupported, "listeners need a LoadBalancer in the Route's namespace that Fairlead's proxies serve; use another class")
-	case class.Spec.Contour != nil:
-	case class.Spec.Proxy == nil:
+	case support == RoutesUnsupported:
 		f.reject("spec.className", clusterv1.ReasonNotSupported, "load balancer class %q uses neither Fairlead's proxies nor Contour, so it cannot route HTTP requests; use another class", class.Name)
-	case parent.Name == "":
+	case support == RoutesWithParent && parent.Name == "":
 		f.reject("spec.loadBalancer", clusterv1.ReasonInvalid, "load balancer class %q has no shared load balancer; name a LoadBalancer", class.Name)
 	}
 	if len(f.problems) > 0 {
@@ -72,7 +72,7 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 	c := &routeConverter{
 		validator:   f,
 		in:          r,
-		shared:      parent.Namespace != r.Namespace || class.Spec.Contour != nil,
+		shared:      parent.Namespace != r.Namespace || support == RoutesWithoutParent,
 		delegations: delegations,
 		out: &lb.Route{
 			Name:         r.Name,

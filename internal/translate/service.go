@@ -17,8 +17,12 @@ const typeClusterIP = "ClusterIP"
 
 func serviceBackend() Backend {
 	return Backend{
-		Type: BackendService, Delegated: true, Health: HealthFromReadiness,
-		validateClass: (*validator).validateServiceClass, validate: (*validator).validateForService,
+		Type:          BackendService,
+		Serves:        Kinds{LoadBalancers: true},
+		Delegated:     true,
+		Health:        HealthFromReadiness,
+		validateClass: (*validator).validateServiceClass,
+		validate:      (*validator).validateForService,
 		Describe: func(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
 			return BackendDescription{
 				Class:      fmt.Sprintf("a Service of type %s in the hub cluster", class.Spec.Service.Type),

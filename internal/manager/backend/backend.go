@@ -1,5 +1,5 @@
 // Package backend defines the interface between the manager's controllers and the systems that
-// implement LoadBalancers, and builds the LoadBalancer status from what a backend reports.
+// implement LoadBalancers and Routes, and builds the LoadBalancer status from what a backend reports.
 //
 // To add a backend type, add its field to LoadBalancerClassSpec, declare its capabilities in
 // translate.BackendOfClass, implement Backend in a subpackage, and register it in package manager.
@@ -145,11 +145,8 @@ type Registry []Backend
 
 // For returns the backend that implements a LoadBalancer.
 func (r Registry) For(req *Request) Backend {
-	selected := translate.BackendOf(req.LoadBalancer, req.Class)
-	for _, b := range r {
-		if b.Type() == selected.Type {
-			return b
-		}
+	if i := r.indexOf(req.LoadBalancer, req.Class); i >= 0 {
+		return r[i]
 	}
 	for _, b := range r {
 		if req.Class == nil && b.Claim(req) != ClaimNone {
@@ -157,6 +154,16 @@ func (r Registry) For(req *Request) Backend {
 		}
 	}
 	return r[0]
+}
+
+// indexOf returns the index of the backend that a LoadBalancer selects, or -1 if that backend is
+// unknown or does not serve LoadBalancers.
+func (r Registry) indexOf(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) int {
+	selected := translate.BackendOf(l, class)
+	if !selected.Serves.LoadBalancers {
+		return -1
+	}
+	return slices.IndexFunc(r, func(b Backend) bool { return b.Type() == selected.Type })
 }
 
 // UsesGroup reports whether a LoadBalancer selects a TargetGroup or still lists it in its status.

@@ -10,7 +10,6 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/lifecycle"
-	"fairlead.dev/fairlead/internal/translate"
 )
 
 // TargetPollInterval is how often to call TargetObserver.Observe if no watch reports changes to the
@@ -70,8 +69,7 @@ type TargetEntry struct {
 func (r Registry) Targets(req TargetRequest) (_ TargetObserver, known bool) {
 	i := slices.IndexFunc(r, func(b Backend) bool { return b.Claim(&Request{LoadBalancer: req.LoadBalancer}) == ClaimTargets })
 	if i < 0 {
-		selected := translate.BackendOf(req.LoadBalancer, req.Class).Type
-		i = slices.IndexFunc(r, func(b Backend) bool { return b.Type() == selected })
+		i = r.indexOf(req.LoadBalancer, req.Class)
 	}
 	if i <= 0 {
 		return r[0].Targets(req), i == 0

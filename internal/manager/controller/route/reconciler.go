@@ -1,4 +1,4 @@
-// Package route reports whether the proxies or Contour serve each Route.
+// Package route reports whether the proxies or another backend serve each Route.
 package route
 
 import (
@@ -17,7 +17,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/manager/controller/contour"
+	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
@@ -40,8 +40,8 @@ type Reconciler struct {
 	client   client.Client
 	tracker  *proxytracker.Tracker
 	versions *kube.Versions
+	backends backend.Registry
 	queue    kube.Queue
-	contour  contour.Reconciler
 
 	mu sync.Mutex
 	// waiting holds the time since which each Route has waited for proxies.
@@ -49,9 +49,14 @@ type Reconciler struct {
 }
 
 // New returns a Reconciler that is subscribed to proxy changes.
-func New(c client.Client, tracker *proxytracker.Tracker, versions *kube.Versions) *Reconciler {
-	r := &Reconciler{client: c, tracker: tracker, versions: versions, waiting: map[types.NamespacedName]time.Time{}}
-	r.contour.Changed = r.queue.Add
+func New(c client.Client, tracker *proxytracker.Tracker, versions *kube.Versions, backends backend.Registry) *Reconciler {
+	r := &Reconciler{
+		client:   c,
+		tracker:  tracker,
+		versions: versions,
+		backends: backends,
+		waiting:  map[types.NamespacedName]time.Time{},
+	}
 	tracker.Subscribe(func(c proxytracker.Change) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -67,9 +72,14 @@ func New(c client.Client, tracker *proxytracker.Tracker, versions *kube.Versions
 
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
-	if err := r.contour.SetupWithManager(m); err != nil {
-		return err
+	for _, b := range r.backends {
+		if routeBackend, ok := b.(backend.RouteBackend); ok {
+			if err := routeBackend.SetupRoutes(m, r.queue.Add); err != nil {
+				return err
+			}
+		}
 	}
+
 	routes := func(ctx context.Context, namespace string, match func(*v1alpha1.Route) bool) (out []reconcile.Request) {
 		list := &v1alpha1.RouteList{}
 		if err := m.Client.List(ctx, list, client.InNamespace(namespace), client.UnsafeDisableDeepCopy); err != nil {
@@ -114,8 +124,8 @@ type inputs struct {
 	groups   []v1alpha1.TargetGroup
 	problems []lb.Problem
 	proxies  ack.Programmed
-	// contour replaces parent and proxies if the class uses Contour.
-	contour *contour.Result
+	// delegated replaces parent and proxies if a backend.RouteBackend serves the Route.
+	delegated *backend.RouteStatus
 }
 
 // Reconcile writes one Route's status.
@@ -184,8 +194,8 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 	if in.problems, in.groups = problems, groups.Items; model == nil {
 		return in, nil
 	}
-	if in.class.Spec.Contour != nil {
-		in.contour = new(r.contour.Result(route))
+	if b := r.backends.ForRoutes(in.class); b != nil {
+		in.delegated = new(b.RouteStatus(route))
 		return in, nil
 	}
 	need := ack.Vector{ack.Routes: r.versions.Of(route), ack.Classes: r.versions.Of(in.class)}
@@ -220,8 +230,8 @@ func (in *inputs) describe(s *v1alpha1.RouteStatus) (reason string) {
 	}
 	var addresses []string
 	success := clusterv1.ReasonProgrammed
-	if in.contour != nil {
-		addresses, success = in.contour.Addresses, v1alpha1.ReasonDelegated
+	if in.delegated != nil {
+		addresses, success = in.delegated.Addresses, v1alpha1.ReasonDelegated
 	} else if in.parent != nil {
 		for _, a := range in.parent.Status.Addresses {
 			addresses = append(addresses, a.Value)
@@ -249,8 +259,8 @@ func (in *inputs) failure() *diag.Problem {
 	if i := slices.IndexFunc(in.problems, func(p lb.Problem) bool { return p.Effect == lb.Rejected }); i >= 0 {
 		return &diag.Problem{Reason: in.problems[i].Reason, Message: in.problems[i].Message}
 	}
-	if in.contour != nil {
-		return in.contour.Failure
+	if in.delegated != nil {
+		return in.delegated.Failure
 	}
 	key := translate.ParentOf(in.route, in.class)
 	if l := in.parent; l == nil && key.Namespace == in.route.Namespace {
@@ -274,8 +284,8 @@ func (in *inputs) failure() *diag.Problem {
 // degradation returns what does not work in a programmed Route, or nil.
 func (in *inputs) degradation() *diag.Problem {
 	var all []diag.Problem
-	if in.contour != nil {
-		all = slices.Clone(in.contour.Degraded)
+	if in.delegated != nil {
+		all = slices.Clone(in.delegated.Degraded)
 	} else if c := meta.FindStatusCondition(in.parent.Status.Conditions, clusterv1.ConditionDegraded); c != nil && c.Status == metav1.ConditionTrue {
 		all = append(all, diag.Problem{Reason: c.Reason, Message: c.Message})
 	}

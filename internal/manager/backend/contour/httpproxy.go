@@ -16,34 +16,52 @@ func httpProxySpec(class *v1alpha1.ClassContour, h *lb.Host, backends map[lb.Poo
 	if class.IngressClassName != "" {
 		spec["ingressClassName"] = class.IngressClassName
 	}
+
+	secret := class.DefaultCertificateSecret
+	if h.Certificate.Name != "" {
+		secret = secretName(h.Certificate.Name)
+	}
+
+	terminatesTLS := false
 	switch {
 	case len(h.Passthrough) > 0 && h.Passthrough[0].Backend.Pool != "":
-		host["tls"], spec["tcpproxy"] = fields{"passthrough": true}, fields{"services": services(h.Passthrough[0].Backend.Pool, lb.Backend{})}
-	case h.Certificate.Name != "":
-		host["tls"] = fields{"secretName": secretName(h.Certificate.Name)}
-	case class.DefaultCertificateSecret != "":
-		host["tls"] = fields{"secretName": class.DefaultCertificateSecret}
+		host["tls"] = fields{"passthrough": true}
+		spec["tcpproxy"] = fields{"services": services(h.Passthrough[0].Backend.Pool, lb.Backend{})}
+	case secret != "":
+		host["tls"] = fields{"secretName": secret}
+		terminatesTLS = true
 	}
-	terminatesTLS := host["tls"] != nil && spec["tcpproxy"] == nil
 
-	// Contour tries exact paths first and then the longest prefix. That gives the same result as the
-	// order of h.Rules once the conditions that an earlier rule covers are left out.
+	spec["routes"] = httpProxyRoutes(h.Rules, backends, terminatesTLS)
+	return spec
+}
+
+// httpProxyRoutes returns the routes of an HTTPProxy. Contour tries exact paths first and then the
+// longest prefix. That gives the same result as the order of rules once the conditions that an
+// earlier rule covers are left out.
+func httpProxyRoutes(rules []*lb.Rule, backends map[lb.PoolID]lb.Backend, terminatesTLS bool) []any {
 	var seen []condition
 	var routes []any
-	for _, rule := range h.Rules {
+	for _, rule := range rules {
 		for _, c := range conditions(rule) {
-			if !slices.ContainsFunc(seen, c.coveredBy) {
-				route := action(rule, backends, terminatesTLS)
-				route["conditions"] = []any{fields{c.kind: c.path}}
-				seen, routes = append(seen, c), append(routes, route)
+			if slices.ContainsFunc(seen, c.coveredBy) {
+				continue
 			}
+			seen = append(seen, c)
+
+			route := action(rule, backends, terminatesTLS)
+			route["conditions"] = []any{fields{c.kind: c.path}}
+			routes = append(routes, route)
 		}
 	}
+
 	if len(routes) == 0 { // Contour rejects an HTTPProxy without routes.
-		routes = append(routes, fields{"directResponsePolicy": fields{"statusCode": int64(404)}, "permitInsecure": true})
+		return []any{fields{
+			"directResponsePolicy": fields{"statusCode": int64(404)},
+			"permitInsecure":       true,
+		}}
 	}
-	spec["routes"] = routes
-	return spec
+	return routes
 }
 
 // condition is a path match of an HTTPProxy. kind is "exact" or "prefix".
@@ -76,10 +94,13 @@ func action(r *lb.Rule, backends map[lb.PoolID]lb.Backend, terminatesTLS bool) f
 	case r.Backend.Pool == "":
 		route["directResponsePolicy"] = fields{"statusCode": int64(503)}
 	default:
-		route["services"], route["enableWebsockets"] = services(r.Backend.Pool, backends[r.Backend.Pool]), true
-		route["timeoutPolicy"] = fields{"response": "infinity", "idle": cmp.Or(r.IdleTimeout, lb.DefaultRequestIdleTimeout).String()}
+		idleTimeout := cmp.Or(r.IdleTimeout, lb.DefaultRequestIdleTimeout)
+		route["services"] = services(r.Backend.Pool, backends[r.Backend.Pool])
+		route["enableWebsockets"] = true
+		route["timeoutPolicy"] = fields{"response": "infinity", "idle": idleTimeout.String()}
 		route["retryPolicy"] = fields{"count": int64(2), "retryOn": []any{"connect-failure", "refused-stream"}}
 	}
+
 	var allowed []any
 	for _, p := range r.Sources {
 		// Remote is the peer's address unless Contour is configured to trust X-Forwarded-For.

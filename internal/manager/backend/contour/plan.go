@@ -30,6 +30,8 @@ const (
 	nodesPerBackend = 6
 	// maxEndpoints is the API server's limit for one EndpointSlice.
 	maxEndpoints = 1000
+	// maxHostInName leaves room for a hash in the name of an HTTPProxy.
+	maxHostInName = 200
 )
 
 var (
@@ -40,7 +42,8 @@ var (
 
 	dataplane = lb.HTTPSupport{
 		Dataplane: "Contour",
-		Features:  lb.FeatureSourceRanges | lb.FeatureIdleTimeout | lb.FeatureHTTP2Backends | lb.FeatureTLSBackends | lb.FeaturePassthrough,
+		Features: lb.FeatureSourceRanges | lb.FeatureIdleTimeout | lb.FeatureHTTP2Backends |
+			lb.FeatureTLSBackends | lb.FeaturePassthrough,
 	}
 )
 
@@ -74,12 +77,16 @@ type plan struct {
 	// objects lists each backend before the HTTPProxies that use it.
 	objects []object
 	// results holds a result for each Route, by name.
-	results   map[string]*Result
+	results   map[string]*result
 	endpoints map[string]translate.Endpoints
 }
 
 func newPlan(in *inputs) *plan {
-	p := &plan{inputs: in, results: map[string]*Result{}, endpoints: map[string]translate.Endpoints{}}
+	p := &plan{
+		inputs:    in,
+		results:   map[string]*result{},
+		endpoints: map[string]translate.Endpoints{},
+	}
 	for i := range in.groups {
 		p.endpoints[in.groups[i].Name] = translate.EndpointsOf(&in.groups[i], in.tenant, in.admission)
 	}
@@ -89,37 +96,42 @@ func newPlan(in *inputs) *plan {
 	return p
 }
 
+// addClass adds the objects and results for the Routes of one class.
 func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
 	delegations := sync.OnceValue(func() policy.Delegations { return policy.Delegate(policy.Items(p.tenants), class) })
 	var models []*lb.Route
-	owners, backends := map[string][]*v1alpha1.Route{}, map[lb.PoolID]lb.Backend{}
+	routesByHost := map[string][]*v1alpha1.Route{}
+	backends := map[lb.PoolID]lb.Backend{}
+
 	for _, route := range p.routes {
 		if route.Spec.ClassName != class.Name {
 			continue
 		}
-		p.results[route.Name] = &Result{route: route.UID, generation: route.Generation}
+		p.results[route.Name] = &result{uid: route.UID, generation: route.Generation}
+
 		model, _ := translate.Route(route, class, p.tenant, delegations) // The route controller reports the problems.
 		if model == nil {
 			continue
 		}
 		model = p.restrict(model)
+		models = append(models, model)
+		maps.Copy(backends, model.Backends)
+
 		for _, b := range route.Spec.Backends {
 			if _, ok := model.Backends[translate.RoutePool(route, b.Name)]; ok {
 				p.addBackend(route, b)
 			}
 		}
 		for _, h := range model.Hosts {
-			if !slices.Contains(owners[h.Name], route) {
-				owners[h.Name] = append(owners[h.Name], route)
+			if !slices.Contains(routesByHost[h.Name], route) {
+				routesByHost[h.Name] = append(routesByHost[h.Name], route)
 			}
 		}
-		maps.Copy(backends, model.Backends)
-		models = append(models, model)
 	}
+
 	for _, h := range p.mergeHosts(models) {
-		name := strings.Replace(h.Name, "*", "wildcard", 1)
-		name = strings.TrimRight(name[:min(len(name), 200)], ".-") + "-" + hash(class.Name+"/"+h.Name)
-		p.add(httpProxyKind, name, fields{"spec": httpProxySpec(class.Spec.Contour, h, backends)}, owners[h.Name]...)
+		content := fields{"spec": httpProxySpec(class.Spec.Contour, h, backends)}
+		p.add(httpProxyKind, httpProxyName(class.Name, h.Name), content, routesByHost[h.Name]...)
 	}
 }
 
@@ -143,54 +155,103 @@ func (p *plan) mergeHosts(routes []*lb.Route) []*lb.Host {
 
 // restrict removes what an HTTPProxy cannot express, and records the reason.
 func (p *plan) restrict(model *lb.Route) *lb.Route {
-	result := p.results[model.Name]
-	model.Hosts = slices.DeleteFunc(model.Hosts, func(h lb.VirtualHost) bool {
-		// Only a second HTTPProxy could exclude the name, and it would conflict with the other tenant's.
-		overlaps := strings.HasPrefix(h.Name, "*.") && slices.ContainsFunc(model.Reserved, func(name string) bool {
-			_, domain, _ := strings.Cut(name, ".")
-			return h.Name == "*."+domain
-		})
-		if overlaps {
-			result.Degraded = append(result.Degraded, *diag.Problemf(v1alpha1.ReasonHostnameNotAllowed, "hostname %s is not served because it covers a hostname of another cluster; list the hostnames individually", h.Name))
-		}
-		return overlaps
-	})
-	if model.Reserved = nil; len(model.Hosts) == 0 {
-		result.Failure = &result.Degraded[0]
-	}
+	status := p.results[model.Name]
+
+	// Only a second HTTPProxy could exclude a reserved name from a wildcard, and it would conflict with
+	// the other tenant's.
+	var hosts []lb.VirtualHost
 	for _, h := range model.Hosts {
+		if coversAny(h.Name, model.Reserved) {
+			status.Degraded = append(status.Degraded, *diag.Problemf(v1alpha1.ReasonHostnameNotAllowed,
+				"hostname %s is not served because it covers a hostname of another cluster; list the hostnames individually", h.Name))
+			continue
+		}
+		hosts = append(hosts, h)
+	}
+	model.Hosts = hosts
+	model.Reserved = nil
+	if len(hosts) == 0 && len(status.Degraded) > 0 {
+		status.Failure = &status.Degraded[0]
+	}
+
+	for _, h := range hosts {
 		if h.Certificate != "" && !p.certificates[h.Certificate] {
-			result.Degraded = append(result.Degraded, *diag.Problemf(clusterv1.ReasonInvalid, "the certificate for %s is not used because it is missing or invalid; use an RSA key with at least 2048 bits, or an ECDSA key with at least 256", h.Name))
+			status.Degraded = append(status.Degraded, *diag.Problemf(clusterv1.ReasonInvalid,
+				"the certificate for %s is not used because it is missing or invalid; "+
+					"use an RSA key with at least 2048 bits, or an ECDSA key with at least 256", h.Name))
 		}
 	}
+
 	model, problem := dataplane.Restrict(lb.TenantID(p.namespace), model)
 	if problem != nil {
-		result.Failure = &diag.Problem{Reason: problem.Reason, Message: problem.Message}
+		status.Failure = &diag.Problem{Reason: problem.Reason, Message: problem.Message}
 	}
 	return model
 }
 
-// addBackend adds a headless Service and its EndpointSlice.
-func (p *plan) addBackend(route *v1alpha1.Route, b v1alpha1.RouteBackend) {
-	name, family := serviceName(translate.RoutePool(route, b.Name)), cmp.Or(b.IPFamily, clusterv1.IPv4)
-	service := p.add(serviceKind, name, fields{"spec": fields{"clusterIP": "None", "ports": []any{fields{"name": "http", "port": servicePort}}}}, route)
-	if t := p.tenant; t != nil && t.Spec.Quota != nil && t.Spec.Quota.Connections != nil {
-		limit := fmt.Sprint(*t.Spec.Quota.Connections)
-		service.SetAnnotations(map[string]string{"projectcontour.io/max-connections": limit, "projectcontour.io/max-requests": limit})
+// coversAny reports whether host is a wildcard that Contour would match with one of names.
+func coversAny(host string, names []string) bool {
+	if !lb.IsWildcard(host) {
+		return false
 	}
-	endpoints := []any{}
-	for _, a := range p.addresses(b, name) {
-		endpoints = append(endpoints, fields{"addresses": []any{a.String()}, "conditions": fields{"ready": true}})
-	}
-	// The address type is immutable, so it is part of the name.
-	slice := p.add(sliceKind, name+"-"+strings.ToLower(string(family)), fields{
-		"addressType": string(family), "endpoints": endpoints, "ports": []any{fields{"name": "http", "port": int64(b.Port)}},
-	}, route)
-	slice.SetLabels(labels.Merge(slice.GetLabels(), labels.Set{discoveryv1.LabelServiceName: name, discoveryv1.LabelManagedBy: "fairlead"}))
+	return slices.ContainsFunc(names, func(name string) bool { return lb.HostCovers(host, lb.OneLabel, name) })
 }
 
-// addresses returns the sorted addresses of a backend. If no target is ready, it uses the others.
-func (p *plan) addresses(b v1alpha1.RouteBackend, key string) (out []netip.Addr) {
+// addBackend adds a headless Service and its EndpointSlice.
+func (p *plan) addBackend(route *v1alpha1.Route, b v1alpha1.RouteBackend) {
+	name := serviceName(translate.RoutePool(route, b.Name))
+	spec := fields{
+		"clusterIP": "None",
+		"ports":     []any{fields{"name": "http", "port": servicePort}},
+	}
+	service := p.add(serviceKind, name, fields{"spec": spec}, route)
+	if t := p.tenant; t != nil && t.Spec.Quota != nil && t.Spec.Quota.Connections != nil {
+		limit := fmt.Sprint(*t.Spec.Quota.Connections)
+		service.SetAnnotations(map[string]string{
+			"projectcontour.io/max-connections": limit,
+			"projectcontour.io/max-requests":    limit,
+		})
+	}
+
+	endpoints := []any{}
+	for _, a := range p.addresses(b, name) {
+		endpoints = append(endpoints, fields{
+			"addresses":  []any{a.String()},
+			"conditions": fields{"ready": true},
+		})
+	}
+	family := string(cmp.Or(b.IPFamily, clusterv1.IPv4))
+	content := fields{
+		"addressType": family,
+		"endpoints":   endpoints,
+		"ports":       []any{fields{"name": "http", "port": int64(b.Port)}},
+	}
+
+	// The address type is immutable, so it is part of the name.
+	slice := p.add(sliceKind, name+"-"+strings.ToLower(family), content, route)
+	slice.SetLabels(labels.Merge(slice.GetLabels(), labels.Set{
+		discoveryv1.LabelServiceName: name,
+		discoveryv1.LabelManagedBy:   "fairlead",
+	}))
+}
+
+// addresses returns the sorted addresses of a backend. If there are too many, key chooses the subset.
+func (p *plan) addresses(b v1alpha1.RouteBackend, key string) []netip.Addr {
+	limit := maxEndpoints
+	if b.NodePort {
+		limit = nodesPerBackend
+	}
+
+	var addresses []netip.Addr
+	for _, t := range lb.Subset(p.targets(b), key, limit) {
+		addresses = append(addresses, t.Address)
+	}
+	slices.SortFunc(addresses, netip.Addr.Compare)
+	return slices.Compact(addresses)
+}
+
+// targets returns the ready targets of a backend, or the unready ones if none is ready.
+func (p *plan) targets(b v1alpha1.RouteBackend) []lb.Target {
 	var ready, unready []lb.Target
 	selector := labels.SelectorFromSet(b.Selector)
 	for g := range policy.Items(p.groups) {
@@ -202,29 +263,24 @@ func (p *plan) addresses(b v1alpha1.RouteBackend, key string) (out []netip.Addr)
 			targets = p.endpoints[g.Name].IPv6
 		}
 		for _, t := range targets {
-			switch {
-			case t.Draining || t.Weight == 0:
-			case t.Ready:
+			if t.Draining || t.Weight == 0 {
+				continue
+			}
+			if t.Ready {
 				ready = append(ready, t)
-			default:
+			} else {
 				unready = append(unready, t)
 			}
 		}
 	}
+
 	if len(ready) == 0 {
-		ready = unready
+		return unready
 	}
-	limit := maxEndpoints
-	if b.NodePort {
-		limit = nodesPerBackend
-	}
-	for _, t := range lb.Subset(ready, key, limit) {
-		out = append(out, t.Address)
-	}
-	slices.SortFunc(out, netip.Addr.Compare)
-	return slices.Compact(out)
+	return ready
 }
 
+// add appends an object that routes need and own, and returns it.
 func (p *plan) add(kind schema.GroupVersionKind, name string, content fields, routes ...*v1alpha1.Route) *unstructured.Unstructured {
 	var owners []metav1.OwnerReference
 	for _, r := range routes {
@@ -251,6 +307,12 @@ func ownerReference(kind string, o metav1.Object) metav1.OwnerReference {
 }
 
 func hash(s string) string { return fmt.Sprintf("%.6x", sha256.Sum256([]byte(s))) }
+
+func httpProxyName(class, host string) string {
+	readable := strings.Replace(host, "*", "wildcard", 1)
+	readable = readable[:min(len(readable), maxHostInName)]
+	return strings.TrimRight(readable, ".-") + "-" + hash(class+"/"+host)
+}
 
 func serviceName(pool lb.PoolID) string { return "route-" + hash(string(pool)) }
 

@@ -1,0 +1,38 @@
+package translate
+
+import (
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+)
+
+func contourBackend() Backend {
+	return Backend{
+		Type:          BackendContour,
+		Serves:        Kinds{Routes: RoutesWithoutParent},
+		Delegated:     true,
+		validateClass: (*validator).validateContourClass,
+		validate:      (*validator).validateForContour,
+		Describe: func(*clusterv1.LoadBalancer, *v1alpha1.LoadBalancerClass) BackendDescription {
+			return BackendDescription{
+				Class:      "HTTPProxies for Contour in the hub cluster",
+				Programmed: "Contour has accepted the HTTPProxies; traffic is not verified",
+				Owner:      "Contour",
+			}
+		},
+	}
+}
+
+func (f *validator) validateContourClass(class *v1alpha1.LoadBalancerClass) {
+	spec := &class.Spec
+	hasSharedLoadBalancer := spec.Ingress != nil && spec.Ingress.SharedLoadBalancer != ""
+	if len(spec.AddressPools) > 0 || spec.Defaults != nil || hasSharedLoadBalancer {
+		f.degrade("spec", clusterv1.ReasonNotSupported,
+			"Contour has its own address and settings; remove addressPools, defaults and ingress.sharedLoadBalancer")
+	}
+}
+
+// validateForContour rejects every LoadBalancer.
+func (f *validator) validateForContour(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
+	f.reject("spec.className", clusterv1.ReasonNotSupported,
+		"load balancer class %q uses Contour, which serves only Ingresses; use another class", class.Name)
+}
