@@ -49,34 +49,48 @@ func Publish(ctx context.Context, p Publisher, desired Record) error {
 	if err != nil {
 		return err
 	}
-	switch owned := current.Owner == desired.Owner; {
-	case owned:
-	case len(desired.Targets) == 0:
-		return nil
-	case current.Owner != "":
+	owned := current.Owner == desired.Owner
+
+	if len(desired.Targets) == 0 {
+		if !owned {
+			return nil
+		}
+		desired.Owner = ""
+		return p.Set(ctx, current, desired)
+	}
+
+	if !owned && current.Owner != "" {
 		return fmt.Errorf("%w (their owner is %s)", ErrNotOwned, current.Owner)
-	case len(current.Targets) > 0:
+	}
+	if !owned && len(current.Targets) > 0 {
 		return ErrNotOwned
 	}
-	if len(desired.Targets) == 0 {
-		desired.Owner = ""
-	} else if current.TTL == desired.TTL && slices.Equal(slices.Sorted(slices.Values(current.Targets)), slices.Sorted(slices.Values(desired.Targets))) {
+	if current.TTL == desired.TTL && sameTargets(current, desired) {
 		return nil
 	}
 	return p.Set(ctx, current, desired)
 }
 
-// DryRun returns a Publisher that writes nothing. If p's Get omits targets, p must have the method
-// CheckUnused, which returns ErrNotOwned for a name that has some.
+func sameTargets(a, b Record) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a.Targets)), slices.Sorted(slices.Values(b.Targets)))
+}
+
+// UnusedChecker is a Publisher whose Get omits the targets of a name without an owner.
+type UnusedChecker interface {
+	// CheckUnused returns ErrNotOwned if a name has targets.
+	CheckUnused(ctx context.Context, name string) error
+}
+
+// DryRun returns a Publisher that writes nothing. If p's Get omits targets, p must implement
+// UnusedChecker.
 func DryRun(p Publisher) Publisher { return dryRun{p} }
 
 type dryRun struct{ Publisher }
 
 func (d dryRun) Set(ctx context.Context, current, _ Record) error {
-	if p, ok := d.Publisher.(interface {
-		CheckUnused(context.Context, string) error
-	}); ok && current.Owner == "" {
-		return p.CheckUnused(ctx, current.Name)
+	checker, ok := d.Publisher.(UnusedChecker)
+	if ok && current.Owner == "" {
+		return checker.CheckUnused(ctx, current.Name)
 	}
 	return nil
 }
@@ -114,40 +128,48 @@ func OwnerName(name string) string {
 // RRSets returns the resource records of r, including the owner record.
 func (r Record) RRSets() []RRSet {
 	values := map[string][]string{}
-	for _, t := range r.Targets {
-		switch a, err := netip.ParseAddr(t); {
+	for _, target := range r.Targets {
+		address, err := netip.ParseAddr(target)
+		switch {
 		case err != nil:
-			values["CNAME"] = append(values["CNAME"], t+".")
-		case a.Is4():
-			values["A"] = append(values["A"], t)
+			values["CNAME"] = append(values["CNAME"], target+".")
+		case address.Is4():
+			values["A"] = append(values["A"], target)
 		default:
-			values["AAAA"] = append(values["AAAA"], t)
+			values["AAAA"] = append(values["AAAA"], target)
 		}
 	}
-	var out []RRSet
+
+	var sets []RRSet
 	for _, kind := range AddressTypes() {
 		if len(values[kind]) > 0 {
-			out = append(out, RRSet{r.Name + ".", kind, r.TTL, values[kind]})
+			sets = append(sets, RRSet{Name: r.Name + ".", Type: kind, TTL: r.TTL, Values: values[kind]})
 		}
 	}
 	if r.Owner != "" {
-		out = append(out, RRSet{OwnerName(r.Name) + ".", "TXT", r.TTL, []string{ownerPrefix + r.Owner + `"`}})
+		mark := ownerPrefix + r.Owner + `"`
+		sets = append(sets, RRSet{Name: OwnerName(r.Name) + ".", Type: "TXT", TTL: r.TTL, Values: []string{mark}})
 	}
-	return out
+	return sets
 }
 
 // FromRRSets is the inverse of [Record.RRSets]. It ignores other names and types.
 func FromRRSets(name string, sets []RRSet) Record {
 	r := Record{Name: name}
-	for _, s := range sets {
-		for _, v := range s.Values {
-			switch at := strings.ToLower(strings.TrimSuffix(s.Name, ".")); {
-			case at == name && slices.Contains(AddressTypes(), s.Type):
-				r.Targets, r.TTL = append(r.Targets, strings.ToLower(strings.TrimSuffix(v, "."))), s.TTL
-			case at == OwnerName(name) && s.Type == "TXT" && strings.HasPrefix(v, ownerPrefix):
-				r.Owner = strings.TrimSuffix(strings.TrimPrefix(v, ownerPrefix), `"`)
+	for _, set := range sets {
+		setName := normalize(set.Name)
+		for _, value := range set.Values {
+			switch {
+			case setName == name && slices.Contains(AddressTypes(), set.Type):
+				r.Targets = append(r.Targets, normalize(value))
+				r.TTL = set.TTL
+			case setName == OwnerName(name) && set.Type == "TXT" && strings.HasPrefix(value, ownerPrefix):
+				r.Owner = strings.TrimSuffix(strings.TrimPrefix(value, ownerPrefix), `"`)
 			}
 		}
 	}
 	return r
 }
+
+// normalize converts a name from presentation format to the format of a Record.
+func normalize(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }

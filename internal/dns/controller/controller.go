@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -23,7 +24,10 @@ import (
 )
 
 const (
-	defaultTTL = 60
+	defaultTTL     = 60
+	publishTimeout = 30 * time.Second
+	// maxMessageLength limits the text from a DNS server that is copied to a condition.
+	maxMessageLength = 1024
 	// Resync is the interval at which records are compared with the DNS server.
 	Resync = 10 * time.Minute
 )
@@ -50,72 +54,114 @@ func NewBackoff() workqueue.TypedRateLimiter[string] {
 // Setup adds the controller to m, of which it uses Manager, Client and Logger. It must be allowed to
 // watch DNSZones and DNSRecords, and to patch DNSRecords and their status.
 func Setup(m *setup.Manager, o Options) error {
-	return m.AddController("dnsrecord", &reconciler{o, m.Client, NewBackoff()}, 4,
+	recordsOfZone := func(ctx context.Context, zone client.Object) []reconcile.Request {
+		list := &v1alpha1.DNSRecordList{}
+		if err := m.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
+			m.Logger.Error("failed to list DNSRecords", "err", err)
+		}
+
+		var requests []reconcile.Request
+		for i := range list.Items {
+			if list.Items[i].Spec.ZoneName == zone.GetName() {
+				requests = append(requests, setup.Request("", list.Items[i].Name))
+			}
+		}
+		return requests
+	}
+
+	r := &reconciler{Options: o, client: m.Client, backoff: NewBackoff()}
+	return m.AddController("dnsrecord", r, 4,
 		m.Kind(&v1alpha1.DNSRecord{}, nil, setup.ContentChanged),
-		m.Kind(&v1alpha1.DNSZone{}, func(ctx context.Context, zone client.Object) (out []reconcile.Request) {
-			list := &v1alpha1.DNSRecordList{}
-			if err := m.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
-				m.Logger.Error("failed to list DNSRecords", "err", err)
-			}
-			for i := range list.Items {
-				if list.Items[i].Spec.ZoneName == zone.GetName() {
-					out = append(out, setup.Request("", list.Items[i].Name))
-				}
-			}
-			return out
-		}, setup.ContentChanged))
+		m.Kind(&v1alpha1.DNSZone{}, recordsOfZone, setup.ContentChanged),
+	)
 }
 
 func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
-	record, zone := &v1alpha1.DNSRecord{}, &v1alpha1.DNSZone{}
-	err := r.client.Get(ctx, req.NamespacedName, record)
-	if err == nil {
-		err = r.client.Get(ctx, client.ObjectKey{Name: record.Spec.ZoneName}, zone)
-	}
+	record, zone, err := r.read(ctx, req.NamespacedName)
 	if err != nil || !r.Handles(zone) {
 		r.backoff.Forget(req.Name)
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	err = r.publish(ctx, zone, record)
-	if err == nil && record.DeletionTimestamp != nil {
+
+	publishErr := r.publish(ctx, zone, record)
+	if publishErr == nil && record.DeletionTimestamp != nil {
 		return reconcile.Result{}, kube.RemoveFinalizer(ctx, r.client, record, v1alpha1.FinalizerDNSRecord)
 	}
-	next := record.DeepCopy()
-	set := func(status metav1.ConditionStatus, reason, message string) {
-		conditions.Set(&next.Status.Conditions, record.Generation, v1alpha1.ConditionPublished, status, reason, diag.Sentence(diag.Truncate(message, 1024)))
-	}
-	delay := r.backoff.When(req.Name)
-	switch {
-	case err == nil:
+
+	delay := wait.Jitter(Resync, 0.2)
+	if publishErr != nil {
+		delay = r.backoff.When(req.Name)
+	} else {
 		r.backoff.Forget(req.Name)
-		delay = wait.Jitter(Resync, 0.2)
-		set(metav1.ConditionTrue, v1alpha1.ConditionPublished, "")
-	case errors.Is(err, dns.ErrNotOwned):
-		set(metav1.ConditionFalse, v1alpha1.ReasonDNSRecordNotOwned, fmt.Sprintf("%v; delete the records of %s and %s on the DNS server, or use another name", err, record.Spec.Host, dns.OwnerName(record.Spec.Host)))
-	case errors.Is(err, dns.ErrPending):
-		set(metav1.ConditionFalse, "Pending", err.Error())
-	default:
-		set(metav1.ConditionFalse, v1alpha1.ReasonDNSUpdateFailed, err.Error())
 	}
+
+	next := record.DeepCopy()
+	setPublished(next, publishErr)
 	if _, err := kube.PatchStatusWithLock(ctx, r.client, record, next); err != nil {
 		return reconcile.Result{}, fmt.Errorf("DNSRecord %s: %w", record.Name, err)
 	}
 	return reconcile.Result{RequeueAfter: delay}, nil
 }
 
+// read returns a DNSRecord and its DNSZone.
+func (r *reconciler) read(ctx context.Context, key client.ObjectKey) (*v1alpha1.DNSRecord, *v1alpha1.DNSZone, error) {
+	record := &v1alpha1.DNSRecord{}
+	if err := r.client.Get(ctx, key, record); err != nil {
+		return nil, nil, err
+	}
+	zone := &v1alpha1.DNSZone{}
+	if err := r.client.Get(ctx, client.ObjectKey{Name: record.Spec.ZoneName}, zone); err != nil {
+		return nil, nil, err
+	}
+	return record, zone, nil
+}
+
+// publish writes a record to the DNS server, or removes it if the DNSRecord is being deleted.
 func (r *reconciler) publish(ctx context.Context, zone *v1alpha1.DNSZone, record *v1alpha1.DNSRecord) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
-	desired := dns.Record{Name: record.Spec.Host, TTL: uint32(cmp.Or(zone.Spec.TTL, defaultTTL)), Owner: zone.Spec.OwnerID}
+
+	desired := dns.Record{
+		Name:  record.Spec.Host,
+		TTL:   uint32(cmp.Or(zone.Spec.TTL, defaultTTL)),
+		Owner: zone.Spec.OwnerID,
+	}
 	if record.DeletionTimestamp == nil {
 		desired.Targets = record.Spec.Targets
 	}
-	if sets := desired.RRSets(); desired.Name == zone.Spec.Zone && sets[0].Type == "CNAME" {
-		return fmt.Errorf("the load balancer has a hostname, but the top of zone %s cannot have a CNAME record; use a name below it", zone.Spec.Zone)
+	if desired.Name == zone.Spec.Zone && isAlias(desired) {
+		return fmt.Errorf("the load balancer has a hostname, but the top of zone %s cannot have a CNAME record; "+
+			"use a name below it", zone.Spec.Zone)
 	}
-	p, err := r.Publisher(ctx, zone)
+
+	publisher, err := r.Publisher(ctx, zone)
 	if err != nil {
 		return err
 	}
-	return dns.Publish(ctx, p, desired)
+	return dns.Publish(ctx, publisher, desired)
+}
+
+func isAlias(record dns.Record) bool {
+	return slices.ContainsFunc(record.RRSets(), func(set dns.RRSet) bool { return set.Type == "CNAME" })
+}
+
+// setPublished sets the Published condition from the result of publish.
+func setPublished(record *v1alpha1.DNSRecord, err error) {
+	set := func(status metav1.ConditionStatus, reason, message string) {
+		message = diag.Sentence(diag.Truncate(message, maxMessageLength))
+		conditions.Set(&record.Status.Conditions, record.Generation, v1alpha1.ConditionPublished, status, reason, message)
+	}
+
+	switch {
+	case err == nil:
+		set(metav1.ConditionTrue, v1alpha1.ConditionPublished, "")
+	case errors.Is(err, dns.ErrNotOwned):
+		host := record.Spec.Host
+		set(metav1.ConditionFalse, v1alpha1.ReasonDNSRecordNotOwned,
+			fmt.Sprintf("%v; delete the records of %s and %s on the DNS server, or use another name", err, host, dns.OwnerName(host)))
+	case errors.Is(err, dns.ErrPending):
+		set(metav1.ConditionFalse, "Pending", err.Error())
+	default:
+		set(metav1.ConditionFalse, v1alpha1.ReasonDNSUpdateFailed, err.Error())
+	}
 }

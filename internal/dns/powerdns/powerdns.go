@@ -80,6 +80,7 @@ func (p *Publisher) Set(ctx context.Context, current, desired dns.Record) error 
 		}
 		z.RRSets = append(z.RRSets, change)
 	}
+
 	body, err := json.Marshal(z)
 	if err != nil {
 		return err
@@ -87,28 +88,57 @@ func (p *Publisher) Set(ctx context.Context, current, desired dns.Record) error 
 	return p.do(ctx, http.MethodPatch, "", body, nil)
 }
 
+// do sends a request for the zone, and decodes the response into out unless that is nil.
 func (p *Publisher) do(ctx context.Context, method, query string, body []byte, out any) error {
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(p.URL, "/")+"/api/v1/servers/localhost/zones/"+p.Zone+"."+query, bytes.NewReader(body))
+	address := strings.TrimSuffix(p.URL, "/") + "/api/v1/servers/localhost/zones/" + p.Zone + "." + query
+	req, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
 	if err != nil {
 		return fmt.Errorf("invalid PowerDNS URL: %w", err)
 	}
 	req.Header.Set("X-API-Key", p.APIKey)
-	config := &tls.Config{}
-	if p.CABundle != "" {
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM([]byte(p.CABundle)) {
-			return errors.New("the CA bundle for PowerDNS has no PEM certificate")
-		}
+
+	client, err := p.httpClient()
+	if err != nil {
+		return err
 	}
-	c := http.Client{
-		Timeout:       10 * time.Second,
-		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, DisableKeepAlives: true},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // A redirect would carry the API key.
-	}
-	resp, err := c.Do(req)
+	resp, err := client.Do(req)
 	if err != nil {
 		return fmt.Errorf("cannot reach PowerDNS at %s (%w); check the URL and the CA bundle", p.URL, errors.Unwrap(err))
 	}
 	defer resp.Body.Close()
+
+	if err := p.checkStatus(resp); err != nil {
+		return err
+	}
+	if out == nil {
+		return nil
+	}
+	return json.NewDecoder(resp.Body).Decode(out)
+}
+
+func (p *Publisher) httpClient() (*http.Client, error) {
+	config := &tls.Config{}
+	if p.CABundle != "" {
+		config.RootCAs = x509.NewCertPool()
+		ok := config.RootCAs.AppendCertsFromPEM([]byte(p.CABundle))
+		if !ok {
+			return nil, errors.New("the CA bundle for PowerDNS has no PEM certificate")
+		}
+	}
+
+	return &http.Client{
+		Timeout: 10 * time.Second,
+		Transport: &http.Transport{
+			Proxy:             http.ProxyFromEnvironment,
+			TLSClientConfig:   config,
+			DisableKeepAlives: true,
+		},
+		// A redirect would carry the API key.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}, nil
+}
+
+func (p *Publisher) checkStatus(resp *http.Response) error {
 	switch code := resp.StatusCode; {
 	case code == http.StatusUnauthorized, code == http.StatusForbidden:
 		return fmt.Errorf("the API key was refused by PowerDNS at %s; use the value of the server's api-key setting", p.URL)
@@ -117,8 +147,6 @@ func (p *Publisher) do(ctx context.Context, method, query string, body []byte, o
 	case code >= http.StatusMultipleChoices:
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, 512)) // The status is enough if the body is unreadable.
 		return fmt.Errorf("the request was rejected by PowerDNS at %s: %s: %s", p.URL, resp.Status, text)
-	case out == nil:
-		return nil
 	}
-	return json.NewDecoder(resp.Body).Decode(out)
+	return nil
 }

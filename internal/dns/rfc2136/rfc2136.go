@@ -21,6 +21,8 @@ import (
 
 const (
 	timeout = 5 * time.Second
+	// kerberosConfig is a krb5.conf for a realm and its KDC.
+	kerberosConfig = "[libdefaults]\ndefault_realm = %s\nudp_preference_limit = 1\n[realms]\n%[1]s = {\nkdc = %s\n}\n"
 	// fudge is the permitted clock difference in seconds that RFC 8945, section 10, recommends.
 	fudge = 300
 )
@@ -41,9 +43,13 @@ type Publisher struct {
 // cannot tell them from the expansion of a wildcard.
 func (p *Publisher) Get(ctx context.Context, name string) (dns.Record, error) {
 	sets, err := p.query(ctx, dns.OwnerName(name), "TXT")
-	if r := dns.FromRRSets(name, sets); err != nil || r.Owner == "" {
-		return r, err
+	if err != nil {
+		return dns.Record{}, err
 	}
+	if dns.FromRRSets(name, sets).Owner == "" {
+		return dns.Record{Name: name}, nil
+	}
+
 	for _, kind := range dns.AddressTypes() {
 		more, err := p.query(ctx, name, kind)
 		if err != nil {
@@ -62,11 +68,14 @@ func (p *Publisher) query(ctx context.Context, name, kind string) (sets []dns.RR
 		return nil, err
 	}
 	if !reply.Authoritative {
-		return nil, fmt.Errorf("DNS server %s is not authoritative for %s (%s); check the zone and the server, and that the server allows queries from Fairlead", p.Server, name, wire.RcodeToString[reply.Rcode])
+		return nil, fmt.Errorf("DNS server %s is not authoritative for %s (%s); "+
+			"check the zone and the server, and that the server allows queries from Fairlead", p.Server, name, wire.RcodeToString[reply.Rcode])
 	}
+
 	for _, rr := range reply.Answer {
 		if h := rr.Header(); h.Rrtype == m.Question[0].Qtype {
-			sets = append(sets, dns.RRSet{Name: h.Name, Type: kind, TTL: h.Ttl, Values: []string{strings.TrimPrefix(rr.String(), h.String())}})
+			value := strings.TrimPrefix(rr.String(), h.String())
+			sets = append(sets, dns.RRSet{Name: h.Name, Type: kind, TTL: h.Ttl, Values: []string{value}})
 		}
 	}
 	return sets, nil
@@ -74,47 +83,84 @@ func (p *Publisher) query(ctx context.Context, name, kind string) (sets []dns.RR
 
 // Set implements dns.Publisher.
 func (p *Publisher) Set(ctx context.Context, current, desired dns.Record) error {
-	header := func(name, kind string) wire.RR {
-		return &wire.ANY{Hdr: wire.RR_Header{Name: name + ".", Rrtype: wire.StringToType[kind]}}
-	}
-	all := []wire.RR{header(dns.OwnerName(desired.Name), "TXT")}
-	for _, kind := range dns.AddressTypes() {
-		all = append(all, header(desired.Name, kind))
-	}
-	mark, markErr := records(dns.Record{Name: current.Name, Owner: current.Owner})
-	add, err := records(desired)
-	if err := cmp.Or(err, markErr); err != nil {
+	update, err := p.newUpdate(current, desired)
+	if err != nil {
 		return err
 	}
-	m := new(wire.Msg).SetUpdate(p.Zone + ".")
-	if current.Owner == "" {
-		m.RRsetNotUsed(all)
-	} else {
-		m.Used(mark)
-		m.RemoveRRset(all)
-	}
-	m.Insert(add)
-	reply, err := p.exchange(ctx, m)
-	switch {
-	case reply != nil && (reply.Rcode == wire.RcodeYXRrset || reply.Rcode == wire.RcodeNXRrset):
-		return dns.ErrNotOwned
-	case reply != nil && reply.Rcode == wire.RcodeRefused:
-		return fmt.Errorf("DNS server %s refused the update; allow %s to update A, AAAA, CNAME and TXT records in zone %s", p.Server, p.Name, p.Zone)
-	case err != nil && (reply == nil || reply.Rcode != wire.RcodeSuccess):
+	if err := p.sendUpdate(ctx, update); err != nil {
 		return err
-	case reply.Rcode != wire.RcodeSuccess:
-		return fmt.Errorf("DNS server %s answered the update with %s; check that it is the primary server of zone %s", p.Server, wire.RcodeToString[reply.Rcode], p.Zone)
 	}
+
 	// Read the result instead of trusting the reply. Windows can sign the reply to a successful update
 	// incorrectly, and servers silently ignore a CNAME for a name with other data.
-	got, err := p.Get(ctx, desired.Name)
-	if err == nil && (got.Owner != desired.Owner || slices.ContainsFunc(desired.Targets, func(t string) bool { return !slices.Contains(got.Targets, t) })) {
-		return fmt.Errorf("DNS server %s did not apply the update; if the target is a hostname, remove all other records of %s", p.Server, desired.Name)
+	stored, err := p.Get(ctx, desired.Name)
+	if err != nil {
+		return err
 	}
-	return err
+	missing := func(target string) bool { return !slices.Contains(stored.Targets, target) }
+	if stored.Owner != desired.Owner || slices.ContainsFunc(desired.Targets, missing) {
+		return fmt.Errorf("DNS server %s did not apply the update; if the target is a hostname, remove all other records of %s",
+			p.Server, desired.Name)
+	}
+	return nil
 }
 
-// CheckUnused returns dns.ErrNotOwned if a name has addresses. It sends an update without changes.
+// newUpdate returns an update that the server applies only if the name still has current's owner
+// record. If current has no owner, the name must have neither an owner record nor addresses.
+func (p *Publisher) newUpdate(current, desired dns.Record) (*wire.Msg, error) {
+	additions, err := records(desired)
+	if err != nil {
+		return nil, err
+	}
+	ownerRecord, err := records(dns.Record{Name: current.Name, Owner: current.Owner})
+	if err != nil {
+		return nil, err
+	}
+	managed := []wire.RR{rrsetOf(dns.OwnerName(desired.Name), "TXT")}
+	for _, kind := range dns.AddressTypes() {
+		managed = append(managed, rrsetOf(desired.Name, kind))
+	}
+
+	update := new(wire.Msg).SetUpdate(p.Zone + ".")
+	if current.Owner == "" {
+		update.RRsetNotUsed(managed)
+	} else {
+		update.Used(ownerRecord)
+		update.RemoveRRset(managed)
+	}
+	update.Insert(additions)
+	return update, nil
+}
+
+// rrsetOf returns a record without data, which stands for all records of a name and type.
+func rrsetOf(name, kind string) wire.RR {
+	return &wire.ANY{Hdr: wire.RR_Header{Name: name + ".", Rrtype: wire.StringToType[kind]}}
+}
+
+// sendUpdate returns nil if the server reports success, even if the reply's signature is invalid.
+func (p *Publisher) sendUpdate(ctx context.Context, update *wire.Msg) error {
+	reply, err := p.exchange(ctx, update)
+	if reply == nil {
+		return err
+	}
+
+	switch reply.Rcode {
+	case wire.RcodeSuccess:
+		return nil
+	case wire.RcodeYXRrset, wire.RcodeNXRrset:
+		return dns.ErrNotOwned
+	case wire.RcodeRefused:
+		return fmt.Errorf("DNS server %s refused the update; allow %s to update A, AAAA, CNAME and TXT records in zone %s",
+			p.Server, p.Name, p.Zone)
+	}
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("DNS server %s answered the update with %s; check that it is the primary server of zone %s",
+		p.Server, wire.RcodeToString[reply.Rcode], p.Zone)
+}
+
+// CheckUnused implements dns.UnusedChecker. It sends an update without changes.
 func (p *Publisher) CheckUnused(ctx context.Context, name string) error {
 	return p.Set(ctx, dns.Record{Name: name}, dns.Record{Name: name})
 }
@@ -135,30 +181,28 @@ func records(r dns.Record) (out []wire.RR, err error) {
 // exchange signs and sends m. It returns a reply with an invalid signature together with an error.
 // With TSIG it also signs queries, because the key can select a view of the zone.
 func (p *Publisher) exchange(ctx context.Context, m *wire.Msg) (*wire.Msg, error) {
-	c := &wire.Client{Net: "tcp", Timeout: timeout}
-	switch now := time.Now().Unix(); { //wallclock: signatures carry the time of day
+	client := &wire.Client{Net: "tcp", Timeout: timeout}
+	now := time.Now().Unix() //wallclock: signatures carry the time of day
+
+	switch {
 	case p.Realm == "":
 		if _, err := base64.StdEncoding.DecodeString(p.Secret); err != nil {
 			return nil, fmt.Errorf("TSIG key %s is not in base64; use the value from the DNS server's configuration", p.Name)
 		}
-		c.TsigSecret = map[string]string{wire.CanonicalName(p.Name): p.Secret}
-		m.SetTsig(wire.CanonicalName(p.Name), cmp.Or(p.Algorithm, "hmac-sha256")+".", fudge, now)
+		key := wire.CanonicalName(p.Name)
+		client.TsigSecret = map[string]string{key: p.Secret}
+		m.SetTsig(key, cmp.Or(p.Algorithm, "hmac-sha256")+".", fudge, now)
 	case m.Opcode == wire.OpcodeUpdate: // Updates are rare, so each gets its own security context.
-		host, _, _ := net.SplitHostPort(p.Server)
-		kdc := cmp.Or(p.KDC, net.JoinHostPort(host, "88"))
-		g, err := gss.NewClient(c, gss.WithConfig(fmt.Sprintf("[libdefaults]\ndefault_realm = %s\nudp_preference_limit = 1\n[realms]\n%[1]s = {\nkdc = %s\n}\n", p.Realm, kdc)))
+		provider, key, err := p.negotiate(client)
 		if err != nil {
 			return nil, err
 		}
-		defer g.Close()
-		key, _, err := g.NegotiateContextWithCredentials(p.Server, p.Realm, p.Name, p.Secret)
-		if err != nil {
-			return nil, fmt.Errorf("authenticating as %s@%s failed; check the password, the clock, that KDC %s is reachable, and that the principal DNS/%s exists: %w", p.Name, p.Realm, kdc, host, err)
-		}
-		c.TsigProvider = g
+		defer provider.Close()
+		client.TsigProvider = provider
 		m.SetTsig(key, tsig.GSS, fudge, now)
 	}
-	reply, _, err := c.ExchangeContext(ctx, m, p.Server)
+
+	reply, _, err := client.ExchangeContext(ctx, m, p.Server)
 	var network *net.OpError
 	switch {
 	case err == nil:
@@ -166,7 +210,28 @@ func (p *Publisher) exchange(ctx context.Context, m *wire.Msg) (*wire.Msg, error
 	case errors.As(err, &network): // Omit the source port, so that the message is stable.
 		return nil, fmt.Errorf("DNS server %s is unreachable (%w); check its address, and that firewalls allow TCP", p.Server, network.Err)
 	case reply != nil && reply.IsTsig() != nil:
-		return reply, fmt.Errorf("DNS server %s did not accept the signature of %s (%s); check the key's name, algorithm and value, and the clock", p.Server, p.Name, wire.RcodeToString[int(reply.IsTsig().Error)])
+		cause := wire.RcodeToString[int(reply.IsTsig().Error)]
+		return reply, fmt.Errorf("DNS server %s did not accept the signature of %s (%s); "+
+			"check the key's name, algorithm and value, and the clock", p.Server, p.Name, cause)
 	}
 	return nil, fmt.Errorf("DNS server %s: %w", p.Server, err)
+}
+
+// negotiate establishes a GSS-TSIG security context, and returns the name of its key. The caller must
+// close provider.
+func (p *Publisher) negotiate(client *wire.Client) (provider *gss.Client, key string, err error) {
+	host, _, _ := net.SplitHostPort(p.Server)
+	kdc := cmp.Or(p.KDC, net.JoinHostPort(host, "88"))
+	provider, err = gss.NewClient(client, gss.WithConfig(fmt.Sprintf(kerberosConfig, p.Realm, kdc)))
+	if err != nil {
+		return nil, "", err
+	}
+
+	key, _, err = provider.NegotiateContextWithCredentials(p.Server, p.Realm, p.Name, p.Secret)
+	if err != nil {
+		provider.Close()
+		return nil, "", fmt.Errorf("authenticating as %s@%s failed; check the password, the clock, that KDC %s is reachable, "+
+			"and that the principal DNS/%s exists: %w", p.Name, p.Realm, kdc, host, err)
+	}
+	return provider, key, nil
 }
