@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	fieldManager = "fairlead-join"
-	pollInterval = 500 * time.Millisecond
+	fieldManager   = "fairlead-join"
+	pollInterval   = 500 * time.Millisecond
+	requestTimeout = 30 * time.Second
 )
 
 // Cluster is a connection to a hub or a tenant cluster.
@@ -35,16 +36,19 @@ func Connect(ctx context.Context, cfg *rest.Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, system := &Cluster{Config: rest.CopyConfig(cfg)}, &corev1.Namespace{}
-	c.Config.Timeout = 30 * time.Second
-	if c.Client, err = client.New(c.Config, client.Options{Scheme: scheme, FieldOwner: fieldManager}); err == nil {
-		err = c.Get(ctx, client.ObjectKey{Name: metav1.NamespaceSystem}, system)
-	}
+
+	config := rest.CopyConfig(cfg)
+	config.Timeout = requestTimeout
+	c, err := client.New(config, client.Options{Scheme: scheme, FieldOwner: fieldManager})
 	if err != nil {
 		return nil, fmt.Errorf("connecting to %s: %w", cfg.Host, err)
 	}
-	c.UID = string(system.UID)
-	return c, nil
+
+	system := &corev1.Namespace{}
+	if err := c.Get(ctx, client.ObjectKey{Name: metav1.NamespaceSystem}, system); err != nil {
+		return nil, fmt.Errorf("connecting to %s: %w", cfg.Host, err)
+	}
+	return &Cluster{Client: c, Config: config, UID: string(system.UID)}, nil
 }
 
 // Hub performs the operations of a hub administrator.

@@ -1,7 +1,6 @@
 package install
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -27,7 +26,9 @@ import (
 )
 
 const (
-	agentName = "fairlead-agent"
+	agentName   = "fairlead-agent"
+	managerName = "fairlead-manager"
+	ingressFlag = "--ingress"
 	// kubeconfigSecret holds the agent's join token.
 	kubeconfigSecret = "fairlead-hub"
 	// JoinTokenTTL is the default lifetime of a join token.
@@ -61,25 +62,29 @@ func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 		return nil, err
 	}
 	installed, err := cluster.agent(ctx)
-	if err := cmp.Or(err, h.checkBinding(ctx, o.Name, cluster)); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	if o.Image == "" {
-		manager := &appsv1.Deployment{}
-		if err := h.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-manager"}, manager); err != nil {
-			return nil, fmt.Errorf("reading the manager's image: %w; set --image", err)
-		}
-		o.Image = manager.Spec.Template.Spec.Containers[0].Image
+	if err := h.checkBinding(ctx, o.Name, cluster); err != nil {
+		return nil, err
 	}
-	if len(o.TargetCIDRs) == 0 && existing == nil {
-		nodes := &corev1.NodeList{}
-		if err := cluster.List(ctx, nodes); err != nil {
-			return nil, fmt.Errorf("listing the cluster's Nodes: %w", err)
-		}
-		if o.TargetCIDRs, err = proposeCIDRs(nodes.Items, o.TargetType); err != nil {
+
+	if o.Image == "" {
+		o.Image, err = h.managerImage(ctx)
+		if err != nil {
 			return nil, err
 		}
 	}
+	if len(o.TargetCIDRs) == 0 && existing == nil {
+		o.TargetCIDRs, err = cluster.proposeCIDRs(ctx, o.TargetType)
+		if err != nil {
+			return nil, err
+		}
+	}
+	if installed != nil && slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, ingressFlag) {
+		o.Ingress = true
+	}
+
 	t, err := h.ensureTenant(ctx, o.TenantOptions)
 	if err != nil {
 		return nil, err
@@ -88,12 +93,19 @@ func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	if err != nil {
 		return nil, err
 	}
-	o.Ingress = o.Ingress || installed != nil && slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, "--ingress")
 	if err := h.installAgent(ctx, cluster, o, token); err != nil {
 		return nil, fmt.Errorf("installing the agent: %w", err)
 	}
 	h.progress("Installed the agent with the image %s", o.Image)
 	return &Joined{Tenant: t.Name, TargetCIDRs: t.Spec.TargetCIDRs, Image: o.Image}, nil
+}
+
+func (h *Hub) managerImage(ctx context.Context) (string, error) {
+	manager := &appsv1.Deployment{}
+	if err := h.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: managerName}, manager); err != nil {
+		return "", fmt.Errorf("reading the manager's image: %w; set --image", err)
+	}
+	return manager.Spec.Template.Spec.Containers[0].Image, nil
 }
 
 // checkBinding fails if the name belongs to another cluster, or the cluster has another name.
@@ -107,7 +119,8 @@ func (h *Hub) checkBinding(ctx context.Context, name string, cluster *Cluster) e
 		case t.Name == name && uid != "" && uid != cluster.UID:
 			return fmt.Errorf("the name %s is in use by another cluster; check --tenant-context, or choose another name", name)
 		case t.Name != name && uid == cluster.UID:
-			return fmt.Errorf("the cluster at %s has already joined as %s; check --tenant-context, or use that name", cluster.Config.Host, t.Name)
+			return fmt.Errorf("the cluster at %s has already joined as %s; check --tenant-context, or use that name",
+				cluster.Config.Host, t.Name)
 		}
 	}
 	return nil
@@ -120,100 +133,145 @@ func (c *Cluster) agent(ctx context.Context) (*appsv1.Deployment, error) {
 		return nil, client.IgnoreNotFound(err)
 	}
 	if release := d.Annotations["meta.helm.sh/release-name"]; release != "" {
-		return nil, fmt.Errorf("the agent in the cluster at %s belongs to the Helm release %s; check --tenant-context, or use helm to upgrade or remove it", c.Config.Host, release)
+		return nil, fmt.Errorf("the agent in the cluster at %s belongs to the Helm release %s; "+
+			"check --tenant-context, or use helm to upgrade or remove it", c.Config.Host, release)
 	}
 	return d, nil
 }
 
 // proposeCIDRs returns the /24 and /64 subnets of the nodes. For Pod targets, it adds the /16 and
 // /56 networks around the nodes' Pod CIDRs. The margins leave room for more nodes.
-func proposeCIDRs(nodes []corev1.Node, targets v1alpha1.TargetType) ([]string, error) {
-	var out []string
-	add := func(a netip.Addr, bits4, bits6 int) {
-		if a.Is4() {
-			bits6 = bits4
-		}
-		out = append(out, netip.PrefixFrom(a, bits6).Masked().String())
+func (c *Cluster) proposeCIDRs(ctx context.Context, targets v1alpha1.TargetType) ([]string, error) {
+	nodes := &corev1.NodeList{}
+	if err := c.List(ctx, nodes); err != nil {
+		return nil, fmt.Errorf("listing the cluster's Nodes: %w", err)
 	}
-	for _, n := range nodes {
-		for _, kind := range []corev1.NodeAddressType{corev1.NodeInternalIP, corev1.NodeExternalIP} {
-			before := len(out)
-			for _, address := range n.Status.Addresses {
-				if a, err := netip.ParseAddr(address.Address); err == nil && address.Type == kind {
-					add(a, 24, 64)
-				}
-			}
-			if len(out) > before {
-				break
-			}
+
+	var cidrs []string
+	for i := range nodes.Items {
+		node := &nodes.Items[i]
+		for _, address := range nodeAddresses(node) {
+			cidrs = append(cidrs, networkAround(address, 24, 64))
 		}
+
 		if targets != v1alpha1.TargetTypePod {
 			continue
 		}
-		if len(n.Spec.PodCIDRs) == 0 {
-			return nil, fmt.Errorf("the Node %s has no spec.podCIDRs; set --target-cidr to the cluster's Pod network", n.Name)
+		if len(node.Spec.PodCIDRs) == 0 {
+			return nil, fmt.Errorf("the Node %s has no spec.podCIDRs; set --target-cidr to the cluster's Pod network", node.Name)
 		}
-		for _, text := range n.Spec.PodCIDRs {
-			if p, err := netip.ParsePrefix(text); err == nil {
-				add(p.Addr(), min(16, p.Bits()), min(56, p.Bits()))
+		for _, text := range node.Spec.PodCIDRs {
+			if pods, err := netip.ParsePrefix(text); err == nil {
+				cidrs = append(cidrs, networkAround(pods.Addr(), min(16, pods.Bits()), min(56, pods.Bits())))
 			}
 		}
 	}
-	if len(out) == 0 {
+
+	if len(cidrs) == 0 {
 		return nil, errors.New("the cluster has no Node with an IP address; wait for one, or set --target-cidr")
 	}
-	slices.Sort(out)
-	return slices.Compact(out), nil
+	slices.Sort(cidrs)
+	return slices.Compact(cidrs), nil
 }
 
+// nodeAddresses returns a Node's internal addresses, or its external ones if it has none.
+func nodeAddresses(node *corev1.Node) []netip.Addr {
+	byType := map[corev1.NodeAddressType][]netip.Addr{}
+	for _, a := range node.Status.Addresses {
+		if address, err := netip.ParseAddr(a.Address); err == nil {
+			byType[a.Type] = append(byType[a.Type], address)
+		}
+	}
+
+	if internal := byType[corev1.NodeInternalIP]; len(internal) > 0 {
+		return internal
+	}
+	return byType[corev1.NodeExternalIP]
+}
+
+// networkAround returns the CIDR that contains address and has the prefix length for its IP family.
+func networkAround(address netip.Addr, ipv4Bits, ipv6Bits int) string {
+	bits := ipv6Bits
+	if address.Is4() {
+		bits = ipv4Bits
+	}
+	return netip.PrefixFrom(address, bits).Masked().String()
+}
+
+// installAgent applies the agent's permissions, its join token and its Deployment.
 func (h *Hub) installAgent(ctx context.Context, cluster *Cluster, o JoinOptions, token *JoinToken) error {
-	d, err := agent.Deployment()
+	deployment, err := h.agentDeployment(o)
 	if err != nil {
 		return err
 	}
-	container := &d.Spec.Template.Spec.Containers[0]
-	container.Image, container.Args = o.Image, append(container.Args, "--tenant="+o.Name)
+
 	if err := rbac.InstallTenant(ctx, cluster.Config); err != nil {
 		return err
 	}
 	if o.Ingress {
-		container.Args = append(container.Args, "--ingress")
 		if err := rbac.InstallIngress(ctx, cluster.Config); err != nil {
 			return err
 		}
 	}
-	// The agent reloads its token, but must restart for another address or CA.
-	hub, err := credential.Kubeconfig(h.Config, h.Server, credential.Token{})
-	if err != nil {
-		return err
-	}
-	d.Spec.Template.Annotations = map[string]string{"fairlead.dev/hub-checksum": fmt.Sprintf("%.8x", sha256.Sum256(hub))}
-	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(d)
-	if err != nil {
-		return err
-	}
-	secret := corev1apply.Secret(kubeconfigSecret, v1alpha1.SystemNamespace).WithData(map[string][]byte{"kubeconfig": token.Kubeconfig})
+
+	secret := corev1apply.Secret(kubeconfigSecret, v1alpha1.SystemNamespace).
+		WithData(map[string][]byte{"kubeconfig": token.Kubeconfig})
 	if err := cluster.Apply(ctx, secret, client.ForceOwnership); err != nil {
 		return err
 	}
-	return cluster.Apply(ctx, client.ApplyConfigurationFromUnstructured(&unstructured.Unstructured{Object: content}), client.ForceOwnership)
+	return cluster.Apply(ctx, client.ApplyConfigurationFromUnstructured(deployment), client.ForceOwnership)
+}
+
+func (h *Hub) agentDeployment(o JoinOptions) (*unstructured.Unstructured, error) {
+	d, err := agent.Deployment()
+	if err != nil {
+		return nil, err
+	}
+	container := &d.Spec.Template.Spec.Containers[0]
+	container.Image = o.Image
+	container.Args = append(container.Args, "--tenant="+o.Name)
+	if o.Ingress {
+		container.Args = append(container.Args, ingressFlag)
+	}
+
+	// The agent reloads its token, but must restart for another address or CA.
+	hub, err := credential.Kubeconfig(h.Config, h.Server, credential.Token{})
+	if err != nil {
+		return nil, err
+	}
+	d.Spec.Template.Annotations = map[string]string{"fairlead.dev/hub-checksum": fmt.Sprintf("%.8x", sha256.Sum256(hub))}
+
+	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(d)
+	if err != nil {
+		return nil, err
+	}
+	return &unstructured.Unstructured{Object: content}, nil
 }
 
 // WaitForAgent waits until a cluster's agent is rolled out and connected to the hub.
 func (h *Hub) WaitForAgent(ctx context.Context, cluster *Cluster, tenant string) error {
-	if err := h.wait(ctx, "the agent", func() error {
-		d, err := cluster.agent(ctx)
-		switch {
-		case err != nil || d == nil:
-			return cmp.Or(err, errors.New("its Deployment was deleted"))
-		case d.Status.ObservedGeneration >= d.Generation && d.Status.UpdatedReplicas == d.Status.Replicas && d.Status.AvailableReplicas >= *d.Spec.Replicas:
-			return nil
-		}
-		return errors.New(cluster.describePods(ctx, d))
-	}); err != nil {
+	if err := h.wait(ctx, "the agent", func() error { return cluster.checkAgentRolledOut(ctx) }); err != nil {
 		return err
 	}
-	return h.waitForCondition(ctx, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: tenant}}, v1alpha1.ConditionAgentConnected, "the agent to connect")
+	t := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: tenant}}
+	return h.waitForCondition(ctx, t, v1alpha1.ConditionAgentConnected, "the agent to connect")
+}
+
+// checkAgentRolledOut returns why the agent's Deployment is not rolled out, or nil.
+func (c *Cluster) checkAgentRolledOut(ctx context.Context) error {
+	d, err := c.agent(ctx)
+	if err != nil {
+		return err
+	}
+	if d == nil {
+		return errors.New("its Deployment was deleted")
+	}
+
+	updated := d.Status.ObservedGeneration >= d.Generation && d.Status.UpdatedReplicas == d.Status.Replicas
+	if updated && d.Status.AvailableReplicas >= *d.Spec.Replicas {
+		return nil
+	}
+	return errors.New(c.describePods(ctx, d))
 }
 
 // describePods returns the most specific reason why a Deployment is not ready.
@@ -222,24 +280,33 @@ func (c *Cluster) describePods(ctx context.Context, d *appsv1.Deployment) string
 	if err := c.List(ctx, pods, client.InNamespace(d.Namespace), client.MatchingLabels(d.Spec.Selector.MatchLabels)); err != nil {
 		return err.Error()
 	}
-	for _, p := range pods.Items {
-		for _, condition := range p.Status.Conditions {
-			if condition.Reason == corev1.PodReasonUnschedulable {
-				return "its Pod cannot be scheduled: " + condition.Message
-			}
-		}
-		for _, s := range p.Status.ContainerStatuses {
-			if w := s.State.Waiting; w != nil && w.Message != "" {
-				return w.Reason + ": " + w.Message
-			}
-			if s.State.Running != nil && !s.Ready && p.DeletionTimestamp == nil {
-				if problem := c.lastError(ctx, &p); problem != "" {
-					return problem
-				}
-			}
+	for i := range pods.Items {
+		if problem := c.podProblem(ctx, &pods.Items[i]); problem != "" {
+			return problem
 		}
 	}
 	return "its Pods are starting"
+}
+
+// podProblem returns why a Pod is not ready, or "" if it shows no problem.
+func (c *Cluster) podProblem(ctx context.Context, pod *corev1.Pod) string {
+	for _, condition := range pod.Status.Conditions {
+		if condition.Reason == corev1.PodReasonUnschedulable {
+			return "its Pod cannot be scheduled: " + condition.Message
+		}
+	}
+
+	for _, container := range pod.Status.ContainerStatuses {
+		if waiting := container.State.Waiting; waiting != nil && waiting.Message != "" {
+			return waiting.Reason + ": " + waiting.Message
+		}
+		if container.State.Running != nil && !container.Ready && pod.DeletionTimestamp == nil {
+			if problem := c.lastError(ctx, pod); problem != "" {
+				return problem
+			}
+		}
+	}
+	return ""
 }
 
 // lostElection is what client-go logs if another replica creates the leader election Lease first.
@@ -254,7 +321,10 @@ func (c *Cluster) lastError(ctx context.Context, p *corev1.Pod) (problem string)
 	log, _ := core.Pods(p.Namespace).GetLogs(p.Name, &corev1.PodLogOptions{SinceSeconds: new(int64(30))}).DoRaw(ctx)
 	for line := range strings.Lines(string(log)) {
 		var entry struct{ Level, Msg, Err string }
-		if json.Unmarshal([]byte(line), &entry) == nil && entry.Level == "ERROR" && entry.Msg != lostElection {
+		if err := json.Unmarshal([]byte(line), &entry); err != nil {
+			continue
+		}
+		if entry.Level == "ERROR" && entry.Msg != lostElection {
 			problem = entry.Err
 		}
 	}

@@ -107,34 +107,60 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) error {
 
 // CheckAgentUnused returns an InUseError if the agent serves Services, Ingresses or Gateways of the cluster.
 func (c *Cluster) CheckAgentUnused(ctx context.Context) error {
-	var used InUseError
-	for kind, list := range map[string]client.ObjectList{"Service": &corev1.ServiceList{}, "Ingress": &networkingv1.IngressList{}} {
-		if err := c.each(ctx, list, "", func(o client.Object) error {
-			if o.GetAnnotations()[v1alpha1.AnnotationLoadBalancer] != "" || slices.ContainsFunc(o.GetFinalizers(), func(f string) bool { return strings.HasPrefix(f, "fairlead.dev/") }) {
-				used = append(used, fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName()))
-			}
-			return nil
-		}); err != nil && !(kind == "Ingress" && apierrors.IsForbidden(err)) { // The permissions for Ingresses are optional.
-			return err
-		}
-	}
-	classes := map[string]bool{}
-	err := c.each(ctx, &gatewayv1.GatewayClassList{}, "", func(o client.Object) error {
-		classes[o.GetName()] = o.(*gatewayv1.GatewayClass).Spec.ControllerName == v1alpha1.GatewayController
-		return nil
-	})
-	if err == nil {
-		err = c.each(ctx, &gatewayv1.GatewayList{}, "", func(o client.Object) error {
-			if g := o.(*gatewayv1.Gateway); classes[string(g.Spec.GatewayClassName)] && len(g.Status.Addresses) > 0 {
-				used = append(used, fmt.Sprintf("Gateway %s/%s", g.Namespace, g.Name))
-			}
-			return nil
-		})
-	}
-	if err != nil && !meta.IsNoMatchError(err) && !apierrors.IsForbidden(err) {
+	services, err := c.servedObjects(ctx, "Service", &corev1.ServiceList{})
+	if err != nil {
 		return err
 	}
-	return used.orNil()
+
+	// The permissions for Ingresses and Gateways are optional, and so are Gateway API's CRDs.
+	ingresses, err := c.servedObjects(ctx, "Ingress", &networkingv1.IngressList{})
+	if err != nil && !apierrors.IsForbidden(err) {
+		return err
+	}
+	gateways, err := c.servedGateways(ctx)
+	if err != nil && !apierrors.IsForbidden(err) && !meta.IsNoMatchError(err) {
+		return err
+	}
+
+	return InUseError(slices.Concat(services, ingresses, gateways)).orNil()
+}
+
+// servedObjects describes the objects of a kind that have the agent's annotation or finalizer.
+func (c *Cluster) servedObjects(ctx context.Context, kind string, list client.ObjectList) ([]string, error) {
+	isOurs := func(finalizer string) bool { return strings.HasPrefix(finalizer, "fairlead.dev/") }
+
+	var served []string
+	err := c.each(ctx, list, "", func(o client.Object) error {
+		if o.GetAnnotations()[v1alpha1.AnnotationLoadBalancer] != "" || slices.ContainsFunc(o.GetFinalizers(), isOurs) {
+			served = append(served, fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName()))
+		}
+		return nil
+	})
+	return served, err
+}
+
+// servedGateways describes the Gateways of the agent's GatewayClasses that have an address.
+func (c *Cluster) servedGateways(ctx context.Context) ([]string, error) {
+	classes := &gatewayv1.GatewayClassList{}
+	if err := c.List(ctx, classes); err != nil {
+		return nil, err
+	}
+	ours := map[string]bool{}
+	for _, class := range classes.Items {
+		ours[class.Name] = class.Spec.ControllerName == v1alpha1.GatewayController
+	}
+
+	gateways := &gatewayv1.GatewayList{}
+	if err := c.List(ctx, gateways); err != nil {
+		return nil, err
+	}
+	var served []string
+	for _, g := range gateways.Items {
+		if ours[string(g.Spec.GatewayClassName)] && len(g.Status.Addresses) > 0 {
+			served = append(served, fmt.Sprintf("Gateway %s/%s", g.Namespace, g.Name))
+		}
+	}
+	return served, nil
 }
 
 // RemoveCompanions deletes the NodePort Services that the agent created for backends. The agent itself
@@ -155,25 +181,35 @@ func (h *Hub) remove(ctx context.Context, in *Cluster, o client.Object, options 
 		return err
 	}
 	what := kind.Kind + " " + o.GetName()
-	if err := in.Delete(ctx, o, options...); apierrors.IsNotFound(err) {
+
+	err = in.Delete(ctx, o, options...)
+	if apierrors.IsNotFound(err) {
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return fmt.Errorf("deleting %s: %w", what, err)
 	}
+
 	return h.wait(ctx, what+" to be deleted", func() error {
 		current := &unstructured.Unstructured{}
 		current.SetGroupVersionKind(kind)
 		if err := in.Get(ctx, client.ObjectKeyFromObject(o), current); err != nil {
 			return client.IgnoreNotFound(err)
 		}
-		conditions, _, _ := unstructured.NestedSlice(current.Object, "status", "conditions")
-		for _, c := range conditions {
-			if c, _ := c.(map[string]any); c["type"] == v1alpha1.ConditionDeletionBlocked {
-				return fmt.Errorf("%v", c["message"])
-			}
-		}
-		return errors.New("it is terminating")
+		return whyNotDeleted(current)
 	})
+}
+
+// whyNotDeleted explains why a deleted object still exists.
+func whyNotDeleted(o *unstructured.Unstructured) error {
+	conditions, _, _ := unstructured.NestedSlice(o.Object, "status", "conditions")
+	for _, item := range conditions {
+		condition, _ := item.(map[string]any)
+		if condition["type"] == v1alpha1.ConditionDeletionBlocked {
+			return fmt.Errorf("%v", condition["message"])
+		}
+	}
+	return errors.New("it is terminating")
 }
 
 // Abandon deletes a Tenant together with its load balancers. It does not wait.
@@ -193,11 +229,11 @@ func (h *Hub) Leave(ctx context.Context, name string, cluster *Cluster, force bo
 		return err
 	}
 	if cluster != nil {
-		_, err := cluster.agent(ctx)
-		if err := cmp.Or(err, h.checkBinding(ctx, name, cluster), cluster.CheckAgentUnused(ctx)); err != nil {
+		if err := h.checkAgentRemovable(ctx, name, cluster); err != nil {
 			return err
 		}
 	}
+
 	switch {
 	case t == nil:
 		h.progress("There is no Tenant %s", name)
@@ -206,40 +242,58 @@ func (h *Hub) Leave(ctx context.Context, name string, cluster *Cluster, force bo
 	default:
 		err = h.checkUnused(ctx, t.NamespaceName())
 	}
-	if err == nil && t != nil {
-		err = h.remove(ctx, h.Cluster, t)
-	}
-	if err != nil || cluster == nil {
+	if err != nil {
 		return err
+	}
+
+	if t != nil {
+		if err := h.remove(ctx, h.Cluster, t); err != nil {
+			return err
+		}
+	}
+	if cluster == nil {
+		return nil
 	}
 	return h.removeAgent(ctx, cluster)
 }
 
-func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
-	named := func(name string) metav1.ObjectMeta {
-		return metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: name}
+// checkAgentRemovable fails if a cluster's agent belongs to Helm or another Tenant, or is in use.
+func (h *Hub) checkAgentRemovable(ctx context.Context, tenant string, cluster *Cluster) error {
+	if _, err := cluster.agent(ctx); err != nil {
+		return err
 	}
-	if err := h.remove(ctx, cluster, &appsv1.Deployment{ObjectMeta: named(agentName)}, client.PropagationPolicy(metav1.DeletePropagationForeground)); err != nil {
+	if err := h.checkBinding(ctx, tenant, cluster); err != nil {
+		return err
+	}
+	return cluster.CheckAgentUnused(ctx)
+}
+
+func inSystemNamespace(name string) metav1.ObjectMeta {
+	return metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: name}
+}
+
+// removeAgent deletes the agent, and then its companion Services, credentials and permissions.
+func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
+	deployment := &appsv1.Deployment{ObjectMeta: inSystemNamespace(agentName)}
+	if err := h.remove(ctx, cluster, deployment, client.PropagationPolicy(metav1.DeletePropagationForeground)); err != nil {
 		return err
 	}
 	if err := cluster.RemoveCompanions(ctx); err != nil {
 		return err
 	}
-	tenant, tenantErr := rbac.Tenant()
-	ingress, ingressErr := rbac.Ingress()
-	hub, hubErr := rbac.Hub()
-	if err := errors.Join(tenantErr, ingressErr, hubErr); err != nil {
+
+	manifests, err := cluster.agentManifests(ctx)
+	if err != nil {
 		return err
 	}
-	objects := []client.Object{&corev1.Secret{ObjectMeta: named(kubeconfigSecret)}, &corev1.Secret{ObjectMeta: named(credential.SecretName)}}
-	isHub := !apierrors.IsNotFound(cluster.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-manager"}, &corev1.ServiceAccount{}))
-	for _, o := range slices.Backward(slices.Concat(tenant, ingress)) {
-		if !isHub || !slices.ContainsFunc(hub, func(x *unstructured.Unstructured) bool {
-			return x.GetKind() == o.GetKind() && x.GetName() == o.GetName()
-		}) {
-			objects = append(objects, o)
-		}
+	objects := []client.Object{
+		&corev1.Secret{ObjectMeta: inSystemNamespace(kubeconfigSecret)},
+		&corev1.Secret{ObjectMeta: inSystemNamespace(credential.SecretName)},
 	}
+	for _, o := range slices.Backward(manifests) {
+		objects = append(objects, o)
+	}
+
 	for _, o := range objects {
 		if err := h.remove(ctx, cluster, o); err != nil {
 			return err
@@ -248,43 +302,95 @@ func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
 	return nil
 }
 
+// agentManifests returns the RBAC manifests that only the agent needs, in the order of their
+// installation. If the cluster may also be a hub, it omits those that a hub needs too.
+func (c *Cluster) agentManifests(ctx context.Context) ([]*unstructured.Unstructured, error) {
+	tenant, tenantErr := rbac.Tenant()
+	ingress, ingressErr := rbac.Ingress()
+	hub, hubErr := rbac.Hub()
+	if err := errors.Join(tenantErr, ingressErr, hubErr); err != nil {
+		return nil, err
+	}
+	manifests := slices.Concat(tenant, ingress)
+
+	err := c.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: managerName}, &corev1.ServiceAccount{})
+	if apierrors.IsNotFound(err) {
+		return manifests, nil
+	}
+
+	neededByHub := func(o *unstructured.Unstructured) bool {
+		return slices.ContainsFunc(hub, func(other *unstructured.Unstructured) bool {
+			return other.GetKind() == o.GetKind() && other.GetName() == o.GetName()
+		})
+	}
+	return slices.DeleteFunc(manifests, neededByHub), nil
+}
+
 // PrepareUninstall removes everything in the hub that needs running managers and proxies to be
 // deleted. It returns an InUseError, and changes nothing, if there are load balancers.
 func (h *Hub) PrepareUninstall(ctx context.Context) error {
 	if err := h.checkUnused(ctx, ""); err != nil {
 		return err
 	}
-	// The manager removes the finalizer of a DNSRecord after its records on the DNS server.
-	if err := h.wait(ctx, "DNS records to be removed", func() error {
-		return h.each(ctx, &v1alpha1.DNSRecordList{}, "", func(o client.Object) error {
-			return fmt.Errorf("DNSRecord %s still exists; check its status, or delete DNSZone %s to leave its records on the DNS server", o.GetName(), o.(*v1alpha1.DNSRecord).Spec.ZoneName)
-		})
-	}); err != nil {
+	if err := h.waitForDNSRecords(ctx); err != nil {
 		return err
 	}
+
+	remove := func(o client.Object) error { return h.remove(ctx, h.Cluster, o) }
 	for _, list := range []client.ObjectList{&v1alpha1.TenantList{}, &v1alpha1.LoadBalancerClassList{}, &v1alpha1.AddressPoolList{}} {
-		if err := h.each(ctx, list, "", func(o client.Object) error { return h.remove(ctx, h.Cluster, o) }); err != nil {
+		if err := h.each(ctx, list, "", remove); err != nil {
 			return err
 		}
 	}
 	if err := h.RemoveCompanions(ctx); err != nil { // The hub can run an agent too.
 		return err
 	}
-	// A proxy cleans up its node when its DaemonSet is deleted. It needs its permissions until then.
-	proxies := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyPodNamespace, Name: "fairlead-proxy"}}
-	if err := h.remove(ctx, h.Cluster, proxies, client.PropagationPolicy(metav1.DeletePropagationForeground)); err != nil {
+	if err := h.removeProxies(ctx); err != nil {
 		return err
 	}
-	if err := h.each(ctx, &v1alpha1.ProxyList{}, "", func(o client.Object) error {
+	return h.releaseDeletionPolicy(ctx)
+}
+
+// waitForDNSRecords waits until there are no DNSRecords. The manager removes the finalizer of a
+// DNSRecord after its records on the DNS server.
+func (h *Hub) waitForDNSRecords(ctx context.Context) error {
+	return h.wait(ctx, "DNS records to be removed", func() error {
+		records := &v1alpha1.DNSRecordList{}
+		if err := h.List(ctx, records); err != nil {
+			return err
+		}
+		if len(records.Items) == 0 {
+			return nil
+		}
+		first := &records.Items[0]
+		return fmt.Errorf("DNSRecord %s still exists; check its status, or delete DNSZone %s to leave its records on the DNS server",
+			first.Name, first.Spec.ZoneName)
+	})
+}
+
+// removeProxies deletes the proxies' DaemonSet and all Proxies. A proxy cleans up its node when its
+// DaemonSet is deleted, and needs its permissions until then.
+func (h *Hub) removeProxies(ctx context.Context) error {
+	daemonSet := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyPodNamespace, Name: "fairlead-proxy"}}
+	if err := h.remove(ctx, h.Cluster, daemonSet, client.PropagationPolicy(metav1.DeletePropagationForeground)); err != nil {
+		return err
+	}
+
+	return h.each(ctx, &v1alpha1.ProxyList{}, "", func(o client.Object) error {
 		if o.(*v1alpha1.Proxy).Status.Phase != v1alpha1.ProxyDecommissioned {
 			h.progress("Proxy %s was not decommissioned; stop it and run fairlead proxy cleanup on its host", o.GetName())
 		}
 		return h.remove(ctx, h.Cluster, o)
-	}); err != nil {
-		return err
-	}
-	name, noFinalizers := metav1.ObjectMeta{Name: "fairlead-deletion"}, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`))
-	return errors.Join(
-		client.IgnoreNotFound(h.Patch(ctx, &admissionv1.ValidatingAdmissionPolicy{ObjectMeta: name}, noFinalizers)),
-		client.IgnoreNotFound(h.Patch(ctx, &admissionv1.ValidatingAdmissionPolicyBinding{ObjectMeta: name}, noFinalizers)))
+	})
+}
+
+// releaseDeletionPolicy removes the finalizers of the admission policy fairlead-deletion and of its
+// binding, so that they can be deleted.
+func (h *Hub) releaseDeletionPolicy(ctx context.Context) error {
+	name := metav1.ObjectMeta{Name: "fairlead-deletion"}
+	noFinalizers := client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`))
+
+	policyErr := h.Patch(ctx, &admissionv1.ValidatingAdmissionPolicy{ObjectMeta: name}, noFinalizers)
+	bindingErr := h.Patch(ctx, &admissionv1.ValidatingAdmissionPolicyBinding{ObjectMeta: name}, noFinalizers)
+	return errors.Join(client.IgnoreNotFound(policyErr), client.IgnoreNotFound(bindingErr))
 }

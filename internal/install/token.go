@@ -55,15 +55,18 @@ func (o *TenantOptions) validate() error {
 	return nil
 }
 
+// changes reports whether o differs from the settings of an existing Tenant.
 func (o *TenantOptions) changes(t *v1alpha1.Tenant) bool {
-	return len(o.TargetCIDRs) > 0 && !slices.Equal(o.TargetCIDRs, t.Spec.TargetCIDRs) ||
-		o.TargetType != "" && o.TargetType != cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort)
+	otherCIDRs := len(o.TargetCIDRs) > 0 && !slices.Equal(o.TargetCIDRs, t.Spec.TargetCIDRs)
+	otherType := o.TargetType != "" && o.TargetType != cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort)
+	return otherCIDRs || otherType
 }
 
 // tenant returns the named Tenant, or nil if it does not exist.
 func (h *Hub) tenant(ctx context.Context, name string) (*v1alpha1.Tenant, error) {
 	t := &v1alpha1.Tenant{}
-	switch err := h.Get(ctx, client.ObjectKey{Name: name}, t); {
+	err := h.Get(ctx, client.ObjectKey{Name: name}, t)
+	switch {
 	case meta.IsNoMatchError(err):
 		return nil, fmt.Errorf("the cluster at %s is not a Fairlead hub; select the hub with --context", h.Config.Host)
 	case err != nil:
@@ -75,37 +78,65 @@ func (h *Hub) tenant(ctx context.Context, name string) (*v1alpha1.Tenant, error)
 // ensureTenant creates or updates a Tenant, and waits until its agent has permissions.
 func (h *Hub) ensureTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tenant, error) {
 	t, err := h.tenant(ctx, o.Name)
-	switch {
-	case err != nil:
-	case t == nil && len(o.TargetCIDRs) == 0:
-		err = fmt.Errorf("there is no Tenant %s; to create it, set --target-cidr to the subnets of its nodes", o.Name)
-	case t == nil:
-		namespace := &corev1.Namespace{}
-		if h.Get(ctx, client.ObjectKey{Name: o.Name}, namespace) == nil && namespace.Labels[v1alpha1.LabelTenant] != o.Name {
-			return nil, fmt.Errorf("the name %s is in use by a namespace in the hub; choose another name", o.Name)
-		}
-		t = &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: o.Name, Annotations: o.Annotations}, Spec: v1alpha1.TenantSpec{TargetCIDRs: o.TargetCIDRs, TargetType: o.TargetType}}
-		if err = h.Create(ctx, t); err == nil {
-			h.progress("Created Tenant %s with the target CIDRs %s", o.Name, strings.Join(o.TargetCIDRs, ", "))
-		}
-	case t.DeletionTimestamp != nil:
-		err = fmt.Errorf("the Tenant %s is being deleted; wait until it is gone, or choose another name", o.Name)
-	case len(o.TargetCIDRs) > 0 || o.TargetType != "":
-		old := t.DeepCopy()
-		if len(o.TargetCIDRs) > 0 {
-			t.Spec.TargetCIDRs = o.TargetCIDRs
-		}
-		if o.TargetType != "" {
-			t.Spec.TargetType = o.TargetType
-		}
-		if err = h.Patch(ctx, t, client.MergeFrom(old)); err == nil && o.changes(old) {
-			h.progress("Updated Tenant %s, whose target CIDRs were %s", o.Name, strings.Join(old.Spec.TargetCIDRs, ", "))
-		}
+	if err != nil {
+		return nil, err
+	}
+
+	if t == nil {
+		t, err = h.createTenant(ctx, o)
+	} else {
+		err = h.updateTenant(ctx, t, o)
 	}
 	if err != nil {
 		return nil, err
 	}
 	return t, h.waitForCondition(ctx, t, v1alpha1.ConditionReady, "the manager to set up the Tenant")
+}
+
+func (h *Hub) createTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tenant, error) {
+	if len(o.TargetCIDRs) == 0 {
+		return nil, fmt.Errorf("there is no Tenant %s; to create it, set --target-cidr to the subnets of its nodes", o.Name)
+	}
+	namespace := &corev1.Namespace{}
+	err := h.Get(ctx, client.ObjectKey{Name: o.Name}, namespace)
+	if err == nil && namespace.Labels[v1alpha1.LabelTenant] != o.Name {
+		return nil, fmt.Errorf("the name %s is in use by a namespace in the hub; choose another name", o.Name)
+	}
+
+	t := &v1alpha1.Tenant{
+		ObjectMeta: metav1.ObjectMeta{Name: o.Name, Annotations: o.Annotations},
+		Spec:       v1alpha1.TenantSpec{TargetCIDRs: o.TargetCIDRs, TargetType: o.TargetType},
+	}
+	if err := h.Create(ctx, t); err != nil {
+		return nil, err
+	}
+	h.progress("Created Tenant %s with the target CIDRs %s", o.Name, strings.Join(o.TargetCIDRs, ", "))
+	return t, nil
+}
+
+// updateTenant writes the fields that o sets to t and to the hub.
+func (h *Hub) updateTenant(ctx context.Context, t *v1alpha1.Tenant, o TenantOptions) error {
+	if t.DeletionTimestamp != nil {
+		return fmt.Errorf("the Tenant %s is being deleted; wait until it is gone, or choose another name", o.Name)
+	}
+	if len(o.TargetCIDRs) == 0 && o.TargetType == "" {
+		return nil
+	}
+
+	old := t.DeepCopy()
+	if len(o.TargetCIDRs) > 0 {
+		t.Spec.TargetCIDRs = o.TargetCIDRs
+	}
+	if o.TargetType != "" {
+		t.Spec.TargetType = o.TargetType
+	}
+	if err := h.Patch(ctx, t, client.MergeFrom(old)); err != nil {
+		return err
+	}
+	if o.changes(old) {
+		h.progress("Updated Tenant %s, whose target CIDRs were %s", o.Name, strings.Join(old.Spec.TargetCIDRs, ", "))
+	}
+	return nil
 }
 
 func (h *Hub) waitForCondition(ctx context.Context, t *v1alpha1.Tenant, kind, what string) error {
@@ -125,13 +156,20 @@ func (h *Hub) waitForCondition(ctx context.Context, t *v1alpha1.Tenant, kind, wh
 
 // checkServer catches an address that works only on the administrator's machine.
 func (h *Hub) checkServer() error {
-	if u, err := url.Parse(h.Config.Host); err == nil && h.Server == "" {
-		if a, _ := netip.ParseAddr(u.Hostname()); a.IsLoopback() || u.Hostname() == "localhost" {
-			return fmt.Errorf("other hosts cannot reach the hub at %s; set --server to an address that they can reach", h.Config.Host)
-		}
+	if h.Server == "" && isLoopback(h.Config.Host) {
+		return fmt.Errorf("other hosts cannot reach the hub at %s; set --server to an address that they can reach", h.Config.Host)
 	}
 	_, err := credential.Kubeconfig(h.Config, h.Server, credential.Token{})
 	return err
+}
+
+func isLoopback(server string) bool {
+	u, err := url.Parse(server)
+	if err != nil {
+		return false
+	}
+	address, _ := netip.ParseAddr(u.Hostname())
+	return address.IsLoopback() || u.Hostname() == "localhost"
 }
 
 func (h *Hub) issue(ctx context.Context, namespace, account string, ttl time.Duration) (*JoinToken, error) {
@@ -155,15 +193,18 @@ func (h *Hub) TenantToken(ctx context.Context, o TenantOptions, ttl time.Duratio
 		return nil, err
 	}
 	t, err := h.tenant(ctx, o.Name)
+	if err != nil {
+		return nil, err
+	}
 	if t != nil && t.BoundClusterUID() != "" {
 		if o.changes(t) {
-			return nil, fmt.Errorf("the name %s is in use by a cluster with other target settings; choose another name, or omit --target-cidr and --target-type to get a token for that cluster", o.Name)
+			return nil, fmt.Errorf("the name %s is in use by a cluster with other target settings; "+
+				"choose another name, or omit --target-cidr and --target-type to get a token for that cluster", o.Name)
 		}
 		h.progress("Tenant %s has already joined, so the token works only in the same cluster", o.Name)
 	}
-	if err == nil {
-		t, err = h.ensureTenant(ctx, o)
-	}
+
+	t, err = h.ensureTenant(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -181,27 +222,50 @@ func (h *Hub) ProxyToken(ctx context.Context, name string, ttl time.Duration) (*
 	if err := h.checkServer(); err != nil {
 		return nil, err
 	}
+
 	proxy := &v1alpha1.Proxy{}
 	if err := h.Get(ctx, client.ObjectKey{Name: name}, proxy); client.IgnoreNotFound(err) != nil {
 		return nil, fmt.Errorf("reading Proxy %s: %w", name, err)
-	} else if proxy.Annotations[v1alpha1.AnnotationNode] != "" {
-		return nil, fmt.Errorf("the name %s is in use by the proxy on a node of the hub; choose another name, or delete that Proxy if it is gone", name)
 	}
-	account := corev1apply.ServiceAccount(name, v1alpha1.ProxyNamespace)
-	if err := h.Apply(ctx, account); err != nil {
-		return nil, fmt.Errorf("creating the proxy's ServiceAccount: %w", err)
+	if proxy.Annotations[v1alpha1.AnnotationNode] != "" {
+		return nil, fmt.Errorf("the name %s is in use by the proxy on a node of the hub; "+
+			"choose another name, or delete that Proxy if it is gone", name)
 	}
-	// A Role for each proxy lets it renew only its own token.
-	owner := metav1apply.OwnerReference().WithAPIVersion("v1").WithKind("ServiceAccount").WithName(name).WithUID(*account.UID)
-	role := rbacv1apply.Role(name, v1alpha1.ProxyNamespace).WithOwnerReferences(owner).
-		WithRules(rbacv1apply.PolicyRule().WithAPIGroups("").WithResources("serviceaccounts/token").WithResourceNames(name).WithVerbs("create"))
-	binding := rbacv1apply.RoleBinding(name, v1alpha1.ProxyNamespace).WithOwnerReferences(owner).
-		WithRoleRef(rbacv1apply.RoleRef().WithAPIGroup("rbac.authorization.k8s.io").WithKind("Role").WithName(name)).
-		WithSubjects(rbacv1apply.Subject().WithKind("ServiceAccount").WithNamespace(v1alpha1.ProxyNamespace).WithName(name))
-	if err := errors.Join(h.Apply(ctx, role, client.ForceOwnership), h.Apply(ctx, binding, client.ForceOwnership)); err != nil {
-		return nil, fmt.Errorf("allowing the proxy to renew its token: %w", err)
+
+	if err := h.ensureProxyIdentity(ctx, name); err != nil {
+		return nil, err
 	}
 	return h.issue(ctx, v1alpha1.ProxyNamespace, name, ttl)
+}
+
+// ensureProxyIdentity applies a proxy's ServiceAccount, and a Role that lets the proxy renew only its
+// own token. The Role and its binding are deleted with the ServiceAccount.
+func (h *Hub) ensureProxyIdentity(ctx context.Context, name string) error {
+	account := corev1apply.ServiceAccount(name, v1alpha1.ProxyNamespace)
+	if err := h.Apply(ctx, account); err != nil {
+		return fmt.Errorf("creating the proxy's ServiceAccount: %w", err)
+	}
+
+	owner := metav1apply.OwnerReference().WithAPIVersion("v1").WithKind("ServiceAccount").WithName(name).WithUID(*account.UID)
+	renewal := rbacv1apply.PolicyRule().
+		WithAPIGroups("").
+		WithResources("serviceaccounts/token").
+		WithResourceNames(name).
+		WithVerbs("create")
+	role := rbacv1apply.Role(name, v1alpha1.ProxyNamespace).
+		WithOwnerReferences(owner).
+		WithRules(renewal)
+	binding := rbacv1apply.RoleBinding(name, v1alpha1.ProxyNamespace).
+		WithOwnerReferences(owner).
+		WithRoleRef(rbacv1apply.RoleRef().WithAPIGroup("rbac.authorization.k8s.io").WithKind("Role").WithName(name)).
+		WithSubjects(rbacv1apply.Subject().WithKind("ServiceAccount").WithNamespace(v1alpha1.ProxyNamespace).WithName(name))
+
+	roleErr := h.Apply(ctx, role, client.ForceOwnership)
+	bindingErr := h.Apply(ctx, binding, client.ForceOwnership)
+	if err := errors.Join(roleErr, bindingErr); err != nil {
+		return fmt.Errorf("allowing the proxy to renew its token: %w", err)
+	}
+	return nil
 }
 
 // RevokeTenant invalidates all tokens of a Tenant's agent. The manager recreates the ServiceAccount.
@@ -209,17 +273,21 @@ func (h *Hub) RevokeTenant(ctx context.Context, name string) error {
 	t, err := h.tenant(ctx, name)
 	if err != nil {
 		return err
-	} else if t == nil {
+	}
+	if t == nil {
 		return fmt.Errorf("there is no Tenant %s; list them with kubectl get tenants", name)
 	}
-	return client.IgnoreNotFound(h.Delete(ctx, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: t.NamespaceName(), Name: v1alpha1.AgentServiceAccount}}))
+
+	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: t.NamespaceName(), Name: v1alpha1.AgentServiceAccount}}
+	return client.IgnoreNotFound(h.Delete(ctx, account))
 }
 
 // RevokeProxy invalidates all tokens of a proxy that joined with a token.
 func (h *Hub) RevokeProxy(ctx context.Context, name string) error {
 	err := h.Delete(ctx, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: name}})
 	if apierrors.IsNotFound(err) {
-		return fmt.Errorf("proxy %s has no tokens to revoke; list those that have with kubectl -n %s get serviceaccounts", name, v1alpha1.ProxyNamespace)
+		return fmt.Errorf("proxy %s has no tokens to revoke; list those that have with kubectl -n %s get serviceaccounts",
+			name, v1alpha1.ProxyNamespace)
 	}
 	return err
 }

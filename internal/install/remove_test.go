@@ -1,0 +1,260 @@
+package install
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"github.com/google/go-cmp/cmp"
+	admissionv1 "k8s.io/api/admissionregistration/v1"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// Values of Leave's force parameter.
+const (
+	withForce    = true
+	withoutForce = false
+)
+
+func loadBalancerFor(namespace, origin string) *clusterv1.LoadBalancer {
+	return &clusterv1.LoadBalancer{ObjectMeta: annotated(namespace, "web", v1alpha1.AnnotationOrigin, origin)}
+}
+
+// addGateway adds a Gateway with an address, and its GatewayClass.
+func (f *fixture) addGateway(controller gatewayv1.GatewayController) {
+	class := &gatewayv1.GatewayClass{ObjectMeta: named("", "class")}
+	class.Spec.ControllerName = controller
+	gateway := &gatewayv1.Gateway{ObjectMeta: named("shop", "edge")}
+	gateway.Spec.GatewayClassName = "class"
+	gateway.Status.Addresses = []gatewayv1.GatewayStatusAddress{{Value: "192.0.2.1"}}
+	f.clusterAPI.add(class, gateway)
+}
+
+// remaining returns the kinds and names of the objects that were applied and not deleted.
+func (a *fakeAPI) remaining() []string {
+	var objects []string
+	for _, write := range a.writes {
+		object, applied := strings.CutPrefix(write, "apply ")
+		if applied && !slices.Contains(a.writes, "delete "+object) {
+			objects = append(objects, object)
+		}
+	}
+	return objects
+}
+
+func TestLeaveRemovesWhatJoinInstalled(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		o := prodOptions()
+		o.Ingress = true
+		f.join(o)
+		f.addGateway("example.com/another")
+		f.hubAPI.add(loadBalancerFor("staging", "Service/shop/web"))
+
+		companion := &corev1.Service{ObjectMeta: named("shop", "companion")}
+		companion.Labels = map[string]string{routing.LabelBackend: "web"}
+		companion.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Service", Name: "web", UID: "web-uid"}}
+		copied := &corev1.Service{ObjectMeta: named("shop", "copy-without-owner")}
+		copied.Labels = companion.Labels
+		f.clusterAPI.add(companion, copied)
+
+		f.must(f.hub.Leave(f.ctx, "prod", f.cluster, withoutForce))
+
+		if f.hubAPI.load(&v1alpha1.Tenant{ObjectMeta: named("", "prod")}) {
+			f.Error("the Tenant still exists")
+		}
+		if remaining := f.clusterAPI.remaining(); len(remaining) > 0 {
+			f.Errorf("the cluster still has %q", remaining)
+		}
+		if f.clusterAPI.load(companion) || !f.clusterAPI.load(copied) {
+			f.Errorf("got writes %q, want the deletion of only the companion Service", f.clusterAPI.writes)
+		}
+
+		// A repetition must succeed, so that it can finish after a failure.
+		f.must(f.hub.Leave(f.ctx, "prod", f.cluster, withoutForce))
+	})
+}
+
+func TestLeaveKeepsWhatHubInSameClusterNeeds(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.join(prodOptions())
+		f.clusterAPI.add(&corev1.ServiceAccount{ObjectMeta: inSystemNamespace(managerName)})
+
+		f.must(f.hub.Leave(f.ctx, "prod", f.cluster, withoutForce))
+
+		remaining := f.clusterAPI.remaining()
+		if !slices.Contains(remaining, "Namespace fairlead-system") || slices.Contains(remaining, "Deployment fairlead-agent") {
+			f.Errorf("the cluster still has %q, want the namespace without the agent", remaining)
+		}
+	})
+}
+
+func TestLeaveRefusesWithoutChangingAnything(t *testing.T) {
+	for want, prepare := range map[string]func(*fixture){
+		"first delete Service shop/web in tenant prod": func(f *fixture) {
+			f.hubAPI.add(loadBalancerFor("prod", "Service/shop/web"))
+		},
+		"first delete Route prod/manual": func(f *fixture) {
+			f.hubAPI.add(&v1alpha1.Route{ObjectMeta: named("prod", "manual")})
+		},
+		"(kept for the missing Service shop/web)": func(f *fixture) {
+			retained := loadBalancerFor("prod", "Service/shop/web")
+			retained.Annotations[v1alpha1.AnnotationRetainUntil] = "2030-01-01T00:00:00Z"
+			f.hubAPI.add(retained)
+		},
+		"timed out waiting for deleted load balancers": func(f *fixture) {
+			deleting := loadBalancerFor("prod", "Service/shop/web")
+			deleting.Finalizers = []string{clusterv1.Finalizer}
+			f.hubAPI.add(deleting)
+			f.must(f.hubAPI.store.Delete(f.ctx, deleting))
+		},
+		"first delete Service shop/api": func(f *fixture) {
+			service := &corev1.Service{ObjectMeta: named("shop", "api")}
+			service.Finalizers = []string{"fairlead.dev/cleanup"}
+			f.clusterAPI.add(service)
+		},
+		"first delete Ingress shop/web": func(f *fixture) {
+			f.clusterAPI.add(&networkingv1.Ingress{ObjectMeta: annotated("shop", "web", v1alpha1.AnnotationLoadBalancer, "web")})
+		},
+		"first delete Gateway shop/edge": func(f *fixture) { f.addGateway(v1alpha1.GatewayController) },
+		"belongs to the Helm release":    func(f *fixture) { f.addHelmAgent() },
+		"in use by another cluster":      func(f *fixture) { f.cluster.UID = "other-uid" },
+	} {
+		t.Run(want, func(t *testing.T) {
+			withFixture(t, func(f *fixture) {
+				f.addTenant("prod", testUID)
+				prepare(f)
+
+				f.expectRefusal(f.hub.Leave(f.ctx, "prod", f.cluster, withoutForce), want)
+			})
+		})
+	}
+}
+
+func TestForcedLeaveSuspendsAndDeletesTenantInUse(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		tenant := f.addTenant("prod", testUID, "example.com/keep")
+		tenant.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionDeletionBlocked, Message: "a proxy is unreachable"}}
+		f.must(f.hubAPI.store.Update(f.ctx, tenant))
+		f.hubAPI.add(loadBalancerFor("prod", "Service/shop/web"))
+
+		err := f.hub.Leave(f.ctx, "prod", nil, withForce)
+
+		f.expectError(err, "waiting for Tenant prod to be deleted: a proxy is unreachable")
+		f.hubAPI.load(tenant)
+		if !tenant.Spec.Suspend || tenant.DeletionTimestamp == nil {
+			f.Errorf("got suspend %t and deletion timestamp %v, want both set", tenant.Spec.Suspend, tenant.DeletionTimestamp)
+		}
+	})
+}
+
+func TestCheckAgentUnusedSkipsOnlyOptionalKinds(t *testing.T) {
+	forbidden := apierrors.NewForbidden(schema.GroupResource{}, "", errors.New("no permission"))
+	unreachable := errors.New("unreachable")
+
+	for name, c := range map[string]struct {
+		list         string
+		err, wantErr error
+	}{
+		"no permission for Ingresses": {list: "IngressList", err: forbidden},
+		"no permission for Gateways":  {list: "GatewayList", err: forbidden},
+		"no Gateway API":              {list: "GatewayClassList", err: &meta.NoKindMatchError{}},
+		"no permission for Services":  {list: "ServiceList", err: forbidden, wantErr: forbidden},
+		"a failure for Ingresses":     {list: "IngressList", err: unreachable, wantErr: unreachable},
+		"a failure for Gateways":      {list: "GatewayList", err: unreachable, wantErr: unreachable},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, func(f *fixture) {
+				f.clusterAPI.listErrors = map[string]error{c.list: c.err}
+
+				if err := f.cluster.CheckAgentUnused(f.ctx); !errors.Is(err, c.wantErr) {
+					f.Errorf("got error %v, want %v", err, c.wantErr)
+				}
+			})
+		})
+	}
+}
+
+func TestPrepareUninstallDeletesProxiesAfterTenantsAndPools(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.addTenant("prod", testUID)
+		decommissioned := &v1alpha1.Proxy{ObjectMeta: named("", "edge-1")}
+		decommissioned.Status.Phase = v1alpha1.ProxyDecommissioned
+		admission := &admissionv1.ValidatingAdmissionPolicy{ObjectMeta: named("", "fairlead-deletion")}
+		admission.Finalizers = []string{"fairlead.dev/uninstall"}
+		f.hubAPI.add(
+			&v1alpha1.LoadBalancerClass{ObjectMeta: named("", "default")},
+			&v1alpha1.AddressPool{ObjectMeta: named("", "public")},
+			&appsv1.DaemonSet{ObjectMeta: named(v1alpha1.ProxyPodNamespace, "fairlead-proxy")},
+			decommissioned,
+			&v1alpha1.Proxy{ObjectMeta: named("", "edge-2")},
+			admission,
+		)
+
+		f.must(f.hub.PrepareUninstall(f.ctx))
+
+		want := []string{
+			"delete Tenant prod",
+			"delete LoadBalancerClass default",
+			"delete AddressPool public",
+			"delete DaemonSet fairlead-proxy",
+			"delete Proxy edge-1",
+			"delete Proxy edge-2",
+			"patch ValidatingAdmissionPolicy fairlead-deletion",
+		}
+		if diff := cmp.Diff(want, f.hubAPI.writes); diff != "" {
+			f.Errorf("writes (-want +got):\n%s", diff)
+		}
+		if len(f.progress) != 1 || !strings.HasPrefix(f.progress[0], "Proxy edge-2 was not decommissioned") {
+			f.Errorf("got progress %q, want only a warning about edge-2", f.progress)
+		}
+	})
+}
+
+func TestPrepareUninstallRefusesWithoutChangingAnything(t *testing.T) {
+	for want, prepare := range map[string]func(*fixture){
+		"first delete LoadBalancer default/api": func(f *fixture) {
+			f.hubAPI.add(&clusterv1.LoadBalancer{ObjectMeta: named("default", "api")})
+		},
+		"first delete MultiClusterService shop": func(f *fixture) {
+			generated := &clusterv1.LoadBalancer{ObjectMeta: inSystemNamespace("generated")}
+			generated.Labels = map[string]string{v1alpha1.LabelMultiClusterService: "shop"}
+			f.hubAPI.add(generated)
+		},
+		"DNSRecord shop still exists": func(f *fixture) {
+			f.hubAPI.add(&v1alpha1.DNSRecord{ObjectMeta: named("", "shop")})
+		},
+	} {
+		t.Run(want, func(t *testing.T) {
+			withFixture(t, func(f *fixture) {
+				f.addTenant("prod", testUID)
+				prepare(f)
+
+				f.expectRefusal(f.hub.PrepareUninstall(f.ctx), want)
+			})
+		})
+	}
+}
+
+func TestInUseErrorLimitsItsList(t *testing.T) {
+	var used InUseError
+	for i := range maxListed + 2 {
+		used = append(used, fmt.Sprintf("Service shop/web-%02d", i))
+	}
+	used = append(used, used[0])
+
+	if got, want := used.Error(), "web-49, and 2 more"; !strings.HasSuffix(got, want) {
+		t.Errorf("got %q, want the suffix %q", got, want)
+	}
+}

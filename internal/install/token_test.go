@@ -1,0 +1,97 @@
+package install
+
+import (
+	"slices"
+	"testing"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"github.com/google/go-cmp/cmp"
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+)
+
+func TestTenantTokenDoesNotChangeJoinedTenant(t *testing.T) {
+	const otherSettings = "in use by a cluster with other target settings"
+	for name, c := range map[string]struct {
+		options TenantOptions
+		wantErr string
+	}{
+		"a new Tenant":               {options: TenantOptions{Name: "new", TargetCIDRs: []string{"10.0.0.0/24"}}},
+		"a new Tenant without CIDRs": {options: TenantOptions{Name: "new"}, wantErr: "set --target-cidr"},
+		"no settings":                {options: TenantOptions{Name: "prod"}},
+		"the default target type":    {options: TenantOptions{Name: "prod", TargetType: v1alpha1.TargetTypeNodePort}},
+		"another target type":        {options: TenantOptions{Name: "prod", TargetType: v1alpha1.TargetTypePod}, wantErr: otherSettings},
+		"other CIDRs":                {options: TenantOptions{Name: "prod", TargetCIDRs: []string{"10.0.0.0/8"}}, wantErr: otherSettings},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, func(f *fixture) {
+				f.addTenant("prod", testUID)
+
+				token, err := f.hub.TenantToken(f.ctx, c.options, JoinTokenTTL)
+				if c.wantErr != "" {
+					f.expectRefusal(err, c.wantErr)
+					return
+				}
+				f.must(err)
+				f.expectKubeconfig(token.Kubeconfig, f.hub.Config.Host, c.options.Name, v1alpha1.AgentServiceAccount)
+			})
+		})
+	}
+}
+
+func TestProxyTokenLetsProxyRenewOnlyItsOwnToken(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		token, err := f.hub.ProxyToken(f.ctx, "edge-1", JoinTokenTTL)
+		f.must(err)
+		f.expectKubeconfig(token.Kubeconfig, f.hub.Config.Host, v1alpha1.ProxyNamespace, "edge-1")
+
+		role := &rbacv1.Role{ObjectMeta: named(v1alpha1.ProxyNamespace, "edge-1")}
+		f.hubAPI.load(role)
+		want := []rbacv1.PolicyRule{{
+			APIGroups:     []string{""},
+			Resources:     []string{"serviceaccounts/token"},
+			ResourceNames: []string{"edge-1"},
+			Verbs:         []string{"create"},
+		}}
+		if diff := cmp.Diff(want, role.Rules); diff != "" {
+			f.Errorf("rules (-want +got):\n%s", diff)
+		}
+		if len(role.OwnerReferences) != 1 || role.OwnerReferences[0].Kind != "ServiceAccount" {
+			f.Errorf("got owners %v, want the ServiceAccount", role.OwnerReferences)
+		}
+	})
+}
+
+func TestProxyTokenRefusesNamesOfOtherComponents(t *testing.T) {
+	for name, want := range map[string]string{
+		"Edge_1":              "invalid proxy name",
+		v1alpha1.ManagerLease: "invalid proxy name",
+		"hub-node":            "in use by the proxy on a node of the hub",
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, func(f *fixture) {
+				f.hubAPI.add(&v1alpha1.Proxy{ObjectMeta: annotated("", "hub-node", v1alpha1.AnnotationNode, "hub-node")})
+
+				_, err := f.hub.ProxyToken(f.ctx, name, JoinTokenTTL)
+				f.expectRefusal(err, want)
+			})
+		})
+	}
+}
+
+func TestRevocationDeletesOnlyServiceAccount(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.addTenant("prod", testUID)
+		f.hubAPI.add(&corev1.ServiceAccount{ObjectMeta: named(v1alpha1.ProxyNamespace, "edge-1")})
+
+		f.expectRefusal(f.hub.RevokeTenant(f.ctx, "staging"), "there is no Tenant staging")
+		f.expectRefusal(f.hub.RevokeProxy(f.ctx, "edge-2"), "has no tokens to revoke")
+
+		f.must(f.hub.RevokeTenant(f.ctx, "prod"))
+		f.must(f.hub.RevokeProxy(f.ctx, "edge-1"))
+		want := []string{"delete ServiceAccount fairlead-agent", "delete ServiceAccount edge-1"}
+		if !slices.Equal(f.hubAPI.writes, want) {
+			f.Errorf("got writes %q, want %q", f.hubAPI.writes, want)
+		}
+	})
+}
