@@ -96,5 +96,5 @@ func waiting() *diag.Problem {
 
 func notWritten(err error) *diag.Problem {
 	return diag.Problemf(clusterv1.ReasonNotServed,
-		"the hub cannot configure Contour (%v); ask the hub administrator to install Contour and apply config/rbac/contour", err)
+		"the hub cannot configure Contour (%v); ask the hub administrator to install Contour, then %s", err, diag.GrantPermissions("contour"))
 }

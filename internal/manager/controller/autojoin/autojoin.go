@@ -15,7 +15,9 @@ import (
 	"fairlead.dev/fairlead/internal/manager/controller/capi/clusterwatch"
 	"fairlead.dev/fairlead/internal/manager/controller/capi/externalcontrolplane"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -35,12 +37,28 @@ type Options struct {
 	AllowLocal bool
 }
 
+// installer holds the methods of install.Hub that the controller uses.
+type installer interface {
+	Join(context.Context, *install.Cluster, install.JoinOptions) (*install.Joined, error)
+	Abandon(context.Context, *v1alpha1.Tenant) error
+}
+
 type reconciler struct {
 	Options
-	manager *setup.Manager
-	events  kube.Recorder[*unstructured.Unstructured]
-	// joined holds the time at which this process installed each agent, by Tenant and Ingress label.
-	joined sync.Map
+	// cache reads Tenants. reader reads Clusters and Secrets from the API server.
+	cache, reader client.Reader
+	mapper        meta.RESTMapper
+	hub           installer
+	connect       func(context.Context, *rest.Config) (*install.Cluster, error)
+	events        kube.Recorder[*unstructured.Unstructured]
+	// installedAt maps each installation by this process to its time.
+	installedAt sync.Map
+}
+
+// installation holds the settings of an agent.
+type installation struct {
+	tenant  string
+	ingress bool
 }
 
 // Setup adds the controller to m. It starts when Cluster API is installed.
@@ -48,24 +66,51 @@ func Setup(m *setup.Manager, o Options) error {
 	if o.Server == "" {
 		return nil
 	}
-	r := &reconciler{Options: o, manager: m, events: setup.Recorder[*unstructured.Unstructured](m, "Join")}
+
+	r := &reconciler{
+		Options: o,
+		cache:   m.Client,
+		reader:  m.GetAPIReader(),
+		mapper:  m.GetRESTMapper(),
+		hub: &install.Hub{
+			Cluster:  &install.Cluster{Client: uncached{m.Client, m.GetAPIReader()}, Config: m.GetConfig()},
+			Server:   o.Server,
+			Progress: func(string) {},
+		},
+		connect: install.Connect,
+		events:  setup.Recorder[*unstructured.Unstructured](m, "Join"),
+	}
 	c, err := m.NewController("autojoin", m.Polling(r), 4)
 	if err != nil {
 		return err
 	}
-	labeled := predicate.NewPredicateFuncs(func(o client.Object) bool { return o.GetLabels()[v1alpha1.LabelJoin] == "true" })
+
 	return clusterwatch.WhenServed(m, contract.Manager(), func(cluster client.Object) error {
-		return c.Watch(m.Kind(cluster, nil, labeled, setup.ContentChanged))
+		return c.Watch(m.Kind(cluster, nil, predicate.NewPredicateFuncs(hasJoinLabel), setup.ContentChanged))
 	}, nil)
+}
+
+func hasJoinLabel(cluster client.Object) bool {
+	return cluster.GetLabels()[v1alpha1.LabelJoin] == "true"
+}
+
+// originOf returns the annotation that marks the Tenant of a Cluster.
+func originOf(cluster client.Object) string {
+	return v1alpha1.NewOrigin(v1alpha1.OriginCluster, client.ObjectKeyFromObject(cluster)).String()
 }
 
 func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	cluster, err := contract.GetCluster(ctx, r.manager.GetAPIReader(), r.manager.GetRESTMapper(), req.NamespacedName)
-	if err != nil || cluster == nil || cluster.GetLabels()[v1alpha1.LabelJoin] != "true" || contract.IsPaused(cluster) || contract.IsMoving(cluster) {
+
+	cluster, err := contract.GetCluster(ctx, r.reader, r.mapper, req.NamespacedName)
+	if err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
+	if cluster == nil || !hasJoinLabel(cluster) || contract.IsPaused(cluster) || contract.IsMoving(cluster) {
+		return reconcile.Result{}, nil
+	}
+
 	if err := r.sync(ctx, cluster); err != nil {
 		r.events.Event(cluster, corev1.EventTypeWarning, "JoinFailed", "The cluster has not joined Fairlead: "+err.Error())
 		return reconcile.Result{RequeueAfter: retryInterval}, nil
@@ -73,49 +118,85 @@ func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{RequeueAfter: reinstallInterval}, nil
 }
 
+// sync joins a Cluster, or deletes its Tenant if the Cluster is being deleted.
 func (r *reconciler) sync(ctx context.Context, cluster *unstructured.Unstructured) error {
-	m := r.manager
-	origin := v1alpha1.NewOrigin(v1alpha1.OriginCluster, client.ObjectKeyFromObject(cluster)).String()
-	tenant, name := &v1alpha1.Tenant{}, cluster.GetNamespace()+"-"+cluster.GetName()
-	if err := m.Client.Get(ctx, client.ObjectKey{Name: name}, tenant); client.IgnoreNotFound(err) != nil {
+	agent := installation{
+		tenant:  cluster.GetNamespace() + "-" + cluster.GetName(),
+		ingress: cluster.GetLabels()[v1alpha1.LabelJoinIngress] == "true",
+	}
+	tenant, err := r.ownTenant(ctx, cluster, agent.tenant)
+	if err != nil {
 		return err
 	}
-	if tenant.UID != "" && tenant.Annotations[v1alpha1.AnnotationOrigin] != origin {
-		return fmt.Errorf("the name %s is in use by another Tenant; join the cluster with kubectl fairlead join", name)
-	}
-	ingress := cluster.GetLabels()[v1alpha1.LabelJoinIngress] == "true"
-	key := fmt.Sprint(name, "/", ingress)
-	hub := &install.Hub{Server: r.Server, Progress: func(string) {}, Cluster: &install.Cluster{Client: uncached{m.Client, m.GetAPIReader()}, Config: m.GetConfig()}}
+
 	if cluster.GetDeletionTimestamp() != nil {
-		if r.joined.Delete(key); tenant.UID == "" {
+		r.installedAt.Delete(agent)
+		if tenant == nil {
 			return nil
 		}
-		return hub.Abandon(ctx, tenant)
+		return r.hub.Abandon(ctx, tenant)
 	}
-	// Install once after each start of the manager, which upgrades the agent. After that, only an agent
-	// that has never connected is installed again.
-	if at, ok := r.joined.Load(key); ok && tenant.UID != "" && (tenant.BoundClusterUID() != "" || time.Since(at.(time.Time)) < reinstallInterval) {
+
+	if !r.needsInstall(agent, tenant) {
 		return nil
 	}
+	if err := r.join(ctx, cluster, agent); err != nil {
+		return err
+	}
+	r.installedAt.Store(agent, time.Now())
+	r.events.Event(cluster, corev1.EventTypeNormal, "Joined", "Installed the Fairlead agent for Tenant "+agent.tenant)
+	return nil
+}
+
+// ownTenant returns the named Tenant, or nil if it does not exist. It fails if the Tenant was not
+// created for cluster.
+func (r *reconciler) ownTenant(ctx context.Context, cluster client.Object, name string) (*v1alpha1.Tenant, error) {
+	tenant := &v1alpha1.Tenant{}
+	if err := r.cache.Get(ctx, client.ObjectKey{Name: name}, tenant); err != nil {
+		return nil, client.IgnoreNotFound(err)
+	}
+	if tenant.Annotations[v1alpha1.AnnotationOrigin] != originOf(cluster) {
+		return nil, fmt.Errorf("the name %s is in use by another Tenant; join the cluster with kubectl fairlead join", name)
+	}
+	return tenant, nil
+}
+
+// needsInstall reports whether to install an agent. That happens once after each start of the manager,
+// which upgrades the agent. After that, only an agent whose Tenant is missing or that has never
+// connected is installed again.
+func (r *reconciler) needsInstall(agent installation, tenant *v1alpha1.Tenant) bool {
+	at, installed := r.installedAt.Load(agent)
+	if !installed || tenant == nil {
+		return true
+	}
+	neverConnected := tenant.BoundClusterUID() == ""
+	return neverConnected && time.Since(at.(time.Time)) >= reinstallInterval
+}
+
+// join connects to a Cluster with its kubeconfig Secret, creates its Tenant and installs its agent.
+func (r *reconciler) join(ctx context.Context, cluster client.Object, agent installation) error {
 	secret := &corev1.Secret{}
-	if err := m.GetAPIReader().Get(ctx, client.ObjectKey{Namespace: cluster.GetNamespace(), Name: cluster.GetName() + "-kubeconfig"}, secret); err != nil {
+	key := client.ObjectKey{Namespace: cluster.GetNamespace(), Name: cluster.GetName() + "-kubeconfig"}
+	if err := r.reader.Get(ctx, key, secret); err != nil {
 		return fmt.Errorf("%w; if access is forbidden, bind the ClusterRole fairlead-kubeconfig-reader to the manager in this namespace", err)
 	}
 	cfg, err := externalcontrolplane.UntrustedConfig(secret.Data["value"], r.AllowLocal)
 	if err != nil {
 		return fmt.Errorf("reading Secret %s: %w", secret.Name, err)
 	}
-	workload, err := install.Connect(ctx, cfg)
+	workload, err := r.connect(ctx, cfg)
 	if err != nil {
 		return err
 	}
-	o := install.JoinOptions{Ingress: ingress, TenantOptions: install.TenantOptions{Name: name, Annotations: map[string]string{v1alpha1.AnnotationOrigin: origin}}}
-	if _, err := hub.Join(ctx, workload, o); err != nil {
-		return err
-	}
-	r.joined.Store(key, time.Now())
-	r.events.Event(cluster, corev1.EventTypeNormal, "Joined", "Installed the Fairlead agent for Tenant "+name)
-	return nil
+
+	_, err = r.hub.Join(ctx, workload, install.JoinOptions{
+		TenantOptions: install.TenantOptions{
+			Name:        agent.tenant,
+			Annotations: map[string]string{v1alpha1.AnnotationOrigin: originOf(cluster)},
+		},
+		Ingress: agent.ingress,
+	})
+	return err
 }
 
 // uncached reads from the API server, because the manager's cache lacks the kinds that a join reads.
