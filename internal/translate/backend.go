@@ -114,6 +114,15 @@ func BackendOfClass(class *v1alpha1.LoadBalancerClass) Backend {
 	return unknownBackend()
 }
 
+// SharesIngressAddress reports whether all tenants' Ingresses of a class use the same address, so that
+// a tenant needs no LoadBalancer for them.
+func SharesIngressAddress(class *v1alpha1.LoadBalancerClass) bool {
+	if BackendOfClass(class).Serves.Routes == RoutesWithoutParent {
+		return true
+	}
+	return class.Spec.Ingress != nil && class.Spec.Ingress.SharedLoadBalancer != ""
+}
+
 // unknownBackend serves nothing. Its LoadBalancers are validated and described like the proxies'.
 func unknownBackend() Backend {
 	b := proxyBackend()

@@ -45,11 +45,6 @@ type ClassContour struct {
 	DefaultCertificateSecret string `json:"defaultCertificateSecret,omitempty"`
 }
 
-// SharesIngressAddress reports whether all tenants' Ingresses of the class use the same address.
-func (c *LoadBalancerClass) SharesIngressAddress() bool {
-	return c.Spec.Contour != nil || c.Spec.Ingress != nil && c.Spec.Ingress.SharedLoadBalancer != ""
-}
-
 // PathType selects how a request path is matched.
 //
 // +kubebuilder:validation:Enum=Exact;Prefix;RegularExpression

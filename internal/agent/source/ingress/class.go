@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/policy"
+	hubtranslate "fairlead.dev/fairlead/internal/translate"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/utils/ptr"
 )
@@ -35,10 +36,12 @@ type placement struct {
 	problems     problems
 }
 
-// checkClass returns why Ingresses cannot use a class, or nil. Only they can use Contour.
+// checkClass returns why Ingresses cannot use a class, or nil. They need no LoadBalancer if the
+// class serves Routes without a parent.
 func checkClass(d syncer.Defaults, name string) *diag.Problem {
 	p := d.CheckClass(name)
-	if class := d.LoadBalancerClass(name); p != nil && p.Reason == clusterv1.ReasonNotSupported && class != nil && class.Spec.Contour != nil {
+	serves := hubtranslate.BackendOfClass(d.LoadBalancerClass(name)).Serves
+	if p != nil && p.Reason == clusterv1.ReasonNotSupported && serves.Routes == hubtranslate.RoutesWithoutParent {
 		return nil
 	}
 	return p
@@ -69,7 +72,7 @@ func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha
 	switch {
 	case class == nil:
 		class, p.loadBalancer = &v1alpha1.LoadBalancerClass{}, current.Spec.LoadBalancer
-	case !class.SharesIngressAddress():
+	case !hubtranslate.SharesIngressAddress(class):
 		p.loadBalancer = LoadBalancerName(p.class)
 	}
 	p.domain = policy.IngressDomain(tenant, class)
