@@ -49,6 +49,7 @@ spec:
     - shop.example.com
     rules:
     - backend: api:80
+      canary: true
       headers:
       - name: x-canary
         value: always
@@ -58,6 +59,7 @@ spec:
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
+      canary: true
       headers:
       - name: x-canary
         value: never
@@ -67,6 +69,7 @@ spec:
       sourceRanges:
       - 10.0.0.0/8
     - backend: api:80
+      canary: true
       headers:
       - name: cookie
         regularExpression: true
@@ -77,6 +80,7 @@ spec:
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
+      canary: true
       headers:
       - name: cookie
         regularExpression: true
@@ -87,6 +91,7 @@ spec:
       sourceRanges:
       - 10.0.0.0/8
     - backend: api:80
+      canary: true
       path:
         type: Prefix
         value: /
@@ -119,6 +124,7 @@ spec:
     - shop.example.com
     rules:
     - backend: api:80
+      canary: true
       headers:
       - name: x-version
         regularExpression: true
@@ -154,6 +160,7 @@ spec:
     - shop.example.com
     rules:
     - backend: api:80
+      canary: true
       headers:
       - name: x-version
         value: "2"
@@ -180,7 +187,8 @@ spec:
   - hostnames:
     - shop.example.com
     rules:
-    - path:
+    - canary: true
+      path:
         type: Prefix
         value: /admin
       percent: 50

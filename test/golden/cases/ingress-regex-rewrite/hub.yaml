@@ -54,6 +54,7 @@ spec:
         value: /
     - backend: api:80
       path:
+        rank: 12
         type: RegularExpression
         value: (?i)(?:/v[12]/items).*
     - backend: web:80
@@ -97,6 +98,7 @@ spec:
     rules:
     - backend: api:80
       path:
+        rank: 13
         type: RegularExpression
         value: (?i)(?:/api(/|$)(.*)).*
       rewritePath: /$2

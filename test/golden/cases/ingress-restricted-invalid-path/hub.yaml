@@ -41,6 +41,8 @@ spec:
   virtualHosts:
   - hostnames:
     - shop.example.com
+    rules:
+    - denyHost: true
   - hostnames:
     - blog.example.com
     rules:
@@ -67,6 +69,8 @@ spec:
   virtualHosts:
   - hostnames:
     - sso.example.com
+    rules:
+    - denyHost: true
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route

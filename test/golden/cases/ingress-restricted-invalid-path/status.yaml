@@ -1,7 +1,8 @@
 events:
-- Warning (Invalid) The path "/admin(?!/health)" is ignored because it is not a valid
-  regular expression; use RE2 syntax, which has no lookahead or backreferences
-- Normal (Programmed) Ingress is ready at 192.0.2.1 for shop.example.com, blog.example.com
+- Warning (IngressRejected) All requests for shop.example.com are refused with status
+  503, including those for other Ingresses, because this Ingress restricts access
+  and its path "/admin(?!/health)" is not a valid regular expression; use RE2 syntax,
+  which has no lookahead or backreferences
 object: Ingress shop/allow-list
 status:
   loadBalancer:
@@ -12,8 +13,10 @@ events:
 - Warning (IngressRejected) The Ingress answers with status 503 because the annotation
   nginx.ingress.kubernetes.io/auth-url may restrict access and is not supported; enforce
   the restriction in the application, then remove the annotation
-- Warning (Invalid) The path "/admin(?!/health)" is ignored because it is not a valid
-  regular expression; use RE2 syntax, which has no lookahead or backreferences
+- Warning (IngressRejected) All requests for sso.example.com are refused with status
+  503, including those for other Ingresses, because this Ingress restricts access
+  and its path "/admin(?!/health)" is not a valid regular expression; use RE2 syntax,
+  which has no lookahead or backreferences
 object: Ingress shop/authentication
 status:
   loadBalancer:

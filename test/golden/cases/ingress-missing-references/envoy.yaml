@@ -1,0 +1,269 @@
+'@type': type.googleapis.com/envoy.config.listener.v3.Listener
+address:
+  socket_address:
+    address: 192.0.2.1
+    port_value: 443
+filter_chain_matcher:
+  on_no_match:
+    action:
+      name: chain
+      typed_config:
+        '@type': type.googleapis.com/google.protobuf.StringValue
+        value: close
+filter_chains:
+- name: close
+listener_filters:
+- name: server-name
+  typed_config:
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
+name: 192.0.2.1:443
+---
+'@type': type.googleapis.com/envoy.config.listener.v3.Listener
+address:
+  socket_address:
+    address: 192.0.2.1
+    port_value: 80
+filter_chains:
+- filters:
+  - name: http
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
+      common_http_protocol_options:
+        idle_timeout: 300s
+      http_filters:
+      - disabled: true
+        name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: rule-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: cors
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+      - disabled: true
+        name: body-limit
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - name: router
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          suppress_envoy_headers: true
+      http_protocol_options:
+        accept_http_10: true
+      http2_protocol_options:
+        initial_connection_window_size: 4194304
+        initial_stream_window_size: 1048576
+        max_concurrent_streams: 128
+      merge_slashes: true
+      normalize_path: true
+      rds:
+        config_source:
+          ads: {}
+          initial_fetch_timeout: 0s
+        route_config_name: 192.0.2.1:80
+      request_headers_timeout: 30s
+      server_header_transformation: PASS_THROUGH
+      skip_xff_append: true
+      stat_prefix: http
+      stream_idle_timeout: 3600s
+      upgrade_configs:
+      - filters:
+        - disabled: true
+          name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: rule-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: cors
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+        - name: router
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+            suppress_envoy_headers: true
+        upgrade_type: websocket
+      use_remote_address: true
+name: 192.0.2.1:80
+---
+'@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
+ignore_port_in_host_matching: true
+name: 192.0.2.1:80
+request_headers_to_add:
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-for
+    value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-host
+    value: '%REQ(:AUTHORITY)%'
+request_headers_to_remove:
+- forwarded
+virtual_hosts:
+- domains:
+  - '*'
+  name: host
+  routes:
+  - direct_response:
+      status: 404
+    match:
+      prefix: /
+- domains:
+  - broken.example.com
+  name: host
+  routes:
+  - match:
+      prefix: /
+    name: prod/secrets-oybwbenzlj
+    route:
+      cluster: http/prod/Route/secrets-oybwbenzlj/web:80
+      timeout: 0s
+  - direct_response:
+      status: 404
+    match:
+      prefix: /
+- domains:
+  - missing.example.com
+  name: host
+  routes:
+  - match:
+      prefix: /
+    name: prod/secrets-oybwbenzlj
+    route:
+      cluster: http/prod/Route/secrets-oybwbenzlj/web:80
+      timeout: 0s
+  - direct_response:
+      status: 404
+    match:
+      prefix: /
+- domains:
+  - shop.example.com
+  name: host
+  routes:
+  - direct_response:
+      status: 503
+    match:
+      path_separated_prefix: /external
+    name: prod/backends-hmoroc2f65
+  - direct_response:
+      status: 503
+    match:
+      path_separated_prefix: /missing
+    name: prod/backends-hmoroc2f65
+  - direct_response:
+      status: 503
+    match:
+      path_separated_prefix: /bucket
+    name: prod/backends-hmoroc2f65
+  - direct_response:
+      status: 503
+    match:
+      path_separated_prefix: /port
+    name: prod/backends-hmoroc2f65
+  - direct_response:
+      status: 503
+    match:
+      path_separated_prefix: /udp
+    name: prod/backends-hmoroc2f65
+  - match:
+      prefix: /
+    name: prod/backends-hmoroc2f65
+    route:
+      cluster: http/prod/Route/backends-hmoroc2f65/web:80
+      timeout: 0s
+  - direct_response:
+      status: 404
+    match:
+      prefix: /
+---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: http/prod/Route/backends-hmoroc2f65/web:80
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: http/prod/Route/secrets-oybwbenzlj/web:80
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: http/prod/Route/backends-hmoroc2f65/web:80
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.0.0.1
+          port_value: 30080
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: http/prod/Route/secrets-oybwbenzlj/web:80
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.0.0.1
+          port_value: 30080
