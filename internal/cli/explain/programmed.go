@@ -16,7 +16,7 @@ func programmedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage
 	c := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation)
 	if c != nil {
 		r.FromCondition(c, output.Broken)
-		if c.Status != metav1.ConditionTrue && (c.Reason == clusterv1.ReasonPending || c.Reason == clusterv1.ReasonWaitingForProxies) {
+		if c.Status != metav1.ConditionTrue && clusterv1.IsTransient(c.Reason) {
 			r.State = output.Waiting
 		}
 	} else if ev, dead := inspect.ManagerEvidence(o); dead {

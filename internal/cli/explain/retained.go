@@ -42,6 +42,6 @@ func retainedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) (output.Stage,
 // retainedUntil returns the retain-until annotation of o in UTC, or false if it is missing or
 // invalid.
 func retainedUntil(o metav1.Object) (string, bool) {
-	until, err := time.Parse(time.RFC3339, o.GetAnnotations()[v1alpha1.AnnotationRetainUntil])
-	return until.UTC().Format(time.RFC3339), err == nil
+	retention := syncer.EvaluateRetention(o.GetAnnotations()[v1alpha1.AnnotationRetainUntil], time.Time{})
+	return retention.Until.UTC().Format(time.RFC3339), retention.Recorded
 }

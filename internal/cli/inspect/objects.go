@@ -8,13 +8,13 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
 	networkingv1 "k8s.io/api/networking/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
@@ -108,11 +108,11 @@ func (o *Objects) LeaseAge(l *coordinationv1.Lease) (time.Duration, bool) {
 
 // CurrentCondition returns the condition of the given type, or nil if it is missing or from another
 // generation.
-func CurrentCondition(conditions []metav1.Condition, kind string, generation int64) *metav1.Condition {
-	if c := meta.FindStatusCondition(conditions, kind); c != nil && (c.ObservedGeneration == generation || c.ObservedGeneration == 0) {
+func CurrentCondition(list []metav1.Condition, kind string, generation int64) *metav1.Condition {
+	if c := conditions.Current(list, kind, generation); c != nil {
 		return c
 	}
-	return nil
+	return conditions.Current(list, kind, 0)
 }
 
 // BackendOf returns the backend that implements l.

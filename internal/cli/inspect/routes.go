@@ -36,7 +36,7 @@ func RouteCondition(r *v1alpha1.Route) output.Stage {
 	programmed := CurrentCondition(r.Status.Conditions, clusterv1.ConditionProgrammed, r.Generation)
 	switch degraded := CurrentCondition(r.Status.Conditions, clusterv1.ConditionDegraded, r.Generation); {
 	case programmed == nil:
-	case programmed.Reason == clusterv1.ReasonPending || programmed.Reason == clusterv1.ReasonWaitingForProxies:
+	case clusterv1.IsTransient(programmed.Reason):
 		s.FromCondition(programmed, output.Waiting)
 	case programmed.Status != metav1.ConditionTrue:
 		s.FromCondition(programmed, output.Broken)

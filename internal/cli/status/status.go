@@ -122,7 +122,7 @@ func (v *Overview) addLoadBalancers(o *inspect.Objects) {
 			v.Totals.Waiting++
 			line.State, line.Reason = output.Waiting, clusterv1.ReasonPending
 			v.add(Problem{State: output.Waiting, Object: object, Reason: clusterv1.ReasonPending, Message: fmt.Sprintf("the manager has not reconciled generation %d yet", l.Generation)})
-		case ready.Status != metav1.ConditionTrue && (ready.Reason == clusterv1.ReasonPending || ready.Reason == clusterv1.ReasonWaitingForProxies):
+		case ready.Status != metav1.ConditionTrue && clusterv1.IsTransient(ready.Reason):
 			v.Totals.Waiting++
 			line.State, line.Reason = output.Waiting, ready.Reason
 			v.addCondition(object, ready, metav1.ConditionTrue, output.Waiting)

@@ -42,8 +42,6 @@ type Exit string
 func (e Exit) Error() string { return string(e) }
 
 const (
-	// ExitReplaced means that a new process has taken over in a hot restart.
-	ExitReplaced Exit = "replaced"
 	// ExitDecommissioned means that the proxy leaves the pool permanently.
 	ExitDecommissioned Exit = "decommissioned"
 )
@@ -190,7 +188,7 @@ func (c *Coordinator) departureFor(exit error) departure {
 	switch {
 	case exit == ExitDecommissioned:
 		return leavingPool
-	case exit == ExitReplaced || c.options.ForwardsInKernel:
+	case c.options.ForwardsInKernel:
 		return staying
 	default:
 		return handingOver

@@ -11,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/policy"
-	hubtranslate "fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/translate"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/utils/ptr"
 )
@@ -40,8 +40,8 @@ type placement struct {
 // class serves Routes without a parent.
 func checkClass(d syncer.Defaults, name string) *diag.Problem {
 	p := d.CheckClass(name)
-	serves := hubtranslate.BackendOfClass(d.LoadBalancerClass(name)).Serves
-	if p != nil && p.Reason == clusterv1.ReasonNotSupported && serves.Routes == hubtranslate.RoutesWithoutParent {
+	serves := translate.BackendOfClass(d.LoadBalancerClass(name)).Serves
+	if p != nil && p.Reason == clusterv1.ReasonNotSupported && serves.Routes == translate.RoutesWithoutParent {
 		return nil
 	}
 	return p
@@ -72,7 +72,7 @@ func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha
 	switch {
 	case class == nil:
 		class, p.loadBalancer = &v1alpha1.LoadBalancerClass{}, current.Spec.LoadBalancer
-	case !hubtranslate.SharesIngressAddress(class):
+	case !translate.SharesIngressAddress(class):
 		p.loadBalancer = LoadBalancerName(p.class)
 	}
 	p.domain = policy.IngressDomain(tenant, class)

@@ -9,10 +9,11 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
 )
 
 // observation is what one reconcile has learned about an Ingress.
@@ -149,7 +150,7 @@ func hubProblems(previous problems, route *v1alpha1.Route) problems {
 
 // isFailure reports whether a Programmed condition is false for a reason that waiting does not fix.
 func isFailure(programmed metav1.Condition) bool {
-	waiting := programmed.Reason == clusterv1.ReasonPending || programmed.Reason == clusterv1.ReasonWaitingForProxies
+	waiting := clusterv1.IsTransient(programmed.Reason)
 	return programmed.Status == metav1.ConditionFalse && !waiting
 }
 
@@ -165,11 +166,7 @@ func readyNote(route *v1alpha1.Route, fromHub problems) string {
 
 // currentCondition returns a condition of route, or the zero value if it is missing or outdated.
 func currentCondition(route *v1alpha1.Route, conditionType string) metav1.Condition {
-	condition := meta.FindStatusCondition(route.Status.Conditions, conditionType)
-	if condition == nil || condition.ObservedGeneration != route.Generation {
-		return metav1.Condition{}
-	}
-	return *condition
+	return ptr.Deref(conditions.Current(route.Status.Conditions, conditionType, route.Generation), metav1.Condition{})
 }
 
 func isProgrammed(route *v1alpha1.Route) bool {
