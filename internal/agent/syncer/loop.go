@@ -87,8 +87,7 @@ type Loop[T, H Object] struct {
 	adapter Adapter[T, H]
 
 	deleted        Deletions[Key]
-	failing        Timers // how long hub writes have been failing
-	rejected       Timers // how long the hub has been reachable but rejecting writes
+	retries        Retries[Key]
 	retentionEvent sync.Once
 }
 
@@ -132,7 +131,7 @@ func (l *Loop[T, H]) reconcile(ctx context.Context, key Key) (time.Duration, err
 		return 0, err
 	}
 	if !exists(obj) {
-		l.resetFailures(key)
+		l.retries.Forget(key)
 		l.adapter.Forget(key)
 		if !exists(current) {
 			return 0, l.collectDependencies(ctx, key)
@@ -145,7 +144,7 @@ func (l *Loop[T, H]) reconcile(ctx context.Context, key Key) (time.Duration, err
 	}
 	action := l.adapter.Decide(obj, current)
 	if action != Sync {
-		l.resetFailures(key)
+		l.retries.Forget(key)
 	}
 	switch action {
 	case Sync:
@@ -192,14 +191,14 @@ func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.
 	}
 	wg.Wait()
 	if err == nil {
-		l.resetFailures(key)
+		l.retries.Forget(key)
 	} else {
-		problem, retry, visible := HubProblem(err, l.recordFailure(key, err))
-		if !visible {
+		retry := l.retries.Record(key, set.Primary, err)
+		if retry.Problem == nil {
 			return 0, errors.Join(finalizerErr, err)
 		}
-		res.Problem, res.RequeueAfter = &problem, retry
-		if retry > 0 {
+		res.Problem, res.RequeueAfter = retry.Problem, retry.After
+		if retry.After > 0 {
 			err = nil // requeue after the retry delay; returning an error would use backoff
 		}
 	}
@@ -208,23 +207,6 @@ func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.
 	}
 	wait, reportErr := report(ctx, res)
 	return Soonest(res.RequeueAfter, wait), errors.Join(err, finalizerErr, reportErr)
-}
-
-// recordFailure records a failed hub write for key and returns how long such writes have been
-// failing. If err is a rejection by the hub, the result excludes any earlier time during which the
-// hub was unreachable.
-func (l *Loop[T, H]) recordFailure(key Key, err error) time.Duration {
-	failing := l.failing.Start(key)
-	if !isUnreachable(err) {
-		return l.rejected.Start(key)
-	}
-	l.rejected.Stop(key)
-	return failing
-}
-
-func (l *Loop[T, H]) resetFailures(key Key) {
-	l.failing.Stop(key)
-	l.rejected.Stop(key)
 }
 
 func (l *Loop[T, H]) release(ctx context.Context, key Key, obj T, current H) (time.Duration, error) {
