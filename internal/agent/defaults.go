@@ -79,14 +79,6 @@ func (d *defaults) lookup(name string, obj client.Object) bool {
 	return d.Synced() && d.hub.Get(context.Background(), types.NamespacedName{Name: name}, obj) == nil
 }
 
-// InternalClass returns the Tenant's internal class, or "" if it is unset or unusable.
-func (d *defaults) InternalClass() string {
-	if t := (&v1alpha1.Tenant{}); d.lookup(d.tenant, t) && t.Spec.InternalClass != "" && d.CheckClass(t.Spec.InternalClass) == nil {
-		return t.Spec.InternalClass
-	}
-	return ""
-}
-
 // Masquerades reports whether a class uses proxies that replace client addresses with their own.
 func (d *defaults) Masquerades(class string) bool {
 	c := &v1alpha1.LoadBalancerClass{}

@@ -6,14 +6,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Exposure selects a LoadBalancerClass for Services that have the annotation kubelb.expose, whose
-// value is extern or intern.
+// Exposure selects a LoadBalancerClass for Services, Ingresses and Gateways that have the annotation
+// kubelb.expose, whose value is extern or intern. Changing it does not affect those that are served.
 type Exposure struct {
-	// extern is the class for Services that request external exposure.
+	// extern is the class for objects that request external exposure.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Extern string `json:"extern,omitempty"`
-	// intern is the class for Services that request internal exposure.
+	// intern is the class for objects that request internal exposure. Defaults to internalClass.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Intern string `json:"intern,omitempty"`
@@ -112,9 +112,9 @@ type TenantSpec struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	DefaultClass string `json:"defaultClass,omitempty"`
-	// internalClass applies to Services that request an internal load balancer with
-	// fairlead.dev/internal or a cloud's annotation. Without it, such Services are not served.
-	// Changing it does not affect Services that already use an internal class.
+	// internalClass applies to Services, Ingresses and Gateways that request an internal address with
+	// fairlead.dev/internal or a cloud's annotation. Without it, they are not served. Changing it does
+	// not affect those that are served.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	InternalClass string `json:"internalClass,omitempty"`

@@ -75,10 +75,10 @@ const (
 	// AnnotationDefaultClass, when set to "true" on a LoadBalancerClass, makes it the default class.
 	AnnotationDefaultClass = "fairlead.dev/is-default-class"
 	// AnnotationClass on a tenant's Service chooses its LoadBalancerClass where spec.loadBalancerClass is not set.
+	// On an agent's LoadBalancer or Route, it records the last request for a class that took effect.
 	// On a Tenant's provider object, it names the class for which the manager created the object.
 	AnnotationClass = "fairlead.dev/class"
-	// AnnotationInternal set to "true" on a Service selects the Tenant's internalClass. The agent
-	// also sets it on the LoadBalancer of every internal Service.
+	// AnnotationInternal set to "true" on a Service, Ingress or Gateway selects the Tenant's internalClass.
 	AnnotationInternal = "fairlead.dev/internal"
 	// AnnotationAddresses on a tenant's Service is a comma-separated list of requested addresses.
 	AnnotationAddresses = "fairlead.dev/addresses"

@@ -85,7 +85,6 @@ func (e *Env) HubKey(name string) Key { return Key{Namespace: e.Namespace, Name:
 type Defaults interface {
 	Synced() bool
 	Class() string
-	InternalClass() string
 	Masquerades(class string) bool
 	// CheckClass returns why the Tenant cannot use a class, or nil.
 	CheckClass(name string) *diag.Problem

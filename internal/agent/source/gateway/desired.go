@@ -1,9 +1,6 @@
 package gateway
 
 import (
-	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,198 +9,198 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/lbclass"
 	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
-
-// These kinds in origin annotations keep the source's objects apart from those for Ingresses.
-const originSecret, originService = "GatewaySecret", "GatewayService"
-
-// hubState holds the source's objects in the hub by name. They must not be modified.
-type hubState struct {
-	loadBalancers map[string]*clusterv1.LoadBalancer
-	routes        map[string]*v1alpha1.Route
-	certificates  map[string]*v1alpha1.RouteCertificate
-	groups        map[string]*v1alpha1.TargetGroup
-}
-
-// owned reports whether the source created a hub object.
-func owned(o client.Object) bool {
-	kind, _, _ := strings.Cut(o.GetAnnotations()[v1alpha1.AnnotationOrigin], "/")
-	return slices.Contains([]string{kindGateway, kindListenerSet, kindHTTP, kindGRPC, kindTLS, originSecret, originService}, kind)
-}
-
-func readHub(ctx context.Context, from client.Reader, namespace string) (*hubState, error) {
-	var h hubState
-	return &h, errors.Join(
-		listOwned(ctx, from, namespace, &clusterv1.LoadBalancerList{}, &h.loadBalancers), listOwned(ctx, from, namespace, &v1alpha1.RouteList{}, &h.routes),
-		listOwned(ctx, from, namespace, &v1alpha1.RouteCertificateList{}, &h.certificates), listOwned(ctx, from, namespace, &v1alpha1.TargetGroupList{}, &h.groups))
-}
-
-func listOwned[T syncer.Object](ctx context.Context, from client.Reader, namespace string, list client.ObjectList, into *map[string]T) error {
-	all, err := syncer.List[T](ctx, from, list, client.InNamespace(namespace))
-	*into = map[string]T{}
-	for key, o := range all {
-		if owned(o) {
-			(*into)[key.Name] = o
-		}
-	}
-	return err
-}
 
 // desired holds the LoadBalancers and Routes that the model needs, by name.
 type desired struct {
 	loadBalancers map[string]*clusterv1.LoadBalancer
 	routes        map[string]*v1alpha1.Route
-	// postponed holds the objects that wait for a backend.
+	// postponed holds the objects that wait for a backend. requeueAfter is the shortest such wait.
 	postponed    map[client.Object]bool
 	requeueAfter time.Duration
 }
 
-func originAnnotations(kind string, o client.Object) map[string]string {
-	return map[string]string{v1alpha1.AnnotationOrigin: routing.OriginOf(kind, keyOf(o)), v1alpha1.AnnotationOriginUID: string(o.GetUID())}
-}
-
-// desired returns the hub objects.
+// desired returns the hub objects. The Service ports must have been resolved.
 func (m *model) desired() *desired {
-	d := &desired{loadBalancers: map[string]*clusterv1.LoadBalancer{}, routes: map[string]*v1alpha1.Route{}, postponed: map[client.Object]bool{}}
+	d := &desired{
+		loadBalancers: map[string]*clusterv1.LoadBalancer{},
+		routes:        map[string]*v1alpha1.Route{},
+		postponed:     map[client.Object]bool{},
+	}
 	for _, g := range m.gateways {
-		current := m.hub.loadBalancers[g.hubName()]
-		if g.rejected != nil {
-			if current != nil { // A mistake must not cost the Gateway its address.
-				d.loadBalancers[current.Name] = closed(current)
-			}
-			continue
-		}
-		d.addLoadBalancer(g, current)
-		for _, p := range g.all() {
-			var listeners []v1alpha1.RouteListener
-			for _, l := range p.listeners {
-				if l.open() && !l.layer4() {
-					listeners = append(listeners, l.declared)
-				}
-			}
-			if len(listeners) > 0 {
-				d.addRoute(p.hubName(), p.kind, p, g).Spec.Listeners = listeners
-			}
+		if g.rejected == nil {
+			d.addLoadBalancer(g)
+			d.addListenerRoutes(g)
+		} else if g.current != nil {
+			// A mistake must not cost the Gateway its address.
+			d.loadBalancers[g.current.Name] = withoutPorts(g.current)
 		}
 	}
 	for _, r := range m.routes {
 		for _, b := range r.bindings {
 			if len(b.hosts) > 0 {
-				d.addBinding(b, m.hub.routes[b.hubName()])
+				d.addBindingRoute(b, m.hub.routes[b.hubName()])
 			}
 		}
 	}
 	return d
 }
 
-// closed returns l without ports. It keeps its address.
-func closed(l *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
-	spec := l.Spec
+// withoutPorts returns the desired state for an existing LoadBalancer that only keeps its address.
+func withoutPorts(current *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
+	annotations := map[string]string{}
+	for _, key := range []string{v1alpha1.AnnotationOrigin, v1alpha1.AnnotationOriginUID, v1alpha1.AnnotationClass} {
+		if value := current.Annotations[key]; value != "" {
+			annotations[key] = value
+		}
+	}
+	spec := current.Spec
 	spec.Ports = nil
-	return syncer.LoadBalancer(l.Name, map[string]string{
-		v1alpha1.AnnotationOrigin: l.Annotations[v1alpha1.AnnotationOrigin], v1alpha1.AnnotationOriginUID: l.Annotations[v1alpha1.AnnotationOriginUID],
-	}, spec)
+	return syncer.LoadBalancer(current.Name, annotations, spec)
 }
 
-func (d *desired) addRoute(name, kind string, o client.Object, g *gateway) *v1alpha1.Route {
+func (d *desired) addLoadBalancer(g *gateway) {
+	next := syncer.LoadBalancer(g.hubName(), originAnnotations(kindGateway, g), g.loadBalancer)
+	next.Spec.ClassName = g.class.Class
+	next.Spec.PublishedAddresses = g.publishedAddresses()
+	g.class.Annotate(next.Annotations, lbclass.CurrentOf(g.current))
+	d.loadBalancers[next.Name] = next
+
+	added := sets.New[socket]()
+	for _, p := range g.allParents() {
+		for _, l := range p.listeners {
+			at := l.socket()
+			if !l.hasPort() || added.Has(at) {
+				continue
+			}
+			added.Insert(at)
+
+			name := strings.ToLower(fmt.Sprintf("%s-%d", at.protocol, at.port))
+			port := clusterv1.Port{Name: name, Protocol: at.protocol, Port: at.port, Mode: l.mode}
+			if l.isLayer4() {
+				port.Backends = d.portBackends(next, l)
+			}
+			next.Spec.Ports = append(next.Spec.Ports, port)
+		}
+	}
+}
+
+// publishedAddresses gives a LoadBalancer that was lost in a hub restore its addresses back.
+func (g *gateway) publishedAddresses() (addresses []string) {
+	if g.current != nil {
+		return g.current.Spec.PublishedAddresses
+	}
+	for _, address := range g.status.Addresses {
+		addresses = append(addresses, address.Value)
+	}
+	return addresses
+}
+
+// portBackends returns the backends of a TCP or UDP listener of next. The oldest route gets all traffic.
+// A backend without a selector refuses its share.
+func (d *desired) portBackends(next *clusterv1.LoadBalancer, l *listener) (backends []clusterv1.PortBackend) {
+	if len(l.routes) == 0 {
+		return []clusterv1.PortBackend{{Weight: 1}}
+	}
+	g := l.parent.gateway
+	b := l.routes[0].bindingTo(g)
+	for _, share := range b.shares {
+		out := clusterv1.PortBackend{Weight: share.Weight}
+		if used, valid := b.backends[share.Backend]; valid {
+			targets := used.port.routeBackend()
+			out.Selector = targets.Selector
+			out.Port = targets.Port
+			d.postponeUntilReady(next, used.port, loadBalancerTargetPorts(g.current))
+		}
+		backends = append(backends, out)
+	}
+	return backends
+}
+
+// addListenerRoutes adds a Route for each parent that has HTTP, HTTPS or TLS listeners.
+func (d *desired) addListenerRoutes(g *gateway) {
+	for _, p := range g.allParents() {
+		var listeners []v1alpha1.RouteListener
+		for _, l := range p.listeners {
+			if l.hasPort() && !l.isLayer4() {
+				listeners = append(listeners, l.declared)
+			}
+		}
+		if len(listeners) > 0 {
+			next := d.addRoute(p.hubName(), p.kind, p, g)
+			next.Spec.Listeners = listeners
+		}
+	}
+}
+
+// addBindingRoute adds the Route with the virtual hosts of b. current may be nil.
+func (d *desired) addBindingRoute(b *binding, current *v1alpha1.Route) {
+	next := d.addRoute(b.hubName(), b.route.kind, b.route, b.gateway)
+	next.Spec.VirtualHosts = b.hosts
+	// An empty value withdraws the consent.
+	next.Annotations[v1alpha1.AnnotationMultiCluster] = b.route.GetAnnotations()[v1alpha1.AnnotationMultiCluster]
+
+	portsInUse := routeTargetPorts(current)
+	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
+		used := b.backends[name]
+		out := used.port.routeBackend()
+		out.Name = name
+		out.TLS = used.tls
+		if b.route.kind == kindGRPC {
+			out.Protocol = grpcProtocol(out.Protocol)
+		}
+		next.Spec.Backends = append(next.Spec.Backends, out)
+		d.postponeUntilReady(next, used.port, portsInUse)
+	}
+}
+
+// addRoute adds an empty Route on the LoadBalancer of g, for a tenant object of the given kind.
+func (d *desired) addRoute(name, kind string, origin client.Object, g *gateway) *v1alpha1.Route {
 	d.routes[name] = &v1alpha1.Route{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: originAnnotations(kind, o)},
-		Spec:       v1alpha1.RouteSpec{ClassName: g.loadBalancer.ClassName, LoadBalancer: g.hubName(), Precedence: routing.Precedence(o)},
+		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: originAnnotations(kind, origin)},
+		Spec: v1alpha1.RouteSpec{
+			ClassName:    g.class.Class,
+			LoadBalancer: g.hubName(),
+			Precedence:   routing.Precedence(origin),
+		},
 	}
 	return d.routes[name]
 }
 
-// await postpones the write of o while p is unresolved, or is a new node port that may be closed.
-func (d *desired) await(o client.Object, p *servicePort, inUse bool) {
-	if !p.resolved || p.NodePortWait > 0 && !inUse {
-		d.postponed[o], d.requeueAfter = true, syncer.Soonest(d.requeueAfter, p.NodePortWait)
+// postponeUntilReady postpones the write of o while port is unresolved, or is a new node port that may
+// still be closed. portsInUse holds the target ports of o in the hub, for which waiting gains nothing.
+func (d *desired) postponeUntilReady(o client.Object, port *servicePort, portsInUse []int32) {
+	mayBeClosed := port.NodePortWait > 0 && !slices.Contains(portsInUse, port.routeBackend().Port)
+	if !port.resolved || mayBeClosed {
+		d.postponed[o] = true
+		d.requeueAfter = syncer.Soonest(d.requeueAfter, port.NodePortWait)
 	}
 }
 
-// targets returns the backend for p. One that cannot be used selects no targets.
-func (p *servicePort) targets() v1alpha1.RouteBackend {
-	if p.Backend.Port == 0 {
-		return v1alpha1.RouteBackend{Selector: map[string]string{v1alpha1.LabelPods: "none"}, Port: p.port.Port}
+func loadBalancerTargetPorts(l *clusterv1.LoadBalancer) (ports []int32) {
+	if l == nil {
+		return nil
 	}
-	return p.Backend
+	for _, port := range l.Spec.Ports {
+		for _, backend := range port.Backends {
+			ports = append(ports, backend.Port)
+		}
+	}
+	return ports
 }
 
-func (d *desired) addBinding(b *binding, current *v1alpha1.Route) {
-	r := d.addRoute(b.hubName(), b.route.kind, b.route, b.gateway)
-	r.Spec.VirtualHosts = b.hosts
-	r.Annotations[v1alpha1.AnnotationMultiCluster] = b.route.GetAnnotations()[v1alpha1.AnnotationMultiCluster] // An empty value withdraws the consent.
-	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
-		use := b.backends[name]
-		out := use.port.targets()
-		out.Name, out.TLS = name, use.tls
-		if b.route.kind == kindGRPC {
-			out.Protocol = cmp.Or(map[v1alpha1.BackendProtocol]v1alpha1.BackendProtocol{v1alpha1.BackendHTTPS: v1alpha1.BackendHTTP2TLS}[out.Protocol], v1alpha1.BackendHTTP2)
-		}
-		r.Spec.Backends = append(r.Spec.Backends, out)
-		d.await(r, use.port, current != nil && slices.ContainsFunc(current.Spec.Backends, func(old v1alpha1.RouteBackend) bool { return old.Port == out.Port }))
+func routeTargetPorts(r *v1alpha1.Route) (ports []int32) {
+	if r == nil {
+		return nil
 	}
-}
-
-func (d *desired) addLoadBalancer(g *gateway, current *clusterv1.LoadBalancer) {
-	l := syncer.LoadBalancer(g.hubName(), originAnnotations(kindGateway, g), g.loadBalancer)
-	d.loadBalancers[l.Name] = l
-	inUse := map[int32]bool{}
-	if current != nil {
-		l.Spec.PublishedAddresses = current.Spec.PublishedAddresses
-		for _, p := range current.Spec.Ports {
-			for _, b := range p.Backends {
-				inUse[b.Port] = true
-			}
-		}
-	} else {
-		// A LoadBalancer that was lost in a hub restore gets its addresses back.
-		for _, a := range g.status().Addresses {
-			l.Spec.PublishedAddresses = append(l.Spec.PublishedAddresses, a.Value)
-		}
+	for _, backend := range r.Spec.Backends {
+		ports = append(ports, backend.Port)
 	}
-	seen := map[socket]bool{}
-	for _, p := range g.all() {
-		for _, listener := range p.listeners {
-			at := listener.socket()
-			if !listener.open() || seen[at] {
-				continue
-			}
-			seen[at] = true
-			port := clusterv1.Port{Name: strings.ToLower(fmt.Sprintf("%s-%d", at.protocol, at.port)), Protocol: at.protocol, Port: at.port, Mode: listener.mode}
-			if listener.layer4() && len(listener.routes) == 0 {
-				port.Backends = []clusterv1.PortBackend{{Weight: 1}}
-			} else if listener.layer4() {
-				b := listener.routes[0].bindingTo(g) // The oldest route gets all connections.
-				for _, share := range b.shares {
-					out := clusterv1.PortBackend{Weight: share.Weight}
-					if use, ok := b.backends[share.Backend]; ok {
-						out.Selector, out.Port = use.port.targets().Selector, use.port.targets().Port
-						d.await(l, use.port, inUse[out.Port])
-					}
-					port.Backends = append(port.Backends, out)
-				}
-			}
-			l.Spec.Ports = append(l.Spec.Ports, port)
-		}
-	}
-}
-
-// fallback returns the Route to write if the hub rejects next. It is current without the backends and
-// listener settings that next lacks, because their use may have been revoked.
-func fallback(current, next *v1alpha1.Route) *v1alpha1.Route {
-	out := &v1alpha1.Route{ObjectMeta: next.ObjectMeta, Spec: current.Spec}
-	out.Spec.Listeners = slices.Clone(current.Spec.Listeners)
-	for i, l := range out.Spec.Listeners {
-		if !slices.Contains(next.Spec.Listeners, l) {
-			out.Spec.Listeners[i] = v1alpha1.RouteListener{ListenerReference: l.ListenerReference}
-		}
-	}
-	out.Spec.Backends = slices.DeleteFunc(slices.Clone(current.Spec.Backends), func(old v1alpha1.RouteBackend) bool {
-		return !slices.ContainsFunc(next.Spec.Backends, func(b v1alpha1.RouteBackend) bool { return b.Name == old.Name })
-	})
-	return out
+	return ports
 }

@@ -1,11 +1,15 @@
 // Package gateway implements Gateway API with LoadBalancers and Routes in the hub.
 //
-//	input ─▶ build ─▶ model ─▶ resolve backends ─▶ hub objects ─▶ status
+//	input ─▶ build ─▶ model ─▶ resolve backends ─▶ desired ─▶ apply ─▶ collect ─▶ status
 //
 // A Gateway becomes a LoadBalancer, whose ports hold the backends of its TCPRoutes and UDPRoutes.
 // Each Gateway and ListenerSet also has a Route that declares its other listeners, and each
 // HTTPRoute, GRPCRoute and TLSRoute has a Route per Gateway.
 //
-// Nearly all of these kinds affect each other, so every change recomputes the whole model of the
-// cluster. Changes that arrive in the meantime are handled together, and only differences are written.
+// Nearly all of these kinds affect each other, so every change starts a pass that recomputes the whole
+// model of the cluster. Changes that arrive in the meantime are handled together, and only differences
+// are written.
+//
+// Each feature of an HTTP rule has a file named http_FEATURE.go. To add one, write its function and call
+// it from applyFilter or actions in http.go. Until then, a rule that uses it fails its requests.
 package gateway

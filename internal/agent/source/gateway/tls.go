@@ -1,12 +1,8 @@
 package gateway
 
 import (
-	"cmp"
-	"slices"
-
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/routing"
-	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/translate"
 	v1 "k8s.io/api/core/v1"
@@ -15,17 +11,81 @@ import (
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
-// certificate copies a Secret and returns the name of the copy. reason is for an unusable Secret.
-func (m *model) certificate(from *parent, ref gwv1.SecretObjectReference, reason string) (string, *diag.Problem) {
+// caKey is the key of the CA certificates in a ConfigMap.
+const caKey = "ca.crt"
+
+// configureTLS configures a listener with the protocol HTTPS or TLS.
+func (m *model) configureTLS(l *listener) {
+	tls := ptr.Deref(l.TLS, gwv1.ListenerTLSConfig{})
+	if l.Protocol == gwv1.TLSProtocolType {
+		l.declared.Passthrough = true
+		if ptr.Deref(tls.Mode, "") == gwv1.TLSModePassthrough {
+			return
+		}
+	}
+	m.setServerCertificate(l, tls.CertificateRefs)
+	m.setClientValidation(l)
+}
+
+func (m *model) setServerCertificate(l *listener, refs []gwv1.SecretObjectReference) {
+	const reason = string(gwv1.ListenerReasonInvalidCertificateRef)
+	if len(refs) == 0 {
+		l.invalid = problemf(reason, "tls.certificateRefs is empty; add a Secret")
+	} else {
+		l.declared.Certificate, l.invalid = m.addCertificate(l.parent, refs[0], reason)
+	}
+
+	if l.invalid != nil {
+		l.unresolved = l.invalid
+	} else if len(refs) > 1 {
+		l.unresolved = problemf(reason, "only the first of tls.certificateRefs is used; add a listener for each other certificate")
+	}
+}
+
+func (m *model) setClientValidation(l *listener) {
+	g := l.parent.gateway
+	validation := g.clientValidation(l.Port)
+	if validation == nil {
+		return
+	}
+
+	bundle, problem := m.caBundle(g.Object, validation.CACertificateRefs, string(gwv1.ListenerReasonInvalidCACertificateKind))
+	l.unresolved = firstProblem(l.unresolved, problem)
+	if bundle == "" {
+		l.reject(problemf(gwv1.ListenerReasonNoValidCACertificate, "clients cannot be verified because %s", problem.Message))
+		return
+	}
+	l.declared.ClientCABundle = bundle
+	l.declared.AllowUnverifiedClients = validation.Mode == gwv1.AllowInsecureFallback
+}
+
+// clientValidation returns how to verify the clients of a port, or nil.
+func (g *gateway) clientValidation(port int32) *gwv1.FrontendTLSValidation {
+	if g.spec.TLS == nil || g.spec.TLS.Frontend == nil {
+		return nil
+	}
+	for _, override := range g.spec.TLS.Frontend.PerPort {
+		if override.Port == port {
+			return override.TLS.Validation
+		}
+	}
+	return g.spec.TLS.Frontend.Default.Validation
+}
+
+// addCertificate adds a copy of a Secret to the model and returns its name. reason is for an unusable
+// Secret.
+func (m *model) addCertificate(from *parent, ref gwv1.SecretObjectReference, reason string) (string, *diag.Problem) {
 	if ptr.Deref(ref.Group, "") != "" || ptr.Deref(ref.Kind, kindSecret) != kindSecret {
 		return "", problemf(reason, "the certificate %s is not a Secret; refer to a Secret of type kubernetes.io/tls", ref.Name)
 	}
-	to := reference{kindSecret, target(from, ref.Namespace, ref.Name)}
+	to := reference{kindSecret, targetKey(from, ref.Namespace, ref.Name)}
 	if problem := m.checkGrant(from.kind, from, to); problem != nil {
 		return "", problem
 	}
+
 	secret := &v1.Secret{}
-	if !m.in.get(to, secret) {
+	found := m.in.get(to, secret)
+	if !found {
 		secret = nil
 	}
 	name := routing.Hashed(to.key.Name, originSecret, to.key.Namespace)
@@ -40,88 +100,42 @@ func (m *model) certificate(from *parent, ref gwv1.SecretObjectReference, reason
 // caBundle returns the certificates of the valid references, and the problem of the first invalid one.
 // kindReason is for a reference that is not a ConfigMap. The result is never empty without a problem.
 func (m *model) caBundle(from client.Object, refs []gwv1.ObjectReference, kindReason string) (bundle string, first *diag.Problem) {
-	const reason = gwv1.ListenerReasonInvalidCACertificateRef
-	add := func(ref gwv1.ObjectReference) *diag.Problem {
-		if ref.Group != "" || ref.Kind != kindConfigMap {
-			return problemf(kindReason, "the CA certificate %s is not a ConfigMap; refer to a ConfigMap with the key %s", ref.Name, caKey)
-		}
-		to, c := reference{kindConfigMap, target(from, ref.Namespace, ref.Name)}, &v1.ConfigMap{}
-		if problem := m.checkGrant(kindGateway, from, to); problem != nil { // Only a Gateway can name another namespace.
-			return problem
-		}
-		if !m.in.get(to, c) {
-			return problemf(reason, "ConfigMap %s does not exist; create it", to.key)
-		}
-		text, err := translate.CABundle(c.Data[caKey])
-		if err != nil {
-			return problemf(reason, "%s in ConfigMap %s %v", caKey, to.key, err)
-		}
-		if len(bundle)+len(text) > v1alpha1.MaxCABundle {
-			return problemf(reason, "ConfigMap %s makes the CA certificates larger than 64 KiB; remove some", to.key)
-		}
-		bundle += text
-		return nil
+	if len(refs) == 0 {
+		return "", problemf(gwv1.ListenerReasonInvalidCACertificateRef, "caCertificateRefs is empty; add a ConfigMap")
 	}
 	for _, ref := range refs {
-		first = cmp.Or(first, add(ref))
-	}
-	if len(refs) == 0 {
-		first = problemf(reason, "caCertificateRefs is empty; add a ConfigMap")
+		certificates, problem := m.caCertificates(from, ref, kindReason)
+		if len(bundle)+len(certificates) > v1alpha1.MaxCABundle {
+			problem = problemf(gwv1.ListenerReasonInvalidCACertificateRef,
+				"ConfigMap %s makes the CA certificates larger than 64 KiB; remove some", targetKey(from, ref.Namespace, ref.Name))
+		}
+		if problem != nil {
+			first = firstProblem(first, problem)
+			continue
+		}
+		bundle += certificates
 	}
 	return bundle, first
 }
 
-// policy is a BackendTLSPolicy.
-type policy struct {
-	*gwv1.BackendTLSPolicy
-	settings             v1alpha1.BackendTLS
-	rejected, unresolved *diag.Problem
-	// ancestors holds the Gateways that use a target, each with the problem of the policy for it.
-	ancestors map[*gateway]*diag.Problem
-}
-
-func (m *model) addPolicies() {
-	for _, o := range objectsOf[*gwv1.BackendTLSPolicy](m.in) {
-		v := o.Spec.Validation
-		p := &policy{BackendTLSPolicy: o, settings: v1alpha1.BackendTLS{ServerName: string(v.Hostname)}, ancestors: map[*gateway]*diag.Problem{}}
-		for _, name := range v.SubjectAltNames {
-			p.settings.SubjectAltNames = append(p.settings.SubjectAltNames, string(name.Hostname)+string(name.URI))
-		}
-		var refs []gwv1.ObjectReference
-		for _, ref := range v.CACertificateRefs {
-			refs = append(refs, gwv1.ObjectReference{Group: ref.Group, Kind: ref.Kind, Name: ref.Name})
-		}
-		if len(refs) == 0 {
-			p.rejected = problemf(gwv1.PolicyReasonInvalid, "wellKnownCACertificates is not supported; put the CA certificates in a ConfigMap and use caCertificateRefs")
-		} else if p.settings.CABundle, p.unresolved = m.caBundle(o, refs, string(gwv1.BackendTLSPolicyReasonInvalidKind)); p.settings.CABundle == "" {
-			p.rejected = problemf(gwv1.BackendTLSPolicyReasonNoValidCACertificate, "%s", p.unresolved.Message)
-		}
-		for _, ref := range o.Spec.TargetRefs {
-			if key := target(o, nil, ref.Name); ref.Group == "" && ref.Kind == kindService && !slices.Contains(m.policies[key], p) {
-				m.policies[key] = append(m.policies[key], p)
-			}
-		}
+// caCertificates returns the certificates in one ConfigMap.
+func (m *model) caCertificates(from client.Object, ref gwv1.ObjectReference, kindReason string) (string, *diag.Problem) {
+	if ref.Group != "" || ref.Kind != kindConfigMap {
+		return "", problemf(kindReason, "the CA certificate %s is not a ConfigMap; refer to a ConfigMap with the key %s", ref.Name, caKey)
 	}
-}
-
-// policyFor returns the policy for a Service port, or nil, and records that g uses it. A policy for
-// the port wins against one for the whole Service. Otherwise, the oldest wins.
-func (m *model) policyFor(g *gateway, s *v1.Service, port string) *policy {
-	winners := map[string]*policy{}
-	for _, p := range m.policies[syncer.Key{Namespace: s.Namespace, Name: s.Name}] {
-		for _, ref := range p.Spec.TargetRefs {
-			section := string(ptr.Deref(ref.SectionName, ""))
-			switch {
-			case ref.Group != "" || ref.Kind != kindService || string(ref.Name) != s.Name:
-			case section != "" && !slices.ContainsFunc(s.Spec.Ports, func(p v1.ServicePort) bool { return p.Name == section }):
-				p.ancestors[g] = problemf(gwv1.PolicyReasonTargetNotFound, "Service %s has no port named %s; correct sectionName", s.Name, section)
-			case section != "" && section != port:
-			case winners[section] != nil && winners[section] != p:
-				p.ancestors[g] = problemf(gwv1.PolicyReasonConflicted, "the older BackendTLSPolicy %s also targets Service %s; remove one of them", winners[section].Name, s.Name)
-			default:
-				winners[section], p.ancestors[g] = p, cmp.Or(p.ancestors[g], p.rejected)
-			}
-		}
+	to := reference{kindConfigMap, targetKey(from, ref.Namespace, ref.Name)}
+	if problem := m.checkGrant(kindGateway, from, to); problem != nil { // Only a Gateway can name another namespace.
+		return "", problem
 	}
-	return cmp.Or(winners[port], winners[""])
+
+	configMap := &v1.ConfigMap{}
+	found := m.in.get(to, configMap)
+	if !found {
+		return "", problemf(gwv1.ListenerReasonInvalidCACertificateRef, "ConfigMap %s does not exist; create it", to.key)
+	}
+	certificates, err := translate.CABundle(configMap.Data[caKey])
+	if err != nil {
+		return "", problemf(gwv1.ListenerReasonInvalidCACertificateRef, "%s in ConfigMap %s %v", caKey, to.key, err)
+	}
+	return certificates, nil
 }

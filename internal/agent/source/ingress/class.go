@@ -6,7 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/source/lbclass"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
@@ -27,7 +27,7 @@ func isServed(ing *networkingv1.Ingress, classes []networkingv1.IngressClass) bo
 type placement struct {
 	// class is the LoadBalancerClass, or "" if the Ingress cannot be served.
 	class string
-	// requested is the last selection of a class that took effect, or "" for the default.
+	// requested is the last request that took effect. See lbclass.Choice.Record.
 	requested string
 	// loadBalancer is "" if the class has a shared LoadBalancer.
 	loadBalancer string
@@ -44,32 +44,43 @@ func checkClass(d syncer.Defaults, name string) *diag.Problem {
 	return p
 }
 
-// place chooses the class for an Ingress with the given annotations. route may be nil. As with
-// Services, neither a new default nor a typo moves an Ingress that is already served.
+// place chooses the class for an Ingress with the given annotations. route may be nil.
 func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha1.Tenant, d syncer.Defaults) (p placement) {
-	current := ptr.Deref(route, v1alpha1.Route{})
-	previous := current.Annotations[v1alpha1.AnnotationClass]
-	requested, internal := routing.RequestedClass(annotations, tenant)
-	p.class, p.requested = cmp.Or(requested, d.Class()), requested
-	if route != nil && requested == "" && previous == "" && checkClass(d, current.Spec.ClassName) == nil {
-		p.class = current.Spec.ClassName
+	check := func(class string) *diag.Problem { return checkClass(d, class) }
+	var current lbclass.Current
+	if route != nil {
+		current = lbclass.Current{
+			Class:  route.Spec.ClassName,
+			Record: route.Annotations[v1alpha1.AnnotationClass],
+			Served: check(route.Spec.ClassName) == nil,
+		}
 	}
-	switch problem := checkClass(d, p.class); {
-	case internal != "" && (requested == "" || problem != nil && requested != current.Spec.ClassName):
-		p = placement{}
-		p.problems.add(service.ReasonNoInternalClass, "The Ingress is not served because the annotation %s requests an internal address, and this cluster has no usable internal class; ask the hub administrator to configure one, or remove the annotation to use an address that may be public", internal)
+	request := lbclass.RequestOf(annotations)
+	choice := lbclass.Select(request, current, lbclass.Settings{Tenant: tenant, Default: d.Class(), Check: check})
+
+	problem := choice.Problem
+	switch choice.Outcome {
+	case lbclass.NoInternalClass:
+		p.problems.add(service.ReasonNoInternalClass, "The Ingress is not served because the annotation %s requests an internal address, "+
+			"and this cluster has no usable internal class; ask the hub administrator to configure one, "+
+			"or remove the annotation to use an address that may be public", request.InternalBy())
 		return p
-	case problem != nil && route == nil:
+	case lbclass.Unusable:
 		return placement{problems: problems{*problem}}
-	case problem != nil:
-		p.class, p.requested = current.Spec.ClassName, previous
+	case lbclass.Selected:
+		problem = check(choice.Class) // The class may have become unusable since the Ingress selected it.
+	}
+	p.class = choice.Class
+	p.requested = choice.Record
+	if problem != nil {
 		p.problems.add(problem.Reason, "%s. Meanwhile, the Ingress keeps the class %q", problem.Message, p.class)
 	}
+
 	class := d.LoadBalancerClass(p.class)
-	switch {
-	case class == nil:
-		class, p.loadBalancer = &v1alpha1.LoadBalancerClass{}, current.Spec.LoadBalancer
-	case !class.SharesIngressAddress():
+	if class == nil {
+		class = &v1alpha1.LoadBalancerClass{}
+		p.loadBalancer = ptr.Deref(route, v1alpha1.Route{}).Spec.LoadBalancer
+	} else if !class.SharesIngressAddress() {
 		p.loadBalancer = LoadBalancerName(p.class)
 	}
 	p.domain = policy.IngressDomain(tenant, class)

@@ -1,9 +1,8 @@
-// Package routing holds what the sources for Ingresses and Gateway API share: names, the choice of a
-// class, copies of TLS Secrets, and the resolution of Service ports to targets.
+// Package routing holds what the sources for Ingresses and Gateway API share: names, copies of TLS
+// Secrets, and the resolution of Service ports to targets.
 package routing
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -14,10 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/utils/ptr"
 )
-
-const annotationExpose = "kubelb.expose"
 
 // Hashed returns prefix, shortened if necessary, with a hash of all arguments.
 func Hashed(prefix string, identity ...any) string {
@@ -39,26 +35,6 @@ func Origin(kind string, o metav1.Object) (syncer.Key, bool) {
 // Precedence returns a string that sorts objects from oldest to newest, and then by name.
 func Precedence(o metav1.Object) string {
 	return o.GetCreationTimestamp().UTC().Format("2006-01-02T15:04:05Z/") + o.GetNamespace() + "/" + o.GetName()
-}
-
-// RequestedClass returns the class that annotations select, or "" for the default. If they request
-// an internal address, internal is the annotation's key, and "" means that there is no such class.
-func RequestedClass(annotations map[string]string, tenant *v1alpha1.Tenant) (class, internal string) {
-	if key := service.InternalAnnotation(annotations); key != "" {
-		return tenant.Spec.InternalClass, key
-	}
-	if class = strings.TrimSpace(annotations[v1alpha1.AnnotationClass]); class != "" {
-		return class, ""
-	}
-	exposure := ptr.Deref(tenant.Spec.Exposure, v1alpha1.Exposure{})
-	switch strings.TrimSpace(annotations[annotationExpose]) {
-	case "":
-		return "", ""
-	case "extern":
-		return exposure.Extern, ""
-	}
-	// A misspelled value must not select a public address.
-	return cmp.Or(exposure.Intern, tenant.Spec.InternalClass), annotationExpose
 }
 
 // CopySecret returns the RouteCertificate for a Secret. secret and current may be nil. The error

@@ -121,15 +121,13 @@ func (r *adapter) Prepare(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 }
 
 func (r *adapter) Decide(s *v1.Service, l *clusterv1.LoadBalancer) syncer.Action {
-	class, _ := r.filter.Class(s)
-	switch action := Decide(r.filter, s, l); {
-	case action == Ignore:
+	switch Decide(r.filter, s, l) {
+	case Ignore:
 		return syncer.Prune
-	case action == Serve && r.filter.internalAnnotation(s) != "":
-		if _, replace := r.internalClass(l); replace && CreatedFrom(l, s) {
-			return syncer.Release
-		}
-	case action == Release, r.classChange(class, l).recreate && CreatedFrom(l, s):
+	case Release:
+		return syncer.Release
+	}
+	if r.selectClass(s, l).replace && CreatedFrom(l, s) {
 		return syncer.Release
 	}
 	return syncer.Sync
@@ -263,14 +261,11 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 		}
 	}
 	want.Problems = append(want.Problems, problems...)
-	if annotation := r.filter.internalAnnotation(s); annotation != "" {
-		if !r.Defaults.Synced() {
-			return want, errors.New("waiting to read the Tenant's internal class from the hub")
-		}
-		r.makeInternal(&want, annotation, l)
-	} else if want.Spec.ClassName == asked { // Otherwise, the name was rejected as too long.
-		want.setClass(asked, r.classChange(asked, l), l)
+	selection := r.selectClass(s, l)
+	if selection.request.NeedsTenant() && !r.Defaults.Synced() {
+		return want, errors.New("waiting to read the Tenant's classes from the hub")
 	}
+	want.setClass(selection, l)
 	// After a restart, an existing warning stays until the class is known, so that it is not repeated.
 	if l != nil && (!r.Defaults.Synced() && shownCondition(s).Reason == ReasonSourceNAT || r.Defaults.Masquerades(l.Spec.ClassName)) {
 		want.Problems = append(want.Problems, want.sourceNATWarnings(s)...)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/lbclass"
 	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
 )
@@ -54,8 +55,8 @@ func (w *Desired) addWarning(field, reason, message string) {
 func (w *Desired) warnIgnored(s *v1.Service) {
 	var unknown, foreign []string
 	for _, key := range slices.Sorted(maps.Keys(s.Annotations)) {
-		switch _, scope := publicValues[key]; {
-		case scope, slices.Contains(knownAnnotations, key):
+		switch {
+		case lbclass.IsScopeAnnotation(key), slices.Contains(knownAnnotations, key):
 		case strings.HasPrefix(strings.ToLower(key), v1alpha1.GroupVersion.Group+"/"):
 			unknown = append(unknown, key)
 		case slices.ContainsFunc(foreignAnnotationPrefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) }):

@@ -27,7 +27,7 @@ func TestInternalAnnotationFailsClosed(t *testing.T) {
 	for value, want := range map[string]bool{"internal": true, "intenral": true, "Internet-Facing": false, "": false} {
 		s := &v1.Service{}
 		s.Annotations = map[string]string{"service.beta.kubernetes.io/aws-load-balancer-scheme": value, "fairlead.dev/internal": "false"}
-		if got := (Filter{}).internalAnnotation(s) != ""; got != want {
+		if got := (Filter{}).classRequest(s).InternalBy() != ""; got != want {
 			t.Errorf("scheme %q: got internal %t, want %t", value, got, want)
 		}
 	}

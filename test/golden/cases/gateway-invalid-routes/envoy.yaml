@@ -160,6 +160,11 @@ virtual_hosts:
   - protected.example.com
   name: host
   routes:
+  - direct_response:
+      status: 503
+    match:
+      prefix: /
+    name: prod/protected-rpe3tkdtta
   - match:
       prefix: /
     name: prod/public-xw67y6aqey

@@ -125,6 +125,8 @@ spec:
     - protected.example.com
     listener:
       port: 80
+    rules:
+    - denyHost: true
     wildcardDepth: AnyLabels
 ---
 apiVersion: fairlead.dev/v1alpha1

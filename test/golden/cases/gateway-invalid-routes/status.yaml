@@ -31,9 +31,9 @@ status:
       the filter.
     - fairlead.dev/Programmed=True (Programmed)
     - 'PartiallyInvalid=True (UnsupportedValue) Dropped Rule spec.rules[0]: the filter
-      ExtensionRef is not supported; remove it; spec.rules[1]: retry and sessionPersistence
-      are not supported; remove them; spec.rules[2]: header "host" cannot be changed;
-      remove that change; 2 more.'
+      ExtensionRef is not supported; remove it; spec.rules[1]: retry is not supported;
+      remove it; spec.rules[2]: header "host" cannot be changed; remove that change;
+      2 more.'
     controllerName: fairlead.dev/gateway
     parentRef:
       name: edge
@@ -67,11 +67,15 @@ object: HTTPRoute shop/protected
 status:
   parents:
   - conditions:
-    - 'Accepted=False (UnsupportedValue) spec.rules[0]: the filter ExternalAuth is
-      not supported; remove it.'
+    - 'Accepted=False (UnsupportedValue) spec.rules[0]: all requests for the route''s
+      hostnames get status 503 because this rule restricts access and its match is
+      invalid: error parsing regexp: invalid or unsupported Perl syntax: `(?!`; use
+      RE2 syntax, which has no lookarounds or backreferences.'
     - ResolvedRefs=True (ResolvedRefs)
-    - 'fairlead.dev/Programmed=False (UnsupportedValue) spec.rules[0]: the filter
-      ExternalAuth is not supported; remove it.'
+    - 'fairlead.dev/Programmed=False (UnsupportedValue) spec.rules[0]: all requests
+      for the route''s hostnames get status 503 because this rule restricts access
+      and its match is invalid: error parsing regexp: invalid or unsupported Perl
+      syntax: `(?!`; use RE2 syntax, which has no lookarounds or backreferences.'
     controllerName: fairlead.dev/gateway
     parentRef:
       name: edge

@@ -1,0 +1,160 @@
+package gateway
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// apply calls write for each hub object, after those that it refers to. It reports whether there was
+// time for all of them.
+func (p *pass) apply(ctx context.Context, write func(context.Context, syncer.Change)) bool {
+	dependencies := p.dependencyChanges()
+	changes := slices.Concat(p.obsoleteRouteChanges(), p.obsoleteLoadBalancerChanges(), p.loadBalancerChanges(), p.routeChanges())
+
+	needed := sets.New[objectID]()
+	for _, change := range slices.Concat(dependencies, changes) {
+		needed.Insert(changeID(change))
+	}
+	p.retries.Retain(needed.Has)
+
+	if !inParallel(ctx, &p.outcome, dependencies, write) {
+		return false
+	}
+	return inParallel(ctx, &p.outcome, changes, write)
+}
+
+func changeID(change syncer.Change) objectID {
+	if change.Desired == nil {
+		return idOf(change.Current)
+	}
+	return idOf(change.Desired)
+}
+
+// writeUnlessWaiting makes a change, unless the hub has rejected it and its retry is not due.
+func (p *pass) writeUnlessWaiting(ctx context.Context, change syncer.Change) {
+	id := changeID(change)
+	if wait := p.retries.Remaining(id, change); wait > 0 {
+		p.outcome.requeue(wait)
+		return
+	}
+
+	err := p.write(ctx, change)
+	if err == nil {
+		p.retries.Forget(id)
+		return
+	}
+	retry := p.retries.Record(id, &change, err)
+	if retry.After > 0 {
+		p.outcome.requeue(retry.After)
+	} else {
+		p.outcome.fail(err)
+	}
+}
+
+// write makes a change. If the hub rejects the update of a Route, it writes the fallback.
+func (p *pass) write(ctx context.Context, change syncer.Change) error {
+	objects := syncer.Objects{Primary: &change}
+	next, _ := change.Desired.(*v1alpha1.Route)
+	current, _ := change.Current.(*v1alpha1.Route)
+	if next != nil && current != nil && !syncer.Matches(current, next) {
+		objects.Closed = &syncer.Change{Desired: fallback(current, next), Current: current}
+	}
+
+	result, err := p.writer.Apply(ctx, objects)
+	if result.Changed || syncer.IgnorePermanent(err) != nil {
+		p.outcome.markIncomplete()
+	}
+	p.outcome.requeue(result.RequeueAfter)
+	return err
+}
+
+// dependencyChanges returns the changes to RouteCertificates and TargetGroups.
+func (p *pass) dependencyChanges() (changes []syncer.Change) {
+	for name, certificate := range p.model.certificates {
+		changes = append(changes, syncer.Change{Desired: certificate, Current: p.model.hub.certificates[name]})
+	}
+	for _, port := range p.model.ports {
+		changes = append(changes, port.Changes...)
+	}
+	return changes
+}
+
+func (p *pass) loadBalancerChanges() (changes []syncer.Change) {
+	for name, next := range p.desired.loadBalancers {
+		current := p.model.hub.loadBalancers[name]
+		// A new class needs a new LoadBalancer, which a later pass creates once this one is gone.
+		mustGo := current != nil && (current.DeletionTimestamp != nil || current.Spec.ClassName != next.Spec.ClassName)
+		if mustGo {
+			changes = append(changes, syncer.Change{Current: current})
+		} else if !p.desired.postponed[next] {
+			changes = append(changes, syncer.Change{Desired: next, Current: current})
+		}
+	}
+	return changes
+}
+
+func (p *pass) routeChanges() (changes []syncer.Change) {
+	for name, next := range p.desired.routes {
+		if !p.desired.postponed[next] {
+			changes = append(changes, syncer.Change{Desired: next, Current: p.model.hub.routes[name]})
+		}
+	}
+	return changes
+}
+
+func (p *pass) obsoleteRouteChanges() (changes []syncer.Change) {
+	for name, current := range p.model.hub.routes {
+		if p.desired.routes[name] == nil {
+			changes = append(changes, syncer.Change{Current: current})
+		}
+	}
+	return changes
+}
+
+// obsoleteLoadBalancerChanges deletes the LoadBalancers that the model does not need. If a Gateway has
+// vanished without an observed deletion, its cluster may have been restored from a backup. Its
+// LoadBalancer then loses its ports, but keeps its address for the retention period.
+func (p *pass) obsoleteLoadBalancerChanges() (changes []syncer.Change) {
+	for name, current := range p.model.hub.loadBalancers {
+		if p.desired.loadBalancers[name] != nil || current.DeletionTimestamp != nil {
+			continue
+		}
+		keepReason, until := syncer.EvaluateOrphan(syncer.OrphanState{
+			Owned:       true,
+			Listed:      true,
+			Absent:      true,
+			Deleted:     p.isAbandoned(current),
+			RetainUntil: current.Annotations[v1alpha1.AnnotationRetainUntil],
+			Now:         time.Now(),
+		})
+		if keepReason == "" {
+			changes = append(changes, syncer.Change{Current: current})
+			continue
+		}
+
+		retained := withoutPorts(current)
+		retained.Annotations[v1alpha1.AnnotationRetainUntil] = until.UTC().Format(time.RFC3339)
+		changes = append(changes, syncer.Change{Desired: retained, Current: current})
+		p.outcome.requeue(syncer.RetentionPollInterval)
+	}
+	return changes
+}
+
+// isAbandoned reports whether an obsolete LoadBalancer can be deleted without a retention period.
+func (p *pass) isAbandoned(l *clusterv1.LoadBalancer) bool {
+	key, _ := routing.Origin(kindGateway, l)
+	// A Gateway that still exists is terminating, or belongs to another controller now.
+	stillExists := slices.ContainsFunc(objectsOf[*gwv1.Gateway](p.model.in), func(g *gwv1.Gateway) bool { return keyOf(g) == key })
+	seenDeleted := p.deletedGateways.Has(types.UID(l.Annotations[v1alpha1.AnnotationOriginUID]))
+	wasNotServed := len(l.Spec.Ports) == 0 && l.Annotations[v1alpha1.AnnotationRetainUntil] == ""
+	return stillExists || seenDeleted || wasNotServed
+}

@@ -1,0 +1,146 @@
+package gateway
+
+import (
+	"fmt"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// backend is a Service port as a Route uses it.
+type backend struct {
+	port *servicePort
+	tls  *v1alpha1.BackendTLS
+}
+
+// visibility says what a proxy sees of the traffic to a backend.
+type visibility int
+
+const (
+	// opaque traffic is forwarded as it is. BackendTLSPolicies do not apply.
+	opaque visibility = iota
+	// plaintext traffic is encrypted if the backend has a BackendTLSPolicy.
+	plaintext
+)
+
+// connectionShares returns the backends of a TLSRoute, TCPRoute or UDPRoute.
+func (b *binding) connectionShares(traffic visibility) []v1alpha1.WeightedBackend {
+	var shares []v1alpha1.WeightedBackend
+	for _, ref := range b.route.backendRefs {
+		shares = append(shares, b.share(ref, traffic))
+	}
+	return effectiveShares(shares)
+}
+
+// share converts a reference. If that is invalid, the share has no backend and its traffic fails.
+func (b *binding) share(ref gwv1.BackendRef, traffic visibility) v1alpha1.WeightedBackend {
+	return v1alpha1.WeightedBackend{
+		Backend: b.addBackend(ref.BackendObjectReference, traffic),
+		Weight:  ptr.Deref(ref.Weight, 1),
+	}
+}
+
+// effectiveShares removes the shares with weight 0. If none is left, all traffic fails.
+func effectiveShares(shares []v1alpha1.WeightedBackend) []v1alpha1.WeightedBackend {
+	shares = slices.DeleteFunc(shares, func(share v1alpha1.WeightedBackend) bool { return share.Weight <= 0 })
+	if len(shares) == 0 {
+		return failingShares()
+	}
+	return shares
+}
+
+// failingShares answers requests with status 500, and refuses connections.
+func failingShares() []v1alpha1.WeightedBackend { return []v1alpha1.WeightedBackend{{Weight: 1}} }
+
+// addBackend adds a Service port to the binding and returns its name, or "" if it cannot be used.
+func (b *binding) addBackend(ref gwv1.BackendObjectReference, traffic visibility) string {
+	port, problem := b.findPort(ref)
+	if problem != nil {
+		b.unresolved = firstProblem(b.unresolved, problem)
+		return ""
+	}
+	name := portName(port.service, port.port)
+
+	var tlsPolicy *policy
+	if traffic == plaintext {
+		tlsPolicy = b.model.usePolicy(b.gateway, port.service, port.port.Name)
+	}
+	if tlsPolicy == nil {
+		b.backends[name] = backend{port: port}
+		return name
+	}
+	if rejected := tlsPolicy.rejected; rejected != nil {
+		b.warning = problemf(rejected.Reason, "Service %s gets no traffic because BackendTLSPolicy %s is invalid: %s",
+			keyOf(port.service), tlsPolicy.Name, rejected.Message)
+		return ""
+	}
+
+	tls := tlsPolicy.settings
+	tls.ClientCertificate = b.gateway.clientCertificate
+	name += "+tls"
+	b.backends[name] = backend{port: port, tls: &tls}
+	return name
+}
+
+func portName(s *v1.Service, port v1.ServicePort) string {
+	return fmt.Sprintf("%s:%d", keyOf(s), port.Port)
+}
+
+// findPort returns the Service port that ref names, and adds it to the model.
+func (b *binding) findPort(ref gwv1.BackendObjectReference) (*servicePort, *diag.Problem) {
+	s, problem := b.findService(ref)
+	if problem != nil {
+		return nil, problem
+	}
+	number := ptr.Deref(ref.Port, 0)
+	protocol := v1.ProtocolTCP
+	if b.route.kind == kindUDP {
+		protocol = v1.ProtocolUDP
+	}
+
+	reason := gwv1.RouteReasonBackendNotFound
+	for _, port := range s.Spec.Ports {
+		if port.Port != number {
+			continue
+		}
+		if port.Protocol == protocol {
+			return b.model.addPort(s, port), nil
+		}
+		reason = gwv1.RouteReasonUnsupportedProtocol
+	}
+	return nil, problemf(reason, "Service %s has no %s port %d; add the port, or correct the reference", keyOf(s), protocol, number)
+}
+
+func (b *binding) findService(ref gwv1.BackendObjectReference) (*v1.Service, *diag.Problem) {
+	if ptr.Deref(ref.Group, "") != "" || ptr.Deref(ref.Kind, kindService) != kindService {
+		return nil, problemf(gwv1.RouteReasonInvalidKind, "backend %s is not a Service; refer to a Service", ref.Name)
+	}
+	to := reference{kindService, targetKey(b.route, ref.Namespace, ref.Name)}
+	if problem := b.model.checkGrant(b.route.kind, b.route, to); problem != nil {
+		return nil, problem
+	}
+
+	s := &v1.Service{}
+	found := b.model.in.get(to, s)
+	if !found {
+		return nil, problemf(gwv1.RouteReasonBackendNotFound, "Service %s does not exist; create it, or correct the reference", to.key)
+	}
+	if s.Spec.Type == v1.ServiceTypeExternalName {
+		return nil, problemf(gwv1.RouteReasonInvalidKind,
+			"Service %s has the type ExternalName, which is not supported; use a Service with a selector or EndpointSlices", to.key)
+	}
+	return s, nil
+}
+
+// addPort returns the servicePort that all routes share for a port.
+func (m *model) addPort(s *v1.Service, port v1.ServicePort) *servicePort {
+	id := portName(s, port) + "/" + string(port.Protocol)
+	if m.ports[id] == nil {
+		m.ports[id] = &servicePort{id: id, service: s, port: port}
+	}
+	return m.ports[id]
+}

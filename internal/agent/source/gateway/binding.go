@@ -1,0 +1,97 @@
+package gateway
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/diag"
+)
+
+// maxHostnames is the limit of a VirtualHost. A TLSRoute can have more.
+const maxHostnames = 16
+
+// binding is the translation of a route for one Gateway.
+type binding struct {
+	model   *model
+	route   *route
+	gateway *gateway
+
+	// hosts holds the virtual hosts of an HTTPRoute, GRPCRoute or TLSRoute.
+	hosts []v1alpha1.VirtualHost
+	// shares holds the backends of a TCPRoute or UDPRoute.
+	shares []v1alpha1.WeightedBackend
+	// backends holds the backends that hosts and shares refer to, by name.
+	backends map[string]backend
+
+	// unresolved is the first invalid reference. warning is why a valid one gets no traffic.
+	unresolved, warning *diag.Problem
+	// dropped describes the rules with unsupported values. rejected is set if there are no others.
+	dropped  []string
+	rejected *diag.Problem
+}
+
+func (b *binding) hubName() string {
+	return routing.Hashed(b.route.GetName(), b.route.kind, b.route.GetNamespace(), keyOf(b.gateway))
+}
+
+// translate converts the rules and attaches them to the selected listeners. It checks the references
+// even if there are no such listeners, because the status reports them.
+func (b *binding) translate() {
+	var rules []v1alpha1.RouteRule
+	if b.route.kind == kindHTTP || b.route.kind == kindGRPC {
+		rules = b.httpRules()
+	} else {
+		b.shares = b.connectionShares(opaque)
+	}
+
+	for _, l := range b.listeners() {
+		if b.rejected == nil {
+			l.routes = append(l.routes, b.route)
+		}
+		// A rejected route still gets virtual hosts, because its rules may refuse requests.
+		if l.hasPort() && l.invalid == nil && !l.isLayer4() {
+			b.addVirtualHosts(l, rules)
+		}
+	}
+}
+
+// listeners returns the listeners of the Gateway and its ListenerSets that accept the route, each once.
+func (b *binding) listeners() (listeners []*listener) {
+	for _, attachment := range b.route.attachments {
+		if attachment.binding != b {
+			continue
+		}
+		for _, l := range attachment.listeners {
+			if !slices.Contains(listeners, l) {
+				listeners = append(listeners, l)
+			}
+		}
+	}
+	return listeners
+}
+
+func (b *binding) addVirtualHosts(l *listener, rules []v1alpha1.RouteRule) {
+	host := v1alpha1.VirtualHost{
+		Listener:      &l.declared.ListenerReference,
+		WildcardDepth: v1alpha1.WildcardAnyLabels,
+		Rules:         completeRedirects(rules, l),
+	}
+	if b.route.kind == kindTLS {
+		traffic := opaque
+		if l.declared.Certificate != "" {
+			traffic = plaintext
+		}
+		host.Passthrough = b.connectionShares(traffic)
+	}
+
+	hostnames, _ := l.commonHostnames(b.route.hostnames)
+	if len(hostnames) == 0 {
+		b.hosts = append(b.hosts, host)
+		return
+	}
+	for chunk := range slices.Chunk(hostnames, maxHostnames) {
+		host.Hostnames = chunk
+		b.hosts = append(b.hosts, host)
+	}
+}

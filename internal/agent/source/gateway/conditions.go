@@ -1,0 +1,95 @@
+package gateway
+
+import (
+	"fairlead.dev/fairlead/internal/diag"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const (
+	// ConditionProgrammed is true in a route's status if the proxies serve its current generation.
+	// Gateway API defines no such condition for routes.
+	ConditionProgrammed = "fairlead.dev/Programmed"
+
+	// Gateway API uses these names for all kinds.
+	conditionAccepted     = "Accepted"
+	conditionProgrammed   = "Programmed"
+	conditionResolvedRefs = "ResolvedRefs"
+	reasonPending         = "Pending"
+)
+
+// waitingForHub is the problem of an object whose last change has not reached the proxies yet.
+func waitingForHub() *diag.Problem {
+	return &diag.Problem{Reason: reasonPending, Message: "waiting for the hub and its proxies"}
+}
+
+func isPending(problem *diag.Problem) bool { return problem != nil && problem.Reason == reasonPending }
+
+// withReason returns problem with a reason of the specification. Nil and Pending stay as they are.
+func withReason[Reason ~string](reason Reason, problem *diag.Problem) *diag.Problem {
+	if problem == nil || isPending(problem) {
+		return problem
+	}
+	return &diag.Problem{Reason: string(reason), Message: problem.Message}
+}
+
+// conditionList builds a list of conditions. It keeps the transition times of the old list.
+type conditionList struct {
+	old, list  []metav1.Condition
+	generation int64
+}
+
+func newConditionList(o client.Object, old []metav1.Condition) *conditionList {
+	return &conditionList{old: old, generation: o.GetGeneration()}
+}
+
+func (c *conditionList) add(conditionType string, status metav1.ConditionStatus, reason, message string) {
+	next := metav1.Condition{
+		Type:               conditionType,
+		Status:             status,
+		Reason:             reason,
+		Message:            diag.Sentence(message),
+		ObservedGeneration: c.generation,
+		LastTransitionTime: metav1.Now(),
+	}
+	if old := meta.FindStatusCondition(c.old, conditionType); old != nil && old.Status == status {
+		next.LastTransitionTime = old.LastTransitionTime
+	}
+	c.list = append(c.list, next)
+}
+
+// addTrueUnless adds a condition that is true unless there is a problem.
+func (c *conditionList) addTrueUnless(conditionType string, problem *diag.Problem) {
+	if problem != nil {
+		c.add(conditionType, metav1.ConditionFalse, problem.Reason, problem.Message)
+	} else {
+		c.add(conditionType, metav1.ConditionTrue, conditionType, "")
+	}
+}
+
+// addProgrammed adds a condition that says whether the proxies serve the object. If they do, its message
+// is that of warning, which may be nil. The condition stays true while the hub applies a change to
+// another object.
+func (c *conditionList) addProgrammed(conditionType string, problem, warning *diag.Problem) {
+	if problem == nil {
+		c.add(conditionType, metav1.ConditionTrue, conditionProgrammed, ptr.Deref(warning, diag.Problem{}).Message)
+		return
+	}
+
+	old := meta.FindStatusCondition(c.old, conditionType)
+	wasProgrammed := old != nil && old.Status == metav1.ConditionTrue && old.ObservedGeneration == c.generation
+	if wasProgrammed && *problem == *waitingForHub() {
+		c.list = append(c.list, *old)
+		return
+	}
+	c.add(conditionType, metav1.ConditionFalse, problem.Reason, problem.Message)
+}
+
+func currentCondition(o client.Object, list []metav1.Condition, kind string) *metav1.Condition {
+	if c := meta.FindStatusCondition(list, kind); c != nil && c.ObservedGeneration == o.GetGeneration() {
+		return c
+	}
+	return nil
+}

@@ -1,0 +1,76 @@
+package gateway
+
+import (
+	"fairlead.dev/fairlead/internal/diag"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// resolveConflicts rejects the listeners that are not distinct, and the parents that are left without
+// any. A listener wins against those of later parents. Within a parent, none wins.
+func (g *gateway) resolveConflicts() {
+	taken := map[socket][]*listener{}
+	for _, p := range g.allParents() {
+		p.markConflicts(taken)
+		if p.rejected == nil {
+			p.rejected = p.checkServable()
+		}
+		for _, l := range p.listeners {
+			if l.hasPort() {
+				taken[l.socket()] = append(taken[l.socket()], l)
+			}
+		}
+	}
+}
+
+// markConflicts compares the listeners of p with those of earlier parents, and the rest with each other.
+func (p *parent) markConflicts(taken map[socket][]*listener) {
+	var remaining []*listener
+	for _, l := range p.listeners {
+		if l.mode == "" {
+			continue
+		}
+		l.conflict = l.conflictWith(taken[l.socket()])
+		if l.conflict == nil {
+			remaining = append(remaining, l)
+		}
+	}
+	for _, l := range remaining {
+		l.conflict = l.conflictWith(remaining)
+	}
+
+	for _, l := range p.listeners {
+		if l.conflict != nil {
+			l.reject(l.conflict)
+		}
+	}
+}
+
+func (l *listener) conflictWith(others []*listener) *diag.Problem {
+	for _, other := range others {
+		if other == l || other.socket() != l.socket() {
+			continue
+		}
+		if other.mode != l.mode {
+			return problemf(gwv1.ListenerReasonProtocolConflict,
+				"another listener uses port %d with protocol %s; use another port", l.Port, other.Protocol)
+		}
+		if other.declared.Hostname == l.declared.Hostname {
+			return problemf(gwv1.ListenerReasonHostnameConflict, "another listener has the same port and hostname; change one of them")
+		}
+	}
+	return nil
+}
+
+// checkServable returns why none of the listeners of p can be served.
+func (p *parent) checkServable() *diag.Problem {
+	if p.gateway.rejected != nil {
+		return problemf(gwv1.ListenerSetReasonParentNotAccepted, "Gateway %s is not accepted; see its status", keyOf(p.gateway))
+	}
+	for _, l := range p.listeners {
+		// A Gateway without a usable certificate still gets its address, which an ACME challenge may need.
+		if l.invalid == nil || p.kind == kindGateway && l.rejected == nil {
+			return nil
+		}
+	}
+	return problemf(gwv1.GatewayReasonListenersNotValid, "no listener is valid; see status.listeners")
+}

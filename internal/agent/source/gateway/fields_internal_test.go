@@ -1,0 +1,103 @@
+package gateway
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// A new field of these types would be ignored, and a rule might then serve requests that it should not.
+// HTTPRouteRule and the types of filters need no entry, because unknown settings there fail closed.
+func TestEveryFieldOfARuleIsConverted(t *testing.T) {
+	for _, c := range []struct {
+		object    any
+		converted string
+	}{
+		{gwv1.HTTPRouteMatch{}, "Path Headers QueryParams Method"},
+		{gwv1.HTTPRouteFilter{}, "Type RequestHeaderModifier ResponseHeaderModifier RequestMirror RequestRedirect URLRewrite CORS ExternalAuth ExtensionRef"},
+		{gwv1.HTTPBackendRef{}, "BackendRef Filters"},
+		{gwv1.BackendRef{}, "BackendObjectReference Weight"},
+		{gwv1.HTTPHeaderFilter{}, "Set Add Remove"},
+		{gwv1.HTTPRequestMirrorFilter{}, "BackendRef Percent Fraction"},
+		{gwv1.HTTPRequestRedirectFilter{}, "Scheme Hostname Path Port StatusCode"},
+		{gwv1.HTTPURLRewriteFilter{}, "Hostname Path"},
+		{gwv1.HTTPCORSFilter{}, "AllowOrigins AllowCredentials AllowMethods AllowHeaders ExposeHeaders MaxAge"},
+		{gwv1.HTTPRouteTimeouts{}, "Request BackendRequest"},
+		{gwv1.GRPCRouteRule{}, "Name Matches Filters BackendRefs SessionPersistence"},
+		{gwv1.GRPCRouteMatch{}, "Method Headers"},
+		{gwv1.GRPCRouteFilter{}, "Type RequestHeaderModifier ResponseHeaderModifier RequestMirror ExtensionRef"},
+		{gwv1.GRPCBackendRef{}, "BackendRef Filters"},
+		{gwv1.TLSRouteRule{}, "Name BackendRefs"},
+		{gwv1.TCPRouteRule{}, "Name BackendRefs"},
+		{gwv1.UDPRouteRule{}, "Name BackendRefs"},
+	} {
+		for field := range reflect.TypeOf(c.object).Fields() {
+			if !slices.Contains(strings.Fields(c.converted), field.Name) {
+				t.Errorf("%T has the new field %s; convert it or fail the rule's requests, then list it here", c.object, field.Name)
+			}
+		}
+	}
+}
+
+// setField sets a pointer or slice to a value with one zero element.
+func setField(field reflect.Value) {
+	if field.Kind() == reflect.Slice {
+		field.Set(reflect.MakeSlice(field.Type(), 1, 1))
+	} else {
+		field.Set(reflect.New(field.Type().Elem()))
+	}
+}
+
+// convertAlone converts a rule that refers to no existing object.
+func convertAlone(rule gwv1.HTTPRouteRule) convertedRule {
+	b := &binding{
+		model: &model{in: &input{get: func(reference, client.Object) bool { return false }}},
+		route: &route{Object: &gwv1.HTTPRoute{}, kind: kindHTTP},
+	}
+	return b.convertRule(rule)
+}
+
+func expectOnlyFailure(t *testing.T, setting string, got convertedRule) {
+	t.Helper()
+	want := []v1alpha1.RouteRule{{Path: &v1alpha1.PathMatch{Type: v1alpha1.PathPrefix, Value: "/"}, Split: failingShares()}}
+	if got.err == nil || got.served || !reflect.DeepEqual(got.rules, want) {
+		t.Errorf("%s: got %+v, want a rule that fails its requests", setting, got)
+	}
+}
+
+func TestUnsupportedFieldOfRuleFailsClosed(t *testing.T) {
+	supported := []string{"Name", "Matches", "Filters", "BackendRefs", "Timeouts"}
+	redirect := gwv1.HTTPRouteFilter{Type: gwv1.HTTPRouteFilterRequestRedirect, RequestRedirect: &gwv1.HTTPRequestRedirectFilter{}}
+	for field := range reflect.TypeFor[gwv1.HTTPRouteRule]().Fields() {
+		if slices.Contains(supported, field.Name) {
+			continue
+		}
+		rule := gwv1.HTTPRouteRule{Filters: []gwv1.HTTPRouteFilter{redirect}}
+		setField(reflect.ValueOf(&rule).Elem().FieldByIndex(field.Index))
+		expectOnlyFailure(t, field.Name, convertAlone(rule))
+	}
+}
+
+func TestUnsupportedFilterFailsClosed(t *testing.T) {
+	supported := []string{"RequestHeaderModifier", "ResponseHeaderModifier", "RequestMirror", "RequestRedirect", "URLRewrite", "CORS"}
+	for field := range reflect.TypeFor[gwv1.HTTPRouteFilter]().Fields() {
+		if field.Name == "Type" {
+			continue
+		}
+		filter := gwv1.HTTPRouteFilter{Type: gwv1.HTTPRouteFilterType(field.Name)}
+		expectOnlyFailure(t, field.Name+" without settings", convertAlone(gwv1.HTTPRouteRule{Filters: []gwv1.HTTPRouteFilter{filter}}))
+
+		setField(reflect.ValueOf(&filter).Elem().FieldByIndex(field.Index))
+		got := convertAlone(gwv1.HTTPRouteRule{Filters: []gwv1.HTTPRouteFilter{filter}})
+		if !slices.Contains(supported, field.Name) {
+			expectOnlyFailure(t, field.Name, got)
+		} else if got.err != nil {
+			t.Errorf("%s: %v", field.Name, got.err)
+		}
+	}
+}

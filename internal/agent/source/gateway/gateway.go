@@ -1,0 +1,246 @@
+package gateway
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/lbclass"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/diag"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/utils/ptr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// parent is a Gateway or ListenerSet.
+type parent struct {
+	client.Object
+	kind      string
+	gateway   *gateway
+	listeners []*listener
+	// rejected is set if none of the listeners is served.
+	rejected *diag.Problem
+}
+
+// hubName returns the name of the LoadBalancer or Route for a parent.
+func (p *parent) hubName() string { return routing.Hashed(p.GetName(), p.kind, p.GetNamespace()) }
+
+type gateway struct {
+	*parent
+	spec   *gwv1.GatewaySpec
+	status *gwv1.GatewayStatus
+	// current is the Gateway's LoadBalancer in the hub, or nil.
+	current *clusterv1.LoadBalancer
+	// listenerSets holds the ListenerSets that refer to the Gateway, oldest first.
+	listenerSets []*parent
+
+	class lbclass.Choice
+	// loadBalancer has no class and no ports yet.
+	loadBalancer clusterv1.LoadBalancerSpec
+	// clientCertificate names the RouteCertificate for backends. unresolved says why there is none.
+	clientCertificate string
+	unresolved        *diag.Problem
+	// warning describes a setting that is ignored. unusableAddress concerns spec.addresses.
+	warning, unusableAddress *diag.Problem
+}
+
+// allParents returns the Gateway and its ListenerSets, in order of precedence.
+func (g *gateway) allParents() []*parent { return append([]*parent{g.parent}, g.listenerSets...) }
+
+// addGateway adds o if it belongs to Fairlead. class is nil if its GatewayClass does not exist.
+func (m *model) addGateway(o *gwv1.Gateway, class *gwv1.GatewayClass) {
+	g := &gateway{spec: &o.Spec, status: &o.Status}
+	g.parent = &parent{Object: o, kind: kindGateway, gateway: g}
+	g.current = m.hub.loadBalancers[g.hubName()]
+	if o.DeletionTimestamp != nil || !g.belongsToFairlead(class) {
+		return
+	}
+	m.gateways = append(m.gateways, g)
+	m.parents[reference{kindGateway, keyOf(o)}] = g.parent
+
+	if class != nil {
+		g.rejected = m.configure(g, class)
+	} else {
+		g.rejected = m.configureWithoutClass(g)
+	}
+	if o.Spec.TLS != nil && o.Spec.TLS.Backend != nil && o.Spec.TLS.Backend.ClientCertificateRef != nil {
+		ref := *o.Spec.TLS.Backend.ClientCertificateRef
+		g.clientCertificate, g.unresolved = m.addCertificate(g.parent, ref, string(gwv1.GatewayReasonInvalidClientCertificateRef))
+	}
+	for _, spec := range o.Spec.Listeners {
+		m.addListener(g.parent, spec)
+	}
+}
+
+// belongsToFairlead is also true after the GatewayClass was deleted, if the Gateway has a LoadBalancer.
+func (g *gateway) belongsToFairlead(class *gwv1.GatewayClass) bool {
+	if class != nil {
+		return class.Spec.ControllerName == v1alpha1.GatewayController
+	}
+	return g.current != nil && g.current.Annotations[v1alpha1.AnnotationOriginUID] == string(g.GetUID())
+}
+
+// configure derives the settings of the LoadBalancer, and returns why the Gateway cannot be accepted.
+func (m *model) configure(g *gateway, class *gwv1.GatewayClass) *diag.Problem {
+	annotations := g.annotations(class.Annotations)
+	addressProblem := g.setAddresses()
+	rangeProblem := g.setSourceRanges(annotations)
+	classProblem := m.selectClass(g, lbclass.RequestOf(annotations))
+	return firstProblem(g.checkParameters(), checkGatewayClass(class), addressProblem, rangeProblem, classProblem)
+}
+
+// configureWithoutClass is like configure, for a Gateway whose GatewayClass was deleted. Its restrictions
+// may have come from the annotations of that class, so it keeps those of its LoadBalancer.
+func (m *model) configureWithoutClass(g *gateway) *diag.Problem {
+	var closedProblem *diag.Problem
+	if len(g.current.Spec.Ports) == 0 {
+		closedProblem = problemf(gwv1.GatewayReasonInvalidParameters, "GatewayClass %s does not exist; create it", g.spec.GatewayClassName)
+	}
+
+	annotations := g.annotations(map[string]string{
+		v1.AnnotationLoadBalancerSourceRangesKey: strings.Join(g.current.Spec.SourceRanges, ","),
+	})
+	addressProblem := g.setAddresses()
+	rangeProblem := g.setSourceRanges(annotations)
+
+	var classProblem *diag.Problem
+	if request := lbclass.RequestOf(annotations); request.InternalBy() != "" {
+		classProblem = m.selectClass(g, request)
+	} else {
+		current := lbclass.CurrentOf(g.current)
+		g.class = lbclass.Choice{Outcome: lbclass.Selected, Class: current.Class, Record: current.Record}
+	}
+	return firstProblem(g.checkParameters(), closedProblem, addressProblem, rangeProblem, classProblem)
+}
+
+// annotations merges those of the GatewayClass, the Gateway and its spec.infrastructure. The last wins.
+func (g *gateway) annotations(ofClass map[string]string) map[string]string {
+	merged := labels.Merge(ofClass, g.GetAnnotations())
+	if g.spec.Infrastructure != nil {
+		for key, value := range g.spec.Infrastructure.Annotations {
+			merged[string(key)] = string(value)
+		}
+	}
+	return merged
+}
+
+func checkGatewayClass(class *gwv1.GatewayClass) *diag.Problem {
+	if class.Spec.ParametersRef == nil {
+		return nil
+	}
+	return problemf(gwv1.GatewayClassReasonInvalidParameters,
+		"GatewayClass %s has spec.parametersRef, but Fairlead has no parameters; remove it", class.Name)
+}
+
+func (g *gateway) checkParameters() *diag.Problem {
+	if g.spec.Infrastructure == nil || g.spec.Infrastructure.ParametersRef == nil {
+		return nil
+	}
+	return problemf(gwv1.GatewayReasonInvalidParameters,
+		"spec.infrastructure.parametersRef is set, but Fairlead has no parameters; remove it")
+}
+
+// setAddresses requests the addresses in spec.addresses. An entry without a value stands for any address.
+func (g *gateway) setAddresses() *diag.Problem {
+	for _, address := range g.spec.Addresses {
+		if ptr.Deref(address.Type, gwv1.IPAddressType) != gwv1.IPAddressType {
+			return problemf(gwv1.GatewayReasonUnsupportedAddress, "spec.addresses has the type %s; use IPAddress", *address.Type)
+		}
+		if address.Value == "" {
+			continue
+		}
+		ip, err := netip.ParseAddr(address.Value)
+		if err != nil {
+			return problemf(gwv1.GatewayReasonUnsupportedAddress, "%q in spec.addresses is not an IP address; correct it", address.Value)
+		}
+		g.requestAddress(ip)
+	}
+
+	if len(g.spec.Addresses) > 1 && g.unusableAddress == nil {
+		g.loadBalancer.IPFamilyPolicy = clusterv1.RequireDualStack
+	}
+	return nil
+}
+
+func (g *gateway) requestAddress(ip netip.Addr) {
+	family := clusterv1.IPv4
+	if ip.Is6() {
+		family = clusterv1.IPv6
+	}
+	if slices.Contains(g.loadBalancer.IPFamilies, family) {
+		g.unusableAddress = problemf(gwv1.GatewayReasonAddressNotUsable,
+			"address %s is not used because a Gateway has one address per IP family; remove one from spec.addresses", ip)
+		return
+	}
+	g.loadBalancer.Addresses = append(g.loadBalancer.Addresses, ip.String())
+	g.loadBalancer.IPFamilies = append(g.loadBalancer.IPFamilies, family)
+}
+
+func (g *gateway) setSourceRanges(annotations map[string]string) *diag.Problem {
+	const key = v1.AnnotationLoadBalancerSourceRangesKey
+	for text := range strings.FieldsSeq(strings.ReplaceAll(annotations[key], ",", " ")) {
+		prefix, err := netip.ParsePrefix(text)
+		if err != nil {
+			return problemf(gwv1.GatewayReasonInvalidParameters, "%q in the annotation %s is not a CIDR; correct it", text, key)
+		}
+		g.loadBalancer.SourceRanges = append(g.loadBalancer.SourceRanges, prefix.Masked().String())
+	}
+	return nil
+}
+
+// selectClass selects the LoadBalancerClass, and returns why the Gateway cannot be served in any.
+func (m *model) selectClass(g *gateway, request lbclass.Request) *diag.Problem {
+	var current lbclass.Current
+	if g.current != nil && g.current.DeletionTimestamp == nil {
+		current = lbclass.CurrentOf(g.current)
+	}
+	settings := lbclass.Settings{Tenant: m.defaults.Tenant(), Default: m.defaults.Class(), Check: m.defaults.CheckClass}
+	g.class = lbclass.Select(request, current, settings)
+
+	problem := g.class.Problem
+	switch g.class.Outcome {
+	case lbclass.NoInternalClass:
+		return problemf(gwv1.GatewayReasonInvalidParameters, "the annotation %s requests an internal address, "+
+			"and this cluster has no usable internal class; ask the hub administrator to configure one", request.InternalBy())
+	case lbclass.Unusable:
+		return withReason(gwv1.GatewayReasonInvalidParameters, problem)
+	case lbclass.Blocked:
+		g.warning = problemf(problem.Reason, "%s. Meanwhile, the Gateway keeps the class %q", problem.Message, g.class.Class)
+	}
+	return nil
+}
+
+// addListenerSet adds o if its Gateway belongs to Fairlead.
+func (m *model) addListenerSet(o *gwv1.ListenerSet) {
+	ref := o.Spec.ParentRef
+	owner := m.findParent(o, gwv1.ParentReference{Group: ref.Group, Kind: ref.Kind, Namespace: ref.Namespace, Name: ref.Name})
+	if owner == nil || owner.kind != kindGateway {
+		return
+	}
+	g := owner.gateway
+	set := &parent{Object: o, kind: kindListenerSet, gateway: g}
+	g.listenerSets = append(g.listenerSets, set)
+	m.parents[reference{kindListenerSet, keyOf(o)}] = set
+
+	if !m.allowsListenerSet(g, o.Namespace) {
+		set.rejected = problemf(gwv1.ListenerSetReasonNotAllowed,
+			"Gateway %s does not allow ListenerSets from this namespace; ask its owner to change spec.allowedListeners", keyOf(g))
+		return
+	}
+	for _, entry := range o.Spec.Listeners {
+		m.addListener(set, gwv1.Listener(entry))
+	}
+}
+
+func (m *model) allowsListenerSet(g *gateway, namespace string) bool {
+	if g.spec.AllowedListeners == nil || g.spec.AllowedListeners.Namespaces == nil {
+		return false
+	}
+	allowed := g.spec.AllowedListeners.Namespaces
+	return m.allowsNamespace(ptr.Deref(allowed.From, gwv1.NamespacesFromNone), allowed.Selector, g.GetNamespace(), namespace)
+}

@@ -1,0 +1,84 @@
+package gateway
+
+import (
+	"regexp"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"k8s.io/utils/ptr"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// fromGRPC converts the rules of a GRPCRoute to those of an HTTPRoute.
+func fromGRPC(rules []gwv1.GRPCRouteRule) (out []gwv1.HTTPRouteRule) {
+	for _, in := range rules {
+		rule := gwv1.HTTPRouteRule{Filters: fromGRPCFilters(in.Filters), SessionPersistence: in.SessionPersistence}
+		for _, match := range in.Matches {
+			rule.Matches = append(rule.Matches, fromGRPCMatch(match))
+		}
+		for _, ref := range in.BackendRefs {
+			rule.BackendRefs = append(rule.BackendRefs, gwv1.HTTPBackendRef{BackendRef: ref.BackendRef, Filters: fromGRPCFilters(ref.Filters)})
+		}
+		out = append(out, rule)
+	}
+	return out
+}
+
+func fromGRPCFilters(filters []gwv1.GRPCRouteFilter) (out []gwv1.HTTPRouteFilter) {
+	for _, in := range filters {
+		out = append(out, gwv1.HTTPRouteFilter{
+			Type:                   gwv1.HTTPRouteFilterType(in.Type),
+			RequestHeaderModifier:  in.RequestHeaderModifier,
+			ResponseHeaderModifier: in.ResponseHeaderModifier,
+			RequestMirror:          in.RequestMirror,
+			ExtensionRef:           in.ExtensionRef,
+		})
+	}
+	return out
+}
+
+func fromGRPCMatch(in gwv1.GRPCRouteMatch) gwv1.HTTPRouteMatch {
+	pathType, path := grpcPath(ptr.Deref(in.Method, gwv1.GRPCMethodMatch{}))
+	out := gwv1.HTTPRouteMatch{Path: &gwv1.HTTPPathMatch{Type: &pathType, Value: &path}}
+	for _, header := range in.Headers {
+		out.Headers = append(out.Headers, gwv1.HTTPHeaderMatch{
+			Type:  (*gwv1.HeaderMatchType)(header.Type),
+			Name:  gwv1.HTTPHeaderName(header.Name),
+			Value: header.Value,
+		})
+	}
+	return out
+}
+
+// grpcPath returns the path that selects the calls of a method. The path of a call is /SERVICE/METHOD.
+func grpcPath(match gwv1.GRPCMethodMatch) (gwv1.PathMatchType, string) {
+	service := ptr.Deref(match.Service, "")
+	method := ptr.Deref(match.Method, "")
+	switch {
+	case ptr.Deref(match.Type, "") == gwv1.GRPCMethodMatchRegularExpression:
+		return gwv1.PathMatchRegularExpression, "/" + pathElementPattern(service) + "/" + pathElementPattern(method)
+	case method == "":
+		return gwv1.PathMatchPathPrefix, "/" + service
+	case service == "":
+		return gwv1.PathMatchRegularExpression, "/.+/" + regexp.QuoteMeta(method)
+	}
+	return gwv1.PathMatchExact, "/" + service + "/" + method
+}
+
+// pathElementPattern makes the expression for a service or method usable within a longer one. An empty
+// expression matches all names.
+func pathElementPattern(expression string) string {
+	expression = strings.TrimSuffix(strings.TrimPrefix(expression, "^"), "$")
+	if expression == "" {
+		expression = "[^/]+"
+	}
+	return "(?:" + expression + ")"
+}
+
+// grpcProtocol returns HTTP/2, with TLS if the Service port's own protocol has it.
+func grpcProtocol(ofPort v1alpha1.BackendProtocol) v1alpha1.BackendProtocol {
+	if ofPort == v1alpha1.BackendHTTPS {
+		return v1alpha1.BackendHTTP2TLS
+	}
+	return v1alpha1.BackendHTTP2
+}

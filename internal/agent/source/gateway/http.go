@@ -1,0 +1,165 @@
+package gateway
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/translate"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// maxListedRules limits the rules that a condition's message describes.
+const maxListedRules = 3
+
+// httpRules converts the rules of an HTTPRoute or GRPCRoute, and records those that it cannot serve.
+func (b *binding) httpRules() (rules []v1alpha1.RouteRule) {
+	var served bool
+	var denials, others []string
+	for i, in := range b.route.rules {
+		result := b.convertRule(in)
+		rules = append(rules, result.rules...)
+		served = served || result.served
+
+		field := fmt.Sprintf("spec.rules[%d]", i)
+		if result.hostDenial != nil {
+			denials = append(denials, fmt.Sprintf("%s: all requests for the route's hostnames get status 503 "+
+				"because this rule restricts access and its match is invalid: %v", field, result.hostDenial))
+		} else if result.err != nil {
+			others = append(others, fmt.Sprintf("%s: %v", field, result.err))
+		}
+	}
+
+	// Denials affect other routes too, so they must not be cut from the message.
+	b.dropped = append(denials, others...)
+	if !served && len(b.route.rules) > 0 {
+		b.rejected = problemf(gwv1.RouteReasonUnsupportedValue, "%s", diag.Clauses(b.dropped, maxListedRules))
+	}
+	return rules
+}
+
+// convertedRule is the result for one rule of a route.
+type convertedRule struct {
+	rules []v1alpha1.RouteRule
+	// served is true if at least one match is served as specified. err is why the first other one is not.
+	served bool
+	err    error
+	// hostDenial is the error of a match for which rules refuses all requests for the hostnames.
+	hostDenial error
+}
+
+// convertRule returns one rule for each match. If the actions are unsupported, the rule still matches
+// and fails its requests, so that they do not bypass a filter through another rule. If a match is
+// invalid, translate.Unmatchable decides whether it can be omitted.
+func (b *binding) convertRule(in gwv1.HTTPRouteRule) (result convertedRule) {
+	actions, unsupportedErr := b.actions(in)
+	matches := in.Matches
+	if len(matches) == 0 {
+		matches = []gwv1.HTTPRouteMatch{{}}
+	}
+
+	for _, match := range matches {
+		rule := withMatch(actions, match)
+		matchErr, actionErr := checkRule(&rule)
+		if unsupportedErr != nil {
+			actionErr = unsupportedErr
+		}
+		if actionErr != nil {
+			// A new rule inherits no action, whichever fields RouteRule has.
+			rule = withMatch(v1alpha1.RouteRule{Split: failingShares()}, match)
+			result.err = firstError(result.err, actionErr)
+		}
+		if matchErr != nil {
+			result.dropMatch(&rule, matchErr)
+			continue
+		}
+		result.rules = append(result.rules, rule)
+		result.served = result.served || actionErr == nil
+	}
+	return result
+}
+
+// dropMatch replaces a rule whose match is invalid.
+func (c *convertedRule) dropMatch(rule *v1alpha1.RouteRule, matchErr error) {
+	c.err = firstError(c.err, matchErr)
+	replacement := translate.Unmatchable(rule)
+	if len(replacement) > 0 && c.hostDenial == nil {
+		c.rules = append(c.rules, replacement...)
+		c.hostDenial = matchErr
+	}
+}
+
+// firstError returns the first error that is not nil. A route's status describes one for each rule.
+func firstError(errs ...error) error { return cmp.Or(errs...) }
+
+// actions converts all of a rule but its matches. It continues after an error, because the status also
+// reports invalid references.
+func (b *binding) actions(in gwv1.HTTPRouteRule) (v1alpha1.RouteRule, error) {
+	var rule v1alpha1.RouteRule
+	errs := []error{checkSupported(in)}
+	for _, filter := range in.Filters {
+		errs = append(errs, b.applyFilter(&rule, filter))
+	}
+
+	if rule.Redirect != nil {
+		rule.Mirrors = nil // A redirect forwards nothing.
+	} else {
+		errs = append(errs, setTimeout(&rule, in.Timeouts))
+		b.setBackends(&rule, in.BackendRefs)
+	}
+	return rule, firstError(errs...)
+}
+
+// checkSupported returns an error if a rule has a setting that actions does not convert. It clears the
+// supported fields instead of testing the others, so that a field of a later Gateway API fails closed.
+func checkSupported(in gwv1.HTTPRouteRule) error {
+	rest := in
+	rest.Name = nil
+	rest.Matches = nil
+	rest.Filters = nil
+	rest.BackendRefs = nil
+	rest.Timeouts = nil
+	if field := firstSetField(rest); field != "" {
+		return fmt.Errorf("%s is not supported; remove it", field)
+	}
+	return checkBackendFilters(in.BackendRefs)
+}
+
+// firstSetField returns the JSON name of a struct's first field that is not zero, or "".
+func firstSetField(object any) string {
+	for field, value := range reflect.ValueOf(object).Fields() {
+		if !value.IsZero() {
+			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			return cmp.Or(name, field.Name)
+		}
+	}
+	return ""
+}
+
+// applyFilter adds a filter to rule, or returns an error if it is not supported.
+func (b *binding) applyFilter(rule *v1alpha1.RouteRule, filter gwv1.HTTPRouteFilter) error {
+	switch {
+	case filter.Type == gwv1.HTTPRouteFilterRequestHeaderModifier && filter.RequestHeaderModifier != nil:
+		rule.RequestHeaders = headerChanges(filter.RequestHeaderModifier)
+	case filter.Type == gwv1.HTTPRouteFilterResponseHeaderModifier && filter.ResponseHeaderModifier != nil:
+		rule.ResponseHeaders = headerChanges(filter.ResponseHeaderModifier)
+	case filter.Type == gwv1.HTTPRouteFilterURLRewrite && filter.URLRewrite != nil:
+		setRewrite(rule, filter.URLRewrite.Hostname, filter.URLRewrite.Path)
+	case filter.Type == gwv1.HTTPRouteFilterRequestRedirect && filter.RequestRedirect != nil:
+		setRedirect(rule, filter.RequestRedirect)
+	case filter.Type == gwv1.HTTPRouteFilterRequestMirror && filter.RequestMirror != nil:
+		b.addMirror(rule, filter.RequestMirror)
+	case filter.Type == gwv1.HTTPRouteFilterCORS && filter.CORS != nil:
+		setCORS(rule, filter.CORS)
+	default:
+		if ref := filter.ExtensionRef; ref != nil {
+			problem := problemf(gwv1.RouteReasonInvalidKind, "the filter kind %s is not supported; remove the filter", ref.Kind)
+			b.unresolved = firstProblem(b.unresolved, problem)
+		}
+		return fmt.Errorf("the filter %s is not supported; remove it", filter.Type)
+	}
+	return nil
+}

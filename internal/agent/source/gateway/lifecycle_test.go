@@ -1,0 +1,213 @@
+package gateway_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/gateway"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+func TestDeletedGatewayReleasesItsAddress(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.refresh(s.route)
+		s.route.Status.Parents = append(s.route.Status.Parents, gwv1.RouteParentStatus{ControllerName: "example.com/other"})
+		s.must(s.tenant.Status().Update(s.Context(), s.route))
+		s.remove(s.gateway)
+
+		if routes := s.list(s.hub, &v1alpha1.RouteList{}); s.loadBalancer() != nil || len(routes) > 0 {
+			s.Errorf("got LoadBalancer %v and %d Routes, want none", s.loadBalancer(), len(routes))
+		}
+		s.refresh(s.route)
+		if parents := s.route.Status.Parents; len(parents) != 1 || parents[0].ControllerName != "example.com/other" {
+			s.Errorf("got parents %+v, want only that of the other controller", parents)
+		}
+	})
+}
+
+// loseGateway deletes the Gateway while the agent is not running.
+func (s *shop) loseGateway() {
+	s.stop()
+	s.remove(s.gateway)
+	s.start()
+}
+
+func TestMissingGatewayIsClosedAndRetained(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.loseGateway()
+		s.advance(syncer.RetentionPeriod - time.Minute)
+		if l := s.loadBalancer(); l == nil || len(l.Spec.Ports) > 0 || s.servedRoute() != nil {
+			s.Fatalf("got LoadBalancer %+v, want one that serves nothing", l)
+		}
+
+		s.advance(syncer.RetentionPollInterval + time.Minute)
+		if s.loadBalancer() != nil {
+			s.Error("the LoadBalancer outlived the retention period")
+		}
+	})
+}
+
+func TestRestoredGatewayKeepsItsLoadBalancer(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		before := s.loadBalancer()
+		s.loseGateway()
+		s.create(&gwv1.Gateway{}, "edge", gatewaySpec)
+
+		if l := s.loadBalancer(); l.UID != before.UID || len(l.Spec.Ports) == 0 || l.Annotations[v1alpha1.AnnotationRetainUntil] != "" {
+			s.Errorf("got %+v, want the previous LoadBalancer, open and without a deadline", l)
+		}
+	})
+}
+
+func TestRouteFollowsItsService(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.remove(s.service)
+		s.expectRoute("ResolvedRefs", "False/BackendNotFound")
+
+		s.create(&v1.Service{}, "web", `spec: {type: NodePort, ports: [{port: 80, nodePort: 31000}]}`)
+		if got := s.servedRoute().Spec.Backends; len(got) != 1 || got[0].Port != 31000 {
+			s.Errorf("got backends %+v, want the new node port", got)
+		}
+	})
+}
+
+const useOtherService = `spec: {rules: [{backendRefs: [{name: other, port: 81}]}]}`
+
+func TestRouteWaitsForNewNodePort(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.create(&v1.Service{}, "other", `spec: {selector: {app: other}, ports: [{port: 81}]}`)
+		s.refresh(s.route)
+		s.route.Spec.Rules[0].BackendRefs[0].BackendObjectReference = gwv1.BackendObjectReference{Name: "other", Port: new(int32(81))}
+		s.must(s.tenant.Update(s.Context(), s.route))
+		s.must(s.tenant.notifyUpdate(s.Context(), s.route))
+
+		for _, step := range []struct {
+			wait time.Duration
+			want int32
+		}{{time.Second, 30080}, {settleTime, 30081}} {
+			s.advance(step.wait)
+			if got := s.servedRoute().Spec.Backends[0].Port; got != step.want {
+				s.Errorf("after %s, got node port %d, want %d", step.wait, got, step.want)
+			}
+		}
+	})
+}
+
+func TestUnusedBackendIsDeletedOnceProxiesHaveLeftIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		annotations string
+		count       func(*shop) int
+	}{
+		"companion Service": {``, func(s *shop) int { return len(s.list(s.tenant, &v1.ServiceList{})) - 2 }},
+		"TargetGroup":       {`fairlead.dev/target-type: Pod`, func(s *shop) int { return len(s.list(s.hub, &v1alpha1.TargetGroupList{})) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				s := newShop(f)
+				expect := func(when string, want int) {
+					s.Helper()
+					if got := c.count(s); got != want {
+						s.Fatalf("%s: got %d objects, want %d", when, got, want)
+					}
+				}
+				s.create(&v1.Service{}, "other", `{metadata: {annotations: {`+c.annotations+`}}, spec: {ipFamilies: [IPv4], ports: [{port: 81}]}}`)
+				s.create(&discoveryv1.EndpointSlice{}, "other", `{metadata: {labels: {kubernetes.io/service-name: other}},
+  addressType: IPv4, ports: [{port: 8080, protocol: TCP}], endpoints: [{addresses: [10.244.0.5]}]}`)
+				const useWeb = `spec: {rules: [{` + webBackend + `}]}`
+
+				s.patch(s.route, useOtherService)
+				s.advance(time.Hour)
+				expect("in use", 1)
+
+				s.patch(s.route, useWeb)
+				expect("just left", 1)
+				s.advance(time.Minute)
+				expect("left for a minute", 0)
+
+				s.patch(s.route, useOtherService)
+				s.hub.setFaults(editRouteConditions(waitForProxies))
+				s.patch(s.route, useWeb)
+				s.advance(time.Hour)
+				expect("proxies lag", 1)
+			})
+		})
+	}
+}
+
+func TestKindIsServedOnceItsCRDIsInstalled(t *testing.T) {
+	without := func(missing client.ObjectList, err error) faults {
+		return faults{list: func(list client.ObjectList) error {
+			if fmt.Sprintf("%T", list) == fmt.Sprintf("%T", missing) {
+				return err
+			}
+			return nil
+		}}
+	}
+	notFound := apierrors.NewNotFound(schema.GroupResource{}, "")
+	for name, c := range map[string]faults{
+		"no Gateway API": without(&gwv1.GatewayList{}, notFound),
+		"no HTTPRoutes":  without(&gwv1.HTTPRouteList{}, notFound),
+		// A route must not be served without its policies.
+		"policies unknown": without(&gwv1.BackendTLSPolicyList{}, errForbidden),
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				f.tenant.setFaults(c)
+				s := newShop(f)
+				if s.servedRoute() != nil {
+					s.Fatal("the route is served too early")
+				}
+
+				s.tenant.setFaults(faults{})
+				s.advance(2 * settleTime)
+				s.expectRoute(gateway.ConditionProgrammed, "True/Programmed")
+			})
+		})
+	}
+}
+
+func TestManyHostnamesAreDividedAmongVirtualHosts(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		var names []string
+		for i := range 33 {
+			names = append(names, fmt.Sprintf("host%d.example.com", i))
+		}
+		s.patch(s.gateway, `spec: {listeners: [{name: tls, protocol: TLS, port: 443, tls: {mode: Passthrough}}]}`)
+		s.create(&gwv1.TLSRoute{}, "many", `spec: {parentRefs: [{name: edge}], hostnames: [`+strings.Join(names, ",")+`], rules: [{`+webBackend+`}]}`)
+
+		var sizes []int
+		for _, host := range s.hubRoute("TLSRoute/shop/many").Spec.VirtualHosts {
+			sizes = append(sizes, len(host.Hostnames))
+		}
+		if fmt.Sprint(sizes) != "[16 16 1]" {
+			s.Errorf("got virtual hosts with %v hostnames, want [16 16 1]", sizes)
+		}
+	})
+}
+
+func TestTrimConfigMapKeepsOnlyCACertificates(t *testing.T) {
+	trimmed, err := gateway.TrimConfigMap(&v1.ConfigMap{
+		ObjectMeta: metav1.ObjectMeta{Name: "ca", Annotations: map[string]string{"large": "value"}},
+		Data:       map[string]string{"ca.crt": "pem", "other": "value"},
+	})
+	got := trimmed.(*v1.ConfigMap)
+	if err != nil || got.Name != "ca" || len(got.Annotations) > 0 || len(got.Data) != 1 || got.Data["ca.crt"] != "pem" {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}

@@ -1,0 +1,106 @@
+package gateway
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// policy is a BackendTLSPolicy.
+type policy struct {
+	*gwv1.BackendTLSPolicy
+	settings             v1alpha1.BackendTLS
+	rejected, unresolved *diag.Problem
+	// ancestors holds the Gateways that use a target. The value is why the policy does not apply there,
+	// or nil.
+	ancestors map[*gateway]*diag.Problem
+}
+
+func (m *model) addPolicy(o *gwv1.BackendTLSPolicy) {
+	p := &policy{BackendTLSPolicy: o, ancestors: map[*gateway]*diag.Problem{}}
+	p.settings.ServerName = string(o.Spec.Validation.Hostname)
+	for _, name := range o.Spec.Validation.SubjectAltNames {
+		// The CRD allows only one of the two.
+		p.settings.SubjectAltNames = append(p.settings.SubjectAltNames, string(name.Hostname)+string(name.URI))
+	}
+	m.setPolicyCABundle(p)
+
+	m.policies = append(m.policies, p)
+	for _, ref := range o.Spec.TargetRefs {
+		key := targetKey(o, nil, ref.Name)
+		if targetsService(ref) && !slices.Contains(m.servicePolicies[key], p) {
+			m.servicePolicies[key] = append(m.servicePolicies[key], p)
+		}
+	}
+}
+
+func targetsService(ref gwv1.LocalPolicyTargetReferenceWithSectionName) bool {
+	return ref.Group == "" && ref.Kind == kindService
+}
+
+func (m *model) setPolicyCABundle(p *policy) {
+	var refs []gwv1.ObjectReference
+	for _, ref := range p.Spec.Validation.CACertificateRefs {
+		refs = append(refs, gwv1.ObjectReference{Group: ref.Group, Kind: ref.Kind, Name: ref.Name})
+	}
+	if len(refs) == 0 {
+		p.rejected = problemf(gwv1.PolicyReasonInvalid,
+			"wellKnownCACertificates is not supported; put the CA certificates in a ConfigMap and use caCertificateRefs")
+		return
+	}
+
+	p.settings.CABundle, p.unresolved = m.caBundle(p, refs, string(gwv1.BackendTLSPolicyReasonInvalidKind))
+	if p.settings.CABundle == "" {
+		p.rejected = withReason(gwv1.BackendTLSPolicyReasonNoValidCACertificate, p.unresolved)
+	}
+}
+
+// wholeService is the section of a policy's target without a sectionName.
+const wholeService = ""
+
+// sectionsOf returns the port names, or wholeService, with which p targets a Service.
+func (p *policy) sectionsOf(s *v1.Service) (sections []string) {
+	for _, ref := range p.Spec.TargetRefs {
+		if targetsService(ref) && string(ref.Name) == s.Name {
+			sections = append(sections, string(ptr.Deref(ref.SectionName, wholeService)))
+		}
+	}
+	return sections
+}
+
+// usePolicy returns the policy for a Service port, or nil. A policy for the port wins against one for the
+// whole Service. Otherwise, the oldest wins. It adds g to the ancestors of the policies that it considers.
+func (m *model) usePolicy(g *gateway, s *v1.Service, portName string) *policy {
+	winners := map[string]*policy{}
+	for _, p := range m.servicePolicies[keyOf(s)] {
+		for _, section := range p.sectionsOf(s) {
+			if section != wholeService && !hasPortNamed(s, section) {
+				p.ancestors[g] = problemf(gwv1.PolicyReasonTargetNotFound, "Service %s has no port named %s; correct sectionName", s.Name, section)
+				continue
+			}
+			if section != wholeService && section != portName {
+				continue
+			}
+			if older := winners[section]; older != nil && older != p {
+				p.ancestors[g] = problemf(gwv1.PolicyReasonConflicted,
+					"the older BackendTLSPolicy %s also targets Service %s; remove one of them", older.Name, s.Name)
+				continue
+			}
+			winners[section] = p
+			p.ancestors[g] = firstProblem(p.ancestors[g], p.rejected)
+		}
+	}
+
+	if forPort := winners[portName]; forPort != nil {
+		return forPort
+	}
+	return winners[wholeService]
+}
+
+func hasPortNamed(s *v1.Service, name string) bool {
+	return slices.ContainsFunc(s.Spec.Ports, func(port v1.ServicePort) bool { return port.Name == name })
+}

@@ -1,0 +1,75 @@
+package gateway
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/utils/ptr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// targetKey returns the key of an object that from refers to. namespace defaults to that of from.
+func targetKey(from client.Object, namespace *gwv1.Namespace, name gwv1.ObjectName) syncer.Key {
+	key := syncer.Key{Namespace: string(ptr.Deref(namespace, "")), Name: string(name)}
+	if key.Namespace == "" {
+		key.Namespace = from.GetNamespace()
+	}
+	return key
+}
+
+// findParent returns the Gateway or ListenerSet that an object refers to, or nil if it is not Fairlead's.
+func (m *model) findParent(from client.Object, ref gwv1.ParentReference) *parent {
+	if ptr.Deref(ref.Group, gwv1.GroupName) != gwv1.GroupName {
+		return nil
+	}
+	kind := string(ptr.Deref(ref.Kind, kindGateway))
+	return m.parents[reference{kind, targetKey(from, ref.Namespace, ref.Name)}]
+}
+
+// allowsNamespace reports whether an object in the namespace own accepts one from other.
+func (m *model) allowsNamespace(from gwv1.FromNamespaces, selector *metav1.LabelSelector, own, other string) bool {
+	switch from {
+	case gwv1.NamespacesFromAll:
+		return true
+	case gwv1.NamespacesFromSame:
+		return own == other
+	case gwv1.NamespacesFromSelector:
+		return m.selectsNamespace(selector, other)
+	}
+	return false
+}
+
+func (m *model) selectsNamespace(selector *metav1.LabelSelector, name string) bool {
+	parsed, err := metav1.LabelSelectorAsSelector(selector)
+	if err != nil {
+		return false
+	}
+	namespace := &v1.Namespace{}
+	found := m.in.get(reference{kindNamespace, syncer.Key{Name: name}}, namespace)
+	return found && parsed.Matches(labels.Set(namespace.Labels))
+}
+
+// checkGrant returns a problem unless an object of the given kind may refer to another.
+func (m *model) checkGrant(kind string, from client.Object, to reference) *diag.Problem {
+	if to.key.Namespace == from.GetNamespace() {
+		return nil
+	}
+
+	referrer := gwv1.ReferenceGrantFrom{Group: gwv1.GroupName, Kind: gwv1.Kind(kind), Namespace: gwv1.Namespace(from.GetNamespace())}
+	coversTarget := func(t gwv1.ReferenceGrantTo) bool {
+		return t.Group == "" && string(t.Kind) == to.kind && (t.Name == nil || string(*t.Name) == to.key.Name)
+	}
+	for _, grant := range m.grants[to.key.Namespace] {
+		if slices.Contains(grant.Spec.From, referrer) && slices.ContainsFunc(grant.Spec.To, coversTarget) {
+			return nil
+		}
+	}
+	return problemf(gwv1.RouteReasonRefNotPermitted,
+		"no ReferenceGrant in namespace %s allows this %s to use %s %s; ask the owner of that namespace to create one",
+		to.key.Namespace, kind, to.kind, to.key.Name)
+}

@@ -1,0 +1,142 @@
+package gateway
+
+import (
+	"net/netip"
+	"slices"
+
+	"fairlead.dev/fairlead/internal/diag"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// maxListedListeners limits the listeners that a condition's message names.
+const maxListedListeners = 8
+
+func (p *pass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
+	listeners, listenerProblem := p.listenerStatuses(g.parent, g.status.Listeners)
+	addresses := g.assignedAddresses()
+
+	notProgrammed := withReason(gwv1.GatewayReasonInvalid, firstProblem(g.rejected, listenerProblem))
+	if g.rejected == nil {
+		hubProblem, _ := p.loadBalancerProblem(g)
+		if hubProblem != nil && !isPending(hubProblem) {
+			notProgrammed = withReason(g.failureReason(addresses), hubProblem)
+		}
+		notProgrammed = firstProblem(g.unusableAddress, notProgrammed)
+
+		// Keep the addresses while the hub is restored, so that DNS records stay.
+		if isPending(hubProblem) && len(addresses) == 0 && !g.isLosingLoadBalancer() {
+			addresses = g.status.Addresses
+		}
+	}
+
+	conditions := newConditionList(g, g.status.Conditions)
+	conditions.addParentAccepted(g.parent)
+	conditions.addProgrammed(conditionProgrammed, notProgrammed, g.warning)
+	conditions.addTrueUnless(conditionResolvedRefs, g.referenceProblem())
+	if g.allowsUnverifiedClients() {
+		conditions.add(string(gwv1.GatewayConditionInsecureFrontendValidationMode), metav1.ConditionTrue,
+			string(gwv1.GatewayReasonConfigurationChanged), "clients without a valid certificate are allowed")
+	}
+	return gwv1.GatewayStatus{
+		Addresses:            addresses,
+		Conditions:           conditions.list,
+		Listeners:            listeners,
+		AttachedListenerSets: new(g.acceptedListenerSets()),
+	}
+}
+
+func (g *gateway) isLosingLoadBalancer() bool {
+	return g.current != nil && g.current.DeletionTimestamp != nil
+}
+
+// assignedAddresses returns the IP addresses of the Gateway's LoadBalancer.
+func (g *gateway) assignedAddresses() (addresses []gwv1.GatewayStatusAddress) {
+	if g.current == nil || g.isLosingLoadBalancer() {
+		return nil
+	}
+	for _, address := range g.current.Status.Addresses {
+		if _, err := netip.ParseAddr(address.Value); err == nil {
+			addresses = append(addresses, gwv1.GatewayStatusAddress{Type: new(gwv1.IPAddressType), Value: address.Value})
+		}
+	}
+	return addresses
+}
+
+// failureReason returns the specification's reason for a LoadBalancer that does not work.
+func (g *gateway) failureReason(assigned []gwv1.GatewayStatusAddress) gwv1.GatewayConditionReason {
+	for _, requested := range g.loadBalancer.Addresses {
+		if !slices.ContainsFunc(assigned, func(a gwv1.GatewayStatusAddress) bool { return a.Value == requested }) {
+			return gwv1.GatewayReasonAddressNotUsable
+		}
+	}
+	if len(assigned) == 0 {
+		return gwv1.GatewayReasonAddressNotAssigned
+	}
+	return gwv1.GatewayReasonNoResources
+}
+
+// referenceProblem returns the first invalid reference of the Gateway or its own listeners.
+func (g *gateway) referenceProblem() *diag.Problem {
+	if g.unresolved != nil {
+		return g.unresolved
+	}
+	for _, l := range g.listeners {
+		if l.unresolved != nil {
+			return problemf(gwv1.GatewayReasonListenersNotResolved, "listener %s: %s", l.Name, l.unresolved.Message)
+		}
+	}
+	return nil
+}
+
+func (g *gateway) allowsUnverifiedClients() bool {
+	for _, p := range g.allParents() {
+		if slices.ContainsFunc(p.listeners, func(l *listener) bool { return l.declared.AllowUnverifiedClients }) {
+			return true
+		}
+	}
+	return false
+}
+
+func (g *gateway) acceptedListenerSets() (count int32) {
+	for _, set := range g.listenerSets {
+		if set.rejected == nil {
+			count++
+		}
+	}
+	return count
+}
+
+// addParentAccepted adds the Accepted condition of a Gateway or ListenerSet.
+func (c *conditionList) addParentAccepted(p *parent) {
+	var invalid []string
+	for _, l := range p.listeners {
+		if l.invalid != nil {
+			invalid = append(invalid, string(l.Name))
+		}
+	}
+	if p.rejected != nil || len(invalid) == 0 {
+		c.addTrueUnless(conditionAccepted, p.rejected)
+		return
+	}
+	message := "these listeners are not valid: " + diag.List(invalid, maxListedListeners)
+	c.add(conditionAccepted, metav1.ConditionTrue, string(gwv1.GatewayReasonListenersNotValid), message)
+}
+
+func (p *pass) listenerSetStatus(set *parent, old gwv1.ListenerSetStatus) (next gwv1.ListenerSetStatus) {
+	var oldListeners []gwv1.ListenerStatus
+	for _, entry := range old.Listeners {
+		oldListeners = append(oldListeners, gwv1.ListenerStatus(entry))
+	}
+	listeners, listenerProblem := p.listenerStatuses(set, oldListeners)
+	for _, status := range listeners {
+		next.Listeners = append(next.Listeners, gwv1.ListenerEntryStatus(status))
+	}
+
+	notProgrammed := firstProblem(set.rejected, withReason(gwv1.ListenerSetReasonInvalid, listenerProblem))
+	conditions := newConditionList(set, old.Conditions)
+	conditions.addParentAccepted(set)
+	conditions.addProgrammed(conditionProgrammed, notProgrammed, nil)
+	next.Conditions = conditions.list
+	return next
+}

@@ -1,0 +1,77 @@
+package gateway
+
+import (
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// hubRouteProblem returns why a Route is not served as desired, and what is degraded if it is.
+func (p *pass) hubRouteProblem(name string) (problem, warning *diag.Problem) {
+	current := p.model.hub.routes[name]
+	if problem := p.writeProblem(p.desired.routes[name], current); problem != nil {
+		return problem, nil
+	}
+	if problem := p.conditionProblem(current, current.Status.Conditions, clusterv1.ConditionProgrammed); problem != nil {
+		return problem, nil
+	}
+	return nil, degradation(current, current.Status.Conditions)
+}
+
+// loadBalancerProblem is like hubRouteProblem, for the LoadBalancer of an accepted Gateway.
+func (p *pass) loadBalancerProblem(g *gateway) (problem, warning *diag.Problem) {
+	if problem := p.writeProblem(p.desired.loadBalancers[g.hubName()], g.current); problem != nil {
+		return problem, nil
+	}
+	for _, conditionType := range []string{clusterv1.ConditionReady, clusterv1.ConditionProgrammed} {
+		if problem := p.conditionProblem(g.current, g.current.Status.Conditions, conditionType); problem != nil {
+			return problem, nil
+		}
+	}
+	return nil, degradation(g.current, g.current.Status.Conditions)
+}
+
+// writeProblem returns why the hub lacks the desired version of an object, or nil if it has it.
+func (p *pass) writeProblem(desired, current client.Object) *diag.Problem {
+	if syncer.Matches(current, desired) {
+		return nil
+	}
+	if problem := p.retries.Problem(idOf(desired)); problem != nil {
+		return problem
+	}
+	return waitingForHub()
+}
+
+// conditionProblem returns why a condition of a hub object is not true. It hides the reasons that every
+// change goes through until they have lasted for syncer.ReportDelay.
+func (p *pass) conditionProblem(o client.Object, list []metav1.Condition, conditionType string) *diag.Problem {
+	condition := currentCondition(o, list, conditionType)
+	if condition == nil {
+		p.outcome.requeue(syncer.ReportDelay)
+		return waitingForHub()
+	}
+	if condition.Status == metav1.ConditionTrue {
+		return nil
+	}
+
+	transient := condition.Reason == clusterv1.ReasonPending || condition.Reason == clusterv1.ReasonWaitingForProxies
+	age := time.Since(condition.LastTransitionTime.Time) //wallclock: skew only changes when the message appears
+	if transient && age < syncer.ReportDelay {
+		p.outcome.requeue(syncer.ReportDelay - max(age, 0))
+		return waitingForHub()
+	}
+	return &diag.Problem{Reason: condition.Reason, Message: condition.Message}
+}
+
+// degradation returns the problem in the Degraded condition of a hub object, or nil.
+func degradation(o client.Object, list []metav1.Condition) *diag.Problem {
+	condition := currentCondition(o, list, clusterv1.ConditionDegraded)
+	if condition == nil || condition.Status != metav1.ConditionTrue {
+		return nil
+	}
+	return &diag.Problem{Reason: condition.Reason, Message: condition.Message}
+}

@@ -1,0 +1,93 @@
+package gateway
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/internal/diag"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// listenerStatuses returns the status of the listeners of a Gateway or ListenerSet, and the problem for
+// the parent's own Programmed condition.
+func (p *pass) listenerStatuses(of *parent, old []gwv1.ListenerStatus) (statuses []gwv1.ListenerStatus, parentProblem *diag.Problem) {
+	var problems []*diag.Problem
+	for _, l := range of.listeners {
+		var oldConditions []metav1.Condition
+		if i := slices.IndexFunc(old, func(s gwv1.ListenerStatus) bool { return s.Name == l.Name }); i >= 0 {
+			oldConditions = old[i].Conditions
+		}
+		problem := p.listenerProblem(l)
+		problems = append(problems, problem)
+		statuses = append(statuses, l.status(oldConditions, problem))
+	}
+
+	// A parent is programmed once no listener is pending and at least one serves traffic.
+	if i := slices.IndexFunc(problems, isPending); i >= 0 {
+		return statuses, problems[i]
+	}
+	if slices.Contains(problems, nil) {
+		return statuses, nil
+	}
+	return statuses, firstProblem(problems...)
+}
+
+// status returns the status of l. notProgrammed is why it does not serve traffic, or nil.
+func (l *listener) status(old []metav1.Condition, notProgrammed *diag.Problem) gwv1.ListenerStatus {
+	conditions := newConditionList(l.parent, old)
+	conditions.addTrueUnless(conditionAccepted, l.rejected)
+	conditions.addProgrammed(conditionProgrammed, notProgrammed, nil)
+	conditions.addTrueUnless(conditionResolvedRefs, l.unresolved)
+	const conflicted = string(gwv1.ListenerConditionConflicted)
+	if l.conflict != nil {
+		conditions.add(conflicted, metav1.ConditionTrue, l.conflict.Reason, l.conflict.Message)
+	} else {
+		conditions.add(conflicted, metav1.ConditionFalse, string(gwv1.ListenerReasonNoConflicts), "")
+	}
+
+	kinds := []gwv1.RouteGroupKind{}
+	for _, kind := range l.kinds {
+		kinds = append(kinds, gwv1.RouteGroupKind{Group: new(gwv1.Group(gwv1.GroupName)), Kind: kind})
+	}
+	return gwv1.ListenerStatus{
+		Name:           l.Name,
+		SupportedKinds: kinds,
+		AttachedRoutes: int32(len(l.routes)),
+		Conditions:     conditions.list,
+	}
+}
+
+// listenerProblem returns why a listener does not serve traffic.
+func (p *pass) listenerProblem(l *listener) *diag.Problem {
+	if l.conflict != nil {
+		return l.conflict
+	}
+	if problem := firstProblem(l.invalid, l.parent.rejected); problem != nil {
+		return withReason(gwv1.ListenerReasonInvalid, problem)
+	}
+	if current := l.parent.gateway.current; current != nil {
+		for _, port := range current.Status.Ports {
+			if port.Error != "" && l.socket() == (socket{port.Protocol, port.Port}) {
+				return problemf(gwv1.ListenerReasonPortUnavailable, "%s", port.Message)
+			}
+		}
+	}
+	return withReason(gwv1.ListenerReasonInvalid, p.listenerHubProblem(l))
+}
+
+// listenerHubProblem returns the first problem among the hub objects that a valid listener needs.
+func (p *pass) listenerHubProblem(l *listener) *diag.Problem {
+	if problem, _ := p.loadBalancerProblem(l.parent.gateway); problem != nil {
+		return problem
+	}
+	if l.isLayer4() {
+		return nil
+	}
+	if certificate := p.model.certificates[l.declared.Certificate]; certificate != nil {
+		if problem := p.retries.Problem(idOf(certificate)); problem != nil {
+			return problem
+		}
+	}
+	problem, _ := p.hubRouteProblem(l.parent.hubName())
+	return problem
+}

@@ -1,0 +1,98 @@
+package gateway
+
+import (
+	"maps"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// routeParents returns a route's status.parents. It keeps the entries of other controllers, and the
+// order of the existing ones.
+func (p *pass) routeParents(r *route, old []gwv1.RouteParentStatus) []gwv1.RouteParentStatus {
+	next := []gwv1.RouteParentStatus{}
+	for _, entry := range old {
+		stillAttached := slices.ContainsFunc(r.attachments, func(a attachment) bool { return a.hasEntry(entry) })
+		if entry.ControllerName != v1alpha1.GatewayController || stillAttached {
+			next = append(next, entry)
+		}
+	}
+
+	for _, a := range r.attachments {
+		i := slices.IndexFunc(next, a.hasEntry)
+		if i < 0 {
+			i = len(next)
+			next = append(next, gwv1.RouteParentStatus{ParentRef: a.ref, ControllerName: v1alpha1.GatewayController})
+		}
+		next[i].Conditions = p.attachmentConditions(a, next[i].Conditions)
+	}
+	return next
+}
+
+// hasEntry reports whether entry is Fairlead's status for a.
+func (a attachment) hasEntry(entry gwv1.RouteParentStatus) bool {
+	return entry.ControllerName == v1alpha1.GatewayController && equality.Semantic.DeepEqual(entry.ParentRef, a.ref)
+}
+
+func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []metav1.Condition {
+	b := a.binding
+	rejected := firstProblem(a.rejected, b.rejected)
+	conditions := newConditionList(b.route, old)
+	conditions.addTrueUnless(conditionAccepted, rejected)
+	conditions.addTrueUnless(conditionResolvedRefs, b.unresolved)
+	if rejected != nil {
+		conditions.addProgrammed(ConditionProgrammed, rejected, nil)
+		return conditions.list
+	}
+
+	problem, hubWarning := p.attachmentProblem(a)
+	conditions.addProgrammed(ConditionProgrammed, problem, firstProblem(b.warning, b.targetProblem(), hubWarning))
+	if len(b.dropped) > 0 {
+		message := "Dropped Rule " + diag.Clauses(b.dropped, maxListedRules) // The specification prescribes the prefix.
+		conditions.add(string(gwv1.RouteConditionPartiallyInvalid), metav1.ConditionTrue, string(gwv1.RouteReasonUnsupportedValue), message)
+	}
+	return conditions.list
+}
+
+// attachmentProblem returns why an accepted route gets no traffic through a parent, and what is degraded
+// in the hub if it does. One working listener is enough.
+func (p *pass) attachmentProblem(a attachment) (problem, warning *diag.Problem) {
+	b := a.binding
+	for _, l := range a.listeners {
+		problem = firstProblem(p.listenerProblem(l), l.checkSuperseded(b.route))
+		if problem == nil {
+			break
+		}
+	}
+	if problem != nil {
+		return problem, nil
+	}
+
+	if len(b.hosts) > 0 {
+		return p.hubRouteProblem(b.hubName())
+	}
+	return p.loadBalancerProblem(b.gateway)
+}
+
+// checkSuperseded returns a problem if another route gets all traffic of a TCP or UDP listener.
+func (l *listener) checkSuperseded(r *route) *diag.Problem {
+	if !l.isLayer4() || l.routes[0] == r {
+		return nil
+	}
+	return problemf("Superseded", "the older %s %s gets all traffic of listener %s; delete one of the routes",
+		r.kind, keyOf(l.routes[0]), l.Name)
+}
+
+// targetProblem returns a problem with the targets of one of the backends, or nil.
+func (b *binding) targetProblem() *diag.Problem {
+	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
+		if problems := b.backends[name].port.Problems; len(problems) > 0 {
+			return &problems[0]
+		}
+	}
+	return nil
+}

@@ -1,0 +1,34 @@
+package ingress
+
+import (
+	"testing"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
+)
+
+// usableClasses is a hub in which every class exists.
+type usableClasses struct{ syncer.Defaults }
+
+func (usableClasses) Class() string                   { return "public" }
+func (usableClasses) CheckClass(string) *diag.Problem { return nil }
+
+func (usableClasses) LoadBalancerClass(string) *v1alpha1.LoadBalancerClass {
+	return &v1alpha1.LoadBalancerClass{}
+}
+
+func TestInternalIngressKeepsClassWhenTenantChanges(t *testing.T) {
+	annotations := map[string]string{v1alpha1.AnnotationInternal: "true"}
+	tenant := &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{InternalClass: "old"}}
+	first := place(annotations, nil, tenant, usableClasses{})
+	route := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{ClassName: first.class}}
+	route.Annotations = map[string]string{v1alpha1.AnnotationClass: first.requested}
+
+	for _, next := range []string{"new", ""} {
+		tenant.Spec.InternalClass = next
+		if got := place(annotations, route, tenant, usableClasses{}); got.class != "old" || len(got.problems) > 0 {
+			t.Errorf("with internalClass %q: got %+v, want the class old", next, got)
+		}
+	}
+}
