@@ -164,10 +164,16 @@ func (f *fixture) create(o client.Object, name, fields string) {
 // patch applies a merge patch in YAML to a tenant object, and lets the source settle.
 func (f *fixture) patch(o client.Object, patch string) {
 	f.Helper()
+	f.patchNow(o, patch)
+	f.advance(settleTime)
+}
+
+// patchNow is like patch, but lets no time pass.
+func (f *fixture) patchNow(o client.Object, patch string) {
+	f.Helper()
 	encoded, err := yaml.YAMLToJSON([]byte(patch))
 	f.must(err)
 	f.must(f.tenant.Patch(f.Context(), o, client.RawPatch(types.MergePatchType, encoded)))
-	f.advance(settleTime)
 }
 
 // remove deletes a tenant object, and lets the source settle.
@@ -258,6 +264,8 @@ type fakeCluster struct {
 type faults struct {
 	// write returns the error for an attempt to apply an object or to update its status.
 	write func(client.Object) error
+	// create returns the error for an attempt to create an object.
+	create func(client.Object) error
 	// list returns the error for an attempt to list objects.
 	list func(client.ObjectList) error
 	// status edits the status that the manager gives to a hub object.
@@ -327,6 +335,12 @@ func (c *fakeCluster) List(ctx context.Context, list client.ObjectList, options 
 }
 
 func (c *fakeCluster) Create(ctx context.Context, o client.Object, _ ...client.CreateOption) error {
+	if fail := c.currentFaults().create; fail != nil {
+		if err := fail(o); err != nil {
+			return err
+		}
+	}
+
 	c.mu.Lock()
 	c.created++
 	o.SetUID(types.UID(fmt.Sprint("uid-", c.created)))

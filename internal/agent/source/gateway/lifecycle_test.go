@@ -91,10 +91,7 @@ func TestRouteWaitsForNewNodePort(t *testing.T) {
 	run(t, func(f *fixture) {
 		s := newShop(f)
 		s.create(&v1.Service{}, "other", `spec: {selector: {app: other}, ports: [{port: 81}]}`)
-		s.refresh(s.route)
-		s.route.Spec.Rules[0].BackendRefs[0].BackendObjectReference = gwv1.BackendObjectReference{Name: "other", Port: new(int32(81))}
-		s.must(s.tenant.Update(s.Context(), s.route))
-		s.must(s.tenant.notifyUpdate(s.Context(), s.route))
+		s.patchNow(s.route, useOtherService)
 
 		for _, step := range []struct {
 			wait time.Duration
@@ -147,6 +144,26 @@ func TestUnusedBackendIsDeletedOnceProxiesHaveLeftIt(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFailingCompanionAffectsOnlyItsBackend(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.create(&v1.Service{}, "other", `spec: {selector: {app: other}, ports: [{port: 81}]}`)
+		s.tenant.setFaults(faults{create: func(client.Object) error { return errForbidden }})
+		s.patch(s.route, `spec: {rules: [{backendRefs: [{name: other, port: 81}, {name: web, port: 80}]}]}`)
+
+		s.expectRoute(gateway.ConditionProgrammed, "True/Programmed", "Service other needs the NodePort Service")
+		if got := s.servedRoute().Spec.Backends; got[0].NodePort || got[1].Port != 30080 {
+			s.Errorf("got backends %+v, want targets only for the second", got)
+		}
+
+		s.tenant.setFaults(faults{})
+		s.advance(syncer.RejectedRetry)
+		if got := s.servedRoute().Spec.Backends[0].Port; got != 30081 {
+			s.Errorf("got port %d, want the companion's node port", got)
+		}
+	})
 }
 
 func TestKindIsServedOnceItsCRDIsInstalled(t *testing.T) {

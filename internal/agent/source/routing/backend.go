@@ -29,11 +29,6 @@ const ReasonCompanionFailed = "CompanionFailed"
 // syncs at most once a second by default, and creation timestamps are rounded down to a second.
 const nodePortDelay = 3 * time.Second
 
-var appProtocols = map[string]v1alpha1.BackendProtocol{
-	"kubernetes.io/h2c": v1alpha1.BackendHTTP2, "grpc": v1alpha1.BackendHTTP2,
-	"kubernetes.io/wss": v1alpha1.BackendHTTPS, "https": v1alpha1.BackendHTTPS,
-}
-
 // Resolver finds the targets of Service ports. It needs the EndpointSlice index of the source for
 // Services, and is safe for concurrent use.
 type Resolver struct {
@@ -82,74 +77,125 @@ func (t *Targets) problemf(reason, format string, args ...any) {
 
 // Resolve returns the targets of a Service port. It creates a companion Service if it needs a node
 // port. A failure to do so is a problem in the result, so that it does not hold back other changes.
-func (r *Resolver) Resolve(ctx context.Context, q Request) (t Targets, err error) {
-	s := q.Service
-	t.Backend.Protocol = appProtocols[ptr.Deref(q.Port.AppProtocol, "")]
+func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Targets, err error) {
+	s := request.Service
+	targets.Backend.Protocol = protocolOf(request.Port)
 	if len(s.Spec.IPFamilies) > 0 {
-		t.Backend.IPFamily = clusterv1.IPFamily(s.Spec.IPFamilies[0])
+		targets.Backend.IPFamily = clusterv1.IPFamily(s.Spec.IPFamilies[0])
 	}
 	endpoints, err := r.endpointSlices(ctx, s)
 	if err != nil {
-		return t, err
+		return targets, err
 	}
-	targetType, invalid := service.TargetType(s, q.TargetType, nil)
+
+	targetType, invalid := service.TargetType(s, request.TargetType, nil)
 	for _, p := range invalid {
-		t.problemf(p.Reason, "The annotation %s of Service %s is invalid: %s", v1alpha1.AnnotationTargetType, s.Name, p.Message)
+		targets.problemf(p.Reason, "The annotation %s of Service %s is invalid: %s", v1alpha1.AnnotationTargetType, s.Name, p.Message)
 	}
 	if targetType == v1alpha1.TargetTypePod {
-		r.usePods(&t, q, endpoints)
-		return t, nil
+		r.usePods(&targets, request, endpoints)
+		return targets, nil
 	}
-	t.Backend.Selector, t.Backend.NodePort = node.Labels(), true
-	if q.Port.NodePort != 0 && s.Spec.ExternalTrafficPolicy != v1.ServiceExternalTrafficPolicyLocal {
-		t.Backend.Port, t.NodePortWait = q.Port.NodePort, nodePortWait(s)
-		return t, nil
+
+	targets.Backend.Selector = node.Labels()
+	targets.Backend.NodePort = true
+	// With the policy Local, the Service's own node port works only on some Nodes.
+	if request.Port.NodePort == 0 || s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal {
+		r.useCompanion(ctx, &targets, request, endpoints)
+		return targets, nil
 	}
-	want := companionFor(s, q.Port, q.Suffix)
-	companion, err := r.applyCompanion(ctx, want, q.Owner, endpoints)
-	if t.Companion, t.Backend.Port = want.Name, nodePort(companion); t.Backend.Port != 0 {
-		t.NodePortWait = nodePortWait(companion)
+	targets.Backend.Port = request.Port.NodePort
+	targets.NodePortWait = nodePortWait(s)
+	return targets, nil
+}
+
+// protocolOf returns the protocol that a port's appProtocol selects, or "" for the default.
+func protocolOf(port v1.ServicePort) v1alpha1.BackendProtocol {
+	switch ptr.Deref(port.AppProtocol, "") {
+	case "kubernetes.io/h2c", "grpc":
+		return v1alpha1.BackendHTTP2
+	case "kubernetes.io/wss", "https":
+		return v1alpha1.BackendHTTPS
 	}
-	if err != nil {
-		t.RequeueAfter = syncer.ErrorRetry
-		if apierrors.IsInternalError(err) || apierrors.IsForbidden(err) { // no free node port, or a quota
-			t.RequeueAfter = syncer.RejectedRetry
-		}
-		t.problemf(ReasonCompanionFailed, "Service %s needs the NodePort Service %s, which cannot be written (%v); if node ports are exhausted, free some, or set the annotation %s to Pod", s.Name, want.Name, err, v1alpha1.AnnotationTargetType)
-	}
-	return t, nil
+	return ""
 }
 
 func nodePortWait(s *v1.Service) time.Duration {
-	// A longer wait means that the agent's clock is behind the API server's.
-	if wait := time.Until(s.CreationTimestamp.Add(nodePortDelay)); wait <= nodePortDelay { //wallclock: skew only shortens the wait
-		return max(wait, 0)
+	wait := time.Until(s.CreationTimestamp.Add(nodePortDelay)) //wallclock: skew only shortens the wait
+	if wait > nodePortDelay {
+		return 0 // The agent's clock is behind the API server's.
 	}
-	return 0
+	return max(wait, 0)
 }
 
-// usePods points t at the Pods behind the port, and adds their TargetGroups.
-func (r *Resolver) usePods(t *Targets, q Request, endpoints []discoveryv1.EndpointSlice) {
-	s := *q.Service
-	s.Spec.Ports = []v1.ServicePort{q.Port}
+// useCompanion points targets at the node port of a companion Service. If that cannot be updated, its
+// existing node port stays in use.
+func (r *Resolver) useCompanion(ctx context.Context, targets *Targets, request Request, endpoints []discoveryv1.EndpointSlice) {
+	want := companionFor(request.Service, request.Port, request.Suffix)
+	companion, err := r.applyCompanion(ctx, want, request.Owner)
+	if err == nil {
+		err = r.copySlices(ctx, companion, endpoints)
+	}
+
+	targets.Companion = want.Name
+	targets.Backend.Port = nodePort(companion)
+	if targets.Backend.Port != 0 {
+		targets.NodePortWait = nodePortWait(companion)
+	}
+	if err == nil {
+		return
+	}
+
+	targets.RequeueAfter = syncer.ErrorRetry
+	if apierrors.IsInternalError(err) || apierrors.IsForbidden(err) { // no free node port, or a quota
+		targets.RequeueAfter = syncer.RejectedRetry
+	}
+	targets.problemf(ReasonCompanionFailed, "Service %s needs the NodePort Service %s, which cannot be written (%v); "+
+		"if node ports are exhausted, free some, or set the annotation %s to Pod",
+		request.Service.Name, want.Name, err, v1alpha1.AnnotationTargetType)
+}
+
+// usePods points targets at the Pods behind the port, and adds their TargetGroups.
+func (r *Resolver) usePods(targets *Targets, request Request, endpoints []discoveryv1.EndpointSlice) {
+	s := *request.Service
+	s.Spec.Ports = []v1.ServicePort{request.Port}
 	pods := service.ResolvePods(&s, endpoints)
-	if t.Backend.Port = pods.Ports[0]; t.Backend.Port == 0 {
-		t.problemf(service.ReasonNoReadyPods, "Requests for Service %s get status 503 because no ready Pod has its target port; check the Service's selector and its Pods", s.Name)
+	podPort := pods.Ports[0]
+	if podPort == 0 {
+		targets.problemf(service.ReasonNoReadyPods, "Requests for Service %s get status 503 because no ready Pod has its target port; "+
+			"check the Service's selector and its Pods", s.Name)
 		return
 	}
 	if pods.Mismatched {
-		t.problemf(service.ReasonTargetPortMismatch, "The Pods of Service %s use different target ports, and only those with port %d get requests; finish the rollout, or use NodePort targets", s.Name, t.Backend.Port)
+		targets.problemf(service.ReasonTargetPortMismatch, "The Pods of Service %s use different target ports, "+
+			"and only those with port %d get requests; finish the rollout, or use NodePort targets", s.Name, podPort)
 	}
+
 	// The name includes the port, so that one Route update switches both the port and the Pods.
-	t.PodSet = Hashed(fmt.Sprintf("%.40s-pods", s.Name), q.Origin, s.Name, q.Port.Port, q.Port.Protocol, t.Backend.Port)
-	t.Backend.Selector = map[string]string{v1alpha1.LabelPods: t.PodSet}
-	if t.Changes, t.RequeueAfter = service.PodGroups(r.writer, q.Origin, t.PodSet, pods.Targets, service.InPodSet(q.Groups, t.PodSet)); t.RequeueAfter > 0 {
-		t.Changes = nil
+	podSet := Hashed(fmt.Sprintf("%.40s-pods", s.Name), request.Origin, s.Name, request.Port.Port, request.Port.Protocol, podPort)
+	targets.PodSet = podSet
+	targets.Backend.Port = podPort
+	targets.Backend.Selector = map[string]string{v1alpha1.LabelPods: podSet}
+
+	groups := service.InPodSet(request.Groups, podSet)
+	changes, wait := service.PodGroups(r.writer, request.Origin, podSet, pods.Targets, groups)
+	if wait > 0 {
+		targets.RequeueAfter = wait
+	} else {
+		targets.Changes = changes
 	}
-	for _, g := range q.Groups {
-		if c := meta.FindStatusCondition(g.Status.Conditions, v1alpha1.ConditionAccepted); g.Labels[v1alpha1.LabelPods] == t.PodSet && c != nil && c.Status == metav1.ConditionFalse {
-			t.problemf(c.Reason, "Some Pods of Service %s were rejected; set the annotation %s to NodePort, or fix the cause: %s", s.Name, v1alpha1.AnnotationTargetType, c.Message)
+	targets.reportRejectedGroups(request)
+}
+
+// reportRejectedGroups adds a problem for each TargetGroup in t.PodSet that the hub has not accepted.
+func (t *Targets) reportRejectedGroups(request Request) {
+	for _, group := range request.Groups {
+		accepted := meta.FindStatusCondition(group.Status.Conditions, v1alpha1.ConditionAccepted)
+		if group.Labels[v1alpha1.LabelPods] != t.PodSet || accepted == nil || accepted.Status != metav1.ConditionFalse {
+			continue
 		}
+		t.problemf(accepted.Reason, "Some Pods of Service %s were rejected; set the annotation %s to NodePort, or fix the cause: %s",
+			request.Service.Name, v1alpha1.AnnotationTargetType, accepted.Message)
 	}
 }
 

@@ -9,11 +9,9 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
-	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/util/retry"
-	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -30,34 +28,46 @@ const (
 // companionFor returns the NodePort Service for one port of s. Node ports are scarce, so all
 // users of the port with the same suffix share it.
 func companionFor(s *v1.Service, port v1.ServicePort, suffix string) *v1.Service {
+	families := s.Spec.IPFamilies
 	policy := v1.IPFamilyPolicySingleStack
-	if len(s.Spec.IPFamilies) > 1 { // A headless Service can have both families in a single-stack cluster.
+	if len(families) > 1 { // A headless Service can have both families in a single-stack cluster.
+		families = families[:1]
 		policy = v1.IPFamilyPolicyPreferDualStack
 	}
 	return &v1.Service{
-		ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: Hashed(s.Name+"-"+suffix, port.Port, port.Protocol), Labels: map[string]string{LabelBackend: s.Name}},
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: s.Namespace,
+			Name:      Hashed(s.Name+"-"+suffix, port.Port, port.Protocol),
+			Labels:    map[string]string{LabelBackend: s.Name},
+		},
 		Spec: v1.ServiceSpec{
-			Type: v1.ServiceTypeNodePort, Selector: s.Spec.Selector, PublishNotReadyAddresses: s.Spec.PublishNotReadyAddresses,
-			IPFamilies: s.Spec.IPFamilies[:min(1, len(s.Spec.IPFamilies))], IPFamilyPolicy: &policy,
-			Ports: []v1.ServicePort{{Name: port.Name, Protocol: port.Protocol, Port: port.Port, TargetPort: port.TargetPort}},
+			Type:                     v1.ServiceTypeNodePort,
+			Selector:                 s.Spec.Selector,
+			PublishNotReadyAddresses: s.Spec.PublishNotReadyAddresses,
+			IPFamilies:               families,
+			IPFamilyPolicy:           &policy,
+			Ports:                    []v1.ServicePort{{Name: port.Name, Protocol: port.Protocol, Port: port.Port, TargetPort: port.TargetPort}},
 		},
 	}
 }
 
-// mergeCompanion returns current, which may be nil, with the settings of want and the owner.
+// mergeCompanion returns current, which may be nil, with the settings of want and the owner. The result
+// shares no memory with the cache, because the client decodes its response into it.
 func mergeCompanion(current, want *v1.Service, owner metav1.OwnerReference) *v1.Service {
 	next := want.DeepCopy()
 	if current != nil {
-		ports := next.Spec.Ports
-		ports[0].NodePort = nodePort(current)
+		settings := next.Spec
 		next = current.DeepCopy()
-		next.Spec.Type, next.Spec.Ports = want.Spec.Type, ports
-		next.Spec.Selector, next.Spec.PublishNotReadyAddresses = want.Spec.Selector, want.Spec.PublishNotReadyAddresses
+		next.Spec.Type = settings.Type
+		next.Spec.Selector = settings.Selector
+		next.Spec.PublishNotReadyAddresses = settings.PublishNotReadyAddresses
+		next.Spec.Ports = settings.Ports
+		next.Spec.Ports[0].NodePort = nodePort(current)
 	}
 	if !slices.ContainsFunc(next.OwnerReferences, func(o metav1.OwnerReference) bool { return o.UID == owner.UID }) {
-		next.OwnerReferences = append(next.OwnerReferences, owner)
+		next.OwnerReferences = append(next.OwnerReferences, *owner.DeepCopy())
 	}
-	return next.DeepCopy() // The client decodes its response into the result, which must not share the cached selector.
+	return next
 }
 
 func nodePort(s *v1.Service) int32 {
@@ -67,103 +77,87 @@ func nodePort(s *v1.Service) int32 {
 	return s.Spec.Ports[0].NodePort
 }
 
-// applyCompanion creates or updates a companion and returns it. After an error, it returns the
-// existing companion, or nil. endpoints belong to the original Service.
-func (r *Resolver) applyCompanion(ctx context.Context, want *v1.Service, owner metav1.OwnerReference, endpoints []discoveryv1.EndpointSlice) (*v1.Service, error) {
-	key := service.Key(want)
-	unrelated := func(s *v1.Service) bool { return s != nil && s.Labels[LabelBackend] != want.Labels[LabelBackend] }
-	s, err := syncer.Get[*v1.Service](ctx, r.Tenant, key)
-	if err == nil && !equality.Semantic.DeepEqual(s, mergeCompanion(s, want, owner)) {
-		defer r.lockCompanion(key)()
-		err = retry.RetryOnConflict(retry.DefaultRetry, func() error {
-			live, err := syncer.Get[*v1.Service](ctx, r.TenantLive, key)
-			if err != nil {
-				return err
-			}
-			s = live
-			next := mergeCompanion(live, want, owner)
-			if unrelated(live) || equality.Semantic.DeepEqual(live, next) {
-				return nil
-			}
-			if live == nil {
-				err = r.Tenant.Create(ctx, next, fieldOwner)
-			} else {
-				err = r.Tenant.Patch(ctx, next, client.MergeFromWithOptions(live, client.MergeFromWithOptimisticLock{}), fieldOwner)
-			}
-			if r.record("service", err) == nil {
-				s = next
-			}
-			return err
-		})
-	}
-	switch {
-	case unrelated(s):
-		return nil, errors.New("an unrelated Service has that name")
-	case err != nil:
-		return s, err
-	}
-	return s, r.copySlices(ctx, s, endpoints)
+// isUnrelated reports whether an existing Service only shares its name with the companion want.
+func isUnrelated(existing, want *v1.Service) bool {
+	return existing != nil && existing.Labels[LabelBackend] != want.Labels[LabelBackend]
 }
 
-// copySlices gives a companion without a selector the endpoints of the original Service.
-func (r *Resolver) copySlices(ctx context.Context, companion *v1.Service, from []discoveryv1.EndpointSlice) error {
-	existing, err := r.endpointSlices(ctx, companion)
+// applyCompanion creates or updates a companion and returns it. After an error, it returns the
+// existing companion, or nil.
+func (r *Resolver) applyCompanion(ctx context.Context, want *v1.Service, owner metav1.OwnerReference) (*v1.Service, error) {
+	companion, err := syncer.Get[*v1.Service](ctx, r.Tenant, service.Key(want))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	copies := map[string]*discoveryv1.EndpointSlice{}
-	for i, slice := range existing {
-		if slice.Labels[discoveryv1.LabelManagedBy] == sliceManager {
-			copies[slice.Name] = &existing[i]
-		}
+	if !equality.Semantic.DeepEqual(companion, mergeCompanion(companion, want, owner)) {
+		companion, err = r.writeCompanion(ctx, companion, want, owner)
 	}
-	var errs []error
-	for _, slice := range from {
-		port := slices.IndexFunc(slice.Ports, func(p discoveryv1.EndpointPort) bool { return ptr.Deref(p.Name, "") == companion.Spec.Ports[0].Name })
-		if port < 0 || len(companion.Spec.Selector) > 0 {
-			continue
-		}
-		next := &discoveryv1.EndpointSlice{AddressType: slice.AddressType, ObjectMeta: metav1.ObjectMeta{
-			Namespace: companion.Namespace, Name: Hashed(companion.Name, companion.UID, slice.Name, slice.AddressType),
-			Labels:          map[string]string{discoveryv1.LabelServiceName: companion.Name, discoveryv1.LabelManagedBy: sliceManager, LabelBackend: companion.Labels[LabelBackend]},
-			OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Service", Name: companion.Name, UID: companion.UID}},
-		}}
-		current := copies[next.Name]
-		delete(copies, next.Name)
-		if current != nil {
-			next.TypeMeta, next.ObjectMeta = current.TypeMeta, current.ObjectMeta
-		}
-		next.Endpoints, next.Ports = slice.Endpoints, slice.Ports[port:port+1]
-		if current == nil {
-			errs = append(errs, r.record("endpointslice", client.IgnoreAlreadyExists(r.Tenant.Create(ctx, next.DeepCopy(), fieldOwner))))
-		} else if !equality.Semantic.DeepEqual(current, next) {
-			errs = append(errs, r.record("endpointslice", client.IgnoreNotFound(r.Tenant.Patch(ctx, next.DeepCopy(), client.MergeFrom(current), fieldOwner))))
-		}
+	if isUnrelated(companion, want) {
+		return nil, errors.New("an unrelated Service has that name")
 	}
-	for _, slice := range copies {
-		errs = append(errs, r.record("endpointslice", client.IgnoreNotFound(r.Tenant.Delete(ctx, slice.DeepCopy()))))
-	}
-	return errors.Join(errs...)
+	return companion, err
+}
+
+// writeCompanion compares want with the API server's version, because the cached one may be stale. It
+// returns the newest version that it has seen, even after an error.
+func (r *Resolver) writeCompanion(ctx context.Context, cached, want *v1.Service, owner metav1.OwnerReference) (*v1.Service, error) {
+	key := service.Key(want)
+	unlock := r.lockCompanion(key)
+	defer unlock()
+
+	newest := cached
+	err := retry.RetryOnConflict(retry.DefaultRetry, func() error {
+		live, err := syncer.Get[*v1.Service](ctx, r.TenantLive, key)
+		if err != nil {
+			return err
+		}
+		newest = live
+		next := mergeCompanion(live, want, owner)
+		if isUnrelated(live, want) || equality.Semantic.DeepEqual(live, next) {
+			return nil
+		}
+
+		if live == nil {
+			err = r.Tenant.Create(ctx, next, fieldOwner)
+		} else {
+			err = r.Tenant.Patch(ctx, next, lockedPatch(live), fieldOwner)
+		}
+		if err == nil {
+			newest = next
+		}
+		return r.record("service", err)
+	})
+	return newest, err
+}
+
+func lockedPatch(from client.Object) client.Patch {
+	return client.MergeFromWithOptions(from, client.MergeFromWithOptimisticLock{})
 }
 
 // Release removes an owner from a companion Service. It deletes a companion that has no other owner.
 func (r *Resolver) Release(ctx context.Context, key syncer.Key, ownerKind, ownerName string) error {
-	defer r.lockCompanion(key)()
-	s, err := syncer.Get[*v1.Service](ctx, r.TenantLive, key)
-	if s == nil {
+	unlock := r.lockCompanion(key)
+	defer unlock()
+	current, err := syncer.Get[*v1.Service](ctx, r.TenantLive, key)
+	if current == nil {
 		return err
 	}
-	next := s.DeepCopy()
-	next.OwnerReferences = slices.DeleteFunc(next.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind == ownerKind && o.Name == ownerName })
-	switch len(next.OwnerReferences) {
-	case len(s.OwnerReferences):
+
+	next := current.DeepCopy()
+	next.OwnerReferences = slices.DeleteFunc(next.OwnerReferences, func(o metav1.OwnerReference) bool {
+		return o.Kind == ownerKind && o.Name == ownerName
+	})
+	if len(next.OwnerReferences) == len(current.OwnerReferences) {
 		return nil
-	case 0:
-		err = r.Tenant.Delete(ctx, s, client.Preconditions{UID: &s.UID, ResourceVersion: &s.ResourceVersion})
-	default:
-		err = r.Tenant.Patch(ctx, next, client.MergeFromWithOptions(s, client.MergeFromWithOptimisticLock{}), fieldOwner)
 	}
-	if client.IgnoreNotFound(r.record("service", err)) != nil {
+
+	if len(next.OwnerReferences) == 0 {
+		err = r.Tenant.Delete(ctx, current, client.Preconditions{UID: &current.UID, ResourceVersion: &current.ResourceVersion})
+	} else {
+		err = r.Tenant.Patch(ctx, next, lockedPatch(current), fieldOwner)
+	}
+	err = client.IgnoreNotFound(r.record("service", err))
+	if err != nil {
 		return fmt.Errorf("releasing Service %s: %w", key, err)
 	}
 	return nil

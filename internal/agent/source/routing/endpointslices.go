@@ -1,0 +1,87 @@
+package routing
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// copySlices gives a companion without a selector the endpoints of the original Service.
+func (r *Resolver) copySlices(ctx context.Context, companion *v1.Service, originals []discoveryv1.EndpointSlice) error {
+	existing, err := r.endpointSlices(ctx, companion)
+	if err != nil {
+		return err
+	}
+	obsolete := map[string]*discoveryv1.EndpointSlice{}
+	for i, slice := range existing {
+		if slice.Labels[discoveryv1.LabelManagedBy] == sliceManager {
+			obsolete[slice.Name] = &existing[i]
+		}
+	}
+
+	var errs []error
+	for _, next := range desiredSlices(companion, originals) {
+		current := obsolete[next.Name]
+		delete(obsolete, next.Name)
+		errs = append(errs, r.writeSlice(ctx, current, next))
+	}
+	for _, slice := range obsolete {
+		err := client.IgnoreNotFound(r.Tenant.Delete(ctx, slice.DeepCopy()))
+		errs = append(errs, r.record("endpointslice", err))
+	}
+	return errors.Join(errs...)
+}
+
+// desiredSlices returns a copy of each original that has the companion's port. A companion with a
+// selector needs none, because Kubernetes writes its EndpointSlices.
+func desiredSlices(companion *v1.Service, originals []discoveryv1.EndpointSlice) (copies []*discoveryv1.EndpointSlice) {
+	if len(companion.Spec.Selector) > 0 {
+		return nil
+	}
+	isCompanionPort := func(p discoveryv1.EndpointPort) bool { return ptr.Deref(p.Name, "") == companion.Spec.Ports[0].Name }
+	for _, original := range originals {
+		i := slices.IndexFunc(original.Ports, isCompanionPort)
+		if i < 0 {
+			continue
+		}
+		copies = append(copies, &discoveryv1.EndpointSlice{
+			ObjectMeta: metav1.ObjectMeta{
+				Namespace: companion.Namespace,
+				Name:      Hashed(companion.Name, companion.UID, original.Name, original.AddressType),
+				Labels: map[string]string{
+					discoveryv1.LabelServiceName: companion.Name,
+					discoveryv1.LabelManagedBy:   sliceManager,
+					LabelBackend:                 companion.Labels[LabelBackend],
+				},
+				OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Service", Name: companion.Name, UID: companion.UID}},
+			},
+			AddressType: original.AddressType,
+			Endpoints:   original.Endpoints,
+			Ports:       []discoveryv1.EndpointPort{original.Ports[i]},
+		})
+	}
+	return copies
+}
+
+// writeSlice creates or updates a copy. current may be nil. Both arguments share memory with the cache.
+func (r *Resolver) writeSlice(ctx context.Context, current, next *discoveryv1.EndpointSlice) error {
+	if current == nil {
+		err := r.Tenant.Create(ctx, next.DeepCopy(), fieldOwner)
+		return r.record("endpointslice", client.IgnoreAlreadyExists(err))
+	}
+
+	next.TypeMeta = current.TypeMeta
+	next.ObjectMeta = current.ObjectMeta
+	if equality.Semantic.DeepEqual(current, next) {
+		return nil
+	}
+	err := r.Tenant.Patch(ctx, next.DeepCopy(), client.MergeFrom(current), fieldOwner)
+	return r.record("endpointslice", client.IgnoreNotFound(err))
+}
