@@ -56,12 +56,16 @@ type Capabilities struct {
 	ReportsFailedConnections bool
 }
 
-// HTTP serves the frontends with mode HTTP or HTTPS, beside a Dataplane. Apply is called from one
-// goroutine. The other methods are safe for concurrent use.
+// HTTP serves the frontends with mode HTTP or HTTPS, beside a Dataplane. Apply may be slow, so it has
+// a goroutine of its own. The other methods do not wait for it, and are safe for concurrent use.
 type HTTP interface {
+	// Track is called with every Config that the Dataplane has applied. It reports whether Apply must
+	// be called with this Config or a later one, which is always true for the first.
+	Track(next *lb.Config, changes lb.Changes) (needsApply bool)
 	// Apply returns once new requests are routed according to next. It returns the frontends and
-	// Routes that are not served. If retry is true, it applies next even if nothing changed.
-	Apply(ctx context.Context, next *lb.Config, changes lb.Changes, retry bool) []lb.Problem
+	// Routes that are not served. An error means that next is not confirmed: the data plane may serve
+	// it, an earlier Config, or parts of both.
+	Apply(ctx context.Context, next *lb.Config) ([]lb.Problem, error)
 	// Stale is signaled when the configuration must be applied again, such as for a new certificate.
 	Stale() <-chan struct{}
 	// Changed, Observe and Close are as in Dataplane.

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"maps"
+	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
@@ -42,15 +43,60 @@ func (p *Proxy) startAnnouncer() (stop func(Exit)) {
 	return p.o.Announcer.Start(p.HubTrusted)
 }
 
-func (l *loop) announce(changes []lb.FrontendChange) {
+// announce passes l.unannounced and the current state to the announcer. At startup, it waits for the first
+// HTTP update, because the peers would take over the addresses that this proxy does not serve yet.
+func (l *loop) announce() {
 	if l.o.Announcer == nil {
+		l.unannounced = nil
 		return
 	}
-	versions := l.state.Versions
-	if !l.state.FromHub {
+	if !l.ready.Load() {
+		return
+	}
+
+	state := *l.state
+	state.Rejected = slices.Concat(state.Rejected, l.unservedHTTPPorts())
+	state.Observation = state.Observation.Add(l.observeHTTP())
+	versions := state.Versions
+	if !state.FromHub {
 		versions = l.checkpointVersions
 	}
-	l.o.Announcer.Apply(changes, l.state, versions)
+	l.o.Announcer.Apply(l.unannounced, &state, versions)
+	l.unannounced = nil
+}
+
+// queueHTTPFrontends adds changes of HTTP frontends to the next announcement.
+func (l *loop) queueHTTPFrontends(changes []lb.FrontendChange) {
+	for _, change := range changes {
+		if change.New != nil {
+			l.announcedHTTP.Insert(change.ID)
+		} else {
+			l.announcedHTTP.Delete(change.ID)
+		}
+	}
+	l.unannounced = append(l.unannounced, changes...)
+}
+
+// unservedHTTPPorts returns one problem for each HTTP frontend that the announcer knows and that
+// accepts no connections. A port with an unconfirmed change still serves its previous settings.
+func (l *loop) unservedHTTPPorts() []lb.Problem {
+	if len(l.http.problems) == 0 && l.unconfirmed.settled() {
+		return nil
+	}
+	rejected := map[lb.ObjectRef]lb.Problem{}
+	for _, p := range l.http.problems {
+		rejected[p.Object] = p
+	}
+
+	var unserved []lb.Problem
+	for id := range l.announcedHTTP {
+		if p, ok := rejected[portRef(id)]; ok {
+			unserved = append(unserved, p)
+		} else if l.unconfirmed.neverServed(id) {
+			unserved = append(unserved, pendingPort(id))
+		}
+	}
+	return unserved
 }
 
 // reportFailures reports the LoadBalancers that cannot carry traffic, if they changed. If urgent is
@@ -68,6 +114,6 @@ func (l *loop) reportFailures(urgent bool) {
 		next := *l.state
 		next.Failures = failures
 		l.state = &next
-		l.reporter.Submit(report.Update{State: l.state, Urgent: urgent})
+		l.publish(report.Update{State: l.state, Urgent: urgent}, lb.Changes{})
 	}
 }

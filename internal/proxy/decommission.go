@@ -7,6 +7,7 @@ import (
 	"maps"
 	"time"
 
+	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
@@ -40,6 +41,8 @@ type purger interface{ Purge() error }
 type decommissionRequest struct {
 	conn    *control.Conn
 	message control.Message
+	// httpErr is set if the HTTP data plane may still serve traffic.
+	httpErr error
 }
 
 // handleRequests serves the control socket. It returns nil when ctx is done. If it accepts a
@@ -111,7 +114,10 @@ func (p *Proxy) decommission(ctx context.Context, request *decommissionRequest, 
 	l.do(ctx, func() { l.capDrainTimeouts(ctx, timeout) })
 	p.self.Decommission()
 
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	deadline := time.Now().Add(timeout)
+	request.httpErr = l.waitForHTTPStop(ctx)
+
+	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	tick := time.NewTicker(drainPollInterval)
 	defer tick.Stop()
@@ -119,7 +125,7 @@ func (p *Proxy) decommission(ctx context.Context, request *decommissionRequest, 
 		var open int64
 		var stopped bool
 		ran := l.do(ctx, func() {
-			open = countClosing(l.observe())
+			open = countClosing(l.o.Dataplane.Observe().Add(l.observeHTTP()))
 			stopped = l.state != nil && l.state.Decommissioning
 		})
 		if !ran || stopped && open == 0 {
@@ -133,6 +139,23 @@ func (p *Proxy) decommission(ctx context.Context, request *decommissionRequest, 
 		case conn := <-listener.Conns():
 			go rejectDuringDecommission(conn)
 		case <-tick.C:
+		}
+	}
+}
+
+// waitForHTTPStop waits up to httpStallTimeout for the HTTP data plane to confirm that it has closed
+// all listeners.
+func (l *loop) waitForHTTPStop(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, httpStallTimeout)
+	defer cancel()
+	for {
+		stopped := false
+		l.do(ctx, func() { stopped = l.unconfirmed.settled() && len(l.announcedHTTP) == 0 })
+		if stopped {
+			return nil
+		}
+		if !backoff.Sleep(ctx, drainPollInterval) {
+			return errors.New("the HTTP data plane has not confirmed that it stopped serving; stop Envoy if it runs, and rerun this command")
 		}
 	}
 }
@@ -151,6 +174,9 @@ func (p *Proxy) finishDecommission(ctx context.Context, g *decommissionRequest) 
 	defer g.conn.Close()
 	ctx = context.WithoutCancel(ctx)
 	errs := []error{purge(p.o.Dataplane), p.close(ctx, 0)}
+	if !g.message.Force {
+		errs = append(errs, g.httpErr)
+	}
 	if p.o.StateDir != "" {
 		errs = append(errs, checkpoint.NewWriter(p.o.env.Disk, p.o.StateDir, checkpoint.Header{Proxy: p.o.Name}).Remove())
 	}

@@ -7,6 +7,10 @@
 // The loop is one goroutine. Each reconcile takes all pending changes, builds one configuration and
 // applies it. The reporter is another goroutine, so a slow hub never delays an Apply.
 //
+// HTTP updates run in a third goroutine, so a slow Envoy or nginx never delays layer 4. Reports wait
+// for such an update for a short grace period. After that, they acknowledge everything else and list
+// the unconfirmed HTTP changes as exceptions (see httpChanges).
+//
 // Every change goes through the same order: apply, save to disk, report problems, report as applied.
 // The manager relies on that order when it reuses an address or releases a target.
 //

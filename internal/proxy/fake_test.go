@@ -79,7 +79,9 @@ func (d *fakeDataplane) Apply(_ context.Context, next *lb.Config, c lb.Changes) 
 	if rand.Float64() < d.failing {
 		return dataplane.Outcome{}, errors.New("injected failure")
 	}
-	if again := lb.Diff(c.ApplyTo(d.config), next); !again.Empty() {
+	again := lb.Diff(c.ApplyTo(d.config), next)
+	again.HTTPFrontends, again.Routes = nil, nil // ApplyTo covers only layer 4.
+	if !again.Empty() {
 		d.t.Errorf("applying the diff does not produce the next Config; remaining changes: %+v", again)
 	}
 	d.config = next

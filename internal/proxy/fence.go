@@ -30,7 +30,7 @@ func (l *loop) startFenceCheck(ctx context.Context) <-chan struct{} {
 				close(answered)
 				return
 			}
-			backoff.Sleep(ctx, l.retryDelay(fenceRetryDelay, initialSyncTimeout, tries))
+			backoff.Sleep(ctx, l.o.env.retryDelay(fenceRetryDelay, initialSyncTimeout, tries))
 		}
 	}()
 	go func() {

@@ -5,12 +5,10 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
@@ -18,19 +16,13 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/wake"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 const (
 	// initialSyncTimeout is how long a starting proxy waits for the hub's objects before it serves
 	// the configuration saved on disk.
 	initialSyncTimeout = 500 * time.Millisecond
-	// Ports that the data plane could not open are retried with backoff in this range.
-	minRejectedBackoff = time.Second
-	maxRejectedBackoff = 10 * time.Second
-	// A failed data plane update is retried with a backoff between these limits. If the configuration
-	// has changed since the failure, the delay is only minApplyBackoff.
-	minApplyBackoff = 100 * time.Millisecond
-	maxApplyBackoff = 5 * time.Second
 )
 
 // source is where the loop takes its configuration from. The loop switches sources in the order of
@@ -89,7 +81,8 @@ type loop struct {
 	// applied is the last applied Config. base is the same Config without health check results.
 	base    *lb.Config
 	applied *lb.Config
-	state   *report.State
+	// state describes applied, without the results of the HTTP data plane.
+	state *report.State
 	// fenced is the spec.fenced value in effect; while it is set, the proxy serves nothing.
 	// unverified is true until the proxy has checked that the hub was not restored or replaced.
 	fenced     *v1alpha1.Fence
@@ -103,12 +96,20 @@ type loop struct {
 	inheritedUntil                  time.Time
 	// calls carries functions that the loop runs between reconciles.
 	calls chan func()
-	// retryAt is when to call Dataplane.Apply again after it failed or rejected some ports.
-	retryAt    time.Time
-	failures   int
-	rejections int
-	failed     *lb.Config // the Config of the last failed Apply, without health check results
-	attempted  time.Time  // the time of the last failed Apply
+	// retry schedules the next Dataplane.Apply after it failed or rejected some ports.
+	retry     rejectionRetry
+	failures  int
+	failed    *lb.Config // the Config of the last failed Apply, without health check results
+	attempted time.Time  // the time of the last failed Apply
+
+	http        *httpUpdater
+	unconfirmed *httpChanges
+	// held queues the Updates that wait for the HTTP data plane, oldest first.
+	held []heldUpdate
+	// unannounced holds the changes that the announcer has yet to receive, and announcedHTTP the HTTP
+	// frontends that it has received.
+	unannounced   []lb.FrontendChange
+	announcedHTTP sets.Set[lb.FrontendID]
 }
 
 type changeKey struct {
@@ -119,7 +120,22 @@ type changeKey struct {
 // newLoop returns a loop that starts from the checkpoint g, which may be nil.
 func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint) *loop {
 	o := p.o
-	l := &loop{source: sourceNone, o: o, log: o.Logger, inbox: p.inbox, self: p.self, reporter: r, ready: &p.ready, builder: o.NewBuilder(), index: report.NewIndex(o.Pool, o.Addresses), changes: map[changeKey]watch.Change{}, calls: make(chan func())}
+	l := &loop{
+		source:        sourceNone,
+		o:             o,
+		log:           o.Logger,
+		inbox:         p.inbox,
+		self:          p.self,
+		reporter:      r,
+		ready:         &p.ready,
+		builder:       o.NewBuilder(),
+		index:         report.NewIndex(o.Pool, o.Addresses),
+		changes:       map[changeKey]watch.Change{},
+		calls:         make(chan func()),
+		http:          newHTTPUpdater(o),
+		unconfirmed:   newHTTPChanges(),
+		announcedHTTP: sets.New[lb.FrontendID](),
+	}
 	l.builder.SetLocalAddresses(o.local)
 	var saved watch.Objects
 	if g != nil {
@@ -176,10 +192,9 @@ func (l *loop) run(ctx context.Context) error {
 	if err := l.start(ctx); err != nil {
 		return err
 	}
-	var names, announced, httpChanged, httpStale, fenceRead <-chan struct{}
-	if l.o.HTTP != nil {
-		httpChanged, httpStale = l.o.HTTP.Changed(), l.o.HTTP.Stale()
-	}
+	defer l.http.wait()
+
+	var names, announced, fenceRead <-chan struct{}
 	if l.o.Announcer != nil {
 		announced = l.o.Announcer.Changed()
 	}
@@ -198,17 +213,22 @@ func (l *loop) run(ctx context.Context) error {
 			l.healthDirty = true
 		case <-l.o.Dataplane.Changed():
 			l.observeDirty = true
-		case <-httpChanged:
+		case <-l.http.dataplane.Changed():
 			l.observeDirty = true
-		case <-httpStale:
-			if l.applied != nil {
-				l.retryAt = time.Now()
-			}
 		case <-names:
 			l.onAddressesChanged()
 		case <-fenceRead:
 			l.fenceUnknown, fenceRead = false, nil
 		case <-wake.At(l.due()):
+		case <-l.http.dataplane.Stale():
+			l.onHTTPStale(ctx)
+			continue
+		case result := <-l.http.results:
+			l.onHTTPResult(ctx, result)
+			continue
+		case <-wake.At(l.httpDue()):
+			l.onHTTPDeadline(ctx)
+			continue
 		case <-announced:
 			l.reportFailures(true)
 			continue
@@ -237,90 +257,113 @@ func (l *loop) do(ctx context.Context, f func()) bool {
 
 // due returns the time of the next scheduled reconcile: the initial sync deadline or the next
 // retry, whichever is earlier.
-func (l *loop) due() time.Time { return wake.Earlier(l.syncDeadline, l.retryAt) }
+func (l *loop) due() time.Time { return wake.Earlier(l.syncDeadline, l.retry.at) }
 
-// reconcile applies all pending changes and submits the result to the reporter.
+// reconcile applies all pending changes and publishes the result. It does not wait for the HTTP data
+// plane.
 func (l *loop) reconcile(ctx context.Context) {
 	if wake.Due(l.syncDeadline) {
-		l.source, l.syncDeadline = max(l.source, sourceCheckpoint), time.Time{}
+		l.source = max(l.source, sourceCheckpoint)
+		l.syncDeadline = time.Time{}
 	}
-	self := l.self.State() // Read the Proxy before processInbox checks for a hub restore. Otherwise, an undetected restore could clear spec.fenced and put this proxy back in service.
+
+	// Read the Proxy before processInbox checks for a hub restore. Otherwise, an undetected restore
+	// could clear spec.fenced and put this proxy back in service.
+	self := l.self.State()
 	l.processInbox(self)
 	self.Fence = l.effectiveFence(self, !l.store.InSync())
 	base := l.desiredConfig(self)
 	if base == nil || !l.mayApply(base) {
 		return
 	}
-	state := &report.State{FromHub: l.source == sourceHub, Fence: self.Fence, Decommissioning: self.Decommissioning, Frozen: l.store.Frozen(), Generation: l.store.Generation(), Epoch: l.store.Epoch()}
-	modeChanged := l.state == nil || l.state.FromHub != state.FromHub || (l.state.Fence == nil) != (state.Fence == nil) || l.state.Decommissioning != state.Decommissioning ||
-		(l.state.Frozen == nil) != (state.Frozen == nil) || l.state.Generation != state.Generation || l.state.Epoch != state.Epoch
-	p := report.Update{State: state, Health: l.healthDirty, Urgent: modeChanged, Removal: modeChanged}
-	if !modeChanged && l.state.Frozen != state.Frozen {
-		modeChanged, p.Urgent = true, true
-	}
-	if l.source == sourceHub {
-		state.Versions = l.versions
-		p.Changes, p.Lazy = slices.Collect(maps.Values(l.changes)), len(l.changes) > 0
-	}
-	if l.state != nil {
-		p.Urgent = p.Urgent || (l.state.Versions == watch.Versions{}) != (state.Versions == watch.Versions{})
-		state.Rejected, state.Observation, state.Failures = l.state.Rejected, l.state.Observation, l.state.Failures
-	}
 
-	forced := wake.Due(l.retryAt)
-	var frontends []lb.FrontendChange
-	if base != l.base || l.healthDirty || forced || l.failures > 0 {
-		if base != l.base {
-			l.presumeHealth(base)
+	update := l.newUpdate(self)
+	if !l.needsApply(base) {
+		if update.Urgent || update.Lazy || l.observeDirty || update.State.Versions != l.state.Versions {
+			l.commit(ctx, update, lb.Changes{})
 		}
-		next := *base
-		next.Health = l.currentHealth()
-		changes := lb.Diff(l.applied, &next)
-		if l.applied == nil || !changes.Empty() || forced {
-			if !l.apply(ctx, &next, changes, state) {
-				l.failed, l.attempted = base, time.Now()
-				return
-			}
-			l.observeDirty = true
-			if isStructural(&changes) {
-				l.builder.SetLastGood(&next)
-			}
-		}
-		p.Urgent = p.Urgent || isStructural(&changes) || l.servedObjectChanged(&next) || !slices.Equal(state.Rejected, l.state.Rejected)
-		p.Removal = p.Removal || removesOrModifies(&changes)
-		p.Health = p.Health || len(changes.Health) > 0
-		l.base, l.applied, frontends = base, &next, slices.Concat(changes.Frontends, changes.HTTPFrontends)
-		if all, distinct, changed := l.probes.update(&next); changed {
-			l.o.Checker.SetRateLimits(checkRateLimits(&next))
-			l.o.Checker.SetProbes(all)
-			l.prunePresumedHealth(all)
-			l.o.Metrics.probes(distinct)
-		}
-		l.o.Metrics.recordConfig(&next)
-	} else if !modeChanged && !p.Lazy && !l.observeDirty && l.state.Versions == state.Versions {
 		return
 	}
-	if l.observeDirty {
-		state.Observation = l.observe()
+
+	changes, err := l.apply(ctx, base, &update)
+	switch {
+	case err == nil:
+		l.commit(ctx, update, changes)
+	case ctx.Err() == nil:
+		l.onApplyFailed(base, err)
 	}
+}
+
+// newUpdate returns the Update for the pending changes. The data plane's results in its State are
+// still those of the previous one.
+func (l *loop) newUpdate(self watch.SelfState) report.Update {
+	state := &report.State{
+		FromHub:         l.source == sourceHub,
+		Fence:           self.Fence,
+		Decommissioning: self.Decommissioning,
+		Frozen:          l.store.Frozen(),
+		Generation:      l.store.Generation(),
+		Epoch:           l.store.Epoch(),
+	}
+	update := report.Update{State: state, Health: l.healthDirty}
+	if state.FromHub {
+		state.Versions = l.versions
+		update.Changes = slices.Collect(maps.Values(l.changes))
+		update.Lazy = len(l.changes) > 0
+	}
+
+	previous := l.state
+	if previous == nil || modeChanged(previous, state) {
+		update.Urgent, update.Removal = true, true
+	}
+	if previous == nil {
+		return update
+	}
+
+	state.Rejected = previous.Rejected
+	state.Observation = previous.Observation
+	state.Failures = previous.Failures
+	hadVersions := previous.Versions != watch.Versions{}
+	hasVersions := state.Versions != watch.Versions{}
+	if previous.Frozen != state.Frozen || hadVersions != hasVersions {
+		update.Urgent = true
+	}
+	return update
+}
+
+// modeChanged reports whether the source of the configuration, or the reason to serve none, differs.
+func modeChanged(a, b *report.State) bool {
+	return a.FromHub != b.FromHub ||
+		(a.Fence == nil) != (b.Fence == nil) ||
+		a.Decommissioning != b.Decommissioning ||
+		(a.Frozen == nil) != (b.Frozen == nil) ||
+		a.Generation != b.Generation ||
+		a.Epoch != b.Epoch
+}
+
+// commit completes the State of update, makes it the current one and publishes it.
+func (l *loop) commit(ctx context.Context, update report.Update, changes lb.Changes) {
+	state := update.State
 	state.Config = l.applied
+	if l.observeDirty {
+		state.Observation = l.o.Dataplane.Observe()
+	}
 	l.index.Describe(state)
-	l.state, l.healthDirty, l.observeDirty = state, false, false
-	l.announce(frontends)
+	l.state = state
+	l.healthDirty, l.observeDirty = false, false
+
 	if l.source == sourceHub {
 		l.since = time.Time{}
 		l.hintHealth()
 		clear(l.changes)
 	}
-	l.ready.Store(true)
-	l.reporter.Submit(p)
+	l.publish(update, changes)
+	l.startHTTP(ctx)
 }
 
-func (l *loop) observe() dataplane.Observation {
-	if l.o.HTTP == nil {
-		return l.o.Dataplane.Observe()
-	}
-	return l.o.Dataplane.Observe().Add(l.o.HTTP.Observe())
+// observeHTTP returns the open HTTP connections, and one for each unconfirmed removal.
+func (l *loop) observeHTTP() dataplane.Observation {
+	return l.http.dataplane.Observe().Add(l.unconfirmed.observation())
 }
 
 // effectiveFence returns the spec.fenced value to enforce. Setting the field stops traffic
@@ -411,68 +454,4 @@ func (l *loop) desiredConfig(self watch.SelfState) *lb.Config {
 		l.o.Metrics.built(time.Since(started))
 	}
 	return l.built
-}
-
-// mayApply returns false during the backoff after a failed Apply. A changed Config shortens the
-// backoff.
-func (l *loop) mayApply(base *lb.Config) bool {
-	if l.failures == 0 {
-		return true
-	}
-	if base != l.failed {
-		l.retryAt = wake.Earlier(l.retryAt, l.attempted.Add(minApplyBackoff))
-	}
-	return !time.Now().Before(l.retryAt)
-}
-
-// retryDelay returns an exponential delay, shortened at random by up to a quarter.
-func (l *loop) retryDelay(initial, limit time.Duration, retries int) time.Duration {
-	return l.o.env.Jitter(backoff.Exponential(initial, limit, retries), 0.75, 1)
-}
-
-// apply passes next to the data plane. On failure, it schedules a retry and returns false.
-func (l *loop) apply(ctx context.Context, next *lb.Config, changes lb.Changes, state *report.State) bool {
-	started := time.Now()
-	outcome, err := l.o.Dataplane.Apply(ctx, next, changes)
-	l.o.Metrics.applied(outcome, err, time.Since(started))
-	if err != nil {
-		if ctx.Err() != nil {
-			return false
-		}
-		l.retryAt = time.Now().Add(l.retryDelay(minApplyBackoff, maxApplyBackoff, l.failures))
-		l.failures++
-		l.log.Error("failed to apply configuration", "err", err, "failures", l.failures)
-		if l.state != nil {
-			failed := *l.state
-			failed.ApplyError = err
-			l.state = &failed
-			l.announce(nil)
-			l.reporter.Submit(report.Update{State: l.state, Lazy: true})
-		}
-		return false
-	}
-	if l.o.HTTP != nil {
-		outcome.Rejected = slices.Concat(outcome.Rejected, l.o.HTTP.Apply(ctx, next, changes, wake.Due(l.retryAt)))
-	}
-	l.failures, l.failed = 0, nil
-	switch now := time.Now(); {
-	case len(outcome.Rejected) == 0:
-		l.retryAt, l.rejections = time.Time{}, 0
-	case l.state == nil || !slices.Equal(l.state.Rejected, outcome.Rejected):
-		l.retryAt, l.rejections = now.Add(l.retryDelay(minRejectedBackoff, maxRejectedBackoff, 0)), 0
-	case !now.Before(l.retryAt): // The data plane rejected ports again on the scheduled retry.
-		l.rejections++
-		l.retryAt = now.Add(l.retryDelay(minRejectedBackoff, maxRejectedBackoff, l.rejections))
-	}
-	if !l.since.IsZero() {
-		l.o.Metrics.lag(time.Since(l.since))
-	}
-	if l.state == nil || !slices.Equal(l.state.Rejected, outcome.Rejected) {
-		for _, p := range outcome.Rejected {
-			l.log.Warn("data plane rejected a port or route", "tenant", p.Object.Namespace, strings.ToLower(p.Object.Kind), p.Object.Name, "port", p.Object.Port, "reason", p.Reason, "message", p.Message)
-		}
-	}
-	state.Rejected = outcome.Rejected
-	l.log.Debug("applied configuration", "result", outcome.Result, "reason", outcome.Reason, "listeners", len(next.Listeners), "duration", time.Since(started))
-	return true
 }

@@ -124,7 +124,7 @@ type Environment struct {
 	Disk       checkpoint.FS
 	// Jitter returns d multiplied by a random factor between low and high.
 	Jitter func(d time.Duration, low, high float64) time.Duration
-	// Go runs a ProxyReport write, normally in a new goroutine.
+	// Go runs a ProxyReport write or an HTTP update, normally in a new goroutine.
 	Go func(func())
 	// Listen opens the control socket. If it is nil, the proxy accepts no decommission requests.
 	Listen func(dir, proxy string) (*control.Listener, error)

@@ -41,13 +41,29 @@ func (s *Stepper) StepLoop(ctx context.Context) bool {
 	if wake.Pending(l.o.Checker.Changed()) {
 		l.healthDirty, pending = true, true
 	}
-	if wake.Pending(l.o.Dataplane.Changed()) {
+	if wake.Pending(l.o.Dataplane.Changed(), l.http.dataplane.Changed()) {
 		l.observeDirty, pending = true, true
 	}
 	if pending {
 		l.reconcile(ctx)
 	}
-	return pending
+	return s.stepHTTP(ctx) || pending
+}
+
+// stepHTTP handles one event of the HTTP updates, and reports whether there was one.
+func (s *Stepper) stepHTTP(ctx context.Context) bool {
+	l := s.loop
+	switch {
+	case len(l.http.results) > 0:
+		l.onHTTPResult(ctx, <-l.http.results)
+	case wake.Pending(l.http.dataplane.Stale()):
+		l.onHTTPStale(ctx)
+	case wake.Due(l.httpDue()):
+		l.onHTTPDeadline(ctx)
+	default:
+		return false
+	}
+	return true
 }
 
 // Applied returns the proxy's state after the last data plane update, or the zero State if there

@@ -3,9 +3,7 @@ package layer7
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -18,9 +16,6 @@ import (
 	"fairlead.dev/fairlead/internal/wake"
 )
 
-// countInterval is the time between counts of the connections that are draining.
-const countInterval = 500 * time.Millisecond
-
 // Options configures a Dataplane.
 type Options struct {
 	// Proxy is the name of the proxy, and ServerName that of the Server.
@@ -31,17 +26,6 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// drain is a socket address whose connections must end.
-type drain struct {
-	// at is the local address of a removed listener, or the remote address of a draining target.
-	at     netip.AddrPort
-	remote bool
-	// Either frontend, or tenant and target, are set.
-	frontend lb.FrontendID
-	tenant   lb.TenantID
-	target   lb.TargetKey
-}
-
 // Dataplane implements dataplane.HTTP on top of a Server.
 type Dataplane struct {
 	o              Options
@@ -49,12 +33,16 @@ type Dataplane struct {
 	stop           func()
 	owner          hostaddr.Owner
 
+	// latest is the Config that the layer 4 data plane serves.
 	latest atomic.Pointer[lb.Config]
 
 	// Only Apply uses these fields.
 	compiler *compiler
+	// config is the argument of the last Apply, and problems the result of the last confirmed one.
 	config   *lb.Config
 	problems []lb.Problem
+	// addressProblems lists the listeners whose address could not be added to the host.
+	addressProblems []lb.Problem
 
 	mu                  sync.Mutex
 	certificates        map[lb.CertificateID]*Certificate
@@ -68,13 +56,22 @@ type Dataplane struct {
 	synced bool
 	// listeners holds the local addresses of the listeners.
 	listeners []netip.AddrPort
+	// opened holds the listeners that the Server may have open: those of the last confirmed Config,
+	// and those of all later ones.
+	opened map[lb.FrontendID]netip.AddrPort
 }
 
 // New returns a Dataplane without listeners.
 func New(o Options) *Dataplane {
 	ctx, cancel := context.WithCancel(context.Background())
 	d := &Dataplane{
-		o: o, changed: make(chan struct{}, 1), stale: make(chan struct{}, 1), stop: cancel, owner: hostaddr.HTTPOwner(), drains: map[drain]time.Time{},
+		o:        o,
+		changed:  make(chan struct{}, 1),
+		stale:    make(chan struct{}, 1),
+		stop:     cancel,
+		owner:    hostaddr.HTTPOwner(),
+		drains:   map[drain]time.Time{},
+		opened:   map[lb.FrontendID]netip.AddrPort{},
 		compiler: newCompiler(o, lb.HTTPSupport{Dataplane: o.ServerName, Features: o.Server.Features()}),
 	}
 	go d.watch(ctx)
@@ -102,105 +99,64 @@ func (d *Dataplane) Observe() dataplane.Observation {
 	return d.observation
 }
 
-// Apply implements dataplane.HTTP.
-func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Changes, retry bool) []lb.Problem {
-	d.latest.Store(next)
-	routed := func(id lb.TenantID) bool { return d.compiler.tenants[id] != nil }
-	if d.config != nil && !retry && len(changes.HTTPFrontends)+len(changes.Routes) == 0 && (len(d.compiler.tenants) == 0 || len(changes.Health)+len(changes.Limits) == 0 &&
-		!slices.ContainsFunc(changes.Pools, func(c lb.PoolChange) bool { return routed(c.Tenant) }) &&
-		!slices.ContainsFunc(changes.Groups, func(c lb.GroupChange) bool { return routed(c.Tenant) })) {
-		return d.problems
+// Track implements dataplane.HTTP.
+func (d *Dataplane) Track(next *lb.Config, changes lb.Changes) bool {
+	previous := d.latest.Swap(next)
+	if previous == nil || len(changes.HTTPFrontends)+len(changes.Routes) > 0 {
+		return true
 	}
-	d.mu.Lock()
-	certificates, certificatesChanged := d.certificates, d.certificatesChanged
-	d.certificatesChanged = false
-	d.mu.Unlock()
-	before := d.compiler.last
+
+	routed := map[lb.TenantID]bool{}
+	for id, tenant := range next.Tenants {
+		if len(tenant.Routes) > 0 {
+			routed[id] = true
+		}
+	}
+	if len(routed) == 0 {
+		return false
+	}
+	return len(changes.Health)+len(changes.Limits) > 0 ||
+		slices.ContainsFunc(changes.Pools, func(c lb.PoolChange) bool { return routed[c.Tenant] }) ||
+		slices.ContainsFunc(changes.Groups, func(c lb.GroupChange) bool { return routed[c.Tenant] })
+}
+
+// Apply implements dataplane.HTTP.
+func (d *Dataplane) Apply(ctx context.Context, next *lb.Config) ([]lb.Problem, error) {
+	changes := lb.Diff(d.config, next)
+	certificates, certificatesChanged := d.takeCertificates()
 	config, problems := d.compiler.compile(compileInput{
 		config:              next,
 		certificates:        certificates,
 		healthChanged:       len(changes.Health) > 0,
 		certificatesChanged: certificatesChanged,
 	})
-	problems = append(problems, d.addAddresses(next, config, len(changes.HTTPFrontends) > 0 || retry || d.config == nil)...)
-	problems = append(problems, d.o.Server.Apply(ctx, config)...)
-	slices.SortStableFunc(problems, func(a, b lb.Problem) int { return a.Compare(b) })
-	d.config, d.problems = next, problems
-	d.trackDrains(next, before, config)
+
+	isRetry := len(d.problems) > 0 || len(d.addressProblems) > 0
+	if d.config == nil || len(changes.HTTPFrontends) > 0 || isRetry {
+		d.addressProblems = d.prepareListeners(next, config)
+	}
+	d.config = next
+
+	serverProblems, err := d.o.Server.Apply(ctx, config)
+	if err != nil {
+		return nil, err
+	}
+	d.problems = slices.Concat(problems, d.addressProblems, serverProblems)
+	slices.SortStableFunc(d.problems, func(a, b lb.Problem) int { return a.Compare(b) })
+
+	d.trackDrains(next, config)
 	d.count()
-	return problems
+	return d.problems, nil
 }
 
-// addAddresses adds the addresses that listeners need to the host, if they may have changed.
-func (d *Dataplane) addAddresses(in *lb.Config, c *Config, changed bool) (problems []lb.Problem) {
-	if !changed {
-		return slices.DeleteFunc(slices.Clone(d.problems), func(p lb.Problem) bool { return p.Field != addressField })
-	}
+// takeCertificates returns the certificates, and whether they have changed since the last call.
+func (d *Dataplane) takeCertificates() (map[lb.CertificateID]*Certificate, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.wanted, d.listeners, d.synced = map[netip.Addr]bool{}, nil, false
-	present := sync.OnceValues(d.owner.List)
-	for _, l := range c.Listeners {
-		d.listeners = append(d.listeners, l.Bind)
-		if !slices.ContainsFunc(in.Tenants[l.ID.Tenant].HTTPFrontends, func(f *lb.Frontend) bool { return f.ID == l.ID && f.AssignAddress }) {
-			continue
-		}
-		a := l.Bind.Addr()
-		d.wanted[a] = true
-		host, err := present()
-		if _, ok := host[a]; !ok && err == nil {
-			err = d.owner.Add(a)
-		}
-		if err != nil {
-			p := l.Problem("AddressNotLocal", fmt.Sprintf("the proxy cannot add the address to its host: %v; ask the hub administrator to grant it CAP_NET_ADMIN", err))
-			p.Field = addressField
-			problems = append(problems, p)
-		}
-	}
-	return problems
+	changed := d.certificatesChanged
+	d.certificatesChanged = false
+	return d.certificates, changed
 }
-
-const addressField = "status.addresses"
-
-// trackDrains records the listeners that were removed and the targets that are draining.
-func (d *Dataplane) trackDrains(in *lb.Config, before, now *Config) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	drains := map[drain]time.Time{}
-	add := func(x drain, timeout time.Duration) {
-		deadline, known := d.drains[x]
-		if !known && timeout > 0 {
-			deadline = time.Now().Add(timeout)
-		}
-		drains[x] = deadline
-	}
-	for x := range d.drains {
-		if !x.remote && !slices.Contains(d.listeners, x.at) {
-			add(x, 0)
-		}
-	}
-	for _, l := range before.Listeners {
-		if d.compiler.lastListener(l.ID).ID != l.ID && !slices.Contains(d.listeners, l.Bind) {
-			add(drain{at: l.Bind, frontend: l.ID}, listenerDrainTimeout)
-		}
-	}
-	for id := range now.Backends {
-		s := in.Tenants[id.Tenant]
-		pool := s.Pools[id.Pool]
-		for _, t := range s.Groups[pool.Group].Targets {
-			if timeout := t.DrainTimeout; t.Draining {
-				if timeout == lb.DrainUnset {
-					timeout = pool.DrainTimeout
-				}
-				add(drain{at: netip.AddrPortFrom(t.Address, pool.Port), remote: true, tenant: id.Tenant, target: t.Key()}, timeout)
-			}
-		}
-	}
-	d.drains = drains
-}
-
-// listenerDrainTimeout is how long the connections of a removed listener stay open.
-const listenerDrainTimeout = 5 * time.Minute
 
 func (d *Dataplane) watch(ctx context.Context) {
 	tick := time.NewTicker(countInterval)
@@ -215,99 +171,6 @@ func (d *Dataplane) watch(ctx context.Context) {
 			d.count()
 		}
 	}
-}
-
-// count updates the observation, cuts the connections whose time is up, and removes the addresses
-// that are no longer used. The kernel's socket table is the source, so it works for every Server.
-func (d *Dataplane) count() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	o := dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{}, Closing: map[lb.FrontendID]int64{}}
-	open, err := d.countDrains()
-	if err != nil {
-		d.o.Logger.Warn("failed to count HTTP connections", "err", err)
-	}
-	for x := range d.drains {
-		n := open[x]
-		if err != nil {
-			n = 1 // Never report a drain as complete without proof.
-		}
-		switch {
-		case n == 0 && !x.remote:
-			delete(d.drains, x)
-			d.synced = false
-		case n == 0:
-		case !x.remote:
-			o.Closing[x.frontend] += n
-		case o.Draining[x.tenant] == nil:
-			o.Draining[x.tenant] = map[lb.TargetKey]int64{x.target: n}
-		default:
-			o.Draining[x.tenant][x.target] += n
-		}
-	}
-	if !d.synced && d.wanted != nil {
-		if err := d.syncAddresses(); err != nil {
-			d.o.Logger.Debug("failed to update the host's addresses", "err", err)
-		}
-	}
-	if !maps.Equal(o.Closing, d.observation.Closing) || !maps.EqualFunc(o.Draining, d.observation.Draining, maps.Equal) {
-		d.observation = o
-		wake.Signal(d.changed)
-	}
-}
-
-// syncAddresses removes unused addresses from the host, and restores missing ones. An address can
-// also have layer 4 ports. It then belongs to the data plane that added it first, which may remove it.
-func (d *Dataplane) syncAddresses() error {
-	d.synced = true
-	host, err := d.owner.List()
-	if err != nil {
-		return err
-	}
-	for a := range d.wanted {
-		if owned, ok := host[a]; !ok {
-			err = errors.Join(err, d.owner.Add(a))
-		} else if !owned {
-			d.synced = false
-		}
-		delete(host, a)
-	}
-	for x := range d.drains {
-		delete(host, x.at.Addr())
-	}
-	for a, owned := range host {
-		switch {
-		case !owned:
-		case slices.ContainsFunc(d.latest.Load().Listeners, func(l lb.Listener) bool { return d.o.Bind(l.Socket.Address) == a }):
-			d.synced = false
-		default:
-			err = errors.Join(err, d.owner.Remove(a))
-		}
-	}
-	return err
-}
-
-// countDrains counts the connections of each drain. When the time is up, it resets those of a
-// listener. Those to a target may belong to another program, so it only stops counting them.
-func (d *Dataplane) countDrains() (map[drain]int64, error) {
-	if len(d.drains) == 0 {
-		return nil, nil
-	}
-	byAddress, open := map[netip.AddrPort][]drain{}, map[drain]int64{}
-	for x := range d.drains {
-		byAddress[x.at] = append(byAddress[x.at], x)
-	}
-	err := eachConnection(func(local, remote netip.AddrPort) (cut bool) {
-		for _, x := range slices.Concat(byAddress[local], byAddress[remote]) {
-			expired := !d.drains[x].IsZero() && time.Now().After(d.drains[x])
-			if x.remote == (x.at == remote) && !(x.remote && expired) {
-				open[x]++
-				cut = cut || expired
-			}
-		}
-		return cut
-	})
-	return open, err
 }
 
 // CountConnections implements dataplane.ConnectionCounter.

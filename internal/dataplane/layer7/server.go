@@ -25,7 +25,10 @@ type Server interface {
 	//
 	// Apply returns a problem for each listener (see Listener.Problem) or Route that is not served,
 	// including all listeners if an external process is not running. The caller retries later.
-	Apply(ctx context.Context, c *Config) []lb.Problem
+	//
+	// If the Server still serves but cannot confirm c, for example after a failed reload, Apply returns
+	// only an error. The proxy then keeps announcing the addresses, and does not acknowledge c.
+	Apply(ctx context.Context, c *Config) ([]lb.Problem, error)
 
 	// Changed is signaled when Apply would return other problems, for example because an external
 	// process has stopped. It may return nil.

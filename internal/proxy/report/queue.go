@@ -23,7 +23,8 @@ type Update struct {
 	Health bool
 }
 
-func (p *Update) merge(q Update) {
+// Merge adds the later Update q to p.
+func (p *Update) Merge(q Update) {
 	p.State = q.State
 	p.Changes = append(p.Changes, q.Changes...)
 	p.Removal = p.Removal || q.Removal
@@ -47,7 +48,7 @@ func (m *queue) put(p Update) {
 	if m.pending == nil {
 		m.pending = &Update{}
 	}
-	m.pending.merge(p)
+	m.pending.Merge(p)
 	wake.Signal(m.wake)
 }
 

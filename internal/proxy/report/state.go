@@ -50,6 +50,9 @@ type State struct {
 	// ApplyError is set if the data plane failed to apply the latest configuration. Config is then
 	// the last configuration that it applied successfully.
 	ApplyError error
+	// HTTPError is set if an update of the HTTP data plane failed or stalled. That data plane may then
+	// serve an earlier configuration.
+	HTTPError error
 }
 
 // frontends returns the number of frontends (combinations of address, protocol and port) that the

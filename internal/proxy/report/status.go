@@ -345,6 +345,9 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		// manager still waits for this proxy before it reuses an address.
 		st.Phase, st.AppliedResourceVersions = v1alpha1.ProxyStarting, nil
 		setReady(&st, metav1.ConditionFalse, ReasonDecommissioning, "the proxy is being decommissioned; it accepts no new connections and is draining the open ones")
+	case r.state.Fence != nil && r.state.HTTPError != nil:
+		st.AppliedResourceVersions = nil
+		setReady(&st, metav1.ConditionFalse, ReasonApplyFailed, fmt.Sprintf("spec.fenced is set, but the HTTP data plane has not confirmed that it stopped serving: %v", r.state.HTTPError))
 	case r.state.Fence != nil:
 		// The proxy serves nothing, so it must not report any resource version as applied.
 		st.AppliedResourceVersions = nil
@@ -355,6 +358,8 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		setReady(&st, metav1.ConditionFalse, ReasonDuplicateName, fmt.Sprintf("another process (instance %s) uses this proxy name; give each proxy a unique --name", r.status.duplicateID))
 	case r.state.ApplyError != nil:
 		setReady(&st, metav1.ConditionFalse, ReasonApplyFailed, fmt.Sprintf("the data plane failed to apply the new configuration and keeps the previous one: %v", r.state.ApplyError))
+	case r.state.HTTPError != nil:
+		setReady(&st, metav1.ConditionFalse, ReasonApplyFailed, fmt.Sprintf("the HTTP data plane has not confirmed the new configuration and may still serve the previous one: %v", r.state.HTTPError))
 	default:
 		setReady(&st, metav1.ConditionTrue, ReasonServing, r.servingMessage())
 	}

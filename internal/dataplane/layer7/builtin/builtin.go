@@ -87,7 +87,7 @@ func (*Server) Features() lb.Features {
 func (*Server) Changed() <-chan struct{} { return nil }
 
 // Apply implements layer7.Server.
-func (s *Server) Apply(ctx context.Context, c *layer7.Config) []lb.Problem {
+func (s *Server) Apply(ctx context.Context, c *layer7.Config) ([]lb.Problem, error) {
 	previous := s.backends
 	s.backends = make(map[lb.BackendID]*backend, len(c.Backends))
 	tenants := map[lb.TenantID]bool{}
@@ -123,7 +123,7 @@ func (s *Server) Apply(ctx context.Context, c *layer7.Config) []lb.Problem {
 			s.requests.DeletePartialMatch(prometheus.Labels{"tenant": string(id.Tenant)})
 		}
 	}
-	return problems
+	return problems, nil
 }
 
 func (s *Server) start(ctx context.Context, t *table) error {

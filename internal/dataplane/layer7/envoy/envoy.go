@@ -19,6 +19,7 @@ import (
 	"sync"
 	"time"
 
+	"fairlead.dev/fairlead/internal/wake"
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
@@ -31,12 +32,12 @@ const (
 	xdsSocket   = "xds.sock"
 	adminSocket = "admin.sock"
 
-	// reconnectTime is how long after the first Apply a running Envoy may need to connect.
+	// reconnectTime is how long a running Envoy may need to connect.
 	reconnectTime = 3 * time.Second
-	// applyTimeout limits how long an unresponsive Envoy delays the proxy's other work.
-	applyTimeout = 10 * time.Second
 	// syncTimeout limits one update. After that the stream ends, and Envoy opens a new one.
 	syncTimeout = 2 * time.Minute
+	// applyTimeout is long enough to find out whether Envoy reconnects after syncTimeout.
+	applyTimeout = syncTimeout + 2*reconnectTime
 )
 
 // Options configures a Server.
@@ -60,10 +61,13 @@ type Server struct {
 	// progress is signaled when a session starts, ends or completes an update.
 	progress chan struct{}
 
-	mu sync.Mutex
-	// started is zero until the Server listens.
-	started time.Time
-	desired *update
+	mu        sync.Mutex
+	listening bool
+	// connectBy is the time until which Envoy counts as running although it is not connected.
+	connectBy time.Time
+	// timedOut is true if the last session ended because an update took too long.
+	timedOut bool
+	desired  *update
 	// sessions has two entries during a hot restart of Envoy. Apply reports on the last one.
 	sessions []*session
 	applying bool
@@ -72,8 +76,8 @@ type Server struct {
 // update is one call of Apply. Applying the same Config again retries what failed.
 type update struct{ config *layer7.Config }
 
-// New returns a Server that listens for Envoy from the first Apply on. Until then, the socket may
-// belong to another proxy process, and Envoy keeps its configuration.
+// New returns a Server that listens for Envoy from the first Apply on. Until then, Envoy keeps
+// its configuration.
 func New(o Options) (*Server, error) {
 	if o.SocketDir == "" {
 		return nil, errors.New("the Envoy data plane needs a socket directory")
@@ -98,14 +102,15 @@ func New(o Options) (*Server, error) {
 }
 
 func (s *Server) start() error {
-	if !s.started.IsZero() {
+	if s.listening {
 		return nil
 	}
 	socket, err := listen(s.socket)
 	if err != nil {
 		return err
 	}
-	s.started = time.Now()
+	s.listening = true
+	s.connectBy = time.Now().Add(reconnectTime)
 	go func() {
 		if err := s.grpc.Serve(socket); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			s.log.Error("failed to accept connections from Envoy", "err", err)
@@ -145,40 +150,55 @@ func (s *Server) Close(context.Context) error {
 
 // Apply implements layer7.Server. If ctx ends first, the update continues, and Changed is signaled
 // when it is complete.
-func (s *Server) Apply(ctx context.Context, c *layer7.Config) []lb.Problem {
+func (s *Server) Apply(ctx context.Context, c *layer7.Config) ([]lb.Problem, error) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.start(); err != nil {
-		return unavailable(c, fmt.Sprintf("the proxy failed to listen for Envoy: %v; check --runtime-dir", err))
+		return unavailable(c, fmt.Sprintf("the proxy failed to listen for Envoy: %v; check --runtime-dir", err)), nil
 	}
-	s.desired, s.applying = &update{c}, true
+
+	s.desired = &update{c}
+	s.applying = true
 	defer func() { s.applying = false }()
 	for _, session := range s.sessions {
-		signal(session.wake)
+		wake.Signal(session.wake)
 	}
+
 	for {
-		var giveUp <-chan time.Time
-		if session := s.newest(); session == nil {
-			wait := reconnectTime - time.Since(s.started)
-			if wait <= 0 || len(c.Listeners) == 0 {
-				return unavailable(c, "Envoy is not connected to the proxy; check that it is running, and check its logs")
-			}
-			giveUp = time.After(wait)
-		} else if session.completed == s.desired {
-			return session.problems
+		session := s.newest()
+		switch {
+		case session != nil && session.completed == s.desired:
+			return session.problems, nil
+		case session == nil && !s.awaitsConnection(c):
+			return unavailable(c, "Envoy is not connected to the proxy; check that it is running, and check its logs"), nil
+		case ctx.Err() != nil:
+			return nil, fmt.Errorf("waiting for Envoy to confirm its configuration: %w", ctx.Err())
 		}
-		if ctx.Err() != nil {
-			return unavailable(c, "Envoy has not confirmed its configuration yet; check its logs")
-		}
-		s.mu.Unlock()
-		select {
-		case <-s.progress:
-		case <-giveUp:
-		case <-ctx.Done():
-		}
-		s.mu.Lock()
+		s.waitForProgress(ctx)
+	}
+}
+
+// awaitsConnection reports whether to wait for Envoy to connect. A proxy without listeners waits only
+// for an Envoy that it knows to be running.
+func (s *Server) awaitsConnection(c *layer7.Config) bool {
+	return time.Now().Before(s.connectBy) && (len(c.Listeners) > 0 || s.timedOut)
+}
+
+// waitForProgress releases s.mu until a session changes, the time to connect ends, or ctx is done.
+func (s *Server) waitForProgress(ctx context.Context) {
+	var giveUp <-chan time.Time
+	if s.newest() == nil {
+		giveUp = wake.At(s.connectBy)
+	}
+
+	s.mu.Unlock()
+	defer s.mu.Lock()
+	select {
+	case <-s.progress:
+	case <-giveUp:
+	case <-ctx.Done():
 	}
 }
 
@@ -197,21 +217,40 @@ func unavailable(c *layer7.Config, message string) []lb.Problem {
 	return problems
 }
 
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+func (s *Server) addSession(current *session) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sessions = append(s.sessions, current)
+	wake.Signal(s.progress)
+}
+
+func (s *Server) removeSession(current *session, cause error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.notify(current)
+	s.sessions = slices.DeleteFunc(s.sessions, func(other *session) bool { return other == current })
+
+	// A slow Envoy keeps serving while it reconnects.
+	s.timedOut = errors.Is(cause, context.DeadlineExceeded)
+	if s.timedOut {
+		s.connectBy = time.Now().Add(reconnectTime)
 	}
 }
 
-// report calls change under the lock. If it returns true, the result of Apply may have changed.
-func (s *Server) report(change func() bool) {
+func (s *Server) completeUpdate(current *session, completed *update, problems []lb.Problem) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if change() && !s.applying {
-		signal(s.changed)
+	current.completed, current.problems = completed, problems
+	s.notify(current)
+}
+
+// notify reports the change of a session to the running Apply. If there is none, it asks for one,
+// unless a newer session determines the result. The caller must hold s.mu.
+func (s *Server) notify(changed *session) {
+	if changed == s.newest() && !s.applying {
+		wake.Signal(s.changed)
 	}
-	signal(s.progress)
+	wake.Signal(s.progress)
 }
 
 type service struct {
@@ -224,20 +263,15 @@ func (v service) DeltaAggregatedResources(grpcStream discoveryv3.AggregatedDisco
 	s := v.server
 	current := newSession(newStream(grpcStream), s.admin, s.accessLog)
 	s.log.Info("Envoy connected")
-	s.report(func() bool {
-		s.sessions = append(s.sessions, current)
-		return false
-	})
+	s.addSession(current)
+
 	err := s.follow(grpcStream.Context(), current)
 	s.log.Info("Envoy disconnected", "cause", err)
-	s.report(func() bool {
-		wasNewest := s.newest() == current
-		s.sessions = slices.DeleteFunc(s.sessions, func(other *session) bool { return other == current })
-		return wasNewest
-	})
+	s.removeSession(current, err)
 	return err
 }
 
+// follow applies each desired update to a session, until its stream fails.
 func (s *Server) follow(ctx context.Context, current *session) error {
 	for {
 		s.mu.Lock()
@@ -249,15 +283,13 @@ func (s *Server) follow(ctx context.Context, current *session) error {
 			}
 			continue
 		}
+
 		syncCtx, cancel := context.WithTimeout(ctx, syncTimeout)
 		problems, err := current.sync(syncCtx, desired.config)
 		cancel()
 		if err != nil {
 			return err
 		}
-		s.report(func() bool {
-			current.completed, current.problems = desired, problems
-			return s.newest() == current
-		})
+		s.completeUpdate(current, desired, problems)
 	}
 }

@@ -89,7 +89,11 @@ func (f *fixture) apply(hosts ...*lb.Host) (rejected []string) {
 }
 
 func applyAndWait(t *testing.T, server *Server, c *layer7.Config) []lb.Problem {
-	return server.Apply(t.Context(), c)
+	problems, err := server.Apply(t.Context(), c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return problems
 }
 
 // routes returns "PATH>CLUSTER" or "PATH>STATUS" for each route of a domain in a table.

@@ -69,11 +69,25 @@ func (e *env) config(hosts ...*lb.Host) *layer7.Config {
 	return &layer7.Config{Listeners: []*layer7.Listener{&plain, &secure}, Backends: maps.Clone(e.backends), Certificates: maps.Clone(e.certificates)}
 }
 
+// applyOnce applies c, and fails the test if the data plane does not confirm it.
+func (e *env) applyOnce(c *layer7.Config) []lb.Problem {
+	e.Helper()
+	problems, err := e.Apply(e.Context(), c)
+	if err != nil {
+		e.Fatal(err)
+	}
+	return problems
+}
+
 // try applies c, and retries only while an external process is starting.
 func (e *env) try(c *layer7.Config) (problems []lb.Problem) {
 	e.Helper()
 	poll.Eventually(e.T, timeout, "the data plane to be available", func(ctx context.Context) error {
-		problems = e.Apply(ctx, c)
+		var err error
+		problems, err = e.Apply(ctx, c)
+		if err != nil {
+			return err
+		}
 		if slices.ContainsFunc(problems, func(p lb.Problem) bool { return p.Reason == "DataplaneUnavailable" }) {
 			return fmt.Errorf("%+v", problems)
 		}

@@ -261,8 +261,8 @@ func testCrash(e *env) {
 	e.awaitChanged()
 	if e.restart != nil {
 		// The Server does not own the process, so it reports the outage and waits.
-		e.equal("problems without listeners", len(e.Apply(e.Context(), &layer7.Config{})), 0)
-		e.equal("problems", len(e.Apply(e.Context(), c)), len(c.Listeners))
+		e.equal("problems without listeners", len(e.applyOnce(&layer7.Config{})), 0)
+		e.equal("problems", len(e.applyOnce(c)), len(c.Listeners))
 		e.recover()
 		e.awaitChanged()
 	} else {

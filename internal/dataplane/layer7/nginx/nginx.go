@@ -69,10 +69,12 @@ type hostVersion struct {
 // New returns a Server. nginx starts with the first listener.
 func New(o Options) (*Server, error) {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	var err error
-	if o.Binary, err = exec.LookPath(cmp.Or(o.Binary, "nginx")); err != nil {
+	binary, err := exec.LookPath(cmp.Or(o.Binary, "nginx"))
+	if err != nil {
 		return nil, fmt.Errorf("the nginx data plane needs nginx: %w", err)
 	}
+	o.Binary = binary
+
 	if !filepath.IsAbs(o.Dir) || len(o.Dir) > 60 || strings.ContainsAny(o.Dir, "\"'\\$;{}# \t\n") {
 		return nil, fmt.Errorf("the directory for nginx must be an absolute path of at most 60 ordinary characters, not %q", o.Dir)
 	}
@@ -85,8 +87,12 @@ func New(o Options) (*Server, error) {
 		return nil, fmt.Errorf("failed to create a directory for nginx: %w", err)
 	}
 	return &Server{
-		options: o, dir: dir, changed: make(chan struct{}, 1), rejected: map[hostVersion]string{},
-		workers: runtime.GOMAXPROCS(0), openFiles: min(files.Max, 1<<20),
+		options:   o,
+		dir:       dir,
+		changed:   make(chan struct{}, 1),
+		rejected:  map[hostVersion]string{},
+		workers:   runtime.GOMAXPROCS(0),
+		openFiles: min(files.Max, 1<<20),
 	}, nil
 }
 
@@ -132,19 +138,37 @@ func (*Server) Features() lb.Features {
 func (s *Server) Changed() <-chan struct{} { return s.changed }
 
 // Apply implements layer7.Server.
-func (s *Server) Apply(ctx context.Context, c *layer7.Config) []lb.Problem {
+func (s *Server) Apply(ctx context.Context, c *layer7.Config) ([]lb.Problem, error) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	if s.process != nil && s.process.hasExited() {
 		s.process, s.loaded = nil, nil
 	}
 	if s.process == nil && len(c.Listeners) == 0 {
-		return nil
+		return nil, nil
 	}
 
-	// One address that nginx cannot bind would fail the whole reload.
-	var problems []lb.Problem
+	usable, problems := s.withoutUnbindable(c)
+	f, err := s.load(ctx, usable)
+	if err == nil {
+		return append(problems, f.problems...), nil
+	}
+	if s.process != nil && s.process.served && !s.process.hasExited() {
+		return nil, fmt.Errorf("nginx did not reload its configuration: %w", err)
+	}
+
+	s.options.Logger.Error("failed to start nginx", "error", err)
+	for _, l := range usable.Listeners {
+		problems = append(problems, l.Problem("DataplaneUnavailable", "nginx did not load its configuration; check the proxy's logs"))
+	}
+	return problems, nil
+}
+
+// withoutUnbindable removes the listeners whose address nginx cannot bind, because one of them would
+// fail the whole reload. It returns a problem for each.
+func (s *Server) withoutUnbindable(c *layer7.Config) (*layer7.Config, []lb.Problem) {
 	usable := &layer7.Config{Backends: c.Backends, Certificates: c.Certificates}
+	var problems []lb.Problem
 	for _, l := range c.Listeners {
 		if s.loaded == nil || !s.loaded.addresses[l.Bind] {
 			if err := bind.Probe(l.Bind); err != nil {
@@ -154,30 +178,29 @@ func (s *Server) Apply(ctx context.Context, c *layer7.Config) []lb.Problem {
 		}
 		usable.Listeners = append(usable.Listeners, l)
 	}
-	f, err := s.load(ctx, usable)
-	if err != nil {
-		s.options.Logger.Error("failed to configure nginx", "error", err)
-		for _, l := range usable.Listeners {
-			problems = append(problems, l.Problem("DataplaneUnavailable", "nginx did not load its configuration; check the proxy's logs"))
-		}
-		return problems
-	}
-	return append(problems, f.problems...)
+	return usable, problems
 }
 
-func (s *Server) load(ctx context.Context, c *layer7.Config) (*file, error) {
-	hosts := map[hostVersion]bool{}
-	var suspects []hostVersion
+// hostVersions returns the hosts of c, and those among them that nginx has not checked yet.
+func (s *Server) hostVersions(c *layer7.Config) (all map[hostVersion]bool, unchecked []hostVersion) {
+	all = map[hostVersion]bool{}
 	for _, l := range c.Listeners {
 		for _, h := range l.Hosts {
 			v := hostVersion{h, c.Certificates[h.Certificate]}
-			if !hosts[v] && !s.tested[v] && s.rejected[v] == "" {
-				suspects = append(suspects, v)
+			if !all[v] && !s.tested[v] && s.rejected[v] == "" {
+				unchecked = append(unchecked, v)
 			}
-			hosts[v] = true
+			all[v] = true
 		}
 	}
+	return all, unchecked
+}
+
+// load makes nginx serve c, without the hosts that it rejects.
+func (s *Server) load(ctx context.Context, c *layer7.Config) (*file, error) {
+	hosts, suspects := s.hostVersions(c)
 	maps.DeleteFunc(s.rejected, func(v hostVersion, _ string) bool { return !hosts[v] })
+
 	f := s.render(c, s.rejected)
 	if !s.serves(f) && s.test(ctx, f) != nil {
 		if err := s.isolate(ctx, c, suspects); err != nil {
@@ -190,6 +213,7 @@ func (s *Server) load(ctx context.Context, c *layer7.Config) (*file, error) {
 		}
 	}
 	s.tested = hosts
+
 	if s.serves(f) {
 		return f, nil
 	}
@@ -198,29 +222,19 @@ func (s *Server) load(ctx context.Context, c *layer7.Config) (*file, error) {
 
 func (s *Server) serves(f *file) bool { return s.loaded != nil && s.loaded.version == f.version }
 
-// isolate adds the hosts that nginx cannot load, for example because of a weak key, to s.rejected.
+// isolate adds the hosts that nginx cannot load, for example because of a weak key, to s.rejected. It
+// finds them by bisection.
 func (s *Server) isolate(ctx context.Context, c *layer7.Config, hosts []hostVersion) error {
-	testOnly := func(candidates []hostVersion) error {
-		wanted := map[hostVersion]bool{}
-		for _, v := range candidates {
-			wanted[v] = true
-		}
-		subset := &layer7.Config{Backends: c.Backends, Certificates: c.Certificates}
-		for _, l := range c.Listeners {
-			smaller := *l
-			smaller.Hosts = slices.DeleteFunc(slices.Clone(l.Hosts), func(h *lb.Host) bool {
-				return !wanted[hostVersion{h, c.Certificates[h.Certificate]}]
-			})
-			subset.Listeners = append(subset.Listeners, &smaller)
-		}
-		return s.test(ctx, s.render(subset, nil))
-	}
-	if err := testOnly(nil); err != nil || len(hosts) == 0 {
+	if err := s.testOnly(ctx, c, nil); err != nil || len(hosts) == 0 {
 		return err
 	}
-	for queue := [][]hostVersion{hosts}; len(queue) > 0; queue = queue[1:] {
+
+	queue := [][]hostVersion{hosts}
+	for len(queue) > 0 {
 		candidates := queue[0]
-		invalid, ok := errors.AsType[*invalidError](testOnly(candidates))
+		queue = queue[1:]
+
+		invalid, ok := errors.AsType[*invalidError](s.testOnly(ctx, c, candidates))
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -233,6 +247,23 @@ func (s *Server) isolate(ctx context.Context, c *layer7.Config, hosts []hostVers
 		}
 	}
 	return nil
+}
+
+// testOnly has nginx check c with only the given hosts.
+func (s *Server) testOnly(ctx context.Context, c *layer7.Config, candidates []hostVersion) error {
+	wanted := map[hostVersion]bool{}
+	for _, v := range candidates {
+		wanted[v] = true
+	}
+	subset := &layer7.Config{Backends: c.Backends, Certificates: c.Certificates}
+	for _, l := range c.Listeners {
+		smaller := *l
+		smaller.Hosts = slices.DeleteFunc(slices.Clone(l.Hosts), func(h *lb.Host) bool {
+			return !wanted[hostVersion{h, c.Certificates[h.Certificate]}]
+		})
+		subset.Listeners = append(subset.Listeners, &smaller)
+	}
+	return s.test(ctx, s.render(subset, nil))
 }
 
 // invalidError is the output of nginx for a configuration that it cannot load.
@@ -281,6 +312,8 @@ func (s *Server) activate(ctx context.Context, f *file) error {
 		return err
 	}
 	s.loaded = f
+	s.process.served = true
+
 	keys, _ := filepath.Glob(s.path("*.pem"))
 	for _, path := range keys {
 		if f.keys[filepath.Base(path)] == nil {

@@ -26,6 +26,8 @@ const (
 type process struct {
 	*os.Process
 	exited chan struct{}
+	// served is true once the process has loaded a configuration.
+	served bool
 }
 
 func (s *Server) start(f *file) error {
@@ -46,7 +48,8 @@ func (s *Server) start(f *file) error {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := command.Start()
-		if started <- err; err != nil {
+		started <- err
+		if err != nil {
 			return
 		}
 		if err := command.Wait(); err != nil {
@@ -59,7 +62,7 @@ func (s *Server) start(f *file) error {
 	if err := <-started; err != nil {
 		return err
 	}
-	s.process = &process{command.Process, exited}
+	s.process = &process{Process: command.Process, exited: exited}
 	return nil
 }
 

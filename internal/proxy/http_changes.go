@@ -1,0 +1,252 @@
+package proxy
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/report"
+	"fairlead.dev/fairlead/internal/proxy/watch"
+	"fairlead.dev/fairlead/internal/wake"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+const (
+	// httpGracePeriod is how long reports wait for an HTTP update, so that an ordinary one costs no
+	// extra API writes. After that, they list the unconfirmed changes as exceptions.
+	httpGracePeriod = 2 * time.Second
+	// firstHTTPGracePeriod also allows for nginx to start, or for Envoy to reconnect.
+	firstHTTPGracePeriod = 10 * time.Second
+)
+
+var errHTTPUnconfirmed = errors.New("the update is still running")
+
+// httpChanges tracks the changes that the manager may be waiting for, and that the HTTP data plane
+// has not confirmed. The numbers in its fields are those of httpUpdater's requests.
+type httpChanges struct {
+	// awaited is the latest request with such a change, and confirmed is the latest one that is applied.
+	awaited, confirmed int
+	// graceEnd ends the grace period of the oldest unconfirmed change. nextGraceEnd ends that of the
+	// oldest one that the running update does not include. Each is zero if there is no such change.
+	graceEnd, nextGraceEnd time.Time
+
+	ports map[lb.FrontendID]portChange
+	// targets holds the request in which each target stopped receiving HTTP requests.
+	targets map[tenantTarget]int
+
+	// routesVersion is the resource version up to which the Routes are applied. It is valid only for
+	// the hub that routesGeneration identifies.
+	routesVersion    string
+	routesGeneration int
+}
+
+type portChange struct {
+	// request made the latest change. addedBy added the port, and is 0 if it was already served.
+	request, addedBy int
+	removed          bool
+}
+
+type tenantTarget struct {
+	tenant lb.TenantID
+	key    lb.TargetKey
+}
+
+func newHTTPChanges() *httpChanges {
+	return &httpChanges{ports: map[lb.FrontendID]portChange{}, targets: map[tenantTarget]int{}}
+}
+
+// settled reports whether the data plane has confirmed all changes.
+func (c *httpChanges) settled() bool { return c.awaited <= c.confirmed }
+
+// inGracePeriod reports whether changes are unconfirmed, and reports still wait for them.
+func (c *httpChanges) inGracePeriod() bool { return !c.settled() && !wake.Due(c.graceEnd) }
+
+// overdue reports whether changes are unconfirmed, and reports no longer wait for them.
+func (c *httpChanges) overdue() bool { return !c.settled() && wake.Due(c.graceEnd) }
+
+// record adds the changes of a request. before is nil for the first one.
+func (c *httpChanges) record(request int, before, next *lb.Config, changes lb.Changes) {
+	for _, change := range changes.HTTPFrontends {
+		port := c.ports[change.ID]
+		port.request = request
+		port.removed = change.New == nil
+		if change.Old == nil {
+			port.addedBy = request
+		}
+		c.ports[change.ID] = port
+	}
+	if before == nil {
+		c.await(request, firstHTTPGracePeriod)
+		return
+	}
+
+	removedTargets := removedHTTPTargets(before, next, changes)
+	for _, target := range removedTargets {
+		c.targets[target] = request
+	}
+
+	if len(changes.HTTPFrontends)+len(changes.Routes)+len(removedTargets) > 0 || changesRoutePool(next, changes) {
+		c.await(request, httpGracePeriod)
+	}
+}
+
+func (c *httpChanges) await(request int, grace time.Duration) {
+	end := time.Now().Add(grace)
+	c.awaited = request
+	if c.graceEnd.IsZero() {
+		c.graceEnd = end
+	}
+	if c.nextGraceEnd.IsZero() {
+		c.nextGraceEnd = end
+	}
+}
+
+// updateStarted records that the running update includes all changes so far.
+func (c *httpChanges) updateStarted() { c.nextGraceEnd = time.Time{} }
+
+// confirm forgets the changes up to request, with which the data plane has applied state.
+func (c *httpChanges) confirm(request int, state *report.State) {
+	c.confirmed = request
+	c.graceEnd = c.nextGraceEnd
+	maps.DeleteFunc(c.ports, func(_ lb.FrontendID, port portChange) bool { return port.request <= request })
+	maps.DeleteFunc(c.targets, func(_ tenantTarget, removedBy int) bool { return removedBy <= request })
+	c.confirmRoutes(state)
+}
+
+// confirmRoutes records that the Routes of state are applied.
+func (c *httpChanges) confirmRoutes(state *report.State) {
+	version := state.Versions[watch.Routes]
+	sameHub := state.Generation == c.routesGeneration
+	if state.Generation > c.routesGeneration || sameHub && watch.Newer(version, c.routesVersion) {
+		c.routesVersion = version
+		c.routesGeneration = state.Generation
+	}
+}
+
+// neverServed reports whether the data plane has yet to confirm that it opened a port.
+func (c *httpChanges) neverServed(id lb.FrontendID) bool { return c.ports[id].addedBy > c.confirmed }
+
+// observation counts one connection for each unconfirmed removal, so that no drain or release
+// appears complete.
+func (c *httpChanges) observation() dataplane.Observation {
+	o := dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{}, Closing: map[lb.FrontendID]int64{}}
+	for id, port := range c.ports {
+		if port.removed {
+			o.Closing[id] = 1
+		}
+	}
+	for target := range c.targets {
+		if o.Draining[target.tenant] == nil {
+			o.Draining[target.tenant] = map[lb.TargetKey]int64{}
+		}
+		o.Draining[target.tenant][target.key] = 1
+	}
+	return o
+}
+
+// addExceptions edits the latest State, so that reporting it acknowledges no unconfirmed change.
+func (c *httpChanges) addExceptions(s *report.State) {
+	switch {
+	case s.Generation != c.routesGeneration:
+		s.Versions[watch.Routes] = ""
+	case watch.Newer(s.Versions[watch.Routes], c.routesVersion):
+		s.Versions[watch.Routes] = c.routesVersion
+	}
+
+	rejected := sets.New[lb.ObjectRef]()
+	for _, p := range s.Rejected {
+		rejected.Insert(p.Object)
+	}
+	for id, port := range c.ports {
+		if !port.removed && !rejected.Has(portRef(id)) {
+			s.Rejected = append(s.Rejected, pendingPort(id))
+		}
+	}
+
+	s.Observation = s.Observation.Add(c.observation())
+	if c.confirmed == 0 {
+		// Envoy may still serve anything that the previous process configured.
+		s.Draining, s.Releasing = nil, nil
+	}
+	if s.Fence != nil && s.HTTPError == nil {
+		s.HTTPError = errHTTPUnconfirmed
+	}
+}
+
+func portRef(id lb.FrontendID) lb.ObjectRef {
+	return lb.ObjectRef{
+		Kind:      lb.KindLoadBalancer,
+		Namespace: string(id.Tenant),
+		Name:      id.LoadBalancer,
+		Address:   id.Address,
+		Protocol:  id.Protocol,
+		Port:      id.Port,
+	}
+}
+
+func pendingPort(id lb.FrontendID) lb.Problem {
+	return lb.Problem{
+		Object:  portRef(id),
+		Reason:  clusterv1.ReasonPending,
+		Message: "a proxy's HTTP data plane has not applied the change yet; if this persists, contact the hub administrator",
+	}
+}
+
+// removedHTTPTargets returns the targets that can receive HTTP requests in before, but not in next.
+func removedHTTPTargets(before, next *lb.Config, changes lb.Changes) []tenantTarget {
+	tenants := sets.New(changes.Routes...)
+	for _, change := range changes.Pools {
+		tenants.Insert(change.Tenant)
+	}
+	for _, change := range changes.Groups {
+		tenants.Insert(change.Tenant)
+	}
+
+	var removed []tenantTarget
+	for tenant := range tenants {
+		for key := range httpTargets(before.Tenants[tenant]).Difference(httpTargets(next.Tenants[tenant])) {
+			removed = append(removed, tenantTarget{tenant, key})
+		}
+	}
+	return removed
+}
+
+// httpTargets returns the targets to which a tenant's Routes can send new requests. s may be nil.
+func httpTargets(s *lb.Snapshot) sets.Set[lb.TargetKey] {
+	if s == nil {
+		return nil
+	}
+	groups := sets.New[lb.GroupID]()
+	for _, route := range s.Routes {
+		for pool := range route.Backends {
+			groups.Insert(s.Pools[pool].Group)
+		}
+	}
+
+	targets := sets.New[lb.TargetKey]()
+	for group := range groups {
+		for _, target := range s.Groups[group].Targets {
+			if !target.Draining {
+				targets.Insert(target.Key())
+			}
+		}
+	}
+	return targets
+}
+
+// changesRoutePool reports whether a pool that a Route uses has changed.
+func changesRoutePool(next *lb.Config, changes lb.Changes) bool {
+	return slices.ContainsFunc(changes.Pools, func(change lb.PoolChange) bool {
+		if change.Old == nil || change.New == nil {
+			return false // The Route that uses the pool has changed too.
+		}
+		return slices.ContainsFunc(next.Tenants[change.Tenant].Routes, func(route *lb.Route) bool {
+			_, used := route.Backends[change.ID]
+			return used
+		})
+	})
+}
