@@ -139,13 +139,16 @@ func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint) *loop {
 	l.builder.SetLocalAddresses(o.local)
 	var saved watch.Objects
 	if g != nil {
-		saved, l.checkpointVersions, l.checkpointBuilder = g.Objects, g.Versions, o.NewBuilder()
+		saved = g.Objects
+		l.checkpointVersions = g.Versions
+		l.checkpointBuilder = o.NewBuilder()
 		l.checkpointBuilder.SetLocalAddresses(o.local)
 		for c := range saved.All {
 			l.checkpointBuilder.Set(c.Object)
 			l.recordChange(c)
 		}
-		l.checkpointConfig, l.fenceUnknown = l.buildConfig(l.checkpointBuilder), true
+		l.checkpointConfig = l.buildConfig(l.checkpointBuilder)
+		l.fenceUnknown = true
 	}
 	l.store = recovery.NewStore(o.Pool, saved)
 	if g != nil && g.Hub.Frozen != "" {
@@ -381,10 +384,12 @@ func (l *loop) effectiveFence(self watch.SelfState, outOfSync bool) *v1alpha1.Fe
 func (l *loop) processInbox(self watch.SelfState) {
 	d := l.inbox.Take()
 	l.unverified = !d.Verified
-	if l.effectiveFence(self, !l.store.InSync() || d.Generation != l.store.Generation()) != nil {
+	fence := l.effectiveFence(self, !l.store.InSync() || d.Generation != l.store.Generation())
+	if fence != nil {
 		l.store.Unfreeze()
 		d.Frozen, d.ResyncedEpoch = nil, 0
 	}
+
 	previous := l.store.Frozen()
 	changes := l.store.Apply(d)
 	l.o.Metrics.recordRetained(l.store.Retained())
@@ -394,6 +399,7 @@ func (l *loop) processInbox(self watch.SelfState) {
 	if l.store.InSync() {
 		l.inbox.Adopt(l.store.Generation(), l.store.Epoch(), l.store.ResyncedEpoch())
 	}
+
 	for _, c := range changes {
 		l.recordChange(c)
 		l.changes[changeKey{c.Resource, c.Key}] = c
@@ -404,6 +410,7 @@ func (l *loop) processInbox(self watch.SelfState) {
 			l.since = d.Since
 		}
 	}
+
 	l.versions = l.store.Versions(d.Versions)
 	if l.source != sourceHub && d.Complete && self.Known {
 		l.source, l.checkpointBuilder = sourceHub, nil

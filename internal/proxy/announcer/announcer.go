@@ -45,6 +45,8 @@ const (
 	passwordInterval, passwordRetry = time.Minute, 5 * time.Second
 	// maxPassword is the length limit of a TCP MD5 key in Linux.
 	maxPassword = 80
+	// drainSettleTicks is the number of polls for which neighbors learn the new owners after a drain.
+	drainSettleTicks = 2
 	// settingsTimeout is how long the first read of the pool's settings may take before that is reported.
 	settingsTimeout = 10 * time.Second
 )
@@ -87,10 +89,16 @@ type Announcer struct {
 
 // New returns an Announcer. Call it before the hub client starts watching.
 func New(o Options) *Announcer {
-	inKernel := o.Dataplane.Capabilities().ForwardsInKernel
 	a := &Announcer{
-		o: o, hubChanged: make(chan struct{}, 1), changed: make(chan struct{}, 1),
-		coordinator: announce.New(announce.Options{Name: o.Name, ForwardsInKernel: inKernel, Logger: o.Logger, Metrics: o.Metrics}),
+		o:          o,
+		hubChanged: make(chan struct{}, 1),
+		changed:    make(chan struct{}, 1),
+		coordinator: announce.New(announce.Options{
+			Name:             o.Name,
+			ForwardsInKernel: o.Dataplane.Capabilities().ForwardsInKernel,
+			Logger:           o.Logger,
+			Metrics:          o.Metrics,
+		}),
 	}
 	a.proxies = o.Hub.Mirror("proxies", "spec.pool="+o.Pool, &v1alpha1.Proxy{}, &v1alpha1.ProxyList{}, a.hubChanged)
 	a.pools = o.Hub.Mirror("proxypools", "metadata.name="+o.Pool, &v1alpha1.ProxyPool{}, &v1alpha1.ProxyPoolList{}, a.hubChanged)
@@ -110,8 +118,10 @@ func (a *Announcer) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 		a.coordinator.Configure(state.Config)
 	}
 	a.dhcp.Hold(ctx, state.Leases)
+
+	settings := &follower{Announcer: a, hubTrusted: hubTrusted, state: state}
 	var wg sync.WaitGroup
-	wg.Go(func() { a.follow(ctx, state, hubTrusted) })
+	wg.Go(func() { settings.run(ctx) })
 	wg.Go(func() { a.watchStatus(ctx) })
 	wg.Go(func() {
 		if err := a.coordinator.Run(ctx, key); err != nil {
@@ -130,81 +140,136 @@ func (a *Announcer) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 }
 
 func (a *Announcer) fail(message string) {
-	if a.failure.Swap(&message) == nil {
+	previous := a.failure.Swap(&message)
+	if previous == nil {
 		a.o.Logger.Error("cannot announce addresses", "err", message)
 		wake.Signal(a.changed)
 	}
 }
 
-// load reads the state file. If there is none, it creates a key.
-func (a *Announcer) load() (s saved, key *ecdh.PrivateKey) {
-	err := fs.ErrNotExist
-	if a.o.StateDir != "" {
-		var b []byte
-		if b, err = os.ReadFile(StateFile(a.o.StateDir, a.o.Name)); err == nil {
-			err = json.Unmarshal(b, &s)
-		}
-	}
+// load reads the state file. If there is no usable one, it creates a key.
+func (a *Announcer) load() (saved, *ecdh.PrivateKey) {
+	s, key, err := a.readStateFile()
 	if err == nil && s.Pool == a.o.Pool {
-		if key, err = ecdh.X25519().NewPrivateKey(s.Key); err == nil {
-			return s, key
-		}
+		return s, key
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		a.o.Logger.Warn("ignoring the unreadable file with the heartbeat key and the pool's settings", "err", err)
 	}
+
 	key, _ = ecdh.X25519().GenerateKey(rand.Reader) // The system's random source never fails.
 	return saved{Pool: a.o.Pool, Key: key.Bytes()}, key
 }
 
-// follow passes the hub's settings to the coordinator and saves them. It ignores a hub that may have
+func (a *Announcer) readStateFile() (saved, *ecdh.PrivateKey, error) {
+	if a.o.StateDir == "" {
+		return saved{}, nil, fs.ErrNotExist
+	}
+	content, err := os.ReadFile(StateFile(a.o.StateDir, a.o.Name))
+	if err != nil {
+		return saved{}, nil, err
+	}
+
+	var s saved
+	if err := json.Unmarshal(content, &s); err != nil {
+		return saved{}, nil, err
+	}
+	key, err := ecdh.X25519().NewPrivateKey(s.Key)
+	return s, key, err
+}
+
+func (a *Announcer) writeStateFile(s saved) error {
+	if a.o.StateDir == "" {
+		return nil
+	}
+	content, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	return checkpoint.ReplaceFile(checkpoint.OS{}, StateFile(a.o.StateDir, a.o.Name), content, checkpoint.Synced)
+}
+
+// follower passes the hub's settings to the coordinator and saves them. It ignores a hub that may have
 // been restored or replaced, because missing objects would stop BGP and failover.
-func (a *Announcer) follow(ctx context.Context, s saved, hubTrusted func() bool) {
-	var passwordsRead time.Time
-	var passwordsFor *v1alpha1.BGP
-	unsaved := false
-	for started := time.Now(); ctx.Err() == nil; {
-		if next := a.fromHub(); next != nil && hubTrusted() {
-			if s.Config != nil {
-				next.Passwords = s.Config.Passwords
-			}
-			pause := passwordInterval
-			if status := a.coordinator.Status(); status != nil && status.Problem.Reason == v1alpha1.ReasonBGPSessionDown {
-				pause = passwordRetry
-			}
-			if time.Since(passwordsRead) > pause || !reflect.DeepEqual(passwordsFor, next.Pool.BGP) {
-				next.Passwords, passwordsRead, passwordsFor = a.readPasswords(ctx, next), time.Now(), next.Pool.BGP
-			}
-			if !reflect.DeepEqual(next, s.Config) {
-				s.Config, unsaved = next, a.o.StateDir != ""
-				a.coordinator.Configure(next)
-			}
+type follower struct {
+	*Announcer
+	hubTrusted func() bool
+	state      saved
+	// unsaved is true if state differs from the state file.
+	unsaved bool
+	// passwordsRead is when the BGP passwords were last read, and passwordsFor the settings at that time.
+	passwordsRead time.Time
+	passwordsFor  *v1alpha1.BGP
+}
+
+func (f *follower) run(ctx context.Context) {
+	started := time.Now()
+	for ctx.Err() == nil {
+		f.updateConfig(ctx)
+		f.updateLeases(ctx)
+		f.save()
+		if f.state.Config == nil && time.Since(started) > settingsTimeout {
+			f.fail("the proxy cannot list ProxyPools and Proxies; install the current CRDs and RBAC roles in the hub")
 		}
-		if pools, listed := a.dhcpPools.List(); listed && hubTrusted() {
-			a.dhcp.Hold(ctx, leasesOf(pools))
-		}
-		if leases := a.dhcp.Leases(); !reflect.DeepEqual(leases, s.Leases) {
-			s.Leases, unsaved = leases, a.o.StateDir != ""
-			wake.Signal(a.changed)
-		}
-		if s.Config == nil && time.Since(started) > settingsTimeout {
-			a.fail("the proxy cannot list ProxyPools and Proxies; install the current CRDs and RBAC roles in the hub")
-		}
-		if unsaved {
-			b, err := json.Marshal(s)
-			if err == nil {
-				err = checkpoint.ReplaceFile(checkpoint.OS{}, StateFile(a.o.StateDir, a.o.Name), b, checkpoint.Synced)
-			}
-			if unsaved = err != nil; unsaved {
-				a.o.Logger.Debug("failed to save the pool's settings", "err", err) // The checkpoint fails too, and is reported.
-			}
-		}
+
 		select {
 		case <-ctx.Done():
-		case <-a.hubChanged:
+		case <-f.hubChanged:
 		case <-time.After(pollInterval):
 		}
 	}
+}
+
+func (f *follower) updateConfig(ctx context.Context) {
+	next := f.fromHub()
+	if next == nil || !f.hubTrusted() {
+		return
+	}
+
+	if f.state.Config != nil {
+		next.Passwords = f.state.Config.Passwords
+	}
+	if f.passwordsAreDue(next.Pool.BGP) {
+		next.Passwords = f.readPasswords(ctx, next)
+		f.passwordsRead = time.Now()
+		f.passwordsFor = next.Pool.BGP
+	}
+
+	if !reflect.DeepEqual(next, f.state.Config) {
+		f.state.Config = next
+		f.unsaved = true
+		f.coordinator.Configure(next)
+	}
+}
+
+func (f *follower) passwordsAreDue(settings *v1alpha1.BGP) bool {
+	interval := passwordInterval
+	if status := f.coordinator.Status(); status != nil && status.Problem.Reason == v1alpha1.ReasonBGPSessionDown {
+		interval = passwordRetry
+	}
+	return time.Since(f.passwordsRead) > interval || !reflect.DeepEqual(f.passwordsFor, settings)
+}
+
+func (f *follower) updateLeases(ctx context.Context) {
+	if pools, listed := f.dhcpPools.List(); listed && f.hubTrusted() {
+		f.dhcp.Hold(ctx, leasesOf(pools))
+	}
+	if leases := f.dhcp.Leases(); !reflect.DeepEqual(leases, f.state.Leases) {
+		f.state.Leases = leases
+		f.unsaved = true
+		wake.Signal(f.changed)
+	}
+}
+
+func (f *follower) save() {
+	if !f.unsaved {
+		return
+	}
+	if err := f.writeStateFile(f.state); err != nil {
+		f.o.Logger.Debug("failed to save the pool's settings", "err", err) // The checkpoint fails too, and is reported.
+		return
+	}
+	f.unsaved = false
 }
 
 // leasesOf returns the leases that AddressPools need, each with the address that other proxies hold.
@@ -229,36 +294,45 @@ func (a *Announcer) fromHub() *announce.Config {
 	if !listedProxies || !listedPools {
 		return nil
 	}
+
 	c := &announce.Config{}
 	for _, o := range pools {
-		if c.Pool = *o.(*v1alpha1.ProxyPool).Spec.DeepCopy(); c.Pool.BGP != nil {
-			c.Pool.BGP.Peers = slices.DeleteFunc(c.Pool.BGP.Peers, func(p v1alpha1.BGPPeer) bool { return p.Zone != "" && p.Zone != a.o.Zone })
-		}
+		c.Pool = *o.(*v1alpha1.ProxyPool).Spec.DeepCopy()
 	}
+	if bgp := c.Pool.BGP; bgp != nil {
+		bgp.Peers = slices.DeleteFunc(bgp.Peers, func(p v1alpha1.BGPPeer) bool { return p.Zone != "" && p.Zone != a.o.Zone })
+	}
+
 	for _, o := range proxies {
 		p := o.(*v1alpha1.Proxy)
-		if p.Name == a.o.Name {
+		switch {
+		case p.Name == a.o.Name:
 			c.Draining = p.Spec.Draining
-			continue
+		case p.Status.Phase != v1alpha1.ProxyDecommissioned:
+			c.Peers = append(c.Peers, peerOf(p))
 		}
-		if p.Status.Phase == v1alpha1.ProxyDecommissioned {
-			continue
-		}
-		peer := announce.Peer{Name: p.Name, Fenced: p.Spec.Fenced != nil}
-		if status := p.Status.Announcement; status != nil {
-			peer.PublicKey, _ = base64.StdEncoding.DecodeString(status.PublicKey) // A peer with an invalid key is ignored.
-			peer.Advertises = !p.Spec.Draining && slices.ContainsFunc(status.BGPSessions, func(s v1alpha1.BGPSession) bool { return s.Established })
-			for _, s := range status.Subnets {
-				if len(s.Announcers) > 0 {
-					s.Announcers = []string{p.Name} // Only whether the peer is working matters, not its view.
-				}
-				peer.Subnets = append(peer.Subnets, s)
-			}
-		}
-		c.Peers = append(c.Peers, peer)
 	}
 	slices.SortFunc(c.Peers, func(a, b announce.Peer) int { return strings.Compare(a.Name, b.Name) })
 	return c
+}
+
+func peerOf(p *v1alpha1.Proxy) announce.Peer {
+	peer := announce.Peer{Name: p.Name, Fenced: p.Spec.Fenced != nil}
+	status := p.Status.Announcement
+	if status == nil {
+		return peer
+	}
+
+	peer.PublicKey, _ = base64.StdEncoding.DecodeString(status.PublicKey) // A peer with an invalid key is ignored.
+	established := slices.ContainsFunc(status.BGPSessions, func(s v1alpha1.BGPSession) bool { return s.Established })
+	peer.Advertises = established && !p.Spec.Draining
+	for _, s := range status.Subnets {
+		if len(s.Announcers) > 0 {
+			s.Announcers = []string{p.Name} // Only whether the peer is working matters, not its view.
+		}
+		peer.Subnets = append(peer.Subnets, s)
+	}
+	return peer
 }
 
 // readPasswords returns the passwords of the BGP peers. A peer keeps its previous password if the
@@ -274,11 +348,13 @@ func (a *Announcer) readPasswords(ctx context.Context, c *announce.Config) map[s
 			continue
 		}
 		if _, read := secrets[ref.Name]; !read {
-			var err error
-			if secrets[ref.Name], err = a.o.Hub.SecretData(ctx, ref.Name); err != nil {
+			data, err := a.o.Hub.SecretData(ctx, ref.Name)
+			if err != nil {
 				a.o.Logger.Debug("failed to read a BGP password", "secret", ref.Name, "err", err)
 			}
+			secrets[ref.Name] = data
 		}
+
 		if password := bytes.TrimRight(secrets[ref.Name][ref.Key], "\r\n"); len(password) > 0 && len(password) <= maxPassword {
 			out[p.Address] = password
 		} else if previous, ok := c.Passwords[p.Address]; ok {
@@ -292,7 +368,8 @@ func (a *Announcer) readPasswords(ctx context.Context, c *announce.Config) map[s
 func (a *Announcer) watchStatus(ctx context.Context) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	for drainedTicks := 0; ; {
+	drainedTicks := 0
+	for {
 		select {
 		case <-ctx.Done():
 			return
@@ -303,21 +380,33 @@ func (a *Announcer) watchStatus(ctx context.Context) {
 			}
 			wake.Signal(a.changed)
 		case <-tick.C:
-			counter, ok := a.o.Dataplane.(dataplane.ConnectionCounter)
-			if s := a.coordinator.Status(); s == nil || !s.Drained || !ok {
+			if s := a.coordinator.Status(); s == nil || !s.Drained {
 				continue
 			}
-			if drainedTicks++; drainedTicks < 2 { // Give the neighbors time to learn the new owners.
-				continue
-			}
-			n, err := counter.CountConnections()
-			requests, httpErr := a.o.HTTP.CountConnections()
-			if n, err = n+requests, errors.Join(err, httpErr); err != nil {
-				a.o.Logger.Warn("failed to count open connections", "err", err)
-			} else if old := a.open.Swap(&n); old == nil || *old != n {
-				wake.Signal(a.changed)
+			drainedTicks++
+			if drainedTicks >= drainSettleTicks {
+				a.countConnections()
 			}
 		}
+	}
+}
+
+func (a *Announcer) countConnections() {
+	counter, ok := a.o.Dataplane.(dataplane.ConnectionCounter)
+	if !ok {
+		return
+	}
+	layer4, layer4Err := counter.CountConnections()
+	http, httpErr := a.o.HTTP.CountConnections()
+	if err := errors.Join(layer4Err, httpErr); err != nil {
+		a.o.Logger.Warn("failed to count open connections", "err", err)
+		return
+	}
+
+	open := layer4 + http
+	previous := a.open.Swap(&open)
+	if previous == nil || *previous != open {
+		wake.Signal(a.changed)
 	}
 }
 
@@ -326,7 +415,12 @@ func (a *Announcer) Changed() <-chan struct{} { return a.changed }
 
 // Apply implements proxy.Announcer.
 func (a *Announcer) Apply(changes []lb.FrontendChange, s *report.State, versions watch.Versions) {
-	d := announce.Dataplane{Stopped: s.Fence != nil, Failing: s.ApplyError != nil || reachesNoTarget(s.Config), Rejected: s.Rejected, Closing: s.Observation.Closing}
+	d := announce.Dataplane{
+		Stopped:  s.Fence != nil,
+		Failing:  s.ApplyError != nil || reachesNoTarget(s.Config),
+		Rejected: s.Rejected,
+		Closing:  s.Observation.Closing,
+	}
 	d.Version.Epoch = uint64(s.Epoch)
 	for _, text := range versions {
 		v, _ := strconv.ParseUint(text, 10, 64) // A missing version counts as 0.
@@ -337,19 +431,23 @@ func (a *Announcer) Apply(changes []lb.FrontendChange, s *report.State, versions
 
 // reachesNoTarget reports whether there are targets and all of them fail their health checks. That
 // suggests a fault of this host's network.
-func reachesNoTarget(c *lb.Config) (none bool) {
-	for _, t := range c.Tenants {
-		for _, p := range t.Pools {
-			if g := t.Groups[p.Group]; g != nil && p.Check.Kind != lb.CheckNone {
-				for _, target := range g.Targets {
-					if none = c.Health.Status(p.Check, target.Address) == lb.Unhealthy; !none {
-						return false
-					}
+func reachesNoTarget(c *lb.Config) bool {
+	hasTargets := false
+	for _, tenant := range c.Tenants {
+		for _, pool := range tenant.Pools {
+			group := tenant.Groups[pool.Group]
+			if group == nil || pool.Check.Kind == lb.CheckNone {
+				continue
+			}
+			for _, target := range group.Targets {
+				if c.Health.Status(pool.Check, target.Address) != lb.Unhealthy {
+					return false
 				}
+				hasTargets = true
 			}
 		}
 	}
-	return none
+	return hasTargets
 }
 
 // Failures implements proxy.Announcer.
@@ -389,7 +487,9 @@ func (a *Announcer) Describe(status *v1alpha1.ProxyStatus) {
 	default:
 		c.Status, c.Reason = metav1.ConditionTrue, clusterv1.ReasonAsExpected
 	}
-	if meta.SetStatusCondition(&status.Conditions, c); s != nil {
+	meta.SetStatusCondition(&status.Conditions, c)
+
+	if s != nil {
 		status.Announcement = s.ProxyAnnouncement.DeepCopy()
 		status.Announcement.OpenConnections = a.open.Load()
 	}
