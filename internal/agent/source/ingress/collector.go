@@ -3,7 +3,6 @@ package ingress
 import (
 	"context"
 	"maps"
-	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -39,8 +38,8 @@ func (g garbage) objects() []client.Object {
 }
 
 func isForIngresses(balancer *clusterv1.LoadBalancer) bool {
-	class, ok := strings.CutPrefix(balancer.Annotations[v1alpha1.AnnotationOrigin], loadBalancerOrigin)
-	return ok && balancer.Name == LoadBalancerName(class)
+	origin := v1alpha1.OriginOf(balancer)
+	return origin.Kind == v1alpha1.OriginIngresses && balancer.Name == LoadBalancerName(origin.Name)
 }
 
 func (c collector) controller() syncer.Controller {

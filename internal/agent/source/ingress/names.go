@@ -27,9 +27,6 @@ const (
 	kindIngress = "Ingress"
 	kindSecret  = "Secret"
 	kindService = "Service"
-
-	// loadBalancerOrigin precedes the class in the origin annotation of a LoadBalancer for Ingresses.
-	loadBalancerOrigin = "Ingresses/"
 )
 
 // Reasons of events on Ingresses, in addition to those of the hub and of package service.
