@@ -86,17 +86,17 @@ spec:
                 type: string
               exposure:
                 description: |-
-                  Exposure selects a LoadBalancerClass for Services that have the annotation kubelb.expose, whose
-                  value is extern or intern.
+                  Exposure selects a LoadBalancerClass for Services, Ingresses and Gateways that have the annotation
+                  kubelb.expose, whose value is extern or intern. Changing it does not affect those that are served.
                 properties:
                   extern:
-                    description: extern is the class for Services that request external
+                    description: extern is the class for objects that request external
                       exposure.
                     maxLength: 253
                     type: string
                   intern:
-                    description: intern is the class for Services that request internal
-                      exposure.
+                    description: intern is the class for objects that request internal
+                      exposure. Defaults to internalClass.
                     maxLength: 253
                     type: string
                 type: object
@@ -111,9 +111,9 @@ spec:
                 x-kubernetes-list-type: set
               internalClass:
                 description: |-
-                  internalClass applies to Services that request an internal load balancer with
-                  fairlead.dev/internal or a cloud's annotation. Without it, such Services are not served.
-                  Changing it does not affect Services that already use an internal class.
+                  internalClass applies to Services, Ingresses and Gateways that request an internal address with
+                  fairlead.dev/internal or a cloud's annotation. Without it, they are not served. Changing it does
+                  not affect those that are served.
                 maxLength: 253
                 type: string
               maxDrainTimeout:

@@ -17,7 +17,8 @@ func fromGRPC(rules []gwv1.GRPCRouteRule) (out []gwv1.HTTPRouteRule) {
 			rule.Matches = append(rule.Matches, fromGRPCMatch(match))
 		}
 		for _, ref := range in.BackendRefs {
-			rule.BackendRefs = append(rule.BackendRefs, gwv1.HTTPBackendRef{BackendRef: ref.BackendRef, Filters: fromGRPCFilters(ref.Filters)})
+			converted := gwv1.HTTPBackendRef{BackendRef: ref.BackendRef, Filters: fromGRPCFilters(ref.Filters)}
+			rule.BackendRefs = append(rule.BackendRefs, converted)
 		}
 		out = append(out, rule)
 	}

@@ -79,7 +79,8 @@ func (m *model) usePolicy(g *gateway, s *v1.Service, portName string) *policy {
 	for _, p := range m.servicePolicies[keyOf(s)] {
 		for _, section := range p.sectionsOf(s) {
 			if section != wholeService && !hasPortNamed(s, section) {
-				p.ancestors[g] = problemf(gwv1.PolicyReasonTargetNotFound, "Service %s has no port named %s; correct sectionName", s.Name, section)
+				p.ancestors[g] = problemf(gwv1.PolicyReasonTargetNotFound,
+					"Service %s has no port named %s; correct sectionName", s.Name, section)
 				continue
 			}
 			if section != wholeService && section != portName {

@@ -46,7 +46,9 @@ func companionFor(s *v1.Service, port v1.ServicePort, suffix string) *v1.Service
 			PublishNotReadyAddresses: s.Spec.PublishNotReadyAddresses,
 			IPFamilies:               families,
 			IPFamilyPolicy:           &policy,
-			Ports:                    []v1.ServicePort{{Name: port.Name, Protocol: port.Protocol, Port: port.Port, TargetPort: port.TargetPort}},
+			Ports: []v1.ServicePort{
+				{Name: port.Name, Protocol: port.Protocol, Port: port.Port, TargetPort: port.TargetPort},
+			},
 		},
 	}
 }
