@@ -64,3 +64,6 @@ func hideKeys(text string) string {
 	}
 	return text
 }
+
+// Expand replaces the placeholders for keys, for a test that builds its objects in code.
+func Expand(text string) string { return expandKeys(text) }

@@ -229,3 +229,18 @@ func TestResyncIgnoresOnlyPermanentErrors(t *testing.T) {
 		})
 	}
 }
+
+// DNS records and dependent controllers follow the status, so a restore must not disturb it.
+func TestGatewayKeepsStatusWhileHubIsRestored(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.restoreHub()
+		s.hub.setFaults(failWrites[client.Object](errUnreachable))
+		s.patch(s.service, `metadata: {labels: {starts: pass}}`)
+
+		s.expectGateway("Programmed", "True/Programmed")
+		if len(s.gateway.Status.Addresses) != 1 {
+			s.Errorf("got addresses %v, want the previous one", s.gateway.Status.Addresses)
+		}
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -227,4 +228,68 @@ func TestTrimConfigMapKeepsOnlyCACertificates(t *testing.T) {
 	if err != nil || got.Name != "ca" || len(got.Annotations) > 0 || len(got.Data) != 1 || got.Data["ca.crt"] != "pem" {
 		t.Errorf("got %+v, %v", got, err)
 	}
+}
+
+func TestGatewayThatIsNotServedReleasesItsAddress(t *testing.T) {
+	for name, leave := range map[string]func(*shop){
+		"class of another controller": func(s *shop) {
+			s.patch(s.class, `spec: {controllerName: example.com/other}`)
+		},
+		"lost while closed": func(s *shop) {
+			s.patch(s.gateway, `spec: {addresses: [{value: invalid}]}`)
+			s.loseGateway()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				s := newShop(f)
+				leave(s)
+				if l := s.loadBalancer(); l != nil {
+					s.Errorf("got LoadBalancer %+v, want none", l)
+				}
+			})
+		})
+	}
+}
+
+// An ACME challenge may need the address before the certificate exists.
+func TestGatewayHasAddressBeforeCertificateIsIssued(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.gateway, `spec: {listeners: [{name: https, protocol: HTTPS, port: 443, tls: {certificateRefs: [{name: unissued}]}}]}`)
+		s.expectGateway("Accepted", "True/ListenersNotValid")
+		s.expectGateway("Programmed", "False/Invalid", "Secret shop/unissued")
+		if len(s.gateway.Status.Addresses) != 1 {
+			s.Errorf("got addresses %v, want one", s.gateway.Status.Addresses)
+		}
+	})
+}
+
+func TestRouteCopiesMultiClusterConsent(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		for value, want := range map[string]string{"global": "global", "null": ""} {
+			s.patch(s.route, `metadata: {annotations: {fairlead.dev/multi-cluster: previous}}`)
+			s.patch(s.route, `metadata: {annotations: {fairlead.dev/multi-cluster: `+value+`}}`)
+			if got := s.servedRoute().Annotations[v1alpha1.AnnotationMultiCluster]; got != want {
+				s.Errorf("got consent %q, want %q", got, want)
+			}
+		}
+	})
+}
+
+func TestCABundleIsLimitedToWhatTheHubAccepts(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		ca := golden.Expand("$(ca)")
+		half := strings.Repeat(ca, v1alpha1.MaxCABundle/2/len(ca)+1)
+		s.create(&v1.ConfigMap{Data: map[string]string{"ca.crt": half}}, "ca", `{}`)
+		const ref = `{group: "", kind: ConfigMap, name: ca}`
+		s.create(&gwv1.BackendTLSPolicy{}, "web", `spec: {targetRefs: [{group: "", kind: Service, name: web}],
+  validation: {hostname: web.example.com, caCertificateRefs: [`+ref+`, `+ref+`]}}`)
+
+		if got := s.servedRoute().Spec.Backends[0].TLS.CABundle; got != half {
+			s.Errorf("got a bundle of %d bytes, want the %d of the first reference", len(got), len(half))
+		}
+	})
 }
