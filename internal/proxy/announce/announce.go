@@ -73,6 +73,6 @@ type Status struct {
 	Problem Problem
 	// Unreachable lists the routes that clients cannot use through any proxy.
 	Unreachable map[Route]Problem
-	// Drained is true if the proxy is draining and announces nothing.
+	// Drained is true if the proxy is draining and announces no address that has frontends.
 	Drained bool
 }

@@ -238,7 +238,7 @@ func (c *Coordinator) close() error {
 	}
 
 	if c.departure == leavingPool {
-		return c.host.PruneRings()
+		return c.host.DeleteRelayTablesExcept()
 	}
 	return nil
 }

@@ -243,7 +243,7 @@ func (p *process) NewRing(l link) ring {
 	return &fakeRing{process: p, subnet: l.address.Masked(), addresses: map[netip.Addr]bool{}}
 }
 
-func (p *process) PruneRings(keep ...netip.Prefix) error {
+func (p *process) DeleteRelayTablesExcept(keep ...netip.Prefix) error {
 	defer p.lock()()
 	for subnet := range p.node.tables {
 		if !p.killed && !slices.Contains(keep, subnet) {

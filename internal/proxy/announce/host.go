@@ -27,8 +27,8 @@ type host interface {
 	OpenSocket(port int, receive func(packet []byte)) (socket, error)
 	StartSpeaker(bgp.Global) (speaker, error)
 	NewRing(link) ring
-	// PruneRings deletes the relay tables of all subnets except the given ones.
-	PruneRings(keep ...netip.Prefix) error
+	// DeleteRelayTablesExcept deletes the relay tables of all subnets except the given ones.
+	DeleteRelayTablesExcept(keep ...netip.Prefix) error
 }
 
 // responder has the methods of layer2.Responder.

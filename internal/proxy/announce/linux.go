@@ -30,7 +30,7 @@ func (l link) netInterface() *net.Interface {
 	return &net.Interface{Index: l.index, Name: l.name, HardwareAddr: mac}
 }
 
-// Links returns the host's subnets, each with its first stable address.
+// Links returns a link for each stable address on an Ethernet interface. An IPv6 subnet can repeat.
 func (linuxHost) Links() ([]link, error) {
 	addresses, err := rtnetlink.AddrList(nil, rtnetlink.FAMILY_ALL)
 	if err != nil {
@@ -124,7 +124,7 @@ func (h linuxHost) StartSpeaker(global bgp.Global) (speaker, error) {
 
 func (linuxHost) NewRing(l link) ring { return relay.New(l.prefix(), l.index) }
 
-func (linuxHost) PruneRings(keep ...netip.Prefix) error { return relay.Prune(keep...) }
+func (linuxHost) DeleteRelayTablesExcept(keep ...netip.Prefix) error { return relay.Prune(keep...) }
 
 func (linuxHost) OpenSocket(port int, receive func(packet []byte)) (socket, error) {
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{Port: port})

@@ -192,7 +192,7 @@ func (c *Coordinator) pruneRings() {
 			keep = append(keep, s.prefix())
 		}
 	}
-	if err := c.host.PruneRings(keep...); err != nil {
+	if err := c.host.DeleteRelayTablesExcept(keep...); err != nil {
 		c.log.Warn("failed to delete unused relay tables", "err", err)
 	}
 }

@@ -15,13 +15,13 @@ type policy struct {
 	*gwv1.BackendTLSPolicy
 	settings             v1alpha1.BackendTLS
 	rejected, unresolved *diag.Problem
-	// ancestors holds the Gateways that use a target. The value is why the policy does not apply there,
-	// or nil.
-	ancestors map[*gateway]*diag.Problem
+	// problemByGateway has an entry for each Gateway that uses a target. The value is why the policy
+	// does not apply there, or nil.
+	problemByGateway map[*gateway]*diag.Problem
 }
 
 func (m *model) addPolicy(o *gwv1.BackendTLSPolicy) {
-	p := &policy{BackendTLSPolicy: o, ancestors: map[*gateway]*diag.Problem{}}
+	p := &policy{BackendTLSPolicy: o, problemByGateway: map[*gateway]*diag.Problem{}}
 	p.settings.ServerName = string(o.Spec.Validation.Hostname)
 	for _, name := range o.Spec.Validation.SubjectAltNames {
 		// The CRD allows only one of the two.
@@ -79,7 +79,7 @@ func (m *model) usePolicy(g *gateway, s *v1.Service, portName string) *policy {
 	for _, p := range m.servicePolicies[keyOf(s)] {
 		for _, section := range p.sectionsOf(s) {
 			if section != wholeService && !hasPortNamed(s, section) {
-				p.ancestors[g] = problemf(gwv1.PolicyReasonTargetNotFound,
+				p.problemByGateway[g] = problemf(gwv1.PolicyReasonTargetNotFound,
 					"Service %s has no port named %s; correct sectionName", s.Name, section)
 				continue
 			}
@@ -87,12 +87,12 @@ func (m *model) usePolicy(g *gateway, s *v1.Service, portName string) *policy {
 				continue
 			}
 			if older := winners[section]; older != nil && older != p {
-				p.ancestors[g] = problemf(gwv1.PolicyReasonConflicted,
+				p.problemByGateway[g] = problemf(gwv1.PolicyReasonConflicted,
 					"the older BackendTLSPolicy %s also targets Service %s; remove one of them", older.Name, s.Name)
 				continue
 			}
 			winners[section] = p
-			p.ancestors[g] = firstProblem(p.ancestors[g], p.rejected)
+			p.problemByGateway[g] = firstProblem(p.problemByGateway[g], p.rejected)
 		}
 	}
 

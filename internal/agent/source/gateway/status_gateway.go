@@ -12,12 +12,15 @@ import (
 // maxListedListeners limits the listeners that a condition's message names.
 const maxListedListeners = 8
 
+// gatewayStatus returns the status of a Gateway. It is Programmed if no listener is pending and at least
+// one serves, even if others are invalid.
 func (p *pass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
-	listeners, listenerProblem := p.listenerStatuses(g.parent, g.status.Listeners)
+	listeners, listenersNotReady := p.listenerStatuses(g.parent, g.status.Listeners)
 	addresses := g.assignedAddresses()
 
-	notProgrammed := withReason(gwv1.GatewayReasonInvalid, firstProblem(g.rejected, listenerProblem))
+	notProgrammed := withReason(gwv1.GatewayReasonInvalid, firstProblem(g.rejected, listenersNotReady))
 	if g.rejected == nil {
+		// listenersNotReady already reports a LoadBalancer that is only pending.
 		hubProblem, _ := p.loadBalancerProblem(g)
 		if hubProblem != nil && !isPending(hubProblem) {
 			notProgrammed = withReason(g.failureReason(addresses), hubProblem)

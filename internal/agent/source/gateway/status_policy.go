@@ -12,10 +12,10 @@ import (
 const maxAncestors = 16
 
 // policyAncestors returns a policy's status.ancestors. It keeps the entries of other controllers, and
-// the order of the existing ones. It omits the Gateways that do not fit.
+// the order of the existing ones. It omits the Gateways that exceed maxAncestors.
 func (m *model) policyAncestors(p *policy) []gwv1.PolicyAncestorStatus {
 	users := slices.DeleteFunc(slices.Clone(m.gateways), func(g *gateway) bool {
-		_, uses := p.ancestors[g]
+		_, uses := p.problemByGateway[g]
 		return !uses
 	})
 
@@ -37,7 +37,7 @@ func (m *model) policyAncestors(p *policy) []gwv1.PolicyAncestorStatus {
 			next = append(next, gwv1.PolicyAncestorStatus{AncestorRef: g.ancestorRef(), ControllerName: v1alpha1.GatewayController})
 		}
 		conditions := newConditionList(p, next[i].Conditions)
-		conditions.addTrueUnless(conditionAccepted, p.ancestors[g])
+		conditions.addTrueUnless(conditionAccepted, p.problemByGateway[g])
 		conditions.addTrueUnless(conditionResolvedRefs, p.unresolved)
 		next[i].Conditions = conditions.list
 	}

@@ -41,7 +41,8 @@ func (b *builder) resolveBackends(ctx context.Context, t *translation) ([]v1alph
 	return backends, nil
 }
 
-// resolveBackend resolves a reference to a Service port. The result has no port if it cannot be used.
+// resolveBackend returns the backend for a Service port, which has no port if it cannot be used. If the
+// Service has no usable node port, it creates or updates a companion Service in the tenant cluster.
 func (b *builder) resolveBackend(ctx context.Context, name string, ref networkingv1.IngressServiceBackend) (v1alpha1.RouteBackend, error) {
 	svc, err := syncer.Get[*v1.Service](ctx, b.Tenant, syncer.Key{Namespace: b.key.Namespace, Name: ref.Name})
 	if err != nil {

@@ -49,7 +49,9 @@ func checkClass(d syncer.Defaults, name string) *diag.Problem {
 	return p
 }
 
-// place chooses the class for an Ingress with the given annotations. route may be nil.
+// place chooses the class for an Ingress with the given annotations. route is its current Route, or nil.
+// The Ingress keeps the class of that Route until its request changes to another usable class, even if
+// the default changes. A new request for an internal address that cannot be met leaves it unserved.
 func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha1.Tenant, d syncer.Defaults) (p placement) {
 	check := func(class string) *diag.Problem { return checkClass(d, class) }
 	var current lbclass.Current

@@ -65,11 +65,12 @@ func collectIf[T syncer.Object](relevant func(syncer.WatchEvent[T]) bool) syncer
 	})
 }
 
+// Reconcile deletes the LoadBalancers and RouteCertificates that no Route or Ingress needs anymore.
 func (c collector) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
 	defer cancel()
 
-	unused, err := c.listShared(ctx)
+	unused, err := c.listBalancersAndCertificates(ctx)
 	if err != nil {
 		return reconcile.Result{}, err
 	}
@@ -96,8 +97,8 @@ func (c collector) Reconcile(ctx context.Context, _ reconcile.Request) (reconcil
 	return recheck, err
 }
 
-// listShared returns the LoadBalancers and RouteCertificates that the agent has written for Ingresses.
-func (c collector) listShared(ctx context.Context) (garbage, error) {
+// listBalancersAndCertificates returns the objects that the agent has written for Ingresses.
+func (c collector) listBalancersAndCertificates(ctx context.Context) (garbage, error) {
 	inNamespace := client.InNamespace(c.Namespace)
 
 	balancers, err := syncer.List[*clusterv1.LoadBalancer](ctx, c.Hub, &clusterv1.LoadBalancerList{}, inNamespace)

@@ -33,8 +33,8 @@ type builder struct {
 	companions, podSets sets.Set[string]
 	// served is true if the Ingress gets a Route.
 	served bool
-	// rejected is true if the Route refuses requests because a restriction cannot be enforced.
-	rejected bool
+	// refusesRequests is true if the Route refuses requests because a restriction cannot be enforced.
+	refusesRequests bool
 	// nodePortWait is the time until the node ports that the Route gains are open.
 	nodePortWait time.Duration
 	// settled is true if no proxy uses a backend that the desired Route lacks.
@@ -147,7 +147,7 @@ func (b *builder) finish(ctx context.Context, result syncer.Result) (time.Durati
 }
 
 // build returns the desired Route, or nil if the Ingress cannot be served. It adds the objects that the
-// Route depends on to b.set.
+// Route depends on to b.set, which the caller writes to the hub. It writes only companion Services itself.
 func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	tenant := b.Defaults.Tenant()
 	if tenant == nil {
@@ -182,7 +182,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 
 	t := translateIngress(in)
 	b.problems = append(b.problems, t.problems...)
-	b.rejected = t.rejected || len(refusedHosts(t.hosts)) > 0
+	b.refusesRequests = t.rejected || len(refusedHosts(t.hosts)) > 0
 
 	route := b.newRoute(at)
 	route.Spec.Backends, err = b.resolveBackends(ctx, t)
@@ -191,7 +191,8 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	}
 	route.Spec.VirtualHosts = keepBackends(t.hosts, route.Spec.Backends)
 
-	b.closeIfRejected(route, &t.settings)
+	// The hub may reject the Route. Its restrictions must hold even then.
+	b.planFallback(route, &t.settings)
 	return route, nil
 }
 
@@ -256,8 +257,8 @@ func (b *builder) newRoute(at placement) *v1alpha1.Route {
 	}
 }
 
-// closeIfRejected plans what to write if the hub rejects desired, so that its restrictions still hold.
-func (b *builder) closeIfRejected(desired *v1alpha1.Route, s *settings) {
+// planFallback plans what to write if the hub rejects desired, so that its restrictions still hold.
+func (b *builder) planFallback(desired *v1alpha1.Route, s *settings) {
 	var current *v1alpha1.RouteSpec
 	if b.route != nil {
 		current = &b.route.Spec

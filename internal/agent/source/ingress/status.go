@@ -22,12 +22,12 @@ type observation struct {
 	problems problems
 	// route is nil unless the Route has the desired spec.
 	route *v1alpha1.Route
-	// rejected is true if the Route refuses requests because a restriction cannot be enforced.
-	rejected bool
+	// refusesRequests is true if the Route refuses requests because a restriction cannot be enforced.
+	refusesRequests bool
 }
 
 func (o observation) isReady() bool {
-	return o.route != nil && isProgrammed(o.route) && len(o.route.Status.Addresses) > 0 && !o.rejected
+	return o.route != nil && isProgrammed(o.route) && len(o.route.Status.Addresses) > 0 && !o.refusesRequests
 }
 
 // outcome is what the owner of an Ingress has been told. Ingresses have no conditions, so only the
@@ -80,7 +80,7 @@ func (b *builder) addresses() []string {
 }
 
 func (b *builder) observe(result syncer.Result) observation {
-	now := observation{problems: b.problems, rejected: b.rejected}
+	now := observation{problems: b.problems, refusesRequests: b.refusesRequests}
 	if result.InSync {
 		now.route = b.route
 	}

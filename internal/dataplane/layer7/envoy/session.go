@@ -71,7 +71,8 @@ func (s *session) buildBackends(c *layer7.Config) {
 	}
 }
 
-// addClusters returns once the clusters are ready for requests.
+// addClusters sends the clusters and their endpoints, and returns once Envoy has accepted or rejected
+// each one. collectProblems reports the rejections.
 func (s *session) addClusters(ctx context.Context) error {
 	xds := s.stream
 	if err := xds.settle(ctx, func() bool { return xds.clusters.requested }); err != nil {
@@ -93,7 +94,7 @@ func (s *session) addClusters(ctx context.Context) error {
 			sent = append(sent, xds.offer(xds.clusters, b.cluster)...)
 		}
 	}
-	xds.greet(xds.clusters)
+	xds.ensureFirstResponse(xds.clusters)
 
 	for _, cluster := range sent {
 		// A changed cluster waits for its endpoints, but does not request them again.
@@ -103,10 +104,10 @@ func (s *session) addClusters(ctx context.Context) error {
 	if err := xds.settle(ctx); err != nil {
 		return err
 	}
-	return s.disableRejectedClusters(ctx)
+	return s.disableClustersWithRejectedTLS(ctx)
 }
 
-func (s *session) disableRejectedClusters(ctx context.Context) error {
+func (s *session) disableClustersWithRejectedTLS(ctx context.Context) error {
 	xds := s.stream
 	for _, b := range s.backends {
 		if _, rejected := xds.clusters.rejected[b.cluster.Name]; rejected && b.source.Verify != nil {
@@ -180,7 +181,7 @@ func (s *session) markRejectedSecrets() (count int) {
 	return count
 }
 
-// buildListeners encodes and validates only the hosts that have changed.
+// buildListeners encodes the hosts that have changed, and waits for Envoy to validate their rules.
 func (s *session) buildListeners(ctx context.Context, c *layer7.Config) error {
 	listeners := make(map[string]*listener, len(c.Listeners))
 	var changed []*listener
@@ -239,7 +240,8 @@ func (s *session) validate(ctx context.Context, parts []*routePart) error {
 	return s.validate(ctx, parts[len(parts)/2:])
 }
 
-// replaceListeners returns once Envoy serves the route tables and listeners, and no others.
+// replaceListeners sends the route tables and listeners, and removes the other listeners. It returns
+// once Envoy has rejected each one or serves it. The tables of removed hosts then answer with status 421.
 func (s *session) replaceListeners(ctx context.Context, c *layer7.Config) error {
 	xds := s.stream
 	var listeners, tables []*resource
@@ -257,7 +259,7 @@ func (s *session) replaceListeners(ctx context.Context, c *layer7.Config) error 
 
 	sent := xds.offer(xds.listeners, listeners...)
 	removed := xds.retain(xds.listeners, listeners)
-	xds.greet(xds.listeners)
+	xds.ensureFirstResponse(xds.listeners)
 	if err := xds.settle(ctx); err != nil {
 		return err
 	}

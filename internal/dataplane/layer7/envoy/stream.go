@@ -210,8 +210,8 @@ func (s *stream) retain(c *collection, keep []*resource) (removed []string) {
 	return removed
 }
 
-// greet sends an empty response if there has been none. A starting Envoy waits for the first one.
-func (s *stream) greet(c *collection) {
+// ensureFirstResponse sends an empty response if there has been none. A starting Envoy waits for one.
+func (s *stream) ensureFirstResponse(c *collection) {
 	if !c.answered {
 		s.send(c, nil, nil)
 	}

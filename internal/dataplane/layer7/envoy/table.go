@@ -158,7 +158,7 @@ func (l *listener) tlsVirtualHosts(connected *lb.Host) (all []byte) {
 			foreignDomains = append(foreignDomains, domain(h))
 		}
 	}
-	// With a RouteListener, a name that no listener has gets Envoy's status 404, as Gateway API requires.
+	// All other names get status 421 too, except on a RouteListener, where Gateway API requires 404.
 	if connected.Listener == nil && connected.Name != "" {
 		foreignDomains = append(foreignDomains, "*")
 	}
