@@ -1,10 +1,12 @@
 package ingress_test
 
 import (
+	"context"
 	"log/slog"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -52,6 +54,8 @@ type fixture struct {
 	settings    *hubSettings
 	// stop stops the source, if it runs.
 	stop func()
+	// failIngressLists makes the source's attempts to list Ingresses fail.
+	failIngressLists atomic.Bool
 
 	mu     sync.Mutex
 	events []syncer.Event
@@ -93,7 +97,7 @@ func (f *fixture) must(err error) {
 
 func (f *fixture) newSource() syncer.Source {
 	return ingress.NewSource(&syncer.Env{
-		Tenant:     f.tenant,
+		Tenant:     flakyTenant{Client: f.tenant, failIngressLists: &f.failIngressLists},
 		TenantLive: f.tenant,
 		Hub:        f.hub,
 		HubLive:    f.hub,
@@ -103,6 +107,20 @@ func (f *fixture) newSource() syncer.Source {
 		Log:        slog.New(slog.DiscardHandler),
 		Metrics:    syncer.NewMetrics(golden.Tenant),
 	})
+}
+
+// flakyTenant is the source's client for the tenant cluster.
+type flakyTenant struct {
+	client.Client
+	failIngressLists *atomic.Bool
+}
+
+func (c flakyTenant) List(ctx context.Context, list client.ObjectList, opts ...client.ListOption) error {
+	_, isIngressList := list.(*networkingv1.IngressList)
+	if isIngressList && c.failIngressLists.Load() {
+		return apierrors.NewServiceUnavailable("the cache is not ready")
+	}
+	return c.Client.List(ctx, list, opts...)
 }
 
 // start starts a new source, as after a restart of the agent. The existing node ports are open by then.

@@ -10,6 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
 	"fairlead.dev/fairlead/test/golden"
@@ -152,6 +153,28 @@ func TestCollectorKeepsObjectsOfIngressWithoutRoute(t *testing.T) {
 		f.advance(time.Minute)
 		wantCount[*v1alpha1.RouteCertificate](f, f.hub, 0)
 		wantCount[*clusterv1.LoadBalancer](f, f.hub, 0)
+	})
+}
+
+func TestCollectorDeletesNothingWhileItCannotListIngresses(t *testing.T) {
+	run(t, func(f *fixture) {
+		// Without a Route, only the Ingress shows that the objects are in use.
+		f.hub.SetAdmission(rejectTimeouts)
+		ing := withTLS(newIngress("cart", "/"))
+		ing.Annotations[timeoutAnnotation] = "5"
+		f.create(newService("web", 80), f.newSecret(), ing)
+		f.start()
+		wantCount[*clusterv1.LoadBalancer](f, f.hub, 1)
+		created := syncertest.All[*clusterv1.LoadBalancer](f.hub)[0]
+
+		f.failIngressLists.Store(true)
+		f.advance(time.Minute)
+		wantCount[*v1alpha1.RouteCertificate](f, f.hub, 1)
+		wantCount[*clusterv1.LoadBalancer](f, f.hub, 1)
+		current := syncertest.All[*clusterv1.LoadBalancer](f.hub)[0]
+		if !current.CreationTimestamp.Equal(&created.CreationTimestamp) {
+			f.Error("the LoadBalancer was recreated")
+		}
 	})
 }
 
@@ -387,6 +410,25 @@ func TestCertificateIsRotatedAndOutlivesItsSecret(t *testing.T) {
 	})
 }
 
+func TestMissingSecretIsNotReplacedByCertificateOfAnotherOrigin(t *testing.T) {
+	run(t, func(f *fixture) {
+		foreign := &v1alpha1.RouteCertificate{ObjectMeta: metav1.ObjectMeta{
+			Namespace:   golden.Tenant,
+			Name:        ingress.CertificateName(syncer.Key{Namespace: namespace, Name: "tls"}),
+			Annotations: map[string]string{v1alpha1.AnnotationOrigin: "GatewaySecret/bank/tls"},
+		}}
+		f.must(f.hub.Create(f.Context(), foreign))
+		ing := withTLS(newIngress("cart", "/"))
+		f.create(newService("web", 80), ing)
+		f.start()
+
+		f.wantWarning(ing, ingress.ReasonInvalidCertificate, "uses a default certificate")
+		if got := f.route(ing).Spec.VirtualHosts[0].Certificate; got == foreign.Name {
+			f.Errorf("the Route uses the certificate %q, which is a copy of another Secret", got)
+		}
+	})
+}
+
 func TestCanaryFollowsItsMainIngress(t *testing.T) {
 	run(t, func(f *fixture) {
 		stable, canary := newIngress("cart", "/"), newIngress("cart-next", "/")
@@ -469,5 +511,16 @@ func TestCleanupRemovesFinalizersAddressesAndCompanions(t *testing.T) {
 		}
 		wantCount[*v1.Service](f, f.tenant, 1)
 		wantCount[*v1alpha1.Route](f, f.hub, 1)
+	})
+}
+
+func TestCleanupKeepsLabeledServiceWithoutOwner(t *testing.T) {
+	run(t, func(f *fixture) {
+		svc := newService("web", 80)
+		svc.Labels = map[string]string{routing.LabelBackend: "web"}
+		f.create(svc)
+
+		f.must(ingress.Cleanup(f.Context(), f.tenant, slog.New(slog.DiscardHandler)))
+		wantCount[*v1.Service](f, f.tenant, 1)
 	})
 }
