@@ -2,6 +2,8 @@ package envoy
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,5 +58,15 @@ func TestApplyRejectsListenersOfDisconnectedEnvoy(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// Whoever can connect to the socket receives all private keys.
+func TestSocketAdmitsOnlyOwnerAndGroup(t *testing.T) {
+	_, dir := startServer(t, Options{}, &layer7.Config{})
+	info, err := os.Stat(filepath.Join(dir, xdsSocket))
+	must(t, err)
+	if got := info.Mode().Perm(); got != 0o660 {
+		t.Errorf("got mode %#o, want 0660", got)
 	}
 }
