@@ -239,6 +239,20 @@ func TestHeartbeatsFollowPoolSettings(t *testing.T) {
 	})
 }
 
+func TestChangeOfHeartbeatPortClosesPreviousSocket(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a := l.add("a")
+		l.start(viaLayer2(address4))
+		previous := a.process.socket
+
+		l.pool.Heartbeat = &v1alpha1.Heartbeat{Port: 9000}
+		l.settle()
+		if !previous.closed {
+			t.Errorf("a still listens on port %d", previous.port)
+		}
+	})
+}
+
 func TestDrainingProxyYieldsUnlessAllDrain(t *testing.T) {
 	simulate(t, func(t *testing.T, l *lan) {
 		a, b, c := l.addThree()

@@ -198,6 +198,7 @@ type fakeSocket struct {
 	process *process
 	port    int
 	receive func([]byte)
+	closed  bool
 }
 
 func (s *fakeSocket) Port() int { return s.port }
@@ -230,6 +231,7 @@ func (n *node) deliver(packet []byte, port int) {
 
 func (s *fakeSocket) Close() {
 	defer s.process.lock()()
+	s.closed = true
 	s.process.socket = nil
 }
 
