@@ -215,6 +215,10 @@ func (s HTTPSupport) Restrict(tenant TenantID, r *Route) (*Route, *Problem) {
 	denied.Listeners = nil
 	denied.Backends = nil
 	denied.Hosts = nil
+	effect := "requests are refused"
+	if isCanary(r) {
+		effect = "the canary gets no requests"
+	}
 	for _, host := range r.Hosts {
 		denied.Hosts = append(denied.Hosts, VirtualHost{
 			Listener:    host.Listener,
@@ -226,9 +230,23 @@ func (s HTTPSupport) Restrict(tenant TenantID, r *Route) (*Route, *Problem) {
 	return &denied, &Problem{
 		Object: ObjectRef{Kind: KindRoute, Namespace: string(tenant), Name: r.Name},
 		Reason: "NotSupported",
-		Message: fmt.Sprintf("requests are refused because the %s data plane does not support %s; do without them, "+
-			"or ask the hub administrator for a class that uses Envoy (Helm value ingress.enabled)", s.Dataplane, missing),
+		Message: fmt.Sprintf("%s because the %s data plane does not support %s; do without them, "+
+			"or ask the hub administrator for a class that uses Envoy (Helm value ingress.enabled)", effect, s.Dataplane, missing),
 	}
+}
+
+// isCanary reports whether r has rules, and all of them are canaries.
+func isCanary(r *Route) bool {
+	found := false
+	for _, host := range r.Hosts {
+		for _, rule := range host.Rules {
+			if !rule.Canary {
+				return false
+			}
+			found = true
+		}
+	}
+	return found
 }
 
 // deny returns rules that need no missing feature and refuse the requests of the given ones.

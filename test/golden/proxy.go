@@ -18,7 +18,7 @@ import (
 
 const (
 	proxyPool = "edge"
-	// sharedLoadBalancer serves the Routes that name no LoadBalancer.
+	// sharedLoadBalancer serves the Routes that name no LoadBalancer. With it, the hub has a default certificate.
 	sharedLoadBalancer = "shared"
 )
 
@@ -48,6 +48,10 @@ func (c Case) Compile(t *testing.T, support lb.HTTPSupport, bind func(netip.Addr
 		case *v1alpha1.RouteCertificate:
 			certificates[lb.CertificateID{Tenant: Tenant, Name: o.Name}] = Certificate()
 		}
+	}
+
+	if slices.ContainsFunc(hub.LoadBalancers, isShared) {
+		certificates[lb.DefaultCertificate()] = Certificate()
 	}
 
 	config := translate.Build(*hub, translate.Options{ProxyPool: proxyPool})
@@ -103,11 +107,12 @@ func addLoadBalancer(hub *translate.Objects, l *clusterv1.LoadBalancer) {
 	})
 }
 
+func isShared(l *clusterv1.LoadBalancer) bool { return l.Name == sharedLoadBalancer }
+
 // addRoute also adds the shared LoadBalancer for the first Route that needs it.
 func addRoute(hub *translate.Objects, r *v1alpha1.Route) {
 	hub.Routes = append(hub.Routes, r)
-	hasShared := slices.ContainsFunc(hub.LoadBalancers, func(l *clusterv1.LoadBalancer) bool { return l.Name == sharedLoadBalancer })
-	if r.Spec.LoadBalancer != "" || hasShared {
+	if r.Spec.LoadBalancer != "" || slices.ContainsFunc(hub.LoadBalancers, isShared) {
 		return
 	}
 	addLoadBalancer(hub, &clusterv1.LoadBalancer{

@@ -158,6 +158,9 @@ func (d *desired) addBindingRoute(b *binding, current *v1alpha1.Route) {
 		next.Spec.Backends = append(next.Spec.Backends, out)
 		d.postponeUntilReady(next, used.port, portsInUse)
 	}
+	if b.route.kind == kindGRPC {
+		makeInvalidSharesUnavailable(&next.Spec)
+	}
 }
 
 // addRoute adds an empty Route on the LoadBalancer of g, for a tenant object of the given kind.

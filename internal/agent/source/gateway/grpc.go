@@ -83,3 +83,26 @@ func grpcProtocol(ofPort v1alpha1.BackendProtocol) v1alpha1.BackendProtocol {
 	}
 	return v1alpha1.BackendHTTP2
 }
+
+// makeInvalidSharesUnavailable sends the invalid shares of a split to a backend without targets. Their
+// calls then get UNAVAILABLE (status 503), as GRPCRouteRule.BackendRefs requires, instead of status 500.
+func makeInvalidSharesUnavailable(spec *v1alpha1.RouteSpec) {
+	unavailable := backendWithoutTargets(80)
+	unavailable.Name = "unavailable"
+	needed := false
+
+	*spec = *spec.DeepCopy() // The rules belong to the model.
+	for _, host := range spec.VirtualHosts {
+		for _, rule := range host.Rules {
+			for i, share := range rule.Split {
+				if share.Backend == "" && len(rule.Split) > 1 {
+					rule.Split[i].Backend = unavailable.Name
+					needed = true
+				}
+			}
+		}
+	}
+	if needed {
+		spec.Backends = append(spec.Backends, unavailable)
+	}
+}

@@ -108,7 +108,11 @@ func (h *hubState) groupsByOrigin() map[string][]v1alpha1.TargetGroup {
 // routeBackend returns the backend for p, without a name. One that cannot be used selects no targets.
 func (p *servicePort) routeBackend() v1alpha1.RouteBackend {
 	if p.Backend.Port == 0 {
-		return v1alpha1.RouteBackend{Selector: map[string]string{v1alpha1.LabelPods: "none"}, Port: p.port.Port}
+		return backendWithoutTargets(p.port.Port)
 	}
 	return p.Backend
+}
+
+func backendWithoutTargets(port int32) v1alpha1.RouteBackend {
+	return v1alpha1.RouteBackend{Selector: map[string]string{v1alpha1.LabelPods: "none"}, Port: port}
 }

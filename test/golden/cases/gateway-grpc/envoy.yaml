@@ -139,6 +139,18 @@ virtual_hosts:
       path_separated_prefix: /shop.Gone
     name: prod/rpc-rtyg7xxmkn
   - match:
+      path_separated_prefix: /shop.Half
+    name: prod/rpc-rtyg7xxmkn
+    route:
+      cluster_not_found_response_code: INTERNAL_SERVER_ERROR
+      timeout: 0s
+      weighted_clusters:
+        clusters:
+        - name: http/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9090
+          weight: 1
+        - name: http/prod/Route/rpc-rtyg7xxmkn/unavailable
+          weight: 1
+  - match:
       safe_regex:
         regex: /.+/Check
     name: prod/rpc-rtyg7xxmkn
@@ -249,6 +261,38 @@ typed_extension_protocol_options:
           '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: http/prod/Route/rpc-rtyg7xxmkn/unavailable
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9090
 endpoints:
@@ -268,3 +312,8 @@ endpoints:
         socket_address:
           address: 10.0.0.1
           port_value: 30443
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: http/prod/Route/rpc-rtyg7xxmkn/unavailable
+endpoints:
+- {}

@@ -52,6 +52,10 @@ spec:
     protocol: HTTP2TLS
     selector:
       fairlead.dev/targets: nodes
+  - name: unavailable
+    port: 80
+    selector:
+      fairlead.dev/pods: none
   className: default
   loadBalancer: edge-bowh3y5iwy
   precedence: 2000-01-01T00:00:02Z/shop/rpc
@@ -99,6 +103,14 @@ spec:
     - path:
         type: Prefix
         value: /shop.Gone
+    - path:
+        type: Prefix
+        value: /shop.Half
+      split:
+      - backend: shop/rpc:9090
+        weight: 1
+      - backend: unavailable
+        weight: 1
     - path:
         type: Prefix
         value: /

@@ -31,6 +31,9 @@ spec:
   # A missing backend answers UNAVAILABLE, which is status 503.
   - matches: [{method: {service: shop.Gone}}]
     backendRefs: [{name: gone, port: 9090}]
+  # So does the share of a missing backend.
+  - matches: [{method: {service: shop.Half}}]
+    backendRefs: [{name: rpc, port: 9090}, {name: gone, port: 9090}]
   - backendRefs:
     - {name: rpc, port: 9090, weight: 3}
     - {name: rpc, port: 9443, filters: [{type: ResponseHeaderModifier, responseHeaderModifier: {remove: [server]}}]}

@@ -196,6 +196,30 @@ virtual_hosts:
       status: 404
     match:
       prefix: /
+- domains:
+  - limits.example.com
+  name: host
+  routes:
+  - match:
+      prefix: /
+    name: prod/limits-zx65ckqhah
+    route:
+      cluster: http/prod/Route/limits-zx65ckqhah/web:80
+      idle_timeout: 30s
+      timeout: 0s
+    typed_per_filter_config:
+      body-limit:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
+        filter_chain:
+          filters:
+          - name: limit
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.body_size_limit.v3.BodySizeLimit
+              max_request_bytes: "8388608"
+  - direct_response:
+      status: 404
+    match:
+      prefix: /
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -296,6 +320,39 @@ typed_extension_protocol_options:
           '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 3s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: http/prod/Route/limits-zx65ckqhah/web:80
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/Route/custom-zv5wwfjevd/web:80
 endpoints:
@@ -318,6 +375,16 @@ endpoints:
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/Route/invalid-zbg62t5iy4/web:80
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.0.0.1
+          port_value: 30080
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: http/prod/Route/limits-zx65ckqhah/web:80
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -124,3 +124,35 @@ spec:
       path:
         type: Prefix
         value: /
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/limits
+    fairlead.dev/origin-uid: uid-shop-limits
+  name: limits-zx65ckqhah
+  namespace: prod
+spec:
+  backends:
+  - connectTimeout: 3s
+    ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:04Z/shop/limits
+  virtualHosts:
+  - hostnames:
+    - limits.example.com
+    rules:
+    - backend: web:80
+      idleTimeout: 30s
+      maxBodyBytes: 8388608
+      path:
+        type: Prefix
+        value: /

@@ -61,3 +61,20 @@ spec:
     http:
       paths:
       - {path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}
+---
+# Without CORS, nginx serves the limits too.
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: limits
+  namespace: shop
+  annotations:
+    nginx.ingress.kubernetes.io/proxy-body-size: "8M"
+    nginx.ingress.kubernetes.io/proxy-connect-timeout: "3"
+    nginx.ingress.kubernetes.io/proxy-read-timeout: "30"
+spec:
+  rules:
+  - host: limits.example.com
+    http:
+      paths:
+      - {path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}

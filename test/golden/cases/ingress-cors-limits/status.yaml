@@ -31,3 +31,11 @@ status:
   loadBalancer:
     ingress:
     - ip: 192.0.2.1
+---
+events:
+- Normal (Programmed) Ingress is ready at 192.0.2.1 for limits.example.com
+object: Ingress shop/limits
+status:
+  loadBalancer:
+    ingress:
+    - ip: 192.0.2.1

@@ -36,6 +36,11 @@ spec:
       - {path: /api/v2, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}
 ---
 apiVersion: networking.k8s.io/v1
+kind: IngressClass
+metadata: {name: other}
+spec: {controller: example.com/other}
+---
+apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata: {name: foreign, namespace: shop}
 spec:

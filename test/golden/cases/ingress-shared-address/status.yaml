@@ -1,12 +1,10 @@
 events:
 - Warning (NotSupported) Rules without a host are not served because other clusters
   share the address; set spec.rules[].host
-- Normal (Programmed) Ingress is ready at 192.0.2.1
+- Warning (Invalid) message from the hub
 object: Ingress shop/hostless
 status:
-  loadBalancer:
-    ingress:
-    - ip: 192.0.2.1
+  loadBalancer: {}
 ---
 events:
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for shop.example.com

@@ -19,6 +19,12 @@ filter_chain_matcher:
             typed_config:
               '@type': type.googleapis.com/google.protobuf.StringValue
               value: host/blog.example.com
+        forced.example.com:
+          action:
+            name: chain
+            typed_config:
+              '@type': type.googleapis.com/google.protobuf.StringValue
+              value: host/forced.example.com
         plain.example.com:
           action:
             name: chain
@@ -36,13 +42,113 @@ filter_chain_matcher:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.matching.common_inputs.network.v3.ServerNameInput
   on_no_match:
-    action:
-      name: chain
-      typed_config:
-        '@type': type.googleapis.com/google.protobuf.StringValue
-        value: close
+    matcher:
+      matcher_list:
+        matchers:
+        - on_match:
+            action:
+              name: chain
+              typed_config:
+                '@type': type.googleapis.com/google.protobuf.StringValue
+                value: host/*.example.com
+          predicate:
+            single_predicate:
+              input:
+                name: server-name
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.matching.common_inputs.network.v3.ServerNameInput
+              value_match:
+                safe_regex:
+                  google_re2: {}
+                  regex: '[^.]+\.example\.com'
+      on_no_match:
+        action:
+          name: chain
+          typed_config:
+            '@type': type.googleapis.com/google.protobuf.StringValue
+            value: close
 filter_chains:
 - name: close
+- filters:
+  - name: http
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
+      common_http_protocol_options:
+        idle_timeout: 300s
+      http_filters:
+      - disabled: true
+        name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: rule-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: cors
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+      - disabled: true
+        name: body-limit
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - name: router
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          suppress_envoy_headers: true
+      http_protocol_options:
+        accept_http_10: true
+      http2_protocol_options:
+        initial_connection_window_size: 4194304
+        initial_stream_window_size: 1048576
+        max_concurrent_streams: 128
+      merge_slashes: true
+      normalize_path: true
+      rds:
+        config_source:
+          ads: {}
+          initial_fetch_timeout: 0s
+        route_config_name: 192.0.2.1:443/*.example.com
+      request_headers_timeout: 30s
+      server_header_transformation: PASS_THROUGH
+      skip_xff_append: true
+      stat_prefix: http
+      stream_idle_timeout: 3600s
+      upgrade_configs:
+      - filters:
+        - disabled: true
+          name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: rule-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: cors
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+        - name: router
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+            suppress_envoy_headers: true
+        upgrade_type: websocket
+      use_remote_address: true
+  name: host/*.example.com
+  transport_socket:
+    name: tls
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext
+      common_tls_context:
+        alpn_protocols:
+        - h2
+        - http/1.1
+        tls_certificate_sds_secret_configs:
+        - name: prod/wildcard-lhzwxorurj
+          sds_config:
+            ads: {}
+            initial_fetch_timeout: 0s
+  transport_socket_connect_timeout: 30s
 - filters:
   - name: http
     typed_config:
@@ -189,6 +295,86 @@ filter_chains:
         upgrade_type: websocket
       use_remote_address: true
   name: host/blog.example.com
+  transport_socket:
+    name: tls
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext
+      common_tls_context:
+        alpn_protocols:
+        - h2
+        - http/1.1
+        tls_certificate_sds_secret_configs:
+        - name: prod/wildcard-lhzwxorurj
+          sds_config:
+            ads: {}
+            initial_fetch_timeout: 0s
+  transport_socket_connect_timeout: 30s
+- filters:
+  - name: http
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
+      common_http_protocol_options:
+        idle_timeout: 300s
+      http_filters:
+      - disabled: true
+        name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: rule-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: cors
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+      - disabled: true
+        name: body-limit
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - name: router
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          suppress_envoy_headers: true
+      http_protocol_options:
+        accept_http_10: true
+      http2_protocol_options:
+        initial_connection_window_size: 4194304
+        initial_stream_window_size: 1048576
+        max_concurrent_streams: 128
+      merge_slashes: true
+      normalize_path: true
+      rds:
+        config_source:
+          ads: {}
+          initial_fetch_timeout: 0s
+        route_config_name: 192.0.2.1:443/forced.example.com
+      request_headers_timeout: 30s
+      server_header_transformation: PASS_THROUGH
+      skip_xff_append: true
+      stat_prefix: http
+      stream_idle_timeout: 3600s
+      upgrade_configs:
+      - filters:
+        - disabled: true
+          name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: rule-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: cors
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+        - name: router
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+            suppress_envoy_headers: true
+        upgrade_type: websocket
+      use_remote_address: true
+  name: host/forced.example.com
   transport_socket:
     name: tls
     typed_config:
@@ -444,6 +630,63 @@ name: 192.0.2.1:80
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
+name: 192.0.2.1:443/*.example.com
+request_headers_to_add:
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-for
+    value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-host
+    value: '%REQ(:AUTHORITY)%'
+request_headers_to_remove:
+- forwarded
+virtual_hosts:
+- domains:
+  - '*.example.com'
+  name: host
+  routes:
+  - match:
+      headers:
+      - name: :authority
+        string_match:
+          safe_regex:
+            regex: '[\w-]+(?:\.[\w:-]+){2}'
+      path_separated_prefix: /preview
+    name: prod/wildcard-lhzwxorurj
+    route:
+      cluster: http/prod/Route/wildcard-lhzwxorurj/web:80
+      timeout: 0s
+  - direct_response:
+      status: 404
+    match:
+      headers:
+      - name: :authority
+        string_match:
+          safe_regex:
+            regex: '[\w-]+(?:\.[\w:-]+){2}'
+      prefix: /
+  - direct_response:
+      status: 421
+    match:
+      prefix: /
+- domains:
+  - a.b.example.com
+  - blog.example.com
+  - forced.example.com
+  - plain.example.com
+  - shop.example.com
+  - '*'
+  name: host
+  routes:
+  - direct_response:
+      status: 421
+    match:
+      prefix: /
+---
+'@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
+ignore_port_in_host_matching: true
 name: 192.0.2.1:443/a.b.example.com
 request_headers_to_add:
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
@@ -505,6 +748,56 @@ virtual_hosts:
     route:
       cluster: http/prod/Route/shop-bnsvh5bsiz/web:80
       timeout: 0s
+  - match:
+      path_separated_prefix: /preview
+    name: prod/wildcard-lhzwxorurj
+    route:
+      cluster: http/prod/Route/wildcard-lhzwxorurj/web:80
+      timeout: 0s
+  - direct_response:
+      status: 404
+    match:
+      prefix: /
+- domains:
+  - '*'
+  name: host
+  routes:
+  - direct_response:
+      status: 421
+    match:
+      prefix: /
+---
+'@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
+ignore_port_in_host_matching: true
+name: 192.0.2.1:443/forced.example.com
+request_headers_to_add:
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-for
+    value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-host
+    value: '%REQ(:AUTHORITY)%'
+request_headers_to_remove:
+- forwarded
+virtual_hosts:
+- domains:
+  - forced.example.com
+  name: host
+  routes:
+  - match:
+      prefix: /
+    name: prod/forced-redirect-6r6qacuhpi
+    route:
+      cluster: http/prod/Route/forced-redirect-6r6qacuhpi/web:80
+      timeout: 0s
+  - match:
+      path_separated_prefix: /preview
+    name: prod/wildcard-lhzwxorurj
+    route:
+      cluster: http/prod/Route/wildcard-lhzwxorurj/web:80
+      timeout: 0s
   - direct_response:
       status: 404
     match:
@@ -542,6 +835,12 @@ virtual_hosts:
     name: prod/no-redirect-zegmpzgvuv
     route:
       cluster: http/prod/Route/no-redirect-zegmpzgvuv/web:80
+      timeout: 0s
+  - match:
+      path_separated_prefix: /preview
+    name: prod/wildcard-lhzwxorurj
+    route:
+      cluster: http/prod/Route/wildcard-lhzwxorurj/web:80
       timeout: 0s
   - direct_response:
       status: 404
@@ -587,6 +886,12 @@ virtual_hosts:
     route:
       cluster: http/prod/Route/shop-bnsvh5bsiz/web:80
       timeout: 0s
+  - match:
+      path_separated_prefix: /preview
+    name: prod/wildcard-lhzwxorurj
+    route:
+      cluster: http/prod/Route/wildcard-lhzwxorurj/web:80
+      timeout: 0s
   - direct_response:
       status: 404
     match:
@@ -624,6 +929,50 @@ virtual_hosts:
     match:
       prefix: /
 - domains:
+  - '*.example.com'
+  name: host
+  routes:
+  - match:
+      headers:
+      - name: :authority
+        string_match:
+          safe_regex:
+            regex: '[\w-]+(?:\.[\w:-]+){2}'
+      - name: :authority
+        string_match:
+          safe_regex:
+            regex: .*:\d+
+      path_separated_prefix: /preview
+    name: prod/wildcard-lhzwxorurj
+    redirect:
+      port_redirect: 443
+      response_code: PERMANENT_REDIRECT
+      scheme_redirect: https
+  - match:
+      headers:
+      - name: :authority
+        string_match:
+          safe_regex:
+            regex: '[\w-]+(?:\.[\w:-]+){2}'
+      path_separated_prefix: /preview
+    name: prod/wildcard-lhzwxorurj
+    redirect:
+      response_code: PERMANENT_REDIRECT
+      scheme_redirect: https
+  - direct_response:
+      status: 404
+    match:
+      headers:
+      - name: :authority
+        string_match:
+          safe_regex:
+            regex: '[\w-]+(?:\.[\w:-]+){2}'
+      prefix: /
+  - direct_response:
+      status: 404
+    match:
+      prefix: /
+- domains:
   - a.b.example.com
   name: host
   routes:
@@ -649,6 +998,13 @@ virtual_hosts:
       host_redirect: blog.example.com
       response_code: PERMANENT_REDIRECT
       scheme_redirect: https
+  - match:
+      path_separated_prefix: /preview
+    name: prod/wildcard-lhzwxorurj
+    redirect:
+      host_redirect: blog.example.com
+      response_code: PERMANENT_REDIRECT
+      scheme_redirect: https
   - direct_response:
       status: 404
     match:
@@ -660,6 +1016,13 @@ virtual_hosts:
   - match:
       prefix: /
     name: prod/forced-redirect-6r6qacuhpi
+    redirect:
+      host_redirect: forced.example.com
+      response_code: PERMANENT_REDIRECT
+      scheme_redirect: https
+  - match:
+      path_separated_prefix: /preview
+    name: prod/wildcard-lhzwxorurj
     redirect:
       host_redirect: forced.example.com
       response_code: PERMANENT_REDIRECT
@@ -678,6 +1041,13 @@ virtual_hosts:
     route:
       cluster: http/prod/Route/no-redirect-zegmpzgvuv/web:80
       timeout: 0s
+  - match:
+      path_separated_prefix: /preview
+    name: prod/wildcard-lhzwxorurj
+    redirect:
+      host_redirect: plain.example.com
+      response_code: PERMANENT_REDIRECT
+      scheme_redirect: https
   - direct_response:
       status: 404
     match:
@@ -695,6 +1065,13 @@ virtual_hosts:
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
+    redirect:
+      host_redirect: shop.example.com
+      response_code: PERMANENT_REDIRECT
+      scheme_redirect: https
+  - match:
+      path_separated_prefix: /preview
+    name: prod/wildcard-lhzwxorurj
     redirect:
       host_redirect: shop.example.com
       response_code: PERMANENT_REDIRECT
@@ -827,6 +1204,39 @@ typed_extension_protocol_options:
           '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: http/prod/Route/wildcard-lhzwxorurj/web:80
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/Route/forced-redirect-6r6qacuhpi/web:80
 endpoints:
@@ -849,6 +1259,16 @@ endpoints:
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/Route/shop-bnsvh5bsiz/web:80
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.0.0.1
+          port_value: 30080
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: http/prod/Route/wildcard-lhzwxorurj/web:80
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -133,6 +133,37 @@ spec:
       redirectToHTTPS: true
 ---
 apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/wildcard
+    fairlead.dev/origin-uid: uid-shop-wildcard
+  name: wildcard-lhzwxorurj
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:07Z/shop/wildcard
+  virtualHosts:
+  - certificate: wildcard-lhzwxorurj
+    hostnames:
+    - '*.example.com'
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /preview
+      redirectToHTTPS: true
+---
+apiVersion: fairlead.dev/v1alpha1
 kind: RouteCertificate
 metadata:
   annotations:

@@ -75,3 +75,16 @@ spec:
     http:
       paths:
       - {path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}
+---
+# Connections for this wildcard must not carry requests for the hosts above.
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: wildcard, namespace: shop}
+spec:
+  tls:
+  - {secretName: wildcard, hosts: ["*.example.com"]}
+  rules:
+  - host: "*.example.com"
+    http:
+      paths:
+      - {path: /preview, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}

@@ -22,3 +22,11 @@ status:
   loadBalancer:
     ingress:
     - ip: 192.0.2.1
+---
+events:
+- Normal (Programmed) Ingress is ready at 192.0.2.1 for *.example.com
+object: Ingress shop/wildcard
+status:
+  loadBalancer:
+    ingress:
+    - ip: 192.0.2.1
