@@ -26,6 +26,7 @@ proxy:
   # Disable this if all proxies run on other hosts.
   enabled: true
   # The layer 4 data plane: nftables, or builtin. Restarting a builtin proxy closes its connections.
+  # So does changing this value: each proxy then removes the rules of its previous data plane.
   dataplane: nftables
   # By default, every node runs a proxy. In a large cluster, select a few nodes.
   nodeSelector: {}

@@ -83,5 +83,8 @@ func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 	if o.StateDir == "" {
 		return nil
 	}
-	return os.RemoveAll(announcer.StateFile(o.StateDir, o.Name))
+	return errors.Join(
+		os.RemoveAll(announcer.StateFile(o.StateDir, o.Name)),
+		os.RemoveAll(proxy.DataplaneFile(o.StateDir, o.Name)),
+	)
 }

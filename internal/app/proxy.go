@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
 	"fairlead.dev/fairlead/internal/dataplane/resolve"
@@ -131,6 +132,9 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 			return translate.New(build)
 		},
 		Dataplane: dp,
+		NewDataplane: func(name string) (dataplane.Dataplane, error) {
+			return newDataplane(name, DataplaneOptions{Logger: log})
+		},
 		HTTP:      routes,
 		Checker:   checker,
 		Probe:     health.CheckOnce,

@@ -282,7 +282,8 @@ func unstarted(t *testing.T) *fixture {
 	}
 }
 
-func (w *fixture) start(stateDir string) {
+// newProcess sets w.proxy to a Proxy that is not running yet.
+func (w *fixture) newProcess(stateDir string) {
 	o := Options{
 		Name: "edge-1", Pool: "edge", Version: "test", Addresses: w.hostAddresses, Hub: w.hub, Source: fakeSource{},
 		NewBuilder: func() Builder {
@@ -297,6 +298,10 @@ func (w *fixture) start(stateDir string) {
 	w.proxy = New(o)
 	w.proxy.o.env.Listen = nil // A real socket would stop the clock of the synctest bubble.
 	w.hub.self = w.proxy.self
+}
+
+func (w *fixture) start(stateDir string) {
+	w.newProcess(stateDir)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- w.proxy.Run(ctx) }()

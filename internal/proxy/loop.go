@@ -183,6 +183,7 @@ func (l *loop) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	l.o.recordDataplane()
 	l.log.Info("compared the ports served on this host with the saved configuration", "missing", drift.Missing, "unexpected", drift.Unexpected)
 	l.syncDeadline = time.Now().Add(initialSyncTimeout)
 	wake.Signal(l.self.WakeLoop)

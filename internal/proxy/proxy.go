@@ -90,6 +90,9 @@ type Options struct {
 	// NewBuilder returns an empty Builder for Pool and Dataplane.
 	NewBuilder func() Builder
 	Dataplane  dataplane.Dataplane
+	// NewDataplane creates the data plane with the given name, so that the proxy can remove the rules
+	// of its previous one. If it is nil, they stay on the host.
+	NewDataplane func(name string) (dataplane.Dataplane, error)
 	// HTTP is the layer 7 data plane. If it is nil, HTTP frontends are ignored.
 	HTTP    dataplane.HTTP
 	Checker Checker

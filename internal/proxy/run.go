@@ -32,6 +32,10 @@ func (p *Proxy) Run(ctx context.Context) error {
 	}
 	defer unlock()
 
+	if err := p.o.purgePreviousDataplane(ctx); err != nil {
+		return errors.Join(err, p.close(ctx, 0))
+	}
+
 	request, err := p.serve(ctx)
 	if request != nil {
 		return errors.Join(err, p.finishDecommission(ctx, request))
