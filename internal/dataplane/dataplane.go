@@ -68,6 +68,8 @@ type HTTP interface {
 	Apply(ctx context.Context, next *lb.Config) ([]lb.Problem, error)
 	// Stale is signaled when the configuration must be applied again, such as for a new certificate.
 	Stale() <-chan struct{}
+	// OutlivesProxy reports whether the data plane keeps serving after Close.
+	OutlivesProxy() bool
 	// Changed, Observe and Close are as in Dataplane.
 	Changed() <-chan struct{}
 	Observe() Observation

@@ -35,13 +35,16 @@ const (
 	minDrainTimeout = time.Millisecond
 )
 
+var errHTTPNotStopped = errors.New(
+	"the HTTP data plane has not confirmed that it stopped serving; stop Envoy if it runs, and rerun this command")
+
 // purger is implemented by data planes that leave state on the host after the process exits.
 type purger interface{ Purge() error }
 
 type decommissionRequest struct {
 	conn    *control.Conn
 	message control.Message
-	// httpErr is set if the HTTP data plane may still serve traffic.
+	// httpErr is set if the HTTP data plane may keep serving after this process exits.
 	httpErr error
 }
 
@@ -126,7 +129,8 @@ func (p *Proxy) decommission(ctx context.Context, request *decommissionRequest, 
 		var stopped bool
 		ran := l.do(ctx, func() {
 			open = countClosing(l.o.Dataplane.Observe().Add(l.observeHTTP()))
-			stopped = l.state != nil && l.state.Decommissioning
+			request.httpErr = l.checkHTTPStopped()
+			stopped = l.state != nil && l.state.Decommissioning && request.httpErr == nil
 		})
 		if !ran || stopped && open == 0 {
 			return
@@ -143,21 +147,34 @@ func (p *Proxy) decommission(ctx context.Context, request *decommissionRequest, 
 	}
 }
 
-// waitForHTTPStop waits up to httpStallTimeout for the HTTP data plane to confirm that it has closed
-// all listeners.
+// waitForHTTPStop waits up to httpStallTimeout for checkHTTPStopped to succeed, however short the
+// drain timeout is.
 func (l *loop) waitForHTTPStop(ctx context.Context) error {
+	if !l.http.dataplane.OutlivesProxy() {
+		return nil
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, httpStallTimeout)
 	defer cancel()
+	err := errHTTPNotStopped
 	for {
-		stopped := false
-		l.do(ctx, func() { stopped = l.unconfirmed.settled() && len(l.announcedHTTP) == 0 })
-		if stopped {
-			return nil
-		}
-		if !backoff.Sleep(ctx, drainPollInterval) {
-			return errors.New("the HTTP data plane has not confirmed that it stopped serving; stop Envoy if it runs, and rerun this command")
+		l.do(ctx, func() { err = l.checkHTTPStopped() })
+		if err == nil || !backoff.Sleep(ctx, drainPollInterval) {
+			return err
 		}
 	}
+}
+
+// checkHTTPStopped returns an error if the HTTP data plane may keep serving after this process exits.
+func (l *loop) checkHTTPStopped() error {
+	if !l.http.dataplane.OutlivesProxy() {
+		return nil
+	}
+	requested := l.state != nil && l.state.Decommissioning
+	if !requested || !l.unconfirmed.settled() {
+		return errHTTPNotStopped
+	}
+	return nil
 }
 
 func rejectDuringDecommission(conn *control.Conn) {

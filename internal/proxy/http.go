@@ -184,4 +184,5 @@ func (noHTTP) Apply(context.Context, *lb.Config) ([]lb.Problem, error) { return 
 func (noHTTP) Stale() <-chan struct{}                                  { return nil }
 func (noHTTP) Changed() <-chan struct{}                                { return nil }
 func (noHTTP) Observe() dataplane.Observation                          { return dataplane.Observation{} }
+func (noHTTP) OutlivesProxy() bool                                     { return false }
 func (noHTTP) Close(context.Context) error                             { return nil }

@@ -31,8 +31,10 @@ type fakeHTTP struct {
 	err      error
 	problems []lb.Problem
 	stale    chan struct{}
+	external bool
 }
 
+func (h *fakeHTTP) OutlivesProxy() bool               { return h.external }
 func (h *fakeHTTP) Track(*lb.Config, lb.Changes) bool { return true }
 func (h *fakeHTTP) Stale() <-chan struct{}            { return h.stale }
 func (h *fakeHTTP) Changed() <-chan struct{}          { return nil }
@@ -172,6 +174,11 @@ spec:
 func (w *httpFixture) run() *httpFixture {
 	w.start(w.t.TempDir())
 	w.t.Cleanup(w.stop)
+	return w.sync()
+}
+
+// sync lets a running proxy apply the objects.
+func (w *httpFixture) sync() *httpFixture {
 	w.openProxyWatch()
 	w.list(proxytest.Class(), w.layer4, w.layer4IP, w.layer4Nodes, w.ingress, w.ingressIP, w.httpNodes, w.route)
 	advance(5 * time.Second)

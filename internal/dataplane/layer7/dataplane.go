@@ -189,6 +189,12 @@ func (d *Dataplane) CountConnections() (n int64, err error) {
 	return n, err
 }
 
+// OutlivesProxy implements dataplane.HTTP.
+func (d *Dataplane) OutlivesProxy() bool {
+	_, external := d.o.Server.(ExternalServer)
+	return external
+}
+
 // Close implements dataplane.HTTP. The addresses stay on the host for the next process.
 func (d *Dataplane) Close(ctx context.Context) error {
 	d.stop()

@@ -34,9 +34,16 @@ type Server interface {
 	// process has stopped. It may return nil.
 	Changed() <-chan struct{}
 
-	// Close stops serving and waits for requests in progress until ctx is done. A Server that does not
-	// own its process, such as Envoy's, leaves it serving.
+	// Close stops serving and waits for requests in progress until ctx is done. An ExternalServer
+	// keeps serving.
 	Close(ctx context.Context) error
+}
+
+// ExternalServer is a Server that does not own its process, such as Envoy's.
+type ExternalServer interface {
+	Server
+	// External is a marker, and does nothing.
+	External()
 }
 
 // Config is the complete configuration of a Server. Every backend and certificate that it refers to

@@ -142,6 +142,11 @@ func listen(path string) (net.Listener, error) {
 // Changed implements layer7.Server.
 func (s *Server) Changed() <-chan struct{} { return s.changed }
 
+var _ layer7.ExternalServer = (*Server)(nil)
+
+// External implements layer7.ExternalServer.
+func (*Server) External() {}
+
 // Close implements layer7.Server. Envoy keeps serving.
 func (s *Server) Close(context.Context) error {
 	s.grpc.Stop()
