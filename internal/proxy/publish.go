@@ -1,10 +1,12 @@
 package proxy
 
 import (
+	"net/netip"
 	"slices"
 
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/report"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // heldUpdate is an Update that waits for the HTTP data plane.
@@ -12,19 +14,20 @@ type heldUpdate struct {
 	report.Update
 	// awaited is the HTTP request that must be confirmed first.
 	awaited int
-	// httpFrontends lists the changes that the announcer learns of when the wait ends.
-	httpFrontends []lb.FrontendChange
+	// The announcer learns of these changes when the wait ends.
+	layer4Frontends, httpFrontends []lb.FrontendChange
 }
 
 // publish passes l.state and the changes that led to it to the announcer, and then to the reporter.
-// Layer 4 frontends are announced at once. The rest waits until the HTTP data plane has confirmed its
-// changes, or their grace period ends.
+// Layer 4 frontends are announced at once, unless their address has a held change. The rest waits
+// until the HTTP data plane has confirmed its changes, or their grace period ends.
 func (l *loop) publish(update report.Update, changes lb.Changes) {
 	l.held = append(l.held, heldUpdate{Update: update, awaited: l.unconfirmed.awaited, httpFrontends: changes.HTTPFrontends})
-	due := l.takeDueUpdates()
+	l.queueLayer4Frontends(changes.Frontends)
 
-	l.unannounced = append(l.unannounced, changes.Frontends...)
+	due := l.takeDueUpdates()
 	for _, held := range due {
+		l.unannounced = append(l.unannounced, held.layer4Frontends...)
 		l.queueHTTPFrontends(held.httpFrontends)
 	}
 	if len(due) > 0 {
@@ -34,6 +37,30 @@ func (l *loop) publish(update report.Update, changes lb.Changes) {
 
 	if len(due) > 0 {
 		l.reporter.Submit(l.merge(due))
+	}
+}
+
+// queueLayer4Frontends adds each change to the next announcement, or to the newest held Update if its
+// address has a held change. Otherwise, replacing an address's last layer 4 frontend with an HTTP one
+// would withdraw the address in between.
+func (l *loop) queueLayer4Frontends(changes []lb.FrontendChange) {
+	if len(changes) == 0 {
+		return
+	}
+	heldAddresses := sets.New[netip.Addr]()
+	for _, held := range l.held {
+		for _, change := range slices.Concat(held.layer4Frontends, held.httpFrontends) {
+			heldAddresses.Insert(change.ID.Address)
+		}
+	}
+
+	newest := &l.held[len(l.held)-1]
+	for _, change := range changes {
+		if heldAddresses.Has(change.ID.Address) {
+			newest.layer4Frontends = append(newest.layer4Frontends, change)
+		} else {
+			l.unannounced = append(l.unannounced, change)
+		}
 	}
 }
 
