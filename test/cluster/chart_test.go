@@ -84,6 +84,11 @@ func TestQuickStart(t *testing.T) {
 	for _, invalid := range []string{"10.77.0.200-250", "10.77.0.100-10.77.0.99"} {
 		g.fails("helm install fairlead charts/fairlead --set image=$IMAGE --set 'addresses={"+invalid+"}'", `invalid address range "`+invalid)
 	}
+	// An unset proxy.dataplane means nftables.
+	const flags = "helm template charts/fairlead --set image=$IMAGE --set proxy.dataplane=null | grep -o -e '--dataplane=[^ ]*'"
+	if got := strings.TrimSpace(hub.on(client, g.variables+flags+" | tail -1")); got != "--dataplane=nftables" {
+		t.Errorf("without proxy.dataplane, the last flag is %q, want --dataplane=nftables", got)
+	}
 	g.run("Install")
 	if err := contains("the response", g.run("Expose a Service"), `"hello-`); err != nil {
 		t.Error(err)

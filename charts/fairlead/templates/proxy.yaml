@@ -2,7 +2,8 @@
 {{ include "fairlead.files" (dict "root" . "glob" "config/proxy/*.yaml" "skip" (list "DaemonSet")) }}
 {{- $args := ternary (list "--http-dataplane=envoy") list .Values.ingress.enabled }}
 {{- /* The last --dataplane overrides the one in the manifest. */}}
-{{- if ne .Values.proxy.dataplane "nftables" }}{{ $args = append $args (printf "--dataplane=%s" .Values.proxy.dataplane) }}{{ end }}
+{{- $dataplane := .Values.proxy.dataplane | default "nftables" }}
+{{- if ne $dataplane "nftables" }}{{ $args = append $args (printf "--dataplane=%s" $dataplane) }}{{ end }}
 {{ include "fairlead.workload" (dict "root" . "file" "config/proxy/proxy.yaml" "values" .Values.proxy "args" $args) }}
 {{- if .Values.ingress.enabled }}
 {{- $file := "config/proxy-envoy/envoy.yaml" }}
