@@ -58,6 +58,7 @@ func TestDecommissionFailsOnlyIfHTTPDataplaneMayKeepServing(t *testing.T) {
 				w.proxy.decommission(ctx, request, l, nil)
 				stop()
 				running.Wait()
+				l.flush()
 
 				err := w.proxy.finishDecommission(ctx, request)
 				if (err != nil) != c.wantErr {

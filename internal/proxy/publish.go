@@ -40,6 +40,16 @@ func (l *loop) publish(update report.Update, changes lb.Changes) {
 	}
 }
 
+// flush saves everything that was applied to the checkpoint, including the held Updates. The loop and
+// the reporter must have stopped.
+func (l *loop) flush() {
+	if len(l.held) > 0 {
+		l.reporter.Submit(l.merge(l.held))
+		l.held = nil
+	}
+	l.reporter.Flush()
+}
+
 // queueLayer4Frontends adds each change to the next announcement, or to the newest held Update if its
 // address has a held change. Otherwise, replacing an address's last layer 4 frontend with an HTTP one
 // would withdraw the address in between.

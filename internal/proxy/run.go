@@ -99,6 +99,7 @@ func (p *Proxy) serve(ctx context.Context) (*decommissionRequest, error) {
 		stopAnnouncer(ExitStopped)
 	}
 	running.Wait()
+	l.flush()
 	return request, loopErr
 }
 

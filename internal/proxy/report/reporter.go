@@ -133,8 +133,7 @@ func New(o Options, instanceID string, inbox *watch.Inbox, self *watch.Self, fil
 // from any goroutine.
 func (r *Reporter) Submit(p Update) { r.updates.put(p) }
 
-// Run reports the proxy's status to the hub until ctx is done, and then saves pending configuration
-// changes to disk.
+// Run reports the proxy's status to the hub until ctx is done. Call Flush afterwards.
 func (r *Reporter) Run(ctx context.Context) {
 	defer r.writers.Wait()
 	for ctx.Err() == nil {
@@ -147,7 +146,6 @@ func (r *Reporter) Run(ctx context.Context) {
 		case <-wake.At(r.due):
 		}
 	}
-	r.Flush()
 }
 
 // Step performs one iteration of Run if one is due, and reports whether it did.

@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-func TestRunFlushesCheckpointOnExit(t *testing.T) {
+func TestFlushSavesUpdatesThatRunDidNotTake(t *testing.T) {
 	dir := t.TempDir()
 	r := testReporter(nil, checkpoint.NewWriter(checkpoint.OS{}, dir, checkpoint.Header{Proxy: "edge-1"}))
 	l, _ := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
@@ -26,6 +26,7 @@ func TestRunFlushesCheckpointOnExit(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	r.Run(ctx)
+	r.Flush()
 	if g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); err != nil || len(g.Objects[watch.LoadBalancers]) != 1 {
 		t.Errorf("file %+v, %v", g, err)
 	}
