@@ -267,6 +267,7 @@ func compareRules(a, b *Rule) int {
 		cmp.Compare(len(b.Headers), len(a.Headers)),
 		cmp.Compare(len(b.Query), len(a.Query)),
 		trueFirst(a.Percent > 0, b.Percent > 0),
+		trueFirst(a.Canary, b.Canary), // A canary for all requests has the same match as its main rule.
 	)
 }
 
