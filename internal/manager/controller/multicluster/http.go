@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -161,13 +162,29 @@ func (m *member) checkOtherRoutes(route *v1alpha1.Route, hostname string, own []
 			continue
 		}
 		for _, host := range other.Spec.VirtualHosts {
-			if hasHostname(host, hostname) && restrictsMore(host.Rules, own) {
+			if precedes(host, hostname, own) && restrictsMore(host.Rules, own) {
 				name := cmp.Or(other.Annotations[v1alpha1.AnnotationOrigin], other.Name)
 				return m.restricted("shares its host with %s, which refuses some requests; give the member a host of its own", name)
 			}
 		}
 	}
 	return nil
+}
+
+// precedes reports whether the rules of other can take requests for hostname from own. The rules of a
+// wildcard or of a host without hostnames come after the paths of own, but before its default backend.
+func precedes(other v1alpha1.VirtualHost, hostname string, own []v1alpha1.RouteRule) bool {
+	if hasHostname(other, hostname) {
+		return true
+	}
+	hasDefaultBackend := slices.ContainsFunc(own, func(rule v1alpha1.RouteRule) bool { return rule.Path == nil })
+	return hasDefaultBackend && covers(other, hostname)
+}
+
+func covers(host v1alpha1.VirtualHost, hostname string) bool {
+	depth := translate.WildcardDepth(host.WildcardDepth)
+	matches := func(pattern string) bool { return lb.HostCovers(pattern, depth, hostname) }
+	return len(host.Hostnames) == 0 || slices.ContainsFunc(host.Hostnames, matches)
 }
 
 // restrictsMore reports whether one of rules refuses clients that one of own may allow. Only source

@@ -134,3 +134,34 @@ func TestPlanGivesEachBackendItsOwnTargetGroups(t *testing.T) {
 		t.Errorf("got %d TargetGroups for the backends %+v, want one each", len(p.members[0].groups), backends)
 	}
 }
+
+func TestPlanExcludesMemberThatInheritsARestriction(t *testing.T) {
+	const (
+		defaultBackend = `{backend: old}`
+		rootPath       = `{path: {type: Prefix, value: /}, backend: old}`
+		admin          = `{path: {type: Prefix, value: /admin}, backend: a, sourceRanges: [192.0.2.0/24]}`
+	)
+	for _, c := range []struct {
+		name, ownRule, otherHost string
+		wantExcluded             bool
+	}{
+		{"wildcard", defaultBackend, `hostnames: ["*.own.example"]`, true},
+		{"no hostname", defaultBackend, `hostnames: []`, true},
+		{"deep wildcard", defaultBackend, `hostnames: ["*.example"], wildcardDepth: AnyLabels`, true},
+		{"wildcard for one label", defaultBackend, `hostnames: ["*.example"]`, false},
+		{"own path comes first", rootPath, `hostnames: ["*.own.example"]`, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			in := newInputs(t, v1alpha1.MemberIngress)
+			a := in.tenants["a"]
+			a.routes[0].Spec.VirtualHosts[0] = *parse[v1alpha1.VirtualHost](t, `{hostnames: [www.own.example], rules: [%s]}`, c.ownRule)
+			a.routes = append(a.routes, parse[v1alpha1.Route](t,
+				`{spec: {className: edge, loadBalancer: web, virtualHosts: [{%s, rules: [%s]}]}}`, c.otherHost, admin))
+
+			problem := newPlan(in).members[0].problem
+			if excluded := problem != nil && problem.Reason == v1alpha1.ReasonMemberRestricted; excluded != c.wantExcluded {
+				t.Errorf("got the problem %v, want excluded %t", problem, c.wantExcluded)
+			}
+		})
+	}
+}
