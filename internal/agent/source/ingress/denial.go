@@ -169,7 +169,8 @@ func (s *settings) closedSpec(current, desired *v1alpha1.RouteSpec) *v1alpha1.Ro
 		}
 	}
 
-	narrows := s.narrows(current)
+	// The new class may be internal, and the current one public.
+	narrows := current.ClassName != desired.ClassName || s.narrows(current)
 	refusals := refuseHosts(hostsWithNewRules(current, desired), s.denial())
 	if !narrows && len(refusals) == 0 {
 		return nil

@@ -206,3 +206,27 @@ func TestRejectedNewPathOfRestrictedIngressRefusesOnlyItsHost(t *testing.T) {
 		f.wantPorts(ing, 30080)
 	})
 }
+
+func TestIngressThatBecomesInternalIsClosedUntilHubAcceptsIt(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.hub.SetAdmission(rejectTimeouts)
+		ing := newIngress("cart", "/")
+		f.create(newService("web", 80), ing)
+		f.start()
+		f.setTenant(v1alpha1.TenantSpec{InternalClass: "private"})
+
+		f.edit(ing, func() {
+			ing.Annotations[v1alpha1.AnnotationInternal] = "true"
+			ing.Annotations[timeoutAnnotation] = "5"
+		})
+		f.advance(syncer.RejectedRetry)
+		if spec := f.route(ing).Spec; len(spec.Backends) > 0 {
+			f.Errorf("the Route still has backends in the class %q", spec.ClassName)
+		}
+
+		f.edit(ing, func() { delete(ing.Annotations, timeoutAnnotation) })
+		if spec := f.route(ing).Spec; spec.ClassName != "private" || len(spec.Backends) == 0 {
+			f.Errorf("got the class %q and %d backends, want private and one", spec.ClassName, len(spec.Backends))
+		}
+	})
+}

@@ -104,7 +104,7 @@ func (b *builder) deleteRoute() {
 // writeRoute plans the write of desired. current is the Route that has its name, or nil.
 func (b *builder) writeRoute(desired, current *v1alpha1.Route) {
 	b.served = true
-	if b.waitsForNodePorts(desired) {
+	if b.waitsForNodePorts() {
 		desired.Spec = *b.route.Spec.DeepCopy()
 		b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, b.nodePortWait)
 	} else {
@@ -119,11 +119,8 @@ func (b *builder) writeRoute(desired, current *v1alpha1.Route) {
 
 // waitsForNodePorts reports whether the Route keeps its spec until its new node ports are open. An
 // update that may restrict access never waits.
-func (b *builder) waitsForNodePorts(desired *v1alpha1.Route) bool {
-	if b.route == nil || b.nodePortWait == 0 {
-		return false
-	}
-	return b.set.Closed == nil && desired.Spec.ClassName == b.route.Spec.ClassName
+func (b *builder) waitsForNodePorts() bool {
+	return b.route != nil && b.nodePortWait > 0 && b.set.Closed == nil
 }
 
 func (b *builder) deleteUnusedGroups() {
@@ -268,6 +265,10 @@ func (b *builder) planFallback(desired *v1alpha1.Route, s *settings) {
 		return
 	}
 
-	closed := &v1alpha1.Route{ObjectMeta: desired.ObjectMeta, Spec: *spec}
+	closed := &v1alpha1.Route{ObjectMeta: *desired.ObjectMeta.DeepCopy(), Spec: *spec}
+	if b.route != nil {
+		// The Route keeps its class, so a request for another one must not count as fulfilled.
+		closed.Annotations[v1alpha1.AnnotationClass] = b.route.Annotations[v1alpha1.AnnotationClass]
+	}
 	b.set.Closed = &syncer.Change{Desired: closed, Current: b.route}
 }
