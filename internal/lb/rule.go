@@ -130,11 +130,13 @@ type Redirect struct {
 // because it has no destination. Such a rule must never be omitted: a less specific rule would serve
 // its requests to everyone.
 func (r *Rule) Restricted() bool {
+	return r.RefusesAll() || r.features(accessFeature) != 0
+}
+
+// RefusesAll reports whether r has no destination.
+func (r *Rule) RefusesAll() bool {
 	forwards := r.Backend != BackendID{} || slices.ContainsFunc(r.Split, func(s Share) bool { return s.Backend != BackendID{} })
-	if !forwards && r.Redirect == nil {
-		return true
-	}
-	return r.features(accessFeature) != 0
+	return !forwards && r.Redirect == nil
 }
 
 // Denied returns the replacement for a rule whose actions cannot be applied. It matches the same

@@ -2,11 +2,11 @@ package ingress
 
 import (
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/translate"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
@@ -119,8 +119,13 @@ func canarySettings(main, canary *networkingv1.Ingress) settings {
 		s.problems.add(ReasonIngressRejected,
 			"The Ingress answers with status 503 because its main Ingress %s is rejected; see the events of that Ingress", main.Name)
 	}
-	if own.rule.SourceRanges != nil && !slices.Equal(own.rule.SourceRanges, inherited.rule.SourceRanges) {
-		s.reject("canary", "makes it use the source ranges of Ingress "+main.Name+", which differ from its own; remove its own")
+	if !s.rejected && restrictsDifferently(own.intendedRule(), inherited.intendedRule()) {
+		s.reject("canary", "makes it use the access restrictions of Ingress "+main.Name+", which differ from its own; remove its own")
 	}
 	return s
+}
+
+// restrictsDifferently reports whether a canary has restrictions, and they are not those of main.
+func restrictsDifferently(canary, main *v1alpha1.RouteRule) bool {
+	return translate.Restricted(canary) && (translate.Narrows(main, canary) || translate.Narrows(canary, main))
 }

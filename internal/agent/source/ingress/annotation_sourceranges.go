@@ -35,8 +35,6 @@ func (p *parser) parseAllowList(name string) {
 	switch {
 	case len(ranges) == 0 || len(ranges) > maxItems:
 		p.reject(name, "must list 1 to 256 ranges")
-	case p.passthrough:
-		p.reject(name, "cannot be enforced with ssl-passthrough; remove one of the two")
 	case p.rule.SourceRanges != nil && !slices.Equal(p.rule.SourceRanges, ranges):
 		p.reject(name, "differs from allowlist-source-range; remove one of the two")
 	default:

@@ -73,10 +73,11 @@ func parseAnnotations(annotations map[string]string) settings {
 	p.parseBackendProtocol()
 	p.parseBodySize()
 	p.parseTimeouts()
-	p.parseSourceRanges() // needs the result of parsePassthrough
+	p.parseSourceRanges()
 	p.parseCORS()
 	p.parseCanary()
 
+	p.checkPassthrough()
 	p.reportUnsupported()
 	return p.settings
 }

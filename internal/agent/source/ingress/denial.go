@@ -10,7 +10,6 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -190,24 +189,12 @@ func (s *settings) narrows(current *v1alpha1.RouteSpec) bool {
 	next := s.intendedRule()
 	for _, host := range current.VirtualHosts {
 		for i := range host.Rules {
-			if narrowsRule(&host.Rules[i], next) {
+			if translate.Narrows(&host.Rules[i], next) {
 				return true
 			}
 		}
 	}
 	return false
-}
-
-// narrowsRule reports whether next excludes clients that old forwards to a backend.
-func narrowsRule(old, next *v1alpha1.RouteRule) bool {
-	if old.Backend == "" || !translate.Restricted(next) {
-		return false
-	}
-	if next.Backend == "" || !translate.Restricted(old) {
-		return true
-	}
-	// Both restrict access, so compare each kind of restriction.
-	return policy.NarrowsSources(old.SourceRanges, next.SourceRanges)
 }
 
 // ruleMatch identifies the requests that a rule applies to.

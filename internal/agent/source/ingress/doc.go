@@ -16,6 +16,5 @@
 //	status.go        publishes the addresses and emits events
 //
 // desired.go calls them. To support an annotation, add its file, call that from parseAnnotations, and
-// add a case to test/golden/cases. If it restricts access, also extend translate.Restricted and
-// narrowsRule.
+// add a case to test/golden/cases.
 package ingress

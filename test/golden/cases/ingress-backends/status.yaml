@@ -32,8 +32,8 @@ status:
 ---
 events:
 - Warning (IngressRejected) The Ingress answers with status 503 because the annotation
-  nginx.ingress.kubernetes.io/allowlist-source-range cannot be enforced with ssl-passthrough;
-  remove one of the two
+  nginx.ingress.kubernetes.io/ssl-passthrough bypasses access restrictions such as
+  source ranges; remove it or them
 object: Ingress shop/passthrough-ranges
 status:
   loadBalancer:

@@ -34,8 +34,8 @@ status:
 ---
 events:
 - Warning (IngressRejected) The Ingress answers with status 503 because the annotation
-  nginx.ingress.kubernetes.io/canary makes it use the source ranges of Ingress shop,
-  which differ from its own; remove its own
+  nginx.ingress.kubernetes.io/canary makes it use the access restrictions of Ingress
+  shop, which differ from its own; remove its own
 object: Ingress shop/own-ranges
 status:
   loadBalancer:
