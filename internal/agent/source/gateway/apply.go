@@ -60,13 +60,15 @@ func (p *pass) writeUnlessWaiting(ctx context.Context, change syncer.Change) {
 	}
 }
 
-// write makes a change. If the hub rejects the update of a Route, it writes the fallback.
+// write makes a change. If the hub rejects a Route, it writes the fallback.
 func (p *pass) write(ctx context.Context, change syncer.Change) error {
 	objects := syncer.Objects{Primary: &change}
 	next, _ := change.Desired.(*v1alpha1.Route)
 	current, _ := change.Current.(*v1alpha1.Route)
-	if next != nil && current != nil && !syncer.Matches(current, next) {
-		objects.Closed = &syncer.Change{Desired: fallback(current, next), Current: current}
+	if next != nil && !syncer.Matches(current, next) {
+		if closed := fallback(current, next); closed != nil {
+			objects.Closed = &syncer.Change{Desired: closed, Current: current}
+		}
 	}
 
 	result, err := p.writer.Apply(ctx, objects)

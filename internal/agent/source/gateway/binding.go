@@ -8,9 +8,6 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// maxHostnames is the limit of a VirtualHost. A TLSRoute can have more.
-const maxHostnames = 16
-
 // binding is the translation of a route for one Gateway.
 type binding struct {
 	model   *model
@@ -90,7 +87,7 @@ func (b *binding) addVirtualHosts(l *listener, rules []v1alpha1.RouteRule) {
 		b.hosts = append(b.hosts, host)
 		return
 	}
-	for chunk := range slices.Chunk(hostnames, maxHostnames) {
+	for chunk := range slices.Chunk(hostnames, routing.MaxHostnames) {
 		host.Hostnames = chunk
 		b.hosts = append(b.hosts, host)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -101,6 +102,96 @@ func TestRejectedUpdateDisablesChangedListener(t *testing.T) {
 		want := []v1alpha1.RouteListener{{ListenerReference: v1alpha1.ListenerReference{Port: 443}}}
 		if got := s.hubRoute("Gateway/shop/edge").Spec.Listeners; !slices.Equal(got, want) {
 			s.Errorf("got listeners %+v, want %+v", got, want)
+		}
+	})
+}
+
+const (
+	adminRule = `{matches: [{path: {value: /admin}}], filters: [` + extensionFilter + `], ` + webBackend + `}`
+	// rejectedRule is one that the hub of rejectTimeouts does not accept.
+	rejectedRule = `{matches: [{path: {value: /slow}}], timeouts: {request: 5s}, ` + webBackend + `}`
+)
+
+func rejectTimeouts() faults {
+	return rejectRoutes(func(spec *v1alpha1.RouteSpec) bool {
+		return slices.ContainsFunc(spec.VirtualHosts, func(host v1alpha1.VirtualHost) bool {
+			return slices.ContainsFunc(host.Rules, func(rule v1alpha1.RouteRule) bool { return rule.Timeout != nil })
+		})
+	})
+}
+
+// deniedHosts returns the virtual hosts that refuse all requests. route may be nil.
+func deniedHosts(route *v1alpha1.Route) (hosts []v1alpha1.VirtualHost) {
+	if route == nil {
+		return nil
+	}
+	for _, host := range route.Spec.VirtualHosts {
+		if slices.ContainsFunc(host.Rules, func(rule v1alpha1.RouteRule) bool { return rule.DenyHost }) {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
+}
+
+func TestRejectedRouteRefusesItsHostOnlyForANewRestriction(t *testing.T) {
+	const openRule = `{matches: [{path: {value: /open}}], ` + webBackend + `}`
+	for _, c := range []struct {
+		name, before, after string
+		wantDenials         int
+	}{
+		{"new route with a restriction", "", adminRule, 1},
+		{"new route without one", "", openRule, 0},
+		{"update adds a restriction", openRule, adminRule, 1},
+		{"update keeps a restriction", adminRule, adminRule, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				s := newShop(f)
+				s.hub.setFaults(rejectTimeouts())
+				spec := func(rules string) string { return `spec: {parentRefs: [{name: edge}], rules: [` + rules + `]}` }
+				route := &gwv1.HTTPRoute{}
+				if c.before == "" {
+					s.create(route, "admin", spec(c.after+", "+rejectedRule))
+				} else {
+					s.create(route, "admin", spec(c.before))
+					s.patch(route, spec(c.after+", "+rejectedRule))
+				}
+				s.advance(2 * syncer.RejectedRetry)
+
+				denials := deniedHosts(s.hubRoute("HTTPRoute/shop/admin"))
+				if len(denials) != c.wantDenials {
+					s.Fatalf("got the denials %+v, want %d", denials, c.wantDenials)
+				}
+				for _, host := range denials {
+					if host.Listener == nil || host.Listener.Port != 80 {
+						s.Errorf("got a denial for the listener %+v, want port 80", host.Listener)
+					}
+				}
+
+				s.patch(route, spec(c.after))
+				if denials := deniedHosts(s.hubRoute("HTTPRoute/shop/admin")); len(denials) > 0 {
+					s.Errorf("the accepted Route still has the denials %+v", denials)
+				}
+			})
+		})
+	}
+}
+
+// The other routes move to the new class, so the restrictions of a rejected one must move too.
+func TestRejectedRouteFollowsItsGatewayToTheInternalClass(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.changeSettings(func(settings *fakeSettings) { settings.tenant.InternalClass = "private" })
+		s.patch(s.route, `spec: {rules: [`+adminRule+`]}`)
+		s.hub.setFaults(rejectTimeouts())
+		s.patch(s.route, `spec: {rules: [`+adminRule+`, `+rejectedRule+`]}`)
+		s.patch(s.gateway, `metadata: {annotations: {`+v1alpha1.AnnotationInternal+`: "true"}}`)
+
+		if got := s.loadBalancer().Spec.ClassName; got != "private" {
+			s.Errorf("the LoadBalancer has the class %q, want private", got)
+		}
+		if got := s.servedRoute().Spec.ClassName; got != "private" {
+			s.Errorf("the Route has the class %q, want private", got)
 		}
 	})
 }

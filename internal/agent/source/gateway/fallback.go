@@ -4,35 +4,64 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/equality"
 )
 
-// fallback returns the Route to write if the hub rejects next. It is current without whatever next may
-// have revoked, so that a rejected update does not leave anything open.
+// fallback returns the Route to write if the hub rejects next, or nil if there is none. It is current
+// without whatever next may have revoked, and refuses the hosts on which next restricts new requests.
+// current is nil if the Route does not exist.
 func fallback(current, next *v1alpha1.Route) *v1alpha1.Route {
-	out := &v1alpha1.Route{ObjectMeta: next.ObjectMeta, Spec: current.Spec}
+	refusals := newRefusals(current, next)
+	if current == nil && len(refusals) == 0 {
+		return nil
+	}
 
-	// A listener whose settings have changed refuses its clients.
-	out.Spec.Listeners = nil
+	// The Route follows its Gateway to another class, because the other Routes do.
+	out := &v1alpha1.Route{ObjectMeta: next.ObjectMeta, Spec: *routing.EmptySpec(&next.Spec)}
+	if current != nil {
+		out.Spec.VirtualHosts = current.Spec.VirtualHosts
+		out.Spec.Listeners = remainingListeners(current, next)
+		out.Spec.Backends = remainingBackends(current, next)
+	}
+	hosts := slices.Concat(out.Spec.VirtualHosts, refusals)
+	out.Spec.VirtualHosts = hosts[:min(len(hosts), routing.MaxVirtualHosts)]
+	return out
+}
+
+// newRefusals returns virtual hosts that refuse the hosts on which next restricts requests that current
+// does not match. current may be nil.
+func newRefusals(current, next *v1alpha1.Route) []v1alpha1.VirtualHost {
+	spec := routing.EmptySpec(&next.Spec)
+	if current != nil {
+		spec = &current.Spec
+	}
+	return routing.Refusals(spec, &next.Spec, translate.Restricted)
+}
+
+// remainingListeners returns the listeners of current. One whose settings have changed refuses its clients.
+func remainingListeners(current, next *v1alpha1.Route) (listeners []v1alpha1.RouteListener) {
 	for _, l := range current.Spec.Listeners {
 		if !slices.Contains(next.Spec.Listeners, l) {
 			l = v1alpha1.RouteListener{ListenerReference: l.ListenerReference}
 		}
-		out.Spec.Listeners = append(out.Spec.Listeners, l)
+		listeners = append(listeners, l)
 	}
+	return listeners
+}
 
-	// Requests for a backend that is not in the list fail.
-	out.Spec.Backends = nil
+// remainingBackends returns the backends of current that may still get requests. Requests for others fail.
+func remainingBackends(current, next *v1alpha1.Route) (backends []v1alpha1.RouteBackend) {
 	if addsRestriction(current, next) {
-		return out
+		return nil
 	}
 	for _, old := range current.Spec.Backends {
 		if slices.ContainsFunc(next.Spec.Backends, func(b v1alpha1.RouteBackend) bool { return b.Name == old.Name }) {
-			out.Spec.Backends = append(out.Spec.Backends, old)
+			backends = append(backends, old)
 		}
 	}
-	return out
+	return backends
 }
 
 // addsRestriction reports whether next has a rule that restricts access and that current lacks. It

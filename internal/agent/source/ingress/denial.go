@@ -9,13 +9,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
-
-// maxHostnames is the Route schema's limit for the hostnames of one virtual host.
-const maxHostnames = 16
 
 // intendedRule returns what all rules of the Ingress have in common. It has a backend unless the
 // Ingress is rejected, so that a missing Service does not count as an access restriction.
@@ -116,31 +114,14 @@ func refuseHosts(names sets.Set[string], denial []v1alpha1.RouteRule) []v1alpha1
 	if len(denial) == 0 {
 		return nil
 	}
-
-	var hosts []v1alpha1.VirtualHost
-	if names.Has("") {
-		hosts = append(hosts, v1alpha1.VirtualHost{Rules: denial})
-	}
-	hostnames := sets.List(names.Clone().Delete(""))
-	for chunk := range slices.Chunk(hostnames, maxHostnames) {
-		hosts = append(hosts, v1alpha1.VirtualHost{Hostnames: chunk, Rules: denial})
-	}
-	return hosts
-}
-
-// namesOf returns the hostnames of a virtual host, where "" stands for all unlisted hosts.
-func namesOf(host v1alpha1.VirtualHost) []string {
-	if len(host.Hostnames) == 0 {
-		return []string{""}
-	}
-	return host.Hostnames
+	return routing.RepeatHost(v1alpha1.VirtualHost{Rules: denial}, names)
 }
 
 func hostsWithRules(hosts []v1alpha1.VirtualHost) sets.Set[string] {
 	names := sets.New[string]()
 	for _, host := range hosts {
 		if len(host.Rules) > 0 {
-			names.Insert(namesOf(host)...)
+			names.Insert(routing.Hostnames(host)...)
 		}
 	}
 	return names
@@ -151,7 +132,7 @@ func refusedHosts(hosts []v1alpha1.VirtualHost) []string {
 	names := sets.New[string]()
 	for _, host := range hosts {
 		if slices.ContainsFunc(host.Rules, func(rule v1alpha1.RouteRule) bool { return rule.DenyHost }) {
-			names.Insert(namesOf(host)...)
+			names.Insert(routing.Hostnames(host)...)
 		}
 	}
 	return sets.List(names)
@@ -161,16 +142,13 @@ func refusedHosts(hosts []v1alpha1.VirtualHost) []string {
 // restricts. The result is nil if the same is true of current, which is nil without a Route.
 func (s *settings) closedSpec(current, desired *v1alpha1.RouteSpec) *v1alpha1.RouteSpec {
 	if current == nil {
-		current = &v1alpha1.RouteSpec{
-			ClassName:    desired.ClassName,
-			LoadBalancer: desired.LoadBalancer,
-			Precedence:   desired.Precedence,
-		}
+		current = routing.EmptySpec(desired)
 	}
 
 	// The new class may be internal, and the current one public.
 	narrows := current.ClassName != desired.ClassName || s.narrows(current)
-	refusals := refuseHosts(hostsWithNewRules(current, desired), s.denial())
+	restricted := len(s.denial()) > 0
+	refusals := routing.Refusals(current, desired, func(*v1alpha1.RouteRule) bool { return restricted })
 	if !narrows && len(refusals) == 0 {
 		return nil
 	}
@@ -195,42 +173,4 @@ func (s *settings) narrows(current *v1alpha1.RouteSpec) bool {
 		}
 	}
 	return false
-}
-
-// ruleMatch identifies the requests that a rule applies to.
-type ruleMatch struct {
-	host      string
-	pathType  v1alpha1.PathType
-	path      string
-	wholeHost bool
-}
-
-func ruleMatches(spec *v1alpha1.RouteSpec) sets.Set[ruleMatch] {
-	matches := sets.New[ruleMatch]()
-	for _, host := range spec.VirtualHosts {
-		for _, name := range namesOf(host) {
-			for _, rule := range host.Rules {
-				match := ruleMatch{host: name, wholeHost: rule.DenyHost}
-				if rule.Path != nil {
-					match.pathType = rule.Path.Type
-					match.path = rule.Path.Value
-				}
-				matches.Insert(match)
-			}
-		}
-	}
-	return matches
-}
-
-// hostsWithNewRules returns the hosts for which desired matches requests that current does not.
-func hostsWithNewRules(current, desired *v1alpha1.RouteSpec) sets.Set[string] {
-	existing := ruleMatches(current)
-	names := sets.New[string]()
-	for match := range ruleMatches(desired) {
-		refused := existing.Has(ruleMatch{host: match.host, wholeHost: true})
-		if !refused && !existing.Has(match) {
-			names.Insert(match.host)
-		}
-	}
-	return names
 }
