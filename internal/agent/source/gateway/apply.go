@@ -97,7 +97,7 @@ func (p *pass) loadBalancerChanges() (changes []syncer.Change) {
 		mustGo := current != nil && (current.DeletionTimestamp != nil || current.Spec.ClassName != next.Spec.ClassName)
 		if mustGo {
 			changes = append(changes, syncer.Change{Current: current})
-		} else if !p.desired.postponed[next] {
+		} else if !p.desired.postponed[next] || tightensLoadBalancer(current, next) {
 			changes = append(changes, syncer.Change{Desired: next, Current: current})
 		}
 	}
@@ -106,8 +106,9 @@ func (p *pass) loadBalancerChanges() (changes []syncer.Change) {
 
 func (p *pass) routeChanges() (changes []syncer.Change) {
 	for name, next := range p.desired.routes {
-		if !p.desired.postponed[next] {
-			changes = append(changes, syncer.Change{Desired: next, Current: p.model.hub.routes[name]})
+		current := p.model.hub.routes[name]
+		if !p.desired.postponed[next] || tightensRoute(current, next) {
+			changes = append(changes, syncer.Change{Desired: next, Current: current})
 		}
 	}
 	return changes

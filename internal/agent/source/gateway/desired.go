@@ -21,7 +21,8 @@ import (
 type desired struct {
 	loadBalancers map[string]*clusterv1.LoadBalancer
 	routes        map[string]*v1alpha1.Route
-	// postponed holds the objects that wait for a backend. requeueAfter is the shortest such wait.
+	// postponed holds the objects that wait for a backend, unless they tighten access. requeueAfter is
+	// the shortest such wait.
 	postponed    map[client.Object]bool
 	requeueAfter time.Duration
 }

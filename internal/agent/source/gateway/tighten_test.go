@@ -1,0 +1,57 @@
+package gateway_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+const (
+	// serviceWithoutNodePort gets a companion, whose node port is not open at first.
+	serviceWithoutNodePort = `spec: {selector: {app: other}, ports: [{port: 81}]}`
+	otherBackend           = `backendRefs: [{name: other, port: 81}]`
+)
+
+func TestRouteThatTightensAccessDoesNotWaitForNodePort(t *testing.T) {
+	for name, patch := range map[string]string{
+		"new restriction":  `spec: {rules: [` + adminRule + `, {` + otherBackend + `}]}`,
+		"fewer hostnames":  `spec: {hostnames: [a.example.com], rules: [{` + otherBackend + `}]}`,
+		"fewer paths":      `spec: {rules: [{matches: [{path: {value: /public}}], ` + otherBackend + `}]}`,
+		"an invalid share": `spec: {rules: [{backendRefs: [{name: web, namespace: foreign, port: 80}, {name: other, port: 81}]}]}`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				s := newShop(f)
+				s.create(&v1.Service{}, "other", serviceWithoutNodePort)
+				before := s.servedRoute().Generation
+				s.patchNow(s.route, patch)
+				s.advance(time.Second)
+
+				if s.servedRoute().Generation == before {
+					s.Error("the Route is unchanged")
+				}
+			})
+		})
+	}
+}
+
+func TestNewSourceRangesDoNotWaitForNodePort(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.create(&v1.Service{}, "other", serviceWithoutNodePort)
+		s.patch(s.gateway, `spec: {listeners: [{name: tcp, protocol: TCP, port: 5432}]}`)
+		route := &gwv1.TCPRoute{}
+		s.create(route, "db", `spec: {parentRefs: [{name: edge}], rules: [{`+webBackend+`}]}`)
+
+		s.patchNow(route, `spec: {rules: [{`+otherBackend+`}]}`)
+		s.patchNow(s.gateway, `metadata: {annotations: {`+v1.AnnotationLoadBalancerSourceRangesKey+`: 10.0.0.0/8}}`)
+		s.advance(time.Second)
+
+		if got := s.loadBalancer().Spec.SourceRanges; !slices.Equal(got, []string{"10.0.0.0/8"}) {
+			s.Errorf("got the source ranges %q, want the new ones", got)
+		}
+	})
+}
