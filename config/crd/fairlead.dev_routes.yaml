@@ -231,6 +231,12 @@ spec:
                 items:
                   description: VirtualHost holds the rules for a set of hostnames.
                   properties:
+                    aliasOf:
+                      description: |-
+                        aliasOf is the hostname whose rules this virtual host repeats, or "*" for those without hostnames.
+                        The requests that other Routes of the namespace restrict on that host get status 503 on this one.
+                      maxLength: 253
+                      type: string
                     certificate:
                       description: |-
                         certificate is the name of a RouteCertificate in the same namespace. Without it, HTTPS uses the
@@ -428,7 +434,7 @@ spec:
                         description: |-
                           RouteRule sends matching requests to a backend. Among the rules of all Routes for a hostname, an
                           exact path wins, then the highest rank, a method, the most headers, the most query parameters, a
-                          percentage, and the oldest Route.
+                          percentage, a canary, and the oldest Route.
                         properties:
                           backend:
                             description: |-

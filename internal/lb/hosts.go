@@ -64,12 +64,14 @@ type HTTPPort struct {
 func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
 	m := &hostMerger{port: port, listeners: map[string]*Host{}, declared: map[string]*Host{}}
 	routes = slices.SortedStableFunc(slices.Values(routes), compareAttachments)
+	m.index = indexAliases(routes)
 	for _, a := range routes {
 		m.addListeners(a)
 	}
 	for _, a := range routes {
 		for i := range a.Route.Hosts {
 			m.addVirtualHost(a.Tenant, &a.Route.Hosts[i])
+			m.restrictAliases(a, &a.Route.Hosts[i])
 		}
 	}
 	for _, a := range routes {
@@ -92,6 +94,7 @@ type hostMerger struct {
 	declared map[string]*Host
 	// listeners is the part of declared that is named after a RouteListener.
 	listeners map[string]*Host
+	index     aliasIndex
 }
 
 func (m *hostMerger) addListeners(a Attachment) {
@@ -158,7 +161,7 @@ func (m *hostMerger) reserve(names []string) {
 
 // complete returns a copy of a declared host with its inherited rules and its TLS settings.
 func (m *hostMerger) complete(declared *Host) *Host {
-	lineage := m.lineage(declared)
+	lineage := m.withInheritedDenials(m.lineage(declared))
 	h := &Host{Name: declared.Name, Depth: declared.Depth, Tenant: declared.Tenant, Listener: declared.Listener}
 	switch {
 	case !m.port.TLS:

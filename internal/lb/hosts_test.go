@@ -1,7 +1,9 @@
 package lb_test
 
 import (
+	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	"fairlead.dev/fairlead/internal/lb"
@@ -47,5 +49,51 @@ func TestCanaryForAllRequestsPrecedesItsMainRule(t *testing.T) {
 	)
 	if want := []string{"/ canary", "/ main"}; !slices.Equal(got, want) {
 		t.Errorf("got the rules %q, want %q", got, want)
+	}
+}
+
+func restrictedRule(route, prefix string) *lb.Rule {
+	rule := openRule(route, prefix)
+	rule.Sources = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
+	return rule
+}
+
+func TestAliasRefusesWhatOtherRoutesRestrictOnItsOriginal(t *testing.T) {
+	const original = "shop.example.test"
+	admin := restrictedRule("other", "/admin")
+	canary := restrictedRule("other", "/admin")
+	canary.Canary = true
+	fallback := openRule("default", "/")
+	fallback.Fallback = true
+
+	for _, c := range []struct {
+		name, aliasOf string
+		other         lb.Attachment
+		want          string
+	}{
+		{"same host", original, attach("a", "3", hostWith(original, admin)), "/admin denied, /cart own, / default"},
+		{"denied host", original, attach("a", "3", hostWith(original, lb.DenyHost("a", "other"))), "/ denied, /cart own, / default"},
+		{"older tie", original, attach("a", "1", hostWith(original, restrictedRule("other", "/cart"))), "/cart denied, /cart own, / default"},
+		{"newer tie", original, attach("a", "3", hostWith(original, restrictedRule("other", "/cart"))), "/cart own, /cart denied, / default"},
+		{"wildcard", original, attach("a", "1", hostWith("*.example.test", admin)), "/cart own, /admin denied, / default"},
+		{"inherited without a host", original, attach("a", "1", hostWith("", admin)), "/cart own, /admin other, / default"},
+		{"both without a host", "", attach("a", "3", hostWith("", admin)), "/admin denied, /cart own, /admin other, / default"},
+		{"no restriction", original, attach("a", "3", hostWith(original, openRule("other", "/admin"))), "/cart own, / default"},
+		{"canary", original, attach("a", "3", hostWith(original, canary)), "/cart own, / default"},
+		{"other tenant", original, attach("b", "3", hostWith(original, admin)), "/cart own, / default"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			cart := restrictedRule("own", "/cart")
+			alias := hostWith("alias.test", cart, fallback)
+			alias.AliasOf = &c.aliasOf
+			own := attach("a", "2", alias)
+			if c.aliasOf != "" {
+				own.Route.Hosts = append(own.Route.Hosts, hostWith(c.aliasOf, cart, fallback))
+			}
+
+			if got := strings.Join(mergedRules(alias.Name, own, c.other), ", "); got != c.want {
+				t.Errorf("got the rules %q, want %q", got, c.want)
+			}
+		})
 	}
 }

@@ -84,6 +84,8 @@ type VirtualHost struct {
 	// hostnames. Depth applies to a wildcard.
 	Name  string
 	Depth WildcardDepth
+	// AliasOf, if set, is the Name of the host whose rules this one repeats. See alias.go.
+	AliasOf *string
 	// Certificate is the name of one of the tenant's certificates, or "".
 	Certificate string
 	// Passthrough, if set, receives the TLS connections.

@@ -78,6 +78,7 @@ func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) 
 	host := lb.VirtualHost{
 		Listener:    listenerID(in.Listener),
 		Depth:       WildcardDepth(in.WildcardDepth),
+		AliasOf:     AliasOf(in),
 		Certificate: in.Certificate,
 	}
 	if c.shared && host.Depth != lb.OneLabel {
@@ -157,6 +158,18 @@ func WildcardDepth(depth v1alpha1.WildcardDepth) lb.WildcardDepth {
 		return lb.AnyLabels
 	}
 	return lb.OneLabel
+}
+
+// AliasOf returns the hostname whose rules a virtual host repeats, or nil. "" stands for all unlisted hosts.
+func AliasOf(host *v1alpha1.VirtualHost) *string {
+	switch host.AliasOf {
+	case "":
+		return nil
+	case v1alpha1.AliasOfUnlistedHosts:
+		return new("")
+	default:
+		return new(host.AliasOf)
+	}
 }
 
 func isHostPattern(name string) bool {

@@ -16,6 +16,7 @@ const validHosts = `
 - listener: {port: 443, hostname: "*.example.com"}
   hostnames: ["*.example.com"]
   wildcardDepth: AnyLabels
+  aliasOf: www.example.com
   certificate: shop
   passthrough: [{backend: web, weight: 2}]
   rules:

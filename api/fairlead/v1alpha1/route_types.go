@@ -225,7 +225,7 @@ type Redirect struct {
 
 // RouteRule sends matching requests to a backend. Among the rules of all Routes for a hostname, an
 // exact path wins, then the highest rank, a method, the most headers, the most query parameters, a
-// percentage, and the oldest Route.
+// percentage, a canary, and the oldest Route.
 type RouteRule struct {
 	// path selects requests by their path. A rule without it gets the requests that no other rule
 	// matches.
@@ -363,6 +363,9 @@ type RouteListener struct {
 	AllowUnverifiedClients bool `json:"allowUnverifiedClients,omitempty"`
 }
 
+// AliasOfUnlistedHosts is the VirtualHost.AliasOf that refers to the virtual hosts without hostnames.
+const AliasOfUnlistedHosts = "*"
+
 // VirtualHost holds the rules for a set of hostnames.
 type VirtualHost struct {
 	// listener restricts the virtual host to one listener. Without it, the virtual host applies to all
@@ -381,6 +384,11 @@ type VirtualHost struct {
 	// AnyLabels is not allowed on a shared LoadBalancer.
 	// +optional
 	WildcardDepth WildcardDepth `json:"wildcardDepth,omitempty"`
+	// aliasOf is the hostname whose rules this virtual host repeats, or "*" for those without hostnames.
+	// The requests that other Routes of the namespace restrict on that host get status 503 on this one.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	AliasOf string `json:"aliasOf,omitempty"`
 	// certificate is the name of a RouteCertificate in the same namespace. Without it, HTTPS uses the
 	// hub's default certificate.
 	// +optional

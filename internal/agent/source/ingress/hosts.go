@@ -3,6 +3,7 @@ package ingress
 import (
 	"slices"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -11,6 +12,8 @@ type hostPlan struct {
 	// name is "" for the host that stands for all unlisted hostnames.
 	name  string
 	paths []entry
+	// aliasOf is set if the paths are those of another host. See v1alpha1.VirtualHost.AliasOf.
+	aliasOf string
 }
 
 // planHosts returns the virtual hosts of an Ingress: the hosts of its rules, its generated name, and
@@ -44,21 +47,31 @@ func planNamedHosts(hosts []string, generated string, pathsByHost map[string][]e
 
 	var plans []hostPlan
 	for _, host := range hosts {
-		paths := pathsByHost[host]
+		plan := hostPlan{name: host, paths: pathsByHost[host]}
 		if host == generated {
-			paths = slices.Concat(paths, hostless)
+			plan = withHostless(plan, hostless)
 		}
-		plans = append(plans, hostPlan{name: host, paths: paths})
+		plans = append(plans, plan)
 	}
 	if generated == "" || slices.Contains(hosts, generated) {
 		return plans
 	}
 
-	paths := hostless
-	if len(paths) == 0 && len(hosts) > 0 {
-		paths = pathsByHost[hosts[0]]
+	alias := hostPlan{name: generated, paths: hostless, aliasOf: v1alpha1.AliasOfUnlistedHosts}
+	if len(hostless) == 0 && len(hosts) > 0 {
+		alias.paths = pathsByHost[hosts[0]]
+		alias.aliasOf = hosts[0]
 	}
-	return append(plans, hostPlan{name: generated, paths: paths})
+	return append(plans, alias)
+}
+
+// withHostless adds the paths without a host to a named host.
+func withHostless(plan hostPlan, hostless []entry) hostPlan {
+	if len(hostless) > 0 {
+		plan.paths = slices.Concat(plan.paths, hostless)
+		plan.aliasOf = v1alpha1.AliasOfUnlistedHosts
+	}
+	return plan
 }
 
 // servesAnyHost reports whether the Ingress has a default backend or a path without a host.
@@ -73,7 +86,7 @@ func appendUnlistedHosts(plans []hostPlan, in input, hostless []entry) []hostPla
 		for _, host := range tls.Hosts {
 			coversPlan := func(plan hostPlan) bool { return lb.HostCovers(host, lb.OneLabel, plan.name) }
 			if !slices.ContainsFunc(plans, coversPlan) {
-				plans = append(plans, hostPlan{name: host, paths: hostless})
+				plans = append(plans, withHostless(hostPlan{name: host}, hostless))
 			}
 		}
 	}

@@ -100,6 +100,9 @@ func (m *member) rules(in inputs, ours *clusterv1.LoadBalancer) (*v1alpha1.Route
 		problem = m.restricted("is attached to a listener that verifies client certificates or is invalid; attach it to another listener")
 	default:
 		problem = m.checkOtherRoutes(route, hostname, host.Rules)
+		if original := translate.AliasOf(host); problem == nil && original != nil {
+			problem = m.checkOtherRoutes(route, *original, host.Rules)
+		}
 	}
 	if problem != nil {
 		return nil, nil, problem

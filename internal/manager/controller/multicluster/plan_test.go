@@ -165,3 +165,15 @@ func TestPlanExcludesMemberThatInheritsARestriction(t *testing.T) {
 		})
 	}
 }
+
+func TestPlanExcludesAliasOfARestrictedHost(t *testing.T) {
+	in := newInputs(t, v1alpha1.MemberIngress)
+	a := in.tenants["a"]
+	a.routes[0].Spec.VirtualHosts[0].AliasOf = "original.example"
+	a.routes = append(a.routes, parse[v1alpha1.Route](t,
+		`{spec: {className: edge, loadBalancer: web, virtualHosts: [{hostnames: [original.example], rules: [{denyHost: true}]}]}}`))
+
+	if problem := newPlan(in).members[0].problem; problem == nil || problem.Reason != v1alpha1.ReasonMemberRestricted {
+		t.Errorf("got the problem %v, want %s", problem, v1alpha1.ReasonMemberRestricted)
+	}
+}

@@ -11,6 +11,7 @@ spec:
   - listener: {port: 443, hostname: shop.example.com}
     hostnames: [shop.example.com]
     wildcardDepth: AnyLabels
+    aliasOf: www.example.com
     certificate: shop
     passthrough: [{backend: web, priority: 1, weight: 1, requestHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}, responseHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}}]
     rules:

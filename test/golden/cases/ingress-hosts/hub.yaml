@@ -52,7 +52,8 @@ spec:
       path:
         type: Prefix
         value: /
-  - hostnames:
+  - aliasOf: '*'
+    hostnames:
     - hostless.lb.example.com
     rules:
     - backend: api:80
@@ -92,7 +93,8 @@ spec:
   loadBalancer: ingress-default
   precedence: 2000-01-01T00:00:05Z/shop/listed
   virtualHosts:
-  - hostnames:
+  - aliasOf: '*'
+    hostnames:
     - listed.lb.example.com
     rules:
     - backend: web:80
@@ -137,7 +139,8 @@ spec:
       path:
         type: Prefix
         value: /
-  - hostnames:
+  - aliasOf: blog.example.com
+    hostnames:
     - shop-3h554sdytc.lb.example.com
     rules:
     - backend: web:80
@@ -186,7 +189,8 @@ spec:
       path:
         type: Prefix
         value: /
-  - hostnames:
+  - aliasOf: shop.example.com
+    hostnames:
     - shop.lb.example.com
     rules:
     - backend: web:80
