@@ -226,6 +226,10 @@ func (s HTTPSupport) Restrict(tenant TenantID, r *Route) (*Route, *Problem) {
 			Certificate: host.Certificate,
 			Rules:       s.deny(host.Rules),
 		})
+		// The denials above cover only one label. The default host would serve the longer names.
+		if host.Features().Has(FeatureDeepWildcards) && slices.ContainsFunc(host.Rules, (*Rule).Restricted) {
+			denied.Hosts = append(denied.Hosts, VirtualHost{Listener: host.Listener, Rules: []*Rule{DenyHost(tenant, r.Name)}})
+		}
 	}
 	return &denied, &Problem{
 		Object: ObjectRef{Kind: KindRoute, Namespace: string(tenant), Name: r.Name},

@@ -114,9 +114,9 @@ func BackendOfClass(class *v1alpha1.LoadBalancerClass) Backend {
 	return unknownBackend()
 }
 
-// SharesIngressAddress reports whether all tenants' Ingresses of a class use the same address, so that
-// a tenant needs no LoadBalancer for them.
-func SharesIngressAddress(class *v1alpha1.LoadBalancerClass) bool {
+// TenantsShareIngressAddress reports whether all tenants' Ingresses of a class use the same address,
+// so that a tenant needs no LoadBalancer for them.
+func TenantsShareIngressAddress(class *v1alpha1.LoadBalancerClass) bool {
 	if BackendOfClass(class).Serves.Routes == RoutesWithoutParent {
 		return true
 	}

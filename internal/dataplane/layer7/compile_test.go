@@ -188,6 +188,13 @@ func TestRoutesMergeIntoHosts(t *testing.T) {
 			"x.y.any.test [default]: />fairlead-system/2", "x.y.one.test [default]:",
 		},
 	}, {
+		name: "an unsupported restricted wildcard closes the default host", lacks: lb.FeatureDeepWildcards, problems: 1,
+		routes: map[string]string{
+			"fairlead-system/1": `[{rules: [` + root + `]}]`,
+			"fairlead-system/2": `[{hostnames: ["*.a.test"], wildcardDepth: AnyLabels, rules: [{sourceRanges: [10.0.0.0/8], backend: web}]}]`,
+		},
+		want: []string{" [default]: />503 />fairlead-system/1", "*.a.test [default]: />503 />fairlead-system/1 />503"},
+	}, {
 		name: "a tenant's wildcard on a shared LoadBalancer has one label",
 		routes: map[string]string{
 			"a/1": `[{hostnames: ["*.a.example.com"], wildcardDepth: AnyLabels, rules: [` + root + `]}, {hostnames: [x.y.a.example.com]}]`,

@@ -263,8 +263,8 @@ func (c *Coordinator) tick() time.Duration {
 		c.exchangeHeartbeats(s, local)
 	}
 
-	c.probeAddresses(maintenanceDue)
-	c.recheckAnnounced()
+	c.probeNewForDuplicates(maintenanceDue)
+	c.probeAnnouncedForDuplicates()
 
 	// The steps above decide what to announce. Tell the neighbors in the same tick.
 	for _, s := range c.subnets {

@@ -30,7 +30,8 @@ func (l link) netInterface() *net.Interface {
 	return &net.Interface{Index: l.index, Name: l.name, HardwareAddr: mac}
 }
 
-// Links returns a link for each stable address on an Ethernet interface. An IPv6 subnet can repeat.
+// Links returns a link for each stable address on an Ethernet interface. Several links can
+// have the same IPv6 subnet.
 func (linuxHost) Links() ([]link, error) {
 	addresses, err := rtnetlink.AddrList(nil, rtnetlink.FAMILY_ALL)
 	if err != nil {

@@ -96,9 +96,9 @@ func (s *subnet) isPeerAnnouncement(a netip.Addr, mac string) bool {
 	return false
 }
 
-// probeAddresses asks whether another host has a new address. It repeats the question for
+// probeNewForDuplicates asks whether another host has a new address. It repeats the question for
 // duplicates only when maintenance is due, until the other host is gone.
-func (c *Coordinator) probeAddresses(maintenanceDue bool) {
+func (c *Coordinator) probeNewForDuplicates(maintenanceDue bool) {
 	budget := probesPerTick
 	for r := range c.probing {
 		if budget == 0 {
@@ -124,9 +124,9 @@ func (c *Coordinator) probeAddresses(maintenanceDue bool) {
 	}
 }
 
-// recheckAnnounced looks for hosts that started answering for an address after this proxy did. Their
+// probeAnnouncedForDuplicates looks for hosts that started answering for an address after this proxy did. Their
 // replies go only to the client, so the proxy has to ask.
-func (c *Coordinator) recheckAnnounced() {
+func (c *Coordinator) probeAnnouncedForDuplicates() {
 	if time.Since(c.lastRecheck) < recheckInterval {
 		return
 	}

@@ -49,9 +49,11 @@ func checkClass(d syncer.Defaults, name string) *diag.Problem {
 	return p
 }
 
-// place chooses the class for an Ingress with the given annotations. route is its current Route, or nil.
-// The Ingress keeps the class of that Route until its request changes to another usable class, even if
-// the default changes. A new request for an internal address that cannot be met leaves it unserved.
+// place chooses the class, LoadBalancer and domain for an Ingress with the given annotations. All of a
+// tenant's Ingresses of a class use one LoadBalancer, or none if all tenants share an address.
+//
+// route is the current Route, or nil. The Ingress keeps its class if only the default changes, or if it
+// requests an unusable one. A new request for an internal address that cannot be met leaves it unserved.
 func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha1.Tenant, d syncer.Defaults) (p placement) {
 	check := func(class string) *diag.Problem { return checkClass(d, class) }
 	var current lbclass.Current
@@ -87,7 +89,7 @@ func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha
 	if class == nil {
 		class = &v1alpha1.LoadBalancerClass{}
 		p.loadBalancer = ptr.Deref(route, v1alpha1.Route{}).Spec.LoadBalancer
-	} else if !translate.SharesIngressAddress(class) {
+	} else if !translate.TenantsShareIngressAddress(class) {
 		p.loadBalancer = LoadBalancerName(p.class)
 	}
 	p.domain = policy.IngressDomain(tenant, class)

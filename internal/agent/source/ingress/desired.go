@@ -171,7 +171,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !in.shared {
+	if !in.sharedByTenants {
 		if err := b.addLoadBalancer(ctx, at.class, tenant); err != nil {
 			return nil, err
 		}
@@ -224,10 +224,10 @@ func (b *builder) gatherInput(ctx context.Context, main *networkingv1.Ingress, m
 	}
 
 	in := input{
-		main:         main,
-		hostname:     generatedHostname(main, at.domain, namesakes, mainRoute),
-		shared:       at.loadBalancer == "",
-		certificates: certificates,
+		main:            main,
+		hostname:        generatedHostname(main, at.domain, namesakes, mainRoute),
+		sharedByTenants: at.loadBalancer == "",
+		certificates:    certificates,
 	}
 	if isCanary(b.ingress) {
 		in.canary = b.ingress

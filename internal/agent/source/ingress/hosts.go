@@ -92,7 +92,7 @@ func appendUnlistedHosts(plans []hostPlan, in input, hostless []entry) []hostPla
 	}
 
 	// On a shared address, the other hostnames may belong to other tenants.
-	if !in.shared {
+	if !in.sharedByTenants {
 		plans = append(plans, hostPlan{paths: hostless})
 	}
 	return plans

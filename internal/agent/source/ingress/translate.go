@@ -29,8 +29,8 @@ type input struct {
 	canary *networkingv1.Ingress
 	// hostname is the generated name of main, or "".
 	hostname string
-	// shared is true if the LoadBalancer also serves other tenants.
-	shared bool
+	// sharedByTenants is true if the LoadBalancer also serves other tenants.
+	sharedByTenants bool
 	// certificates maps the names of usable Secrets to RouteCertificates.
 	certificates map[string]string
 }

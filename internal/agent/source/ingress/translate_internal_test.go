@@ -143,7 +143,7 @@ func TestTranslate(t *testing.T) {
 		"canary with another path": {main: lines{root}, canary: lines{"a.test Prefix /admin new", "canary-weight=5"}, reasons: "NoMainIngress"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := input{main: newIngress(c.main...), hostname: c.hostname, shared: c.shared, certificates: map[string]string{"good": "cert", "wild": "wildcard"}}
+			in := input{main: newIngress(c.main...), hostname: c.hostname, sharedByTenants: c.shared, certificates: map[string]string{"good": "cert", "wild": "wildcard"}}
 			if c.canary != nil {
 				in.canary = newIngress(c.canary...)
 			}
