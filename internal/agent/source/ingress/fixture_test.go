@@ -3,6 +3,7 @@ package ingress_test
 import (
 	"context"
 	"log/slog"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -54,8 +55,8 @@ type fixture struct {
 	settings    *hubSettings
 	// stop stops the source, if it runs.
 	stop func()
-	// failIngressLists makes the source's attempts to list Ingresses fail.
-	failIngressLists atomic.Bool
+	// unreadable is the type of the objects or lists that the source fails to read.
+	unreadable atomic.Pointer[reflect.Type]
 
 	mu     sync.Mutex
 	events []syncer.Event
@@ -97,9 +98,9 @@ func (f *fixture) must(err error) {
 
 func (f *fixture) newSource() syncer.Source {
 	return ingress.NewSource(&syncer.Env{
-		Tenant:     flakyTenant{Client: f.tenant, failIngressLists: &f.failIngressLists},
+		Tenant:     flakyCache{Client: f.tenant, unreadable: &f.unreadable},
 		TenantLive: f.tenant,
-		Hub:        f.hub,
+		Hub:        flakyCache{Client: f.hub, unreadable: &f.unreadable},
 		HubLive:    f.hub,
 		Namespace:  golden.Tenant,
 		Defaults:   f.settings,
@@ -109,16 +110,32 @@ func (f *fixture) newSource() syncer.Source {
 	})
 }
 
-// flakyTenant is the source's client for the tenant cluster.
-type flakyTenant struct {
+// failReads makes the source's cached reads fail for the type of kind. nil ends the failure.
+func (f *fixture) failReads(kind any) { f.unreadable.Store(ptr.To(reflect.TypeOf(kind))) }
+
+// flakyCache is the source's cached client for a cluster.
+type flakyCache struct {
 	client.Client
-	failIngressLists *atomic.Bool
+	unreadable *atomic.Pointer[reflect.Type]
 }
 
-func (c flakyTenant) List(ctx context.Context, list client.ObjectList, opts ...client.ListOption) error {
-	_, isIngressList := list.(*networkingv1.IngressList)
-	if isIngressList && c.failIngressLists.Load() {
+func (c flakyCache) check(into any) error {
+	if reflect.TypeOf(into) == ptr.Deref(c.unreadable.Load(), nil) {
 		return apierrors.NewServiceUnavailable("the cache is not ready")
+	}
+	return nil
+}
+
+func (c flakyCache) Get(ctx context.Context, key client.ObjectKey, obj client.Object, opts ...client.GetOption) error {
+	if err := c.check(obj); err != nil {
+		return err
+	}
+	return c.Client.Get(ctx, key, obj, opts...)
+}
+
+func (c flakyCache) List(ctx context.Context, list client.ObjectList, opts ...client.ListOption) error {
+	if err := c.check(list); err != nil {
+		return err
 	}
 	return c.Client.List(ctx, list, opts...)
 }

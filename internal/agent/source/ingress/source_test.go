@@ -167,7 +167,7 @@ func TestCollectorDeletesNothingWhileItCannotListIngresses(t *testing.T) {
 		wantCount[*clusterv1.LoadBalancer](f, f.hub, 1)
 		created := syncertest.All[*clusterv1.LoadBalancer](f.hub)[0]
 
-		f.failIngressLists.Store(true)
+		f.failReads(&networkingv1.IngressList{})
 		f.advance(time.Minute)
 		wantCount[*v1alpha1.RouteCertificate](f, f.hub, 1)
 		wantCount[*clusterv1.LoadBalancer](f, f.hub, 1)
