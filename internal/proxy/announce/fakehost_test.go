@@ -38,6 +38,8 @@ type process struct {
 	linksChanged *atomic.Bool
 	responders   []*fakeResponder
 	socket       *fakeSocket
+	// stoppedWatching is true once the process has ended its WatchLinks.
+	stoppedWatching bool
 
 	coordinator *Coordinator
 	metrics     *Metrics
@@ -54,7 +56,11 @@ func (p *process) Links() ([]link, error) {
 func (p *process) WatchLinks(changed *atomic.Bool) (stop func(), err error) {
 	defer p.lock()()
 	p.linksChanged = changed
-	return func() {}, p.node.faults[watchLinks]
+	stop = func() {
+		defer p.lock()()
+		p.stoppedWatching = true
+	}
+	return stop, p.node.faults[watchLinks]
 }
 
 func (p *process) RestrictARP(l link) error {

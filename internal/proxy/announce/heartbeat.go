@@ -31,6 +31,7 @@ func (c *Coordinator) ensureSocket() {
 		c.socket = nil
 	}
 	if c.socket != nil || len(c.subnets) == 0 {
+		c.socketErr = nil
 		return
 	}
 
