@@ -55,3 +55,23 @@ func TestNewSourceRangesDoNotWaitForNodePort(t *testing.T) {
 		}
 	})
 }
+
+func TestUpdateDoesNotWaitForNodePortThatRouteAlreadyUses(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.create(&v1.Service{}, "other", serviceWithoutNodePort)
+		s.patchNow(s.route, `spec: {hostnames: [a.example.com], rules: [{`+otherBackend+`}]}`)
+		s.advance(time.Second)
+		before := s.servedRoute()
+		if got := before.Spec.Backends[0].Port; got != 30081 {
+			s.Fatalf("got node port %d, want 30081", got)
+		}
+
+		s.patchNow(s.route, `spec: {hostnames: [a.example.com, b.example.com]}`)
+		s.advance(time.Second)
+
+		if s.servedRoute().Generation == before.Generation {
+			s.Error("the Route is unchanged")
+		}
+	})
+}

@@ -524,3 +524,34 @@ func TestCleanupKeepsLabeledServiceWithoutOwner(t *testing.T) {
 		wantCount[*v1.Service](f, f.tenant, 1)
 	})
 }
+
+func TestGeneratedHostnameMovesToOlderIngressOnceItIsServed(t *testing.T) {
+	run(t, func(f *fixture) {
+		older, newer := newIngress("cart", "/old"), newIngress("cart", "/new")
+		older.Namespace = "archive"
+		older.Spec.IngressClassName = new("other")
+		f.create(newService("web", 80), older)
+		f.advance(time.Minute)
+		f.create(newer)
+		f.start()
+		f.setTenant(v1alpha1.TenantSpec{Domain: "lb.test"})
+		f.advance(time.Minute)
+
+		hasPlainName := func(ing *networkingv1.Ingress) bool {
+			return slices.ContainsFunc(f.route(ing).Spec.VirtualHosts, func(host v1alpha1.VirtualHost) bool {
+				return slices.Contains(host.Hostnames, "cart.lb.test")
+			})
+		}
+		if !hasPlainName(newer) {
+			f.Fatal("the only served Ingress does not have cart.lb.test")
+		}
+
+		f.edit(older, func() { older.Spec.IngressClassName = new("fairlead") })
+		if !hasPlainName(older) {
+			f.Error("the older Ingress does not have cart.lb.test")
+		}
+		if hasPlainName(newer) {
+			f.Error("the newer Ingress still has cart.lb.test")
+		}
+	})
+}

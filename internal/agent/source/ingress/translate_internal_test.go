@@ -123,6 +123,8 @@ func TestTranslate(t *testing.T) {
 			reasons: "Invalid",
 		},
 		"source ranges": {main: lines{root, "whitelist-source-range=10.1.2.3/8, 192.0.2.1"}, want: lines{"a.test Prefix / web:80 from=[10.0.0.0/8 192.0.2.1/32]"}},
+		"passthrough needs a host": {main: lines{"- Prefix / web", "ssl-passthrough=true"},
+			want: lines{"- Prefix / web:80"}},
 		"passthrough": {main: lines{"a.test Prefix /x other", root, "ssl-passthrough=true"},
 			want: lines{"a.test Prefix /x other:80 passthrough=web:80", "a.test Prefix / web:80 passthrough=web:80"}},
 		"unknown annotation":      {main: lines{root, "affinity=cookie"}, want: lines{"a.test Prefix / web:80"}, reasons: "SettingIgnored"},
