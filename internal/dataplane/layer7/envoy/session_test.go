@@ -258,3 +258,21 @@ func TestMetricsCountRequestsPerTenant(t *testing.T) {
 		t.Errorf("got %v, want one counter with the value 7", families)
 	}
 }
+
+// Envoy can reject a secret between two updates. If it then unsubscribes, no answer clears the error.
+func TestRenewedCertificateDoesNotInheritLateRejection(t *testing.T) {
+	id := lb.CertificateID{Tenant: "blue", Name: "a.test"}
+	config := &layer7.Config{Certificates: map[lb.CertificateID]*layer7.Certificate{id: golden.Certificate()}}
+	secrets := &collection{offered: map[string]*resource{}, rejected: map[string]string{}}
+	s := newSession(&stream{secrets: secrets}, nil, false)
+	s.buildSecrets(config)
+	secrets.rejected[secretName(id)] = "failed to load the certificate chain"
+
+	config.Certificates[id] = golden.Certificate()
+	s.buildSecrets(config)
+	s.markRejectedSecrets()
+
+	if problem := s.certificates[id].problem; problem != "" {
+		t.Errorf("got the problem %q for the renewed certificate, want none", problem)
+	}
+}
