@@ -12,6 +12,9 @@ import (
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
+// listConnections prints a node's conntrack entries for open connections to the load balancer.
+const listConnections = "grep dport=20001 /proc/net/nf_conntrack | grep -v TIME_WAIT || true"
+
 // TestLayer2Failover runs a proxy pool on the tenant's two nodes. The client is on their subnet and
 // has no route to the address.
 func TestLayer2Failover(t *testing.T) {
@@ -25,7 +28,13 @@ func TestLayer2Failover(t *testing.T) {
 	}
 	hub.on(client, script+" install")
 	t.Cleanup(func() {
-		hub.on(client, script+" uninstall")
+		if out, err := shell(client, script+" uninstall"); err != nil {
+			t.Errorf("%v\n%s", err, out)
+			for _, node := range tenant.Nodes {
+				t.Logf("connections on %s:\n%s", node.Name(), hub.on(node, listConnections))
+			}
+			return
+		}
 		for _, node := range tenant.Nodes {
 			hub.on(node, "fairlead proxy decommission --kubeconfig /etc/fairlead/hub.kubeconfig --state-dir /var/lib/fairlead --timeout 1s")
 			hub.kubectl("delete proxy %s", node.Name())
@@ -63,7 +72,7 @@ func TestLayer2Failover(t *testing.T) {
 		t.Error(problem)
 	}
 	if out, err := hub.fairlead("drain proxy " + standby.Name() + " --timeout 1m"); err != nil {
-		t.Errorf("%v\n%s\n%s", err, out, hub.on(standby, "grep dport=20001 /proc/net/nf_conntrack | grep -v TIME_WAIT || true"))
+		t.Errorf("%v\n%s\n%s", err, out, hub.on(standby, listConnections))
 	}
 	hub.on(client, "fairlead drain proxy "+standby.Name()+" --undo --kubeconfig "+hub.Kubeconfig)
 	hub.eventually("both proxies announce", func() error {

@@ -11,7 +11,12 @@ spec: {ranges: [10.77.0.100-10.77.0.109]}
 apiVersion: fairlead.dev/v1alpha1
 kind: LoadBalancerClass
 metadata: {name: failover}
-spec: {proxy: {pool: failover}, addressPools: [failover]}
+spec:
+  proxy: {pool: failover}
+  addressPools: [failover]
+  # The unplugged host never sees its connections end. They can delay the release of the address for
+  # the whole drain timeout, and the default is longer than the wait for the AddressPool below.
+  defaults: {drainTimeout: 30s}
 END
 }
 
