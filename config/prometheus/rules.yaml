@@ -106,6 +106,18 @@ groups:
     annotations:
       summary: The conntrack table of proxy {{ $labels.instance }} is more than 80% full
       description: The kernel drops new connections when the table is full. Raise net.netfilter.nf_conntrack_max.
+  - alert: FairleadSourcePortsAlmostExhausted
+    expr: fairlead_nftables_source_port_usage_ratio > 0.75
+    for: 5m
+    annotations:
+      summary: Proxy {{ $labels.instance }} is running out of source ports toward a target of tenant {{ $labels.tenant }}
+      description: New connections to that target will fail. Add targets, or lower the idle timeout.
+  - alert: FairleadSYNFlood
+    expr: fairlead_nftables_syn_flooded_ports > 0
+    for: 5m
+    annotations:
+      summary: LoadBalancer {{ $labels.tenant }}/{{ $labels.loadbalancer }} receives a SYN flood
+      description: The proxy answers with SYN cookies, so clients can still connect. Filter the flood upstream if it saturates the link.
   - alert: FairleadTenantConnectionLimitReached
     expr: increase(fairlead_proxy_tenant_connections_rejected_total[5m]) > 0
     for: 5m

@@ -168,4 +168,7 @@ const (
 	// NoReplies means that packets are forwarded with the client's source IP, but no replies return
 	// through this host.
 	NoReplies PathFault = "NoReplies"
+	// SourcePortsExhausted means that masqueraded connections use nearly all of this host's source ports
+	// toward one target port.
+	SourcePortsExhausted PathFault = "SourcePortsExhausted"
 )

@@ -141,6 +141,8 @@ func (d *diagnoser) failure(ref dataplane.PoolRef) (reason, message string) {
 	switch p := d.pools[ref]; {
 	case d.faults[ref] == dataplane.ForwardDropped:
 		return clusterv1.ReasonForwardingBlocked, "cannot forward connections: the forward chain of its host's firewall drops them"
+	case d.faults[ref] == dataplane.SourcePortsExhausted:
+		return clusterv1.ReasonSourcePortsExhausted, "drops new connections because it has used up its source ports toward a target"
 	case p != nil && p.reason != "" && p.last.Sub(p.first) >= failureGrace:
 		return p.reason, p.message
 	case d.faults[ref] == dataplane.NoReplies:

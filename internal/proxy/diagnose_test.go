@@ -35,10 +35,11 @@ func TestTrafficFailureIsReportedOnlyWhileItPersists(t *testing.T) {
 		fault     dataplane.PathFault
 		tolerated time.Duration
 	}{
-		clusterv1.ReasonNoHealthyTargets:   {verdict: lb.Unhealthy, tolerated: failureGrace},
-		clusterv1.ReasonTargetsUnreachable: {verdict: lb.Healthy, reject: true, tolerated: failureGrace},
-		clusterv1.ReasonForwardingBlocked:  {verdict: lb.Healthy, fault: dataplane.ForwardDropped, tolerated: diagnoseInterval},
-		clusterv1.ReasonNoReturnPath:       {verdict: lb.Healthy, fault: dataplane.NoReplies, tolerated: diagnoseInterval},
+		clusterv1.ReasonNoHealthyTargets:     {verdict: lb.Unhealthy, tolerated: failureGrace},
+		clusterv1.ReasonTargetsUnreachable:   {verdict: lb.Healthy, reject: true, tolerated: failureGrace},
+		clusterv1.ReasonForwardingBlocked:    {verdict: lb.Healthy, fault: dataplane.ForwardDropped, tolerated: diagnoseInterval},
+		clusterv1.ReasonSourcePortsExhausted: {verdict: lb.Healthy, fault: dataplane.SourcePortsExhausted, tolerated: diagnoseInterval},
+		clusterv1.ReasonNoReturnPath:         {verdict: lb.Healthy, fault: dataplane.NoReplies, tolerated: diagnoseInterval},
 	} {
 		t.Run(reason, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -75,6 +75,8 @@ func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 		return "Stop the previous load balancer if it still announces the address, or ask the hub administrator to remove the address from the other host or from the pool."
 	case reason == clusterv1.ReasonConnectionLimitReached:
 		return "Close idle connections, or ask the hub administrator to raise the connection quota or add proxy capacity."
+	case reason == clusterv1.ReasonSourcePortsExhausted:
+		return "Each target port takes 64,512 connections from one proxy. Add Nodes or Pods as targets, or lower the idle timeout."
 	case reason == clusterv1.ReasonNoReturnPath:
 		return "With sourceIP: Preserve, targets must route replies through the proxy. Add that route, or use a class with sourceIP: Masquerade."
 	case source == fromTargetGroups:

@@ -133,6 +133,9 @@ const (
 	// targets; route the targets' replies through the proxy, or set the class's sourceIP to
 	// Masquerade.
 	ReasonNoReturnPath = "NoReturnPath"
+	// ReasonSourcePortsExhausted: a proxy has used up its 64,512 source ports toward one target port;
+	// add targets, or lower the idle timeout.
+	ReasonSourcePortsExhausted = "SourcePortsExhausted"
 	// ReasonNotAnnounced: no proxy announces the address, so clients cannot reach it; see the
 	// Announcing condition of the Proxies.
 	ReasonNotAnnounced = "NotAnnounced"
@@ -252,7 +255,7 @@ func IsTransient(reason string) bool {
 func IsTrafficFailure(reason string) bool {
 	switch reason {
 	case ReasonNoTargets, ReasonNoHealthyTargets, ReasonTargetsUnreachable, ReasonForwardingBlocked, ReasonNoReturnPath, ReasonConnectionLimitReached, ReasonAllClientsBlocked,
-		ReasonNotAnnounced, ReasonDuplicateAddress:
+		ReasonNotAnnounced, ReasonDuplicateAddress, ReasonSourcePortsExhausted:
 		return true
 	}
 	return false

@@ -14,6 +14,7 @@ const (
 	chainUnknownConnection = "unknown_connection"
 	chainTerminate         = "terminate"
 	chainInvalid           = "invalid"
+	chainStraySYNACK       = "stray_syn_ack"
 	chainSourceNAT         = "source_nat"
 )
 
@@ -43,7 +44,16 @@ func (l *layout) regularChains(w *ruleWriter) []chain {
 			join(markBits(markMask|markPreserveSource, markBase, expr.CmpOpEq), []expr.Any{&expr.Masq{}}),
 		}},
 	}
-	invalid := chain{name: chainInvalid}
+	invalid := chain{name: chainInvalid, rules: [][]expr.Any{
+		join(hasPacketMark(synProxyMark), verdict(expr.VerdictAccept)),
+		// Let this host reset a target's half-open connection after floodGuard has deleted its entry.
+		// The target would otherwise ignore the next connection from the same source port.
+		join(tcpFlags(flagSyn|flagAck, flagSyn|flagAck, expr.CmpOpEq), destinationIsLocal(expr.CmpOpEq), []expr.Any{goTo(chainStraySYNACK)}),
+	}}
+	straySYNACK := chain{name: chainStraySYNACK}
+	for _, f := range l.families() {
+		straySYNACK.rules = append(straySYNACK.rules, f.destinationIn(f.assigned, &expr.Verdict{Kind: expr.VerdictDrop}))
+	}
 	for _, f := range l.families() {
 		invalid.rules = append(invalid.rules,
 			f.destinationIn(f.assigned, &expr.Verdict{Kind: expr.VerdictDrop}),
@@ -56,7 +66,7 @@ func (l *layout) regularChains(w *ruleWriter) []chain {
 			join(isTCP(), f.match(), f.loadFrontendKey(), f.lookUpBucket(f.splitPorts, false), []expr.Any{writeDestinationPort()}, verdict(expr.VerdictDrop)),
 			f.sourceIn(f.targetAddrs, &expr.Verdict{Kind: expr.VerdictDrop}))
 	}
-	out = append(out, invalid)
+	out = append(out, invalid, straySYNACK)
 	for _, f := range l.families() {
 		out = append(out, l.vipChain(w, f), l.selectTargetChain(w, f), f.translateChain(), f.dnatChain(w))
 	}
@@ -165,7 +175,7 @@ func (l *layout) baseChains(w *ruleWriter) []chain {
 	filter := chain{name: "prerouting_filter", kind: "filter", hook: unix.NF_INET_PRE_ROUTING, priority: -110, rules: [][]expr.Any{
 		// Accept packets of tracked connections early, unless the connection is being terminated.
 		join(markBits(markTerminated, 0, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}),
-		{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, masked(u32le(1), u32le(0)), unequal(0, 0, 0, 0), goTo(chainInvalid)},
+		join(hasState(expr.CtStateBitINVALID), []expr.Any{goTo(chainInvalid)}),
 		join(markBits(markMask|markTerminated, markBase|markTerminated, expr.CmpOpEq), []expr.Any{goTo(chainTerminate)}),
 	}}
 	prerouting := chain{name: "prerouting", kind: "nat", hook: unix.NF_INET_PRE_ROUTING, priority: beforeKubeProxy}
@@ -206,8 +216,8 @@ func (l *layout) baseChains(w *ruleWriter) []chain {
 	}
 	// Disable connection tracking for the packets that this process sends to provoke a reply on an
 	// idle connection that must be reset (see prober).
-	probe := chain{name: "probe", kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: -300, rules: [][]expr.Any{
-		{&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, equal(u32le(probeMark)...), &expr.Notrack{}},
+	probe := chain{name: "probe", kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: beforeConntrack, rules: [][]expr.Any{
+		join(hasPacketMark(probeMark), []expr.Any{&expr.Notrack{}}),
 	}}
 	return []chain{filter, prerouting, output, postrouting, probe,
 		l.localChain(w, "prerouting_local", unix.NF_INET_PRE_ROUTING), l.localChain(w, "output_local", unix.NF_INET_LOCAL_OUT)}

@@ -19,6 +19,11 @@ const (
 	ctaZone       = 18
 	ctaMarkMask   = 21
 	ctaFilter     = 25
+	ctaStatus     = 3
+	ctaStatusMask = 26
+
+	// statusAssured is set on the entry of a TCP connection when its handshake completes.
+	statusAssured = 1 << 2
 
 	ctaFilterOrigFlags = 1
 	ctaFilterProtoNum  = 1 << 3
@@ -62,6 +67,10 @@ func (f *flow) socket() lb.Socket {
 // isClosed reports whether f is a closed TCP connection whose conntrack entry has not expired yet.
 func (f *flow) isClosed() bool { return f.protocol == unix.IPPROTO_TCP && f.state >= tcpTimeWait }
 
+// isHandshake reports whether f is a TCP connection that is not established yet. If a target refuses
+// a connection with an ICMP error, as kube-proxy does, the entry stays in that state for two minutes.
+func (f *flow) isHandshake() bool { return f.protocol == unix.IPPROTO_TCP && f.state < tcpEstablished }
+
 // dumpFlows calls the function each for every conntrack entry with mark&mask == m. The callback
 // must not retain the flow.
 func dumpFlows(c *nl.Conn, m, mask mark, each func(*flow)) error {
@@ -74,13 +83,37 @@ func dumpFlows(c *nl.Conn, m, mask mark, each func(*flow)) error {
 // dumpProtocolFlows is like dumpFlows, but selects the entries of one IP family and protocol. Linux
 // before 5.8 ignores the protocol filter.
 func dumpProtocolFlows(c *nl.Conn, family, number byte, each func(*flow)) error {
+	return dumpFiltered(c, family, protocolFilter(number), each)
+}
+
+// dumpHandshakes is like dumpFlows, but selects Fairlead's incomplete TCP handshakes. The kernel skips
+// other entries, which makes it much cheaper.
+func dumpHandshakes(c *nl.Conn, each func(*flow)) error {
+	filter := protocolFilter(unix.IPPROTO_TCP)
+	filter.U32(ctaMark, uint32(markBase))
+	filter.U32(ctaMarkMask, uint32(markMask))
+	filter.U32(ctaStatus, 0)
+	filter.U32(ctaStatusMask, statusAssured)
+
+	var errs []error
+	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
+		errs = append(errs, dumpFiltered(c, family, filter, func(f *flow) {
+			if f.isHandshake() {
+				each(f)
+			}
+		}))
+	}
+	return errors.Join(errs...)
+}
+
+func protocolFilter(number byte) nl.Attrs {
 	var protocol, original, flags, a nl.Attrs
 	protocol.U8(ctaProtoNum, number)
 	original.Bytes(ctaTupleProto|unix.NLA_F_NESTED, protocol)
 	flags.Bytes(ctaFilterOrigFlags, u32le(ctaFilterProtoNum))
 	a.Bytes(ctaTupleOrig|unix.NLA_F_NESTED, original)
 	a.Bytes(ctaFilter|unix.NLA_F_NESTED, flags)
-	return dumpFiltered(c, family, a, each)
+	return a
 }
 
 func dumpFiltered(c *nl.Conn, family byte, filter nl.Attrs, each func(*flow)) error {

@@ -62,6 +62,11 @@
 // A mid-stream TCP packet without a conntrack entry also gets a reset, unless the frontend
 // preserves source IPs.
 //
+// # SYN floods
+//
+// A port with thousands of incomplete handshakes gets the kernel's SYN proxy, in a second table. See
+// floodGuard and synProxy.
+//
 // # Restarts
 //
 // The table stays in the kernel when the process exits. The next process reads it, and its first

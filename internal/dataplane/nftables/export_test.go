@@ -3,6 +3,7 @@
 package nftables
 
 import (
+	"net/netip"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -27,3 +28,6 @@ func (d *Dataplane) TerminateAfterClose(n int) int {
 	s.terminateQueued()
 	return len(s.toTerminate)
 }
+
+// BuildSYN returns an IP packet with a TCP SYN.
+func BuildSYN(from, to netip.AddrPort) []byte { return buildSegment(from, to, flagSyn) }

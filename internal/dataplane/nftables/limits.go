@@ -33,7 +33,8 @@ const (
 // entries by mark when a tenant could be at its limit, and adds that tenant's marks to a set that
 // refuses new connections.
 type limiter struct {
-	d *Dataplane
+	d     *Dataplane
+	flood *floodGuard
 	// open holds each tenant's connections at the last count. used is their sum plus the entries of
 	// other programs.
 	open map[lb.TenantID]int
@@ -58,7 +59,7 @@ func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
 }
 
 // CountConnections implements dataplane.ConnectionCounter. It omits UDP flows, which continue on
-// another proxy, and the host's own connections, which always use this proxy.
+// another proxy, the host's own connections, which always use this proxy, and incomplete handshakes.
 func (d *Dataplane) CountConnections() (n int64, err error) {
 	var local lb.LocalAddresses
 	if err := d.ns.do(func() (err error) {
@@ -68,7 +69,7 @@ func (d *Dataplane) CountConnections() (n int64, err error) {
 		return 0, err
 	}
 	err = dumpFlows(d.counts, markBase, markMask, func(f *flow) {
-		if f.protocol != unix.IPPROTO_UDP && !f.isClosed() && !local.Contains(f.client.Addr()) {
+		if f.protocol != unix.IPPROTO_UDP && !f.isClosed() && !f.isHandshake() && !local.Contains(f.client.Addr()) {
 			n++
 		}
 	})
@@ -82,6 +83,7 @@ func (d *Dataplane) enforceLimits() {
 	runtime.LockOSThread() // CPU time is measured per thread.
 	defer runtime.UnlockOSThread()
 	l, errorLog := limiter{d: d, counted: time.Now()}, rate.Sometimes{Interval: time.Minute}
+	l.flood = newFloodGuard(d)
 	tick := time.NewTicker(limitInterval)
 	defer tick.Stop()
 	for {
@@ -109,9 +111,16 @@ func (l *limiter) step() error {
 	if err != nil {
 		return err
 	}
+	return errors.Join(l.flood.step(entries), l.limitTenants(config, entries, capacity))
+}
+
+// limitTenants updates the tenants' usage, and blocks those that are at their limit. entries and capacity
+// are the current and the maximum size of the conntrack table.
+func (l *limiter) limitTenants(config *lb.Config, entries, capacity int) (err error) {
+	d := l.d
 	// No tenant can be at its share until the table is as full as a lone tenant could make it.
 	crowded := entries >= dataplane.TenantShare(capacity, 0)
-	suspect := crowded
+	suspect := crowded || entries >= exhaustedSourcePorts
 	for _, t := range config.Tenants {
 		suspect = suspect || entries >= dataplane.ConnectionLimit(t.Limits, capacity)
 	}
@@ -164,11 +173,11 @@ func (l *limiter) tableSize() (entries, capacity int, err error) {
 	return entries, cmp.Or(l.d.o.ConntrackMax, capacity, math.MaxInt32), err
 }
 
-func (l *limiter) tenantsByMark() map[mark]lb.TenantID {
-	l.d.mu.Lock()
-	defer l.d.mu.Unlock()
-	out := make(map[mark]lb.TenantID, len(l.d.byMark))
-	for m, s := range l.d.byMark {
+func (d *Dataplane) tenantsByMark() map[mark]lb.TenantID {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	out := make(map[mark]lb.TenantID, len(d.byMark))
+	for m, s := range d.byMark {
 		out[m] = s.key.Tenant
 	}
 	return out
@@ -176,13 +185,17 @@ func (l *limiter) tenantsByMark() map[mark]lb.TenantID {
 
 // count counts each tenant's open connections. Closed connections do not count, but their entries
 // take up space, so in a crowded table a tenant keeps only enough of them to fill a twentieth.
+// Incomplete handshakes do not count either, because anyone can forge them. floodGuard limits those.
 func (l *limiter) count(capacity int, crowded bool) error {
 	began := threadCPUTime()
 	defer func() { l.counted, l.took = time.Now(), threadCPUTime()-began }()
-	tenants, open, closed := l.tenantsByMark(), map[lb.TenantID]int{}, map[lb.TenantID]int{}
+	tenants, open, closed := l.d.tenantsByMark(), map[lb.TenantID]int{}, map[lb.TenantID]int{}
 	var allOpen, allClosed int
+	ports := sourcePortCounter{}
 	err := dumpFlows(l.d.counts, markBase, markMask, func(f *flow) {
+		ports.add(f)
 		switch id := tenants[f.mark.withoutState()]; {
+		case f.isHandshake():
 		case !f.isClosed():
 			open[id]++
 			allOpen++
@@ -195,6 +208,8 @@ func (l *limiter) count(capacity int, crowded bool) error {
 	if err != nil && !errors.Is(err, nl.ErrInterrupted) {
 		return fmt.Errorf("listing conntrack entries: %w", err)
 	}
+	l.d.sourcePorts.Store(ports.usage(tenants))
+
 	l.lowest, _, err = l.tableSize()
 	// Other programs count for at most half of the table, so that a flood of the host's own addresses
 	// does not block every tenant.
@@ -209,7 +224,7 @@ func (l *limiter) block(atLimit map[lb.TenantID]bool, usage map[lb.TenantID]data
 	if err := d.layout.elements(d.counts, d.layout.limited, func(e dumpedElement) { have[markOf(e.key)] = e }); err != nil {
 		return fmt.Errorf("reading set %s: %w", d.layout.limited.name, err)
 	}
-	tenants, c, blocked := l.tenantsByMark(), newChange(d.layout), map[mark]uint64{}
+	tenants, c, blocked := l.d.tenantsByMark(), newChange(d.layout), map[mark]uint64{}
 	for m, e := range have {
 		if u, ok := usage[tenants[m]]; ok {
 			u.Rejected += e.packets - min(l.blocked[m], e.packets)

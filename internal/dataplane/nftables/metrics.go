@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/nl"
@@ -18,6 +19,9 @@ type metrics struct {
 	registerer prometheus.Registerer
 
 	accepted, perFrontend, rejected, entries, entriesMax, frontends, draining *prometheus.Desc
+	sourcePorts, floodedPorts                                                 *prometheus.Desc
+	// flooded holds the ports that the SYN proxy protects.
+	flooded atomic.Pointer[[]lb.Socket]
 
 	mu sync.Mutex
 	// scanCPU is the CPU time spent on conntrack scans.
@@ -45,16 +49,19 @@ func newMetrics(d *Dataplane, r prometheus.Registerer) *metrics {
 	}
 	m := &metrics{
 		d: d, registerer: r, seen: map[lb.FrontendID]frontendCounter{},
-		accepted:    describe("proxy_accepted_connections_total", "Total number of client connections accepted.", "tenant", "loadbalancer"),
-		perFrontend: describe("nftables_frontend_connections_total", "Total number of new connections per frontend, including those rejected because no target was available.", "tenant", "loadbalancer", "address", "protocol", "port"),
-		rejected:    describe("nftables_rejected_packets_total", "Total number of rejected packets, by reason: no_target (unknown port or no available target), denied (client outside the source ranges), unknown_connection (no conntrack entry).", "reason"),
-		entries:     describe("nftables_conntrack_entries", "Number of conntrack entries in the proxy's network namespace, including those of other programs."),
-		entriesMax:  describe("nftables_conntrack_entries_max", "Maximum number of conntrack entries. The kernel drops new connections when the table is full."),
-		frontends:   describe("proxy_listeners", "Number of active listeners."),
-		draining:    describe("nftables_draining_objects", "Number of draining or removed targets and frontends whose connections are tracked, by kind.", "kind"),
-		scanCPU:     prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_conntrack_scan_cpu_seconds_total", Help: "Total CPU time spent scanning conntrack for draining connections, in seconds."}),
-		failures:    prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_read_failures_total", Help: "Total number of failed attempts to read nftables counters."}),
+		accepted:     describe("proxy_accepted_connections_total", "Total number of client connections accepted.", "tenant", "loadbalancer"),
+		perFrontend:  describe("nftables_frontend_connections_total", "Total number of new connections per frontend, including those rejected because no target was available.", "tenant", "loadbalancer", "address", "protocol", "port"),
+		rejected:     describe("nftables_rejected_packets_total", "Total number of rejected packets, by reason: no_target (unknown port or no available target), denied (client outside the source ranges), unknown_connection (no conntrack entry).", "reason"),
+		entries:      describe("nftables_conntrack_entries", "Number of conntrack entries in the proxy's network namespace, including those of other programs."),
+		entriesMax:   describe("nftables_conntrack_entries_max", "Maximum number of conntrack entries. The kernel drops new connections when the table is full."),
+		frontends:    describe("proxy_listeners", "Number of active listeners."),
+		draining:     describe("nftables_draining_objects", "Number of draining or removed targets and frontends whose connections are tracked, by kind.", "kind"),
+		sourcePorts:  describe("nftables_source_port_usage_ratio", "Fraction of the source ports in use toward the tenant's busiest target port. New connections to it begin to fail at 0.9.", "tenant"),
+		floodedPorts: describe("nftables_syn_flooded_ports", "Number of a load balancer's ports that answer with SYN cookies because of a SYN flood.", "tenant", "loadbalancer"),
+		scanCPU:      prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_conntrack_scan_cpu_seconds_total", Help: "Total CPU time spent scanning conntrack for draining connections, in seconds."}),
+		failures:     prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_read_failures_total", Help: "Total number of failed attempts to read nftables counters."}),
 	}
+	m.setFloodedPorts(nil)
 	if r != nil {
 		r.MustRegister(m)
 	}
@@ -62,6 +69,8 @@ func newMetrics(d *Dataplane, r prometheus.Registerer) *metrics {
 }
 
 func (m *metrics) observeScan(took time.Duration) { m.scanCPU.Add(took.Seconds()) }
+
+func (m *metrics) setFloodedPorts(ports []lb.Socket) { m.flooded.Store(&ports) }
 
 func (m *metrics) close() {
 	if m.registerer != nil {
@@ -71,7 +80,7 @@ func (m *metrics) close() {
 
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.accepted, m.perFrontend, m.rejected, m.entries, m.entriesMax, m.frontends, m.draining} {
+	for _, d := range []*prometheus.Desc{m.accepted, m.perFrontend, m.rejected, m.entries, m.entriesMax, m.frontends, m.draining, m.sourcePorts, m.floodedPorts} {
 		out <- d
 	}
 	m.scanCPU.Describe(out)
@@ -105,6 +114,10 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 			}
 		}
 	}
+	for tenant, ports := range m.d.sourcePorts.Load().byTenant {
+		gauge(m.sourcePorts, float64(ports)/sourcePorts, string(tenant))
+	}
+	m.collectFloodedPorts(out, served)
 	if ready {
 		m.collectFrontends(out, served)
 		m.collectRejected(out)
@@ -117,6 +130,24 @@ const (
 	conntrackCount = "net.netfilter.nf_conntrack_count"
 	conntrackMax   = "net.netfilter.nf_conntrack_max"
 )
+
+// balancer identifies a LoadBalancer.
+type balancer struct {
+	tenant lb.TenantID
+	name   string
+}
+
+func (m *metrics) collectFloodedPorts(out chan<- prometheus.Metric, served map[lb.Socket]lb.FrontendID) {
+	counts := map[balancer]int{}
+	for _, at := range *m.flooded.Load() {
+		if id, ok := served[at]; ok {
+			counts[balancer{id.Tenant, id.LoadBalancer}]++
+		}
+	}
+	for b, n := range counts {
+		out <- prometheus.MustNewConstMetric(m.floodedPorts, prometheus.GaugeValue, float64(n), string(b.tenant), b.name)
+	}
+}
 
 func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.Socket]lb.FrontendID) {
 	seen := make(map[lb.FrontendID]frontendCounter, len(served))
@@ -148,10 +179,6 @@ func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.S
 		}
 	}
 	m.seen = seen
-	type balancer struct {
-		tenant lb.TenantID
-		name   string
-	}
 	sums := map[balancer]uint64{}
 	for id, c := range seen {
 		sums[balancer{id.Tenant, id.LoadBalancer}] += c.total()

@@ -3,7 +3,6 @@ package nftables
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/netip"
 	"sync"
@@ -34,6 +33,8 @@ type Dataplane struct {
 	// counts and evictions are the limiter's netlink connections, and usage is its last result.
 	counts, evictions *nl.Conn
 	usage             atomic.Pointer[map[lb.TenantID]dataplane.Usage]
+	// sourcePorts is the limiter's last count of masqueraded connections. It is never nil.
+	sourcePorts atomic.Pointer[sourcePortUsage]
 	// hasTimeouts is true if the kernel supports conntrack timeouts per connection.
 	hasTimeouts bool
 
@@ -125,6 +126,7 @@ func New(o Options) (*Dataplane, error) {
 	}
 	d.layout.disableLimits = o.DisableLimits
 	d.observation.Store(&dataplane.Observation{})
+	d.sourcePorts.Store(&sourcePortUsage{})
 	err = ns.do(func() (err error) {
 		for _, c := range []struct {
 			conn   **nl.Conn
@@ -189,7 +191,7 @@ func (d *Dataplane) release() {
 	d.ns.close()
 }
 
-// Purge deletes the table and the addresses that the data plane added to the host. This breaks open
+// Purge deletes the tables and the addresses that the data plane added to the host. This breaks open
 // connections.
 func (d *Dataplane) Purge() error {
 	d.mu.Lock()
@@ -202,11 +204,12 @@ func (d *Dataplane) Purge() error {
 		return err
 	}
 	if r.exists {
-		b := &nl.Batch{}
-		b.Add(unix.NFT_MSG_DELTABLE, 0, unix.NFPROTO_INET, tableAttrs(d.layout.table))
-		if err := d.tables.Commit(b); err != nil {
-			return fmt.Errorf("deleting nftables table inet %s: %w", d.layout.table, err)
+		if err := deleteTable(d.tables, d.layout.table); err != nil {
+			return err
 		}
+	}
+	if err := deleteTable(d.tables, synProxyTable(d.layout.table)); err != nil {
+		return err
 	}
 	d.config = nil
 	d.started = false

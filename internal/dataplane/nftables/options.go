@@ -22,7 +22,8 @@ type Options struct {
 	// Namespace is the network namespace to use, as a path or a name in /run/netns. It defaults to
 	// the namespace of the thread that calls New.
 	Namespace string
-	// Table is the name of the inet table to manage. The data plane modifies no other table.
+	// Table is the name of the inet table to manage. During a SYN flood, the data plane adds a second
+	// table with the suffix "_synproxy". It modifies no others.
 	Table string
 	// OrphanTimeout is the drain timeout for connections whose load balancer was removed before this
 	// process started. The timeout that was configured for such a load balancer is no longer known.
@@ -30,7 +31,8 @@ type Options struct {
 	// ConntrackMax is the number of conntrack entries that tenants share. It defaults to
 	// net.netfilter.nf_conntrack_max.
 	ConntrackMax int
-	// DisableLimits turns off the per-tenant connection limits, so that benchmarks can measure their cost.
+	// DisableLimits turns off the per-tenant connection limits and the defense against SYN floods, so
+	// that benchmarks can measure their cost.
 	DisableLimits bool
 }
 

@@ -37,7 +37,7 @@ func (l *layout) newPathCheck(name string, fault dataplane.PathFault) pathCheck 
 // pathChains returns two chains that run before and after all other forward chains, including those
 // of iptables-legacy. A packet that reaches only the first was dropped by the host's firewall.
 func (l *layout) pathChains() []chain {
-	isNew := []expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, masked(u32le(expr.CtStateBitNEW), u32le(0)), unequal(0, 0, 0, 0)}
+	isNew := hasState(expr.CtStateBitNEW)
 	isReply := []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equal(1)}
 	ours := markBits(markMask, markBase, expr.CmpOpEq)
 	preservesSource := markBits(markMask|markPreserveSource, markBase|markPreserveSource, expr.CmpOpEq)
@@ -79,6 +79,12 @@ func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, err
 			faults[m.withoutState()] = c.fault
 		}
 	}
+	for m, ports := range d.sourcePorts.Load().byMark {
+		if ports >= exhaustedSourcePorts {
+			faults[m] = dataplane.SourcePortsExhausted
+		}
+	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	out := map[dataplane.PoolRef]dataplane.PathFault{}

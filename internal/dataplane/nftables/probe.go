@@ -60,19 +60,19 @@ func (p *prober) probe(from, to netip.AddrPort) error {
 	if from.Addr().Is4() != to.Addr().Is4() || !from.IsValid() || !to.IsValid() {
 		return errors.New("source and destination must be valid addresses of the same IP family")
 	}
-	b := buildProbe(from, to)
+	b := buildSegment(from, to, flagAck)
 	if to.Addr().Is4() {
 		return unix.Sendto(p.fd4, b, 0, &unix.SockaddrInet4{Addr: to.Addr().As4()})
 	}
 	return unix.Sendto(p.fd6, b, 0, &unix.SockaddrInet6{Addr: to.Addr().As16()})
 }
 
-// buildProbe returns an IP packet with an empty TCP ACK whose sequence numbers are zero.
-func buildProbe(from, to netip.AddrPort) []byte {
+// buildSegment returns an IP packet with an empty TCP segment whose sequence numbers are zero.
+func buildSegment(from, to netip.AddrPort, flags byte) []byte {
 	tcp := make([]byte, 20)
 	binary.BigEndian.PutUint16(tcp, from.Port())
 	binary.BigEndian.PutUint16(tcp[2:], to.Port())
-	tcp[12], tcp[13] = 5<<4, flagAck
+	tcp[12], tcp[13] = 5<<4, flags
 	src, dst := from.Addr().AsSlice(), to.Addr().AsSlice()
 	sum := addChecksum(addChecksum(addChecksum(uint32(unix.IPPROTO_TCP)+uint32(len(tcp)), src), dst), tcp)
 	binary.BigEndian.PutUint16(tcp[16:], foldChecksum(sum))

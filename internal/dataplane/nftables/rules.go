@@ -306,6 +306,15 @@ func markBits(mask, value mark, op expr.CmpOp) []expr.Any {
 	}
 }
 
+// hasState matches packets whose conntrack state is one of the given bits.
+func hasState(bits uint32) []expr.Any {
+	return []expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, masked(u32le(bits), u32le(0)), unequal(0, 0, 0, 0)}
+}
+
+func hasPacketMark(value uint32) []expr.Any {
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, equal(u32le(value)...)}
+}
+
 // tcpFlags compares the TCP flags selected by mask with value.
 func tcpFlags(mask, value byte, op expr.CmpOp) []expr.Any {
 	return join(isTCP(), []expr.Any{transport(1, 13, 1), masked([]byte{mask}, []byte{0}), &expr.Cmp{Op: op, Register: 1, Data: []byte{value}}})

@@ -301,7 +301,7 @@ func (s *scan) visit(f *flow) {
 // isStalled reports whether f is a TCP handshake that is still incomplete handshakeTimeout after
 // the start of a drain.
 func (s *scan) isStalled(f *flow, since time.Time) bool {
-	return f.protocol == unix.IPPROTO_TCP && f.state < tcpEstablished && s.now.Sub(since) >= handshakeTimeout
+	return f.isHandshake() && s.now.Sub(since) >= handshakeTimeout
 }
 
 func (s *scan) drainTimeoutOf(at lb.Socket, c *drainingRoute) time.Duration {

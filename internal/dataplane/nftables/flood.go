@@ -1,0 +1,130 @@
+package nftables
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const (
+	// floodHandshakes is the number of incomplete TCP handshakes at which a tenant counts as flooded.
+	// Real clients reach it at about 40,000 new connections per second and a round trip of 100 ms.
+	floodHandshakes = 4096
+	// floodedPortHandshakes selects the ports of a flooded tenant that get the SYN proxy.
+	floodedPortHandshakes = 64
+	// evictionHandshakes is the number at which a tenant's stalled handshakes are deleted, because they
+	// can take half of the source ports toward one target.
+	evictionHandshakes = sourcePorts / 2
+	// The pause after a count of handshakes is a multiple of its CPU time.
+	evictionPauseFactor, handshakePauseFactor = 3, 50
+)
+
+// floodGuard keeps load balancer ports available during a SYN flood.
+//
+// Each forwarded SYN takes a conntrack entry and a source port for a minute, even if its sender does
+// not exist. The guard counts incomplete handshakes, and turns on the SYN proxy for the ports that
+// have too many. It also deletes the entries that a fast flood has created before that.
+type floodGuard struct {
+	d     *Dataplane
+	proxy *synProxy
+	// next is the earliest time for the next count.
+	next time.Time
+	// suspects holds the handshakes of the tenants that had evictionHandshakes at the last count.
+	suspects map[handshakeID]bool
+}
+
+type handshakeID struct{ client, vip netip.AddrPort }
+
+// handshakes holds one tenant's incomplete handshakes.
+type handshakes []handshakeID
+
+func newFloodGuard(d *Dataplane) *floodGuard {
+	return &floodGuard{d: d, proxy: newSYNProxy(d)}
+}
+
+// step does the work that is due, given the current size of the conntrack table.
+func (g *floodGuard) step(entries int) error {
+	var flooded []lb.Socket
+	var countErr error
+	if entries >= floodHandshakes && time.Now().After(g.next) {
+		flooded, countErr = g.findFloodedPorts()
+	}
+	return errors.Join(countErr, g.proxy.sync(flooded))
+}
+
+func (g *floodGuard) findFloodedPorts() ([]lb.Socket, error) {
+	began := threadCPUTime()
+	byTenant, stalled, err := g.countHandshakes()
+	if err != nil {
+		return nil, err
+	}
+	took := threadCPUTime() - began
+
+	for i := range stalled {
+		if err := stalled[i].delete(g.d.evictions); err != nil {
+			return nil, fmt.Errorf("deleting a stalled handshake: %w", err)
+		}
+	}
+
+	var flooded []lb.Socket
+	g.suspects = map[handshakeID]bool{}
+	for _, all := range byTenant {
+		flooded = append(flooded, all.floodedPorts()...)
+		if len(all) >= evictionHandshakes {
+			for _, id := range all {
+				g.suspects[id] = true
+			}
+		}
+	}
+
+	if len(g.suspects) > 0 {
+		g.next = time.Now().Add(max(limitInterval, evictionPauseFactor*took))
+	} else {
+		g.next = time.Now().Add(handshakePauseFactor * took)
+	}
+	return flooded, nil
+}
+
+// countHandshakes returns the incomplete handshakes. It returns the suspects among them separately,
+// because those have made no progress since the last count.
+func (g *floodGuard) countHandshakes() (byTenant map[lb.TenantID]handshakes, stalled []flow, err error) {
+	tenants := g.d.tenantsByMark()
+	byTenant = map[lb.TenantID]handshakes{}
+	err = dumpHandshakes(g.d.counts, func(f *flow) {
+		id := handshakeID{client: f.client, vip: f.vip}
+		if g.suspects[id] {
+			stalled = append(stalled, f.clone())
+			return
+		}
+		tenant := tenants[f.mark.withoutState()]
+		byTenant[tenant] = append(byTenant[tenant], id)
+	})
+	if err != nil && !errors.Is(err, nl.ErrInterrupted) {
+		return nil, nil, fmt.Errorf("listing incomplete handshakes: %w", err)
+	}
+	return byTenant, stalled, nil
+}
+
+// floodedPorts returns the ports that need the SYN proxy.
+func (h handshakes) floodedPorts() []lb.Socket {
+	if len(h) < floodHandshakes {
+		return nil
+	}
+
+	perPort := map[netip.AddrPort]int{}
+	for _, id := range h {
+		perPort[id.vip]++
+	}
+
+	var flooded []lb.Socket
+	for port, count := range perPort {
+		if count >= floodedPortHandshakes {
+			flooded = append(flooded, lb.Socket{Address: port.Addr(), Protocol: lb.TCP, Port: port.Port()})
+		}
+	}
+	return flooded
+}
