@@ -1,6 +1,7 @@
 package ack
 
 import (
+	"math"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -36,6 +37,16 @@ func TestEpochs(t *testing.T) {
 		if got := AgentEpoch(c[0], c[1], c[2]); got != c[3] {
 			t.Errorf("known %d, hub %d, lease %d: %d, want %d", c[0], c[1], c[2], got, c[3])
 		}
+	}
+}
+
+func TestProxyCannotExhaustEpoch(t *testing.T) {
+	liar := serving("a")
+	liar.HubChanged = "HubRestored"
+	liar.Epoch = math.MaxInt64 - 1
+
+	if got := CurrentEpoch([]int64{3}, []*Proxy{liar}); got != 1003 {
+		t.Errorf("got epoch %d, want 1003", got)
 	}
 }
 

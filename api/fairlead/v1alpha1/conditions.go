@@ -102,6 +102,15 @@ const (
 	// ReasonHeartbeatsMissing: another proxy's host is up but its heartbeats do not arrive; start that
 	// proxy, or allow the heartbeat UDP port between the hosts.
 	ReasonHeartbeatsMissing = "HeartbeatsMissing"
+	// ReasonYieldedToPeer: another proxy says that this one is fenced or outdated, and this proxy
+	// cannot check that with the hub; restore its access to the hub.
+	ReasonYieldedToPeer = "YieldedToPeer"
+	// ReasonPeerClaimIgnored: another proxy says that this one is fenced or outdated, but this proxy
+	// follows the hub; check that both get the hub's changes, and fence the other if it is compromised.
+	ReasonPeerClaimIgnored = "PeerClaimIgnored"
+	// ReasonPeerConflict: two proxies report the same IP or MAC address; delete or fence the Proxy
+	// that is wrong.
+	ReasonPeerConflict = "PeerConflict"
 	// ReasonBGPSessionDown: a BGP session is not established; compare the password and AS numbers in
 	// the ProxyPool with the router's configuration.
 	ReasonBGPSessionDown = "BGPSessionDown"

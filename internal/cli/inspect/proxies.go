@@ -160,10 +160,12 @@ func ProxyHubStage(o *Objects, p *v1alpha1.Proxy) output.Stage {
 
 // AnnouncementSeverity returns the state for an Announcing condition that is not true.
 func AnnouncementSeverity(c *metav1.Condition) output.State {
-	if c.Reason == v1alpha1.ReasonProxyDraining || c.Reason == v1alpha1.ReasonHeartbeatsMissing {
+	switch c.Reason {
+	case v1alpha1.ReasonProxyDraining, v1alpha1.ReasonHeartbeatsMissing, v1alpha1.ReasonPeerClaimIgnored, v1alpha1.ReasonPeerConflict:
 		return output.Warning
+	default:
+		return output.Broken
 	}
-	return output.Broken
 }
 
 // HostAddresses returns the addresses of the hosts in a proxy pool.

@@ -120,6 +120,6 @@ func TestPeerCannotTakeIdentityOfAnother(t *testing.T) {
 
 		l.expectSharedBy(a, c)
 		a.expectRing(c)
-		a.expectProblem("PeerConflict", "proxies b and c")
+		a.expectProblem("PeerConflict", "proxies c and b")
 	})
 }

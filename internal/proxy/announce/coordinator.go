@@ -76,6 +76,8 @@ type Coordinator struct {
 	// active is true while Run has config, dataplane and links.
 	active    bool
 	departure departure
+	// hubAnswered is the time of the last call to HubAnswered.
+	hubAnswered time.Time
 
 	routes map[Route]*route
 	// probing holds the layer 2 routes whose address is not known to be unique.
@@ -349,6 +351,7 @@ func (c *Coordinator) localState() membership.Local {
 		Digest:           c.digest,
 		Version:          c.dataplane.Version,
 		Failed:           c.failed,
+		HubReachable:     time.Since(c.hubAnswered) < hubAnswerValidity,
 	}
 }
 

@@ -336,6 +336,7 @@ func TestOutdatedProxyYieldsAfterTwoSeconds(t *testing.T) {
 		l.start(manyFrontends()...)
 		owned := a.owned()
 
+		a.hubUnreachable = true
 		newer := append(manyFrontends(), viaLayer2(address4))
 		b.serve(newer...)
 		c.serve(newer...)
@@ -344,6 +345,7 @@ func TestOutdatedProxyYieldsAfterTwoSeconds(t *testing.T) {
 		l.run(1500 * time.Millisecond)
 		l.expectSharedBy(b, c)
 
+		a.hubUnreachable = false
 		a.serve(newer...)
 		l.settle()
 		l.expectSharedBy(a, b, c)

@@ -198,6 +198,9 @@ func (l *lan) syncHub() {
 	for _, n := range l.nodes {
 		if n.process != nil && !n.hubUnreachable && n.status() != nil {
 			n.reported = n.status().ProxyAnnouncement
+			if !n.fenced && n.process.coordinator.Disputed() {
+				n.process.coordinator.HubAnswered()
+			}
 		}
 	}
 

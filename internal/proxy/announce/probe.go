@@ -88,8 +88,8 @@ func (c *Coordinator) handleClaim(s *subnet, a netip.Addr, mac string) {
 
 // isPeerAnnouncement reports whether mac belongs to a peer, and a is not that peer's own address.
 func (s *subnet) isPeerAnnouncement(a netip.Addr, mac string) bool {
-	for peerAddress, peerMAC := range s.peerMACs {
-		if peerMAC == mac && peerAddress != a {
+	for _, peer := range s.peerHosts {
+		if peer.MAC == mac && peer.Address != a {
 			return true
 		}
 	}

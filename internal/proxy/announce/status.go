@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
+	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/wake"
 )
 
@@ -80,6 +81,15 @@ func (c *Coordinator) computeStatus() *Status {
 		}
 	}
 
+	problem := firstProblem(
+		c.claimProblem(membership.Followed),
+		c.hostProblem(),
+		routeProblem,
+		sessions.problem,
+		c.claimProblem(membership.Ignored),
+		c.conflictProblem(),
+		c.peerProblem(),
+	)
 	return &Status{
 		ProxyAnnouncement: v1alpha1.ProxyAnnouncement{
 			Addresses:   announced,
@@ -88,7 +98,7 @@ func (c *Coordinator) computeStatus() *Status {
 			BGPSessions: sessions.list,
 			BGPSummary:  sessions.summary,
 		},
-		Problem:     firstProblem(c.hostProblem(), routeProblem, sessions.problem, c.peerProblem()),
+		Problem:     problem,
 		Unreachable: unreachable,
 		Drained:     c.config.Draining && !serving,
 	}

@@ -17,8 +17,10 @@ type subnet struct {
 	ring  ring
 	// responder is nil if it could not be opened.
 	responder responder
-	// peerMACs holds the hardware addresses of the peers, by IP address.
-	peerMACs map[netip.Addr]string
+	// peerHosts holds the addresses that the peers report, by name.
+	peerHosts map[string]relay.Hop
+	// conflict describes two proxies that report the same address, or is zero.
+	conflict Problem
 	// arpRestricted is true once the kernel no longer answers for the addresses on lo.
 	arpRestricted bool
 	// These are the last errors from opening the responder, restricting ARP and updating the ring.
@@ -124,7 +126,7 @@ func (c *Coordinator) joinGroup(s *subnet) {
 func (c *Coordinator) configurePeers(s *subnet) {
 	var peers []membership.Peer
 	incomplete := false
-	s.peerMACs = map[netip.Addr]string{}
+	s.peerHosts = map[string]relay.Hop{}
 	for _, p := range c.config.Peers {
 		address, mac, found := p.addressesOn(s.prefix())
 		if !found {
@@ -134,7 +136,7 @@ func (c *Coordinator) configurePeers(s *subnet) {
 			continue
 		}
 
-		s.peerMACs[address] = mac
+		s.peerHosts[p.Name] = relay.Hop{Address: address, MAC: mac}
 		peers = append(peers, membership.Peer{
 			Name:      p.Name,
 			PublicKey: p.PublicKey,
@@ -142,6 +144,8 @@ func (c *Coordinator) configurePeers(s *subnet) {
 			Fenced:    p.Fenced,
 		})
 	}
+
+	c.markContested(s, peers)
 	s.group.Configure(c.heartbeatInterval(), peers, incomplete)
 }
 
@@ -172,7 +176,7 @@ func (c *Coordinator) syncRing(s *subnet, others []membership.Peer) (relaying bo
 
 	var hops []relay.Hop
 	for _, p := range others {
-		hops = append(hops, relay.Hop{Address: p.Address, MAC: s.peerMACs[p.Address]})
+		hops = append(hops, s.peerHosts[p.Name])
 	}
 	s.ringErr = s.ring.Sync(hops)
 	return s.ringErr == nil

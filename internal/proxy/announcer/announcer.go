@@ -85,6 +85,8 @@ type Announcer struct {
 	open atomic.Pointer[int64]
 	// failure describes why the coordinator is not running, or is nil.
 	failure atomic.Pointer[string]
+	// synced is true if the data plane's configuration is from the hub, and not from the checkpoint.
+	synced atomic.Bool
 }
 
 // New returns an Announcer. Call it before the hub client starts watching.
@@ -123,6 +125,7 @@ func (a *Announcer) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 	var wg sync.WaitGroup
 	wg.Go(func() { settings.run(ctx) })
 	wg.Go(func() { a.watchStatus(ctx) })
+	wg.Go(func() { a.checkClaims(ctx, hubTrusted) })
 	wg.Go(func() {
 		if err := a.coordinator.Run(ctx, key); err != nil {
 			a.fail(err.Error())
@@ -415,6 +418,8 @@ func (a *Announcer) Changed() <-chan struct{} { return a.changed }
 
 // Apply implements proxy.Announcer.
 func (a *Announcer) Apply(changes []lb.FrontendChange, s *report.State, versions watch.Versions) {
+	a.synced.Store(s.FromHub)
+
 	d := announce.Dataplane{
 		Stopped:  s.Fence != nil,
 		Failing:  s.ApplyError != nil || reachesNoTarget(s.Config),

@@ -50,9 +50,11 @@ const (
 	slowTicks = 5
 	// settleTicks limits the wait for peers to install the same ring.
 	settleTicks = 10
+	// maxSettleTicks limits consecutive waits, which a peer could cause by leaving and joining the ring.
+	maxSettleTicks = 3 * settleTicks
 	// restartHold is how long a proxy that forwards in the kernel keeps its addresses without a process.
 	restartHold = 3 * time.Second
-	// staleAfter is how long a proxy may lag behind a peer's configuration.
+	// staleAfter is how long a peer's claim must last before it counts. Meanwhile, the hub can refute it.
 	staleAfter = 2 * time.Second
 	// joinWait is how long a starting proxy waits for the hub to list its peers on the subnet.
 	joinWait = time.Second
@@ -81,6 +83,8 @@ type Local struct {
 	Version Version
 	// Failed lists the addresses that the data plane could not apply.
 	Failed []netip.Addr
+	// HubReachable is true if the hub has recently confirmed that this proxy is in service.
+	HubReachable bool
 }
 
 // Peer is another proxy on the subnet.
@@ -90,6 +94,9 @@ type Peer struct {
 	Address   netip.Addr
 	// Fenced peers announce and relay nothing. They get heartbeats so that they learn of the fence.
 	Fenced bool
+	// Contested is true if another proxy reports the same IP or hardware address. The host's answers
+	// then prove nothing, so the peer relays only while its heartbeats arrive.
+	Contested bool
 }
 
 type peer struct {
@@ -104,6 +111,8 @@ type peer struct {
 	status Status
 	// relays is true if the peer's host belongs in the ring.
 	relays bool
+	// fencedUsAt is the peer's version if it says that this proxy is fenced, and nil otherwise.
+	fencedUsAt *Version
 
 	// silentTicks counts the ticks since the last heartbeat.
 	silentTicks int
@@ -125,6 +134,7 @@ func (p *peer) record(h heartbeat) {
 	p.last = h
 	p.silentTicks = 0
 	p.hostSilentTicks = 0
+	p.recordFence(h)
 
 	if h.Status == Starting {
 		// A restarting peer keeps its status, and its relay table is still in the kernel.
@@ -180,16 +190,6 @@ func (m member) equal(other member) bool {
 	return m.name == other.name && m.status == other.status && slices.Equal(m.failed, other.failed)
 }
 
-// lag tracks how long this proxy's configuration has been behind that of a peer.
-type lag struct {
-	// ticks is 0 unless this proxy is behind.
-	ticks int
-	// target is the peer's version when the lag began.
-	target Version
-	// difference is the XOR of this proxy's digest and the peer's when the lag began.
-	difference uint64
-}
-
 // Group is this proxy's view of one subnet. It is not safe for concurrent use.
 type Group struct {
 	options  Options
@@ -210,12 +210,15 @@ type Group struct {
 	// settling counts down while peers install a ring that has grown. The owners do not change
 	// meanwhile, because a proxy resets the connections that it cannot relay.
 	settling int
+	// settlingTicks counts the consecutive ticks in which settling was not 0.
+	settlingTicks int
 
 	lag lag
 	// harmlessDifference is a difference of digests that outlasted a lag, and so has another cause.
 	harmlessDifference uint64
-	// fencedAt is the version of the peer that said that this proxy is fenced, or nil.
-	fencedAt *Version
+	// fenceTicks counts the ticks for which a peer has said that this proxy is fenced.
+	fenceTicks int
+	claim      Claim
 
 	members    []member
 	announcers []string
@@ -286,12 +289,13 @@ func (g *Group) newPeer(config Peer) (*peer, error) {
 		return nil, err
 	}
 
-	ours := g.options.Key.PublicKey()
-	sendKey, err := deriveKey(shared, ours, theirs, g.options.Subnet)
+	local := identity{name: g.options.Name, key: g.options.Key.PublicKey()}
+	remote := identity{name: config.Name, key: theirs}
+	sendKey, err := deriveKey(shared, local, remote, g.options.Subnet)
 	if err != nil {
 		return nil, err
 	}
-	receiveKey, err := deriveKey(shared, theirs, ours, g.options.Subnet)
+	receiveKey, err := deriveKey(shared, remote, local, g.options.Subnet)
 	if err != nil {
 		return nil, err
 	}
@@ -331,9 +335,6 @@ func (g *Group) Receive(packet []byte) (reply *Packet, err error) {
 		g.mustRepeat = true
 	}
 	p.record(h)
-	if !p.Fenced {
-		g.recordFence(h)
-	}
 	return reply, nil
 }
 
@@ -353,19 +354,6 @@ func (g *Group) authenticate(packet []byte) (*peer, heartbeat, error) {
 		return nil, heartbeat{}, ErrBadSignature
 	}
 	return sender, h, nil
-}
-
-// recordFence believes what a peer says about this proxy's fence, unless the peer is outdated.
-func (g *Group) recordFence(h heartbeat) {
-	if h.Fenced {
-		if !h.Version.before(g.self.Version) {
-			g.fencedAt = &h.Version
-		}
-		return
-	}
-	if g.fencedAt != nil && !h.Version.before(*g.fencedAt) {
-		g.fencedAt = nil
-	}
 }
 
 // packetFor returns the next heartbeat for a peer. It acknowledges the peer's heartbeat ack.
@@ -461,7 +449,8 @@ func (g *Group) updateRing() {
 	var others []Peer
 	ring := []string{g.options.Name}
 	for _, p := range g.peers {
-		if p.relays && !p.Fenced {
+		unproven := p.Contested && !p.isHeard()
+		if p.relays && !p.Fenced && !unproven {
 			others = append(others, p.Peer)
 			ring = append(ring, p.Name)
 		}
@@ -480,12 +469,18 @@ func (g *Group) updateRing() {
 	g.ring = ring
 	g.self.Ring = digest(ring)
 	switch {
-	case g.peersHaveSameRing():
+	case g.peersHaveSameRing() || g.settlingTicks >= maxSettleTicks:
 		g.settling = 0
 	case grew:
 		g.settling = settleTicks
 	case g.settling > 0:
 		g.settling--
+	}
+
+	if g.settling == 0 {
+		g.settlingTicks = 0
+	} else {
+		g.settlingTicks++
 	}
 }
 
@@ -505,10 +500,7 @@ func (g *Group) updateSelf(local Local) {
 	g.self.Version = local.Version
 	g.self.failed = local.Failed[:min(len(local.Failed), maxFailed)]
 
-	g.updateLag(local)
-	if g.fencedAt != nil && g.fencedAt.before(local.Version) {
-		g.fencedAt = nil // This proxy has newer information from the hub.
-	}
+	g.updateClaim(local)
 
 	status := g.fitness(local)
 	joined := g.discovered && g.settling == 0
@@ -518,51 +510,13 @@ func (g *Group) updateSelf(local Local) {
 	}
 }
 
-// updateLag counts the ticks for which a peer has had a newer configuration with other addresses.
-func (g *Group) updateLag(local Local) {
-	caughtUp := g.lag.ticks > 0 && !local.Version.before(g.lag.target)
-	if caughtUp {
-		stillDiffers := func(p *peer) bool { return p.isHeard() && p.last.Digest^local.Digest == g.lag.difference }
-		if slices.ContainsFunc(g.peers, stillDiffers) {
-			g.harmlessDifference = g.lag.difference
-		}
-		g.lag = lag{}
-	}
-
-	ahead := g.peerAhead(local)
-	switch {
-	case ahead == nil:
-		g.lag = lag{}
-	case g.lag.ticks > 0:
-		g.lag.ticks++
-	default:
-		g.lag = lag{ticks: 1, target: ahead.last.Version, difference: ahead.last.Digest ^ local.Digest}
-		if g.self.Status == Starting {
-			g.lag.ticks += g.ticks(staleAfter) // An outdated checkpoint is stale at once.
-		}
-	}
-}
-
-// peerAhead returns the first peer that has a newer configuration with other addresses, or nil.
-func (g *Group) peerAhead(local Local) *peer {
-	for _, p := range g.peers {
-		if !p.isHeard() || p.last.Status == Stopped {
-			continue
-		}
-		difference := p.last.Digest ^ local.Digest
-		if difference != 0 && difference != g.harmlessDifference && local.Version.before(p.last.Version) {
-			return p
-		}
-	}
-	return nil
-}
-
 // fitness combines the local status with what the peers know.
 func (g *Group) fitness(local Local) Status {
+	followed := g.claim.Verdict == Followed
 	switch {
-	case g.fencedAt != nil:
+	case followed && g.claim.Kind == ClaimFenced:
 		return Stopped
-	case g.lag.ticks > g.ticks(staleAfter):
+	case followed:
 		return max(local.Status, Stale)
 	case len(local.Failed) > maxFailed:
 		return max(local.Status, Degraded)

@@ -199,7 +199,7 @@ func TestPeersTellFencedProxy(t *testing.T) {
 	w := newNetwork(t, "a", "b")
 	for _, w[0].Fenced = range []bool{true, false} {
 		w.configure(w[1])
-		w.tick(5)
+		w.tick(25)
 		if stopped := w[0].Status() == Stopped; stopped != w[0].Fenced {
 			t.Fatalf("fenced is %t, but the status is %s", w[0].Fenced, w[0].Status())
 		}

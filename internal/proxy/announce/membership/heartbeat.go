@@ -61,9 +61,18 @@ type key struct {
 	secret []byte
 }
 
+// identity is a proxy's name and public key. The name is part of every derived key, so that a proxy
+// gains nothing by publishing the public key of another.
+type identity struct {
+	name string
+	key  *ecdh.PublicKey
+}
+
+func (i identity) encode() string { return string(i.key.Bytes()) + i.name + "/" }
+
 // deriveKey expands the X25519 secret that two proxies share into the key for one direction.
-func deriveKey(shared []byte, from, to *ecdh.PublicKey, subnet netip.Prefix) (key, error) {
-	info := "fairlead heartbeat " + string(from.Bytes()) + string(to.Bytes()) + subnet.String()
+func deriveKey(shared []byte, from, to identity, subnet netip.Prefix) (key, error) {
+	info := "fairlead heartbeat " + from.encode() + to.encode() + subnet.String()
 	b, err := hkdf.Key(sha256.New, shared, nil, info, 8+sha256.Size)
 	if err != nil {
 		return key{}, err

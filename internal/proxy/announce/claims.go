@@ -1,0 +1,105 @@
+package announce
+
+import (
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"fairlead.dev/fairlead/internal/proxy/announce/relay"
+)
+
+// hubAnswerValidity is how long the hub counts as reachable after a call to HubAnswered.
+const hubAnswerValidity = 5 * time.Second
+
+// Disputed reports whether a peer says that this proxy is fenced or outdated. The proxy gives up its
+// addresses after two seconds, unless the caller asks the hub and keeps calling HubAnswered.
+func (c *Coordinator) Disputed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	return slices.ContainsFunc(c.subnets, func(s *subnet) bool { return s.claim().Kind != membership.NoClaim })
+}
+
+// HubAnswered records that the hub has just confirmed that this proxy is in service.
+func (c *Coordinator) HubAnswered() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.hubAnswered = time.Now()
+}
+
+func (s *subnet) claim() membership.Claim {
+	if !s.isUsable() {
+		return membership.Claim{}
+	}
+	return s.group.Claim()
+}
+
+// claimProblem describes the first claim with the given verdict, which is Followed or Ignored.
+func (c *Coordinator) claimProblem(verdict membership.Verdict) Problem {
+	for _, s := range c.subnets {
+		claim := s.claim()
+		if claim.Verdict != verdict {
+			continue
+		}
+
+		statement := "that this proxy is fenced"
+		if claim.Kind == membership.ClaimOutdated {
+			statement = "that it has newer addresses"
+		}
+		if verdict == membership.Followed {
+			return problemf(v1alpha1.ReasonYieldedToPeer,
+				"proxy %s says %s, and the hub does not refute that, so this proxy leaves its addresses to the others; "+
+					"restore this proxy's access to the hub",
+				claim.Peer, statement)
+		}
+		return problemf(v1alpha1.ReasonPeerClaimIgnored,
+			"proxy %s says %s, but this proxy follows the hub and keeps announcing; "+
+				"check that both proxies get the hub's changes, and fence proxy %[1]s if it is compromised",
+			claim.Peer, statement)
+	}
+	return Problem{}
+}
+
+// markContested marks the peers that report the IP or hardware address of another proxy, and records
+// the first such pair. Nothing tells which of the two is right. A fenced peer contests nothing.
+func (c *Coordinator) markContested(s *subnet, peers []membership.Peer) {
+	s.conflict = Problem{}
+	record := func(first, second string) {
+		s.conflict = firstProblem(s.conflict, problemf(v1alpha1.ReasonPeerConflict,
+			"proxies %s and %s report the same IP or MAC address on %s; delete or fence the Proxy that is wrong",
+			first, second, s.prefix()))
+	}
+
+	own := relay.Hop{Address: s.address.Addr(), MAC: s.mac}
+	for i, p := range peers {
+		if p.Fenced {
+			continue
+		}
+
+		host := s.peerHosts[p.Name]
+		if overlap(host, own) {
+			peers[i].Contested = true
+			record(c.options.Name, p.Name)
+		}
+		for j, earlier := range peers[:i] {
+			if !earlier.Fenced && overlap(host, s.peerHosts[earlier.Name]) {
+				peers[i].Contested = true
+				peers[j].Contested = true
+				record(earlier.Name, p.Name)
+			}
+		}
+	}
+}
+
+func overlap(a, b relay.Hop) bool { return a.Address == b.Address || a.MAC == b.MAC }
+
+func (c *Coordinator) conflictProblem() Problem {
+	for _, s := range c.subnets {
+		if s.conflict.exists() {
+			return s.conflict
+		}
+	}
+	return Problem{}
+}

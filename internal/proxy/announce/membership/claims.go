@@ -1,0 +1,173 @@
+package membership
+
+import "slices"
+
+// ClaimKind is what a peer says about this proxy.
+type ClaimKind int
+
+const (
+	// NoClaim means that no peer contradicts this proxy's configuration.
+	NoClaim ClaimKind = iota
+	// ClaimFenced means that the hub has taken this proxy out of service.
+	ClaimFenced
+	// ClaimOutdated means that the hub has a newer configuration with other addresses.
+	ClaimOutdated
+)
+
+// Verdict is how this proxy treats a claim.
+type Verdict int
+
+const (
+	// Pending means that the claim is too recent to follow or to report.
+	Pending Verdict = iota
+	// Followed means that this proxy gives up its addresses, because it cannot ask the hub.
+	Followed
+	// Ignored means that the claim persists although the hub does not support it.
+	Ignored
+)
+
+// Claim is a peer's statement that would make this proxy give up its addresses. Peers are not
+// trusted, so a claim only stands in for an unreachable hub. It ends with the peer that makes it.
+type Claim struct {
+	Kind    ClaimKind
+	Peer    string
+	Verdict Verdict
+}
+
+// lag tracks how long this proxy's configuration has been behind that of a peer.
+type lag struct {
+	// ticks is 0 unless this proxy is behind.
+	ticks int
+	// peer is the name of the peer that is ahead.
+	peer string
+	// target is that peer's version when the lag began.
+	target Version
+	// difference is the XOR of this proxy's digest and the peer's when the lag began.
+	difference uint64
+}
+
+// Claim returns the most severe claim as of the last Tick, or the zero value.
+func (g *Group) Claim() Claim { return g.claim }
+
+// recordFence stores what a heartbeat says about this proxy's fence. A peer that has just restarted
+// repeats its claim without a version.
+func (p *peer) recordFence(h heartbeat) {
+	switch {
+	case !h.Fenced:
+		p.fencedUsAt = nil
+	case p.fencedUsAt == nil || p.fencedUsAt.before(h.Version):
+		p.fencedUsAt = &h.Version
+	}
+}
+
+// updateClaim ages the peers' claims by one tick and judges the most severe one.
+func (g *Group) updateClaim(local Local) {
+	g.updateLag(local)
+
+	accuser := g.peerThatFences(local)
+	switch {
+	case accuser == nil:
+		g.fenceTicks = 0
+	case g.self.Status == Starting:
+		g.fenceTicks = g.ticks(staleAfter) + 1 // A starting proxy has no traffic to lose.
+	default:
+		g.fenceTicks++
+	}
+
+	// A recent fence must not hide a lag that already counts.
+	onlyLagIsDue := g.lag.ticks > g.ticks(staleAfter) && g.fenceTicks <= g.ticks(staleAfter)
+	switch {
+	case local.Status == Stopped:
+		g.claim = Claim{}
+	case accuser != nil && !onlyLagIsDue:
+		g.claim = Claim{Kind: ClaimFenced, Peer: accuser.Name, Verdict: g.judgeFence(local)}
+	case g.lag.ticks > 0:
+		g.claim = Claim{Kind: ClaimOutdated, Peer: g.lag.peer, Verdict: g.judgeLag(local)}
+	default:
+		g.claim = Claim{}
+	}
+}
+
+func (g *Group) judgeFence(local Local) Verdict {
+	switch {
+	case g.fenceTicks <= g.ticks(staleAfter):
+		return Pending
+	case local.HubReachable:
+		return Ignored
+	default:
+		return Followed
+	}
+}
+
+func (g *Group) judgeLag(local Local) Verdict {
+	switch {
+	case !local.HubReachable && g.lag.ticks > g.ticks(staleAfter):
+		return Followed
+	case g.lag.ticks > g.ticks(missingAfter): // A busy proxy can lag for some seconds.
+		return Ignored
+	default:
+		return Pending
+	}
+}
+
+// peerThatFences returns the first peer that says that this proxy is fenced, or nil. A claim outlasts
+// a restart of its peer, but yields to a proxy with a newer configuration.
+func (g *Group) peerThatFences(local Local) *peer {
+	for _, p := range g.peers {
+		if p.fencedUsAt == nil || p.Fenced || p.silentTicks > g.ticks(missingAfter) {
+			continue
+		}
+
+		knowsBetter := func(other *peer) bool {
+			return other.isHeard() && !other.last.Fenced && p.fencedUsAt.before(other.last.Version)
+		}
+		if !p.fencedUsAt.before(local.Version) && !slices.ContainsFunc(g.peers, knowsBetter) {
+			return p
+		}
+	}
+	return nil
+}
+
+// updateLag counts the ticks for which a peer has had a newer configuration with other addresses.
+func (g *Group) updateLag(local Local) {
+	caughtUp := g.lag.ticks > 0 && !local.Version.before(g.lag.target)
+	if caughtUp {
+		stillDiffers := func(p *peer) bool { return p.isHeard() && p.last.Digest^local.Digest == g.lag.difference }
+		if slices.ContainsFunc(g.peers, stillDiffers) {
+			g.harmlessDifference = g.lag.difference
+		}
+		g.lag = lag{}
+	}
+
+	ahead := g.peerAhead(local)
+	if ahead == nil {
+		g.lag = lag{}
+		return
+	}
+
+	if g.lag.ticks == 0 && g.self.Status == Starting {
+		g.lag.ticks = g.ticks(staleAfter) // An outdated checkpoint is stale at once.
+	}
+	g.lag.ticks++
+
+	// A target must not outlive the claim that it came from, because it may be unreachable.
+	if ahead.Name != g.lag.peer || ahead.last.Version.before(g.lag.target) {
+		g.lag.peer = ahead.Name
+		g.lag.target = ahead.last.Version
+		g.lag.difference = ahead.last.Digest ^ local.Digest
+	}
+}
+
+// peerAhead returns the first peer that has a newer configuration with other addresses, or nil.
+func (g *Group) peerAhead(local Local) *peer {
+	for _, p := range g.peers {
+		if !p.isHeard() || p.last.Status == Stopped {
+			continue
+		}
+		difference := p.last.Digest ^ local.Digest
+		if difference != 0 && difference != g.harmlessDifference && local.Version.before(p.last.Version) {
+			return p
+		}
+	}
+	return nil
+}
