@@ -43,6 +43,9 @@ agent:
   # The networks in which this cluster's Services can have targets. If you do not trust the cluster's
   # users, list only its node and Pod networks.
   targetCIDRs: [0.0.0.0/0, "::/0"]
+  # Let the Ingresses of all namespaces use the same hosts, as in ingress-nginx. Anyone who can create an
+  # Ingress can then take the requests for any host.
+  mergeIngressNamespaces: false
   replicas: 2
   resources: {}
   nodeSelector: {}

@@ -62,7 +62,7 @@ type HTTPPort struct {
 // MergeHosts returns the hosts of a port, sorted by name. routes holds the Routes of its LoadBalancer.
 // Each host is complete, because data planes do not fall through from one host to another.
 func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
-	m := &hostMerger{port: port, listeners: map[string]*Host{}, declared: map[string]*Host{}}
+	m := &hostMerger{port: port, listeners: map[string]*Host{}, declared: map[string]*Host{}, owners: map[string]string{}}
 	routes = slices.SortedStableFunc(slices.Values(routes), compareAttachments)
 	m.index = indexAliases(routes)
 	for _, a := range routes {
@@ -94,7 +94,9 @@ type hostMerger struct {
 	declared map[string]*Host
 	// listeners is the part of declared that is named after a RouteListener.
 	listeners map[string]*Host
-	index     aliasIndex
+	// owners holds the first VirtualHost.Owner of each declared host.
+	owners map[string]string
+	index  aliasIndex
 }
 
 func (m *hostMerger) addListeners(a Attachment) {
@@ -137,6 +139,7 @@ func (m *hostMerger) addVirtualHost(tenant TenantID, v *VirtualHost) {
 		return
 	}
 
+	m.owners[v.Name] = cmp.Or(m.owners[v.Name], v.Owner)
 	h.Rules = append(h.Rules, v.Rules...)
 	if h.Passthrough == nil {
 		h.Passthrough = v.Passthrough
@@ -177,7 +180,7 @@ func (m *hostMerger) complete(declared *Host) *Host {
 	return h
 }
 
-// lineage returns h, and then the hosts of the same tenant and listener that cover its name, from the
+// lineage returns h, and then the hosts of the same tenant and listener that it inherits from, from the
 // most specific to the least.
 func (m *hostMerger) lineage(h *Host) (hosts []*Host) {
 	for _, pattern := range HostPatterns(h.Name) {
@@ -185,11 +188,20 @@ func (m *hostMerger) lineage(h *Host) (hosts []*Host) {
 		if other == nil || other.Tenant != h.Tenant || other.Listener != h.Listener {
 			continue
 		}
-		if HostCovers(other.Name, other.Depth, h.Name) {
+		if m.inherits(h, other) {
 			hosts = append(hosts, other)
 		}
 	}
 	return hosts
+}
+
+// inherits reports whether the rules of other, a host of the same tenant and listener, apply to h.
+func (m *hostMerger) inherits(h, other *Host) bool {
+	// Only Gateway API applies the rules without a hostname to the hosts that have rules of their own.
+	if other.Name == "" && h.Name != "" && h.Listener == nil {
+		return false
+	}
+	return m.owners[other.Name] == m.owners[h.Name] && HostCovers(other.Name, other.Depth, h.Name)
 }
 
 // useListenerTLS completes a host whose listener decides how connections are handled.

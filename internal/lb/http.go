@@ -86,6 +86,8 @@ type VirtualHost struct {
 	Depth WildcardDepth
 	// AliasOf, if set, is the Name of the host whose rules this one repeats. See alias.go.
 	AliasOf *string
+	// Owner divides the hosts of a tenant. A host inherits only from wildcards with the same Owner.
+	Owner string
 	// Certificate is the name of one of the tenant's certificates, or "".
 	Certificate string
 	// Passthrough, if set, receives the TLS connections.

@@ -79,6 +79,7 @@ func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) 
 		Listener:    listenerID(in.Listener),
 		Depth:       WildcardDepth(in.WildcardDepth),
 		AliasOf:     AliasOf(in),
+		Owner:       in.Owner,
 		Certificate: in.Certificate,
 	}
 	if c.shared && host.Depth != lb.OneLabel {

@@ -389,6 +389,11 @@ type VirtualHost struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	AliasOf string `json:"aliasOf,omitempty"`
+	// owner is the namespace in the tenant cluster that the hostnames belong to. A hostname inherits the
+	// rules and the certificate of a wildcard only if both have the same owner, or none.
+	// +optional
+	// +kubebuilder:validation:MaxLength=63
+	Owner string `json:"owner,omitempty"`
 	// certificate is the name of a RouteCertificate in the same namespace. Without it, HTTPS uses the
 	// hub's default certificate.
 	// +optional

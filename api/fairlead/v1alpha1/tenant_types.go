@@ -83,6 +83,11 @@ type TenantSpec struct {
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=set
 	Hostnames []string `json:"hostnames,omitempty"`
+	// mergeIngressNamespaces lets the Ingresses of all namespaces of the cluster use the same hosts, as
+	// in ingress-nginx. Anyone who can create an Ingress can then take the requests for any host. By
+	// default, a host belongs to the first namespace that uses it.
+	// +optional
+	MergeIngressNamespaces bool `json:"mergeIngressNamespaces,omitempty"`
 	// targetCIDRs restricts the Tenant's target addresses. Targets outside these ranges get no
 	// traffic.
 	// +optional

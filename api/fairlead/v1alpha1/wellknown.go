@@ -88,7 +88,8 @@ const (
 	// AnnotationSharingKey on a tenant's Service gives it the address of other Services with the same value.
 	AnnotationSharingKey = "fairlead.dev/sharing-key"
 	// AnnotationSharingNamespaces on a tenant's Service is a comma-separated list of the other
-	// namespaces whose Services can share its address, or "*".
+	// namespaces whose Services can share its address, or "*". On an Ingress, it lists those whose
+	// Ingresses can use its hosts.
 	AnnotationSharingNamespaces = "fairlead.dev/sharing-namespaces"
 	// AnnotationProxyProtocol on a tenant's Service is the PROXY protocol version for its targets, V1 or V2.
 	AnnotationProxyProtocol = "fairlead.dev/proxy-protocol"

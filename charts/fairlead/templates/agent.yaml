@@ -13,6 +13,9 @@ kind: Tenant
 metadata: {name: local}
 spec:
   namespace: fairlead-local
+  {{- if .Values.agent.mergeIngressNamespaces }}
+  mergeIngressNamespaces: true
+  {{- end }}
   targetType: {{ .Values.agent.targetType }}
   targetCIDRs: {{ toJson .Values.agent.targetCIDRs }}
 ---

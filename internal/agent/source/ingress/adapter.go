@@ -23,6 +23,9 @@ type adapter struct {
 	resolver *routing.Resolver
 	// reported holds the last outcome of each Ingress.
 	reported sync.Map
+
+	reservations reservations
+	conflicts    conflicts
 }
 
 // ingressSource adds the collector to the Loop.
@@ -76,6 +79,8 @@ func (*adapter) Observe(e syncer.WatchEvent[*networkingv1.Ingress]) bool {
 // Prepare waits for the cache to show the agent's last patch of ing. It also withdraws the addresses
 // of an Ingress that the agent no longer serves. That needs the Route, so ClearStatus cannot do it.
 func (r *adapter) Prepare(ctx context.Context, ing *networkingv1.Ingress, route *v1alpha1.Route) (time.Duration, error) {
+	r.extendReservations(ing, route)
+
 	_, wait, pending := r.patches.Pending(client.ObjectKeyFromObject(ing), ing)
 	if pending {
 		return wait, nil
@@ -144,6 +149,7 @@ func (r *adapter) RemoveFinalizer(ctx context.Context, ing *networkingv1.Ingress
 func (r *adapter) Forget(key syncer.Key) {
 	r.patches.Forget(key)
 	r.reported.Delete(key)
+	r.conflicts.remove(key)
 }
 
 func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {

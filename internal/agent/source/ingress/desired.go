@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -29,6 +30,10 @@ type builder struct {
 
 	set      syncer.Objects
 	problems problems
+	// hasConflict is true if another namespace owns a host of the Ingress.
+	hasConflict bool
+	// notices holds the events for the other side of each conflict, by the message of its problem.
+	notices map[string]syncer.Event
 	// companions and podSets name the companion Services and sets of Pod TargetGroups in use.
 	companions, podSets sets.Set[string]
 	// served is true if the Ingress gets a Route.
@@ -171,6 +176,12 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	if err != nil {
 		return nil, err
 	}
+	if !tenant.Spec.MergeIngressNamespaces {
+		err := b.claimHosts(ctx, &in, mainRoute, arbiter{adapter: b.adapter, tenant: tenant, at: at})
+		if err != nil {
+			return nil, err
+		}
+	}
 	if !in.sharedByTenants {
 		if err := b.addLoadBalancer(ctx, at.class, tenant); err != nil {
 			return nil, err
@@ -179,6 +190,9 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 
 	t := translateIngress(in)
 	b.problems = append(b.problems, t.problems...)
+	if b.hasConflict && len(t.hosts) == 0 {
+		return nil, nil
+	}
 	b.refusesRequests = t.rejected || len(refusedHosts(t.hosts)) > 0
 
 	route := b.newRoute(at)
@@ -187,9 +201,10 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 		return nil, err
 	}
 	route.Spec.VirtualHosts = keepBackends(t.hosts, route.Spec.Backends)
+	in.access.recordOwners(route.Spec.VirtualHosts)
 
 	// The hub may reject the Route. Its restrictions must hold even then.
-	b.planFallback(route, &t.settings)
+	b.planFallback(route, &t.settings, in.access)
 	return route, nil
 }
 
@@ -255,15 +270,18 @@ func (b *builder) newRoute(at placement) *v1alpha1.Route {
 }
 
 // planFallback plans what to write if the hub rejects desired, so that its restrictions still hold.
-func (b *builder) planFallback(desired *v1alpha1.Route, s *settings) {
-	var current *v1alpha1.RouteSpec
+func (b *builder) planFallback(desired *v1alpha1.Route, s *settings, hosts access) {
+	var current, revoked *v1alpha1.RouteSpec
 	if b.route != nil {
-		current = &b.route.Spec
+		// An Ingress must not keep the host of another namespace by making its updates fail.
+		revoked = hosts.revoke(&b.route.Spec)
+		current = cmp.Or(revoked, &b.route.Spec)
 	}
-	spec := s.closedSpec(current, &desired.Spec)
+	spec := cmp.Or(s.closedSpec(current, &desired.Spec), revoked)
 	if spec == nil {
 		return
 	}
+	hosts.recordOwners(spec.VirtualHosts)
 
 	closed := &v1alpha1.Route{ObjectMeta: *desired.ObjectMeta.DeepCopy(), Spec: *spec}
 	if b.route != nil {

@@ -9,6 +9,8 @@
 //
 //	class.go         selects the class, and with it the address
 //	annotations.go   parses the ingress-nginx annotations, with one annotation_*.go per feature
+//	claims.go        finds the namespace that owns each host
+//	ownership.go     decides which hosts the Ingress may use
 //	hosts.go         assigns the paths and certificates to virtual hosts
 //	translate.go     converts the paths to rules
 //	denial.go        replaces the restricted rules that the Route cannot hold

@@ -17,7 +17,8 @@ type hostPlan struct {
 }
 
 // planHosts returns the virtual hosts of an Ingress: the hosts of its rules, its generated name, and
-// the hosts that only its rules without a host and its default backend serve.
+// the hosts that only its rules without a host and its default backend serve. It omits the hosts of
+// other namespaces.
 func planHosts(in input) []hostPlan {
 	pathsByHost := map[string][]entry{}
 	var defaultBackend []entry
@@ -37,7 +38,7 @@ func planHosts(in input) []hostPlan {
 	for i := range plans {
 		plans[i].paths = slices.Concat(plans[i].paths, defaultBackend)
 	}
-	return plans
+	return in.access.filter(plans)
 }
 
 // planNamedHosts returns the hosts of the rules, and then the generated name unless it is "" or one of

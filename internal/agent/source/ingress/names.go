@@ -42,6 +42,9 @@ const (
 	// ReasonNoMainIngress: no Ingress has the host and path of a canary Ingress; create one in the same
 	// namespace.
 	ReasonNoMainIngress = "NoMainIngress"
+	// ReasonHostnameConflict: Ingresses in two namespaces use the same host, and only the first is served;
+	// use another host, or list the second namespace in fairlead.dev/sharing-namespaces on the first Ingress.
+	ReasonHostnameConflict = "HostnameConflict"
 	// ReasonIngressesMissing: Ingresses disappeared, but the agent did not see them being deleted;
 	// recreate the ones you need. The others are served for 24 hours.
 	ReasonIngressesMissing = "IngressesMissing"
@@ -83,7 +86,7 @@ func byAge(a, b *networkingv1.Ingress) int {
 // with the same name. A name with a hash is kept while route has it, because clients depend on it.
 func generatedHostname(ing *networkingv1.Ingress, domain string, namesakes []*networkingv1.Ingress, route *v1alpha1.Route) string {
 	plain := ing.Name + "." + domain
-	hashed := strings.ReplaceAll(RouteName(client.ObjectKeyFromObject(ing)), ".", "-") + "." + domain
+	hashed := hashedHostname(ing, domain)
 
 	plainIsTaken := slices.ContainsFunc(namesakes, func(other *networkingv1.Ingress) bool { return byAge(other, ing) < 0 })
 	hashedIsInUse := slices.Contains(hostnames(route), hashed)
@@ -91,10 +94,16 @@ func generatedHostname(ing *networkingv1.Ingress, domain string, namesakes []*ne
 	if isDNSName(plain) && !plainIsTaken && !hashedIsInUse {
 		return plain
 	}
-	if isDNSName(hashed) {
-		return hashed
+	return hashed
+}
+
+// hashedHostname returns the name of ing under domain that no namesake has, or "".
+func hashedHostname(ing *networkingv1.Ingress, domain string) string {
+	hashed := strings.ReplaceAll(RouteName(client.ObjectKeyFromObject(ing)), ".", "-") + "." + domain
+	if !isDNSName(hashed) {
+		return ""
 	}
-	return ""
+	return hashed
 }
 
 func isDNSName(name string) bool {

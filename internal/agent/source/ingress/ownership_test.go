@@ -261,3 +261,18 @@ func TestCatchAllOfAnAddressBelongsToOneNamespace(t *testing.T) {
 		f.wantHosts(second)
 	})
 }
+
+func TestTenantCanMergeNamespaces(t *testing.T) {
+	run(t, func(f *fixture) {
+		site, blog := ingressIn(namespace, "site", shopHost), ingressIn("blog", "blog", shopHost)
+		f.createInOrder(site, blog)
+		f.start()
+
+		f.setTenant(v1alpha1.TenantSpec{MergeIngressNamespaces: true})
+		f.wantHosts(blog, shopHost)
+
+		f.setTenant(v1alpha1.TenantSpec{})
+		f.wantHosts(site, shopHost)
+		f.wantHosts(blog)
+	})
+}

@@ -457,6 +457,7 @@ func TestResyncRequestsPublishedAddress(t *testing.T) {
 		f.start()
 		f.stop()
 		f.hub = syncertest.NewHub(f.hub.Scheme())
+		f.must(ingress.IndexRoutes(f.hub))
 
 		source := f.newSource()
 		for _, want := range []bool{false, true} {
@@ -525,7 +526,7 @@ func TestCleanupKeepsLabeledServiceWithoutOwner(t *testing.T) {
 	})
 }
 
-func TestGeneratedHostnameMovesToOlderIngressOnceItIsServed(t *testing.T) {
+func TestGeneratedHostnameMovesToOlderIngressOnlyIfNamespacesAreMerged(t *testing.T) {
 	run(t, func(f *fixture) {
 		older, newer := newIngress("cart", "/old"), newIngress("cart", "/new")
 		older.Namespace = "archive"
@@ -546,6 +547,15 @@ func TestGeneratedHostnameMovesToOlderIngressOnceItIsServed(t *testing.T) {
 			f.Fatal("the only served Ingress does not have cart.lb.test")
 		}
 
+		f.edit(older, func() { older.Spec.IngressClassName = new("fairlead") })
+		if hasPlainName(older) || !hasPlainName(newer) {
+			f.Error("the older Ingress took cart.lb.test from its owner")
+		}
+
+		// A name with a hash stays for good, so start again without one.
+		f.edit(older, func() { older.Spec.IngressClassName = new("other") })
+		f.setTenant(v1alpha1.TenantSpec{Domain: "lb.test", MergeIngressNamespaces: true})
+		f.advance(time.Minute)
 		f.edit(older, func() { older.Spec.IngressClassName = new("fairlead") })
 		if !hasPlainName(older) {
 			f.Error("the older Ingress does not have cart.lb.test")

@@ -62,6 +62,9 @@ func (b *builder) report(ctx context.Context, result syncer.Result) error {
 		}
 		event.About = objectReference(b.ingress)
 		b.Emit(event)
+		if notice, ok := b.notices[event.Note]; ok {
+			b.Emit(notice)
+		}
 	}
 	return nil
 }

@@ -33,6 +33,8 @@ type input struct {
 	sharedByTenants bool
 	// certificates maps the names of usable Secrets to RouteCertificates.
 	certificates map[string]string
+	// access says which hosts the namespace may use.
+	access access
 }
 
 // translation holds the virtual hosts of a Route, and the Service ports that they refer to.
@@ -54,7 +56,7 @@ func translateIngress(in input) *translation {
 	}
 
 	plans := planHosts(in)
-	if len(plans) == 0 && servesAnyHost(in) {
+	if len(plans) == 0 && in.sharedByTenants && servesAnyHost(in) {
 		t.problems.add(clusterv1.ReasonNotSupported,
 			"Rules without a host are not served because other clusters share the address; set spec.rules[].host")
 	}

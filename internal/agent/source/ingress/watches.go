@@ -49,7 +49,7 @@ func references(o client.Object) []string {
 	for _, key := range secretsOf(ing) {
 		refs = append(refs, routing.OriginOf(kindSecret, key))
 	}
-	return refs
+	return append(refs, hostReferences(ing)...)
 }
 
 func companionOwnerNames(svc client.Object) []string {
@@ -65,9 +65,11 @@ func (r *adapter) Watches() []syncer.Watch {
 		syncer.IndexValues(syncer.Tenant, &networkingv1.Ingress{}, referenceIndex, references),
 		syncer.IndexValues(syncer.Tenant, &v1.Service{}, ownerIndex, companionOwnerNames),
 		syncer.Index(syncer.Hub, &v1alpha1.TargetGroup{}, ownerIndex, ingressOf),
+		syncer.IndexValues(syncer.Hub, &v1alpha1.Route{}, claimIndex, routeClaims),
 
 		watchChanges(r.affectedByIngressClass),
 		watchChanges(r.affectedByIngress),
+		syncer.WatchKind(syncer.Tenant, r.affectedByClaims),
 		watchChanges(r.affectedByService),
 		watchChanges(r.affectedByEndpointSlice),
 		watchChanges(r.affectedBySecret),

@@ -12,6 +12,7 @@ spec:
     hostnames: [shop.example.com]
     wildcardDepth: AnyLabels
     aliasOf: www.example.com
+    owner: shop
     certificate: shop
     passthrough: [{backend: web, priority: 1, weight: 1, requestHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}, responseHeaders: {set: [{name: a, value: b}], add: [{name: a, value: b}], remove: [a]}}]
     rules:

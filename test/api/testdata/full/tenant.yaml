@@ -5,6 +5,7 @@ spec:
   namespace: prod-eu
   domain: prod-eu.lb.example.net
   hostnames: ["*.shop.example.com"]
+  mergeIngressNamespaces: true
   targetType: Pod
   targetCIDRs: [10.1.0.0/16]
   classes: [edge, internal]

@@ -1,0 +1,401 @@
+package ingress
+
+// A hostname belongs to the first namespace that uses it. The age of an Ingress does not prove that,
+// because an old Ingress can be edited. The agent therefore records the owner in the Route, which the
+// cluster's users cannot write. This file finds the owner, and ownership.go applies the result.
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/lb"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const (
+	// claimIndex indexes Routes by the result of routeClaims.
+	claimIndex = "claims"
+	// reservationPeriod is how long a namespace keeps a host that it no longer lists, so that it can
+	// recreate its Ingress.
+	reservationPeriod = 10 * time.Minute
+)
+
+// claim identifies something that a namespace can own.
+type claim string
+
+// claimOn returns the claim on a host. A hostname has one owner in all classes, because they share
+// DNS. The unlisted hosts, "", have one owner for each class.
+func claimOn(host, class string) claim {
+	if host == "" {
+		return claim("unlisted/" + class)
+	}
+	return claim(host)
+}
+
+// routeClaims returns the claims on the hosts that a Route serves.
+func routeClaims(o client.Object) []string {
+	route := o.(*v1alpha1.Route)
+	if _, ok := ingressOf(route); !ok {
+		return nil
+	}
+
+	var claims []string
+	for _, host := range route.Spec.VirtualHosts {
+		for _, name := range routing.Hostnames(host) {
+			claims = append(claims, string(claimOn(name, route.Spec.ClassName)))
+		}
+	}
+	return claims
+}
+
+// ownedClaims returns the claims that route records for the namespace of its own Ingress.
+func ownedClaims(route *v1alpha1.Route) []claim {
+	origin, _ := ingressOf(route)
+
+	var claims []claim
+	for _, host := range route.Spec.VirtualHosts {
+		if host.Owner != origin.Namespace {
+			continue
+		}
+		for _, name := range routing.Hostnames(host) {
+			claims = append(claims, claimOn(name, route.Spec.ClassName))
+		}
+	}
+	return claims
+}
+
+// reservation assigns a claim to a namespace. The zero value stands for no owner.
+type reservation struct {
+	namespace string
+	until     time.Time
+}
+
+// reservations covers the times at which the Routes in the cache do not show an owner: before the
+// first write, and after the last Ingress is gone. It is safe for concurrent use.
+type reservations struct {
+	mu        sync.Mutex
+	byClaim   map[claim]reservation
+	nextSweep time.Time
+}
+
+func (r *reservations) get(c claim) reservation {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	current := r.byClaim[c]
+	if !time.Now().Before(current.until) {
+		return reservation{}
+	}
+	return current
+}
+
+// reserve starts or extends a reservation, unless another namespace has one. It returns the one in effect.
+func (r *reservations) reserve(c claim, namespace string) reservation {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	now := time.Now()
+	current := r.byClaim[c]
+	if now.Before(current.until) && current.namespace != namespace {
+		return current
+	}
+
+	if now.After(r.nextSweep) {
+		maps.DeleteFunc(r.byClaim, func(_ claim, old reservation) bool { return now.After(old.until) })
+		r.nextSweep = now.Add(reservationPeriod)
+	}
+	if r.byClaim == nil {
+		r.byClaim = map[claim]reservation{}
+	}
+	r.byClaim[c] = reservation{namespace: namespace, until: now.Add(reservationPeriod)}
+	return r.byClaim[c]
+}
+
+// extendReservations must run before the agent changes or deletes route, which may be nil.
+func (r *adapter) extendReservations(ing *networkingv1.Ingress, route *v1alpha1.Route) {
+	if !r.owns(ing, route) {
+		return
+	}
+	for _, c := range ownedClaims(route) {
+		r.reservations.reserve(c, ing.Namespace)
+	}
+}
+
+// wildcardOver returns the wildcard that matches a hostname, or "" if host is not a hostname with a domain.
+func wildcardOver(host string) string {
+	_, domain, ok := strings.Cut(host, ".")
+	if !ok || lb.IsWildcard(host) {
+		return ""
+	}
+	return "*." + domain
+}
+
+// listedHosts returns the names that planHosts can return for ing, without building their paths.
+// generated is the generated name of ing, or "". It is in the result only if ing lists it.
+func listedHosts(ing *networkingv1.Ingress, generated string) []string {
+	var hosts []string
+	seen := sets.New("")
+	// covering holds the entries of spec.tls that need no virtual host of their own.
+	covering := sets.New(generated, wildcardOver(generated))
+	add := func(host string) {
+		if !seen.Has(host) {
+			hosts = append(hosts, host)
+		}
+		seen.Insert(host)
+		covering.Insert(wildcardOver(host))
+	}
+
+	for _, rule := range ing.Spec.Rules {
+		add(rule.Host)
+	}
+	if !servesAnyHost(input{main: ing}) {
+		return hosts
+	}
+
+	for _, tls := range ing.Spec.TLS {
+		for _, host := range tls.Hosts {
+			if !covering.Has(host) {
+				add(host)
+			}
+		}
+	}
+	return slices.Insert(hosts, 0, "")
+}
+
+// consents reports whether one of the owner's Ingresses lets namespace use its hosts.
+func consents(owners []*networkingv1.Ingress, namespace string) bool {
+	return slices.ContainsFunc(owners, func(ing *networkingv1.Ingress) bool {
+		names := service.SplitList(ing.Annotations[v1alpha1.AnnotationSharingNamespaces])
+		return slices.Contains(names, namespace) || slices.Contains(names, "*")
+	})
+}
+
+// arbiter finds the owners of the hosts of one Ingress.
+type arbiter struct {
+	*adapter
+	tenant *v1alpha1.Tenant
+	// at is the placement of the Ingress.
+	at placement
+}
+
+// generatedFor returns the name of the Ingresses whose generated name is host, or "".
+func (a arbiter) generatedFor(host string) string {
+	name, ok := strings.CutSuffix(host, "."+a.at.domain)
+	if !ok || a.at.domain == "" {
+		return ""
+	}
+	return name
+}
+
+// claimants returns the served Ingresses that use host, from the oldest to the newest. It omits
+// canaries, which use the hosts of their main Ingress. namespace is "" for all namespaces.
+func (a arbiter) claimants(ctx context.Context, host, namespace string) ([]*networkingv1.Ingress, error) {
+	inNamespace := client.InNamespace(namespace)
+	listing, err := a.servedIngresses(ctx, inNamespace, client.MatchingFields{referenceIndex: hostReference(host)})
+	if err != nil {
+		return nil, err
+	}
+
+	var found []*networkingv1.Ingress
+	for _, ing := range listing {
+		uses, err := a.uses(ctx, ing, host)
+		if err != nil {
+			return nil, err
+		}
+		if uses {
+			found = append(found, ing)
+		}
+	}
+
+	if name := a.generatedFor(host); name != "" {
+		namesakes, err := a.servedIngresses(ctx, inNamespace, client.MatchingFields{referenceIndex: nameReference(name)})
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, slices.DeleteFunc(namesakes, isCanary)...)
+	}
+
+	slices.SortFunc(found, byAge)
+	return found, nil
+}
+
+// uses checks what the index cannot know about an Ingress that lists host: its class and its domain.
+func (a arbiter) uses(ctx context.Context, ing *networkingv1.Ingress, host string) (bool, error) {
+	if lb.IsWildcard(host) {
+		return slices.Contains(listedHosts(ing, ing.Name+"."+a.at.domain), host), nil
+	}
+	if host != "" {
+		return true, nil
+	}
+
+	route, err := a.routeOf(ctx, a.Hub, ing)
+	if err != nil {
+		return false, err
+	}
+	return place(ing.Annotations, route, a.tenant, a.Defaults).class == a.at.class, nil
+}
+
+// routesWith returns the Routes that serve host, from the oldest Ingress to the newest.
+func (a arbiter) routesWith(ctx context.Context, host string) ([]v1alpha1.Route, error) {
+	list := &v1alpha1.RouteList{}
+	withClaim := client.MatchingFields{claimIndex: string(claimOn(host, a.at.class))}
+	if err := a.Hub.List(ctx, list, client.InNamespace(a.Namespace), withClaim); err != nil {
+		return nil, fmt.Errorf("listing Routes: %w", err)
+	}
+
+	slices.SortFunc(list.Items, func(x, y v1alpha1.Route) int { return strings.Compare(x.Spec.Precedence, y.Spec.Precedence) })
+	return list.Items, nil
+}
+
+// servingNamespaces returns the namespaces whose Routes serve host.
+func (a arbiter) servingNamespaces(ctx context.Context, host string) (sets.Set[string], error) {
+	routes, err := a.routesWith(ctx, host)
+	if err != nil {
+		return nil, err
+	}
+
+	namespaces := sets.New[string]()
+	for i := range routes {
+		origin, _ := ingressOf(&routes[i])
+		namespaces.Insert(origin.Namespace)
+	}
+	return namespaces, nil
+}
+
+// currentOwner returns the owner of host, or the zero value. It does not choose one.
+func (a arbiter) currentOwner(ctx context.Context, host string) (reservation, error) {
+	c := claimOn(host, a.at.class)
+	if reserved := a.reservations.get(c); reserved.namespace != "" {
+		return reserved, nil
+	}
+
+	routes, err := a.routesWith(ctx, host)
+	if err != nil {
+		return reservation{}, err
+	}
+	for i := range routes {
+		if slices.Contains(ownedClaims(&routes[i]), c) {
+			origin, _ := ingressOf(&routes[i])
+			return a.reservations.reserve(c, origin.Namespace), nil
+		}
+	}
+
+	// The owner's Route may have been deleted since the first lookup.
+	return a.reservations.get(c), nil
+}
+
+// owner returns the owner of host, and chooses one if there is none. The result is the zero value if no
+// Ingress lists host, or if a wildcard excludes all that do.
+func (a arbiter) owner(ctx context.Context, host string) (reservation, error) {
+	current, err := a.currentOwner(ctx, host)
+	if err != nil || current.namespace != "" {
+		return current, err
+	}
+
+	candidates, err := a.claimants(ctx, host, "")
+	if err != nil {
+		return reservation{}, err
+	}
+	serving, err := a.servingNamespaces(ctx, host)
+	if err != nil {
+		return reservation{}, err
+	}
+
+	// A namespace that already serves the host, such as a guest of the previous owner, comes first.
+	c := claimOn(host, a.at.class)
+	for _, ing := range candidates {
+		if serving.Has(ing.Namespace) {
+			return a.assign(ctx, host, ing)
+		}
+	}
+
+	candidates, err = a.admittedByWildcard(ctx, host, candidates)
+	if err != nil {
+		return reservation{}, err
+	}
+	if len(candidates) == 0 {
+		return a.reservations.get(c), nil // A concurrent reconcile may have assigned it.
+	}
+	return a.assign(ctx, host, candidates[0])
+}
+
+// assign gives host to the namespace of winner, unless a concurrent reconcile was faster.
+func (a arbiter) assign(ctx context.Context, host string, winner *networkingv1.Ingress) (reservation, error) {
+	if lb.IsWildcard(host) {
+		if err := a.assignOlderHosts(ctx, host, winner); err != nil {
+			return reservation{}, err
+		}
+	}
+	return a.reservations.reserve(claimOn(host, a.at.class), winner.Namespace), nil
+}
+
+// assignOlderHosts chooses the owners of the hosts under a wildcard that are older than its Ingress.
+// Otherwise, the result of the agent's first start would depend on the order of the reconciles.
+func (a arbiter) assignOlderHosts(ctx context.Context, wildcard string, winner *networkingv1.Ingress) error {
+	covered, err := a.servedIngresses(ctx, client.MatchingFields{referenceIndex: coveredReference(wildcard)})
+	if err != nil {
+		return err
+	}
+
+	for _, ing := range covered {
+		if ing.Namespace == winner.Namespace || byAge(ing, winner) > 0 {
+			continue
+		}
+		for _, host := range listedHosts(ing, "") {
+			if wildcardOver(host) != wildcard {
+				continue
+			}
+			if _, err := a.owner(ctx, host); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// admittedByWildcard returns the candidates that may take the requests for host from the wildcard over it.
+func (a arbiter) admittedByWildcard(ctx context.Context, host string, candidates []*networkingv1.Ingress) ([]*networkingv1.Ingress, error) {
+	wildcard := wildcardOver(host)
+	if wildcard == "" {
+		return candidates, nil
+	}
+
+	current, err := a.currentOwner(ctx, wildcard)
+	if err != nil {
+		return nil, err
+	}
+	owners, err := a.claimants(ctx, wildcard, current.namespace)
+	if err != nil {
+		return nil, err
+	}
+
+	// While the wildcard has no owner, its oldest Ingress excludes only newer ones.
+	namespace := current.namespace
+	isOlder := func(*networkingv1.Ingress) bool { return false }
+	if namespace == "" {
+		if len(owners) == 0 {
+			return candidates, nil
+		}
+		oldest := owners[0]
+		namespace = oldest.Namespace
+		isOlder = func(ing *networkingv1.Ingress) bool { return byAge(ing, oldest) < 0 }
+		owners = slices.DeleteFunc(owners, func(ing *networkingv1.Ingress) bool { return ing.Namespace != namespace })
+	}
+
+	return slices.DeleteFunc(candidates, func(ing *networkingv1.Ingress) bool {
+		// A wildcard over the cluster's domain must not deprive all Ingresses of their generated names.
+		isGenerated := ing.Name == a.generatedFor(host)
+		admitted := ing.Namespace == namespace || isGenerated || isOlder(ing) || consents(owners, ing.Namespace)
+		return !admitted
+	}), nil
+}

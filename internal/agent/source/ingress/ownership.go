@@ -1,0 +1,415 @@
+package ingress
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/lb"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// maxClaims limits the hosts of one Ingress to as many as a Route can refuse. The others are not used.
+const maxClaims = maxItems * routing.MaxHostnames
+
+// verdict says whether a namespace may use a host.
+type verdict struct {
+	allowed bool
+	// owner has the host, or the wildcard that excludes the namespace.
+	owner reservation
+
+	// The remaining fields are set only if the host is not allowed.
+
+	// holder is the owner's oldest Ingress for the host, or nil.
+	holder *networkingv1.Ingress
+	// restricted is true if another Ingress of the excluded namespace restricts access to the host.
+	restricted bool
+}
+
+// access holds the verdicts for the hosts of an Ingress, by name. nil allows all hosts.
+type access map[string]verdict
+
+func (a access) denies(host string) bool { return a != nil && !a[host].allowed }
+
+// filter removes the hosts that belong to other namespaces.
+func (a access) filter(plans []hostPlan) []hostPlan {
+	var kept []hostPlan
+	for _, plan := range plans {
+		if a.denies(plan.name) {
+			continue
+		}
+
+		original, known := a[originalOf(plan)]
+		if plan.aliasOf != "" && known && !original.allowed {
+			// The proxies do not learn the restrictions on a host that is not served, so the alias would
+			// be a way around them.
+			if original.restricted {
+				continue
+			}
+			plan.aliasOf = "" // The owner of the original must not be able to close the alias.
+		}
+		kept = append(kept, plan)
+	}
+	return kept
+}
+
+func originalOf(alias hostPlan) string {
+	if alias.aliasOf == v1alpha1.AliasOfUnlistedHosts {
+		return ""
+	}
+	return alias.aliasOf
+}
+
+// recordOwners sets the owner of each virtual host whose hostnames all have the same one.
+func (a access) recordOwners(hosts []v1alpha1.VirtualHost) {
+	for i := range hosts {
+		owners := sets.New[string]()
+		for _, name := range routing.Hostnames(hosts[i]) {
+			owners.Insert(a[name].owner.namespace)
+		}
+
+		hosts[i].Owner = ""
+		if owners.Len() == 1 {
+			hosts[i].Owner = owners.UnsortedList()[0]
+		}
+	}
+}
+
+// revoke returns a copy of spec without the hosts that are not allowed, or nil if it has none of those.
+func (a access) revoke(spec *v1alpha1.RouteSpec) *v1alpha1.RouteSpec {
+	if !slices.ContainsFunc(hostsOfSpec(spec), a.denies) {
+		return nil
+	}
+
+	revoked := spec.DeepCopy()
+	var kept []v1alpha1.VirtualHost
+	for _, host := range revoked.VirtualHosts {
+		remaining := slices.DeleteFunc(routing.Hostnames(host), a.denies)
+		if len(remaining) == 0 {
+			continue
+		}
+		if len(host.Hostnames) > 0 {
+			host.Hostnames = remaining
+		}
+		kept = append(kept, host)
+	}
+	revoked.VirtualHosts = kept
+	return revoked
+}
+
+// hostsOfSpec returns the hostnames of spec, with "" for the unlisted hosts.
+func hostsOfSpec(spec *v1alpha1.RouteSpec) []string {
+	var names []string
+	for _, host := range spec.VirtualHosts {
+		names = append(names, routing.Hostnames(host)...)
+	}
+	return names
+}
+
+// claimHosts sets in.access, and the generated name in in.hostname. It reports the conflicts.
+func (b *builder) claimHosts(ctx context.Context, in *input, mainRoute *v1alpha1.Route, a arbiter) error {
+	hostname, err := a.generatedHostname(ctx, in.main, mainRoute)
+	if err != nil {
+		return err
+	}
+	in.hostname = hostname
+
+	wanted := listedHosts(in.main, hostname)
+	if in.sharedByTenants {
+		wanted = slices.DeleteFunc(wanted, func(host string) bool { return host == "" })
+	}
+	if hostname != "" && !slices.Contains(wanted, hostname) {
+		wanted = slices.Insert(wanted, 0, hostname)
+	}
+	if len(wanted) > maxClaims {
+		wanted = wanted[:maxClaims]
+		b.problems.addExcess("hosts")
+	}
+
+	// The current hosts stay in the hub if it rejects the update, so they need a verdict too.
+	var current []string
+	if b.route != nil {
+		current = hostsOfSpec(&b.route.Spec)
+	}
+
+	b.conflicts.remove(b.key)
+	in.access = access{}
+	for _, host := range slices.Concat(wanted, current) {
+		if _, known := in.access[host]; known {
+			continue
+		}
+		v, err := a.judge(ctx, in.main, host)
+		if err != nil {
+			return err
+		}
+		in.access[host] = v
+
+		// No watch event announces the end of a reservation.
+		if v.owner.namespace != "" && v.owner.namespace != b.key.Namespace {
+			b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, max(time.Until(v.owner.until), time.Second))
+		}
+	}
+
+	b.reportConflicts(wanted, in.access)
+	return nil
+}
+
+// generatedHostname returns the name of ing under its domain, or "". It has a hash if another namespace
+// owns the plain name.
+func (a arbiter) generatedHostname(ctx context.Context, ing *networkingv1.Ingress, route *v1alpha1.Route) (string, error) {
+	preferred := generatedHostname(ing, a.at.domain, nil, route)
+	hashed := hashedHostname(ing, a.at.domain)
+	if preferred == hashed {
+		return hashed, nil
+	}
+
+	owner, err := a.owner(ctx, preferred)
+	if err != nil {
+		return "", err
+	}
+	if owner.namespace != ing.Namespace {
+		return hashed, nil
+	}
+	return preferred, nil
+}
+
+// judge decides whether ing may use host.
+func (a arbiter) judge(ctx context.Context, ing *networkingv1.Ingress, host string) (verdict, error) {
+	owner, err := a.owner(ctx, host)
+	if err != nil {
+		return verdict{}, err
+	}
+	if owner.namespace == "" && host != "" && host == hashedHostname(ing, a.at.domain) {
+		owner = a.reservations.reserve(claimOn(host, a.at.class), ing.Namespace)
+	}
+
+	switch owner.namespace {
+	case ing.Namespace:
+		return verdict{allowed: true, owner: owner}, nil
+	case "":
+		return a.judgeUnowned(ctx, ing, host)
+	}
+
+	holders, err := a.claimants(ctx, host, owner.namespace)
+	if err != nil {
+		return verdict{}, err
+	}
+	allowed := consents(holders, ing.Namespace)
+	if len(holders) == 0 {
+		// The guests stay while the owner recreates its Ingress, or hands the host over to them.
+		serving, err := a.servingNamespaces(ctx, host)
+		if err != nil {
+			return verdict{}, err
+		}
+		allowed = serving.Has(ing.Namespace)
+	}
+
+	if allowed {
+		return verdict{allowed: true, owner: owner}, nil
+	}
+	return a.deny(ctx, ing, host, owner, holders)
+}
+
+// judgeUnowned returns the verdict for a host that nobody could get. Either a wildcard excludes ing, or
+// only the previous version of its Route has the host.
+func (a arbiter) judgeUnowned(ctx context.Context, ing *networkingv1.Ingress, host string) (verdict, error) {
+	wildcard := wildcardOver(host)
+	if wildcard == "" {
+		return verdict{allowed: true}, nil
+	}
+
+	owner, err := a.owner(ctx, wildcard)
+	if err != nil {
+		return verdict{}, err
+	}
+	if owner.namespace == "" || owner.namespace == ing.Namespace {
+		return verdict{allowed: true}, nil
+	}
+
+	holders, err := a.claimants(ctx, wildcard, owner.namespace)
+	if err != nil {
+		return verdict{}, err
+	}
+	return a.deny(ctx, ing, host, owner, holders)
+}
+
+func (a arbiter) deny(
+	ctx context.Context, ing *networkingv1.Ingress, host string, owner reservation, holders []*networkingv1.Ingress,
+) (verdict, error) {
+	// This comes first, so that a concurrent change of a neighbor causes another reconcile.
+	a.conflicts.add(client.ObjectKeyFromObject(ing))
+
+	neighbors, err := a.claimants(ctx, host, ing.Namespace)
+	if err != nil {
+		return verdict{}, err
+	}
+
+	v := verdict{owner: owner}
+	if len(holders) > 0 {
+		v.holder = holders[0]
+	}
+	v.restricted = slices.ContainsFunc(neighbors, func(other *networkingv1.Ingress) bool {
+		settings := parseAnnotations(other.Annotations)
+		return other.Name != ing.Name && len(settings.denial()) > 0
+	})
+	return v, nil
+}
+
+// reportConflicts adds a problem for each Ingress that has some of the wanted hosts, and a notice for
+// that Ingress. They reveal only the namespace and name of the other side.
+func (b *builder) reportConflicts(wanted []string, verdicts access) {
+	hostsOf := map[string][]string{}
+	verdictOf := map[string]verdict{}
+	for _, host := range wanted {
+		v := verdicts[host]
+		if v.allowed {
+			continue
+		}
+		other := v.owner.namespace
+		if v.holder != nil {
+			other += "/" + v.holder.Name
+		}
+		hostsOf[other] = append(hostsOf[other], cmp.Or(host, "unlisted hosts"))
+		verdictOf[other] = v
+	}
+
+	b.hasConflict = len(hostsOf) > 0
+	b.notices = map[string]syncer.Event{}
+	for _, other := range slices.Sorted(maps.Keys(hostsOf)) {
+		hosts := diag.List(hostsOf[other], 3)
+		holder := verdictOf[other].holder
+		if holder == nil {
+			const format = "This Ingress does not serve %s because namespace %s used them first and still has a reservation; " +
+				"use other hosts, or wait until %d minutes after that namespace stopped serving them"
+			b.problems.add(ReasonHostnameConflict, format, hosts, other, int(reservationPeriod.Minutes()))
+			continue
+		}
+
+		const format = "This Ingress does not serve %s because Ingress %s in another namespace was there first; " +
+			"use another host, or ask its owner to add %s to its annotation %s"
+		problem := *diag.Problemf(ReasonHostnameConflict, format, hosts, other, b.key.Namespace, v1alpha1.AnnotationSharingNamespaces)
+		b.problems = append(b.problems, problem)
+
+		const notice = "Ingress %s requests %s and is refused, so this Ingress is not affected; " +
+			"to allow it, add %s to the annotation %s"
+		b.notices[problem.Message] = syncer.Event{
+			About:   objectReference(holder),
+			Warning: true,
+			Reason:  ReasonHostnameConflict,
+			Note:    fmt.Sprintf(notice, b.key, hosts, b.key.Namespace, v1alpha1.AnnotationSharingNamespaces),
+		}
+	}
+}
+
+// hostReference finds the Ingresses that list a host, or with "" those that serve unlisted hosts.
+func hostReference(host string) string { return "host/" + host }
+
+// coveredReference finds the Ingresses that list a hostname that a wildcard matches.
+func coveredReference(wildcard string) string { return "covered/" + wildcard }
+
+// hostReferences returns the keys under which the index has the hosts of ing.
+func hostReferences(ing *networkingv1.Ingress) []string {
+	if isCanary(ing) {
+		return nil
+	}
+
+	refs := sets.New[string]()
+	for _, host := range listedHosts(ing, "") {
+		refs.Insert(hostReference(host))
+		if wildcard := wildcardOver(host); wildcard != "" {
+			refs.Insert(coveredReference(wildcard))
+		}
+	}
+	return refs.UnsortedList()
+}
+
+// affectedByClaims returns the Ingresses whose verdicts depend on a changed Ingress: those that its
+// consent may apply to, and the neighbors with a conflict, whose aliases depend on its restrictions.
+func (r *adapter) affectedByClaims(ctx context.Context, e syncer.WatchEvent[*networkingv1.Ingress]) []syncer.Key {
+	if e.Type == syncer.Listed || keepsClaims(e) {
+		return nil
+	}
+
+	keys := r.conflicts.in(e.Object.Namespace)
+	for _, ing := range []*networkingv1.Ingress{e.Old, e.Object} {
+		if ing != nil && ing.Annotations[v1alpha1.AnnotationSharingNamespaces] != "" {
+			keys = append(keys, r.possibleGuests(ctx, ing)...)
+		}
+	}
+	return keys
+}
+
+// keepsClaims reports whether e is an update of nothing that a verdict depends on, such as the status.
+func keepsClaims(e syncer.WatchEvent[*networkingv1.Ingress]) bool {
+	return e.Type == syncer.Updated &&
+		e.Object.DeletionTimestamp == nil &&
+		maps.Equal(e.Old.Annotations, e.Object.Annotations) &&
+		equality.Semantic.DeepEqual(e.Old.Spec, e.Object.Spec)
+}
+
+// possibleGuests returns the Ingresses of other namespaces that need the consent of ing.
+func (r *adapter) possibleGuests(ctx context.Context, ing *networkingv1.Ingress) []syncer.Key {
+	hosts := listedHosts(ing, "")
+
+	// The Route adds the generated name.
+	route, err := r.routeOf(ctx, r.Hub, ing)
+	if err != nil && ctx.Err() == nil {
+		r.Log.Warn("failed to read the Route of a changed Ingress", "err", err)
+	}
+	hosts = append(hosts, hostnames(route)...)
+
+	var keys []syncer.Key
+	for host := range sets.New(hosts...) {
+		keys = append(keys, r.referring(ctx, hostReference(host))...)
+		if lb.IsWildcard(host) {
+			keys = append(keys, r.referring(ctx, coveredReference(host))...)
+		}
+	}
+	return slices.DeleteFunc(keys, func(key syncer.Key) bool { return key.Namespace == ing.Namespace })
+}
+
+// conflicts holds the Ingresses that are denied a host. It is safe for concurrent use.
+type conflicts struct {
+	mu          sync.Mutex
+	byNamespace map[string]sets.Set[syncer.Key]
+}
+
+func (c *conflicts) add(key syncer.Key) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.byNamespace == nil {
+		c.byNamespace = map[string]sets.Set[syncer.Key]{}
+	}
+	if c.byNamespace[key.Namespace] == nil {
+		c.byNamespace[key.Namespace] = sets.New[syncer.Key]()
+	}
+	c.byNamespace[key.Namespace].Insert(key)
+}
+
+func (c *conflicts) remove(key syncer.Key) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	delete(c.byNamespace[key.Namespace], key)
+	if len(c.byNamespace[key.Namespace]) == 0 {
+		delete(c.byNamespace, key.Namespace)
+	}
+}
+
+func (c *conflicts) in(namespace string) []syncer.Key {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.byNamespace[namespace].UnsortedList()
+}
