@@ -36,6 +36,8 @@ type TenantOptions struct {
 	Name        string
 	TargetCIDRs []string
 	TargetType  v1alpha1.TargetType
+	// MergeIngressNamespaces sets the field of the Tenant. false leaves an existing Tenant unchanged.
+	MergeIngressNamespaces bool
 	// Annotations are set only on a new Tenant.
 	Annotations map[string]string
 }
@@ -59,7 +61,8 @@ func (o *TenantOptions) validate() error {
 func (o *TenantOptions) changes(t *v1alpha1.Tenant) bool {
 	otherCIDRs := len(o.TargetCIDRs) > 0 && !slices.Equal(o.TargetCIDRs, t.Spec.TargetCIDRs)
 	otherType := o.TargetType != "" && o.TargetType != cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort)
-	return otherCIDRs || otherType
+	startsMerging := o.MergeIngressNamespaces && !t.Spec.MergeIngressNamespaces
+	return otherCIDRs || otherType || startsMerging
 }
 
 // tenant returns the named Tenant, or nil if it does not exist.
@@ -105,7 +108,11 @@ func (h *Hub) createTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tena
 
 	t := &v1alpha1.Tenant{
 		ObjectMeta: metav1.ObjectMeta{Name: o.Name, Annotations: o.Annotations},
-		Spec:       v1alpha1.TenantSpec{TargetCIDRs: o.TargetCIDRs, TargetType: o.TargetType},
+		Spec: v1alpha1.TenantSpec{
+			TargetCIDRs:            o.TargetCIDRs,
+			TargetType:             o.TargetType,
+			MergeIngressNamespaces: o.MergeIngressNamespaces,
+		},
 	}
 	if err := h.Create(ctx, t); err != nil {
 		return nil, err
@@ -119,7 +126,7 @@ func (h *Hub) updateTenant(ctx context.Context, t *v1alpha1.Tenant, o TenantOpti
 	if t.DeletionTimestamp != nil {
 		return fmt.Errorf("the Tenant %s is being deleted; wait until it is gone, or choose another name", o.Name)
 	}
-	if len(o.TargetCIDRs) == 0 && o.TargetType == "" {
+	if len(o.TargetCIDRs) == 0 && o.TargetType == "" && !o.MergeIngressNamespaces {
 		return nil
 	}
 
@@ -129,6 +136,9 @@ func (h *Hub) updateTenant(ctx context.Context, t *v1alpha1.Tenant, o TenantOpti
 	}
 	if o.TargetType != "" {
 		t.Spec.TargetType = o.TargetType
+	}
+	if o.MergeIngressNamespaces {
+		t.Spec.MergeIngressNamespaces = true
 	}
 	if err := h.Patch(ctx, t, client.MergeFrom(old)); err != nil {
 		return err
@@ -199,7 +209,8 @@ func (h *Hub) TenantToken(ctx context.Context, o TenantOptions, ttl time.Duratio
 	if t != nil && t.BoundClusterUID() != "" {
 		if o.changes(t) {
 			return nil, fmt.Errorf("the name %s is in use by a cluster with other target settings; "+
-				"choose another name, or omit --target-cidr and --target-type to get a token for that cluster", o.Name)
+				"choose another name, or omit --target-cidr, --target-type and --merge-ingress-namespaces "+
+				"to get a token for that cluster", o.Name)
 		}
 		h.progress("Tenant %s has already joined, so the token works only in the same cluster", o.Name)
 	}

@@ -223,6 +223,7 @@ func (s HTTPSupport) Restrict(tenant TenantID, r *Route) (*Route, *Problem) {
 		denied.Hosts = append(denied.Hosts, VirtualHost{
 			Listener:    host.Listener,
 			Name:        host.Name,
+			Owner:       host.Owner,
 			Certificate: host.Certificate,
 			Rules:       s.deny(host.Rules),
 		})

@@ -33,6 +33,8 @@ func (o *installFlags) addServer(c *cobra.Command) {
 func addTenantOptions(c *cobra.Command, o *install.TenantOptions, defaultCIDRs string) {
 	c.Flags().StringSliceVar(&o.TargetCIDRs, "target-cidr", nil, "networks in which the tenant can have targets"+defaultCIDRs)
 	c.Flags().StringVar((*string)(&o.TargetType), "target-type", "", "where proxies send traffic, NodePort or Pod (default: NodePort)")
+	c.Flags().BoolVar(&o.MergeIngressNamespaces, "merge-ingress-namespaces", false,
+		"let the Ingresses of all namespaces use the same hosts, as in ingress-nginx")
 }
 
 func connect(ctx context.Context, kubeconfig, name string) (*install.Cluster, error) {

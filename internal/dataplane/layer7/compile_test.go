@@ -193,7 +193,7 @@ func TestRoutesMergeIntoHosts(t *testing.T) {
 			"fairlead-system/1": `[{rules: [` + root + `]}]`,
 			"fairlead-system/2": `[{hostnames: ["*.a.test"], wildcardDepth: AnyLabels, rules: [{sourceRanges: [10.0.0.0/8], backend: web}]}]`,
 		},
-		want: []string{" [default]: />503 />fairlead-system/1", "*.a.test [default]: />503 />fairlead-system/1 />503"},
+		want: []string{" [default]: />503 />fairlead-system/1", "*.a.test [default]: />503"},
 	}, {
 		name: "a tenant's wildcard on a shared LoadBalancer has one label",
 		routes: map[string]string{

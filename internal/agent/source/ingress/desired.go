@@ -190,6 +190,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 
 	t := translateIngress(in)
 	b.problems = append(b.problems, t.problems...)
+	t.hosts = in.access.allowedHosts(t.hosts) // Not even a denial may reach the host of another namespace.
 	if b.hasConflict && len(t.hosts) == 0 {
 		return nil, nil
 	}

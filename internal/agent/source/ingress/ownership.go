@@ -93,9 +93,15 @@ func (a access) revoke(spec *v1alpha1.RouteSpec) *v1alpha1.RouteSpec {
 	}
 
 	revoked := spec.DeepCopy()
+	revoked.VirtualHosts = a.allowedHosts(revoked.VirtualHosts)
+	return revoked
+}
+
+// allowedHosts returns hosts without the hostnames that are not allowed.
+func (a access) allowedHosts(hosts []v1alpha1.VirtualHost) []v1alpha1.VirtualHost {
 	var kept []v1alpha1.VirtualHost
-	for _, host := range revoked.VirtualHosts {
-		remaining := slices.DeleteFunc(routing.Hostnames(host), a.denies)
+	for _, host := range hosts {
+		remaining := slices.DeleteFunc(slices.Clone(routing.Hostnames(host)), a.denies)
 		if len(remaining) == 0 {
 			continue
 		}
@@ -104,8 +110,7 @@ func (a access) revoke(spec *v1alpha1.RouteSpec) *v1alpha1.RouteSpec {
 		}
 		kept = append(kept, host)
 	}
-	revoked.VirtualHosts = kept
-	return revoked
+	return kept
 }
 
 // hostsOfSpec returns the hostnames of spec, with "" for the unlisted hosts.
@@ -156,7 +161,7 @@ func (b *builder) claimHosts(ctx context.Context, in *input, mainRoute *v1alpha1
 		in.access[host] = v
 
 		// No watch event announces the end of a reservation.
-		if v.owner.namespace != "" && v.owner.namespace != b.key.Namespace {
+		if v.owner.namespace != b.key.Namespace {
 			b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, max(time.Until(v.owner.until), time.Second))
 		}
 	}
@@ -190,15 +195,18 @@ func (a arbiter) judge(ctx context.Context, ing *networkingv1.Ingress, host stri
 	if err != nil {
 		return verdict{}, err
 	}
-	if owner.namespace == "" && host != "" && host == hashedHostname(ing, a.at.domain) {
+	if owner.namespace == "" {
+		refusal, err := a.refusalByWildcard(ctx, ing, host)
+		if err != nil {
+			return verdict{}, err
+		}
+		if refusal != nil {
+			return *refusal, nil
+		}
 		owner = a.reservations.reserve(claimOn(host, a.at.class), ing.Namespace)
 	}
-
-	switch owner.namespace {
-	case ing.Namespace:
+	if owner.namespace == ing.Namespace {
 		return verdict{allowed: true, owner: owner}, nil
-	case "":
-		return a.judgeUnowned(ctx, ing, host)
 	}
 
 	holders, err := a.claimants(ctx, host, owner.namespace)
@@ -221,27 +229,28 @@ func (a arbiter) judge(ctx context.Context, ing *networkingv1.Ingress, host stri
 	return a.deny(ctx, ing, host, owner, holders)
 }
 
-// judgeUnowned returns the verdict for a host that nobody could get. Either a wildcard excludes ing, or
-// only the previous version of its Route has the host.
-func (a arbiter) judgeUnowned(ctx context.Context, ing *networkingv1.Ingress, host string) (verdict, error) {
+// refusalByWildcard returns the verdict for a host without an owner if the wildcard of another namespace
+// covers it, and otherwise nil.
+func (a arbiter) refusalByWildcard(ctx context.Context, ing *networkingv1.Ingress, host string) (*verdict, error) {
 	wildcard := wildcardOver(host)
-	if wildcard == "" {
-		return verdict{allowed: true}, nil
+	if wildcard == "" || host == hashedHostname(ing, a.at.domain) {
+		return nil, nil
 	}
 
 	owner, err := a.owner(ctx, wildcard)
 	if err != nil {
-		return verdict{}, err
+		return nil, err
 	}
 	if owner.namespace == "" || owner.namespace == ing.Namespace {
-		return verdict{allowed: true}, nil
+		return nil, nil
 	}
 
 	holders, err := a.claimants(ctx, wildcard, owner.namespace)
 	if err != nil {
-		return verdict{}, err
+		return nil, err
 	}
-	return a.deny(ctx, ing, host, owner, holders)
+	refusal, err := a.deny(ctx, ing, host, owner, holders)
+	return &refusal, err
 }
 
 func (a arbiter) deny(

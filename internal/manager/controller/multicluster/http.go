@@ -165,13 +165,22 @@ func (m *member) checkOtherRoutes(route *v1alpha1.Route, hostname string, own []
 			continue
 		}
 		for _, host := range other.Spec.VirtualHosts {
-			if precedes(host, hostname, own) && restrictsMore(host.Rules, own) {
+			if reaches(host, route, hostname) && precedes(host, hostname, own) && restrictsMore(host.Rules, own) {
 				name := cmp.Or(other.Annotations[v1alpha1.AnnotationOrigin], other.Name)
 				return m.restricted("shares its host with %s, which refuses some requests; give the member a host of its own", name)
 			}
 		}
 	}
 	return nil
+}
+
+// reaches reports whether proxies can add the rules of other to a hostname of route. See lb.MergeHosts.
+func reaches(other v1alpha1.VirtualHost, route *v1alpha1.Route, hostname string) bool {
+	if hasHostname(other, hostname) || other.Listener != nil {
+		return true
+	}
+	hasOtherOwner := func(v v1alpha1.VirtualHost) bool { return hasHostname(v, hostname) && v.Owner != other.Owner }
+	return len(other.Hostnames) > 0 && !slices.ContainsFunc(route.Spec.VirtualHosts, hasOtherOwner)
 }
 
 // precedes reports whether the rules of other can take requests for hostname from own. The rules of a

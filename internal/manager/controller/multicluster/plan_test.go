@@ -146,7 +146,9 @@ func TestPlanExcludesMemberThatInheritsARestriction(t *testing.T) {
 		wantExcluded             bool
 	}{
 		{"wildcard", defaultBackend, `hostnames: ["*.own.example"]`, true},
-		{"no hostname", defaultBackend, `hostnames: []`, true},
+		{"no hostname", defaultBackend, `hostnames: []`, false},
+		{"no hostname on a listener", defaultBackend, `listener: {port: 80}`, true},
+		{"wildcard of another namespace", defaultBackend, `hostnames: ["*.own.example"], owner: rival`, false},
 		{"deep wildcard", defaultBackend, `hostnames: ["*.example"], wildcardDepth: AnyLabels`, true},
 		{"wildcard for one label", defaultBackend, `hostnames: ["*.example"]`, false},
 		{"own path comes first", rootPath, `hostnames: ["*.own.example"]`, false},

@@ -22,7 +22,7 @@ spec: {type: NodePort, ports: [{name: http, port: 80, nodePort: 30082}]}
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-metadata: {name: shop, namespace: shop}
+metadata: {name: shop, namespace: shop, annotations: {fairlead.dev/sharing-namespaces: blog}}
 spec:
   rules:
   - host: shop.example.com
