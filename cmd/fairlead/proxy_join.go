@@ -19,8 +19,8 @@ func newProxyJoinCommand() *cobra.Command {
 		Short: "Connect this host to the hub with a join token",
 		Long: `Read a token of "fairlead token create proxy" from standard input, check that the hub accepts it,
 and write the proxy's kubeconfig. Start the proxy before the token expires. With --token-lifetime, it
-then renews its own credentials. A running proxy picks up the new token.`,
-		Example: "  kubectl fairlead token create proxy edge-1 | ssh root@edge-1 fairlead proxy join",
+then invalidates the token and renews its own credentials. A running proxy picks up the new token.`,
+		Example: "  kubectl fairlead token create proxy edge-1 --pool edge | ssh root@edge-1 fairlead proxy join",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			text, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), 1<<20))
@@ -34,7 +34,7 @@ then renews its own credentials. A running proxy picks up the new token.`,
 				return err
 			}
 			if token.Namespace != v1alpha1.ProxyNamespace || token.Name != name {
-				return fmt.Errorf("the token is for %s/%s; create one with kubectl fairlead token create proxy %s, or set --name", token.Namespace, token.Name, name)
+				return fmt.Errorf("the token is for %s/%s; create one with kubectl fairlead token create proxy %s --pool POOL, or set --name", token.Namespace, token.Name, name)
 			}
 			if err := credential.File(path).Save(ctx, string(kubeconfig)); err != nil {
 				return fmt.Errorf("writing the kubeconfig: %w", err)

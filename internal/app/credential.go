@@ -39,8 +39,8 @@ func annotate(ctx context.Context, hub *rest.Config, resource schema.GroupVersio
 func renewToken(ctx context.Context, hub *rest.Config, o credential.Options, metrics prometheus.Registerer, resource schema.GroupVersionResource, namespace, name string) (*rest.Config, error) {
 	if o.Lifetime == 0 {
 		return hub, nil
-	} else if o.Lifetime < credential.MinLifetime {
-		return nil, fmt.Errorf("--token-lifetime %s: must be 0, or at least %s", o.Lifetime, credential.MinLifetime)
+	} else if o.Lifetime < credential.MinLifetime || o.Lifetime > credential.MaxLifetime {
+		return nil, fmt.Errorf("--token-lifetime %s: must be 0, or between %s and %s", o.Lifetime, credential.MinLifetime, credential.MaxLifetime)
 	}
 	o.Publish = func(ctx context.Context, hub *rest.Config, expires time.Time) error {
 		return annotate(ctx, hub, resource, namespace, name, v1alpha1.AnnotationTokenExpires, expires.UTC().Format(time.RFC3339))

@@ -3,6 +3,9 @@
 // The token in the component's kubeconfig can be short-lived. The component exchanges it for a
 // long-lived token of the same ServiceAccount, saves that, and renews it early, so that most of its
 // lifetime is left when a hub outage begins. Deleting the ServiceAccount revokes all of its tokens.
+//
+// A join token is bound to a Secret in the hub, and the API server accepts it only while that Secret
+// exists. The component deletes the Secret once its own token is saved, so a crash loses nothing.
 package credential
 
 import (
@@ -22,6 +25,7 @@ import (
 	authenticationv1 "k8s.io/api/authentication/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 )
@@ -29,6 +33,8 @@ import (
 const (
 	// MinLifetime is the shortest lifetime that the API server accepts for a token.
 	MinLifetime = 10 * time.Minute
+	// MaxLifetime is the longest lifetime that the hub's admission policy fairlead-tokens accepts.
+	MaxLifetime = 30 * 24 * time.Hour
 	// renewalsPerLifetime makes a token due for renewal after this fraction of its lifetime.
 	renewalsPerLifetime = 10
 	// pollInterval is the time between reads of the kubeconfig, and between failed renewals.
@@ -42,6 +48,14 @@ type Token struct {
 	Text            string
 	Namespace, Name string
 	Issued, Expires time.Time
+	// Secret is zero unless the token works only once.
+	Secret BoundSecret
+}
+
+// BoundSecret identifies the Secret whose deletion invalidates a token. It is in the token's namespace.
+type BoundSecret struct {
+	Name string    `json:"name"`
+	UID  types.UID `json:"uid"`
 }
 
 // Parse returns the zero Token unless text is a ServiceAccount token that expires.
@@ -50,6 +64,9 @@ func Parse(text string) Token {
 		Subject string `json:"sub"`
 		Issued  int64  `json:"iat"`
 		Expires int64  `json:"exp"`
+		Bound   struct {
+			Secret BoundSecret `json:"secret"`
+		} `json:"kubernetes.io"`
 	}
 	parts := strings.Split(text, ".")
 	if len(parts) != 3 {
@@ -64,16 +81,39 @@ func Parse(text string) Token {
 		return Token{}
 	}
 	namespace, name, _ := strings.Cut(account, ":")
-	return Token{Text: text, Namespace: namespace, Name: name, Issued: time.Unix(claims.Issued, 0), Expires: time.Unix(claims.Expires, 0)}
+	return Token{
+		Text:      text,
+		Namespace: namespace,
+		Name:      name,
+		Issued:    time.Unix(claims.Issued, 0),
+		Expires:   time.Unix(claims.Expires, 0),
+		Secret:    claims.Bound.Secret,
+	}
 }
 
 // Request returns a new token for a ServiceAccount. The API server can shorten the lifetime.
 func Request(ctx context.Context, hub *rest.Config, namespace, name string, lifetime time.Duration) (Token, error) {
+	return RequestBound(ctx, hub, namespace, name, lifetime, BoundSecret{})
+}
+
+// RequestBound is like Request, but the token is valid only while secret exists, unless that is zero.
+func RequestBound(
+	ctx context.Context, hub *rest.Config, namespace, name string, lifetime time.Duration, secret BoundSecret,
+) (Token, error) {
 	core, err := corev1client.NewForConfig(hub)
 	if err != nil {
 		return Token{}, err
 	}
 	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: new(int64(lifetime.Seconds()))}}
+	if secret.Name != "" {
+		request.Spec.BoundObjectRef = &authenticationv1.BoundObjectReference{
+			APIVersion: "v1",
+			Kind:       "Secret",
+			Name:       secret.Name,
+			UID:        secret.UID,
+		}
+	}
+
 	response, err := core.ServiceAccounts(namespace).CreateToken(ctx, name, request, metav1.CreateOptions{})
 	if err != nil {
 		return Token{}, fmt.Errorf("requesting a token for ServiceAccount %s/%s: %w", namespace, name, err)
@@ -111,6 +151,8 @@ type Renewer struct {
 	saved       Token
 	published   time.Time
 	publishedAt time.Time
+	// given is the token in the kubeconfig, and spent is the last one that was invalidated.
+	given, spent Token
 }
 
 // New returns a Renewer and a copy of hub that always uses the Renewer's token. If hub has another
@@ -152,8 +194,9 @@ func (r *Renewer) reload(ctx context.Context, now time.Time) error {
 	best := *r.current.Load()
 	cfg, err := r.o.Load()
 	if err == nil {
-		if given := Parse(cfg.BearerToken); given.Text != "" && (!sameAccount(given, best) || better(given, best, now)) {
-			best = given
+		r.given = Parse(cfg.BearerToken)
+		if r.given.Text != "" && (!sameAccount(r.given, best) || better(r.given, best, now)) {
+			best = r.given
 		}
 	}
 	// Read the store only when necessary. Another replica may have renewed the token.
@@ -188,7 +231,7 @@ func (r *Renewer) step(ctx context.Context, now time.Time) error {
 	reloadErr := r.reload(ctx, now)
 	token := *r.current.Load()
 	if token != r.saved || due(token, now) {
-		next, err := Request(ctx, r.config, token.Namespace, token.Name, r.o.Lifetime)
+		next, err := r.exchange(ctx, token)
 		if err != nil {
 			return Explain(err, token, r.config.Host)
 		}
@@ -200,6 +243,7 @@ func (r *Renewer) step(ctx context.Context, now time.Time) error {
 		r.saved = token
 		r.o.Logger.Info("renewed the hub token", "expires", token.Expires)
 	}
+	spendErr := r.spendJoinToken(ctx)
 	if !token.Expires.Equal(r.published) || now.Sub(r.publishedAt) > publishInterval {
 		switch err := r.o.Publish(ctx, r.config, token.Expires); {
 		case err == nil:
@@ -208,7 +252,46 @@ func (r *Renewer) step(ctx context.Context, now time.Time) error {
 			return Explain(err, token, r.config.Host)
 		}
 	}
-	return reloadErr
+	return errors.Join(reloadErr, spendErr)
+}
+
+// exchange requests a successor for the current token. If the hub rejects that token, it tries the
+// saved one, which a used or replaced join token must not displace.
+func (r *Renewer) exchange(ctx context.Context, current Token) (Token, error) {
+	next, err := Request(ctx, r.config, current.Namespace, current.Name, r.o.Lifetime)
+	saved := r.saved
+	if !apierrors.IsUnauthorized(err) || saved == current || !sameAccount(saved, current) {
+		return next, err
+	}
+
+	r.current.Store(&saved)
+	next, savedErr := Request(ctx, r.config, saved.Namespace, saved.Name, r.o.Lifetime)
+	if savedErr != nil {
+		r.current.Store(&current)
+		return Token{}, err
+	}
+	return next, nil
+}
+
+// spendJoinToken invalidates the token in the kubeconfig. Call it only when another token is saved.
+func (r *Renewer) spendJoinToken(ctx context.Context) error {
+	join := r.given
+	if join.Secret.Name == "" || join == r.spent {
+		return nil
+	}
+	core, err := corev1client.NewForConfig(r.config)
+	if err != nil {
+		return err
+	}
+
+	// With another UID, the Secret belongs to a later join token, and the hub reports a conflict.
+	options := metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &join.Secret.UID}}
+	err = core.Secrets(join.Namespace).Delete(ctx, join.Secret.Name, options)
+	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
+		return fmt.Errorf("invalidating the join token: %w", Explain(err, *r.current.Load(), r.config.Host))
+	}
+	r.spent = join
+	return nil
 }
 
 type transport struct {

@@ -72,6 +72,8 @@ func Explain(err error, token Token, server string) error {
 	switch {
 	case apierrors.IsUnauthorized(err) && !token.Expires.IsZero() && time.Now().After(token.Expires):
 		return fmt.Errorf("the hub token expired at %s; %s", token.Expires.UTC().Format(time.RFC3339), rejoin)
+	case apierrors.IsUnauthorized(err) && token.Secret.Name != "":
+		return fmt.Errorf("the hub rejected the join token, which has been used, was revoked or was replaced by a newer one; %s", rejoin)
 	case apierrors.IsUnauthorized(err):
 		return fmt.Errorf("the hub rejected the token, which has expired, was revoked or belongs to another hub; %s", rejoin)
 	case errors.As(err, &certificate):

@@ -182,17 +182,60 @@ func isLoopback(server string) bool {
 	return address.IsLoopback() || u.Hostname() == "localhost"
 }
 
-func (h *Hub) issue(ctx context.Context, namespace, account string, ttl time.Duration) (*JoinToken, error) {
-	// The manager recreates a revoked ServiceAccount.
-	if err := h.wait(ctx, "the ServiceAccount", func() error {
-		return h.Get(ctx, client.ObjectKey{Namespace: namespace, Name: account}, &corev1.ServiceAccount{})
-	}); err != nil {
+// waitForAccount returns a ServiceAccount. The manager recreates that of a revoked agent.
+func (h *Hub) waitForAccount(ctx context.Context, namespace, name string) (*corev1.ServiceAccount, error) {
+	account := &corev1.ServiceAccount{}
+	err := h.wait(ctx, "the ServiceAccount", func() error {
+		return h.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, account)
+	})
+	return account, err
+}
+
+// issue returns a token that works until it expires. It is for Join, which stores it next to the
+// agent's own token and shows it to nobody.
+func (h *Hub) issue(ctx context.Context, namespace, name string, ttl time.Duration) (*JoinToken, error) {
+	if _, err := h.waitForAccount(ctx, namespace, name); err != nil {
 		return nil, err
 	}
-	token, err := credential.Request(ctx, h.Config, namespace, account, ttl)
+	token, err := credential.Request(ctx, h.Config, namespace, name, ttl)
 	if err != nil {
 		return nil, err
 	}
+	return h.joinToken(token)
+}
+
+// joinSecret returns the name of the Secret to which a ServiceAccount's join token is bound.
+func joinSecret(account string) string { return account + "-join" }
+
+// issueSingleUse returns a token that its recipient invalidates after the exchange, by deleting a
+// Secret. It invalidates the previous such token.
+func (h *Hub) issueSingleUse(ctx context.Context, namespace, name string, ttl time.Duration) (*JoinToken, error) {
+	account, err := h.waitForAccount(ctx, namespace, name)
+	if err != nil {
+		return nil, err
+	}
+
+	secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{
+		Namespace:       namespace,
+		Name:            joinSecret(name),
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "ServiceAccount", Name: name, UID: account.UID}},
+	}}
+	if err := h.Delete(ctx, secret.DeepCopy()); client.IgnoreNotFound(err) != nil {
+		return nil, fmt.Errorf("invalidating the previous join token: %w", err)
+	}
+	if err := h.Create(ctx, secret); err != nil {
+		return nil, fmt.Errorf("creating the Secret of the join token: %w", err)
+	}
+
+	bound := credential.BoundSecret{Name: secret.Name, UID: secret.UID}
+	token, err := credential.RequestBound(ctx, h.Config, namespace, name, ttl, bound)
+	if err != nil {
+		return nil, err
+	}
+	return h.joinToken(token)
+}
+
+func (h *Hub) joinToken(token credential.Token) (*JoinToken, error) {
 	kubeconfig, err := credential.Kubeconfig(h.Config, h.Server, token)
 	return &JoinToken{Kubeconfig: kubeconfig, Expires: token.Expires}, err
 }
@@ -212,7 +255,7 @@ func (h *Hub) TenantToken(ctx context.Context, o TenantOptions, ttl time.Duratio
 				"choose another name, or omit --target-cidr, --target-type and --merge-ingress-namespaces "+
 				"to get a token for that cluster", o.Name)
 		}
-		h.progress("Tenant %s has already joined, so the token works only in the same cluster", o.Name)
+		h.progress("Tenant %s has already joined, so the token gives access to its objects and TLS keys from anywhere", o.Name)
 	}
 
 	t, err = h.ensureTenant(ctx, o)
@@ -222,13 +265,17 @@ func (h *Hub) TenantToken(ctx context.Context, o TenantOptions, ttl time.Duratio
 	if t.NamespaceName() != t.Name {
 		h.progress("The Tenant's namespace has another name, so run the agent with --tenant=%s", t.Name)
 	}
-	return h.issue(ctx, t.NamespaceName(), v1alpha1.AgentServiceAccount, ttl)
+	return h.issueSingleUse(ctx, t.NamespaceName(), v1alpha1.AgentServiceAccount, ttl)
 }
 
-// ProxyToken creates the identity of a proxy, and returns a join token for it.
-func (h *Hub) ProxyToken(ctx context.Context, name string, ttl time.Duration) (*JoinToken, error) {
+// ProxyToken creates the identity of a proxy, and returns a join token for it. The hub lets the proxy
+// register only in the given pool.
+func (h *Hub) ProxyToken(ctx context.Context, name, pool string, ttl time.Duration) (*JoinToken, error) {
 	if len(validation.IsDNS1123Subdomain(name)) > 0 || len(name) > 63 || name == v1alpha1.ManagerLease {
 		return nil, fmt.Errorf("invalid proxy name %q; use the host's name, in lower case and with at most 63 characters", name)
+	}
+	if pool == "" || len(pool) > 63 {
+		return nil, fmt.Errorf("invalid pool %q; set --pool to the name of the proxy's pool, with at most 63 characters", pool)
 	}
 	if err := h.checkServer(); err != nil {
 		return nil, err
@@ -242,16 +289,20 @@ func (h *Hub) ProxyToken(ctx context.Context, name string, ttl time.Duration) (*
 		return nil, fmt.Errorf("the name %s is in use by the proxy on a node of the hub; "+
 			"choose another name, or delete that Proxy if it is gone", name)
 	}
+	if proxy.Spec.Pool != "" && proxy.Spec.Pool != pool {
+		return nil, fmt.Errorf("the Proxy %s is in the pool %s; set --pool to that, or decommission and delete the Proxy first",
+			name, proxy.Spec.Pool)
+	}
 
-	if err := h.ensureProxyIdentity(ctx, name); err != nil {
+	if err := h.ensureProxyIdentity(ctx, name, pool); err != nil {
 		return nil, err
 	}
-	return h.issue(ctx, v1alpha1.ProxyNamespace, name, ttl)
+	return h.issueSingleUse(ctx, v1alpha1.ProxyNamespace, name, ttl)
 }
 
-// ensureProxyIdentity applies a proxy's ServiceAccount, and a Role that lets the proxy renew only its
-// own token. The Role and its binding are deleted with the ServiceAccount.
-func (h *Hub) ensureProxyIdentity(ctx context.Context, name string) error {
+// ensureProxyIdentity applies a proxy's ServiceAccount, and a Role that lets the proxy manage only its
+// own tokens and join only its pool. The Role and its binding are deleted with the ServiceAccount.
+func (h *Hub) ensureProxyIdentity(ctx context.Context, name, pool string) error {
 	account := corev1apply.ServiceAccount(name, v1alpha1.ProxyNamespace)
 	if err := h.Apply(ctx, account); err != nil {
 		return fmt.Errorf("creating the proxy's ServiceAccount: %w", err)
@@ -263,9 +314,20 @@ func (h *Hub) ensureProxyIdentity(ctx context.Context, name string) error {
 		WithResources("serviceaccounts/token").
 		WithResourceNames(name).
 		WithVerbs("create")
+	spending := rbacv1apply.PolicyRule().
+		WithAPIGroups("").
+		WithResources("secrets").
+		WithResourceNames(joinSecret(name)).
+		WithVerbs("delete")
+	// The admission policy fairlead-proxy-fields checks this verb.
+	joining := rbacv1apply.PolicyRule().
+		WithAPIGroups(v1alpha1.GroupVersion.Group).
+		WithResources("proxypools").
+		WithResourceNames(pool).
+		WithVerbs("join")
 	role := rbacv1apply.Role(name, v1alpha1.ProxyNamespace).
 		WithOwnerReferences(owner).
-		WithRules(renewal)
+		WithRules(renewal, spending, joining)
 	binding := rbacv1apply.RoleBinding(name, v1alpha1.ProxyNamespace).
 		WithOwnerReferences(owner).
 		WithRoleRef(rbacv1apply.RoleRef().WithAPIGroup("rbac.authorization.k8s.io").WithKind("Role").WithName(name)).

@@ -39,9 +39,9 @@ func TestTenantTokenDoesNotChangeJoinedTenant(t *testing.T) {
 	}
 }
 
-func TestProxyTokenLetsProxyRenewOnlyItsOwnToken(t *testing.T) {
+func TestProxyTokenLimitsProxyToItsOwnTokensAndPool(t *testing.T) {
 	withFixture(t, func(f *fixture) {
-		token, err := f.hub.ProxyToken(f.ctx, "edge-1", JoinTokenTTL)
+		token, err := f.hub.ProxyToken(f.ctx, "edge-1", "edge", JoinTokenTTL)
 		f.must(err)
 		f.expectKubeconfig(token.Kubeconfig, f.hub.Config.Host, v1alpha1.ProxyNamespace, "edge-1")
 
@@ -52,6 +52,16 @@ func TestProxyTokenLetsProxyRenewOnlyItsOwnToken(t *testing.T) {
 			Resources:     []string{"serviceaccounts/token"},
 			ResourceNames: []string{"edge-1"},
 			Verbs:         []string{"create"},
+		}, {
+			APIGroups:     []string{""},
+			Resources:     []string{"secrets"},
+			ResourceNames: []string{"edge-1-join"},
+			Verbs:         []string{"delete"},
+		}, {
+			APIGroups:     []string{"fairlead.dev"},
+			Resources:     []string{"proxypools"},
+			ResourceNames: []string{"edge"},
+			Verbs:         []string{"join"},
 		}}
 		if diff := cmp.Diff(want, role.Rules); diff != "" {
 			f.Errorf("rules (-want +got):\n%s", diff)
@@ -72,11 +82,39 @@ func TestProxyTokenRefusesNamesOfOtherComponents(t *testing.T) {
 			withFixture(t, func(f *fixture) {
 				f.hubAPI.add(&v1alpha1.Proxy{ObjectMeta: annotated("", "hub-node", v1alpha1.AnnotationNode, "hub-node")})
 
-				_, err := f.hub.ProxyToken(f.ctx, name, JoinTokenTTL)
+				_, err := f.hub.ProxyToken(f.ctx, name, "edge", JoinTokenTTL)
 				f.expectRefusal(err, want)
 			})
 		})
 	}
+}
+
+func TestProxyTokenRefusesMissingOrOtherPool(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.hubAPI.add(&v1alpha1.Proxy{ObjectMeta: named("", "edge-1"), Spec: v1alpha1.ProxySpec{Pool: "edge"}})
+
+		for pool, want := range map[string]string{"": "set --pool", "internal": "is in the pool edge"} {
+			_, err := f.hub.ProxyToken(f.ctx, "edge-1", pool, JoinTokenTTL)
+			f.expectRefusal(err, want)
+		}
+	})
+}
+
+func TestTenantTokenReplacesPreviousJoinToken(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.addTenant("prod", testUID)
+		for range 2 {
+			_, err := f.hub.TenantToken(f.ctx, TenantOptions{Name: "prod"}, JoinTokenTTL)
+			f.must(err)
+		}
+
+		// config/rbac/hub/agent.yaml has the same name.
+		const secret = "Secret fairlead-agent-join"
+		want := []string{"create " + secret, "delete " + secret, "create " + secret}
+		if !slices.Equal(f.hubAPI.writes, want) {
+			f.Errorf("got writes %q, want %q", f.hubAPI.writes, want)
+		}
+	})
 }
 
 func TestRevocationDeletesOnlyServiceAccount(t *testing.T) {

@@ -55,6 +55,9 @@ func TestOnServer(t *testing.T) {
 		{"proxy identities", testProxyIdentities},
 		{"proxy fields", testProxyFields},
 		{"proxy Pod identity", testProxyPodIdentity},
+		{"token lifetime", testTokenLifetime},
+		{"join token fixes the pool", testJoinTokenFixesPool},
+		{"join token works once", testJoinTokenWorksOnce},
 		{"deletion protection", testDeletionProtection},
 		{"manager confinement", testManagerConfinement},
 	} {

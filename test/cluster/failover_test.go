@@ -21,7 +21,7 @@ func TestLayer2Failover(t *testing.T) {
 	hub, tenant := setup(t)
 	script := fmt.Sprintf("export KUBECONFIG=%s:%s; bash test/cluster/testdata/failover.sh", hub.Kubeconfig, tenant.Kubeconfig)
 	for _, node := range tenant.Nodes {
-		token := hub.on(client, "fairlead token create proxy "+node.Name()+" --kubeconfig "+hub.Kubeconfig)
+		token := hub.on(client, "fairlead token create proxy "+node.Name()+" --pool failover --kubeconfig "+hub.Kubeconfig)
 		if _, err := cluster.Run(t.Context(), node, token, "fairlead", "proxy", "join"); err != nil {
 			t.Fatal(err)
 		}

@@ -62,7 +62,7 @@ func TestCredentialRenewal(t *testing.T) {
 		kubeconfig, err := base64.StdEncoding.DecodeString(admin("token", "create", "tenant", tenantName, server, "--ttl=10m", "--target-cidr="+tenant.Subnet().String()))
 		kubetest.Must(t, err)
 		kubetest.Must(t, os.WriteFile(agentFile, kubeconfig, 0o600))
-		proxyToken = admin("token", "create", "proxy", proxyName, server, "--ttl=10m")
+		proxyToken = admin("token", "create", "proxy", proxyName, server, "--pool=edge", "--ttl=10m")
 		if problems, err := joinProxy(proxyToken); err != nil {
 			t.Fatal(problems)
 		}

@@ -112,6 +112,15 @@ spec:
       spec.addresses has an address that is not in the Proxy's annotation fairlead.dev/allowed-addresses:
       correct --address or the annotation
     reason: Forbidden
+  # "kubectl fairlead token create proxy" writes one Role that lets the proxy renew its token and names
+  # its pool. spec.pool is immutable, so only the registration needs this check.
+  - expression: >-
+      request.resource.resource != 'proxies' || request.operation != 'CREATE' ||
+      !authorizer.group('').resource('serviceaccounts').subresource('token').namespace('fairlead-proxies').name(object.metadata.name).check('create').allowed() ||
+      authorizer.group('fairlead.dev').resource('proxypools').namespace('fairlead-proxies').name(object.spec.pool).check('join').allowed()
+    messageExpression: >-
+      'the join token of this proxy is not for the pool ' + string(object.spec.pool) + ': correct --pool, or create a token for that pool'
+    reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

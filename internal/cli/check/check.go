@@ -324,7 +324,8 @@ func (r *Report) checkTokens(f *Facts) {
 	}
 	for _, p := range f.Proxies {
 		if p.Spec.Fenced == nil && p.Status.Phase != v1alpha1.ProxyDecommissioned {
-			check("Proxy "+p.Name, p.Annotations[v1alpha1.AnnotationTokenExpires], "fairlead token create proxy "+p.Name+" | ssh root@"+p.Name+" fairlead proxy join")
+			rejoin := "fairlead token create proxy " + p.Name + " --pool " + p.Spec.Pool + " | ssh root@" + p.Name + " fairlead proxy join"
+			check("Proxy "+p.Name, p.Annotations[v1alpha1.AnnotationTokenExpires], rejoin)
 		}
 	}
 	if len(valid) > 0 {

@@ -137,10 +137,15 @@ func newTokenCommand() *cobra.Command {
 			return hub.TenantToken(ctx, tenant, ttl)
 		})
 	addTenantOptions(forTenant, &tenant, "; required for a new Tenant")
-	create.AddCommand(forTenant, newTokenCreateCommand("proxy", `Print a token for "fairlead proxy join" on the host NAME`,
+
+	var pool string
+	forProxy := newTokenCreateCommand("proxy", `Print a token for "fairlead proxy join" on the host NAME`,
 		func(ctx context.Context, hub *install.Hub, name string, ttl time.Duration) (*install.JoinToken, error) {
-			return hub.ProxyToken(ctx, name, ttl)
-		}))
+			return hub.ProxyToken(ctx, name, pool, ttl)
+		})
+	forProxy.Flags().StringVar(&pool, "pool", "", "the only pool that the proxy can join; required")
+
+	create.AddCommand(forTenant, forProxy)
 	revoke.AddCommand(newTokenRevokeCommand("tenant", (*install.Hub).RevokeTenant), newTokenRevokeCommand("proxy", (*install.Hub).RevokeProxy))
 	c := &cobra.Command{Use: "token", Short: "Create and revoke the credentials of agents and proxies"}
 	c.AddCommand(create, revoke)
@@ -152,8 +157,8 @@ func newTokenCreateCommand(kind, short string, issue func(context.Context, *inst
 	c := &cobra.Command{
 		Use: kind + " NAME", Short: short, Args: cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, hub *install.Hub, _ *install.Cluster, name string) (any, string, error) {
-			if ttl < credential.MinLifetime {
-				return nil, "", fmt.Errorf("--ttl %s: must be at least %s", ttl, credential.MinLifetime)
+			if ttl < credential.MinLifetime || ttl > credential.MaxLifetime {
+				return nil, "", fmt.Errorf("--ttl %s: must be between %s and %s", ttl, credential.MinLifetime, credential.MaxLifetime)
 			}
 			token, err := issue(ctx, hub, name, ttl)
 			if err != nil {
