@@ -77,14 +77,14 @@ prepare() {
   done
 }
 
-# part NAME PREREQUISITES DIR... runs the tests of this tier that match RUN. It finds them in the
-# source, so that it neither repeats the tests of another tier nor builds anything it does not need.
+# part NAME PREREQUISITES DIR... runs the tests and fuzz seeds of this tier that match RUN. It finds
+# them in the source, so that it neither repeats the tests of another tier nor builds anything it does not need.
 part() {
   listed+=" ${*:3}"
   selected "$1" || return
   local dir names top=${RUN%%/*}
   for dir in "${@:3}"; do
-    names=$(tagged "$dir"/*_test.go | xargs -r sed -nE 's/^func (Test\w+)\(\w+ \*testing\.T\).*/\1/p' |
+    names=$(tagged "$dir"/*_test.go | xargs -r sed -nE 's/^func ((Test|Fuzz)\w+)\(\w+ \*testing\.[TF]\).*/\1/p' |
       grep -E -- "$top" | paste -sd'|')
     [[ $names ]] || continue
     prepare $2

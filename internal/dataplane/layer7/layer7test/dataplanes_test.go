@@ -5,6 +5,7 @@ package layer7test
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -62,12 +63,20 @@ func TestHTTPDataplanes(t *testing.T) {
 	t.Run("page", func(t *testing.T) { checkPage(t, dataplanes) })
 }
 
-func logger(t *testing.T) *slog.Logger {
-	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+// output returns the writer for logs. A testing.F must not be used while its fuzz target runs.
+func output(t testing.TB) io.Writer {
+	if _, fuzzing := t.(*testing.F); fuzzing {
+		return os.Stderr
+	}
+	return t.Output()
+}
+
+func logger(t testing.TB) *slog.Logger {
+	return slog.New(slog.NewTextHandler(output(t), &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
 // newDataplane also returns a directory whose path is short enough for unix sockets.
-func newDataplane(t *testing.T, name string) (d *dataplane, dir string, accessLog *os.File) {
+func newDataplane(t testing.TB, name string) (d *dataplane, dir string, accessLog *os.File) {
 	dir, err := os.MkdirTemp("", name)
 	check(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
@@ -85,7 +94,7 @@ func newDataplane(t *testing.T, name string) (d *dataplane, dir string, accessLo
 	return d, dir, accessLog
 }
 
-func startBuiltin(t *testing.T) *dataplane {
+func startBuiltin(t testing.TB) *dataplane {
 	d, _, accessLog := newDataplane(t, "builtin")
 	d.metrics = prometheus.NewRegistry()
 	server, err := builtin.New(builtin.Options{Logger: logger(t), Registerer: d.metrics, AccessLog: accessLog})
@@ -94,7 +103,7 @@ func startBuiltin(t *testing.T) *dataplane {
 	return d
 }
 
-func startEnvoy(t *testing.T) *dataplane {
+func startEnvoy(t testing.TB) *dataplane {
 	d, dir, accessLog := newDataplane(t, "envoy")
 	d.restart = func() {
 		if d.Server != nil {
@@ -113,7 +122,7 @@ func startEnvoy(t *testing.T) *dataplane {
 	d.recover = func() {
 		command = exec.Command(binary, "--config-path", bootstrap, "--disable-hot-restart", "--concurrency", "2",
 			"--log-level", "error", "--file-flush-interval-msec", "50")
-		command.Stdout, command.Stderr = accessLog, t.Output()
+		command.Stdout, command.Stderr = accessLog, output(t)
 		command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		check(t, command.Start())
 	}
@@ -126,7 +135,7 @@ func startEnvoy(t *testing.T) *dataplane {
 	return d
 }
 
-func startNginx(t *testing.T) *dataplane {
+func startNginx(t testing.TB) *dataplane {
 	d, dir, accessLog := newDataplane(t, "nginx")
 	binary := program(t, "hack/deps.sh nginx", "nginx", "/usr/sbin/nginx")
 	server, err := nginx.New(nginx.Options{Logger: logger(t), Dir: dir, Binary: binary, AccessLog: accessLog})
@@ -146,7 +155,7 @@ func startNginx(t *testing.T) *dataplane {
 	return d
 }
 
-func program(t *testing.T, install string, candidates ...string) string {
+func program(t testing.TB, install string, candidates ...string) string {
 	for _, name := range candidates {
 		if path, err := exec.LookPath(name); err == nil {
 			return path
@@ -156,7 +165,7 @@ func program(t *testing.T, install string, candidates ...string) string {
 	return ""
 }
 
-func check(t *testing.T, err error) {
+func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
