@@ -91,6 +91,9 @@ func TestContour(t *testing.T) {
 	c.expectEvent("upload", "does not support body size limits")
 	c.expectEvent("foreign", "not delegated")
 	c.expect("http://shop.example.com/private", "403", "")
+	c.expect("http://shop.example.com/PRIVATE;x/y", "403", "")
+	c.expect("http://shop.example.com/cart/..%2Fprivate", "400", "")
+	c.expect("http://shop.example.com/cart/a%2Fb", "200", `"cart"`)
 	c.expect("http://shop.example.com/upload", "503", "")
 	c.expect("http://bank.example.org/", "404", "")
 

@@ -13,8 +13,8 @@ import (
 // are called from one goroutine.
 //
 // A Server speaks HTTP/1.1, and HTTP/2 over TLS, and passes WebSockets through. It keeps the Host
-// header, replaces X-Forwarded-For, X-Forwarded-Proto and X-Forwarded-Host, and resolves "..", "."
-// and repeated slashes in the path before it matches rules.
+// header if it matches lb.HostnamePattern, applies lb.ProxyHeaders, and resolves "..", "." and repeated
+// slashes in the path before it evaluates the Steps of a host.
 type Server interface {
 	// Features returns what the Server supports. A Config never needs anything else.
 	Features() lb.Features
@@ -74,6 +74,14 @@ type Listener struct {
 	// Either all hosts have a Listener, or none. In the first case, a connection can be used for all
 	// hosts of its Listener.
 	Hosts []*lb.Host
+}
+
+// Scheme returns "http" or "https".
+func (l *Listener) Scheme() string {
+	if l.TLS {
+		return "https"
+	}
+	return "http"
 }
 
 // Problem returns the problem that reports that the listener is not served.

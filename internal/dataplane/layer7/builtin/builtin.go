@@ -39,6 +39,7 @@ type Server struct {
 	errorLog *log.Logger
 	requests *prometheus.CounterVec
 	buffers  bufferPool
+	headers  proxyHeaders
 
 	listeners map[netip.AddrPort]*listener
 	backends  map[lb.BackendID]*backend
@@ -60,6 +61,7 @@ type listener struct {
 func New(o Options) (*Server, error) {
 	s := &Server{
 		log:       cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
+		headers:   newProxyHeaders(),
 		listeners: map[netip.AddrPort]*listener{},
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_proxy_http_requests_total", Help: "HTTP requests for a tenant's backends, by class of status code.",
@@ -109,8 +111,12 @@ func (s *Server) Apply(ctx context.Context, c *layer7.Config) ([]lb.Problem, err
 	for _, l := range c.Listeners {
 		t := &table{Listener: l, backends: s.backends, certificates: c.Certificates}
 		if running := s.listeners[l.Bind]; running != nil {
+			t.steps = compileHosts(l.Hosts, running.table.Load().steps)
 			running.table.Store(t)
-		} else if err := s.start(ctx, t); err != nil {
+			continue
+		}
+		t.steps = compileHosts(l.Hosts, nil)
+		if err := s.start(ctx, t); err != nil {
 			problems = append(problems, bind.Problem(l, err))
 		}
 	}

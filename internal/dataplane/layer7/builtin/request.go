@@ -21,6 +21,7 @@ import (
 // table is the immutable configuration of one listener.
 type table struct {
 	*layer7.Listener
+	steps        map[*lb.Host][]step
 	backends     map[lb.BackendID]*backend
 	certificates map[lb.CertificateID]*layer7.Certificate
 }
@@ -37,15 +38,20 @@ func (t *table) match(r *http.Request) (*lb.Rule, int) {
 	switch {
 	case !allowed(t.Sources, client.Addr()):
 		return nil, http.StatusForbidden
+	case r.Host != "" && !validHost.MatchString(r.Host): // HTTP/1.0 needs no Host.
+		return nil, http.StatusBadRequest
 	case r.TLS != nil && host != t.host(r.TLS.ServerName):
 		return nil, http.StatusMisdirectedRequest
 	case host == nil:
 		return nil, http.StatusNotFound
 	}
-	for _, rule := range host.Rules {
+	for _, step := range t.steps[host] {
+		rule := step.Rule
 		switch {
-		case !matchesPath(rule, r.URL.Path):
+		case !step.matches(r.URL):
 			continue
+		case step.Guard != lb.NoGuard:
+			return rule, step.Guard.Status()
 		case !allowed(rule.Sources, client.Addr()):
 			return rule, http.StatusForbidden
 		case rule.RedirectToHTTPS:
@@ -117,6 +123,7 @@ func (s *Server) serve(t *table, w http.ResponseWriter, r *http.Request) {
 	s.running.Add(1)
 	defer s.running.Done()
 	start := time.Now()
+	r.Host = withoutFinalDot(r.Host)
 	normalize(r.URL)
 	rule, status := t.match(r)
 	if s.accessLog != nil {
@@ -142,14 +149,14 @@ func (s *Server) serve(t *table, w http.ResponseWriter, r *http.Request) {
 		http.Error(w, http.StatusText(status), status)
 		return
 	}
-	s.forward(b, rule, w, r, func(code int) {
+	s.forward(t, b, rule, w, r, func(code int) {
 		status = code
 		s.requests.WithLabelValues(string(rule.Tenant), strconv.Itoa(code/100)+"xx").Inc()
 	})
 }
 
 // forward sends the request to the backend, and calls record with the status of the response.
-func (s *Server) forward(b *backend, rule *lb.Rule, w http.ResponseWriter, r *http.Request, record func(status int)) {
+func (s *Server) forward(t *table, b *backend, rule *lb.Rule, w http.ResponseWriter, r *http.Request, record func(status int)) {
 	fail := func(status int) {
 		record(status)
 		http.Error(w, http.StatusText(status), status)
@@ -169,7 +176,7 @@ func (s *Server) forward(b *backend, rule *lb.Rule, w http.ResponseWriter, r *ht
 		BufferPool: &s.buffers,
 		ErrorLog:   s.errorLog,
 		Rewrite: func(p *httputil.ProxyRequest) {
-			p.SetXForwarded()
+			s.headers.apply(t.Listener, p)
 			// ReverseProxy drops parameters that it cannot parse.
 			p.Out.URL.RawQuery = p.In.URL.RawQuery
 		},

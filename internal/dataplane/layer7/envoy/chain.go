@@ -108,6 +108,9 @@ func (l *listener) connectionManager(table string) *listenerv3.Filter {
 		HttpProtocolOptions:       &corev3.Http1ProtocolOptions{AcceptHttp_10: true},
 		Http2ProtocolOptions:      http2Options(),
 	}
+	hcm.EarlyHeaderMutationExtensions = removeForgedHeaders()
+	hcm.PreserveExternalRequestId = true
+	hcm.StripTrailingHostDot = true
 	if l.accessLog {
 		hcm.AccessLog = []*accesslogv3.AccessLog{accessLog()}
 	}

@@ -75,7 +75,7 @@ func (l *listener) assemble() {
 
 func (l *listener) assemblePlain() {
 	name := listenerName(l.source)
-	l.tables = []*resource{table(name, tableHeader(l.source.Sources), l.plainVirtualHosts())}
+	l.tables = []*resource{table(name, tableHeader(l.source), l.plainVirtualHosts())}
 	l.resource = newResource(listenerType, name, encode(&listenerv3.Listener{
 		Name:         name,
 		Address:      socketAddress(l.source.Bind),
@@ -86,7 +86,7 @@ func (l *listener) assemblePlain() {
 func (l *listener) assembleTLS() {
 	var chains []byte
 	hasChain := map[*lb.Host]bool{}
-	header := tableHeader(l.source.Sources)
+	header := tableHeader(l.source)
 	for _, h := range l.source.Hosts {
 		if l.hosts[h].chain == nil || l.unusable[h.Certificate] != "" {
 			continue

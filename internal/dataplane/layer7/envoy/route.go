@@ -20,14 +20,16 @@ type routePart struct {
 }
 
 func routeParts(h *lb.Host) (parts []*routePart) {
-	for _, rule := range h.Rules {
-		ref := routeRef(rule.Tenant, rule.Route)
+	for _, step := range h.Steps(lb.EscapedPaths) {
+		ref := routeRef(step.Tenant, step.Route)
 		if len(parts) == 0 || parts[len(parts)-1].route != ref {
 			parts = append(parts, &routePart{route: ref})
 		}
 		part := parts[len(parts)-1]
-		part.rules = append(part.rules, rule)
-		part.encoded = append(part.encoded, encodeRule(h, rule)...)
+		if step.Guard != lb.GuardCapture { // Its rule decides whether the part can be omitted.
+			part.rules = append(part.rules, step.Rule)
+		}
+		part.encoded = append(part.encoded, encodeStep(h, step)...)
 	}
 	return parts
 }

@@ -96,7 +96,8 @@ func applyAndWait(t *testing.T, server *Server, c *layer7.Config) []lb.Problem {
 	return problems
 }
 
-// routes returns "PATH>CLUSTER" or "PATH>STATUS" for each route of a domain in a table.
+// routes returns "PATH>CLUSTER" or "PATH>STATUS" for each route of a domain in a table, except those for
+// malformed requests.
 func (f *fixture) routes(table, domain string) (routes []string) {
 	config, _ := f.get(routeType, table).(*routev3.RouteConfiguration)
 	for _, host := range config.GetVirtualHosts() {
@@ -104,6 +105,9 @@ func (f *fixture) routes(table, domain string) (routes []string) {
 			continue
 		}
 		for _, route := range host.Routes {
+			if route.GetDirectResponse().GetStatus() == 400 {
+				continue
+			}
 			target := route.GetRoute().GetCluster()
 			if response := route.GetDirectResponse(); response != nil {
 				target = fmt.Sprint(response.Status)
@@ -137,6 +141,29 @@ func TestRejectedRestrictedRuleIsNotServedByAnotherRoute(t *testing.T) {
 	for _, table := range []string{plainName, secureName + "/a.test"} {
 		f.expect(table, f.routes(table, "a.test"), "/before>http/blue/before", "/>503", "/>http/blue/open", "/>404")
 	}
+}
+
+func TestRejectedGuardClosesTheLaterRules(t *testing.T) {
+	f := newFixture(t)
+	admin := f.rule("admin", "/admin")
+	admin.Sources = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+	h := f.host("a.test", admin, f.rule("other", "/other"), f.rule("open", "/"))
+
+	parts := routeParts(h)
+	guard := parts[len(parts)-2]
+	guard.rejection = "the expression is too large"
+	if guard.route.Name != "admin" || !slices.Equal(guard.served(h), encodeRule(h, lb.DenyHost("blue", "admin"))) {
+		t.Errorf("the part of Route %q before the open rule does not refuse all requests", guard.route.Name)
+	}
+}
+
+func TestRejectedRewriteAffectsOnlyItsRoute(t *testing.T) {
+	f := newFixture(t)
+	bad := f.rule("bad", "/refused!(.*)")
+	bad.PathType = lb.PathRegex
+	bad.RewritePath = "/$1"
+	f.expect("rejected Routes", f.apply(f.host("a.test", bad, f.rule("open", "/"))), "bad")
+	f.expect("routes", f.routes(plainName, "a.test"), "/>http/blue/open", "/>404")
 }
 
 func TestRejectedCertificateAffectsOnlyItsHost(t *testing.T) {

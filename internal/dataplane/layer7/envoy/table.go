@@ -4,15 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 
-	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -30,17 +29,15 @@ func table(name string, header, virtualHosts []byte) *resource {
 
 // tableHeader returns the settings that all tables of a listener share. The source ranges are here,
 // because changing them in a filter chain would drain its connections.
-func tableHeader(sources []netip.Prefix) []byte {
+func tableHeader(l *layer7.Listener) []byte {
 	header := &routev3.RouteConfiguration{
 		IgnorePortInHostMatching: true,
-		RequestHeadersToRemove:   []string{"forwarded"},
-		RequestHeadersToAdd: []*corev3.HeaderValueOption{
-			setHeader("x-forwarded-for", "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"),
-			setHeader("x-forwarded-host", "%REQ(:AUTHORITY)%"),
-		},
+		RequestHeadersToAdd:      setProxyHeaders(l),
+		// A route's own changes apply afterward.
+		MostSpecificHeaderMutationsWins: true,
 	}
-	if len(sources) > 0 {
-		header.TypedPerFilterConfig = map[string]*anypb.Any{listenerSourcesFilter.name: pack(sourcesConfig(sources))}
+	if len(l.Sources) > 0 {
+		header.TypedPerFilterConfig = map[string]*anypb.Any{listenerSourcesFilter.name: pack(sourcesConfig(l.Sources))}
 	}
 	return encode(header)
 }
@@ -76,6 +73,7 @@ func respond(status uint32, conditions ...*routev3.HeaderMatcher) []byte {
 
 // routes returns a VirtualHost message that answers every request for h.
 func (l *listener) routes(h *lb.Host) (routes []byte) {
+	routes = refuseInvalidHosts()
 	for _, part := range l.hosts[h].parts {
 		routes = append(routes, part.served(h)...)
 	}

@@ -129,7 +129,6 @@ func testForgedHeaders(e *env) {
 		"X-Original-Forwarded-For": "",
 		"X_Forwarded_For":          "",
 		"X-Real_IP":                "",
-		"X_Request_ID":             "",
 		"Proxy":                    "",
 		"X-Forwarded-Client-Cert":  "",
 		"Ssl-Client-Verify":        "",
@@ -170,7 +169,8 @@ func testRouteReplacesProxyHeaders(e *env) {
 
 func testUpgradeBodyLimit(e *env) {
 	e.apply(e.host("a.test", e.all("a", func(r *lb.Rule) { r.MaxBodyBytes = 1000 })))
-	r := e.sendRaw(http.MethodPost, "/", "Host: a.test", "Connection: Upgrade", "Upgrade: websocket", "Content-Length: 1001")
+	// With "close", no data plane waits for the body before it answers.
+	r := e.sendRaw(http.MethodPost, "/", "Host: a.test", "Connection: Upgrade, close", "Upgrade: websocket", "Content-Length: 1001")
 	if got := r.String(); got != "413" && got != "400" {
 		e.Errorf("got %s, want status 413 or 400", got)
 	}

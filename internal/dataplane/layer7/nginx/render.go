@@ -67,20 +67,18 @@ proxy_next_upstream_tries 3;
 proxy_ssl_protocols TLSv1.2 TLSv1.3;
 proxy_ignore_headers X-Accel-Redirect X-Accel-Buffering X-Accel-Limit-Rate X-Accel-Charset;
 proxy_pass_header Server;
-proxy_set_header Host $http_host;
 proxy_set_header Upgrade $websocket;
 proxy_set_header Connection $upgrade;
-proxy_set_header Forwarded "";
-proxy_set_header X-Forwarded-For $remote_addr;
-proxy_set_header X-Forwarded-Proto $scheme;
-proxy_set_header X-Forwarded-Host $http_host;
 `
 
 // nginx matches the normalized path but forwards the original. This forwards the normalized one if they
 // might lead to different places. It is conditional, because it also decodes %2F.
 const forwardNormalized = `if ($request_uri ~* "^[^?]*(//|(/|%2f)(\.|%2e))") { rewrite ^ $uri break; }`
 
-// renderer writes a configuration. Strings from tenants enter it only through quote or hash, or as
+// Guards see the decoded path. It lacks a fragment, and does not show where a segment's parameters end.
+const refuseUndecodable = `if ($request_uri ~* "^[^?]*(#|;[^/?;]*%2f)") { return 400; }`
+
+// renderer writes a configuration. Strings from tenants enter it only through quote, hash or a guard, or as
 // hostnames that have been checked.
 type renderer struct {
 	*file
@@ -102,6 +100,7 @@ func (s *Server) render(c *layer7.Config, omitted map[hostVersion]string) *file 
 		r.listener(l)
 	}
 	text := fmt.Appendf(nil, preamble, s.workers, s.openFiles)
+	text = append(text, headerDirectives()...)
 	if s.options.AccessLog != nil {
 		text = append(text, "access_log /dev/stdout json;\n"...)
 	} else {
@@ -216,6 +215,7 @@ func (r *renderer) server(l *layer7.Listener, index int, h *lb.Host) {
 		r.line("listen %s%s;\nserver_name %s;", l.Bind, options, namePattern("", h.Name))
 	}
 	r.allowOnly(l.Sources)
+	r.line("if ($invalid_host) { return 400; }\nset $public_port %d;", l.ID.Port)
 
 	certificate := r.config.Certificates[h.Certificate]
 	cause, omitted := r.omitted[hostVersion{h, certificate}]
@@ -259,8 +259,19 @@ func (r *renderer) allowOnly(sources []netip.Prefix) {
 
 // rules writes regular expressions, which are the only locations that nginx tries in order.
 func (r *renderer) rules(h *lb.Host) {
+	steps := h.Steps(lb.DecodedPaths)
+	if len(steps) > len(h.Rules) {
+		r.line("%s", refuseUndecodable)
+	}
 	r.line("%s", forwardNormalized)
-	for _, rule := range h.Rules {
+
+	for _, step := range steps {
+		if step.Guard != lb.NoGuard {
+			r.line(`location ~ "^(?:%s)\z" { return %d; }`, step.Path, step.Guard.Status())
+			continue
+		}
+
+		rule := step.Rule
 		if len(pathPattern(rule)) > maxPattern {
 			r.reject(rule, h, "a path is too long for nginx; shorten it")
 			rule = rule.Unmatchable()

@@ -35,7 +35,7 @@ func TestGolden(t *testing.T) {
 		}
 		// Only one case shows the fixed settings, so that changing one does not change every file.
 		if c.Name != "ingress-path-types" {
-			text = strings.Replace(text, fmt.Sprintf(preamble, 2, 1024), "# The preamble is omitted.\n", 1)
+			text = strings.Replace(text, fmt.Sprintf(preamble, 2, 1024)+headerDirectives(), "# The preamble is omitted.\n", 1)
 		}
 		c.Check(t, golden.Nginx, append(golden.Comments(append(problems, f.problems...)), text...))
 	})
@@ -54,8 +54,8 @@ func TestOverlongRestrictedPathIsNotServedByAnotherRoute(t *testing.T) {
 		if len(f.problems) != 1 || f.problems[0].Object.Name != "admin" {
 			t.Errorf("got the problems %+v, want one for the Route admin", f.problems)
 		}
-		_, first, _ := strings.Cut(string(f.text), "location ~ ")
-		return strings.HasPrefix(first, `"^/" {`+"\nreturn 503;")
+		_, first, _ := strings.Cut(string(f.text), `location ~ "^/`) // This skips the guards.
+		return strings.HasPrefix(first, `" {`+"\nreturn 503;")
 	}
 
 	if firstLocationRefuses() {

@@ -32,27 +32,35 @@ func httpProxySpec(class *v1alpha1.ClassContour, h *lb.Host, backends map[lb.Poo
 		terminatesTLS = true
 	}
 
-	spec["routes"] = httpProxyRoutes(h.Rules, backends, terminatesTLS)
+	spec["routes"] = httpProxyRoutes(h.Steps(lb.EscapedPaths), backends, terminatesTLS)
 	return spec
 }
 
 // httpProxyRoutes returns the routes of an HTTPProxy. Contour tries exact paths first and then the
 // longest prefix. That gives the same result as the order of rules once the conditions that an
 // earlier rule covers are left out.
-func httpProxyRoutes(rules []*lb.Rule, backends map[lb.PoolID]lb.Backend, terminatesTLS bool) []any {
+func httpProxyRoutes(steps []lb.Step, backends map[lb.PoolID]lb.Backend, terminatesTLS bool) []any {
 	var seen []condition
-	var routes []any
-	for _, rule := range rules {
-		for _, c := range conditions(rule) {
+	var ordered []conditionalRoute
+	for _, step := range steps {
+		if step.Guard != lb.NoGuard {
+			ordered = append(ordered, guardRoute(step))
+			continue
+		}
+		for _, c := range conditions(step.Rule) {
 			if slices.ContainsFunc(seen, c.coveredBy) {
 				continue
 			}
 			seen = append(seen, c)
-
-			route := action(rule, backends, terminatesTLS)
-			route["conditions"] = []any{fields{c.kind: c.path}}
-			routes = append(routes, route)
+			ordered = append(ordered, conditionalRoute{c, action(step.Rule, backends, terminatesTLS)})
 		}
+	}
+	keepOrder(ordered)
+
+	var routes []any
+	for _, r := range ordered {
+		r.action["conditions"] = []any{fields{r.kind: r.path}}
+		routes = append(routes, r.action)
 	}
 
 	if len(routes) == 0 { // Contour rejects an HTTPProxy without routes.
@@ -64,7 +72,7 @@ func httpProxyRoutes(rules []*lb.Rule, backends map[lb.PoolID]lb.Backend, termin
 	return routes
 }
 
-// condition is a path match of an HTTPProxy. kind is "exact" or "prefix".
+// condition is a path match of an HTTPProxy. kind is "exact", "prefix" or "regex".
 type condition struct{ kind, path string }
 
 func (c condition) coveredBy(other condition) bool {
@@ -97,6 +105,7 @@ func action(r *lb.Rule, backends map[lb.PoolID]lb.Backend, terminatesTLS bool) f
 		idleTimeout := cmp.Or(r.IdleTimeout, lb.DefaultRequestIdleTimeout)
 		route["services"] = services(r.Backend.Pool, backends[r.Backend.Pool])
 		route["enableWebsockets"] = true
+		route["requestHeadersPolicy"] = proxyHeadersPolicy()
 		route["timeoutPolicy"] = fields{"response": "infinity", "idle": idleTimeout.String()}
 		route["retryPolicy"] = fields{"count": int64(2), "retryOn": []any{"connect-failure", "refused-stream"}}
 	}

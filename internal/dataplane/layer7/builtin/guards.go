@@ -1,0 +1,59 @@
+package builtin
+
+import (
+	"net/url"
+	"regexp"
+	"strings"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+var validHost = regexp.MustCompile("^" + lb.HostnamePattern + lb.PortPattern + "$")
+
+// step is an lb.Step that is ready to match requests.
+type step struct {
+	lb.Step
+	// expression is set for a guard.
+	expression *regexp.Regexp
+}
+
+// compileHosts returns the steps of each host. It takes those of unchanged hosts from previous.
+func compileHosts(hosts []*lb.Host, previous map[*lb.Host][]step) map[*lb.Host][]step {
+	compiled := make(map[*lb.Host][]step, len(hosts))
+	for _, h := range hosts {
+		steps, unchanged := previous[h]
+		if !unchanged {
+			steps = compileSteps(h)
+		}
+		compiled[h] = steps
+	}
+	return compiled
+}
+
+func compileSteps(h *lb.Host) (steps []step) {
+	for _, s := range h.Steps(lb.EscapedPaths) {
+		compiled := step{Step: s}
+		if s.Guard != lb.NoGuard {
+			// A guard without an expression refuses all requests.
+			compiled.expression, _ = regexp.Compile("^(?:" + s.Path + ")$")
+		}
+		steps = append(steps, compiled)
+	}
+	return steps
+}
+
+func (s step) matches(u *url.URL) bool {
+	if s.Guard == lb.NoGuard {
+		return matchesPath(s.Rule, u.Path)
+	}
+	return s.expression == nil || s.expression.MatchString(lb.DecodeAlphanumerics(u.EscapedPath()))
+}
+
+// withoutFinalDot removes the dot at the end of the name in a Host header.
+func withoutFinalDot(host string) string {
+	if strings.HasPrefix(host, "[") {
+		return host
+	}
+	name, _, _ := strings.Cut(host, ":")
+	return strings.TrimSuffix(name, ".") + host[len(name):]
+}

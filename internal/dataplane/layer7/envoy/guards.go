@@ -1,0 +1,63 @@
+package envoy
+
+import (
+	"math"
+	"net/http"
+
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// encodeStep returns a VirtualHost message with the routes for a rule or guard.
+func encodeStep(h *lb.Host, step lb.Step) []byte {
+	if step.Guard != lb.NoGuard {
+		return refuse(h, step.Rule, step.Guard.Status())
+	}
+	return append(refuseLargeUpgrades(h, step.Rule), encodeRule(h, step.Rule)...)
+}
+
+// refuse returns a VirtualHost message with a route that answers the requests of a rule with a status, if
+// they also meet the conditions.
+func refuse(h *lb.Host, rule *lb.Rule, status int, conditions ...*routev3.HeaderMatcher) []byte {
+	route := &routev3.Route{
+		Name:   string(rule.Tenant) + "/" + rule.Route,
+		Match:  &routev3.RouteMatch{Headers: append(conditions, hostConditions(h)...)},
+		Action: directResponse(uint32(status)),
+	}
+	applyMatch(route, rule)
+	return encode(&routev3.VirtualHost{Routes: []*routev3.Route{route}})
+}
+
+// refuseLargeUpgrades applies a body size limit to upgrades, which skip bodyLimitFilter. A backend that
+// ignores the upgrade reads a body only if Content-Length announces it, because Envoy removes
+// Transfer-Encoding.
+func refuseLargeUpgrades(h *lb.Host, rule *lb.Rule) []byte {
+	if rule.MaxBodyBytes <= 0 || rule.MaxBodyBytes == math.MaxInt64 || rule.RedirectToHTTPS {
+		return nil
+	}
+	isUpgrade := &routev3.HeaderMatcher{
+		Name:                 "upgrade",
+		HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true},
+	}
+	// The range is the allowed one, so that a length that Envoy cannot parse is refused too.
+	isTooLarge := &routev3.HeaderMatcher{
+		Name:                 "content-length",
+		HeaderMatchSpecifier: &routev3.HeaderMatcher_RangeMatch{RangeMatch: &typev3.Int64Range{End: rule.MaxBodyBytes + 1}},
+		InvertMatch:          true,
+	}
+	hasLength := &routev3.HeaderMatcher{
+		Name:                 "content-length",
+		HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true},
+	}
+	return refuse(h, rule, http.StatusRequestEntityTooLarge, isUpgrade, hasLength, isTooLarge)
+}
+
+// refuseInvalidHosts returns a VirtualHost message. Envoy selects a virtual host without looking at what
+// follows the last colon, and has already removed a final dot.
+func refuseInvalidHosts() []byte {
+	invalid := headerMatcher(":authority", regexMatcher(lb.HostnamePattern+lb.PortPattern))
+	invalid.InvertMatch = true
+	return respond(http.StatusBadRequest, invalid)
+}

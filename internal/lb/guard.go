@@ -1,0 +1,206 @@
+package lb
+
+import (
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// Data planes compare paths almost literally, but backends decode them, ignore case or parameters, and
+// resolve dot segments again. A request could therefore match an open rule, and mean a restricted path
+// to the backend. Guards refuse such requests, and leave all others unchanged.
+
+// Guard says why a Step refuses its requests.
+type Guard int
+
+const (
+	// NoGuard marks a rule of the host.
+	NoGuard Guard = iota
+	// GuardDotSegments refuses NUL, and the dot segments that normalization does not resolve.
+	GuardDotSegments
+	// GuardCapture refuses the requests for which a rewrite would create a dot segment. It directly
+	// precedes its rule, and can be omitted with it.
+	GuardCapture
+	// GuardSpelling refuses the other spellings of the requests of a restricted rule.
+	GuardSpelling
+)
+
+// Status returns the HTTP status with which the guard answers.
+func (g Guard) Status() int {
+	if g == GuardSpelling {
+		return http.StatusForbidden
+	}
+	return http.StatusBadRequest
+}
+
+// Step is a rule or a guard. The Rule of a guard has no destination, and its path is an expression that
+// must match the whole path.
+type Step struct {
+	*Rule
+	Guard Guard
+}
+
+// Steps returns what a data plane evaluates for the host, in order: its rules, and the guards that they
+// need. A host gets no guards if it rewrites no paths, and all of its rules allow the same clients.
+func (h *Host) Steps(form PathForm) []Step {
+	rules := h.Rules
+	if i := slices.IndexFunc(rules, restrictsEverything); i >= 0 {
+		rules = rules[:i+1]
+	}
+
+	var steps []Step
+	if restrictionsDiffer(rules) || slices.ContainsFunc(rules, rewritesPartOfPath) {
+		steps = guardedSteps(rules, form)
+	} else {
+		steps = appendRules(nil, rules)
+	}
+	return appendRules(steps, h.Rules[len(rules):])
+}
+
+func appendRules(steps []Step, rules []*Rule) []Step {
+	for _, rule := range rules {
+		steps = append(steps, Step{Rule: rule})
+	}
+	return steps
+}
+
+// guardedSteps puts each GuardSpelling as late as possible, so that rules with the same restriction
+// keep their requests.
+func guardedSteps(rules []*Rule, form PathForm) []Step {
+	dotSegments := &Rule{Match: Match{PathType: PathRegex, Path: form.hiddenDotSegments()}}
+	steps := []Step{{Rule: dotSegments, Guard: GuardDotSegments}}
+
+	var unguarded []foldedRule
+	for i, rule := range rules {
+		current := foldRule(rule)
+		remaining := unguarded[:0]
+		for _, restricted := range unguarded {
+			if current.overlaps(restricted) && allowsMore(rule, restricted.Rule) {
+				steps = append(steps, spellingGuards(restricted.Rule, form)...)
+			} else {
+				remaining = append(remaining, restricted)
+			}
+		}
+		unguarded = remaining
+
+		served := withoutParameterMatches(rule, rules[i+1:])
+		for _, expression := range escapingCaptures(served) {
+			steps = append(steps, newGuard(GuardCapture, rule, expression))
+		}
+		steps = append(steps, Step{Rule: served})
+
+		// A rule for a share of the requests passes the others on anyway.
+		if rule.Restricted() && !rule.Canary && rule.Percent == 0 {
+			unguarded = append(unguarded, current)
+		}
+	}
+	return steps
+}
+
+// newGuard returns a guard with the Route and the conditions of rule, but another path.
+func newGuard(guard Guard, rule *Rule, expression string) Step {
+	match := Match{
+		PathType: PathRegex,
+		Path:     expression,
+		Method:   rule.Method,
+		Headers:  rule.Headers,
+		Query:    rule.Query,
+	}
+	return Step{Rule: &Rule{Tenant: rule.Tenant, Route: rule.Route, Match: match}, Guard: guard}
+}
+
+func spellingGuards(rule *Rule, form PathForm) []Step {
+	guard := newGuard(GuardSpelling, rule, form.spellings(&rule.Match))
+	if rule.Method != http.MethodGet {
+		return []Step{guard}
+	}
+
+	// Backends answer HEAD with the handler for GET.
+	head := newGuard(GuardSpelling, rule, guard.Path)
+	head.Method = http.MethodHead
+	return []Step{guard, head}
+}
+
+// withoutParameterMatches keeps an expression such as /admin/.*\.css from taking /admin/secret;.css away
+// from a later rule that allows fewer clients.
+func withoutParameterMatches(rule *Rule, later []*Rule) *Rule {
+	if rule.PathType != PathRegex || !slices.ContainsFunc(later, func(other *Rule) bool { return allowsMore(rule, other) }) {
+		return rule
+	}
+	narrowed := *rule
+	narrowed.Path = excludeParameters(rule.Path)
+	return &narrowed
+}
+
+// restrictsEverything reports whether no request gets past r, even if a data plane rejects it.
+func restrictsEverything(r *Rule) bool {
+	unconditional := r.Method == "" && len(r.Headers) == 0 && len(r.Query) == 0 && r.Percent == 0 && !r.Canary
+	return r.PathType == PathPrefix && r.Path == "/" && unconditional && r.Restricted()
+}
+
+func restrictionsDiffer(rules []*Rule) bool {
+	return slices.ContainsFunc(rules, func(r *Rule) bool { return allowsMore(r, rules[0]) || allowsMore(rules[0], r) })
+}
+
+// rewritesPartOfPath reports whether r forwards a path that both it and the client have a part in.
+func rewritesPartOfPath(r *Rule) bool {
+	usesGroups := r.PathType == PathRegex && strings.Contains(r.RewritePath, "$")
+	return r.Redirect == nil && (r.RewritePrefix != "" || usesGroups)
+}
+
+// allowsMore reports whether a may serve a client that b refuses.
+func allowsMore(a, b *Rule) bool {
+	switch {
+	case a.RefusesAll():
+		return false
+	case b.RefusesAll():
+		return true
+	case len(b.Sources) == 0 || slices.Equal(a.Sources, b.Sources):
+		return false
+	case len(a.Sources) == 0:
+		return true
+	}
+	return slices.ContainsFunc(a.Sources, func(p netip.Prefix) bool { return !withinAny(p, b.Sources) })
+}
+
+func withinAny(p netip.Prefix, ranges []netip.Prefix) bool {
+	return slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Bits() <= p.Bits() && r.Contains(p.Addr()) })
+}
+
+// foldedRule is a rule with the form that all spellings of its path have in common.
+type foldedRule struct {
+	*Rule
+	// folded ends with a slash. It is empty if the path has no such form.
+	folded string
+}
+
+func foldRule(r *Rule) foldedRule {
+	path := decodePath(r.Path)
+	if r.PathType == PathRegex || strings.Contains(path, ";") {
+		return foldedRule{Rule: r}
+	}
+	segments := strings.FieldsFunc(strings.ToLower(strings.ToUpper(path)), isSeparator)
+	return foldedRule{Rule: r, folded: "/" + strings.Join(append(segments, ""), "/")}
+}
+
+// overlaps reports whether a request may match the paths of both rules, in some spelling.
+func (r foldedRule) overlaps(other foldedRule) bool {
+	return r.folded == "" || other.folded == "" || r.covers(other) || other.covers(r)
+}
+
+func (r foldedRule) covers(other foldedRule) bool {
+	return r.folded == other.folded || r.PathType == PathPrefix && strings.HasPrefix(other.folded, r.folded)
+}
+
+func isSeparator(c rune) bool { return c == '/' || c == '\\' }
+
+// decodePath returns a path with an invalid escape unchanged.
+func decodePath(path string) string {
+	decoded, err := url.PathUnescape(path)
+	if err != nil {
+		return path
+	}
+	return decoded
+}

@@ -1,0 +1,99 @@
+package lb
+
+import "strings"
+
+// A valid Host header matches HostnamePattern, an optional dot that data planes remove, and PortPattern.
+// Other requests get status 400. The syntax suits RE2 and PCRE.
+const (
+	HostnamePattern = `(?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])`
+	PortPattern     = `(?::\d*)?`
+)
+
+// EnvoyHeaderPrefix starts the headers that Envoy and service meshes trust. Data planes that can match
+// names by prefix remove all of them.
+const EnvoyHeaderPrefix = "x-envoy-"
+
+// HeaderValue says what a ProxyHeader is set to.
+type HeaderValue int
+
+const (
+	// ValueNone removes the header.
+	ValueNone HeaderValue = iota
+	ValueClientAddress
+	// ValueHost is the host that the request was routed by, with the port that the client named.
+	ValueHost
+	// ValuePort is the port of the load balancer, not that of the data plane's socket.
+	ValuePort
+	// ValueScheme is "http" or "https".
+	ValueScheme
+	// ValueClaimedAddresses is the X-Forwarded-For that the client sent. Without one, the header is removed.
+	ValueClaimedAddresses
+	// ValueRequestID is the value that the client sent, or else a random one.
+	ValueRequestID
+)
+
+// ProxyHeader is a request header that backends expect from a proxy. Name is in lower case.
+type ProxyHeader struct {
+	Name  string
+	Value HeaderValue
+}
+
+// ProxyHeaders returns the headers that every HTTP data plane sets or removes, before it applies a rule's
+// own changes. It also removes their Aliases. The values are those that ingress-nginx sends.
+func ProxyHeaders() []ProxyHeader {
+	return []ProxyHeader{
+		// This comes first, because it reads a header that is replaced below.
+		{Name: "x-original-forwarded-for", Value: ValueClaimedAddresses},
+		{Name: "x-forwarded-for", Value: ValueClientAddress},
+		{Name: "x-forwarded-host", Value: ValueHost},
+		{Name: "x-forwarded-port", Value: ValuePort},
+		{Name: "x-forwarded-proto", Value: ValueScheme},
+		{Name: "x-forwarded-scheme", Value: ValueScheme},
+		{Name: "x-real-ip", Value: ValueClientAddress},
+		{Name: "x-request-id", Value: ValueRequestID},
+		{Name: "x-scheme", Value: ValueScheme},
+
+		// Other descriptions of the connection.
+		{Name: "forwarded"},
+		{Name: "x-forwarded-server"},
+		{Name: "x-forwarded-ssl"},
+		{Name: "x-original-forwarded-host"},
+
+		// CGI turns this into the variable HTTP_PROXY.
+		{Name: "proxy"},
+
+		// Client certificates.
+		{Name: "ssl-client-cert"},
+		{Name: "ssl-client-issuer-dn"},
+		{Name: "ssl-client-subject-dn"},
+		{Name: "ssl-client-verify"},
+		{Name: "x-forwarded-client-cert"},
+
+		// Some frameworks prefer these to the request's path.
+		{Name: "x-forwarded-prefix"},
+		{Name: "x-forwarded-uri"},
+		{Name: "x-original-uri"},
+		{Name: "x-original-url"},
+		{Name: "x-rewrite-url"},
+
+		// For the data planes that cannot apply EnvoyHeaderPrefix.
+		{Name: "x-envoy-external-address"},
+		{Name: "x-envoy-internal"},
+		{Name: "x-envoy-original-path"},
+	}
+}
+
+// Aliases returns the names with underscores in place of some hyphens, which CGI and many frameworks do
+// not tell from h.Name.
+func (h ProxyHeader) Aliases() []string {
+	words := strings.Split(h.Name, "-")
+	names := []string{words[0]}
+	for _, word := range words[1:] {
+		var longer []string
+		for _, name := range names {
+			longer = append(longer, name+"-"+word, name+"_"+word)
+		}
+		names = longer
+	}
+	return names[1:]
+}
