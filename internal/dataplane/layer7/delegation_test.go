@@ -1,0 +1,109 @@
+package layer7
+
+import (
+	"slices"
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/translate"
+	"sigs.k8s.io/yaml"
+)
+
+// ownAddressHub returns a hub in which the Tenant a has the only HTTPS address, and a Route on it.
+func ownAddressHub(t *testing.T, hosts string) *translate.Builder {
+	b := sharedHub()
+	shared, sharedAddress := proxytest.LoadBalancer(v1alpha1.SystemNamespace, "ingress", "192.0.2.1")
+	b.Delete(shared)
+	b.Delete(sharedAddress)
+
+	own, address := proxytest.LoadBalancer("a", "own", "192.0.2.2")
+	own.Spec.Ports[0].Mode = clusterv1.ModeHTTPS
+	b.Set(own)
+	b.Set(address)
+
+	r := route(t, "a/1", hosts)
+	r.Spec.LoadBalancer = own.Name
+	b.Set(r)
+	return b
+}
+
+// setTenant replaces a Tenant. fields is YAML with its spec and status.
+func setTenant(t *testing.T, b *translate.Builder, name, fields string) {
+	t.Helper()
+	tenant := proxytest.Tenant(name, 0, 0)
+	if err := yaml.Unmarshal([]byte(fields), tenant); err != nil {
+		t.Fatal(err)
+	}
+	b.Set(tenant)
+}
+
+func expectHosts(t *testing.T, b *translate.Builder, want ...string) {
+	t.Helper()
+	certificates := map[lb.CertificateID]*Certificate{lb.DefaultCertificate(): {}}
+	config, _ := testCompiler(lb.AllFeatures).compile(compileInput{config: b.Config(), certificates: certificates})
+	if got := describe(config); !slices.Equal(got, want) {
+		t.Errorf("got the hosts %q, want %q", got, want)
+	}
+}
+
+func TestOwnAddressRefusesHostnamesOfOtherTenants(t *testing.T) {
+	b := ownAddressHub(t, `[{hostnames: [b.example.com, x.b.lb.test, free.test, "*.example.com"], rules: [{backend: web}]}]`)
+	expectHosts(t, b, "*.example.com [default]: />a/1", "b.example.com []:", "free.test []: />a/1")
+
+	setTenant(t, b, "c", `{spec: {hostnames: [free.test]}}`)
+	expectHosts(t, b, "*.example.com [default]: />a/1", "b.example.com []:")
+}
+
+func TestDefaultCertificateNeedsDelegation(t *testing.T) {
+	b := ownAddressHub(t, `[{hostnames: [x.a.lb.test, free.test]}, {hostnames: ["*.example.com"], wildcardDepth: AnyLabels}, {}]`)
+	expectHosts(t, b, " []:", "*.example.com []:", "b.example.com []:", "free.test []:", "x.a.lb.test [default]:")
+
+	setTenant(t, b, "a", `{spec: {hostnames: ["*.example.com"], defaultCertificateForAllHosts: true}}`)
+	expectHosts(t, b, " [default]:", "*.example.com [default]:", "b.example.com []:", "free.test [default]:", "x.a.lb.test [default]:")
+}
+
+func TestHostnameStaysWithItsTenant(t *testing.T) {
+	const hosts = `[{hostnames: [shop.held.test], rules: [{backend: web}]}]`
+	for name, c := range map[string]struct{ owner, want string }{
+		"same name": {`{spec: {hostnames: [shop.held.test]}, status: {hostnames: [shop.held.test]}}`, "b/1"},
+		"wildcard":  {`{spec: {hostnames: ["*.held.test"]}, status: {hostnames: ["*.held.test"]}}`, "b/1"},
+		"domain":    {`{spec: {domain: held.test}, status: {hostnames: ["*.held.test", held.test]}}`, "b/1"},
+		"exception": {`{spec: {hostnames: ["*.held.test"], hostnameExceptions: [shop.held.test]}, status: {hostnames: ["*.held.test"]}}`, "a/1"},
+		"given up":  {`{status: {hostnames: [shop.held.test]}}`, "a/1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := sharedHub()
+			b.Set(route(t, "a/1", hosts))
+			b.Set(route(t, "b/1", hosts))
+			setTenant(t, b, "b", c.owner)
+			setTenant(t, b, "a", `{spec: {hostnames: [shop.held.test]}}`)
+
+			expectHosts(t, b, "shop.held.test [default]: />"+c.want)
+		})
+	}
+}
+
+func TestAliasGetsDenialsOfUndelegatedOriginal(t *testing.T) {
+	const admin = `rules: [{path: {type: Prefix, value: /admin}, sourceRanges: [10.0.0.0/8], backend: web}]`
+	for _, restricted := range []string{"shop.free.test", "*.free.test"} {
+		t.Run(restricted, func(t *testing.T) {
+			b := sharedHub()
+			b.Set(route(t, "a/1", `[{hostnames: [x.a.lb.test], aliasOf: shop.free.test, rules: [{backend: web}]}]`))
+			b.Set(route(t, "a/2", `[{hostnames: ["`+restricted+`"], `+admin+`}]`))
+
+			expectHosts(t, b, "x.a.lb.test [default]: /admin>503 />a/1")
+		})
+	}
+}
+
+func TestOlderAliasDoesNotHideDenials(t *testing.T) {
+	b := sharedHub()
+	b.Set(route(t, "a/1", `[{hostnames: [x.a.lb.test], aliasOf: decoy.example.com}]`))
+	b.Set(route(t, "a/2", `[{hostnames: [x.a.lb.test], aliasOf: z.example.com, rules: [{backend: web}]}]`))
+	b.Set(route(t, "a/3", `[{hostnames: [z.example.com], rules: [{path: {type: Prefix, value: /admin}}]}]`))
+
+	expectHosts(t, b, "x.a.lb.test [default]: /admin>503 />a/2", "z.example.com [default]: /admin>503")
+}
