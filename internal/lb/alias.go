@@ -12,35 +12,79 @@ type tenantHost struct {
 	name   string
 }
 
-// aliasIndex relates aliases and their originals.
-type aliasIndex struct {
-	originals map[tenantHost]string
-	aliases   map[tenantHost][]string
+// maxAliasDenials limits the denials that one tenant's aliases get on a port. Their number is the
+// product of aliases and rules, so a few small Routes could otherwise exhaust a proxy.
+const maxAliasDenials = 1 << 16
+
+// routeHost identifies a hostname of one Route.
+type routeHost struct {
+	route *Route
+	name  string
 }
 
-// indexAliases needs routes in the order of precedence. The first Route sets the original of an alias.
+// aliasIndex relates aliases and their originals.
+type aliasIndex struct {
+	// An alias has the originals of all its Routes, so that no Route can hide the denials of another.
+	originals map[tenantHost][]string
+	aliases   map[tenantHost][]string
+	// declaredBy holds the hosts of each Route, and unserved the Unserved hosts of all Routes.
+	declaredBy map[routeHost]bool
+	unserved   map[tenantHost][]*VirtualHost
+	// denials counts toward maxAliasDenials. closed holds the aliases that exceeded it.
+	denials map[TenantID]int
+	closed  map[tenantHost]bool
+}
+
 func indexAliases(routes []Attachment) aliasIndex {
-	index := aliasIndex{originals: map[tenantHost]string{}, aliases: map[tenantHost][]string{}}
+	index := aliasIndex{
+		originals:  map[tenantHost][]string{},
+		aliases:    map[tenantHost][]string{},
+		declaredBy: map[routeHost]bool{},
+		unserved:   map[tenantHost][]*VirtualHost{},
+		denials:    map[TenantID]int{},
+		closed:     map[tenantHost]bool{},
+	}
 	for _, a := range routes {
+		for i, v := range a.Route.Unserved {
+			host := tenantHost{a.Tenant, v.Name}
+			index.unserved[host] = append(index.unserved[host], &a.Route.Unserved[i])
+		}
+
 		for _, v := range a.Route.Hosts {
+			index.declaredBy[routeHost{a.Route, v.Name}] = true
 			alias := tenantHost{a.Tenant, v.Name}
-			_, known := index.originals[alias]
-			if v.AliasOf == nil || known {
+			if v.AliasOf == nil || slices.Contains(index.originals[alias], *v.AliasOf) {
 				continue
 			}
 			original := tenantHost{a.Tenant, *v.AliasOf}
-			index.originals[alias] = original.name
+			index.originals[alias] = append(index.originals[alias], original.name)
 			index.aliases[original] = append(index.aliases[original], alias.name)
 		}
 	}
 	return index
 }
 
+// limit returns the denials to add to an alias. Above maxAliasDenials, one rule that refuses all
+// requests replaces them.
+func (index aliasIndex) limit(alias tenantHost, denials []*Rule) []*Rule {
+	if len(denials) == 0 || index.closed[alias] {
+		return nil
+	}
+
+	index.denials[alias.tenant] += len(denials)
+	if index.denials[alias.tenant] <= maxAliasDenials {
+		return denials
+	}
+	index.closed[alias] = true
+	return []*Rule{DenyHost(alias.tenant, denials[0].Route)}
+}
+
 // restrictAliases adds the denials for the rules of v to its aliases. It skips those for which the Route
 // has its own rules. Like addVirtualHost, it must be called in the order of precedence.
 func (m *hostMerger) restrictAliases(a Attachment, v *VirtualHost) {
 	aliases := m.index.aliases[tenantHost{a.Tenant, v.Name}]
-	if len(aliases) == 0 {
+	_, appliesToPort := m.listenerFor(a.Tenant, v)
+	if len(aliases) == 0 || !appliesToPort {
 		return
 	}
 	denials := denyRestricted(v.Rules)
@@ -48,28 +92,65 @@ func (m *hostMerger) restrictAliases(a Attachment, v *VirtualHost) {
 		return
 	}
 	for _, alias := range aliases {
-		if !slices.ContainsFunc(a.Route.Hosts, func(own VirtualHost) bool { return own.Name == alias }) {
-			m.addVirtualHost(a.Tenant, &VirtualHost{Listener: v.Listener, Name: alias, Rules: denials})
+		if !m.index.declaredBy[routeHost{a.Route, alias}] {
+			rules := m.index.limit(tenantHost{a.Tenant, alias}, denials)
+			m.addVirtualHost(a.Tenant, &VirtualHost{Listener: v.Listener, Name: alias, Rules: rules})
 		}
 	}
 }
 
 // withInheritedDenials returns the lineage of a host. If the host is an alias, the result also has the
-// denials for the rules that only its original inherits, directly after the host itself.
+// denials for the rules that only its originals inherit, directly after the host itself.
 func (m *hostMerger) withInheritedDenials(lineage []*Host) []*Host {
 	alias := lineage[0]
-	original, isAlias := m.index.originals[tenantHost{alias.Tenant, alias.Name}]
-	if !isAlias {
+	id := tenantHost{alias.Tenant, alias.Name}
+	originals := m.index.originals[id]
+	if len(originals) == 0 {
 		return lineage
 	}
 
 	inherited := &Host{}
-	for _, h := range m.lineage(&Host{Name: original, Tenant: alias.Tenant, Listener: alias.Listener}) {
-		if h.Name != original && !slices.Contains(lineage, h) {
-			inherited.Rules = append(inherited.Rules, denyRestricted(h.Rules)...)
+	for _, original := range originals {
+		denials := m.index.unservedWildcardDenials(alias.Tenant, original)
+		for _, h := range m.lineage(&Host{Name: original, Tenant: alias.Tenant, Listener: alias.Listener}) {
+			if h.Name != original && !slices.Contains(lineage, h) {
+				denials = append(denials, denyRestricted(h.Rules)...)
+			}
 		}
+		inherited.Rules = append(inherited.Rules, m.index.limit(id, denials)...)
 	}
 	return slices.Insert(lineage, 1, inherited)
+}
+
+// unservedWildcardDenials returns the denials that a host would inherit from unserved wildcards.
+func (index aliasIndex) unservedWildcardDenials(tenant TenantID, name string) (denials []*Rule) {
+	for _, pattern := range HostPatterns(name) {
+		for _, v := range index.unserved[tenantHost{tenant, pattern}] {
+			if v.Name != name && HostCovers(v.Name, v.Depth, name) {
+				denials = append(denials, v.Rules...)
+			}
+		}
+	}
+	return denials
+}
+
+// Denials returns an entry for Route.Unserved. It has no rules if v restricts nothing.
+func (v *VirtualHost) Denials() VirtualHost {
+	return VirtualHost{Listener: v.Listener, Name: v.Name, Depth: v.Depth, Rules: denyRestricted(v.Rules)}
+}
+
+// restrictUnserved returns r, or a copy whose Unserved hosts have only matches that s supports.
+func (s HTTPSupport) restrictUnserved(r *Route) *Route {
+	if len(r.Unserved) == 0 {
+		return r
+	}
+
+	out := *r
+	out.Unserved = slices.Clone(r.Unserved)
+	for i := range out.Unserved {
+		out.Unserved[i].Rules = s.deny(out.Unserved[i].Rules)
+	}
+	return &out
 }
 
 // denyRestricted returns a denial for each restricted rule. The main rule of a canary covers its requests.

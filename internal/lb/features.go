@@ -206,6 +206,7 @@ type HTTPSupport struct {
 // Restrict returns r if the data plane supports it. Otherwise, it returns the reason and a Route that
 // refuses the same requests, so that no other Route serves them without r's access restrictions.
 func (s HTTPSupport) Restrict(tenant TenantID, r *Route) (*Route, *Problem) {
+	r = s.restrictUnserved(r)
 	missing := r.Features() &^ s.Features
 	if missing == 0 {
 		return r, nil

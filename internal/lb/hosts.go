@@ -65,6 +65,7 @@ func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
 	m := &hostMerger{port: port, listeners: map[string]*Host{}, declared: map[string]*Host{}}
 	routes = slices.SortedStableFunc(slices.Values(routes), compareAttachments)
 	m.index = indexAliases(routes)
+	m.defaultCertificate = indexDefaultCertificate(routes)
 	for _, a := range routes {
 		m.addListeners(a)
 	}
@@ -72,6 +73,9 @@ func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
 		for i := range a.Route.Hosts {
 			m.addVirtualHost(a.Tenant, &a.Route.Hosts[i])
 			m.restrictAliases(a, &a.Route.Hosts[i])
+		}
+		for i := range a.Route.Unserved {
+			m.restrictAliases(a, &a.Route.Unserved[i])
 		}
 	}
 	for _, a := range routes {
@@ -95,6 +99,8 @@ type hostMerger struct {
 	// listeners is the part of declared that is named after a RouteListener.
 	listeners map[string]*Host
 	index     aliasIndex
+
+	defaultCertificate defaultCertificateIndex
 }
 
 func (m *hostMerger) addListeners(a Attachment) {
@@ -217,7 +223,7 @@ func (m *hostMerger) inheritCertificate(lineage []*Host) CertificateID {
 			return h.Certificate
 		}
 	}
-	if m.port.HasCertificate(DefaultCertificate()) {
+	if m.defaultCertificate.allows(lineage[0]) && m.port.HasCertificate(DefaultCertificate()) {
 		return DefaultCertificate()
 	}
 	return CertificateID{}

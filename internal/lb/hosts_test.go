@@ -1,6 +1,7 @@
 package lb_test
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -95,5 +96,19 @@ func TestAliasRefusesWhatOtherRoutesRestrictOnItsOriginal(t *testing.T) {
 				t.Errorf("got the rules %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+func TestAliasesGetALimitedNumberOfDenials(t *testing.T) {
+	const aliases = 1000
+	var hosts []lb.VirtualHost
+	for i := range aliases {
+		hosts = append(hosts, lb.VirtualHost{Name: fmt.Sprintf("alias-%d.test", i), AliasOf: new("shop.test")})
+	}
+	original := hostWith("shop.test", slices.Repeat([]*lb.Rule{restrictedRule("other", "/admin")}, 256)...)
+
+	got := mergedRules(hosts[aliases-1].Name, attach("a", "1", hosts...), attach("a", "2", original))
+	if !slices.Equal(got, []string{"/ denied"}) {
+		t.Errorf("the last alias has %d rules, want one that denies all requests", len(got))
 	}
 }

@@ -105,6 +105,10 @@ type Route struct {
 	Hosts               []VirtualHost
 	// Reserved lists hostnames of other tenants that the Route's wildcards must not match.
 	Reserved []string
+	// Unserved holds the denials of the hosts that are not delegated to the tenant. They apply to aliases.
+	Unserved []VirtualHost
+	// DefaultCertificate says which of the Hosts can use the hub's default certificate.
+	DefaultCertificate DefaultCertificateScope
 	// Backends describes the Pools that the Route uses. They are in its tenant's Snapshot.
 	Backends map[PoolID]Backend
 }

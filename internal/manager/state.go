@@ -71,7 +71,15 @@ func newState(m *setup.Manager, o Options) *state {
 		},
 	})
 	s.pools = &addresspool.Reconciler{Client: m.Client, Allocator: s.allocator, Tracker: s.tracker, Queue: &kube.Queue{}, Events: setup.Recorder[*v1alpha1.AddressPool](m, "Release")}
-	s.tenants = tenant.New(tenant.Options{Logger: s.logger(tenant.Name), Client: m.Client, Reader: m.GetAPIReader(), Allocator: s.allocator, Services: s.services.Count, Now: time.Now})
+	s.tenants = tenant.New(tenant.Options{
+		Logger:    s.logger(tenant.Name),
+		Client:    m.Client,
+		Reader:    m.GetAPIReader(),
+		Allocator: s.allocator,
+		Services:  s.services.Count,
+		Events:    setup.Recorder[*v1alpha1.Tenant](m, "Delegate"),
+		Now:       time.Now,
+	})
 	s.groups = &targetgroup.Reconciler{Client: m.Client, Tracker: s.tracker, Versions: s.versions, Queue: &kube.Queue{}, Now: time.Now}
 	s.tracker.Subscribe(s.pools.ProxiesChanged)
 	s.tracker.Subscribe(s.groups.ProxiesChanged)

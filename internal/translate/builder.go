@@ -1,7 +1,6 @@
 package translate
 
 import (
-	"cmp"
 	"maps"
 	"net/netip"
 	"reflect"
@@ -23,8 +22,8 @@ type Builder struct {
 	namespaces  map[string]*namespace
 	allocations *allocationIndex
 	guard       targetGuard
-	// delegations caches the hostname delegations of each class.
-	delegations map[string]policy.Delegations
+	// delegations caches the hostname delegations. It is nil if they must be computed.
+	delegations policy.Delegations
 	// dirty holds the namespaces that the next call to Config must rebuild.
 	dirty  map[string]*namespace
 	config *lb.Config
@@ -43,7 +42,7 @@ func New(opts Options) *Builder {
 		opts: opts, classes: map[string]*v1alpha1.LoadBalancerClass{}, tenants: map[string]*v1alpha1.Tenant{},
 		namespaces: map[string]*namespace{}, allocations: newAllocationIndex(opts.ProxyPool, opts.Addresses), dirty: map[string]*namespace{},
 		guard:  targetGuard{addresses: map[string]netip.Addr{}, allocated: map[netip.Addr]int{}, users: map[netip.Addr][]*namespace{}, stale: map[string]*namespace{}},
-		config: &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}, dirtyPermissions: map[string]bool{}, delegations: map[string]policy.Delegations{},
+		config: &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}, dirtyPermissions: map[string]bool{},
 	}
 }
 
@@ -128,7 +127,8 @@ func (b *Builder) setClass(name string, c *v1alpha1.LoadBalancerClass) {
 	if old == nil && c == nil || old != nil && c != nil && reflect.DeepEqual(old.Spec, c.Spec) {
 		return
 	}
-	b.markRoutesDirty(func(_ *namespace, r *v1alpha1.Route) bool { return r.Spec.ClassName == name })
+	domainChanged := classDomain(old) != classDomain(c)
+	b.markRoutesDirty(func(_ *namespace, r *v1alpha1.Route) bool { return domainChanged || r.Spec.ClassName == name })
 	for _, n := range b.namespaces {
 		for lname, l := range n.loadBalancers {
 			if l.object != nil && l.object.Spec.ClassName == name {
@@ -146,11 +146,10 @@ func (b *Builder) setTenant(name string, t *v1alpha1.Tenant) {
 	} else {
 		b.tenants[name] = t
 	}
-	if old == nil || t == nil || old.UID != t.UID || old.InEffect() != t.InEffect() || !reflect.DeepEqual(old.Spec, t.Spec) {
-		changed := cmp.Or(t, old) // It can change the owner of a hostname on any shared LoadBalancer.
-		b.markRoutesDirty(func(n *namespace, r *v1alpha1.Route) bool {
-			return r.Spec.LoadBalancer == "" || changed != nil && n.name == changed.NamespaceName()
-		})
+	if policy.DelegationsChanged(old, t) {
+		b.markRoutesDirty(func(*namespace, *v1alpha1.Route) bool { return true })
+	} else if t != nil && !reflect.DeepEqual(old.Spec, t.Spec) {
+		b.markRoutesDirty(func(n *namespace, _ *v1alpha1.Route) bool { return n.name == t.NamespaceName() })
 	}
 	for _, x := range []*v1alpha1.Tenant{old, t} {
 		if x == nil {

@@ -48,9 +48,9 @@ func RouteSelects(r *v1alpha1.Route, g *v1alpha1.TargetGroup) bool {
 	})
 }
 
-// Route converts a Route. The result is nil if a problem rejects it. class and tenant are nil if
-// they do not exist. delegations is called only for a Route on a shared LoadBalancer. The manager
-// and the proxies all call Route, so they agree on the problems.
+// Route converts a Route. The result is nil if a problem rejects it, unless it still restricts aliases.
+// class and tenant are nil if they do not exist, and delegations can be nil if there are none. The
+// manager and the proxies all call Route, so they agree on the problems.
 func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant, delegations func() policy.Delegations) (*lb.Route, []lb.Problem) {
 	f := &validator{object: lb.ObjectRef{Kind: lb.KindRoute, Namespace: r.Namespace, Name: r.Name}}
 	f.validateClassRef(&clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClassName: r.Spec.ClassName}}, class, tenant)
@@ -69,9 +69,13 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 		return nil, f.problems
 	}
 
+	if delegations == nil {
+		delegations = func() policy.Delegations { return nil }
+	}
 	c := &routeConverter{
 		validator:   f,
 		in:          r,
+		tenant:      tenant,
 		shared:      parent.Namespace != r.Namespace || support == RoutesWithoutParent,
 		delegations: delegations,
 		out: &lb.Route{

@@ -44,7 +44,7 @@ func (n *namespace) setRoute(name string, r *v1alpha1.Route) bool {
 
 // markRoutesDirty schedules the translation of the Routes that match.
 func (b *Builder) markRoutesDirty(match func(*namespace, *v1alpha1.Route) bool) {
-	clear(b.delegations)
+	b.delegations = nil
 	for _, n := range b.namespaces {
 		for key, r := range n.routes {
 			if r.object != nil && match(n, r.object) {
@@ -88,17 +88,18 @@ func (b *Builder) translateRoute(n *namespace, object *v1alpha1.Route) route {
 		return r
 	}
 
-	delegations := func() policy.Delegations {
-		if b.delegations[class.Name] == nil {
-			b.delegations[class.Name] = policy.Delegate(maps.Values(b.tenants), class)
-		}
-		return b.delegations[class.Name]
-	}
-	r.model, _ = Route(object, class, n.tenant, delegations) // The manager reports the problems.
+	r.model, _ = Route(object, class, n.tenant, b.currentDelegations) // The manager reports the problems.
 	if r.model != nil {
 		r.addPools(n, class)
 	}
 	return r
+}
+
+func (b *Builder) currentDelegations() policy.Delegations {
+	if b.delegations == nil {
+		b.delegations = policy.Delegate(maps.Values(b.tenants), maps.Values(b.classes))
+	}
+	return b.delegations
 }
 
 func (r *route) addPools(n *namespace, class *v1alpha1.LoadBalancerClass) {

@@ -20,6 +20,8 @@ type routeConverter struct {
 	*validator
 	in  *v1alpha1.Route
 	out *lb.Route
+	// tenant is nil if the namespace has no Tenant.
+	tenant *v1alpha1.Tenant
 	// shared is true if the LoadBalancer also serves other tenants.
 	shared      bool
 	delegations func() policy.Delegations
@@ -38,7 +40,10 @@ func (c *routeConverter) convert() *lb.Route {
 	if len(c.out.Hosts)+len(c.out.Listeners) == 0 {
 		c.degrade("spec.virtualHosts", clusterv1.ReasonInvalid, "no hostname is served; add a hostname")
 		c.problems[0].Effect = lb.Rejected // The first problem is the most likely cause.
-		return nil
+		if len(c.out.Unserved) == 0 {
+			return nil
+		}
+		clear(c.out.Backends)
 	}
 	return c.out
 }
@@ -98,6 +103,7 @@ func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) 
 
 	if len(in.Hostnames) == 0 && !c.shared {
 		c.out.Hosts = append(c.out.Hosts, host)
+		c.allowDefaultCertificate(host)
 	}
 	for _, name := range in.Hostnames {
 		host.Name = name
@@ -111,16 +117,15 @@ func (c *routeConverter) addNamedHost(field string, host lb.VirtualHost) {
 			"hostname %q is not served because it is not a DNS name in lower case; correct it", host.Name)
 		return
 	}
-	if c.shared && c.delegations().Owner(host.Name) != c.in.Namespace {
-		c.degrade(field, v1alpha1.ReasonHostnameNotAllowed,
-			"hostname %s is not served because it is not delegated to this cluster; "+
-				"ask the hub administrator to add it to the Tenant's spec.hostnames", host.Name)
+	if !c.checkDelegation(field, host.Name) {
+		if denials := host.Denials(); len(denials.Rules) > 0 {
+			c.out.Unserved = append(c.out.Unserved, denials)
+		}
 		return
 	}
 	c.out.Hosts = append(c.out.Hosts, host)
-	if c.shared && lb.IsWildcard(host.Name) {
-		c.out.Reserved = append(c.out.Reserved, c.delegations().Foreign(host.Name, c.in.Namespace)...)
-	}
+	c.allowDefaultCertificate(host)
+	c.reserveForeignNames(host)
 }
 
 // rule converts a rule. An invalid rule is omitted or denies its requests. It never allows more than

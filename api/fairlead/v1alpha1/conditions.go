@@ -74,9 +74,12 @@ const (
 	// ReasonDHCPFailed: the proxies cannot get or renew a DHCP lease, and keep trying; see the message
 	// and the AddressPool's status.leases.
 	ReasonDHCPFailed = "DHCPFailed"
-	// ReasonHostnameNotAllowed: a hostname on a shared load balancer is not delegated to the tenant;
-	// ask the hub administrator to add it to the Tenant's spec.hostnames.
+	// ReasonHostnameNotAllowed: a hostname is delegated to another tenant, or a shared load balancer
+	// needs a delegation; ask the hub administrator to add it to the Tenant's spec.hostnames.
 	ReasonHostnameNotAllowed = "HostnameNotAllowed"
+	// ReasonHostnameConflict: two Tenants have the same or overlapping hostnames, and the first keeps
+	// them; remove the name from one, or add it to spec.hostnameExceptions of the one with the wildcard.
+	ReasonHostnameConflict = "HostnameConflict"
 	// ReasonMemberNotFound: Fairlead does not serve a member of a MultiClusterService; check that the
 	// object and its Tenant exist, and that the agent is running.
 	ReasonMemberNotFound = "MemberNotFound"

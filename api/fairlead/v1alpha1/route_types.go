@@ -22,7 +22,8 @@ type ClassIngress struct {
 	Domain string `json:"domain,omitempty"`
 	// sharedLoadBalancer names a LoadBalancer of this class in the fairlead-system namespace that
 	// serves the Ingresses of all tenants. A tenant can then use only the hostnames that its Tenant
-	// delegates to it. By default, each tenant gets its own address and can use any hostname.
+	// delegates to it. By default, each tenant gets its own address and can use any hostname that
+	// is not delegated to another.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	SharedLoadBalancer string `json:"sharedLoadBalancer,omitempty"`
@@ -390,7 +391,7 @@ type VirtualHost struct {
 	// +kubebuilder:validation:MaxLength=253
 	AliasOf string `json:"aliasOf,omitempty"`
 	// certificate is the name of a RouteCertificate in the same namespace. Without it, HTTPS uses the
-	// hub's default certificate.
+	// hub's default certificate for the hostnames that are delegated to the Tenant.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Certificate string `json:"certificate,omitempty"`

@@ -77,12 +77,25 @@ type TenantSpec struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Domain string `json:"domain,omitempty"`
-	// hostnames lists the hostnames that the Tenant can use outside its domain.
+	// hostnames delegates hostnames outside its domain to the Tenant. A pattern such as *.example.com
+	// covers all subdomains. A name that another Tenant already has stays with that Tenant.
 	// +optional
 	// +kubebuilder:validation:MaxItems=256
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=set
 	Hostnames []string `json:"hostnames,omitempty"`
+	// hostnameExceptions lists the names and patterns, within the Tenant's domain and wildcards, that
+	// can be delegated to other Tenants.
+	// +optional
+	// +kubebuilder:validation:MaxItems=256
+	// +kubebuilder:validation:items:MaxLength=253
+	// +listType=set
+	HostnameExceptions []string `json:"hostnameExceptions,omitempty"`
+	// defaultCertificateForAllHosts lets the Tenant's own address serve the hub's default certificate
+	// for unlisted and undelegated hostnames, and to clients without SNI. The Tenant can then
+	// impersonate every name in that certificate. By default, it gets it only for its own hostnames.
+	// +optional
+	DefaultCertificateForAllHosts bool `json:"defaultCertificateForAllHosts,omitempty"`
 	// targetCIDRs restricts the Tenant's target addresses. Targets outside these ranges get no
 	// traffic.
 	// +optional
@@ -167,6 +180,13 @@ type TenantStatus struct {
 	// Unclaimed, the Tenant has no effect and its agent has no permissions.
 	// +optional
 	NamespaceState NamespaceState `json:"namespaceState,omitempty"`
+	// hostnames lists the names and patterns from spec.hostnames and spec.domain that the Tenant has
+	// been given. No other Tenant can take them while they are in the spec.
+	// +optional
+	// +kubebuilder:validation:MaxItems=258
+	// +kubebuilder:validation:items:MaxLength=255
+	// +listType=atomic
+	Hostnames []string `json:"hostnames,omitempty"`
 	// clusterUID is the UID of the cluster's kube-system namespace, recorded when the agent first
 	// connects.
 	// +optional

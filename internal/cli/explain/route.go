@@ -202,12 +202,13 @@ func routeStages(o *inspect.Objects, r *v1alpha1.Route, hosts []v1alpha1.Virtual
 func rulesStage(o *inspect.Objects, r *v1alpha1.Route, hosts []v1alpha1.VirtualHost) (output.Stage, map[string]bool) {
 	s, used := output.Stage{Name: "rules"}, map[string]bool{}
 	var owners policy.Delegations
-	if class := o.RouteClass(r); class != nil && o.ParentOf(r).Namespace != r.Namespace && !o.IsForbidden("tenants") {
-		owners = policy.Delegate(slices.Values(o.Tenants), class)
+	if o.RouteClass(r) != nil && !o.IsForbidden("tenants") {
+		owners = policy.Delegate(slices.Values(o.Tenants), slices.Values(o.Classes))
 	}
+	needsDelegation := owners != nil && o.ParentOf(r).Namespace != r.Namespace
 	for _, h := range hosts {
 		names := slices.DeleteFunc(slices.Clone(h.Hostnames), func(name string) bool {
-			foreign := owners != nil && owners.Owner(name) != r.Namespace
+			foreign := owners.BelongsToOther(name, r.Namespace) || needsDelegation && owners.Owner(name) != r.Namespace
 			if foreign {
 				s.Reason = v1alpha1.ReasonHostnameNotAllowed
 				s.Evidence = append(s.Evidence, output.Evidence{State: output.Broken, Text: name + " is not delegated to this Tenant"})

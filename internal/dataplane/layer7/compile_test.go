@@ -122,7 +122,7 @@ func TestRoutesMergeIntoHosts(t *testing.T) {
 		routes: map[string]string{
 			"a/1": `[{hostnames: ["*.example.com"], certificate: own, rules: [` + root + `]}, {hostnames: [a.example.com]}]`,
 		},
-		want: []string{"*.example.com [own]: />a/1", "a.example.com [own]: />a/1", "b.example.com [default]:"},
+		want: []string{"*.example.com [own]: />a/1", "a.example.com [own]: />a/1", "b.example.com []:"},
 	}, {
 		name: "an invalid rule affects only itself",
 		routes: map[string]string{

@@ -136,5 +136,10 @@ func trimRoute(o Object) { o.(*v1alpha1.Route).Status = v1alpha1.RouteStatus{} }
 
 func trimTenant(o Object) {
 	t := o.(*v1alpha1.Tenant)
-	t.Status = v1alpha1.TenantStatus{NamespaceState: t.Status.NamespaceState, HubEpoch: t.Status.HubEpoch, AgentEpoch: t.Status.AgentEpoch}
+	t.Status = v1alpha1.TenantStatus{
+		NamespaceState: t.Status.NamespaceState,
+		Hostnames:      t.Status.Hostnames,
+		HubEpoch:       t.Status.HubEpoch,
+		AgentEpoch:     t.Status.AgentEpoch,
+	}
 }

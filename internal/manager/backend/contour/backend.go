@@ -279,6 +279,7 @@ func (b *Backend) read(ctx context.Context, namespace string) (*inputs, error) {
 		namespace:    namespace,
 		tenant:       policy.TenantOf(namespace, policy.Items(tenants.Items)),
 		tenants:      tenants.Items,
+		allClasses:   classes.Items,
 		groups:       groups.Items,
 		classes:      map[string]*v1alpha1.LoadBalancerClass{},
 		certificates: map[string]bool{},

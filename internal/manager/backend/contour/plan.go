@@ -56,7 +56,9 @@ type inputs struct {
 	// tenant is nil if the namespace has no Tenant.
 	tenant  *v1alpha1.Tenant
 	tenants []v1alpha1.Tenant
-	classes map[string]*v1alpha1.LoadBalancerClass
+	// classes holds the classes that use Contour. The others also generate hostnames.
+	classes    map[string]*v1alpha1.LoadBalancerClass
+	allClasses []v1alpha1.LoadBalancerClass
 	// routes holds the Routes of Contour classes, sorted by name.
 	routes    []*v1alpha1.Route
 	groups    []v1alpha1.TargetGroup
@@ -98,7 +100,9 @@ func newPlan(in *inputs) *plan {
 
 // addClass adds the objects and results for the Routes of one class.
 func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
-	delegations := sync.OnceValue(func() policy.Delegations { return policy.Delegate(policy.Items(p.tenants), class) })
+	delegations := sync.OnceValue(func() policy.Delegations {
+		return policy.Delegate(policy.Items(p.tenants), policy.Items(p.allClasses))
+	})
 	var models []*lb.Route
 	routesByHost := map[string][]*v1alpha1.Route{}
 	backends := map[lb.PoolID]lb.Backend{}

@@ -57,6 +57,10 @@ func (p *planner) Reconcile(ctx context.Context, req reconcile.Request) (reconci
 	if err != nil {
 		return reconcile.Result{}, err
 	}
+	claims, err = p.withoutForeignNames(ctx, claims)
+	if err != nil {
+		return reconcile.Result{}, err
+	}
 	if desired = choose(claims, current); desired != nil {
 		desired.ZoneName = zone.Name
 		for _, c := range claims {

@@ -76,6 +76,21 @@ func (c Controllers) SetupWithManager(m *setup.Manager) error {
 		}
 		return out
 	}
+	allRecords := func(ctx context.Context, _ client.Object) (out []reconcile.Request) {
+		for _, o := range append(list(ctx, m, &clusterv1.LoadBalancerList{}), list(ctx, m, &v1alpha1.RouteList{})...) {
+			out = append(out, records(ctx, o)...)
+		}
+		for _, o := range list(ctx, m, &v1alpha1.DNSRecordList{}) {
+			out = append(out, setup.Request("", o.GetName()))
+		}
+		return out
+	}
+	allRecordsIfZoneExists := func(ctx context.Context, o client.Object) []reconcile.Request {
+		if len(list(ctx, m, &v1alpha1.DNSZoneList{})) == 0 {
+			return nil
+		}
+		return allRecords(ctx, o)
+	}
 	named := func(ctx context.Context, options ...client.ListOption) (out []reconcile.Request) {
 		for _, o := range list(ctx, m, &clusterv1.LoadBalancerList{}, options...) {
 			if endpointName(o.(*clusterv1.LoadBalancer)) != "" {
@@ -89,15 +104,9 @@ func (c Controllers) SetupWithManager(m *setup.Manager) error {
 			m.Kind(&clusterv1.LoadBalancer{}, records),
 			m.Kind(&v1alpha1.Route{}, records),
 			m.Kind(&v1alpha1.DNSRecord{}, nil),
-			m.Kind(&v1alpha1.DNSZone{}, func(ctx context.Context, _ client.Object) (out []reconcile.Request) {
-				for _, o := range append(list(ctx, m, &clusterv1.LoadBalancerList{}), list(ctx, m, &v1alpha1.RouteList{})...) {
-					out = append(out, records(ctx, o)...)
-				}
-				for _, o := range list(ctx, m, &v1alpha1.DNSRecordList{}) {
-					out = append(out, setup.Request("", o.GetName()))
-				}
-				return out
-			}, setup.ContentChanged)),
+			m.Kind(&v1alpha1.DNSZone{}, allRecords, setup.ContentChanged),
+			m.Kind(&v1alpha1.Tenant{}, allRecordsIfZoneExists, delegationsChanged),
+			m.Kind(&v1alpha1.LoadBalancerClass{}, allRecordsIfZoneExists, setup.ContentChanged)),
 		m.AddController("dnsresolvable", &checker{m: m, resolver: c.Resolver, backoff: controller.NewBackoff()}, 16,
 			m.Kind(&clusterv1.LoadBalancer{}, nil, resolutionChanged),
 			m.Kind(&v1alpha1.DNSZone{}, func(ctx context.Context, _ client.Object) []reconcile.Request { return named(ctx) }, setup.ContentChanged),

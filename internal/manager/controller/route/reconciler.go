@@ -179,18 +179,19 @@ func get[T any, P interface {
 
 func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs, err error) {
 	in.route = route
-	tenants, groups := &v1alpha1.TenantList{}, &v1alpha1.TargetGroupList{}
-	if err := r.client.List(ctx, tenants, client.UnsafeDisableDeepCopy); err != nil {
-		return in, fmt.Errorf("listing Tenants: %w", err)
+	tenants, classes, err := kube.TenantsAndClasses(ctx, r.client)
+	if err != nil {
+		return in, err
 	}
+	groups := &v1alpha1.TargetGroupList{}
 	if err := r.client.List(ctx, groups, client.InNamespace(route.Namespace), client.UnsafeDisableDeepCopy); err != nil {
 		return in, fmt.Errorf("listing TargetGroups: %w", err)
 	}
 	if in.class, err = get[v1alpha1.LoadBalancerClass](ctx, r.client, types.NamespacedName{Name: route.Spec.ClassName}); err != nil {
 		return in, err
 	}
-	tenant := policy.TenantOf(route.Namespace, policy.Items(tenants.Items))
-	model, problems := translate.Route(route, in.class, tenant, sync.OnceValue(func() policy.Delegations { return policy.Delegate(policy.Items(tenants.Items), in.class) }))
+	tenant := policy.TenantOf(route.Namespace, tenants)
+	model, problems := translate.Route(route, in.class, tenant, sync.OnceValue(func() policy.Delegations { return policy.Delegate(tenants, classes) }))
 	if in.problems, in.groups = problems, groups.Items; model == nil {
 		return in, nil
 	}

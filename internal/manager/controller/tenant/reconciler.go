@@ -45,7 +45,9 @@ type Options struct {
 	Allocator *allocator.Allocator
 	// Services returns the number of LoadBalancers in a namespace that use the Service backend.
 	Services func(namespace string) int
-	Now      func() time.Time
+	// Events can be nil.
+	Events kube.Recorder[*v1alpha1.Tenant]
+	Now    func() time.Time
 }
 
 // Reconciler reconciles Tenants.
@@ -150,6 +152,10 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if f.overlapping, err = r.overlappingPools(ctx, t); err != nil {
 		return reconcile.Result{}, err
 	}
+	f.hostnames, err = r.hostnames(ctx, t)
+	if err != nil {
+		return reconcile.Result{}, err
+	}
 	next := t.DeepCopy()
 	next.Status = buildStatus(f)
 	if delay := r.usageLimiter.Delay(t.Name, r.Now()); delay > 0 && t.Status.Usage != nil {
@@ -162,6 +168,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err != nil {
 		return reconcile.Result{}, fmt.Errorf("tenant %s: %w", t.Name, err)
 	}
+	r.reportHostnameConflict(t, next)
 	if wrote && (t.Status.Usage == nil || *next.Status.Usage != *t.Status.Usage) {
 		r.usageLimiter.RecordWrite(t.Name, r.Now())
 	}

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -38,6 +39,7 @@ type statusInputs struct {
 	blocking, blockingRoutes []string
 	// overlapping lists the AddressPools that overlap spec.targetCIDRs.
 	overlapping []string
+	hostnames   policy.HostnameStatus
 }
 
 func (r *Reconciler) lease(ctx context.Context, t *v1alpha1.Tenant) (*coordinationv1.Lease, error) {
@@ -54,6 +56,7 @@ func (r *Reconciler) lease(ctx context.Context, t *v1alpha1.Tenant) (*coordinati
 func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 	s := *f.tenant.Status.DeepCopy()
 	s.Usage = &f.usage
+	s.Hostnames = f.hostnames.Held
 	blockedMessage := ""
 	if len(f.blocking) > 0 {
 		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has LoadBalancers: %s. Delete their Services, Ingresses or Gateways in the tenant cluster, or set spec.suspend to true to delete all of these LoadBalancers immediately.", diag.List(f.blocking, 3))
@@ -84,7 +87,10 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 	if !f.owned {
 		return s
 	}
+	conflict := hostnameConflictMessage(f.hostnames)
 	switch over := targetQuotaMessage(f.tenant, f.usage); {
+	case conflict != "":
+		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, v1alpha1.ReasonHostnameConflict, conflict)
 	case over != "":
 		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, clusterv1.ReasonQuotaExceeded, over)
 	case len(f.overlapping) > 0:

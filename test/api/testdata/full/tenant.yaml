@@ -5,6 +5,8 @@ spec:
   namespace: prod-eu
   domain: prod-eu.lb.example.net
   hostnames: ["*.shop.example.com"]
+  hostnameExceptions: [eu.shop.example.com]
+  defaultCertificateForAllHosts: true
   targetType: Pod
   targetCIDRs: [10.1.0.0/16]
   classes: [edge, internal]
@@ -17,6 +19,7 @@ spec:
   shareTargets: true
 status:
   namespaceState: Claimed
+  hostnames: ["*.shop.example.com"]
   clusterUID: u
   agentVersion: v
   hubEpoch: 3
