@@ -190,6 +190,11 @@ type MultiClusterServiceStatus struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=32
 	MemberSummary string `json:"memberSummary,omitempty"`
+	// agreedRules is a hash of the HTTP rules that the members last had in common. While they disagree,
+	// only the members with these rules get requests.
+	// +optional
+	// +kubebuilder:validation:MaxLength=64
+	AgreedRules string `json:"agreedRules,omitempty"`
 	// conditions are Ready, and Degraded if a member is not accepted or not healthy.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32

@@ -2,6 +2,7 @@ package multicluster
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -12,60 +13,67 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/labels"
 )
 
 const (
 	// maxSplit and maxBackends are the limits in the CRD of Route.
 	maxSplit, maxBackends = 16, 256
+	// maxBackendBytes keeps the encoded backends and shares within the API server's limit for an object.
+	maxBackendBytes = 768 << 10
 	// weightScale leaves room to divide a member's weight among its own weighted backends.
 	weightScale = 1000
 )
 
-// planRoute merges the members' rules. The first member to get traffic sets the rules, and the others
-// must have the same. Otherwise a member could take traffic from the others with a more specific
-// rule, or get requests that its own rules refuse.
-func planRoute(in inputs, members []*member) *v1alpha1.Route {
+// planRoute merges the rules of the members that agree. It also returns the value for status.agreedRules.
+func planRoute(in inputs, members []*member) (route *v1alpha1.Route, agreedRules string) {
 	s := in.service
 	out := &v1alpha1.Route{ObjectMeta: objectMeta(s, s.Name, nil), Spec: v1alpha1.RouteSpec{
 		ClassName: s.Spec.ClassName, LoadBalancer: s.Spec.HTTP.LoadBalancer, Precedence: s.CreationTimestamp.UTC().Format(time.RFC3339),
 		VirtualHosts: []v1alpha1.VirtualHost{{Hostnames: s.Spec.HTTP.Hostnames, Certificate: s.Spec.HTTP.Certificate}},
 	}}
-	host := &out.Spec.VirtualHosts[0]
-	var first *member
-	for _, m := range slices.SortedStableFunc(slices.Values(members), func(a, b *member) int {
-		return cmp.Or(cmp.Compare(min(b.weight(), 1), min(a.weight(), 1)), cmp.Compare(a.priority(), b.priority()))
-	}) {
-		if m.problem != nil {
+	ours := named(in.system.balancers, translate.ParentOf(out, in.class).Name)
+
+	var candidates []candidate
+	entitled := 0
+	for _, m := range members {
+		if m.problem != nil { // Only the hub administrator can cause these, through the Tenant.
 			continue
 		}
-		route, rules, problem := m.rules(in, named(in.system.balancers, translate.ParentOf(out, in.class).Name))
-		if problem == nil && first != nil && !slices.EqualFunc(host.Rules, rules, sameRule) {
-			problem = m.mismatch("has other rules than %s; give both the same paths, matches, filters, redirects to HTTPS and source ranges", first)
+		if m.weight() > 0 {
+			entitled++
 		}
-		if problem == nil {
-			problem = m.addRules(out, route, rules)
-		}
-		if m.problem = problem; problem == nil {
-			first = cmp.Or(first, m)
-		} else {
-			m.groups = nil
+
+		c := candidate{member: m}
+		c.route, c.rules, m.problem = m.rules(in, ours)
+		if m.problem == nil {
+			c.hash = hashRules(c.rules)
+			candidates = append(candidates, c)
 		}
 	}
-	if first == nil {
+
+	rules := agree(s.Status.AgreedRules, candidates, entitled)
+	for _, c := range candidates {
+		if c.hash == rules.served {
+			c.problem = c.addRules(out, c.route, c.rules)
+		} else {
+			c.problem = c.mismatch("does not have the agreed rules, which apply until all members have the same new ones; " +
+				"give all members the same paths, matches, filters, redirects to HTTPS and source ranges")
+		}
+		if c.problem != nil {
+			c.groups = nil
+		}
+	}
+
+	if host := &out.Spec.VirtualHosts[0]; len(host.Rules) == 0 {
 		host.Rules = []v1alpha1.RouteRule{{}} // Answer with status 503.
 	}
-	return out
+	return out, rules.agreed
 }
 
 func withoutBackends(r v1alpha1.RouteRule) v1alpha1.RouteRule {
 	r.Backend, r.Split, r.Mirrors = "", nil, nil
 	return r
-}
-
-func sameRule(a, b v1alpha1.RouteRule) bool {
-	return equality.Semantic.DeepEqual(withoutBackends(a), withoutBackends(b))
 }
 
 // rules returns the Route of m and the rules of the selected host. ours is the LoadBalancer of the
@@ -210,25 +218,26 @@ func restrictsMore(rules, own []v1alpha1.RouteRule) bool {
 // addRules adds the backends of m's rules to the corresponding rules of to. It leaves to unchanged if
 // it returns a problem.
 func (m *member) addRules(to, from *v1alpha1.Route, rules []v1alpha1.RouteRule) *diag.Problem {
-	merged, backends := slices.Clone(to.Spec.VirtualHosts[0].Rules), slices.Clone(to.Spec.Backends)
+	var backends []v1alpha1.RouteBackend
+	splits := make([][]v1alpha1.WeightedBackend, len(rules))
 	for i, rule := range rules {
-		if i == len(merged) {
-			merged = append(merged, withoutBackends(rule))
-		}
-		shares, total := rule.Split, int64(0)
+		shares := rule.Split
 		if len(shares) == 0 {
 			shares = []v1alpha1.WeightedBackend{{Backend: rule.Backend, Weight: 1}}
 		}
-		for _, s := range shares {
-			total += int64(s.Weight)
+		// An invalid share would make proxies refuse the rule's requests for all members.
+		if _, err := translate.CheckRule(&v1alpha1.RouteRule{Split: shares}); err != nil {
+			return m.mismatch("has a rule with an invalid backend (%v); see that object's status", err)
 		}
-		for _, s := range shares {
+
+		for _, s := range m.scaleWeights(shares) {
 			at := slices.IndexFunc(from.Spec.Backends, func(b v1alpha1.RouteBackend) bool { return b.Name == s.Backend })
 			if at < 0 && len(shares) > 1 { // The other backends, such as a canary, must not take over its share.
 				return m.mismatch("has a rule with a missing or invalid backend; see that object's status")
 			} else if at < 0 {
 				continue
 			}
+
 			// A member with weight 0 keeps its backends, so that their health is known when it gets traffic.
 			b := from.Spec.Backends[at]
 			b.Name = fmt.Sprintf("%s/%.150s-%.8s", m.Tenant, b.Name, digest(m.MemberReference, b.Name))
@@ -237,14 +246,63 @@ func (m *member) addRules(to, from *v1alpha1.Route, rules []v1alpha1.RouteRule) 
 				backends = append(backends, b)
 			}
 			if m.weight() > 0 {
-				s.Backend, s.Priority, s.Weight = b.Name, m.priority(), int32(max(1, int64(m.weight())*weightScale*int64(s.Weight)/total))
-				merged[i].Split = append(slices.Clip(merged[i].Split), s)
+				s.Backend = b.Name
+				s.Priority = m.priority()
+				splits[i] = append(splits[i], s)
 			}
 		}
-		if len(merged[i].Split) > maxSplit || len(backends) > maxBackends {
-			return m.mismatch("exceeds the limit of %d backends per rule and %d in total, over all members; use fewer backends", maxSplit, maxBackends)
+	}
+	if problem := m.checkSize(backends, splits); problem != nil {
+		return problem
+	}
+
+	host := &to.Spec.VirtualHosts[0]
+	for i, rule := range rules {
+		if i == len(host.Rules) {
+			host.Rules = append(host.Rules, withoutBackends(rule))
+		}
+		host.Rules[i].Split = append(host.Rules[i].Split, splits[i]...)
+	}
+	to.Spec.Backends = append(to.Spec.Backends, backends...)
+	return nil
+}
+
+// scaleWeights returns a copy of shares whose weights add up to exactly m's weight times weightScale.
+func (m *member) scaleWeights(shares []v1alpha1.WeightedBackend) []v1alpha1.WeightedBackend {
+	var total int64
+	for _, s := range shares {
+		total += int64(s.Weight)
+	}
+
+	scaled := slices.Clone(shares)
+	available := m.weight() * weightScale
+	remainder := available
+	largest := 0
+	for i, s := range shares {
+		scaled[i].Weight = int32(max(1, int64(available)*int64(s.Weight)/total))
+		remainder -= scaled[i].Weight
+		if s.Weight > shares[largest].Weight {
+			largest = i
 		}
 	}
-	to.Spec.VirtualHosts[0].Rules, to.Spec.Backends = merged, backends
+	scaled[largest].Weight += remainder
+	return scaled
+}
+
+// checkSize returns a problem if m needs more than an equal part of the Route, so that no member can
+// leave too little room for the others.
+func (m *member) checkSize(backends []v1alpha1.RouteBackend, splits [][]v1alpha1.WeightedBackend) *diag.Problem {
+	members := len(m.service.Spec.Members)
+	perRule := maxSplit / members
+	inTotal := maxBackends / members
+	exceedsRule := func(split []v1alpha1.WeightedBackend) bool { return len(split) > perRule }
+	if len(backends) > inTotal || slices.ContainsFunc(splits, exceedsRule) {
+		return m.mismatch("exceeds its limit of %d backends per rule and %d in total; use fewer backends", perRule, inTotal)
+	}
+
+	encoded, _ := json.Marshal([]any{backends, splits}) // API types always encode.
+	if limit := maxBackendBytes / members; len(encoded) > limit {
+		return m.mismatch("has backends of more than %d bytes; use fewer rules, CA certificates or header changes", limit)
+	}
 	return nil
 }

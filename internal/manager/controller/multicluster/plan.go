@@ -49,6 +49,8 @@ type namespace struct {
 type plan struct {
 	balancer *clusterv1.LoadBalancer
 	route    *v1alpha1.Route
+	// agreedRules is the value for status.agreedRules.
+	agreedRules string
 	// members is in the order of spec.members.
 	members []*member
 }
@@ -78,7 +80,7 @@ func newPlan(in inputs) plan {
 		p.members = append(p.members, m)
 	}
 	if in.service.Spec.HTTP != nil {
-		p.route = planRoute(in, p.members)
+		p.route, p.agreedRules = planRoute(in, p.members)
 	} else {
 		p.balancer = planLoadBalancer(in, p.members)
 	}

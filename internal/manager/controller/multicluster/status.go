@@ -62,7 +62,7 @@ func (m *member) health(current []*v1alpha1.TargetGroup) *diag.Problem {
 
 func (p plan) status(in inputs, o observation) v1alpha1.MultiClusterServiceStatus {
 	old := in.service.Status.DeepCopy()
-	s := v1alpha1.MultiClusterServiceStatus{Addresses: o.addresses, Conditions: old.Conditions}
+	s := v1alpha1.MultiClusterServiceStatus{Addresses: o.addresses, AgreedRules: p.agreedRules, Conditions: old.Conditions}
 	set := func(to *[]metav1.Condition, kind string, problem *diag.Problem, success string) {
 		if problem == nil {
 			conditions.Set(to, in.service.Generation, kind, metav1.ConditionTrue, success, "")

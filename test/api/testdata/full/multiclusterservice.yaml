@@ -15,6 +15,7 @@ spec:
 status:
   addresses: [192.0.2.9]
   memberSummary: 1/1
+  agreedRules: 0123abcd
   members:
   - tenant: prod-eu
     kind: Service
