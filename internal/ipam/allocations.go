@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"fairlead.dev/fairlead/internal/diag"
 )
@@ -23,8 +24,9 @@ type Allocations struct {
 	usage         map[string]*Usage
 	pools         map[string]*poolState
 	frozen        map[string]diag.Problem
-	hosts         map[string][]netip.Addr // proxy host addresses, by proxy pool
-	inactiveHosts map[string][]netip.Addr // addresses of proxy hosts that are out of service, by proxy pool
+	hosts         map[string][]netip.Addr  // proxy host addresses, by proxy pool
+	inactiveHosts map[string][]netip.Addr  // addresses of proxy hosts that are out of service, by proxy pool
+	reserved      map[netip.Addr]time.Time // when each reservation ends
 }
 
 type poolState struct {
@@ -86,6 +88,7 @@ func New() *Allocations {
 	return &Allocations{
 		entries: map[string]Entry{}, byAddress: map[netip.Addr]string{}, byPort: map[Key]string{}, portEntries: map[netip.Addr]int{}, byHolder: map[Ref]map[string]struct{}{},
 		byKey: map[sharingGroup]map[string]struct{}{}, usage: map[string]*Usage{}, pools: map[string]*poolState{},
+		reserved: map[netip.Addr]time.Time{},
 	}
 }
 

@@ -262,6 +262,9 @@ func (c *chooser) tryAllocate(want netip.Addr, implicit bool) ([]Step, *diag.Pro
 	if c.Owner.Tenant != "" && !implicit && !pool.Requestable && !pool.Restoring {
 		return nil, diag.Problemf(clusterv1.ReasonAddressNotRequestable, "Address pool %s does not allow requesting a specific address. Remove the request for %s, or ask the hub administrator to set the pool's requestable field to true.", pool.Name, want)
 	}
+	if p := c.checkReserved(want); p != nil {
+		return nil, p
+	}
 	if c.Excluded.Has(want) && !c.isHeld(want) {
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is reserved for another Service, which shows it in its status. Request another address.", want)
 	}
@@ -370,6 +373,9 @@ func (c *chooser) exhausted(pool *poolState) *diag.Problem {
 	releasing := ""
 	if n := c.CountsOf(pool.Name).Releasing; n > 0 {
 		releasing = fmt.Sprintf(" (%d are being released)", n)
+	}
+	if c.hasReserved(pool) {
+		releasing += ", apart from those in its status.reserved"
 	}
 	return diag.Problemf(clusterv1.ReasonPoolExhausted, "Address pool %s has no free %s%s. Delete an unused %s, or ask the hub administrator to extend the pool. Allocation is retried automatically.", pool.Name, resource, releasing, c.deletableKinds())
 }

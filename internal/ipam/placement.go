@@ -105,7 +105,8 @@ func (c *chooser) checkConsent(pool *poolState, e Entry) *diag.Problem {
 
 // Denied returns the requested addresses that another namespace of the same cluster uses without
 // consenting to share them, or did when n.Denied was computed. Otherwise, a waiting request would
-// take over the address of a Service that is being recreated.
+// take over the address of a Service that is being recreated. The result also has the reserved addresses
+// that the request waits for.
 func (l *Allocations) Denied(n Request) (out []netip.Addr) {
 	c := chooser{Allocations: l, Request: n}
 	for _, a := range n.Addresses {
@@ -117,7 +118,7 @@ func (l *Allocations) Denied(n Request) (out []netip.Addr) {
 			out = append(out, a)
 		}
 	}
-	return out
+	return append(out, c.waitedForReserved()...)
 }
 
 // withSameKey returns the allocations of other LoadBalancers with the request's sharing key, oldest
@@ -161,8 +162,9 @@ func (c *chooser) allocateAny() ([]Step, *diag.Problem) {
 
 // firstFree returns the lowest free address that the request does not exclude.
 func (c *chooser) firstFree(a *rangeAllocator) (netip.Addr, bool) {
-	if at, ok := a.lowestFree(c.isHeld); !ok || !c.Excluded.Has(at) {
+	isAllowed := func(at netip.Addr) bool { return !c.Excluded.Has(at) && !c.isReserved(at) }
+	if at, ok := a.lowestFree(c.isHeld); !ok || isAllowed(at) {
 		return at, ok
 	}
-	return a.find(func(at netip.Addr) bool { return !c.isHeld(at) && !c.Excluded.Has(at) })
+	return a.find(func(at netip.Addr) bool { return !c.isHeld(at) && isAllowed(at) })
 }

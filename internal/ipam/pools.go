@@ -58,6 +58,9 @@ func (l *Allocations) SetPools(pools []Pool) {
 	var taken []ownedRange
 	for _, p := range pools {
 		s := &poolState{Pool: p, servedBy: map[string]int{}, portNumbers: map[addressPort]int{}, addressesPerPort: map[familyPort]int{}}
+		for address, until := range p.Reserved {
+			l.Reserve(address, until)
+		}
 		var own []Range
 		var cuts []ownedRange
 		for _, r := range p.Ranges {

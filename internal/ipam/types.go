@@ -114,6 +114,8 @@ type Pool struct {
 	Restoring bool
 	// IgnoreUnreachable assumes that proxies with an expired Lease have stopped serving.
 	IgnoreUnreachable bool
+	// Reserved holds the end of each reservation. See [Allocations.Reserve].
+	Reserved map[netip.Addr]time.Time
 	// Unusable describes the configuration error that prevents allocation, or is empty.
 	Unusable string
 }

@@ -177,6 +177,18 @@ type AddressPoolSpec struct {
 	Restoring bool `json:"restoring,omitempty"`
 }
 
+// MaxReservedAddresses is the maximum length of an AddressPool's status.reserved.
+const MaxReservedAddresses = 1024
+
+// ReservedAddress is an address that Tenants cannot get for a time.
+type ReservedAddress struct {
+	// address is the IP address.
+	// +kubebuilder:validation:MaxLength=45
+	Address string `json:"address"`
+	// until is when the reservation ends.
+	Until metav1.Time `json:"until"`
+}
+
 // AddressPoolStatus counts a pool's addresses, or its ports if spec.granularity is Port. A port is
 // free if it is not allocated for any protocol. With spec.ranges, each port counts once per
 // address. With spec.proxyHosts, it counts once, regardless of the number of hosts.
@@ -199,6 +211,12 @@ type AddressPoolStatus struct {
 	// +kubebuilder:validation:MaxItems=64
 	// +listType=atomic
 	Leases []DHCPLease `json:"leases,omitempty"`
+	// reserved lists addresses that were released by a namespace without a Tenant, such as
+	// fairlead-system. They count as free, but Tenants cannot get them until the reservation ends.
+	// +optional
+	// +kubebuilder:validation:MaxItems=1024
+	// +listType=atomic
+	Reserved []ReservedAddress `json:"reserved,omitempty"`
 	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32

@@ -218,6 +218,7 @@ func (k *Allocator) reserve(d ipam.Decision, r ipam.Ref) {
 func (k *Allocator) SetPools(pools []ipam.Pool) {
 	k.mu.Lock()
 	k.allocations.SetPools(pools)
+	k.allocations.ExpireReservations(now())
 	for _, p := range pools {
 		k.changedPools[p.Name] = struct{}{}
 	}

@@ -32,6 +32,8 @@ type Options struct {
 	Enqueue func(ipam.Ref)
 	Events  kube.Recorder[*v1alpha1.Address]
 	Now     func() time.Time
+	// Reservation is how long Tenants cannot get an address that the hub has released. 0 disables this.
+	Reservation time.Duration
 }
 
 // Reconciler reconciles Addresses.
@@ -120,6 +122,9 @@ func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcil
 	remaining, err := r.remainingQuarantine(ctx, a.Object)
 	if err != nil || remaining > 0 {
 		return reconcile.Result{RequeueAfter: remaining}, err
+	}
+	if err := r.reserve(ctx, a.Object); err != nil {
+		return reconcile.Result{}, err
 	}
 	if err := r.Allocator.Free(ctx, a.Object); err != nil {
 		return reconcile.Result{}, err

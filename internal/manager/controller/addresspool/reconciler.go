@@ -156,7 +156,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if c := meta.FindStatusCondition(next.Status.Conditions, clusterv1.ConditionDegraded); wrote && !wasDegraded && c.Status == metav1.ConditionTrue && r.Events != nil {
 		r.Events.Event(p, "Warning", c.Reason, c.Message)
 	}
-	return reconcile.Result{}, nil
+	return reconcile.Result{RequeueAfter: r.Allocator.ExpireReservations()}, nil
 }
 
 func ready(p *v1alpha1.AddressPool, counts ipam.Counts) metav1.Condition {

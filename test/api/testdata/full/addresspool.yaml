@@ -18,6 +18,7 @@ status:
   allocated: 20
   releasing: 1
   orphaned: 1
+  reserved: [{address: 192.0.2.7, until: "2026-01-02T03:04:05Z"}]
   conditions: [{type: Ready, status: "True", reason: Ready, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
 ---
 apiVersion: fairlead.dev/v1alpha1
