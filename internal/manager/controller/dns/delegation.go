@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/policy"
@@ -52,6 +54,21 @@ func isForeign(c claim, tenants iter.Seq[*v1alpha1.Tenant], delegations policy.D
 		return false
 	}
 	return delegations.BelongsToOther(c.Host, namespace) || delegations.CoversOther(c.Host, namespace)
+}
+
+// hasForeignName reports whether the endpoint of l is delegated to another Tenant. It only selects a
+// message, so it logs errors.
+func (c *checker) hasForeignName(ctx context.Context, l *clusterv1.LoadBalancer) bool {
+	tenants, classes, err := kube.TenantsAndClasses(ctx, c.m.Client)
+	if err != nil {
+		c.m.Logger.Error("failed to read the cache", "err", err)
+		return false
+	}
+
+	delegations := policy.Delegate(tenants, classes)
+	return slices.ContainsFunc(claimsOf(l), func(request claim) bool {
+		return request.Host == endpointName(l) && isForeign(request, tenants, delegations)
+	})
 }
 
 func foreignName(host string) string {

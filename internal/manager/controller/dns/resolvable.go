@@ -78,6 +78,10 @@ func (c *checker) check(ctx context.Context, l *clusterv1.LoadBalancer, zone *v1
 	if zone != nil {
 		var pending bool
 		fix, pending = publication(l, zone, record)
+		if record == nil && c.hasForeignName(ctx, l) {
+			fix = foreignName(host)
+			pending = false
+		}
 		if pending && !meta.IsStatusConditionTrue(l.Status.Conditions, clusterv1.ConditionDNSResolvable) {
 			return clusterv1.ReasonNotResolvable, fix // A query now would make resolvers cache that the name does not exist.
 		}
