@@ -65,6 +65,7 @@ func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
 	m := &hostMerger{port: port, listeners: map[string]*Host{}, declared: map[string]*Host{}, owners: map[string]string{}}
 	routes = slices.SortedStableFunc(slices.Values(routes), compareAttachments)
 	m.index = indexAliases(routes)
+	m.defaultCertificate = indexDefaultCertificate(routes)
 	for _, a := range routes {
 		m.addListeners(a)
 	}
@@ -72,6 +73,9 @@ func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
 		for i := range a.Route.Hosts {
 			m.addVirtualHost(a.Tenant, &a.Route.Hosts[i])
 			m.restrictAliases(a, &a.Route.Hosts[i])
+		}
+		for i := range a.Route.Unserved {
+			m.restrictAliases(a, &a.Route.Unserved[i])
 		}
 	}
 	for _, a := range routes {
@@ -97,6 +101,8 @@ type hostMerger struct {
 	// owners holds the first VirtualHost.Owner of each declared host.
 	owners map[string]string
 	index  aliasIndex
+
+	defaultCertificate defaultCertificateIndex
 }
 
 func (m *hostMerger) addListeners(a Attachment) {
@@ -229,7 +235,7 @@ func (m *hostMerger) inheritCertificate(lineage []*Host) CertificateID {
 			return h.Certificate
 		}
 	}
-	if m.port.HasCertificate(DefaultCertificate()) {
+	if m.defaultCertificate.allows(lineage[0]) && m.port.HasCertificate(DefaultCertificate()) {
 		return DefaultCertificate()
 	}
 	return CertificateID{}

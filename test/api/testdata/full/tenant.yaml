@@ -6,6 +6,8 @@ spec:
   domain: prod-eu.lb.example.net
   hostnames: ["*.shop.example.com"]
   mergeIngressNamespaces: true
+  hostnameExceptions: [eu.shop.example.com]
+  defaultCertificateForAllHosts: true
   targetType: Pod
   targetCIDRs: [10.1.0.0/16]
   classes: [edge, internal]
@@ -18,6 +20,7 @@ spec:
   shareTargets: true
 status:
   namespaceState: Claimed
+  hostnames: ["*.shop.example.com"]
   clusterUID: u
   agentVersion: v
   hubEpoch: 3
