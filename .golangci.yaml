@@ -52,6 +52,7 @@ linters:
         pure:
           files:
             - "${base-path}/internal/ack/**"
+            - "${base-path}/internal/budget/**"
             - "${base-path}/internal/ipam/**"
             - "${base-path}/internal/policy/**"
             - "${base-path}/internal/translate/**"

@@ -12,7 +12,7 @@ const (
 	ruleBytes     = 4 << 10
 	hostBytes     = 512
 	tlsChainBytes = 6 << 10
-	backendBytes  = 12 << 10
+	backendBytes  = 16 << 10
 	// itemBytes applies to each element of a list, such as a header, an origin or a source range.
 	itemBytes = 256
 	// labelBytes pays for the ledger's own entry for each label of a hostname.

@@ -225,6 +225,10 @@ func (m *hostMerger) inheritCertificate(lineage []*Host) CertificateID {
 
 // inheritRules returns the rules of all hosts in order, followed by their default backends.
 func inheritRules(lineage []*Host) []*Rule {
+	if RefusesHost(lineage[0].Rules) {
+		lineage = lineage[:1] // No request would reach the others, and the tenant's budget omits them.
+	}
+
 	var rules, fallbacks []*Rule
 	for _, h := range lineage {
 		for _, rule := range h.Rules {

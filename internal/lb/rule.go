@@ -158,3 +158,8 @@ func (r *Rule) Unmatchable() *Rule {
 func DenyHost(tenant TenantID, route string) *Rule {
 	return &Rule{Tenant: tenant, Route: route, Match: Match{PathType: PathPrefix, Path: "/", First: true}}
 }
+
+// RefusesHost reports whether rules include a result of DenyHost.
+func RefusesHost(rules []*Rule) bool {
+	return slices.ContainsFunc(rules, func(r *Rule) bool { return r.First && r.Path == "/" && r.RefusesAll() })
+}

@@ -240,6 +240,7 @@ func (b *Builder) syncNamespace(n *namespace) {
 		}
 	}
 	clear(n.dirtySelections)
+	b.admitRoutes(n)
 	for _, name := range slices.Sorted(maps.Keys(n.dirty)) {
 		if n.routes[name] != nil {
 			b.syncRoute(n, name, &d)

@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/budget"
 	"fairlead.dev/fairlead/internal/lb"
 	"k8s.io/apimachinery/pkg/labels"
 )
@@ -19,6 +20,8 @@ type namespace struct {
 	targetGroups  map[string]*targetGroup
 	// routes is keyed by routeKey, as are its entries in dirty.
 	routes map[string]*route
+	// routeBudget decides which of the Routes are served.
+	routeBudget *budget.Admission
 	// dnsGroups holds the TargetGroups that have targets with only a DNS name.
 	dnsGroups map[string]*targetGroup
 	// admission is the result of applying the Tenant's target quota. admissionStale is true if it
@@ -62,6 +65,7 @@ func newNamespace(name string) *namespace {
 		name: name, routes: map[string]*route{}, loadBalancers: map[string]*loadBalancer{}, targetGroups: map[string]*targetGroup{},
 		groupsByLabel: map[string]map[string]*targetGroup{}, selections: map[string]*targetSelection{}, selectionsByLabel: map[string]map[string]*targetSelection{},
 		dnsGroups: map[string]*targetGroup{}, dirty: map[string]bool{}, dirtySelections: map[string]*targetSelection{},
+		routeBudget: budget.NewAdmission(),
 	}
 }
 
@@ -73,6 +77,8 @@ func (n *namespace) empty() bool {
 // setLoadBalancer updates a LoadBalancer, or removes it if l is nil. It reports whether the
 // namespace's configuration must be rebuilt.
 func (n *namespace) setLoadBalancer(name string, l *clusterv1.LoadBalancer) bool {
+	n.markRoutesOfChangedPorts(name, l)
+
 	old := n.loadBalancers[name]
 	switch {
 	case l == nil && old == nil:

@@ -24,6 +24,9 @@ type route struct {
 // routeKey distinguishes a Route from the LoadBalancers of its namespace.
 func routeKey(name string) string { return lb.KindRoute + "/" + name }
 
+// routeName is the inverse of routeKey.
+func routeName(key string) string { return strings.TrimPrefix(key, routeKey("")) }
+
 // setRoute updates a Route, or removes it if r is nil. It reports whether the namespace's
 // configuration must be rebuilt.
 func (n *namespace) setRoute(name string, r *v1alpha1.Route) bool {
@@ -35,7 +38,7 @@ func (n *namespace) setRoute(name string, r *v1alpha1.Route) bool {
 	case old == nil:
 		old = &route{}
 		n.routes[key] = old
-	case old.object != nil && r != nil && reflect.DeepEqual(old.object.Spec, r.Spec):
+	case old.object != nil && r != nil && reflect.DeepEqual(old.object.Spec, r.Spec) && sameRank(old.object, r):
 		return false
 	}
 	old.object, n.dirty[key] = r, true
@@ -77,15 +80,27 @@ func (b *Builder) syncRoute(n *namespace, key string, d *delta) {
 	}
 }
 
-// translateRoute returns a route without a model if object is nil or is not for this proxy pool.
+// translateRoute returns what admitRoutes has decided to serve of object, which may be nil.
 func (b *Builder) translateRoute(n *namespace, object *v1alpha1.Route) route {
 	r := route{object: object, uses: usedSelections{}}
 	if object == nil {
 		return r
 	}
+	r.model = n.routeBudget.Verdict(object.Name).Route
+	if r.model != nil {
+		r.addPools(n, b.classes[object.Spec.ClassName])
+	}
+	return r
+}
+
+// routeModel returns nil if object is nil, is invalid, or is not for this proxy pool.
+func (b *Builder) routeModel(n *namespace, object *v1alpha1.Route) *lb.Route {
+	if object == nil {
+		return nil
+	}
 	class := b.classes[object.Spec.ClassName]
 	if class == nil || class.Spec.Proxy == nil || class.Spec.Proxy.Pool != b.opts.ProxyPool {
-		return r
+		return nil
 	}
 
 	delegations := func() policy.Delegations {
@@ -94,11 +109,8 @@ func (b *Builder) translateRoute(n *namespace, object *v1alpha1.Route) route {
 		}
 		return b.delegations[class.Name]
 	}
-	r.model, _ = Route(object, class, n.tenant, delegations) // The manager reports the problems.
-	if r.model != nil {
-		r.addPools(n, class)
-	}
-	return r
+	model, _ := Route(object, class, n.tenant, delegations) // The manager reports the problems.
+	return model
 }
 
 func (r *route) addPools(n *namespace, class *v1alpha1.LoadBalancerClass) {

@@ -10,6 +10,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
+// maxHeaderChangeBytes bounds the names and values that one set of changes adds to each message.
+const maxHeaderChangeBytes = 16 << 10
+
 func (c *ruleConverter) convertHeaderChanges() (err error) {
 	c.out.RequestHeaders, err = headerChanges(c.in.RequestHeaders)
 	if err != nil {
@@ -47,13 +50,18 @@ func headerChanges(in *v1alpha1.HeaderChanges) (lb.HeaderChanges, error) {
 		changed = append(changed, lb.Header{Name: name})
 	}
 
+	bytes := 0
 	for _, h := range changed {
+		bytes += len(h.Name) + len(h.Value)
 		if err := checkHeader(h.Name, h.Value); err != nil {
 			return out, err
 		}
 		if isReservedHeader(h.Name) {
 			return out, fmt.Errorf("header %q cannot be changed; remove that change", h.Name)
 		}
+	}
+	if bytes > maxHeaderChangeBytes {
+		return out, fmt.Errorf("the changed headers have more than %d KiB; shorten them", maxHeaderChangeBytes>>10)
 	}
 	return out, nil
 }

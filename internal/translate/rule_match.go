@@ -7,12 +7,9 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/budget"
 	"fairlead.dev/fairlead/internal/lb"
 )
-
-// maxRegexSize limits the instructions of a compiled regular expression, and so the time that a
-// tenant's rule takes to match.
-const maxRegexSize = 500
 
 func (c *ruleConverter) convertMatch() error {
 	m := pathMatch(c.in.Path)
@@ -87,9 +84,8 @@ func checkRegex(text string) error {
 	if err != nil {
 		return fmt.Errorf("%w; use RE2 syntax, which has no lookarounds or backreferences", err)
 	}
-	program, err := syntax.Compile(parsed.Simplify())
-	if err != nil || len(program.Inst) > maxRegexSize || !isPrintable(text) {
-		return fmt.Errorf("regular expression %q is too large or not ASCII; simplify it", text)
+	if budget.ProgramSize(parsed) > budget.MaxProgramSize || !isPrintable(text) {
+		return fmt.Errorf("regular expression %q is too large or not ASCII; simplify it, for example with + instead of {1,200}", text)
 	}
 	return nil
 }

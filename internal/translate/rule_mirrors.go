@@ -2,11 +2,19 @@ package translate
 
 import (
 	"cmp"
+	"fmt"
 
 	"fairlead.dev/fairlead/internal/lb"
 )
 
+// maxMirrors bounds the number of requests that one request causes.
+const maxMirrors = 4
+
 func (c *ruleConverter) convertMirrors() error {
+	if len(c.in.Mirrors) > maxMirrors {
+		return fmt.Errorf("the rule has more than %d mirrors; remove some", maxMirrors)
+	}
+
 	const allRequests = 1_000_000
 	for _, in := range c.in.Mirrors {
 		backend := c.backend(".mirrors", in.Backend)

@@ -3,10 +3,16 @@ package translate
 import (
 	"errors"
 	"fmt"
+	"regexp"
 
 	"fairlead.dev/fairlead/internal/lb"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
+
+// maxGroupReferences bounds the result of a rewrite, because each reference can repeat the whole path.
+const maxGroupReferences = 9
+
+var groupReference = regexp.MustCompile(`\$[1-9]`)
 
 func (c *ruleConverter) convertRewrites() error {
 	in := c.in
@@ -23,6 +29,9 @@ func (c *ruleConverter) convertRewrites() error {
 		if err := checkPath(path); err != nil {
 			return err
 		}
+	}
+	if c.out.PathType == lb.PathRegex && len(groupReference.FindAllString(in.RewritePath, -1)) > maxGroupReferences {
+		return fmt.Errorf("the rewritten path has more than %d references such as $1; remove some", maxGroupReferences)
 	}
 
 	c.out.RewritePath = in.RewritePath

@@ -519,6 +519,11 @@ type RouteStatus struct {
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=atomic
 	Addresses []string `json:"addresses,omitempty"`
+	// admittedGeneration is the last generation that fit in the Tenant's spec.quota.routeMemoryMiB. It is
+	// unset while the Route does not fit. New and edited Routes cannot displace an admitted one.
+	// +optional
+	// +kubebuilder:validation:Minimum=0
+	AdmittedGeneration int64 `json:"admittedGeneration,omitempty"`
 	// conditions are Programmed, and Degraded if a part of the Route is not served.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32

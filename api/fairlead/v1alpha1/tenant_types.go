@@ -41,6 +41,11 @@ type TenantQuota struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	Routes *int32 `json:"routes,omitempty"`
+	// routeMemoryMiB is the memory, in MiB, that the Tenant's Routes can occupy in the HTTP data plane of
+	// each proxy. A Route that does not fit is rejected. Defaults to 150.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	RouteMemoryMiB *int32 `json:"routeMemoryMiB,omitempty"`
 	// connections is the maximum number of open connections and UDP flows on each proxy. Whether or
 	// not it is set, a Tenant can use at most 80% of the capacity that others leave free on a proxy.
 	// +optional

@@ -173,6 +173,9 @@ func (w *Writer) apply(ctx context.Context, c Change) (wrote bool, wait time.Dur
 	case !pending && Matches(c.Current, c.Desired) && (!isGroup || retainedUntil(c.Current) == retainedUntil(c.Desired)):
 		return false, 0, nil
 	}
+	if err := checkSize(id, c.Desired); err != nil {
+		return false, 0, w.record("applying", id, err)
+	}
 	if c.BeforeWrite != nil {
 		c.BeforeWrite()
 	}

@@ -42,6 +42,7 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 	}
 
 	t := &tenantState{snapshot: snapshot, routes: map[*lb.Route]servedRoute{}, backends: map[lb.BackendID]*Backend{}}
+	maxEndpoints := endpointsPerBackend(snapshot)
 	for _, r := range snapshot.Routes {
 		served, known := previous.routes[r]
 		if !known {
@@ -62,7 +63,7 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 
 		for pool := range served.supported.Backends {
 			backendID := lb.BackendID{Tenant: id, Pool: pool}
-			backend := c.backend(backendID, r, in)
+			backend := c.backend(backendID, r, maxEndpoints, in)
 			if old := previous.backends[backendID]; old != nil && old.equal(backend) {
 				backend = old
 			}
@@ -72,7 +73,7 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 	return t
 }
 
-func (c *compiler) backend(id lb.BackendID, r *lb.Route, in compileInput) *Backend {
+func (c *compiler) backend(id lb.BackendID, r *lb.Route, maxEndpoints int, in compileInput) *Backend {
 	snapshot := in.config.Tenants[id.Tenant]
 	b := &Backend{
 		Backend:     r.Backends[id.Pool],
@@ -86,8 +87,9 @@ func (c *compiler) backend(id lb.BackendID, r *lb.Route, in compileInput) *Backe
 	pool := snapshot.Pools[id.Pool]
 	targets := lb.Eligible(snapshot.Groups[pool.Group], pool, in.config.Health)
 	if b.NodePort {
-		targets = lb.Subset(targets, c.proxy+"/"+string(id.Pool), nodesPerBackend)
+		maxEndpoints = nodesPerBackend
 	}
+	targets = lb.Subset(targets, c.proxy+"/"+string(id.Pool), maxEndpoints)
 	for _, target := range targets {
 		b.Endpoints = append(b.Endpoints, netip.AddrPortFrom(target.Address, pool.Port))
 	}

@@ -132,7 +132,10 @@ func trimTargetGroup(o Object) {
 
 func trimClass(o Object) { o.(*v1alpha1.LoadBalancerClass).Status = v1alpha1.LoadBalancerClassStatus{} }
 
-func trimRoute(o Object) { o.(*v1alpha1.Route).Status = v1alpha1.RouteStatus{} }
+func trimRoute(o Object) {
+	r := o.(*v1alpha1.Route)
+	r.Status = v1alpha1.RouteStatus{AdmittedGeneration: r.Status.AdmittedGeneration}
+}
 
 func trimTenant(o Object) {
 	t := o.(*v1alpha1.Tenant)

@@ -42,12 +42,18 @@ func (b *binding) translate() {
 		b.shares = b.connectionShares(opaque)
 	}
 
-	for _, l := range b.listeners() {
+	listeners := b.listeners()
+	if !b.fitsInRoute(rules, listeners) {
+		b.rejectOversized(rules, listeners)
+		return
+	}
+
+	for _, l := range listeners {
 		if b.rejected == nil {
 			l.routes = append(l.routes, b.route)
 		}
 		// A rejected route still gets virtual hosts, because its rules may refuse requests.
-		if l.hasPort() && l.invalid == nil && !l.isLayer4() {
+		if l.servesHosts() {
 			b.addVirtualHosts(l, rules)
 		}
 	}

@@ -144,6 +144,7 @@ func (d *desired) addListenerRoutes(g *gateway) {
 func (d *desired) addBindingRoute(b *binding, current *v1alpha1.Route) {
 	next := d.addRoute(b.hubName(), b.route.kind, b.route, b.gateway)
 	next.Spec.VirtualHosts = b.hosts
+	d.addOverflowRoutes(b, next)
 	// An empty value withdraws the consent.
 	next.Annotations[v1alpha1.AnnotationMultiCluster] = b.route.GetAnnotations()[v1alpha1.AnnotationMultiCluster]
 

@@ -21,12 +21,15 @@ func fallback(current, next *v1alpha1.Route) *v1alpha1.Route {
 	// The Route follows its Gateway to another class, because the other Routes do.
 	out := &v1alpha1.Route{ObjectMeta: next.ObjectMeta, Spec: *routing.EmptySpec(&next.Spec)}
 	if current != nil {
-		out.Spec.VirtualHosts = current.Spec.VirtualHosts
+		out.Spec.VirtualHosts = routing.RemainingHosts(&current.Spec, &next.Spec)
 		out.Spec.Listeners = remainingListeners(current, next)
 		out.Spec.Backends = remainingBackends(current, next)
 	}
-	hosts := slices.Concat(out.Spec.VirtualHosts, refusals)
-	out.Spec.VirtualHosts = hosts[:min(len(hosts), routing.MaxVirtualHosts)]
+	out.Spec.VirtualHosts = slices.Concat(out.Spec.VirtualHosts, refusals)
+	if len(out.Spec.VirtualHosts) > routing.MaxVirtualHosts {
+		// The refusals alone always fit, because next has at least as many virtual hosts.
+		out.Spec.VirtualHosts = newRefusals(nil, next)
+	}
 	return out
 }
 

@@ -9,6 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -51,6 +52,11 @@ func translateIngress(in input) *translation {
 	} else {
 		t.settings = canarySettings(in.main, in.canary)
 		t.reportPathsWithoutMain(in)
+	}
+
+	if t.routeBytes(in) > routing.MaxRulesBytes {
+		t.rejectOversized(in)
+		return t
 	}
 
 	plans := planHosts(in)

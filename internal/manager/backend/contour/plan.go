@@ -12,6 +12,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/budget"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/policy"
@@ -96,6 +97,23 @@ func newPlan(in *inputs) *plan {
 	return p
 }
 
+// admitRoutes applies the tenant's budget to the Routes of a class. The route controller reports the problems.
+func (p *plan) admitRoutes(class *v1alpha1.LoadBalancerClass, delegations func() policy.Delegations) *budget.Admission {
+	admission := budget.NewAdmission()
+	admission.SetLimit(translate.RouteMemory(p.tenant))
+	for _, route := range p.routes {
+		if route.Spec.ClassName != class.Name {
+			continue
+		}
+		if model, _ := translate.Route(route, class, p.tenant, delegations); model != nil {
+			admission.Set(translate.RouteCandidate(route, model, nil))
+		}
+	}
+
+	admission.Decide()
+	return admission
+}
+
 // addClass adds the objects and results for the Routes of one class.
 func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
 	delegations := sync.OnceValue(func() policy.Delegations { return policy.Delegate(policy.Items(p.tenants), class) })
@@ -103,13 +121,14 @@ func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
 	routesByHost := map[string][]*v1alpha1.Route{}
 	backends := map[lb.PoolID]lb.Backend{}
 
+	admission := p.admitRoutes(class, delegations)
 	for _, route := range p.routes {
 		if route.Spec.ClassName != class.Name {
 			continue
 		}
 		p.results[route.Name] = &result{uid: route.UID, generation: route.Generation}
 
-		model, _ := translate.Route(route, class, p.tenant, delegations) // The route controller reports the problems.
+		model := admission.Verdict(route.Name).Route
 		if model == nil {
 			continue
 		}

@@ -42,6 +42,7 @@ type Reconciler struct {
 	versions *kube.Versions
 	backends backend.Registry
 	queue    kube.Queue
+	budgets  *budgets
 
 	mu sync.Mutex
 	// waiting holds the time since which each Route has waited for proxies.
@@ -57,6 +58,7 @@ func New(c client.Client, tracker *proxytracker.Tracker, versions *kube.Versions
 		backends: backends,
 		waiting:  map[types.NamespacedName]time.Time{},
 	}
+	r.budgets = &budgets{client: c, requeue: r.queue.Add, namespaces: map[string]namespaceBudgets{}}
 	tracker.Subscribe(func(c proxytracker.Change) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -97,6 +99,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	}
 	return m.AddController(Name, r, 4,
 		m.Kind(&v1alpha1.Route{}, nil, setup.ContentChanged),
+		m.Kind(&v1alpha1.Route{}, nil, admissionChanged),
 		m.Kind(&v1alpha1.LoadBalancerClass{}, all, setup.ContentChanged),
 		m.Kind(&v1alpha1.Tenant{}, all, setup.ContentChanged),
 		m.Kind(&v1alpha1.TargetGroup{}, func(ctx context.Context, o client.Object) []reconcile.Request {
@@ -124,6 +127,8 @@ type inputs struct {
 	groups   []v1alpha1.TargetGroup
 	problems []lb.Problem
 	proxies  ack.Programmed
+	// admittedGeneration is 0 if the Route is invalid or exceeds its budget.
+	admittedGeneration int64
 	// delegated replaces parent and proxies if a backend.RouteBackend serves the Route.
 	delegated *backend.RouteStatus
 }
@@ -133,6 +138,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	route := &v1alpha1.Route{}
 	if err := r.client.Get(ctx, req.NamespacedName, route); err != nil {
 		r.wait(req.NamespacedName, false)
+		r.budgets.forget(req.NamespacedName)
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
 	// Register before reading the proxies, so that no change is missed.
@@ -191,9 +197,17 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 	}
 	tenant := policy.TenantOf(route.Namespace, policy.Items(tenants.Items))
 	model, problems := translate.Route(route, in.class, tenant, sync.OnceValue(func() policy.Delegations { return policy.Delegate(policy.Items(tenants.Items), in.class) }))
-	if in.problems, in.groups = problems, groups.Items; model == nil {
+	verdict, err := r.budgets.admit(ctx, route, tenants.Items)
+	if err != nil {
+		return in, err
+	}
+	in.problems = slices.Concat(problems, budgetProblems(verdict))
+	in.groups = groups.Items
+	if model == nil || verdict.Rejection != "" {
 		return in, nil
 	}
+
+	in.admittedGeneration = route.Generation
 	if b := r.backends.ForRoutes(in.class); b != nil {
 		in.delegated = new(b.RouteStatus(route))
 		return in, nil
@@ -223,6 +237,7 @@ func (in *inputs) describe(s *v1alpha1.RouteStatus) (reason string) {
 		status := map[bool]metav1.ConditionStatus{true: metav1.ConditionTrue, false: metav1.ConditionFalse}[ok]
 		conditions.Set(&s.Conditions, in.route.Generation, kind, status, p.Reason, diag.Sentence(p.Message))
 	}
+	s.AdmittedGeneration = in.admittedGeneration
 	failure := in.failure()
 	waiting := failure != nil && failure.Reason == clusterv1.ReasonWaitingForProxies
 	if waiting && isProgrammed(in.route) {

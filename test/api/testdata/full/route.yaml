@@ -43,6 +43,7 @@ spec:
     tls: {serverName: a, caBundle: a, subjectAltNames: [a], clientCertificate: a}}
 status:
   addresses: [192.0.2.1]
+  admittedGeneration: 1
   conditions: [{type: Programmed, status: "True", reason: Programmed, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
 ---
 apiVersion: fairlead.dev/v1alpha1

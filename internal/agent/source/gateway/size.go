@@ -1,0 +1,70 @@
+package gateway
+
+// A Route repeats the rules of a route for each listener, so a small route can stand for a huge Route.
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/translate"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// servesHosts reports whether the routes of l get virtual hosts.
+func (l *listener) servesHosts() bool { return l.hasPort() && l.invalid == nil && !l.isLayer4() }
+
+// fitsInRoute reports whether one Route can hold the virtual hosts for rules. It builds none of them.
+func (b *binding) fitsInRoute(rules []v1alpha1.RouteRule, listeners []*listener) bool {
+	rulesBytes := syncer.EncodedSize(rules, routing.MaxRulesBytes)
+	var hosts, bytes int
+	for _, l := range listeners {
+		if !l.servesHosts() {
+			continue
+		}
+		hostnames, _ := l.commonHostnames(b.route.hostnames)
+		copies := max(1, (len(hostnames)+routing.MaxHostnames-1)/routing.MaxHostnames)
+		hosts += copies
+		bytes += copies*rulesBytes + syncer.EncodedSize(hostnames, routing.MaxRulesBytes)
+		if hosts > routing.MaxVirtualHosts || bytes > routing.MaxRulesBytes {
+			return false
+		}
+	}
+	return true
+}
+
+// rejectOversized replaces the rules of a route that does not fit in a Route. If one of them restricts
+// access, the route refuses all requests for its hostnames.
+func (b *binding) rejectOversized(rules []v1alpha1.RouteRule, listeners []*listener) {
+	const format = "the route is too large%s: its rules are repeated for each listener, and can have %d copies and %d KiB in total; " +
+		"split it, or select fewer listeners with sectionName"
+
+	clear(b.backends)
+	restricted := slices.ContainsFunc(rules, func(rule v1alpha1.RouteRule) bool { return translate.Restricted(&rule) })
+	consequence := ""
+	if restricted {
+		consequence = ", and all requests for its hostnames get status 503 because it restricts access"
+	}
+	b.rejected = problemf(gwv1.RouteReasonUnsupportedValue, format, consequence, routing.MaxVirtualHosts, routing.MaxRulesBytes>>10)
+	if !restricted {
+		return
+	}
+
+	for _, l := range listeners {
+		if l.servesHosts() {
+			b.addVirtualHosts(l, []v1alpha1.RouteRule{{DenyHost: true}})
+		}
+	}
+}
+
+// addOverflowRoutes moves the virtual hosts that exceed the schema's limit from first to further Routes.
+// Only the denials of an oversized route can be so many.
+func (d *desired) addOverflowRoutes(b *binding, first *v1alpha1.Route) {
+	chunks := slices.Collect(slices.Chunk(first.Spec.VirtualHosts, routing.MaxVirtualHosts))
+	first.Spec.VirtualHosts = chunks[0]
+	for i, hosts := range chunks[1:] {
+		name := routing.Hashed(b.route.GetName(), first.Name, i)
+		d.addRoute(name, b.route.kind, b.route, b.gateway).Spec.VirtualHosts = hosts
+	}
+}

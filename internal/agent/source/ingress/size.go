@@ -1,0 +1,115 @@
+package ingress
+
+// A Route repeats the annotations for each path, and the paths without a host for each host. So a small
+// Ingress can stand for a huge Route. This file finds that out without building it.
+
+import (
+	"fmt"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+const (
+	// hostBytes and ruleBytes are the encoded sizes without hostnames, paths and annotations.
+	hostBytes = 256
+	ruleBytes = 160
+)
+
+// routeBytes estimates the encoded size of the virtual hosts for an Ingress.
+func (s *settings) routeBytes(in input) int64 {
+	type location struct{ host, path string }
+	diverted := sets.New[location]()
+	if in.canary != nil {
+		for _, e := range entries(in.canary) {
+			diverted.Insert(location{e.host, e.path})
+		}
+	}
+
+	common := ruleBytes + syncer.EncodedSize(s.rule, routing.MaxRulesBytes) + len(s.rewrite)
+	var variants int
+	for _, split := range s.splits {
+		variants += common + syncer.EncodedSize(split.headers, routing.MaxRulesBytes)
+	}
+
+	var defaultBackend int64
+	byHost := map[string]int64{}
+	for _, e := range entries(in.main) {
+		size := common + len(e.path)
+		if in.canary != nil {
+			size = ruleBytes // planHosts also repeats the entries for which the canary has no rule.
+		}
+		if diverted.Has(location{e.host, e.path}) {
+			size += variants + len(s.splits)*len(e.path)
+		}
+
+		if e.isDefaultBackend() {
+			defaultBackend = int64(size)
+		} else {
+			byHost[e.host] += int64(size)
+		}
+	}
+
+	var total int64
+	for name, source := range pathSources(in) {
+		total += int64(hostBytes+len(name)) + defaultBackend
+		for _, host := range source {
+			total += byHost[host]
+		}
+	}
+	return total
+}
+
+// pathSources returns the names for which planHosts may return a plan. Each has the hosts of spec.rules
+// whose paths it gets, where "" stands for the paths without a host.
+func pathSources(in input) map[string][]string {
+	sources := map[string][]string{}
+	firstHost := ""
+	for _, rule := range in.main.Spec.Rules {
+		if rule.Host == "" {
+			continue
+		}
+		sources[rule.Host] = []string{rule.Host}
+		if firstHost == "" {
+			firstHost = rule.Host
+		}
+	}
+
+	if in.hostname != "" {
+		if sources[in.hostname] == nil && firstHost != "" {
+			sources[in.hostname] = []string{firstHost}
+		}
+		sources[in.hostname] = append(sources[in.hostname], "")
+	}
+	if !servesAnyHost(in) {
+		return sources
+	}
+
+	for _, tls := range in.main.Spec.TLS {
+		for _, host := range tls.Hosts {
+			if sources[host] == nil {
+				sources[host] = []string{""}
+			}
+		}
+	}
+	if !in.sharedByTenants {
+		sources[""] = []string{""}
+	}
+	return sources
+}
+
+// rejectOversized reports an Ingress that does not fit in a Route. If it restricts access, it refuses its hosts.
+func (t *translation) rejectOversized(in input) {
+	why := fmt.Sprintf("would need more than %d KiB in the hub, where its annotations are repeated for each host and path; "+
+		"split it, or shorten the annotations", routing.MaxRulesBytes>>10)
+
+	refusals := refuseHosts(sets.KeySet(pathSources(in)), t.denial())
+	t.hosts = refusals[:min(len(refusals), maxItems)]
+	if len(t.hosts) == 0 {
+		t.problems.add(clusterv1.ReasonNotSupported, "The Ingress is not served because it %s", why)
+		return
+	}
+	t.problems.addRefusal(refusedHosts(t.hosts), why)
+}

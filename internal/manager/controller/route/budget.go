@@ -1,0 +1,165 @@
+package route
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/budget"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/translate"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/event"
+	"sigs.k8s.io/controller-runtime/pkg/predicate"
+)
+
+// admissionChanged passes the status updates that change a Route's claim to the budget.
+var admissionChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
+	before, after := e.ObjectOld.(*v1alpha1.Route), e.ObjectNew.(*v1alpha1.Route)
+	return before.Status.AdmittedGeneration != after.Status.AdmittedGeneration
+}}
+
+// servedBy identifies the data planes that share a budget: a pool of proxies, or else a class.
+type servedBy struct{ pool, class string }
+
+// namespaceBudgets holds the budgets of one namespace.
+type namespaceBudgets map[servedBy]*budget.Admission
+
+// budgets repeats the decisions of the proxies. It keeps the cost of every Route, so that a reconcile
+// measures only its own.
+type budgets struct {
+	client client.Reader
+	// requeue is called for each Route whose verdict has changed.
+	requeue func(namespace, name string)
+
+	mu         sync.Mutex
+	namespaces map[string]namespaceBudgets
+}
+
+// admit records the current version of a Route and returns its verdict, which is zero for an invalid Route.
+func (b *budgets) admit(ctx context.Context, route *v1alpha1.Route, tenants []v1alpha1.Tenant) (budget.Verdict, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	all, err := b.load(ctx, route.Namespace, tenants)
+	if err != nil {
+		return budget.Verdict{}, err
+	}
+	admission, err := b.record(ctx, all, route, tenants)
+	if err != nil {
+		return budget.Verdict{}, err
+	}
+
+	b.decide(route.Namespace)
+	if admission == nil {
+		return budget.Verdict{}, nil
+	}
+	return admission.Verdict(route.Name), nil
+}
+
+// forget frees the budget of a deleted Route.
+func (b *budgets) forget(key types.NamespacedName) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	for _, admission := range b.namespaces[key.Namespace] {
+		admission.Delete(key.Name)
+	}
+	b.decide(key.Namespace)
+	if len(b.namespaces[key.Namespace]) == 0 {
+		delete(b.namespaces, key.Namespace)
+	}
+}
+
+// load returns the budgets of a namespace. The first call records all its Routes, because a verdict
+// depends on those that have not been reconciled yet.
+func (b *budgets) load(ctx context.Context, namespace string, tenants []v1alpha1.Tenant) (namespaceBudgets, error) {
+	if all := b.namespaces[namespace]; all != nil {
+		return all, nil
+	}
+
+	routes := &v1alpha1.RouteList{}
+	if err := b.client.List(ctx, routes, client.InNamespace(namespace), client.UnsafeDisableDeepCopy); err != nil {
+		return nil, fmt.Errorf("listing Routes: %w", err)
+	}
+	all := namespaceBudgets{}
+	for route := range policy.Items(routes.Items) {
+		if _, err := b.record(ctx, all, route, tenants); err != nil {
+			return nil, err
+		}
+	}
+	b.namespaces[namespace] = all
+	return all, nil
+}
+
+// record puts a Route into its budget and returns that, or nil for an invalid Route.
+func (b *budgets) record(
+	ctx context.Context, all namespaceBudgets, route *v1alpha1.Route, tenants []v1alpha1.Tenant,
+) (*budget.Admission, error) {
+	class, err := get[v1alpha1.LoadBalancerClass](ctx, b.client, types.NamespacedName{Name: route.Spec.ClassName})
+	if err != nil {
+		return nil, err
+	}
+	var own *clusterv1.LoadBalancer
+	if name := route.Spec.LoadBalancer; name != "" {
+		own, err = get[clusterv1.LoadBalancer](ctx, b.client, types.NamespacedName{Namespace: route.Namespace, Name: name})
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	tenant := policy.TenantOf(route.Namespace, policy.Items(tenants))
+	delegations := sync.OnceValue(func() policy.Delegations { return policy.Delegate(policy.Items(tenants), class) })
+	model, _ := translate.Route(route, class, tenant, delegations) // Reconciler.read reports the problems.
+
+	var admission *budget.Admission
+	if model != nil {
+		admission = all.of(class)
+		admission.SetLimit(translate.RouteMemory(tenant))
+		admission.Set(translate.RouteCandidate(route, model, own))
+	}
+	for _, other := range all {
+		if other != admission {
+			other.Delete(route.Name)
+		}
+	}
+	return admission, nil
+}
+
+func (all namespaceBudgets) of(class *v1alpha1.LoadBalancerClass) *budget.Admission {
+	key := servedBy{class: class.Name}
+	if class.Spec.Proxy != nil {
+		key = servedBy{pool: class.Spec.Proxy.Pool}
+	}
+	if all[key] == nil {
+		all[key] = budget.NewAdmission()
+	}
+	return all[key]
+}
+
+func (b *budgets) decide(namespace string) {
+	all := b.namespaces[namespace]
+	for key, admission := range all {
+		for _, name := range admission.Decide() {
+			b.requeue(namespace, name)
+		}
+		if admission.Empty() {
+			delete(all, key)
+		}
+	}
+}
+
+// budgetProblems returns what the owner of a Route must know about its verdict.
+func budgetProblems(verdict budget.Verdict) []lb.Problem {
+	switch {
+	case verdict.Rejection != "":
+		return []lb.Problem{{Reason: clusterv1.ReasonQuotaExceeded, Message: verdict.Rejection, Effect: lb.Rejected}}
+	case verdict.Warning != "":
+		return []lb.Problem{{Reason: clusterv1.ReasonQuotaExceeded, Message: verdict.Warning, Effect: lb.Degraded}}
+	}
+	return nil
+}
