@@ -16,6 +16,7 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -30,6 +31,7 @@ const (
 
 func (b *bench) scale() {
 	b.start("scale")
+	b.raiseRouteMemory()
 	// The hosts are HTTP only. With a default certificate, each would get a TLS filter chain too.
 	must(b.Hub.API.Delete(b.ctx, &v1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.DefaultCertificateSecret}}))
 	b.startBackend(services)
@@ -89,6 +91,14 @@ func (b *bench) addMemory(name string, p *testkit.Process, goal float64, unit st
 		Name: fmt.Sprintf("resident memory, %d hosts: %s", b.hosts, name), Result: fmt.Sprintf("%.0f %s (peak %.0f)", field("VmRSS"), unit, field("VmHWM")),
 		Goal: fmt.Sprintf("at most %g %s", goal, unit), Missed: field("VmRSS") > goal,
 	})
+}
+
+// raiseRouteMemory makes room for all hosts in one tenant. They need more than the default quota.
+func (b *bench) raiseRouteMemory() {
+	tenants := &v1alpha1.TenantList{}
+	must(b.Hub.API.List(b.ctx, tenants))
+	patch := client.RawPatch(types.MergePatchType, []byte(`{"spec":{"quota":{"routeMemoryMiB":400}}}`))
+	must(b.Hub.API.Patch(b.ctx, &tenants.Items[0], patch))
 }
 
 func routeName(i int) string { return fmt.Sprint("web-", i) }
