@@ -219,7 +219,7 @@ func (a *Admission) admit(l *ledger, e *entry) (rejection string, affected int) 
 			result.slowestHost, a.limit.time)
 	case result.bytes > a.limit.bytes:
 		rejection = fmt.Sprintf("the rules are not served because this cluster's routes would need more than %d MiB in each proxy; "+
-			"use fewer hosts, paths or ports (each host repeats the rules of its wildcards and those without a host), "+
+			"use fewer hosts, paths or ports (each host repeats the rules of its wildcards), "+
 			"or ask the hub administrator to raise the Tenant's spec.quota.routeMemoryMiB", a.limit.bytes>>20)
 	}
 	return rejection, result.affected

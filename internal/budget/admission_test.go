@@ -67,6 +67,8 @@ func TestAdmissionRejectsOnlyTheNewerRoute(t *testing.T) {
 		return onHost("a.example.com", rules(count, lb.PathRegex, format))
 	}
 	slowWildcard := onHost("*.example.com", rules(1, lb.PathRegex, "/[ab]*a[ab]{80}c%d"))
+	onListener := lb.VirtualHost{Listener: lb.ListenerID{Port: 80}}
+	listenerDefault := lb.VirtualHost{Listener: onListener.Listener, Rules: prefixes(256)}
 	aliases := subdomains(768, lb.VirtualHost{AliasOf: new("a.test")})
 
 	for _, c := range []struct {
@@ -75,7 +77,8 @@ func TestAdmissionRejectsOnlyTheNewerRoute(t *testing.T) {
 		want         string
 	}{
 		{"hosts inherit a wildcard", onHost("*.example.com", prefixes(256)), subdomains(768, lb.VirtualHost{}), tooLarge},
-		{"default rules reach older hosts", subdomains(768, lb.VirtualHost{}), onHost("", prefixes(256)), tooLarge},
+		{"default rules of a listener", subdomains(768, onListener), []lb.VirtualHost{listenerDefault}, tooLarge},
+		{"rules for unlisted hosts", subdomains(768, lb.VirtualHost{}), onHost("", prefixes(256)), ""},
 		{"unrelated wildcard", subdomains(768, lb.VirtualHost{}), onHost("*.test", prefixes(256)), ""},
 		{"aliases copy denials", onHost("a.test", denials(256)), aliases, tooLarge},
 		{"aliases copy no open rules", onHost("a.test", prefixes(256)), aliases, ""},
@@ -174,7 +177,7 @@ func TestLedgerBoundsMergedRules(t *testing.T) {
 		{{Name: "*.example.com", AliasOf: new("b.test"), Rules: prefixes(30)}},
 		onHost("*.test", denials(40)),
 		onHost("b.test", denials(50)),
-		onHost("", prefixes(60)),
+		onHost("*.com", prefixes(60)),
 		onHost("refused.example.com", refused),
 	} {
 		route := candidate(fmt.Sprint(i), 0, hosts).Route
@@ -187,8 +190,8 @@ func TestLedgerBoundsMergedRules(t *testing.T) {
 	for _, host := range lb.MergeHosts(attachments, lb.HTTPPort{HasCertificate: func(lb.CertificateID) bool { return false }}) {
 		merged += int64(len(host.Rules)) * ruleBytes
 	}
-	if got := l.totalBytes(); got < merged || got > 2*merged {
-		t.Errorf("got %d bytes, want between one and two times %d", got, merged)
+	if got := l.totalBytes(); got < merged || got > 3*merged {
+		t.Errorf("got %d bytes, want between one and three times %d", got, merged)
 	}
 
 	for _, f := range footprints {

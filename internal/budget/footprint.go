@@ -77,6 +77,9 @@ type footprint struct {
 type hostFootprint struct {
 	// denials is the part of the rules that an alias copies.
 	rules, denials cost
+	// unlisted replaces rules for a host without a name or a listener. No other host inherits those, but
+	// a wildcard repeats them for the names with more labels than it matches.
+	unlisted cost
 	// originals lists the hosts of which this one is an alias.
 	originals []hostKey
 	// inherits is false if the host refuses all requests, so that it needs no other rules.
@@ -126,15 +129,21 @@ func measure(route *lb.Route, ports Ports) *footprint {
 	for i := range route.Hosts {
 		v := &route.Hosts[i]
 		at := listenerHost{v.Listener, v.Name}
-		host, matchTime := m.addHost(f, route, v, ports)
-		times[at] += matchTime
-		host.rules.time = max(host.rules.time, times[at])
+		host, rules := m.addHost(f, route, v, ports)
+		times[at] += rules.time
+
+		total := &host.rules
+		if at == (listenerHost{}) {
+			total = &host.unlisted
+		}
+		total.bytes += rules.bytes
+		total.time = max(total.time, times[at])
 	}
 	return f
 }
 
-// addHost adds all costs of v to f, except for the time of its rules, which it returns.
-func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, ports Ports) (*hostFootprint, time.Duration) {
+// addHost adds all costs of v to f, except for that of its rules, which it returns.
+func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, ports Ports) (*hostFootprint, cost) {
 	key := keyOf(route, v.Name)
 	host := f.hosts[key]
 	if host == nil {
@@ -165,14 +174,13 @@ func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, por
 		}
 		f.slowestRewrite = max(f.slowestRewrite, c.rewrite)
 	}
-	host.rules.bytes += rules.bytes
 
 	if lb.RefusesHost(v.Rules) && v.AliasOf == nil && !key.isPattern {
 		f.fixedBytes += rules.bytes
 	} else {
 		host.inherits = true
 	}
-	return host, rules.time
+	return host, rules
 }
 
 func (m *measurer) rule(rule *lb.Rule) ruleCost {

@@ -91,8 +91,8 @@ func (c costs) set(key hostKey, value cost) {
 // ledger holds an upper bound for the cost of the result of lb.MergeHosts. A change takes time in
 // proportion to the hosts that it affects.
 type ledger struct {
-	// rules and denials hold what the Routes declare. merged also includes what each host inherits.
-	rules, denials, merged costs
+	// rules, unlisted and denials hold what the Routes declare. merged also includes what each host inherits.
+	rules, unlisted, denials, merged costs
 	// heirs relates a name to the declared hosts that it covers, including itself.
 	heirs relation
 	// aliases relates a name to the aliases of the hosts that it covers. originals is the reverse.
@@ -105,6 +105,7 @@ type ledger struct {
 func newLedger() *ledger {
 	return &ledger{
 		rules:     costs{},
+		unlisted:  costs{},
 		denials:   costs{},
 		merged:    costs{},
 		heirs:     relation{},
@@ -169,6 +170,7 @@ func (l *ledger) change(f *footprint, sign int) usage {
 
 func (l *ledger) declare(key hostKey, host *hostFootprint, sign int) {
 	l.rules.set(key, l.rules[key].plus(host.rules.times(sign)))
+	l.unlisted.set(key, l.unlisted[key].plus(host.unlisted.times(sign)))
 	l.denials.set(key, l.denials[key].plus(host.denials.times(sign)))
 	if host.inherits {
 		for ancestor := range key.lineage() {
@@ -189,7 +191,7 @@ func (l *ledger) affectedBy(f *footprint) map[hostKey]bool {
 	affected := map[hostKey]bool{}
 	for key, host := range f.hosts {
 		affected[key] = true
-		if host.rules != (cost{}) || len(host.originals) > 0 {
+		if host.rules.plus(host.unlisted) != (cost{}) || len(host.originals) > 0 {
 			sources[key] = true
 		}
 		if host.denials != (cost{}) {
@@ -221,6 +223,9 @@ func (l *ledger) mergedCost(key hostKey) (total cost) {
 		// A wildcard has a second copy, for the names with more labels than it matches.
 		if key.isPattern && ancestor != key {
 			inherited.bytes *= 2
+		}
+		if key.isPattern {
+			inherited = inherited.plus(l.unlisted[ancestor])
 		}
 		total = total.plus(inherited)
 	}

@@ -127,7 +127,7 @@ func (u unprotectedHosts) add(r refusal, l *ledger) {
 	for key := range r.footprint.hosts {
 		u.names[key] = r.route.Name
 		for ancestor := range key.lineage() {
-			if l.rules[ancestor] != (cost{}) || len(l.aliases[ancestor]) > 0 {
+			if l.rules[ancestor].plus(l.unlisted[ancestor]) != (cost{}) || len(l.aliases[ancestor]) > 0 {
 				u.patterns[ancestor] = r.route.Name
 			}
 		}
