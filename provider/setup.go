@@ -260,5 +260,6 @@ func ownedBy(o client.Object, loadBalancer string) bool {
 }
 
 var tenantChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
-	return e.ObjectOld.GetGeneration() != e.ObjectNew.GetGeneration() || policy.TenantEffectChanged(e.ObjectOld, e.ObjectNew)
+	return e.ObjectOld.GetGeneration() != e.ObjectNew.GetGeneration() ||
+		policy.TenantEffectChanged(e.ObjectOld, e.ObjectNew) || policy.ExclusionsChanged(e.ObjectOld, e.ObjectNew)
 }}

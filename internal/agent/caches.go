@@ -12,6 +12,7 @@ import (
 	infrav1 "fairlead.dev/fairlead/api/infrastructure/v1beta1"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/source/node"
+	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	v1 "k8s.io/api/core/v1"
@@ -34,6 +35,7 @@ func newRESTMapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 	m := meta.NewDefaultRESTMapper(nil)
 	for resource, kind := range map[string]schema.GroupVersionKind{
 		"services":      v1.SchemeGroupVersion.WithKind("Service"),
+		"pods":          v1.SchemeGroupVersion.WithKind("Pod"),
 		"loadbalancers": clusterv1.GroupVersion.WithKind("LoadBalancer"),
 		"targetgroups":  v1alpha1.GroupVersion.WithKind("TargetGroup"),
 		"leases":        coordinationv1.SchemeGroupVersion.WithKind("Lease"),
@@ -99,6 +101,7 @@ func tenantCache(ingress bool) cache.Options {
 		DefaultUnsafeDisableDeepCopy: &disableDeepCopy,
 		ByObject: map[client.Object]cache.ByObject{
 			&v1.Node{}: {Transform: node.Trim},
+			&v1.Pod{}:  {Transform: service.TrimPod},
 			// Controllers in a management cluster modify objects of these kinds after reading them, so
 			// the cache must return deep copies.
 			&clusterv1.LoadBalancer{}:              {UnsafeDisableDeepCopy: new(bool)},

@@ -159,7 +159,8 @@ func (w *testEnv) createTenant() {
 	w.createInHub(&rbacv1.ClusterRoleBinding{ObjectMeta: meta,
 		Subjects: []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: w.hubNamespace, Name: v1alpha1.AgentServiceAccount}},
 		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: w.hubNamespace}})
-	w.createInHub(&v1alpha1.Tenant{ObjectMeta: meta})
+	// Most tests write EndpointSlices without Pods.
+	w.createInHub(&v1alpha1.Tenant{ObjectMeta: meta, Spec: v1alpha1.TenantSpec{ExternalEndpointNamespaces: []string{"*"}}})
 	w.updateTenant(func(t *v1alpha1.Tenant) { t.Status.ClusterUID = string(system.UID) })
 }
 

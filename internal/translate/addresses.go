@@ -74,6 +74,11 @@ func (f *validator) filterAllowed(i int, t *v1alpha1.Target, addrs []netip.Addr,
 	}
 	for _, a := range disallowed {
 		switch {
+		case r.contains(a) && !isSensitive(a):
+			f.degrade(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed,
+				"address %s of %s is ignored because it is in the hub's Service network or in another cluster's range; "+
+					"if the address is this cluster's, ask the hub administrator to give it its own entry in the Tenant's spec.targetCIDRs",
+				a, f.target(t.Name))
 		case r.contains(a):
 			f.degrade(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "address %s of %s is ignored because loopback, link-local and cloud metadata addresses must be allowed explicitly; ask the hub administrator to add it to the Tenant's spec.targetCIDRs", a, f.target(t.Name))
 		case len(out) == 0 || r.hasFamily(familyOf(a)):

@@ -162,13 +162,24 @@ func (b *Builder) setTenant(name string, t *v1alpha1.Tenant) {
 			continue
 		}
 		now := policy.TenantOf(n.name, maps.Values(b.tenants))
-		if now == nil && n.tenant == nil || now != nil && n.tenant != nil && policy.CompareAge(now, n.tenant) == 0 && reflect.DeepEqual(now.Spec, n.tenant.Spec) {
+		if equalTenants(now, n.tenant) {
 			n.tenant = now
 			continue
 		}
 		n.setTenant(now, b.names)
 		b.dirty[n.name] = n
+		if system := b.namespaces[v1alpha1.SystemNamespace]; system != nil {
+			b.guard.stale[system.name] = system // It may have copies of the Tenant's targets.
+		}
 	}
+}
+
+// equalTenants reports whether a and b are equal in all fields that affect translation. Both may be nil.
+func equalTenants(a, b *v1alpha1.Tenant) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return policy.CompareAge(a, b) == 0 && reflect.DeepEqual(a.Spec, b.Spec) && !policy.ExclusionsChanged(a, b)
 }
 
 // equalInputs reports whether a and b are equal in all fields that affect translation.

@@ -36,8 +36,9 @@
 // A namespace without a Tenant may use any class, within the class's targetRanges. A
 // Tenant's targets must be within its targetCIDRs, and an empty list allows none. Loopback,
 // link-local and cloud metadata addresses must be listed explicitly: 0.0.0.0/0 and ::/0 do not
-// allow them. As its last step, the Builder also removes load balancer addresses, the services of
-// the proxy's host, and the addresses that another Tenant listed first.
+// allow them. The same holds for the Tenant's status.excludedTargetCIDRs. As its last step, the
+// Builder also removes load balancer addresses, the services of the proxy's host and the hub's
+// control plane, kubelets, and the addresses that another Tenant listed first.
 //
 // A Frontend forwards to the first address of each target in its own IP family. A target that has
 // only a DNS name uses up to 64 of the addresses passed to SetNames.

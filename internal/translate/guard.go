@@ -189,19 +189,39 @@ func defaultHostTargetPorts(forTenant bool) []ipam.PortRange {
 // checkedGroup holds the permitted targets of a Group.
 type checkedGroup struct {
 	group *lb.Group
-	// onHost lists the permitted addresses that belong to the proxy's host.
+	// onHost lists the permitted addresses that belong to the proxy's host or the hub's control plane.
 	onHost []netip.Addr
 	// removed lists the other targets.
 	removed []lb.ForbiddenTarget
 }
 
-// checkGroup returns g itself, or a copy with the given ID that lacks the forbidden targets.
-func (b *Builder) checkGroup(n *namespace, g *lb.Group, id lb.GroupID, class *v1alpha1.LoadBalancerClass, allowHost bool) checkedGroup {
-	out, ranges := checkedGroup{group: g}, classAllowlist(class, n.name)
+// groupUse holds the properties of a pool that determine which targets of its group are permitted.
+type groupUse struct {
+	group lb.GroupID
+	class string
+	// allowHost is true if the pool's ports are allowed on the proxy's host and the hub's control plane.
+	allowHost bool
+	// kubelet is true if the pool connects to a port of the kubelet.
+	kubelet bool
+}
+
+// narrowedID returns the ID of the group without its forbidden targets.
+func (u groupUse) narrowedID() lb.GroupID {
+	id := fmt.Sprintf("%s|%s|%t", u.group, u.class, u.allowHost)
+	if u.kubelet {
+		id += "|kubelet"
+	}
+	return lb.GroupID(id)
+}
+
+// checkGroup returns g itself, or a copy that lacks the forbidden targets.
+func (b *Builder) checkGroup(n *namespace, g *lb.Group, use groupUse) checkedGroup {
+	out, ranges := checkedGroup{group: g}, classAllowlist(b.classes[use.class], n.name)
 	for i, m := range g.Targets {
 		a, reason, why := m.Address, clusterv1.ReasonTargetNotAllowed, ""
 		user, claim := b.claimant(n, m)
 		forTenant := n.tenant != nil || user != n.name
+		isLocal := b.isOwnAddress(a) || b.guard.local.Contains(a)
 		switch {
 		case !forTenant && !ranges.allows(a):
 			why = "is outside the ranges allowed for this namespace; ask the hub administrator to add it to the class's spec.proxy.targetRanges"
@@ -214,15 +234,21 @@ func (b *Builder) checkGroup(n *namespace, g *lb.Group, id lb.GroupID, class *v1
 			if !forTenant && ranges.unrestricted { // Otherwise, an allowed range names it explicitly.
 				why = "is a loopback, link-local or cloud metadata address; use another address, or ask the hub administrator to add it to the class's spec.proxy.targetRanges"
 			}
-		case !b.isOwnAddress(a) && !b.guard.local.Contains(a):
-		case allowHost:
+		case forTenant && use.kubelet:
+			why = "is used with a target port or health check port of the kubelet; " +
+				"use another port, or ask the hub administrator to allow the address (--allow-targets)"
+		case !isLocal && !b.isHubControlPlane(user, a):
+		case use.allowHost:
 			out.onHost = append(out.onHost, a)
+		case !isLocal:
+			why = "belongs to the hub's control plane, which does not allow this target port or health check port; " +
+				"ask the hub administrator to add the port to the proxy's --host-target-ports"
 		default:
 			why = "belongs to a load balancer host, which does not allow this target port or health check port; ask the hub administrator to add the port to the proxy's --host-target-ports, or use a port that is listed there and that no load balancer listens on"
 		}
 		switch {
 		case why != "" && out.removed == nil:
-			out.group = &lb.Group{ID: id, Targets: slices.Clone(g.Targets[:i])}
+			out.group = &lb.Group{ID: use.narrowedID(), Targets: slices.Clone(g.Targets[:i])}
 		case why == "" && out.removed != nil:
 			out.group.Targets = append(out.group.Targets, m)
 		}
@@ -255,17 +281,12 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 	if s == nil {
 		return nil
 	}
-	type key struct {
-		group     lb.GroupID
-		class     string
-		allowHost bool
-	}
 	var removed []lb.ForbiddenTarget
-	checked := map[key]checkedGroup{}
-	check := func(k key) checkedGroup {
+	checked := map[groupUse]checkedGroup{}
+	check := func(k groupUse) checkedGroup {
 		c, ok := checked[k]
 		if !ok {
-			c = b.checkGroup(n, s.Groups[k.group], lb.GroupID(fmt.Sprintf("%s|%s|%t", k.group, k.class, k.allowHost)), b.classes[k.class], k.allowHost)
+			c = b.checkGroup(n, s.Groups[k.group], k)
 			if previous := old.Groups[c.group.ID]; c.removed != nil && c.group.Equal(previous) {
 				c.group = previous
 			}
@@ -277,11 +298,13 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 	pools, groups := map[lb.PoolID]*lb.Pool{}, map[lb.GroupID]*lb.Group{}
 	// narrow checks the pool of an object. whole, if set, is the port that is rejected if no target is left.
 	narrow := func(p *lb.Pool, class string, protocol lb.Protocol, object, whole lb.ObjectRef) {
-		c := check(key{p.Group, class, true})
+		use := groupUse{group: p.Group, class: class, allowHost: true, kubelet: reachesKubelet(p, protocol)}
+		c := check(use)
 		if len(c.onHost) > 0 {
 			forTenant := n.tenant != nil || slices.ContainsFunc(c.group.Targets, func(m lb.Target) bool { return n.copiedFrom(m) != "" })
 			if !b.isHostPortAllowed(forTenant, protocol, p.Port, c.onHost) || p.Check.Port != 0 && !b.isHostPortAllowed(forTenant, lb.TCP, p.Check.Port, c.onHost) {
-				c = check(key{p.Group, class, false})
+				use.allowHost = false
+				c = check(use)
 			}
 		}
 		if groups[c.group.ID] = c.group; c.removed == nil {

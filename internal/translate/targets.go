@@ -16,6 +16,11 @@ type allowlist struct {
 	// unrestricted is true for a namespace without a Tenant.
 	unrestricted bool
 	prefixes     []netip.Prefix
+	// excluded holds ranges that a broader prefix does not allow.
+	excluded []netip.Prefix
+	// hubControlPlane holds the addresses of the hub's API servers. They are exempt from excluded, so
+	// that joining a cluster in the hub's subnet does not take them from the hub's own Services.
+	hubControlPlane []netip.Addr
 	// maxDrain limits the drain timeouts of targets, unless it is 0.
 	maxDrain time.Duration
 }
@@ -26,7 +31,12 @@ func allowlistFor(tenant *v1alpha1.Tenant) allowlist {
 	if tenant == nil {
 		return allowlist{unrestricted: true}
 	}
-	return allowlist{prefixes: parsePrefixes(tenant.Spec.TargetCIDRs), maxDrain: maxDrainTimeout(tenant)}
+	return allowlist{
+		prefixes:        parsePrefixes(tenant.Spec.TargetCIDRs),
+		excluded:        parsePrefixes(tenant.Status.ExcludedTargetCIDRs),
+		hubControlPlane: hubControlPlaneOf(tenant),
+		maxDrain:        maxDrainTimeout(tenant),
+	}
 }
 
 func parsePrefixes(cidrs []string) (out []netip.Prefix) {
@@ -58,8 +68,14 @@ func (r allowlist) allows(a netip.Addr) bool {
 		return true
 	}
 	return slices.ContainsFunc(r.prefixes, func(p netip.Prefix) bool {
-		return p.Contains(a) && (!isSensitive(a) || isSensitive(p.Addr()))
+		return p.Contains(a) && (!isSensitive(a) || isSensitive(p.Addr())) && !r.excludes(p, a)
 	})
+}
+
+// excludes reports whether a is in an excluded range that is narrower than allowed.
+func (r allowlist) excludes(allowed netip.Prefix, a netip.Addr) bool {
+	narrower := func(p netip.Prefix) bool { return p.Bits() > allowed.Bits() && p.Contains(a) }
+	return slices.ContainsFunc(r.excluded, narrower) && !slices.Contains(r.hubControlPlane, a)
 }
 
 // isSensitive reports whether a is a loopback, link-local or cloud metadata address. A broad CIDR
@@ -98,8 +114,7 @@ func embeddedIPv4(a netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// contains reports whether a is in one of the CIDRs. Unlike allows, it does not exclude loopback,
-// link-local and cloud metadata addresses.
+// contains reports whether a is in one of the CIDRs. Unlike allows, it makes no exceptions.
 func (r allowlist) contains(a netip.Addr) bool {
 	return slices.ContainsFunc(r.prefixes, func(p netip.Prefix) bool { return p.Contains(a) })
 }
@@ -109,7 +124,8 @@ func (r allowlist) hasFamily(f family) bool {
 }
 
 func (r allowlist) equal(o allowlist) bool {
-	return r.unrestricted == o.unrestricted && r.maxDrain == o.maxDrain && slices.Equal(r.prefixes, o.prefixes)
+	return r.unrestricted == o.unrestricted && r.maxDrain == o.maxDrain && slices.Equal(r.prefixes, o.prefixes) &&
+		slices.Equal(r.excluded, o.excluded) && slices.Equal(r.hubControlPlane, o.hubControlPlane)
 }
 
 // targetGroup is a parsed TargetGroup. It is immutable.

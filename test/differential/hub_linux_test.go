@@ -80,7 +80,8 @@ func startFairlead(t testing.TB, hub, tenant *cluster, agentFlags ...string) {
 	for name, kind := range map[string]corev1.ServiceType{"hub": corev1.ServiceTypeLoadBalancer, "inside": corev1.ServiceTypeClusterIP} {
 		hub.createYAML(fmt.Sprintf(`{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: %s}, spec: {service: {type: %s}}}`, name, kind))
 	}
-	hub.createYAML(`{apiVersion: fairlead.dev/v1alpha1, kind: Tenant, metadata: {name: ` + tenantName + `}, spec: {targetCIDRs: [10.20.0.0/24, "fd00:20::/64"]}}`)
+	hub.createYAML(`{apiVersion: fairlead.dev/v1alpha1, kind: Tenant, metadata: {name: ` + tenantName + `},
+		spec: {targetCIDRs: [10.20.0.0/24, "fd00:20::/64"], externalEndpointNamespaces: ["*"]}}`)
 	kubetest.StartProcess(t, testkit.Command{Name: "agent", Path: program, Args: append([]string{"agent", "--tenant=" + tenantName,
 		"--hub-kubeconfig=" + hub.KubeconfigFor(hub.t, tenantName, v1alpha1.AgentServiceAccount),
 		"--kubeconfig=" + tenant.KubeconfigFor(tenant.t, v1alpha1.SystemNamespace, "fairlead-agent"), "--metrics-address=" + tenant.metrics()}, agentFlags...)})

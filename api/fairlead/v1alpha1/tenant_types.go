@@ -19,27 +19,32 @@ type Exposure struct {
 	Intern string `json:"intern,omitempty"`
 }
 
-// TenantQuota limits a Tenant's resources. An unset field means no limit, unless it has a default.
+// TenantQuota limits a Tenant's resources. The defaults suit a large cluster.
 type TenantQuota struct {
 	// loadBalancers is the maximum number of LoadBalancers.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
+	// +kubebuilder:default=1000
 	LoadBalancers *int32 `json:"loadBalancers,omitempty"`
 	// addresses is the maximum number of addresses.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
+	// +kubebuilder:default=1000
 	Addresses *int32 `json:"addresses,omitempty"`
 	// ports is the maximum number of ports.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
+	// +kubebuilder:default=5000
 	Ports *int32 `json:"ports,omitempty"`
 	// targets is the maximum number of targets.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
+	// +kubebuilder:default=10000
 	Targets *int32 `json:"targets,omitempty"`
 	// routes is the maximum number of Routes, and of RouteCertificates. Each Ingress needs one Route.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
+	// +kubebuilder:default=2000
 	Routes *int32 `json:"routes,omitempty"`
 	// connections is the maximum number of open connections and UDP flows on each proxy. Whether or
 	// not it is set, a Tenant can use at most 80% of the capacity that others leave free on a proxy.
@@ -84,7 +89,7 @@ type TenantSpec struct {
 	// +listType=set
 	Hostnames []string `json:"hostnames,omitempty"`
 	// targetCIDRs restricts the Tenant's target addresses. Targets outside these ranges get no
-	// traffic.
+	// traffic. A range does not include the narrower ranges in status.excludedTargetCIDRs.
 	// +optional
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MaxLength=49
@@ -95,6 +100,14 @@ type TenantSpec struct {
 	// field. By default, a proxy pool serves an address only for the Tenant that listed it first.
 	// +optional
 	ShareTargets bool `json:"shareTargets,omitempty"`
+	// externalEndpointNamespaces lists the namespaces of the tenant cluster whose EndpointSlices can
+	// have any address within targetCIDRs. "*" matches all. Elsewhere, an endpoint must be a Pod of
+	// the Service's namespace.
+	// +optional
+	// +kubebuilder:validation:MaxItems=256
+	// +kubebuilder:validation:items:MaxLength=63
+	// +listType=set
+	ExternalEndpointNamespaces []string `json:"externalEndpointNamespaces,omitempty"`
 	// targetType is the default for Services without the fairlead.dev/target-type annotation. The
 	// value Pod requires Pod IPs that are routable from the proxies and within targetCIDRs. Defaults
 	// to NodePort.
@@ -121,6 +134,7 @@ type TenantSpec struct {
 	// +optional
 	Exposure *Exposure `json:"exposure,omitempty"`
 	// +optional
+	// +kubebuilder:default={}
 	Quota *TenantQuota `json:"quota,omitempty"`
 	// maxDrainTimeout limits every drain timeout of the Tenant on proxies. 0s means no limit.
 	// Defaults to 1h.
@@ -178,6 +192,20 @@ type TenantStatus struct {
 	AgentVersion string `json:"agentVersion,omitempty"`
 	// +optional
 	Usage *TenantUsage `json:"usage,omitempty"`
+	// excludedTargetCIDRs lists the hub's Service networks and the ranges of other Tenants that lie
+	// inside a broader entry of spec.targetCIDRs. To allow one, give it its own entry there.
+	// +optional
+	// +kubebuilder:validation:MaxItems=16384
+	// +kubebuilder:validation:items:MaxLength=49
+	// +listType=atomic
+	ExcludedTargetCIDRs []string `json:"excludedTargetCIDRs,omitempty"`
+	// hubControlPlaneAddresses lists the addresses of the hub's API servers that lie inside
+	// spec.targetCIDRs. Proxies allow only the same ports on them as on their own host.
+	// +optional
+	// +kubebuilder:validation:MaxItems=1024
+	// +kubebuilder:validation:items:MaxLength=45
+	// +listType=atomic
+	HubControlPlaneAddresses []string `json:"hubControlPlaneAddresses,omitempty"`
 	// hubEpoch is a counter that increases when proxies detect that the hub was restored or replaced.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
@@ -214,6 +242,7 @@ type Tenant struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
+	// +kubebuilder:default={}
 	Spec TenantSpec `json:"spec,omitempty"`
 	// +kubebuilder:default={namespaceState: "Unclaimed"}
 	Status TenantStatus `json:"status,omitempty"`
@@ -239,6 +268,16 @@ func (t *Tenant) NamespaceName() string {
 // AllowsClass reports whether spec.classes allows the named class. A nil Tenant allows all classes.
 func (t *Tenant) AllowsClass(name string) bool {
 	return t == nil || len(t.Spec.Classes) == 0 || slices.Contains(t.Spec.Classes, name)
+}
+
+// AllowsExternalEndpoints reports whether the EndpointSlices in a namespace of the tenant cluster can
+// list addresses other than that namespace's Pods. A nil Tenant allows none.
+func (t *Tenant) AllowsExternalEndpoints(namespace string) bool {
+	if t == nil {
+		return false
+	}
+	allowed := t.Spec.ExternalEndpointNamespaces
+	return slices.Contains(allowed, "*") || slices.Contains(allowed, namespace)
 }
 
 // InEffect reports whether the Tenant's spec applies to its namespace. The API server marks every

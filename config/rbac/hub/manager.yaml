@@ -18,6 +18,10 @@ rules:
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
   verbs: [get, list, watch]
+# Exclude the hub's Service networks from the Tenants' targets.
+- apiGroups: [networking.k8s.io]
+  resources: [servicecidrs]
+  verbs: [list]
 # Record address allocations.
 - apiGroups: [fairlead.dev]
   resources: [addresses]

@@ -1,5 +1,5 @@
-# Agent permissions in a tenant cluster: read Nodes and Services, and publish Service addresses. The
-# role is distinct from the hub's fairlead-agent ClusterRole, so that a cluster can be both hub and
+# Agent permissions in a tenant cluster: read Nodes, Pods and Services, and publish Service addresses.
+# The role is distinct from the hub's fairlead-agent ClusterRole, so that a cluster can be both hub and
 # tenant.
 apiVersion: v1
 kind: Namespace
@@ -30,6 +30,10 @@ rules:
   verbs: [patch]
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
+  verbs: [list, watch]
+# Verify that an endpoint is a Pod of its Service's namespace.
+- apiGroups: [""]
+  resources: [pods]
   verbs: [list, watch]
 - apiGroups: [events.k8s.io]
   resources: [events]

@@ -61,6 +61,9 @@ type Env struct {
 	Tenant, Hub client.Client
 	// TenantLive and HubLive read from the API servers.
 	TenantLive, HubLive client.Reader
+	// Pods reads the cached addresses of the tenant cluster's Pods. If it is nil, endpoints are not
+	// verified.
+	Pods client.Reader
 	// Namespace is the tenant's namespace in the hub.
 	Namespace string
 	// ClusterUID and HubUID identify the tenant cluster and the hub. HubUID is empty if the agent

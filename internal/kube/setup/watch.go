@@ -24,7 +24,7 @@ import (
 // ContentChanged ignores updates that only change the status, unless they put a Tenant into or out
 // of effect.
 var ContentChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
-	return policy.TenantEffectChanged(e.ObjectOld, e.ObjectNew) ||
+	return policy.TenantEffectChanged(e.ObjectOld, e.ObjectNew) || policy.ExclusionsChanged(e.ObjectOld, e.ObjectNew) ||
 		e.ObjectOld.GetGeneration() != e.ObjectNew.GetGeneration() || e.ObjectOld.GetUID() != e.ObjectNew.GetUID() ||
 		!maps.Equal(e.ObjectOld.GetLabels(), e.ObjectNew.GetLabels()) || !maps.Equal(e.ObjectOld.GetAnnotations(), e.ObjectNew.GetAnnotations()) ||
 		(e.ObjectOld.GetDeletionTimestamp() == nil) != (e.ObjectNew.GetDeletionTimestamp() == nil)

@@ -136,5 +136,11 @@ func trimRoute(o Object) { o.(*v1alpha1.Route).Status = v1alpha1.RouteStatus{} }
 
 func trimTenant(o Object) {
 	t := o.(*v1alpha1.Tenant)
-	t.Status = v1alpha1.TenantStatus{NamespaceState: t.Status.NamespaceState, HubEpoch: t.Status.HubEpoch, AgentEpoch: t.Status.AgentEpoch}
+	t.Status = v1alpha1.TenantStatus{
+		NamespaceState:           t.Status.NamespaceState,
+		ExcludedTargetCIDRs:      t.Status.ExcludedTargetCIDRs,
+		HubControlPlaneAddresses: t.Status.HubControlPlaneAddresses,
+		HubEpoch:                 t.Status.HubEpoch,
+		AgentEpoch:               t.Status.AgentEpoch,
+	}
 }

@@ -6,6 +6,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -40,6 +41,10 @@ func (s *source) watches() []syncer.Watch {
 		syncer.IndexValues(syncer.Tenant, &v1.Service{}, companionIndex, indexCompanion),
 		watchTenant[*v1.Service](s, kindService),
 		watchTenant[*discoveryv1.EndpointSlice](s, kindService),
+		service.WatchPods(s.Env, func(_ context.Context, slice *discoveryv1.EndpointSlice) []syncer.Key {
+			s.requestPassIfReferenced(kindService, slice)
+			return nil
+		}),
 		watchTenant[*v1.Secret](s, kindSecret),
 		watchHub[*clusterv1.LoadBalancer](s),
 		watchHub[*v1alpha1.Route](s),

@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -71,6 +72,7 @@ func (r *adapter) Watches() []syncer.Watch {
 		watchChanges(r.affectedByService),
 		watchChanges(r.affectedByEndpointSlice),
 		watchChanges(r.affectedBySecret),
+		service.WatchPods(r.Env, r.affectedByEndpointSlice),
 
 		syncer.WatchWritten(r.writer, affectedByTargetGroup),
 		syncer.WatchWrittenContext(r.writer, r.affectedByCertificate),

@@ -92,16 +92,30 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	for _, p := range invalid {
 		targets.problemf(p.Reason, "The annotation %s of Service %s is invalid: %s", v1alpha1.AnnotationTargetType, s.Name, p.Message)
 	}
+	if targetType != v1alpha1.TargetTypePod {
+		endpoints = service.CustomSlices(s, endpoints)
+	}
+	verified, err := service.VerifyEndpoints(ctx, r.Env, s, endpoints)
+	if err != nil {
+		return targets, err
+	}
+	if len(verified.Refused) > 0 {
+		targets.problemf(service.ReasonEndpointNotAllowed, "Some endpoints of Service %s get no requests because %s",
+			s.Name, verified.Explain(s))
+	}
+
 	if targetType == v1alpha1.TargetTypePod {
-		r.usePods(&targets, request, endpoints)
+		r.usePods(&targets, request, verified.Slices)
 		return targets, nil
 	}
 
 	targets.Backend.Selector = node.Labels()
 	targets.Backend.NodePort = true
-	// With the policy Local, the Service's own node port works only on some Nodes.
-	if request.Port.NodePort == 0 || s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal {
-		r.useCompanion(ctx, &targets, request, endpoints)
+	// With the policy Local, the Service's own node port works only on some Nodes. It also forwards to
+	// refused endpoints.
+	isLocal := s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal
+	if request.Port.NodePort == 0 || isLocal || len(verified.Refused) > 0 {
+		r.useCompanion(ctx, &targets, request, verified.Slices)
 		return targets, nil
 	}
 	targets.Backend.Port = request.Port.NodePort

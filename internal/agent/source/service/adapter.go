@@ -68,6 +68,11 @@ func (r *adapter) Watches() []syncer.Watch {
 		syncer.Index(syncer.Hub, &v1alpha1.TargetGroup{}, OwnerIndex, PodGroupOwner),
 		syncer.WatchKind(syncer.Tenant, r.servicesForSlice),
 		syncer.WatchKind(syncer.Tenant, servicesForReadiness),
+		syncer.IndexValues(syncer.Tenant, &v1.Pod{}, addressIndex, podAddressKeys),
+		syncer.IndexValues(syncer.Tenant, &discoveryv1.EndpointSlice{}, addressIndex, sliceAddressKeys),
+		WatchPods(r.Env, func(ctx context.Context, slice *discoveryv1.EndpointSlice) []syncer.Key {
+			return r.servicesForSlice(ctx, syncer.WatchEvent[*discoveryv1.EndpointSlice]{Object: slice})
+		}),
 		syncer.WatchWritten(r.writer, servicesForGroup),
 		syncer.WatchSource(source.Channel(r.Defaults.SettingsChanged(), handler.EnqueueRequestsFromMapFunc(r.allServices))),
 	}
@@ -249,14 +254,24 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 		if err != nil {
 			return want, err
 		}
-		want = BuildForPods(s, asked, l, from)
+		verified, err := VerifyEndpoints(ctx, r.Env, s, from)
+		if err != nil {
+			return want, err
+		}
+		want = BuildForPods(s, asked, l, verified.Slices)
+		want.reportRefused(s, verified)
 	default:
+		from, err := r.endpointSlices(ctx, s)
+		if err != nil {
+			return want, err
+		}
+		verified, err := VerifyEndpoints(ctx, r.Env, s, CustomSlices(s, from))
+		if err != nil {
+			return want, err
+		}
 		want = Build(s, asked, l)
+		want.closeIfRefused(s, verified)
 		if isLocal(s) {
-			from, err := r.endpointSlices(ctx, s)
-			if err != nil {
-				return want, err
-			}
 			want.Annotations[v1alpha1.AnnotationReadyTargets] = readyNodes(from)
 		}
 	}

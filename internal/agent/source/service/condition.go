@@ -29,6 +29,9 @@ const (
 	// ReasonNoReadyPods: the Service has no ready Pods; check its selector and the readiness of its
 	// Pods.
 	ReasonNoReadyPods = "NoReadyPods"
+	// ReasonEndpointNotAllowed: an EndpointSlice lists an address that is not a Pod of the Service's
+	// namespace; remove it, or add the namespace to the Tenant's spec.externalEndpointNamespaces.
+	ReasonEndpointNotAllowed = "EndpointNotAllowed"
 	// ReasonNoInternalClass: the Service requests an internal load balancer, but the tenant has no
 	// internal class; ask the hub administrator to set the Tenant's spec.internalClass to an existing
 	// class.

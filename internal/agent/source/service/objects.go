@@ -37,7 +37,10 @@ func (r *adapter) servicesForSlice(ctx context.Context, e syncer.WatchEvent[*dis
 		if r.Tenant.Get(ctx, key, s) != nil {
 			return true
 		}
-		// EndpointSlice changes do not affect a Service that is certain to use every Node's ports.
+		if isCustom(s, e.Object) || e.Old != nil && isCustom(s, e.Old) {
+			return false
+		}
+		// Other EndpointSlices do not affect a Service that is certain to use every Node's ports.
 		t, problems := TargetType(s, tenantType, nil)
 		return t == v1alpha1.TargetTypeNodePort && tenantType != "" && len(problems) == 0 && !isLocal(s)
 	})

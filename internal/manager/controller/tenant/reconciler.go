@@ -55,6 +55,8 @@ type Reconciler struct {
 	// usageLimiter rate-limits updates of status.usage, which would otherwise cost one write per
 	// allocation.
 	usageLimiter *throttle.WriteLimiter
+	// exclusions is nil until SetupWithManager runs.
+	exclusions *exclusionTracker
 
 	mu     sync.Mutex
 	agents map[string]heartbeats // Keyed by Tenant name.
@@ -168,11 +170,18 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{RequeueAfter: requeueAfter}, nil
 }
 
-// recordClaim writes status.namespaceState. It must succeed before the agent gets its permissions.
+// recordClaim writes status.namespaceState and the Tenant's target exclusions. It must succeed
+// before the agent gets its permissions.
 // A Tenant whose namespace loses its label stays in effect until another Tenant has claimed the
 // namespace, because its agent can still write there.
 func (r *Reconciler) recordClaim(ctx context.Context, t *v1alpha1.Tenant, namespace *metav1.PartialObjectMetadata, owned bool) error {
 	old := t.DeepCopy()
+	if r.exclusions != nil {
+		if err := r.exclusions.setStatus(ctx, t); err != nil {
+			return err
+		}
+	}
+
 	if owned {
 		t.Status.NamespaceState = v1alpha1.NamespaceClaimed
 	} else if name := namespace.Labels[v1alpha1.LabelTenant]; name != "" {

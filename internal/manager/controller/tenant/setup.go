@@ -45,8 +45,15 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		}
 		return out
 	}
+
+	r.exclusions = newExclusionTracker(r.Options, r.Queue)
+	if err := m.Add(r.exclusions); err != nil {
+		return err
+	}
+
 	return m.AddController(Name, r, 4,
 		m.Kind(&v1alpha1.Tenant{}, nil),
+		m.Kind(&v1alpha1.Tenant{}, r.exclusions.tenantChanged, setup.ContentChanged),
 		m.Kind(&v1alpha1.Tenant{}, m.TenantsOf(func(o client.Object) string { return o.(*v1alpha1.Tenant).NamespaceName() }), setup.ContentChanged),
 		m.Kind(&v1alpha1.AddressPool{}, all, setup.ContentChanged),
 		m.Kind(setup.Metadata(kube.NamespaceKind), m.TenantsOf(client.Object.GetName), setup.ContentChanged),
@@ -55,7 +62,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		m.Kind(&clusterv1.LoadBalancer{}, enqueueDelayed, setup.CreatedOrDeleted),
 		m.Kind(&v1alpha1.Route{}, enqueueDelayed, setup.CreatedOrDeleted),
 		m.Kind(&corev1.ServiceAccount{}, byLabel, setup.CreatedOrDeleted),
-		m.Kind(&corev1.ResourceQuota{}, byLabel, quotaSpecChanged),
+		m.Kind(&corev1.ResourceQuota{}, byLabel, quotaChanged),
 		m.Kind(&rbacv1.RoleBinding{}, byLabel), // RBAC objects have no generation to filter on.
 		m.Kind(&rbacv1.ClusterRole{}, byLabel),
 		m.Kind(&rbacv1.ClusterRoleBinding{}, byLabel),
@@ -63,10 +70,10 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	)
 }
 
-// quotaSpecChanged filters out the frequent status updates of a ResourceQuota, which has no
+// quotaChanged filters out the frequent status updates of a ResourceQuota, which has no
 // generation.
-var quotaSpecChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
+var quotaChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*corev1.ResourceQuota)
 	after, ok2 := e.ObjectNew.(*corev1.ResourceQuota)
-	return !ok || !ok2 || !equality.Semantic.DeepEqual(before.Spec, after.Spec)
+	return !ok || !ok2 || !equality.Semantic.DeepEqual(before.Spec, after.Spec) || lacksUsage(before) != lacksUsage(after)
 }}

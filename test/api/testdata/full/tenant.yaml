@@ -15,10 +15,13 @@ spec:
   maxDrainTimeout: 2h0m0s
   suspend: true
   shareTargets: true
+  externalEndpointNamespaces: [legacy]
 status:
   namespaceState: Claimed
   clusterUID: u
   agentVersion: v
+  excludedTargetCIDRs: [10.1.2.0/24]
+  hubControlPlaneAddresses: [10.1.0.2]
   hubEpoch: 3
   agentEpoch: 2
   usage: {loadBalancers: 1, addresses: 1, ports: 1, targets: 3}

@@ -1,0 +1,225 @@
+package tenant
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/policy"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+const (
+	// hubNetworkInterval is how often the manager reads the hub's Service networks and API servers.
+	hubNetworkInterval = 30 * time.Second
+	// apiServerRetention is how long an address stays protected after its API server has left the
+	// Service default/kubernetes, which it does on every restart.
+	apiServerRetention = time.Hour
+)
+
+// hubNetwork holds the sorted addresses of the hub that Tenants must not reach.
+type hubNetwork struct {
+	services   []netip.Prefix
+	apiServers []netip.Addr
+}
+
+// tenantVersion identifies one spec of a Tenant.
+type tenantVersion struct {
+	uid        types.UID
+	generation int64
+}
+
+// exclusionTracker computes the target restrictions in each Tenant's status, from where proxies and
+// other backends read them. It is safe for concurrent use.
+type exclusionTracker struct {
+	Options
+	queue *kube.Queue
+
+	mu sync.Mutex
+	// hub is nil until it has been read.
+	hub *hubNetwork
+	// lastSeen records when each address of an API server was last listed.
+	lastSeen map[netip.Addr]time.Time
+	// excluded caches status.excludedTargetCIDRs, so that a usage update does not read all Tenants.
+	excluded map[tenantVersion][]string
+}
+
+func newExclusionTracker(o Options, queue *kube.Queue) *exclusionTracker {
+	return &exclusionTracker{
+		Options:  o,
+		queue:    queue,
+		lastSeen: map[netip.Addr]time.Time{},
+		excluded: map[tenantVersion][]string{},
+	}
+}
+
+// Start follows the hub's network until ctx ends. It polls, because the manager's cache has only
+// Fairlead's own EndpointSlices.
+func (e *exclusionTracker) Start(ctx context.Context) error {
+	ticker := time.NewTicker(hubNetworkInterval)
+	defer ticker.Stop()
+
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticker.C:
+		}
+		if err := e.refresh(ctx); err != nil && ctx.Err() == nil {
+			e.Logger.Warn("failed to update the Tenants' excluded targets", "err", err)
+		}
+	}
+}
+
+// refresh reads the hub's network, and enqueues all Tenants if it changed.
+func (e *exclusionTracker) refresh(ctx context.Context) error {
+	found, err := readHubNetwork(ctx, e.Reader)
+	if err != nil {
+		return err
+	}
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	tenants, err := e.listTenants(ctx)
+	if err != nil {
+		return err
+	}
+
+	now := e.Now()
+	if e.hub == nil {
+		e.rememberAPIServers(tenants, now)
+	}
+	for _, a := range found.apiServers {
+		e.lastSeen[a] = now
+	}
+	maps.DeleteFunc(e.lastSeen, func(_ netip.Addr, seen time.Time) bool { return now.Sub(seen) > apiServerRetention })
+	found.apiServers = slices.SortedFunc(maps.Keys(e.lastSeen), netip.Addr.Compare)
+	if e.hub != nil && slices.Equal(e.hub.services, found.services) && slices.Equal(e.hub.apiServers, found.apiServers) {
+		return nil
+	}
+
+	e.hub = &found
+	clear(e.excluded)
+	for i := range tenants {
+		e.queue.Add("", tenants[i].Name)
+	}
+	return nil
+}
+
+// rememberAPIServers restores lastSeen from the status that an earlier manager wrote.
+func (e *exclusionTracker) rememberAPIServers(tenants []v1alpha1.Tenant, now time.Time) {
+	for i := range tenants {
+		for _, text := range tenants[i].Status.HubControlPlaneAddresses {
+			if a, err := netip.ParseAddr(text); err == nil {
+				e.lastSeen[a] = now
+			}
+		}
+	}
+}
+
+func readHubNetwork(ctx context.Context, api client.Reader) (hubNetwork, error) {
+	var hub hubNetwork
+	cidrs := &networkingv1.ServiceCIDRList{}
+	if err := api.List(ctx, cidrs); client.IgnoreNotFound(err) != nil && !meta.IsNoMatchError(err) {
+		return hub, fmt.Errorf("listing the hub's ServiceCIDRs: %w", err)
+	}
+	for i := range cidrs.Items {
+		for _, text := range cidrs.Items[i].Spec.CIDRs {
+			if p, err := netip.ParsePrefix(text); err == nil {
+				hub.services = append(hub.services, p.Masked())
+			}
+		}
+	}
+
+	slice := &discoveryv1.EndpointSlice{}
+	key := types.NamespacedName{Namespace: metav1.NamespaceDefault, Name: "kubernetes"}
+	if err := api.Get(ctx, key, slice); client.IgnoreNotFound(err) != nil {
+		return hub, fmt.Errorf("reading EndpointSlice %s: %w", key, err)
+	}
+	for _, endpoint := range slice.Endpoints {
+		for _, text := range endpoint.Addresses {
+			if a, err := netip.ParseAddr(text); err == nil {
+				hub.apiServers = append(hub.apiServers, a)
+			}
+		}
+	}
+	return hub, nil
+}
+
+func (e *exclusionTracker) listTenants(ctx context.Context) ([]v1alpha1.Tenant, error) {
+	list := &v1alpha1.TenantList{}
+	if err := e.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
+		return nil, fmt.Errorf("listing Tenants: %w", err)
+	}
+	return list.Items, nil
+}
+
+// tenantChanged returns the Tenants whose ranges overlap those of o.
+func (e *exclusionTracker) tenantChanged(ctx context.Context, o client.Object) (requests []reconcile.Request) {
+	e.mu.Lock()
+	clear(e.excluded)
+	e.mu.Unlock()
+
+	tenants, err := e.listTenants(ctx)
+	if err != nil {
+		e.Logger.Error("failed to find overlapping Tenants", "err", err)
+	}
+
+	changed := policy.TargetRanges(o.(*v1alpha1.Tenant))
+	overlaps := func(p netip.Prefix) bool { return slices.ContainsFunc(changed, p.Overlaps) }
+	for i := range tenants {
+		if slices.ContainsFunc(policy.TargetRanges(&tenants[i]), overlaps) {
+			requests = append(requests, setup.Request("", tenants[i].Name))
+		}
+	}
+	return requests
+}
+
+func (e *exclusionTracker) hasReadHub() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.hub != nil
+}
+
+// setStatus sets status.excludedTargetCIDRs and status.hubControlPlaneAddresses in t.
+func (e *exclusionTracker) setStatus(ctx context.Context, t *v1alpha1.Tenant) error {
+	if !e.hasReadHub() {
+		if err := e.refresh(ctx); err != nil {
+			return err
+		}
+	}
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	version := tenantVersion{uid: t.UID, generation: t.Generation}
+	if _, cached := e.excluded[version]; !cached {
+		tenants, err := e.listTenants(ctx)
+		if err != nil {
+			return err
+		}
+		e.excluded[version] = policy.ExcludedTargetCIDRs(t, policy.Items(tenants), e.hub.services)
+	}
+	t.Status.ExcludedTargetCIDRs = slices.Clone(e.excluded[version])
+
+	ranges := policy.TargetRanges(t)
+	t.Status.HubControlPlaneAddresses = nil
+	for _, a := range e.hub.apiServers {
+		if slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(a) }) {
+			t.Status.HubControlPlaneAddresses = append(t.Status.HubControlPlaneAddresses, a.String())
+		}
+	}
+	return nil
+}

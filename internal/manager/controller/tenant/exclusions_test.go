@@ -1,0 +1,94 @@
+package tenant
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+	clientgoscheme "k8s.io/client-go/kubernetes/scheme"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+)
+
+func TestStatusExcludesHubAndOtherTenants(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	tenantWith := func(name string, cidrs ...string) *v1alpha1.Tenant {
+		return &v1alpha1.Tenant{
+			ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)},
+			Spec:       v1alpha1.TenantSpec{TargetCIDRs: cidrs},
+		}
+	}
+
+	local, shop := tenantWith("local", "0.0.0.0/0"), tenantWith("shop", "10.1.0.0/24", "10.96.7.0/24")
+	services := &networkingv1.ServiceCIDR{
+		ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"},
+		Spec:       networkingv1.ServiceCIDRSpec{CIDRs: []string{"10.96.0.0/12", "fd00:96::/112"}},
+	}
+	apiServers := &discoveryv1.EndpointSlice{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "kubernetes"},
+		Endpoints:  []discoveryv1.Endpoint{{Addresses: []string{"10.0.0.2"}}},
+	}
+	scheme := runtime.NewScheme()
+	must(errors.Join(clientgoscheme.AddToScheme(scheme), v1alpha1.AddToScheme(scheme)))
+	api := fake.NewClientBuilder().WithScheme(scheme).WithObjects(local, shop, services, apiServers).Build()
+
+	now := time.Unix(0, 0)
+	tracker := newExclusionTracker(Options{Client: api, Reader: api, Now: func() time.Time { return now }}, &kube.Queue{})
+	expect := func(tenant *v1alpha1.Tenant, wantCIDRs, wantAddresses string) {
+		t.Helper()
+		must(tracker.setStatus(t.Context(), tenant))
+		cidrs := strings.Join(tenant.Status.ExcludedTargetCIDRs, " ")
+		addresses := strings.Join(tenant.Status.HubControlPlaneAddresses, " ")
+		if cidrs != wantCIDRs || addresses != wantAddresses {
+			t.Errorf("%s: got %q and %q, want %q and %q", tenant.Name, cidrs, addresses, wantCIDRs, wantAddresses)
+		}
+	}
+	expect(local, "10.1.0.0/24 10.96.0.0/12 10.96.7.0/24", "10.0.0.2")
+	expect(shop, "", "")
+
+	must(api.Delete(t.Context(), shop))
+	if got := tracker.tenantChanged(t.Context(), shop); len(got) != 1 || got[0].Name != local.Name {
+		t.Errorf("got requests %v, want one for the Tenant with the broad range", got)
+	}
+	expect(local, "10.96.0.0/12", "10.0.0.2")
+
+	// An API server stays protected while it restarts.
+	must(api.Delete(t.Context(), apiServers))
+	must(tracker.refresh(t.Context()))
+	expect(local, "10.96.0.0/12", "10.0.0.2")
+	now = now.Add(apiServerRetention + time.Second)
+	must(tracker.refresh(t.Context()))
+	expect(local, "10.96.0.0/12", "")
+}
+
+func TestUncountedResourceQuotaKeepsChanging(t *testing.T) {
+	tenant := &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{Quota: &v1alpha1.TenantQuota{Routes: new(int32(1))}}}
+	first, second := resourceQuota(tenant), resourceQuota(tenant)
+	if lacksUsage(first) {
+		t.Error("a ResourceQuota without a status lacks usage, although it is not enforced")
+	}
+	first.Status = corev1.ResourceQuotaStatus{Hard: first.Spec.Hard, Used: corev1.ResourceList{countLeases: count(0)}}
+	if !lacksUsage(first) {
+		t.Error("uncounted Routes were not detected")
+	}
+
+	now := time.Unix(100, 0)
+	requestRecount(first, now)
+	requestRecount(second, now.Add(recountInterval))
+	if first.Spec.Hard[countLeases].Equal(second.Spec.Hard[countLeases]) {
+		t.Error("the ResourceQuota did not change, so Kubernetes would not recount it")
+	}
+}
