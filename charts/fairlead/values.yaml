@@ -40,9 +40,13 @@ agent:
   # Pod, or NodePort. Node port targets exclude the nodes that have the label
   # node.kubernetes.io/exclude-from-external-load-balancers.
   targetType: Pod
-  # The networks in which this cluster's Services can have targets. If you do not trust the cluster's
-  # users, list only its node and Pod networks.
+  # The networks in which this cluster's Services can have targets. A broad range omits the Service
+  # network and the ranges of other Tenants. See docs/guides/restrict-targets.md.
   targetCIDRs: [0.0.0.0/0, "::/0"]
+  # The namespaces whose EndpointSlices can list addresses other than their own Pods, or ["*"].
+  externalEndpointNamespaces: []
+  # Overrides of the Tenant's default spec.quota, such as {loadBalancers: 2000}.
+  quota: {}
   replicas: 2
   resources: {}
   nodeSelector: {}

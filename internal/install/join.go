@@ -42,6 +42,9 @@ type JoinOptions struct {
 	Image string
 	// Ingress makes the agent serve Ingresses. An agent that already does so continues.
 	Ingress bool
+	// NodesGetReplaced keeps the proposed subnets even if other clusters use them, because the
+	// addresses of the current nodes would not last.
+	NodesGetReplaced bool
 }
 
 // Joined describes a joined cluster.
@@ -76,7 +79,7 @@ func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 		}
 	}
 	if len(o.TargetCIDRs) == 0 && existing == nil {
-		o.TargetCIDRs, err = cluster.proposeCIDRs(ctx, o.TargetType)
+		o.TargetCIDRs, err = h.proposeOwnCIDRs(ctx, cluster, o)
 		if err != nil {
 			return nil, err
 		}
@@ -151,7 +154,7 @@ func (c *Cluster) proposeCIDRs(ctx context.Context, targets v1alpha1.TargetType)
 	for i := range nodes.Items {
 		node := &nodes.Items[i]
 		for _, address := range nodeAddresses(node) {
-			cidrs = append(cidrs, networkAround(address, 24, 64))
+			cidrs = append(cidrs, nodeSubnet(address))
 		}
 
 		if targets != v1alpha1.TargetTypePod {

@@ -41,6 +41,7 @@ func (b *bench) start(part string, others ...string) {
 	b.Fleet, err = fleet.Start(b.ctx, o)
 	must(err)
 	b.tenant = b.Tenants[0]
+	must(b.LiftQuota(b.ctx, b.tenant.Name()))
 	b.envoy = b.startEnvoy("envoy", b.write("envoy.json", string(envoy.Bootstrap(filepath.Join(b.RuntimeDir(b.Proxies[0].Name), "envoy")))))
 }
 

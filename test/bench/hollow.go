@@ -115,6 +115,9 @@ func (h *tenantSimulator) createTenant(ctx context.Context, i int) (*simulatedTe
 	if err := h.Hub.API.Create(ctx, o); err != nil {
 		return nil, fmt.Errorf("creating tenant %s: %w", t.name, err)
 	}
+	if err := h.LiftQuota(ctx, t.name); err != nil {
+		return nil, err
+	}
 	account := client.ObjectKey{Namespace: t.name, Name: v1alpha1.AgentServiceAccount}
 	err := poll.Until(ctx, 20*time.Millisecond, "the manager to create ServiceAccount "+account.String(), func(ctx context.Context) error {
 		return h.Hub.API.Get(ctx, account, &v1.ServiceAccount{})

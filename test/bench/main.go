@@ -123,6 +123,9 @@ func run(ctx context.Context, o options) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := f.LiftQuota(ctx, f.Tenants[0].Name()); err != nil {
+		return err
+	}
 	b, err := newBench(ctx, f, o)
 	if err != nil {
 		return err

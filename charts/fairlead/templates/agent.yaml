@@ -15,6 +15,12 @@ spec:
   namespace: fairlead-local
   targetType: {{ .Values.agent.targetType }}
   targetCIDRs: {{ toJson .Values.agent.targetCIDRs }}
+  {{- with .Values.agent.externalEndpointNamespaces }}
+  externalEndpointNamespaces: {{ toJson . }}
+  {{- end }}
+  {{- with .Values.agent.quota }}
+  quota: {{ toJson . }}
+  {{- end }}
 ---
 # The agent uses its Pod's own token. The manager deletes this namespace with the Tenant.
 apiVersion: v1

@@ -29,6 +29,7 @@ const (
 	areaAgents   = "agents"
 	areaTokens   = "tokens"
 	areaNodes    = "nodes"
+	areaSecurity = "security"
 	areaTenant   = "tenant"
 
 	areaManagement   = "management"
@@ -54,6 +55,7 @@ func Diagnose(f *Facts) Report {
 	r.checkAgents(f)
 	r.checkTokens(f)
 	r.checkNodes(f)
+	r.checkSecurity(f)
 	if f.Cluster != nil {
 		r.checkTenantCluster(f)
 	}

@@ -81,6 +81,9 @@ func CollectHub(ctx context.Context, h *inspect.Hub, version string) (*Facts, er
 	if f.AgentLeases, err = agentLeases(ctx, h); err != nil {
 		return nil, err
 	}
+	if f.OptIns, err = collectOptIns(ctx, h.Client); err != nil {
+		return nil, err
+	}
 	requirements := requirementsFromBindings(areaRoles, roles)
 	for _, t := range f.Tenants {
 		requirements = append(requirements, agentRequirement(roles, t))

@@ -15,6 +15,8 @@ type Facts struct {
 	Permissions []Permissions
 	// AgentLeases is keyed by hub namespace. It is nil if listing Leases is forbidden.
 	AgentLeases map[string]AgentLease
+	// OptIns lists the opt-ins that are not part of Fairlead's own objects.
+	OptIns []OptIn
 	// Version is the version of the CLI.
 	Version string
 	// Cluster describes a tenant cluster. It is nil if none was checked.

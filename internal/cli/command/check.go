@@ -30,6 +30,7 @@ func newCheckCommand() *cobra.Command {
   - the hub's Kubernetes version, CRDs and RBAC permissions
   - the versions of the manager, proxies and agents, and their connections to the hub
   - the proxies' health checks of the Nodes
+  - settings that weaken the isolation of tenants, which are reported as warnings
 
 With --tenant and --tenant-kubeconfig, also check that tenant's cluster. Add --management if it is a
 Cluster API management cluster.

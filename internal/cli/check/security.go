@@ -1,0 +1,201 @@
+package check
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/policy"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const (
+	// A range with at most this prefix length is broader than a cluster needs.
+	broadIPv4Bits = 8
+	broadIPv6Bits = 32
+	// unlimitedQuota is the value from which a quota no longer protects the hub.
+	unlimitedQuota = 1_000_000
+	// localNamespace belongs to the Tenant that the chart creates for the hub itself. The chart cannot
+	// know the cluster's networks, so that Tenant relies on status.excludedTargetCIDRs.
+	localNamespace = "fairlead-local"
+)
+
+// OptIn is a flag or a role binding that lifts a default restriction.
+type OptIn struct {
+	Object, Message, Fix string
+}
+
+// optInFlags maps the flags of the manager and proxies to their effects.
+var optInFlags = map[string]string{
+	"--allow-targets":              "lets tenants reach protected addresses",
+	"--host-target-ports":          "changes which ports of the proxy hosts and the hub's control plane tenants can reach",
+	"--allow-local-control-planes": "lets a kubeconfig point to loopback and link-local addresses",
+}
+
+// optInBindings lists the optional ClusterRoleBindings of the manager, and what they allow.
+var optInBindings = []struct{ name, effect string }{
+	{"fairlead-auto-join", "create Tenants and their agents' tokens"},
+	{"fairlead-contour", "read the tenants' TLS keys, and write Secrets and Services"},
+	{"fairlead-nodes", "annotate the hub's Nodes"},
+	{"fairlead-service-backend", "write Services and EndpointSlices"},
+}
+
+// collectOptIns reads the opt-ins from the hub's workloads and RBAC. It skips what the user cannot read.
+func collectOptIns(ctx context.Context, hub client.Reader) (all []OptIn, err error) {
+	read := func(namespace, name string, into client.Object) bool {
+		getErr := hub.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, into)
+		if client.IgnoreNotFound(getErr) != nil && !apierrors.IsForbidden(getErr) {
+			err = fmt.Errorf("reading %T %s: %w", into, name, getErr)
+		}
+		return getErr == nil
+	}
+
+	manager, proxies := &appsv1.Deployment{}, &appsv1.DaemonSet{}
+	if read(v1alpha1.SystemNamespace, "fairlead-manager", manager) {
+		all = append(all, flagOptIns("Deployment "+manager.Name, &manager.Spec.Template.Spec)...)
+	}
+	if read("fairlead-hosts", "fairlead-proxy", proxies) {
+		all = append(all, flagOptIns("DaemonSet "+proxies.Name, &proxies.Spec.Template.Spec)...)
+	}
+
+	for _, binding := range optInBindings {
+		if read("", binding.name, &rbacv1.ClusterRoleBinding{}) {
+			all = append(all, OptIn{
+				Object:  "ClusterRoleBinding " + binding.name,
+				Message: "the manager can " + binding.effect,
+				Fix:     "Unless you use this feature, remove it from the Helm values or delete the binding.",
+			})
+		}
+	}
+	return all, err
+}
+
+func flagOptIns(object string, pod *corev1.PodSpec) (all []OptIn) {
+	for _, container := range pod.Containers {
+		for _, arg := range container.Args {
+			flag, value, _ := strings.Cut(arg, "=")
+			if effect := optInFlags[flag]; effect != "" && value != "false" {
+				all = append(all, OptIn{Object: object, Message: arg + " " + effect, Fix: "Remove the flag unless you need it."})
+			}
+		}
+	}
+	return all
+}
+
+// checkSecurity warns about each setting that weakens the threat model in docs/security.md.
+func (r *Report) checkSecurity(f *Facts) {
+	tenants := slices.Clone(f.Tenants)
+	slices.SortFunc(tenants, func(a, b *v1alpha1.Tenant) int { return cmp.Compare(a.Name, b.Name) })
+
+	owners := map[netip.Prefix][]*v1alpha1.Tenant{}
+	for _, t := range tenants {
+		for _, p := range policy.TargetRanges(t) {
+			owners[p] = append(owners[p], t)
+		}
+	}
+	for _, t := range tenants {
+		r.checkTargetRanges(t, owners)
+		r.checkTenantOptIns(t)
+		r.checkQuota(t)
+	}
+
+	for _, pool := range f.Pools {
+		if pool.Spec.SharingPolicy == v1alpha1.SharingAny {
+			r.warnLoosened("AddressPool "+pool.Name,
+				"spec.sharingPolicy is Any, so load balancers can share an address without their owners' consent",
+				"Unless that is intended, set spec.sharingPolicy to Namespace.")
+		}
+	}
+	for _, o := range f.OptIns {
+		r.warnLoosened(o.Object, o.Message, o.Fix)
+	}
+}
+
+func (r *Report) warnLoosened(object, message, fix string) {
+	r.add(Result{Area: areaSecurity, Object: object, State: output.Warning, Message: message, Fix: fix})
+}
+
+// checkTargetRanges reports ranges that are very broad, or that another Tenant has too. Other overlaps
+// are harmless, because the narrower range wins.
+func (r *Report) checkTargetRanges(t *v1alpha1.Tenant, owners map[netip.Prefix][]*v1alpha1.Tenant) {
+	var broad, common []string
+	for _, p := range policy.TargetRanges(t) {
+		if isBroad(p) && t.NamespaceName() != localNamespace {
+			broad = append(broad, p.String())
+		}
+		for _, other := range owners[p] {
+			if other != t && !policy.ShareTargets(t, other) {
+				common = append(common, fmt.Sprintf("%s with Tenant %s", p, other.Name))
+			}
+		}
+	}
+
+	if len(broad) > 0 {
+		r.warnLoosened("Tenant "+t.Name,
+			"spec.targetCIDRs is very broad, so the tenant can publish hosts outside its cluster: "+strings.Join(broad, ", "),
+			"List only the cluster's node and Pod networks in spec.targetCIDRs.")
+	}
+	if len(common) > 0 {
+		r.warnLoosened("Tenant "+t.Name,
+			"spec.targetCIDRs overlaps, so either tenant can reach the other's hosts: "+diag.List(common, output.MaxListedNames),
+			"Give each Tenant its own ranges, or list the addresses of its nodes.")
+	}
+}
+
+func isBroad(p netip.Prefix) bool {
+	if p.Addr().Is4() {
+		return p.Bits() <= broadIPv4Bits
+	}
+	return p.Bits() <= broadIPv6Bits
+}
+
+func (r *Report) checkTenantOptIns(t *v1alpha1.Tenant) {
+	if t.Spec.ShareTargets {
+		r.warnLoosened("Tenant "+t.Name,
+			"spec.shareTargets lets other Tenants that set it reach this tenant's targets",
+			"Unless these tenants trust each other, remove spec.shareTargets.")
+	}
+	if namespaces := t.Spec.ExternalEndpointNamespaces; len(namespaces) > 0 {
+		r.warnLoosened("Tenant "+t.Name,
+			"these namespaces can publish addresses other than their own Pods: "+diag.List(namespaces, output.MaxListedNames),
+			"List only namespaces with trusted users in spec.externalEndpointNamespaces.")
+	}
+}
+
+// checkQuota reports quotas that are too high to have an effect. The API server defaults unset ones.
+func (r *Report) checkQuota(t *v1alpha1.Tenant) {
+	q := t.Spec.Quota
+	if q == nil {
+		return
+	}
+
+	var unlimited []string
+	for field, limit := range map[string]*int32{
+		"loadBalancers": q.LoadBalancers,
+		"addresses":     q.Addresses,
+		"ports":         q.Ports,
+		"targets":       q.Targets,
+		"routes":        q.Routes,
+	} {
+		if limit != nil && *limit >= unlimitedQuota {
+			unlimited = append(unlimited, field)
+		}
+	}
+
+	if len(unlimited) > 0 {
+		slices.Sort(unlimited)
+		r.warnLoosened("Tenant "+t.Name,
+			"spec.quota is practically unlimited, so the tenant can exhaust the hub: "+strings.Join(unlimited, ", "),
+			"Lower these quotas, or remove them to get the defaults.")
+	}
+}

@@ -1,0 +1,55 @@
+package check
+
+import (
+	"strings"
+	"testing"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
+)
+
+func TestCheckWarnsAboutLoosenedTenants(t *testing.T) {
+	// A default installation with one joined cluster.
+	const defaults = `
+- {metadata: {name: local}, spec: {namespace: fairlead-local, targetCIDRs: [0.0.0.0/0, "::/0"]}}
+- {metadata: {name: eu}, spec: {targetCIDRs: [10.1.0.0/24], quota: {targets: 10000}}}
+- {metadata: {name: us}, spec: `
+
+	for spec, want := range map[string][]string{
+		"{targetCIDRs: [10.1.0.7/32]}":        nil,
+		"{targetCIDRs: [10.1.0.0/24]}":        {"10.1.0.0/24 with Tenant us", "10.1.0.0/24 with Tenant eu"},
+		"{targetCIDRs: [10.0.0.0/8]}":         {"very broad"},
+		"{shareTargets: true}":                {"spec.shareTargets"},
+		"{externalEndpointNamespaces: [sql]}": {"their own Pods: sql"},
+		"{quota: {ports: 2147483647}}":        {"exhaust the hub: ports"},
+	} {
+		t.Run(spec, func(t *testing.T) {
+			var tenants []*v1alpha1.Tenant
+			if err := yaml.UnmarshalStrict([]byte(defaults+spec+"}"), &tenants); err != nil {
+				t.Fatal(err)
+			}
+
+			r := &Report{}
+			r.checkSecurity(&Facts{Objects: &inspect.Objects{Tenants: tenants}})
+			if len(r.Checks) != len(want) {
+				t.Fatalf("got %+v, want warnings about %q", r.Checks, want)
+			}
+			for i, c := range r.Checks {
+				if c.State != output.Warning || c.Fix == "" || !strings.Contains(c.Message, want[i]) {
+					t.Errorf("got %+v, want a warning about %q with a fix", c, want[i])
+				}
+			}
+		})
+	}
+}
+
+func TestCheckFindsOptInFlags(t *testing.T) {
+	args := []string{"proxy", "--pool=edge", "--allow-targets=10.0.0.0/8", "--allow-local-control-planes=false"}
+	got := flagOptIns("DaemonSet fairlead-proxy", &corev1.PodSpec{Containers: []corev1.Container{{Args: args}}})
+	if len(got) != 1 || !strings.HasPrefix(got[0].Message, "--allow-targets=10.0.0.0/8 ") {
+		t.Errorf("got %+v, want only --allow-targets", got)
+	}
+}
