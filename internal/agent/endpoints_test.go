@@ -23,6 +23,9 @@ func TestEndpointsMustBePodsOfTheNamespace(t *testing.T) {
 		w.must(w.hub.api.Patch(t.Context(), tenant, jsonMerge(`{"spec":{"externalEndpointNamespaces":`+namespaces+`}}`)))
 	}
 	createPod := func(namespace, address string) {
+		account := &v1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "default"}}
+		w.must(client.IgnoreAlreadyExists(w.tenant.api.Create(t.Context(), account)))
+
 		pod := &v1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, GenerateName: "web-"},
 			Spec:       v1.PodSpec{Containers: []v1.Container{{Name: "web", Image: "web"}}},

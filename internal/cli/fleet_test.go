@@ -160,7 +160,7 @@ func decodeOutput[T any](t *testing.T, out string) T {
 }
 
 func testCheckHealthy(t *testing.T, s *testEnv) {
-	s.eventually(t, s.tenantArgs("check"), 0, "Checks passed with 1 warning", "resource versions are ordered integers", "Proxy edge-1: live", "Tenant "+s.other.Name()+": agent connected", "the Tenant is bound to this cluster", "no failed health checks (2 live proxies, 3 targets)")
+	s.eventually(t, s.tenantArgs("check"), 0, "Checks passed with 2 warnings", "resource versions are ordered integers", "Proxy edge-1: live", "Tenant "+s.other.Name()+": agent connected", "the Tenant is bound to this cluster", "no failed health checks (2 live proxies, 3 targets)")
 	out, _ := s.run(t, s.tenantArgs("check", "-o", "json")...)
 	r := decodeOutput[check.Report](t, out)
 	lease := &coordinationv1.Lease{}
@@ -170,12 +170,14 @@ func testCheckHealthy(t *testing.T, s *testEnv) {
 	areas := map[string]int{}
 	for _, c := range r.Checks {
 		areas[c.Area]++
-		// The test API servers run without API Priority and Fairness, so that warning is expected.
-		if c.State != output.OK && !(c.State == output.Warning && strings.HasPrefix(c.Object, "PriorityLevelConfiguration")) {
+		// The test API servers run without API Priority and Fairness, and the fleet opts in to the
+		// Service backend, so these warnings are expected.
+		expected := strings.HasPrefix(c.Object, "PriorityLevelConfiguration") || c.Object == "ClusterRoleBinding fairlead-service-backend"
+		if c.State != output.OK && !(c.State == output.Warning && expected) {
 			t.Errorf("%+v", c)
 		}
 	}
-	for _, area := range []string{"hub", "crds", "roles", "versions", "manager", "proxies", "agents", "nodes", "tenant"} {
+	for _, area := range []string{"hub", "crds", "roles", "versions", "manager", "proxies", "agents", "nodes", "security", "tenant"} {
 		if areas[area] == 0 {
 			t.Errorf("no checks in area %s", area)
 		}
@@ -316,7 +318,7 @@ func testCheckPermissions(t *testing.T, s *testEnv) {
 		t.Error("check modified the ClusterRole")
 	}
 	kubetest.Must(t, rbac.InstallHub(t.Context(), s.Hub.RESTConfig()))
-	s.eventually(t, s.hubArgs("check"), 0, "Checks passed with 1 warning")
+	s.eventually(t, s.hubArgs("check"), 0, "Checks passed with 2 warnings")
 }
 
 // testTrafficFailures checks how a Service that cannot carry traffic is reported. It uses the

@@ -53,10 +53,15 @@ func IgnorePermanent(err error) error {
 		if !slices.ContainsFunc(all.Unwrap(), func(err error) bool { return IgnorePermanent(err) != nil }) {
 			return nil
 		}
-	} else if errors.As(err, new(nameConflictError)) || apierrors.IsInvalid(err) || apierrors.IsForbidden(err) && strings.Contains(err.Error(), "exceeded quota") {
+	} else if errors.As(err, new(nameConflictError)) || apierrors.IsInvalid(err) || isQuotaExceeded(err) {
 		return nil
 	}
 	return err
+}
+
+// isQuotaExceeded reports whether a ResourceQuota refused a write. Only the message says so.
+func isQuotaExceeded(err error) bool {
+	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), "exceeded quota")
 }
 
 // isUnreachable reports whether err means that the API server is down or overloaded, as opposed to
@@ -86,6 +91,10 @@ func HubProblem(err error, failing time.Duration) (p diag.Problem, retry time.Du
 	case apierrors.IsInvalid(err):
 		p.Reason, p.Message = clusterv1.ReasonInvalid, "the load balancer configuration is invalid: "+validationCauses(err)
 		return p, retry, true
+	case isQuotaExceeded(err):
+		p.Reason = ReasonRejectedByHub
+		p.Message = "this cluster has reached its quota in the hub; delete unused objects, " +
+			"or ask the hub administrator to raise the Tenant's spec.quota (" + err.Error() + ")"
 	case apierrors.IsForbidden(err):
 		p.Reason, p.Message = ReasonRejectedByHub, "the Fairlead agent is forbidden to write to the hub cluster; contact the hub administrator ("+err.Error()+")"
 	case apierrors.IsUnauthorized(err):

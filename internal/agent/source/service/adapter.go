@@ -261,17 +261,17 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 		want = BuildForPods(s, asked, l, verified.Slices)
 		want.reportRefused(s, verified)
 	default:
-		from, err := r.endpointSlices(ctx, s)
-		if err != nil {
-			return want, err
-		}
-		verified, err := VerifyEndpoints(ctx, r.Env, s, CustomSlices(s, from))
+		verified, err := r.verifyNodePortEndpoints(ctx, s)
 		if err != nil {
 			return want, err
 		}
 		want = Build(s, asked, l)
 		want.closeIfRefused(s, verified)
 		if isLocal(s) {
+			from, err := r.endpointSlices(ctx, s)
+			if err != nil {
+				return want, err
+			}
 			want.Annotations[v1alpha1.AnnotationReadyTargets] = readyNodes(from)
 		}
 	}

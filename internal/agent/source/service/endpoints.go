@@ -86,6 +86,18 @@ func VerifyEndpoints(ctx context.Context, env *syncer.Env, s *v1.Service, from [
 	return verified, nil
 }
 
+// verifyNodePortEndpoints verifies the custom endpoints that the node ports of s forward to.
+func (r *adapter) verifyNodePortEndpoints(ctx context.Context, s *v1.Service) (VerifiedEndpoints, error) {
+	if r.Pods == nil {
+		return VerifiedEndpoints{}, nil
+	}
+	from, err := r.endpointSlices(ctx, s)
+	if err != nil {
+		return VerifiedEndpoints{}, err
+	}
+	return VerifyEndpoints(ctx, r.Env, s, CustomSlices(s, from))
+}
+
 func isPodAddress(ctx context.Context, pods client.Reader, namespace, address string) (bool, error) {
 	list := &v1.PodList{}
 	if err := pods.List(ctx, list, client.MatchingFields{addressIndex: addressKey(namespace, address)}); err != nil {
