@@ -1,0 +1,21 @@
+package api_test
+
+import (
+	"testing"
+
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+)
+
+// testDefaultQuota checks that a Tenant has finite quotas however little of it is written.
+func testDefaultQuota(t *testing.T, h *hub) {
+	for name, spec := range map[string]string{"no-spec": "", "no-quota": "spec: {}", "some-quota": "spec: {quota: {connections: 5}}"} {
+		manifest := "apiVersion: fairlead.dev/v1alpha1\nkind: Tenant\nmetadata: {name: " + name + "}\n" + spec
+		tenant := h.createWithStatus(t, h.namespace(t), kubetest.Parse(t, manifest))
+		for _, field := range []string{"loadBalancers", "addresses", "ports", "targets", "routes"} {
+			if limit, _, err := unstructured.NestedInt64(tenant.Object, "spec", "quota", field); err != nil || limit <= 0 {
+				t.Errorf("%s: got spec.quota.%s %d and error %v, want a default", name, field, limit, err)
+			}
+		}
+	}
+}
