@@ -18,7 +18,7 @@ func (h *Hub) proposeOwnCIDRs(ctx context.Context, cluster *Cluster, o JoinOptio
 	if err != nil || o.NodesGetReplaced {
 		return cidrs, err
 	}
-	foreign, err := h.rangesInUse(ctx)
+	foreign, err := h.rangesOfOthers(ctx, cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -58,11 +58,14 @@ const maxTargetCIDRs = 64
 // nodeSubnet returns the subnet that a node with the given address is assumed to be in.
 func nodeSubnet(address netip.Addr) string { return networkAround(address, 24, 64) }
 
-// rangesInUse returns the ranges of all Tenants, and the hub's nodes if the user can list them.
-func (h *Hub) rangesInUse(ctx context.Context) ([]netip.Prefix, error) {
-	ranges, err := h.nodeRanges(ctx)
-	if err != nil && !apierrors.IsForbidden(err) {
-		return nil, err
+// rangesOfOthers returns the ranges of all Tenants. It adds the hub's nodes if the user can list them,
+// unless the hub is the cluster that joins.
+func (h *Hub) rangesOfOthers(ctx context.Context, joining *Cluster) (ranges []netip.Prefix, err error) {
+	if joining.UID != h.UID {
+		ranges, err = h.nodeRanges(ctx)
+		if err != nil && !apierrors.IsForbidden(err) {
+			return nil, err
+		}
 	}
 
 	tenants := &v1alpha1.TenantList{}
