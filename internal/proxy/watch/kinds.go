@@ -140,9 +140,11 @@ func trimRoute(o Object) {
 func trimTenant(o Object) {
 	t := o.(*v1alpha1.Tenant)
 	t.Status = v1alpha1.TenantStatus{
-		NamespaceState: t.Status.NamespaceState,
-		Hostnames:      t.Status.Hostnames,
-		HubEpoch:       t.Status.HubEpoch,
-		AgentEpoch:     t.Status.AgentEpoch,
+		NamespaceState:           t.Status.NamespaceState,
+		Hostnames:                t.Status.Hostnames,
+		ExcludedTargetCIDRs:      t.Status.ExcludedTargetCIDRs,
+		HubControlPlaneAddresses: t.Status.HubControlPlaneAddresses,
+		HubEpoch:                 t.Status.HubEpoch,
+		AgentEpoch:               t.Status.AgentEpoch,
 	}
 }
