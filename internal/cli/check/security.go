@@ -165,6 +165,11 @@ func (r *Report) checkTenantOptIns(t *v1alpha1.Tenant) {
 			"spec.shareTargets lets other Tenants that set it reach this tenant's targets",
 			"Unless these tenants trust each other, remove spec.shareTargets.")
 	}
+	if t.Spec.MergeIngressNamespaces {
+		r.warnLoosened("Tenant "+t.Name,
+			"spec.mergeIngressNamespaces lets anyone who can create an Ingress take the requests for any host of the cluster",
+			"Unless the cluster's users trust each other, remove spec.mergeIngressNamespaces.")
+	}
 	if namespaces := t.Spec.ExternalEndpointNamespaces; len(namespaces) > 0 {
 		r.warnLoosened("Tenant "+t.Name,
 			"these namespaces can publish addresses other than their own Pods: "+diag.List(namespaces, output.MaxListedNames),

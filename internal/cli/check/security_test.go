@@ -22,6 +22,7 @@ func TestCheckWarnsAboutLoosenedTenants(t *testing.T) {
 		"{targetCIDRs: [10.1.0.7/32]}":        nil,
 		"{targetCIDRs: [10.1.0.0/24]}":        {"10.1.0.0/24 with Tenant us", "10.1.0.0/24 with Tenant eu"},
 		"{targetCIDRs: [10.0.0.0/8]}":         {"very broad"},
+		"{mergeIngressNamespaces: true}":      {"spec.mergeIngressNamespaces"},
 		"{shareTargets: true}":                {"spec.shareTargets"},
 		"{externalEndpointNamespaces: [sql]}": {"their own Pods: sql"},
 		"{quota: {ports: 2147483647}}":        {"exhaust the hub: ports"},
