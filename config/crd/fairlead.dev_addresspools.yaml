@@ -519,6 +519,33 @@ spec:
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
+              reserved:
+                description: |-
+                  reserved lists addresses that were released by a namespace without a Tenant, such as
+                  fairlead-system. They count as free, but Tenants cannot get them until the reservation ends.
+                items:
+                  description: ReservedAddress is an address that Tenants cannot get
+                    for a time.
+                  properties:
+                    address:
+                      description: address is the IP address.
+                      maxLength: 45
+                      type: string
+                    until:
+                      description: until is when the reservation ends.
+                      maxLength: 35
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\.[0-9]{1,9})?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                      type: string
+                      x-kubernetes-validations:
+                      - message: must be a time, such as 2026-01-02T03:04:05Z
+                        rule: timestamp(self).getFullYear() >= 0
+                  required:
+                  - address
+                  - until
+                  type: object
+                maxItems: 1024
+                type: array
+                x-kubernetes-list-type: atomic
             type: object
         required:
         - spec

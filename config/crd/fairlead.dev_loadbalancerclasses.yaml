@@ -266,7 +266,8 @@ spec:
                     description: |-
                       sharedLoadBalancer names a LoadBalancer of this class in the fairlead-system namespace that
                       serves the Ingresses of all tenants. A tenant can then use only the hostnames that its Tenant
-                      delegates to it. By default, each tenant gets its own address and can use any hostname.
+                      delegates to it. By default, each tenant gets its own address and can use any hostname that
+                      is not delegated to another.
                     maxLength: 63
                     type: string
                 type: object

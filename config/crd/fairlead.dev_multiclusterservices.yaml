@@ -376,6 +376,12 @@ spec:
                 maxItems: 8
                 type: array
                 x-kubernetes-list-type: atomic
+              agreedRules:
+                description: |-
+                  agreedRules is a hash of the HTTP rules that the members last had in common. While they disagree,
+                  only the members with these rules get requests.
+                maxLength: 64
+                type: string
               conditions:
                 description: conditions are Ready, and Degraded if a member is not
                   accepted or not healthy.

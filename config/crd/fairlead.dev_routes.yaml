@@ -240,7 +240,7 @@ spec:
                     certificate:
                       description: |-
                         certificate is the name of a RouteCertificate in the same namespace. Without it, HTTPS uses the
-                        hub's default certificate.
+                        hub's default certificate for the hostnames that are delegated to the Tenant.
                       maxLength: 253
                       type: string
                     hostnames:
@@ -274,6 +274,12 @@ spec:
                       required:
                       - port
                       type: object
+                    owner:
+                      description: |-
+                        owner is the namespace in the tenant cluster that the hostnames belong to. A hostname inherits the
+                        rules and the certificate of a wildcard only if both have the same owner, or none.
+                      maxLength: 63
+                      type: string
                     passthrough:
                       description: |-
                         passthrough lists the backends that receive the TLS connections for the hostnames, undecrypted.
@@ -1021,6 +1027,14 @@ spec:
                 maxItems: 8
                 type: array
                 x-kubernetes-list-type: atomic
+              admittedGeneration:
+                description: |-
+                  admittedGeneration is the last generation that fit in the Tenant's spec.quota.routeMemoryMiB. It is
+                  unset while the Route does not fit. New and edited Routes cannot displace an admitted one.
+                format: int64
+                maximum: 9007199254740991
+                minimum: 0
+                type: integer
               conditions:
                 description: conditions are Programmed, and Degraded if a part of
                   the Route is not served.

@@ -59,6 +59,7 @@ spec:
           metadata:
             type: object
           spec:
+            default: {}
             description: TenantSpec defines the permissions, defaults and quotas of
               a tenant cluster.
             properties:
@@ -72,6 +73,12 @@ spec:
                 maxItems: 64
                 type: array
                 x-kubernetes-list-type: set
+              defaultCertificateForAllHosts:
+                description: |-
+                  defaultCertificateForAllHosts lets the Tenant's own address serve the hub's default certificate
+                  for unlisted and undelegated hostnames, and to clients without SNI. The Tenant can then
+                  impersonate every name in that certificate. By default, it gets it only for its own hostnames.
+                type: boolean
               defaultClass:
                 description: |-
                   defaultClass applies to LoadBalancers that specify no class. Defaults to the hub's default
@@ -100,9 +107,31 @@ spec:
                     maxLength: 253
                     type: string
                 type: object
+              externalEndpointNamespaces:
+                description: |-
+                  externalEndpointNamespaces lists the namespaces of the tenant cluster whose EndpointSlices can
+                  have any address within targetCIDRs. "*" matches all. Elsewhere, an endpoint must be a Pod of
+                  the Service's namespace.
+                items:
+                  maxLength: 63
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: set
+              hostnameExceptions:
+                description: |-
+                  hostnameExceptions lists the names and patterns, within the Tenant's domain and wildcards, that
+                  can be delegated to other Tenants.
+                items:
+                  maxLength: 253
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: set
               hostnames:
-                description: hostnames lists the hostnames that the Tenant can use
-                  outside its domain.
+                description: |-
+                  hostnames delegates hostnames outside its domain to the Tenant. A pattern such as *.example.com
+                  covers all subdomains. A name that another Tenant already has stays with that Tenant.
                 items:
                   maxLength: 253
                   type: string
@@ -126,6 +155,12 @@ spec:
                 - message: maxDrainTimeout must be a duration between 0s and 720h,
                     such as 1h
                   rule: duration(self) >= duration('0s') && duration(self) <= duration('720h')
+              mergeIngressNamespaces:
+                description: |-
+                  mergeIngressNamespaces lets the Ingresses of all namespaces of the cluster use the same hosts, as
+                  in ingress-nginx. Anyone who can create an Ingress can then take the requests for any host. By
+                  default, a host belongs to the first namespace that uses it.
+                type: boolean
               namespace:
                 description: namespace is the Tenant's namespace in the hub. Defaults
                   to the Tenant's name. It is immutable.
@@ -136,10 +171,12 @@ spec:
                     and hyphens, such as prod-eu'
                   rule: '!format.dns1123Label().validate(self).hasValue()'
               quota:
-                description: TenantQuota limits a Tenant's resources. An unset field
-                  means no limit, unless it has a default.
+                default: {}
+                description: TenantQuota limits a Tenant's resources. The defaults
+                  suit a large cluster.
                 properties:
                   addresses:
+                    default: 1000
                     description: addresses is the maximum number of addresses.
                     format: int32
                     maximum: 2147483647
@@ -162,18 +199,29 @@ spec:
                     minimum: 1
                     type: integer
                   loadBalancers:
+                    default: 1000
                     description: loadBalancers is the maximum number of LoadBalancers.
                     format: int32
                     maximum: 2147483647
                     minimum: 0
                     type: integer
                   ports:
+                    default: 5000
                     description: ports is the maximum number of ports.
                     format: int32
                     maximum: 2147483647
                     minimum: 0
                     type: integer
+                  routeMemoryMiB:
+                    description: |-
+                      routeMemoryMiB is the memory, in MiB, that the Tenant's Routes can occupy in the HTTP data plane of
+                      each proxy. A Route that does not fit is rejected. Defaults to 150.
+                    format: int32
+                    maximum: 2147483647
+                    minimum: 1
+                    type: integer
                   routes:
+                    default: 2000
                     description: routes is the maximum number of Routes, and of RouteCertificates.
                       Each Ingress needs one Route.
                     format: int32
@@ -181,6 +229,7 @@ spec:
                     minimum: 0
                     type: integer
                   targets:
+                    default: 10000
                     description: targets is the maximum number of targets.
                     format: int32
                     maximum: 2147483647
@@ -200,7 +249,7 @@ spec:
               targetCIDRs:
                 description: |-
                   targetCIDRs restricts the Tenant's target addresses. Targets outside these ranges get no
-                  traffic.
+                  traffic. A range does not include the narrower ranges in status.excludedTargetCIDRs.
                 items:
                   maxLength: 49
                   type: string
@@ -309,6 +358,36 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              excludedTargetCIDRs:
+                description: |-
+                  excludedTargetCIDRs lists the hub's Service networks and the ranges of other Tenants that lie
+                  inside a broader entry of spec.targetCIDRs. To allow one, give it its own entry there.
+                items:
+                  maxLength: 49
+                  type: string
+                maxItems: 16384
+                type: array
+                x-kubernetes-list-type: atomic
+              hostnames:
+                description: |-
+                  hostnames lists the names and patterns from spec.hostnames and spec.domain that the Tenant has
+                  been given. No other Tenant can take them while they are in the spec.
+                items:
+                  maxLength: 255
+                  type: string
+                maxItems: 258
+                type: array
+                x-kubernetes-list-type: atomic
+              hubControlPlaneAddresses:
+                description: |-
+                  hubControlPlaneAddresses lists the addresses of the hub's API servers that lie inside
+                  spec.targetCIDRs. Proxies allow only the same ports on them as on their own host.
+                items:
+                  maxLength: 45
+                  type: string
+                maxItems: 1024
+                type: array
+                x-kubernetes-list-type: atomic
               hubEpoch:
                 description: hubEpoch is a counter that increases when proxies detect
                   that the hub was restored or replaced.

@@ -65,6 +65,8 @@ func reasonText(reason string) string {
 		return "The published endpoint is not one of the LoadBalancer's addresses; request the endpoint's IP in spec.addresses, or forward traffic from that IP to the LoadBalancer."
 	case "EndpointMismatch":
 		return "The provider's load balancer has an endpoint other than spec.endpoint; update spec.endpoint, or recreate the provider's load balancer."
+	case "EndpointNotAllowed":
+		return "An EndpointSlice lists an address that is not a Pod of the Service's namespace; remove it, or add the namespace to the Tenant's spec.externalEndpointNamespaces."
 	case "ExternallyManaged":
 		return "An external controller manages the load balancer; check that controller for its address and status."
 	case "FamilyNotInPool":
@@ -83,8 +85,10 @@ func reasonText(reason string) string {
 		return "Another proxy's host is up but its heartbeats do not arrive; start that proxy, or allow the heartbeat UDP port between the hosts."
 	case "HolderMissing":
 		return "An Address is allocated to a missing LoadBalancer and is retained for a day; recreate the LoadBalancer, or set the Address's fairlead.dev/retain-until annotation to an earlier time."
+	case "HostnameConflict":
+		return "Two Tenants have the same or overlapping hostnames, and the first keeps them; remove the name from one, or add it to spec.hostnameExceptions of the one with the wildcard."
 	case "HostnameNotAllowed":
-		return "A hostname on a shared load balancer is not delegated to the tenant; ask the hub administrator to add it to the Tenant's spec.hostnames."
+		return "A hostname is delegated to another tenant, or a shared load balancer needs a delegation; ask the hub administrator to add it to the Tenant's spec.hostnames."
 	case "HubChanged":
 		return "The hub was restored or replaced and may not know which addresses are in use, so allocation is paused until the proxies report them; wait, or check the proxies that the message names."
 	case "HubReplaced":
@@ -163,6 +167,10 @@ func reasonText(reason string) string {
 		return "The class does not support a field or port; remove that field or port, or use a class that supports it."
 	case "PartiallyServed":
 		return "Some ports are not served; see status.ports for the cause and fix."
+	case "PeerClaimIgnored":
+		return "Another proxy says that this one is fenced or outdated, but this proxy follows the hub; check that both get the hub's changes, and fence the other if it is compromised."
+	case "PeerConflict":
+		return "Two proxies report the same IP or MAC address; delete or fence the Proxy that is wrong."
 	case "Pending":
 		return "An operation is in progress; see the message for details."
 	case "PoolExhausted":
@@ -215,6 +223,8 @@ func reasonText(reason string) string {
 		return "An annotation or field of the Service has no effect; correct or remove it."
 	case "SourceNAT":
 		return "The class hides client IPs, which the Service's session affinity or traffic policy relies on; use a class with sourceIP: Preserve, or the annotation that the message names."
+	case "SourcePortsExhausted":
+		return "A proxy has used up its 64,512 source ports toward one target port; add targets, or lower the idle timeout."
 	case "Starting":
 		return "The proxy has not applied the hub's configuration yet; wait."
 	case "Suspended":
@@ -245,6 +255,8 @@ func reasonText(reason string) string {
 		return "The Service that implements this LoadBalancer in the hub is not ready yet; wait, or check that Service's events."
 	case "WriteFailed":
 		return "Updating a Machine, Node or TargetGroup failed and is being retried, without affecting other targets; see the error in the message."
+	case "YieldedToPeer":
+		return "Another proxy says that this one is fenced or outdated, and this proxy cannot check that with the hub; restore its access to the hub."
 	}
 	return ""
 }
