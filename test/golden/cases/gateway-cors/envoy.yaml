@@ -10,6 +10,15 @@ filter_chains:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
       common_http_protocol_options:
         idle_timeout: 300s
+      early_header_mutation_extensions:
+      - name: forged-headers
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - remove_on_match:
+              key_matcher:
+                safe_regex:
+                  regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
       http_filters:
       - disabled: true
         name: listener-sources
@@ -39,6 +48,7 @@ filter_chains:
         max_concurrent_streams: 128
       merge_slashes: true
       normalize_path: true
+      preserve_external_request_id: true
       rds:
         config_source:
           ads: {}
@@ -49,6 +59,7 @@ filter_chains:
       skip_xff_append: true
       stat_prefix: http
       stream_idle_timeout: 3600s
+      strip_trailing_host_dot: true
       upgrade_configs:
       - filters:
         - disabled: true
@@ -73,8 +84,13 @@ name: 192.0.2.1:80
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
+most_specific_header_mutations_wins: true
 name: 192.0.2.1:80
 request_headers_to_add:
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-original-forwarded-for
+    value: '%REQ(X-FORWARDED-FOR)%'
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-forwarded-for
@@ -83,13 +99,41 @@ request_headers_to_add:
   header:
     key: x-forwarded-host
     value: '%REQ(:AUTHORITY)%'
-request_headers_to_remove:
-- forwarded
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-port
+    value: "80"
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-proto
+    value: http
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-scheme
+    value: http
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-real-ip
+    value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-scheme
+    value: http
 virtual_hosts:
 - domains:
   - '*'
   name: host
   routes:
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      prefix: /
   - match:
       path_separated_prefix: /account
     name: prod/cors-t7ii22kh3i

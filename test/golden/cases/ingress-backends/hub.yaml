@@ -42,6 +42,7 @@ spec:
   virtualHosts:
   - hostnames:
     - h2c.example.com
+    owner: shop
     rules:
     - backend: h2c:8082
       path:
@@ -72,6 +73,7 @@ spec:
   virtualHosts:
   - hostnames:
     - grpcs.example.com
+    owner: shop
     rules:
     - backend: h2c:8082
       path:
@@ -102,6 +104,7 @@ spec:
   virtualHosts:
   - hostnames:
     - https.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -137,6 +140,7 @@ spec:
   virtualHosts:
   - hostnames:
     - passthrough.example.com
+    owner: shop
     passthrough:
     - backend: web:80
       weight: 1
@@ -166,6 +170,7 @@ spec:
   virtualHosts:
   - hostnames:
     - closed.example.com
+    owner: shop
     rules:
     - path:
         type: Prefix
@@ -193,6 +198,7 @@ spec:
   virtualHosts:
   - hostnames:
     - pods.example.com
+    owner: shop
     rules:
     - backend: pods:80
       path:

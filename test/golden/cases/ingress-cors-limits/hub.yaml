@@ -42,6 +42,7 @@ spec:
   virtualHosts:
   - hostnames:
     - custom.example.com
+    owner: shop
     rules:
     - backend: web:80
       cors:
@@ -82,6 +83,7 @@ spec:
   virtualHosts:
   - hostnames:
     - defaults.example.com
+    owner: shop
     rules:
     - backend: web:80
       cors:
@@ -119,6 +121,7 @@ spec:
   virtualHosts:
   - hostnames:
     - invalid.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -149,6 +152,7 @@ spec:
   virtualHosts:
   - hostnames:
     - limits.example.com
+    owner: shop
     rules:
     - backend: web:80
       idleTimeout: 30s

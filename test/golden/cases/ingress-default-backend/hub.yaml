@@ -47,6 +47,7 @@ spec:
   virtualHosts:
   - hostnames:
     - shop.example.com
+    owner: shop
     rules:
     - backend: api:80
       path:
@@ -56,10 +57,12 @@ spec:
   - certificate: tls-detuanraab
     hostnames:
     - tls-only.example.com
+    owner: shop
     rules:
     - backend: web:80
       redirectToHTTPS: true
-  - rules:
+  - owner: shop
+    rules:
     - backend: web:80
 ---
 apiVersion: fairlead.dev/v1alpha1

@@ -47,6 +47,7 @@ spec:
   virtualHosts:
   - hostnames:
     - named.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -55,12 +56,14 @@ spec:
   - aliasOf: '*'
     hostnames:
     - hostless.lb.example.com
+    owner: shop
     rules:
     - backend: api:80
       path:
         type: Prefix
         value: /status
-  - rules:
+  - owner: shop
+    rules:
     - backend: api:80
       path:
         type: Prefix
@@ -96,6 +99,7 @@ spec:
   - aliasOf: '*'
     hostnames:
     - listed.lb.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -105,7 +109,8 @@ spec:
       path:
         type: Prefix
         value: /listed
-  - rules:
+  - owner: shop
+    rules:
     - backend: api:80
       path:
         type: Prefix
@@ -134,6 +139,7 @@ spec:
   virtualHosts:
   - hostnames:
     - blog.example.com
+    owner: blog
     rules:
     - backend: web:80
       path:
@@ -142,6 +148,7 @@ spec:
   - aliasOf: blog.example.com
     hostnames:
     - shop-3h554sdytc.lb.example.com
+    owner: blog
     rules:
     - backend: web:80
       path:
@@ -177,6 +184,7 @@ spec:
   virtualHosts:
   - hostnames:
     - shop.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -184,6 +192,7 @@ spec:
         value: /
   - hostnames:
     - '*.example.com'
+    owner: shop
     rules:
     - backend: api:80
       path:
@@ -192,6 +201,7 @@ spec:
   - aliasOf: shop.example.com
     hostnames:
     - shop.lb.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:

@@ -41,6 +41,7 @@ spec:
   virtualHosts:
   - hostnames:
     - shop.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -85,6 +86,7 @@ spec:
   virtualHosts:
   - hostnames:
     - missing.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -92,6 +94,7 @@ spec:
         value: /
   - hostnames:
     - broken.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:

@@ -41,6 +41,7 @@ spec:
   virtualHosts:
   - hostnames:
     - shop.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -86,6 +87,7 @@ spec:
   virtualHosts:
   - hostnames:
     - shop.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:

@@ -47,6 +47,7 @@ spec:
   virtualHosts:
   - hostnames:
     - shop.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -95,6 +96,7 @@ spec:
   virtualHosts:
   - hostnames:
     - api.example.com
+    owner: shop
     rules:
     - backend: api:80
       path:
@@ -131,6 +133,7 @@ spec:
   virtualHosts:
   - hostnames:
     - same.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:

@@ -41,10 +41,12 @@ spec:
   virtualHosts:
   - hostnames:
     - shop.example.com
+    owner: shop
     rules:
     - denyHost: true
   - hostnames:
     - blog.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -69,6 +71,7 @@ spec:
   virtualHosts:
   - hostnames:
     - sso.example.com
+    owner: shop
     rules:
     - denyHost: true
 ---
@@ -95,6 +98,7 @@ spec:
   virtualHosts:
   - hostnames:
     - shop.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -102,6 +106,7 @@ spec:
         value: /
   - hostnames:
     - sso.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -109,6 +114,7 @@ spec:
         value: /
   - hostnames:
     - blog.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:

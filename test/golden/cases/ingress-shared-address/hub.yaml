@@ -39,6 +39,7 @@ spec:
   virtualHosts:
   - hostnames:
     - shop.example.com
+    owner: shop
     rules:
     - backend: api:80
       path:

@@ -75,6 +75,15 @@ filter_chains:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
       common_http_protocol_options:
         idle_timeout: 300s
+      early_header_mutation_extensions:
+      - name: forged-headers
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - remove_on_match:
+              key_matcher:
+                safe_regex:
+                  regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
       http_filters:
       - disabled: true
         name: listener-sources
@@ -104,6 +113,7 @@ filter_chains:
         max_concurrent_streams: 128
       merge_slashes: true
       normalize_path: true
+      preserve_external_request_id: true
       rds:
         config_source:
           ads: {}
@@ -114,6 +124,7 @@ filter_chains:
       skip_xff_append: true
       stat_prefix: http
       stream_idle_timeout: 3600s
+      strip_trailing_host_dot: true
       upgrade_configs:
       - filters:
         - disabled: true
@@ -155,6 +166,15 @@ filter_chains:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
       common_http_protocol_options:
         idle_timeout: 300s
+      early_header_mutation_extensions:
+      - name: forged-headers
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - remove_on_match:
+              key_matcher:
+                safe_regex:
+                  regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
       http_filters:
       - disabled: true
         name: listener-sources
@@ -184,6 +204,7 @@ filter_chains:
         max_concurrent_streams: 128
       merge_slashes: true
       normalize_path: true
+      preserve_external_request_id: true
       rds:
         config_source:
           ads: {}
@@ -194,6 +215,7 @@ filter_chains:
       skip_xff_append: true
       stat_prefix: http
       stream_idle_timeout: 3600s
+      strip_trailing_host_dot: true
       upgrade_configs:
       - filters:
         - disabled: true
@@ -235,6 +257,15 @@ filter_chains:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
       common_http_protocol_options:
         idle_timeout: 300s
+      early_header_mutation_extensions:
+      - name: forged-headers
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - remove_on_match:
+              key_matcher:
+                safe_regex:
+                  regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
       http_filters:
       - disabled: true
         name: listener-sources
@@ -264,6 +295,7 @@ filter_chains:
         max_concurrent_streams: 128
       merge_slashes: true
       normalize_path: true
+      preserve_external_request_id: true
       rds:
         config_source:
           ads: {}
@@ -274,6 +306,7 @@ filter_chains:
       skip_xff_append: true
       stat_prefix: http
       stream_idle_timeout: 3600s
+      strip_trailing_host_dot: true
       upgrade_configs:
       - filters:
         - disabled: true
@@ -315,6 +348,15 @@ filter_chains:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
       common_http_protocol_options:
         idle_timeout: 300s
+      early_header_mutation_extensions:
+      - name: forged-headers
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - remove_on_match:
+              key_matcher:
+                safe_regex:
+                  regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
       http_filters:
       - disabled: true
         name: listener-sources
@@ -344,6 +386,7 @@ filter_chains:
         max_concurrent_streams: 128
       merge_slashes: true
       normalize_path: true
+      preserve_external_request_id: true
       rds:
         config_source:
           ads: {}
@@ -354,6 +397,7 @@ filter_chains:
       skip_xff_append: true
       stat_prefix: http
       stream_idle_timeout: 3600s
+      strip_trailing_host_dot: true
       upgrade_configs:
       - filters:
         - disabled: true
@@ -395,6 +439,15 @@ filter_chains:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
       common_http_protocol_options:
         idle_timeout: 300s
+      early_header_mutation_extensions:
+      - name: forged-headers
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - remove_on_match:
+              key_matcher:
+                safe_regex:
+                  regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
       http_filters:
       - disabled: true
         name: listener-sources
@@ -424,6 +477,7 @@ filter_chains:
         max_concurrent_streams: 128
       merge_slashes: true
       normalize_path: true
+      preserve_external_request_id: true
       rds:
         config_source:
           ads: {}
@@ -434,6 +488,7 @@ filter_chains:
       skip_xff_append: true
       stat_prefix: http
       stream_idle_timeout: 3600s
+      strip_trailing_host_dot: true
       upgrade_configs:
       - filters:
         - disabled: true
@@ -475,6 +530,15 @@ filter_chains:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
       common_http_protocol_options:
         idle_timeout: 300s
+      early_header_mutation_extensions:
+      - name: forged-headers
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - remove_on_match:
+              key_matcher:
+                safe_regex:
+                  regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
       http_filters:
       - disabled: true
         name: listener-sources
@@ -504,6 +568,7 @@ filter_chains:
         max_concurrent_streams: 128
       merge_slashes: true
       normalize_path: true
+      preserve_external_request_id: true
       rds:
         config_source:
           ads: {}
@@ -514,6 +579,7 @@ filter_chains:
       skip_xff_append: true
       stat_prefix: http
       stream_idle_timeout: 3600s
+      strip_trailing_host_dot: true
       upgrade_configs:
       - filters:
         - disabled: true
@@ -567,6 +633,15 @@ filter_chains:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
       common_http_protocol_options:
         idle_timeout: 300s
+      early_header_mutation_extensions:
+      - name: forged-headers
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - remove_on_match:
+              key_matcher:
+                safe_regex:
+                  regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
       http_filters:
       - disabled: true
         name: listener-sources
@@ -596,6 +671,7 @@ filter_chains:
         max_concurrent_streams: 128
       merge_slashes: true
       normalize_path: true
+      preserve_external_request_id: true
       rds:
         config_source:
           ads: {}
@@ -606,6 +682,7 @@ filter_chains:
       skip_xff_append: true
       stat_prefix: http
       stream_idle_timeout: 3600s
+      strip_trailing_host_dot: true
       upgrade_configs:
       - filters:
         - disabled: true
@@ -630,8 +707,13 @@ name: 192.0.2.1:80
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
+most_specific_header_mutations_wins: true
 name: 192.0.2.1:443/*.example.com
 request_headers_to_add:
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-original-forwarded-for
+    value: '%REQ(X-FORWARDED-FOR)%'
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-forwarded-for
@@ -640,13 +722,41 @@ request_headers_to_add:
   header:
     key: x-forwarded-host
     value: '%REQ(:AUTHORITY)%'
-request_headers_to_remove:
-- forwarded
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-port
+    value: "443"
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-proto
+    value: https
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-scheme
+    value: https
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-real-ip
+    value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-scheme
+    value: https
 virtual_hosts:
 - domains:
   - '*.example.com'
   name: host
   routes:
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      prefix: /
   - match:
       headers:
       - name: :authority
@@ -687,8 +797,13 @@ virtual_hosts:
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
+most_specific_header_mutations_wins: true
 name: 192.0.2.1:443/a.b.example.com
 request_headers_to_add:
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-original-forwarded-for
+    value: '%REQ(X-FORWARDED-FOR)%'
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-forwarded-for
@@ -697,13 +812,41 @@ request_headers_to_add:
   header:
     key: x-forwarded-host
     value: '%REQ(:AUTHORITY)%'
-request_headers_to_remove:
-- forwarded
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-port
+    value: "443"
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-proto
+    value: https
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-scheme
+    value: https
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-real-ip
+    value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-scheme
+    value: https
 virtual_hosts:
 - domains:
   - a.b.example.com
   name: host
   routes:
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      prefix: /
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
@@ -725,8 +868,13 @@ virtual_hosts:
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
+most_specific_header_mutations_wins: true
 name: 192.0.2.1:443/blog.example.com
 request_headers_to_add:
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-original-forwarded-for
+    value: '%REQ(X-FORWARDED-FOR)%'
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-forwarded-for
@@ -735,13 +883,41 @@ request_headers_to_add:
   header:
     key: x-forwarded-host
     value: '%REQ(:AUTHORITY)%'
-request_headers_to_remove:
-- forwarded
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-port
+    value: "443"
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-proto
+    value: https
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-scheme
+    value: https
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-real-ip
+    value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-scheme
+    value: https
 virtual_hosts:
 - domains:
   - blog.example.com
   name: host
   routes:
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      prefix: /
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
@@ -769,8 +945,13 @@ virtual_hosts:
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
+most_specific_header_mutations_wins: true
 name: 192.0.2.1:443/forced.example.com
 request_headers_to_add:
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-original-forwarded-for
+    value: '%REQ(X-FORWARDED-FOR)%'
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-forwarded-for
@@ -779,13 +960,41 @@ request_headers_to_add:
   header:
     key: x-forwarded-host
     value: '%REQ(:AUTHORITY)%'
-request_headers_to_remove:
-- forwarded
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-port
+    value: "443"
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-proto
+    value: https
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-scheme
+    value: https
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-real-ip
+    value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-scheme
+    value: https
 virtual_hosts:
 - domains:
   - forced.example.com
   name: host
   routes:
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      prefix: /
   - match:
       prefix: /
     name: prod/forced-redirect-6r6qacuhpi
@@ -813,8 +1022,13 @@ virtual_hosts:
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
+most_specific_header_mutations_wins: true
 name: 192.0.2.1:443/plain.example.com
 request_headers_to_add:
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-original-forwarded-for
+    value: '%REQ(X-FORWARDED-FOR)%'
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-forwarded-for
@@ -823,13 +1037,41 @@ request_headers_to_add:
   header:
     key: x-forwarded-host
     value: '%REQ(:AUTHORITY)%'
-request_headers_to_remove:
-- forwarded
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-port
+    value: "443"
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-proto
+    value: https
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-scheme
+    value: https
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-real-ip
+    value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-scheme
+    value: https
 virtual_hosts:
 - domains:
   - plain.example.com
   name: host
   routes:
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      prefix: /
   - match:
       prefix: /
     name: prod/no-redirect-zegmpzgvuv
@@ -857,8 +1099,13 @@ virtual_hosts:
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
+most_specific_header_mutations_wins: true
 name: 192.0.2.1:443/shop.example.com
 request_headers_to_add:
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-original-forwarded-for
+    value: '%REQ(X-FORWARDED-FOR)%'
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-forwarded-for
@@ -867,13 +1114,41 @@ request_headers_to_add:
   header:
     key: x-forwarded-host
     value: '%REQ(:AUTHORITY)%'
-request_headers_to_remove:
-- forwarded
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-port
+    value: "443"
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-proto
+    value: https
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-scheme
+    value: https
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-real-ip
+    value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-scheme
+    value: https
 virtual_hosts:
 - domains:
   - shop.example.com
   name: host
   routes:
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      prefix: /
   - match:
       path_separated_prefix: /.well-known/acme-challenge/token
     name: prod/shop-bnsvh5bsiz
@@ -907,8 +1182,13 @@ virtual_hosts:
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
+most_specific_header_mutations_wins: true
 name: 192.0.2.1:80
 request_headers_to_add:
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-original-forwarded-for
+    value: '%REQ(X-FORWARDED-FOR)%'
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-forwarded-for
@@ -917,8 +1197,26 @@ request_headers_to_add:
   header:
     key: x-forwarded-host
     value: '%REQ(:AUTHORITY)%'
-request_headers_to_remove:
-- forwarded
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-port
+    value: "80"
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-proto
+    value: http
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-scheme
+    value: http
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-real-ip
+    value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-scheme
+    value: http
 virtual_hosts:
 - domains:
   - '*'
@@ -932,6 +1230,16 @@ virtual_hosts:
   - '*.example.com'
   name: host
   routes:
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      prefix: /
   - match:
       headers:
       - name: :authority
@@ -976,6 +1284,16 @@ virtual_hosts:
   - a.b.example.com
   name: host
   routes:
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      prefix: /
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
@@ -991,6 +1309,16 @@ virtual_hosts:
   - blog.example.com
   name: host
   routes:
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      prefix: /
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
@@ -1013,6 +1341,16 @@ virtual_hosts:
   - forced.example.com
   name: host
   routes:
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      prefix: /
   - match:
       prefix: /
     name: prod/forced-redirect-6r6qacuhpi
@@ -1035,6 +1373,16 @@ virtual_hosts:
   - plain.example.com
   name: host
   routes:
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      prefix: /
   - match:
       prefix: /
     name: prod/no-redirect-zegmpzgvuv
@@ -1056,6 +1404,16 @@ virtual_hosts:
   - shop.example.com
   name: host
   routes:
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      prefix: /
   - match:
       path_separated_prefix: /.well-known/acme-challenge/token
     name: prod/shop-bnsvh5bsiz

@@ -41,6 +41,7 @@ spec:
   virtualHosts:
   - hostnames:
     - forced.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -72,6 +73,7 @@ spec:
   - certificate: wildcard-lhzwxorurj
     hostnames:
     - plain.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -102,6 +104,7 @@ spec:
   - certificate: exact-dhx55rjuet
     hostnames:
     - shop.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -116,6 +119,7 @@ spec:
   - certificate: wildcard-lhzwxorurj
     hostnames:
     - blog.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -125,6 +129,7 @@ spec:
   - certificate: others-34irvplxei
     hostnames:
     - a.b.example.com
+    owner: shop
     rules:
     - backend: web:80
       path:
@@ -156,6 +161,7 @@ spec:
   - certificate: wildcard-lhzwxorurj
     hostnames:
     - '*.example.com'
+    owner: shop
     rules:
     - backend: web:80
       path:

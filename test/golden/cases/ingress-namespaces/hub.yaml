@@ -1,0 +1,167 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Ingresses/default
+  name: ingress-default
+  namespace: prod
+spec:
+  className: default
+  ipFamilyPolicy: PreferDualStack
+  ports:
+  - mode: HTTP
+    name: http
+    port: 80
+    protocol: TCP
+  - mode: HTTPS
+    name: https
+    port: 443
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/blog
+    fairlead.dev/origin-uid: uid-shop-blog
+  name: blog-rwfqa56uxq
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:04Z/shop/blog
+  virtualHosts:
+  - hostnames:
+    - blog.example.com
+    owner: shop
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /api
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/docs/docs
+    fairlead.dev/origin-uid: uid-docs-docs
+  name: docs-dy4q4hjnov
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30082
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:05Z/docs/docs
+  virtualHosts:
+  - hostnames:
+    - site.example.com
+    owner: shop
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /docs
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/rival/hostless
+    fairlead.dev/origin-uid: uid-rival-hostless
+  name: hostless-gmk3yd7zxj
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30081
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:08Z/rival/hostless
+  virtualHosts:
+  - owner: rival
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/site
+    fairlead.dev/origin-uid: uid-shop-site
+  name: site-t7itcgc6iq
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:03Z/shop/site
+  virtualHosts:
+  - hostnames:
+    - site.example.com
+    owner: shop
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/rival/wildcard
+    fairlead.dev/origin-uid: uid-rival-wildcard
+  name: wildcard-m3bnzhigbt
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30081
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:09Z/rival/wildcard
+  virtualHosts:
+  - hostnames:
+    - '*.example.com'
+    owner: rival
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
