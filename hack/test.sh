@@ -21,7 +21,7 @@ unit() {
 e2e() {
   part cluster "cluster-images conformance-suite pebble dehydrated" test/cluster
   part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} test/framework/netns
-  part http "envoy nginx" internal/dataplane/layer7/layer7test
+  part http "envoy nginx nft ip" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
   part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns
   part demo "build kube nft" test/e2e
