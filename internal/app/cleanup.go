@@ -6,6 +6,7 @@ import (
 	"log/slog"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 )
@@ -25,6 +26,9 @@ func CleanupDataplane(name string, log *slog.Logger) error {
 	}
 	defer dp.Close(context.Background())
 	cleanupHost(log)
+	if err := hostports.PurgeAll(); err != nil {
+		log.Warn("failed to remove the redirects to private ports", "err", err)
+	}
 	p, ok := dp.(purger)
 	if !ok {
 		log.Info("nothing to clean up; this data plane keeps no state on the host", "dataplane", name)

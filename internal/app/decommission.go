@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/credential"
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/hostports"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/proxy/announcer"
@@ -75,6 +76,9 @@ func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 	// The other proxies relay through this host until they see that it is decommissioned.
 	backoff.Sleep(ctx, ringUpdateDelay)
 	cleanupHost(o.Logger)
+	if err := hostports.Purge(o.Name); err != nil {
+		o.Logger.Warn("failed to remove the redirects to private ports", "err", err)
+	}
 	if o.RuntimeDir != "" {
 		if err := os.RemoveAll(certificates.CacheFile(o.RuntimeDir, o.Name)); err != nil {
 			o.Logger.Warn("failed to remove the cached certificates", "err", err)

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
+	"fairlead.dev/fairlead/internal/dataplane/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	httpbuiltin "fairlead.dev/fairlead/internal/dataplane/layer7/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
@@ -62,7 +63,7 @@ func httpDataplanes() map[string]func(serverOptions) (layer7.Server, error) {
 // HTTPDataplanes returns the sorted names of all HTTP data planes.
 func HTTPDataplanes() []string { return slices.Sorted(maps.Keys(httpDataplanes())) }
 
-func newHTTPDataplane(o *ProxyOptions, r prometheus.Registerer) (*layer7.Dataplane, error) {
+func newHTTPDataplane(o *ProxyOptions, ports *hostports.Table, r prometheus.Registerer) (*layer7.Dataplane, error) {
 	name := cmp.Or(o.HTTP.Dataplane, "builtin")
 	create, ok := httpDataplanes()[name]
 	if !ok {
@@ -77,7 +78,7 @@ func newHTTPDataplane(o *ProxyOptions, r prometheus.Registerer) (*layer7.Datapla
 		return nil, fmt.Errorf("HTTP data plane %q: %w", name, err)
 	}
 	return layer7.New(layer7.Options{
-		Proxy: o.Name, ServerName: name, Server: server, Logger: o.Logger,
+		Proxy: o.Name, ServerName: name, Server: server, Ports: ports, Logger: o.Logger,
 		Bind: func(a netip.Addr) netip.Addr { return builtin.BindAddress(translations, a) },
 	}), nil
 }

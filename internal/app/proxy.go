@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/resolve"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
@@ -45,6 +47,8 @@ type ProxyOptions struct {
 	ConnectAttempts     int
 	Announce            bool
 	StateDir            string
+	// PrivatePorts is the range of ports that listeners bind, as FIRST-LAST. Empty selects the default.
+	PrivatePorts string
 	// TokenLifetime is the lifetime of renewed tokens for the hub. Zero disables renewal.
 	TokenLifetime time.Duration
 	// DaemonSet names the DaemonSet in the hub that runs this proxy, if there is one.
@@ -76,6 +80,11 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 	if err := o.parseTargetFlags(&build); err != nil {
 		return err
 	}
+	ports, err := o.newHostPorts()
+	if err != nil {
+		return err
+	}
+	defer ports.Close()
 	raiseFileLimit(log)
 	scheme, err := kubeclient.Scheme()
 	if err != nil {
@@ -102,7 +111,7 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 	names := resolve.New(resolve.Options{Logger: log, Registerer: registry, File: o.dnsCacheFile()})
 	defer names.Close()
 	dp, err := newDataplane(o.Dataplane, DataplaneOptions{
-		Logger: log, Registerer: registry, BindAs: o.BindAs, ConnectAttempts: o.ConnectAttempts, Suspect: checker.Suspect,
+		Logger: log, Registerer: registry, BindAs: o.BindAs, Ports: ports, ConnectAttempts: o.ConnectAttempts, Suspect: checker.Suspect,
 	})
 	if err != nil {
 		return err
@@ -111,7 +120,7 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 	if !capabilities.ReportsFailedConnections {
 		go checker.RunHeartbeats(ctx)
 	}
-	routes, err := newHTTPDataplane(&o, registry)
+	routes, err := newHTTPDataplane(&o, ports, registry)
 	if err != nil {
 		return err
 	}
@@ -187,6 +196,24 @@ func (o *ProxyOptions) parseTargetFlags(into *translate.Options) error {
 		into.HostTargetPorts = append(into.HostTargetPorts, r)
 	}
 	return nil
+}
+
+// DefaultPrivatePorts returns the default of --private-ports.
+func DefaultPrivatePorts() string {
+	return fmt.Sprintf("%d-%d", hostports.DefaultFirstPort, hostports.DefaultLastPort)
+}
+
+func (o *ProxyOptions) newHostPorts() (*hostports.Table, error) {
+	ports, err := ipam.ParsePortRange(cmp.Or(o.PrivatePorts, DefaultPrivatePorts()))
+	if err != nil {
+		return nil, fmt.Errorf("--private-ports: %w", err)
+	}
+	return hostports.New(hostports.Options{
+		Proxy:     o.Name,
+		FirstPort: uint16(ports.First),
+		LastPort:  uint16(ports.Last),
+		Logger:    o.Logger,
+	}), nil
 }
 
 // dnsCacheFile returns the path of the DNS cache, which lets the proxy start during a DNS outage.

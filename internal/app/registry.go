@@ -11,6 +11,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
+	"fairlead.dev/fairlead/internal/dataplane/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -21,6 +22,8 @@ type DataplaneOptions struct {
 	Registerer prometheus.Registerer
 	// BindAs maps load balancer addresses to local bind addresses, as FROM=TO prefixes.
 	BindAs []string
+	// Ports keeps listeners off the ports of the host. It may be nil.
+	Ports *hostports.Table
 	// ConnectAttempts is the maximum number of targets to try per connection. Zero selects the
 	// default.
 	ConnectAttempts int
@@ -72,7 +75,12 @@ func newBuiltin(o DataplaneOptions) (dataplane.Dataplane, error) {
 		return nil, err
 	}
 	return builtin.New(builtin.Options{
-		Logger: o.Logger, Registerer: o.Registerer, BindAs: translations, ConnectAttempts: o.ConnectAttempts, Suspect: o.Suspect,
+		Logger:          o.Logger,
+		Registerer:      o.Registerer,
+		BindAs:          translations,
+		Ports:           o.Ports,
+		ConnectAttempts: o.ConnectAttempts,
+		Suspect:         o.Suspect,
 	}), nil
 }
 

@@ -228,6 +228,7 @@ func (d *Dataplane) closeListener(s lb.Socket) {
 	if l := d.listeners[s]; l != nil {
 		l.front.Store(nil)
 		l.close()
+		d.releasePort(l)
 		if l.udp != nil && !l.udp.isClosed() {
 			d.drainingUDP[s] = l.udp
 		}
@@ -238,7 +239,7 @@ func (d *Dataplane) closeListener(s lb.Socket) {
 
 // applyListeners opens new listeners and retries those that failed earlier. It returns the number
 // of listeners opened.
-func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
+func (d *Dataplane) applyListeners(changes []lb.ListenerChange) int {
 	for s, u := range d.drainingUDP {
 		if u.isClosed() {
 			delete(d.drainingUDP, s)
@@ -257,6 +258,8 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 		// A socket currently has exactly one frontend.
 		l.front.Store(d.frontends[c.New.Frontends[0]])
 	}
+
+	var opened []*listener
 	for l := range d.unbound {
 		f := l.front.Load()
 		if f == nil {
@@ -269,14 +272,14 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 				p = d.opts.assignProblem(f.ID, err)
 			}
 		}
-		if err == nil && l.ln == nil && l.udp == nil {
+		if err == nil && !l.isOpen() {
 			if err = d.openWithinLimit(l, f.ID.Tenant); err != nil {
 				p = d.opts.bindProblem(f.ID, err)
 			}
 		}
 		if err == nil {
 			delete(d.unbound, l)
-			opened++
+			opened = append(opened, l)
 			continue
 		}
 		if d.unbound[l] != p {
@@ -284,7 +287,15 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 		}
 		d.unbound[l] = p
 	}
-	return opened
+
+	if err := d.opts.Ports.Sync(); err != nil {
+		d.log.Error("failed to redirect ports to their listeners", "err", err)
+		for _, l := range opened {
+			d.unbound[l] = redirectProblem(l.front.Load().ID, err)
+		}
+		return 0
+	}
+	return len(opened)
 }
 
 func (d *Dataplane) outcome(c lb.Changes, opened int) dataplane.Outcome {

@@ -70,7 +70,7 @@ func New(o Options) *Dataplane {
 		metrics:         newMetrics(o.Registerer),
 		penalties:       newPenalties(),
 		tracker:         newDrainTracker(),
-		hostAddresses:   newHostAddresses(o.Logger),
+		hostAddresses:   newHostAddresses(o.Logger, o.Ports),
 		buffers:         sync.Pool{New: func() any { return new([bufferSize]byte) }},
 		datagramBuffers: sync.Pool{New: func() any { return new([datagramSize]byte) }},
 		pipes:           newPipes(),
@@ -129,6 +129,7 @@ func (d *Dataplane) Observe() dataplane.Observation {
 // Close closes all listeners and waits for open connections to end. If ctx is done first, Close
 // resets the remaining connections and returns the context's cause.
 func (d *Dataplane) Close(ctx context.Context) error {
+	defer d.releasePorts() // UDP flows need their redirects until they end.
 	d.mu.Lock()
 	d.closed = true
 	open := make([]*frontend, 0, len(d.frontends))

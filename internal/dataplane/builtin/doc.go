@@ -42,5 +42,6 @@
 // # Host addresses
 //
 // If a frontend sets AssignAddress, its address is added to the host before the listener opens and
-// removed after the last connection ends.
+// removed after the last connection ends. With Options.Ports, the address's other ports are closed,
+// and listeners bind private ports (see package hostports).
 package builtin

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/hostports"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -16,6 +17,7 @@ import (
 type hostAddresses struct {
 	log   *slog.Logger
 	owner hostaddr.Owner
+	ports *hostports.Table
 
 	mu   sync.Mutex
 	refs map[netip.Addr]int
@@ -28,8 +30,15 @@ type hostAddresses struct {
 	recovered map[netip.Addr]bool
 }
 
-func newHostAddresses(log *slog.Logger) *hostAddresses {
-	return &hostAddresses{log: log, owner: hostaddr.OwnerOf(Name), refs: map[netip.Addr]int{}, owned: map[netip.Addr]bool{}, recovered: map[netip.Addr]bool{}}
+func newHostAddresses(log *slog.Logger, ports *hostports.Table) *hostAddresses {
+	return &hostAddresses{
+		log:       log,
+		owner:     hostaddr.OwnerOf(Name),
+		ports:     ports,
+		refs:      map[netip.Addr]int{},
+		owned:     map[netip.Addr]bool{},
+		recovered: map[netip.Addr]bool{},
+	}
 }
 
 func (a *hostAddresses) acquire(addr netip.Addr) {
@@ -57,7 +66,7 @@ func (a *hostAddresses) removeLocked(addr netip.Addr) {
 	}
 	delete(a.owned, addr)
 	delete(a.host, addr)
-	if err := a.owner.Remove(addr); err != nil {
+	if err := a.ports.RemoveAddress(a.owner, addr); err != nil {
 		a.log.Error("failed to remove address from host", "address", addr.String(), "err", err)
 		return
 	}
@@ -78,12 +87,17 @@ func (a *hostAddresses) ensure(addr netip.Addr) error {
 		}
 	}
 	if owned, exists := a.host[addr]; exists {
-		if owned {
-			a.owned[addr] = true // A previous proxy process added the address to the host.
+		if !owned {
+			return nil // Another program added the address, so the proxy never removes or closes it.
 		}
-		return nil // The address is already present. If another program added it, the proxy never removes it.
+		// A previous proxy process added the address.
+		if err := a.ports.CloseAddress(addr); err != nil {
+			return err
+		}
+		a.owned[addr] = true
+		return nil
 	}
-	if err := a.owner.Add(addr); err != nil {
+	if err := a.ports.AddAddress(a.owner, addr); err != nil {
 		return err
 	}
 	a.owned[addr], a.host[addr] = true, true

@@ -37,18 +37,19 @@ type listener struct {
 	release func()
 }
 
+func (l *listener) isOpen() bool { return l.ln != nil || l.udp != nil }
+
 func newListener(s lb.Socket) *listener {
 	return &listener{socket: s, closed: make(chan struct{})}
 }
 
-// open binds the listener's socket and starts accepting clients.
-func (d *Dataplane) open(l *listener) error {
+// bind binds the listener's socket to address and starts accepting clients.
+func (d *Dataplane) bind(l *listener, address netip.AddrPort) error {
 	if l.socket.Protocol == lb.UDP {
-		return d.openUDP(l)
+		return d.openUDP(l, address)
 	}
 	lc := net.ListenConfig{KeepAlive: -1, Control: setListenerOptions}
 	lc.SetMultipathTCP(false) // Multipath TCP connections cannot be spliced.
-	address := netip.AddrPortFrom(BindAddress(d.opts.BindAs, l.socket.Address), l.socket.Port)
 	ln, err := lc.Listen(context.Background(), "tcp", address.String())
 	if err != nil {
 		return err
@@ -80,15 +81,14 @@ func (d *Dataplane) listen(l *listener, f *os.File) error {
 	return nil
 }
 
-func (d *Dataplane) openUDP(l *listener) error {
+func (d *Dataplane) openUDP(l *listener, address netip.AddrPort) error {
 	if u := d.drainingUDP[l.socket]; u != nil {
 		delete(d.drainingUDP, l.socket)
-		if u.reuse(l) {
+		if u.port() == address.Port() && u.reuse(l) {
 			l.udp = u
 			return nil
 		}
 	}
-	address := netip.AddrPortFrom(BindAddress(d.opts.BindAs, l.socket.Address), l.socket.Port)
 	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(address))
 	if err != nil {
 		return err

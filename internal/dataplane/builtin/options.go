@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/hostports"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 )
@@ -24,6 +25,9 @@ type Options struct {
 	Registerer prometheus.Registerer
 	// BindAs maps frontend addresses to local addresses for hosts behind NAT. The first match wins.
 	BindAs []Translation
+	// Ports gives the listeners private ports, and closes the other ports of the addresses that the data
+	// plane adds. If it is nil, listeners bind their public ports.
+	Ports *hostports.Table
 	// ConnectAttempts is the maximum number of targets tried per connection.
 	ConnectAttempts int
 	// ConnectTimeout is the timeout of each connection attempt.

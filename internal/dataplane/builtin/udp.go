@@ -68,6 +68,8 @@ func (u *udpSocket) reuse(l *listener) bool {
 	return true
 }
 
+func (u *udpSocket) port() uint16 { return u.conn.LocalAddr().(*net.UDPAddr).AddrPort().Port() }
+
 func (u *udpSocket) isClosed() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/dataplanetest"
+	"fairlead.dev/fairlead/internal/dataplane/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 )
 
@@ -19,7 +20,8 @@ func factories() []dataplanetest.Factory {
 		{
 			Name: builtin.Name,
 			New: func(o dataplanetest.Options) (dataplane.Dataplane, error) {
-				return builtin.New(builtin.Options{Logger: o.Logger, Suspect: o.Suspect}), nil
+				ports := hostports.New(hostports.Options{Proxy: "test", Logger: o.Logger})
+				return builtin.New(builtin.Options{Logger: o.Logger, Suspect: o.Suspect, Ports: ports}), nil
 			},
 			Addresses: dataplanetest.Local,
 			Limits: map[string]string{

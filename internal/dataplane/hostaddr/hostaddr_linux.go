@@ -39,6 +39,15 @@ func HTTPOwner() Owner { return OwnerOf("layer7") }
 
 // List returns the addresses of all interfaces. The map value is true if o added the address.
 func (o Owner) List() (map[netip.Addr]bool, error) {
+	return list(func(other Owner) bool { return other == o })
+}
+
+// Added is like Owner.List, but the map value is true if any Owner added the address.
+func Added() (map[netip.Addr]bool, error) {
+	return list(func(Owner) bool { return true })
+}
+
+func list(matches func(Owner) bool) (map[netip.Addr]bool, error) {
 	c, err := nl.Dial(unix.NETLINK_ROUTE)
 	if err != nil {
 		return nil, err
@@ -46,14 +55,14 @@ func (o Owner) List() (map[netip.Addr]bool, error) {
 	defer c.Close()
 	for range 5 { // Retry if the addresses change during the dump.
 		var out map[netip.Addr]bool
-		if out, err = o.list(c); !errors.Is(err, nl.ErrInterrupted) {
+		if out, err = dump(c, matches); !errors.Is(err, nl.ErrInterrupted) {
 			return out, err
 		}
 	}
 	return nil, err
 }
 
-func (o Owner) list(c *nl.Conn) (map[netip.Addr]bool, error) {
+func dump(c *nl.Conn, matches func(Owner) bool) (map[netip.Addr]bool, error) {
 	out := map[netip.Addr]bool{}
 	err := c.Dump(unix.RTM_GETADDR, make([]byte, unix.SizeofIfAddrmsg), nil, unix.SizeofIfAddrmsg, func(_ []byte, attrs nl.Attrs) error {
 		local, address := netip.Addr{}, netip.Addr{}
@@ -75,7 +84,7 @@ func (o Owner) list(c *nl.Conn) (map[netip.Addr]bool, error) {
 		if local.IsValid() { // On a point-to-point link, IFA_ADDRESS is the peer's address.
 			address = local
 		}
-		out[address] = out[address] || fairlead && owner == o
+		out[address] = out[address] || fairlead && matches(owner)
 		return nil
 	})
 	if err != nil {

@@ -3,53 +3,75 @@ package layer7
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
 
+	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// prepareListeners records the listeners of c, and adds the addresses that they need to the host. It
-// returns a problem for each listener whose address it could not add.
-func (d *Dataplane) prepareListeners(in *lb.Config, c *Config) []lb.Problem {
+// prepareListeners adds the addresses that the HTTP frontends need to the host, and reserves their ports.
+// It returns a problem for each frontend for which that fails.
+func (d *Dataplane) prepareListeners(in *lb.Config) []lb.Problem {
+	var frontends []*lb.Frontend
+	for _, id := range slices.Sorted(maps.Keys(in.Tenants)) {
+		frontends = append(frontends, in.Tenants[id].HTTPFrontends...)
+	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.wanted = map[netip.Addr]bool{}
 	d.listeners = nil
 	d.synced = false
+	d.releaseOtherPorts(frontends)
 
 	var problems []lb.Problem
 	listHost := sync.OnceValues(d.owner.List)
-	for _, l := range c.Listeners {
-		d.listeners = append(d.listeners, l.Bind)
-		d.opened[l.ID] = l.Bind
-		if !assignsAddress(in, l.ID) {
-			continue
+	for _, f := range frontends {
+		if err := d.ensureAddress(f, listHost); err != nil {
+			problems = append(problems, addressProblem(f.ID, err))
+		} else if err := d.reservePort(f.ID); err != nil {
+			problems = append(problems, BindProblem(f.ID, d.o.Bind(f.ID.Address), err))
 		}
 
-		address := l.Bind.Addr()
-		d.wanted[address] = true
-		host, err := listHost()
-		if _, present := host[address]; err == nil && !present {
-			err = d.owner.Add(address)
-		}
-		if err != nil {
-			problems = append(problems, addressProblem(l, err))
+		if at, ok := d.socketOf(f.ID); ok {
+			d.listeners = append(d.listeners, at)
+			d.opened[f.ID] = at
 		}
 	}
 	return problems
 }
 
-func assignsAddress(in *lb.Config, id lb.FrontendID) bool {
-	return slices.ContainsFunc(in.Tenants[id.Tenant].HTTPFrontends, func(f *lb.Frontend) bool {
-		return f.ID == id && f.AssignAddress
-	})
+// ensureAddress adds the frontend's address to the host, if the frontend needs that.
+func (d *Dataplane) ensureAddress(f *lb.Frontend, listHost func() (map[netip.Addr]bool, error)) error {
+	if !f.AssignAddress {
+		return nil
+	}
+	address := d.o.Bind(f.ID.Address)
+	d.wanted[address] = true
+	host, err := listHost()
+	if err != nil {
+		return err
+	}
+
+	owned, present := host[address]
+	switch {
+	case !present:
+		return d.o.Ports.AddAddress(d.owner, address)
+	case owned:
+		return d.o.Ports.CloseAddress(address)
+	}
+	return nil
 }
 
-func addressProblem(l *Listener, err error) lb.Problem {
-	message := fmt.Sprintf("the proxy cannot add the address to its host: %v; ask the hub administrator to grant it CAP_NET_ADMIN", err)
-	p := l.Problem("AddressNotLocal", message)
+func addressProblem(id lb.FrontendID, err error) lb.Problem {
+	message := fmt.Sprintf("the proxy cannot add the address to its host: %v", err)
+	if hostaddr.IsPermission(err) {
+		message += "; ask the hub administrator to grant it CAP_NET_ADMIN"
+	}
+	p := (&Listener{ID: id}).Problem("AddressNotLocal", message)
 	p.Field = "status.addresses"
 	return p
 }
@@ -70,7 +92,7 @@ func (d *Dataplane) syncAddresses() error {
 	for address := range d.wanted {
 		owned, present := host[address]
 		if !present {
-			errs = append(errs, d.owner.Add(address))
+			errs = append(errs, d.o.Ports.AddAddress(d.owner, address))
 		} else if !owned {
 			d.synced = false
 		}
@@ -80,9 +102,10 @@ func (d *Dataplane) syncAddresses() error {
 		switch {
 		case !owned, d.wanted[address], d.mayHaveConnections(address):
 		case d.usedByLayer4(address):
+			errs = append(errs, d.o.Ports.CloseAddress(address))
 			d.synced = false
 		default:
-			errs = append(errs, d.owner.Remove(address))
+			errs = append(errs, d.o.Ports.RemoveAddress(d.owner, address))
 		}
 	}
 	return errors.Join(errs...)

@@ -14,7 +14,8 @@ type compiler struct {
 	// proxy is the proxy's name. It selects the subsets of nodes.
 	proxy   string
 	support lb.HTTPSupport
-	bind    func(netip.Addr) netip.Addr
+	// socket returns the Bind of a frontend's Listener. A frontend without one is not served.
+	socket func(lb.FrontendID) (netip.AddrPort, bool)
 
 	last *Config
 	// tenants holds the results for each tenant that has Routes.
@@ -38,13 +39,16 @@ type parent struct {
 }
 
 // Compile returns the Config that a Dataplane with these options passes to a Server with the given
-// support, and the problems of the Routes that it cannot serve. It ignores o.Server.
+// support, and the problems of the Routes that it cannot serve. It ignores o.Server and o.Ports.
 func Compile(o Options, support lb.HTTPSupport, in *lb.Config, certificates map[lb.CertificateID]*Certificate) (*Config, []lb.Problem) {
 	return newCompiler(o, support).compile(compileInput{config: in, certificates: certificates})
 }
 
 func newCompiler(o Options, support lb.HTTPSupport) *compiler {
-	return &compiler{proxy: o.Proxy, support: support, bind: o.Bind, last: &Config{}}
+	publicSocket := func(id lb.FrontendID) (netip.AddrPort, bool) {
+		return netip.AddrPortFrom(o.Bind(id.Address), id.Port), true
+	}
+	return &compiler{proxy: o.Proxy, support: support, socket: publicSocket, last: &Config{}}
 }
 
 // compile returns the Config and the problems of the Routes that cannot be served.
@@ -72,8 +76,12 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 
 	attached := map[lb.FrontendID][]lb.Attachment{}
 	for _, f := range frontends {
+		bind, ok := c.socket(f.ID)
+		if !ok {
+			continue
+		}
 		attached[f.ID] = routesOf[parent{f.ID.Tenant, f.ID.LoadBalancer, f.Class}]
-		listener := c.listener(f, attached[f.ID], in)
+		listener := c.listener(f, bind, attached[f.ID], in)
 		out.Listeners = append(out.Listeners, listener)
 		for _, h := range listener.Hosts {
 			if h.Certificate != (lb.CertificateID{}) {
@@ -89,15 +97,15 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 }
 
 // listener returns the listener for a frontend. It is the previous one if nothing has changed.
-func (c *compiler) listener(f *lb.Frontend, routes []lb.Attachment, in compileInput) *Listener {
+func (c *compiler) listener(f *lb.Frontend, bind netip.AddrPort, routes []lb.Attachment, in compileInput) *Listener {
 	next := &Listener{
 		ID:      f.ID,
-		Bind:    netip.AddrPortFrom(c.bind(f.ID.Address), f.ID.Port),
+		Bind:    bind,
 		TLS:     f.Mode == lb.ModeHTTPS,
 		Sources: f.Sources,
 	}
 	previous := c.lastListener(f.ID)
-	samePort := previous.ID == f.ID && previous.TLS == next.TLS
+	samePort := previous.ID == f.ID && previous.Bind == next.Bind && previous.TLS == next.TLS
 	sameCertificates := !next.TLS || !in.certificatesChanged
 
 	if samePort && sameCertificates && slices.Equal(routes, c.attached[f.ID]) {

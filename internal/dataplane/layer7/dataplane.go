@@ -12,6 +12,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/hostports"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/wake"
 )
@@ -22,7 +23,11 @@ type Options struct {
 	Proxy, ServerName string
 	Server            Server
 	// Bind returns the local address on which to serve a load balancer address.
-	Bind   func(netip.Addr) netip.Addr
+	Bind func(netip.Addr) netip.Addr
+	// Ports gives the listeners private ports, and closes the other ports of the addresses that the
+	// Dataplane adds. If it is nil, listeners bind their public ports. The layer 4 data plane must have
+	// reserved its own ports before the first Apply.
+	Ports  *hostports.Table
 	Logger *slog.Logger
 }
 
@@ -41,8 +46,10 @@ type Dataplane struct {
 	// config is the argument of the last Apply, and problems the result of the last confirmed one.
 	config   *lb.Config
 	problems []lb.Problem
-	// addressProblems lists the listeners whose address could not be added to the host.
-	addressProblems []lb.Problem
+	// sockets maps the public socket of each listener to the one that it binds.
+	sockets map[lb.Socket]netip.AddrPort
+	// socketProblems lists the listeners whose address or port is not available.
+	socketProblems []lb.Problem
 
 	mu                  sync.Mutex
 	certificates        map[lb.CertificateID]*Certificate
@@ -70,10 +77,12 @@ func New(o Options) *Dataplane {
 		stale:    make(chan struct{}, 1),
 		stop:     cancel,
 		owner:    hostaddr.HTTPOwner(),
+		sockets:  map[lb.Socket]netip.AddrPort{},
 		drains:   map[drain]time.Time{},
 		opened:   map[lb.FrontendID]netip.AddrPort{},
 		compiler: newCompiler(o, lb.HTTPSupport{Dataplane: o.ServerName, Features: o.Server.Features()}),
 	}
+	d.compiler.socket = d.socketOf
 	go d.watch(ctx)
 	return d
 }
@@ -122,7 +131,33 @@ func (d *Dataplane) Track(next *lb.Config, changes lb.Changes) bool {
 
 // Apply implements dataplane.HTTP.
 func (d *Dataplane) Apply(ctx context.Context, next *lb.Config) ([]lb.Problem, error) {
+	config, err := d.apply(ctx, next)
+	if err == nil && d.moveBlockedListeners(config) {
+		config, err = d.apply(ctx, next)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	d.trackDrains(next, config)
+	d.count()
+	return d.problems, nil
+}
+
+// apply configures the host and the Server, and updates d.problems.
+func (d *Dataplane) apply(ctx context.Context, next *lb.Config) (*Config, error) {
 	changes := lb.Diff(d.config, next)
+	isRetry := len(d.problems) > 0 || len(d.socketProblems) > 0
+	if d.config == nil || len(changes.HTTPFrontends) > 0 || isRetry {
+		d.socketProblems = d.prepareListeners(next)
+	}
+	if d.config == nil {
+		d.o.Ports.ReleaseInherited()
+	}
+	d.config = next
+	// The Server is updated even if this fails, so that its other listeners keep following their targets.
+	redirectErr := d.o.Ports.Sync()
+
 	certificates, certificatesChanged := d.takeCertificates()
 	config, problems := d.compiler.compile(compileInput{
 		config:              next,
@@ -130,23 +165,14 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config) ([]lb.Problem, e
 		healthChanged:       len(changes.Health) > 0,
 		certificatesChanged: certificatesChanged,
 	})
-
-	isRetry := len(d.problems) > 0 || len(d.addressProblems) > 0
-	if d.config == nil || len(changes.HTTPFrontends) > 0 || isRetry {
-		d.addressProblems = d.prepareListeners(next, config)
-	}
-	d.config = next
-
-	serverProblems, err := d.o.Server.Apply(ctx, config)
-	if err != nil {
+	serverProblems, serverErr := d.o.Server.Apply(ctx, config)
+	if err := errors.Join(redirectErr, serverErr); err != nil {
 		return nil, err
 	}
-	d.problems = slices.Concat(problems, d.addressProblems, serverProblems)
-	slices.SortStableFunc(d.problems, func(a, b lb.Problem) int { return a.Compare(b) })
 
-	d.trackDrains(next, config)
-	d.count()
-	return d.problems, nil
+	d.problems = slices.Concat(problems, d.socketProblems, serverProblems)
+	slices.SortStableFunc(d.problems, func(a, b lb.Problem) int { return a.Compare(b) })
+	return config, nil
 }
 
 // takeCertificates returns the certificates, and whether they have changed since the last call.

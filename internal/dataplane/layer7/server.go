@@ -58,7 +58,8 @@ type Config struct {
 // Listener is a port with mode HTTP or HTTPS.
 type Listener struct {
 	ID lb.FrontendID
-	// Bind is the local address to listen on. The host has that address.
+	// Bind is the local address to listen on. The host has that address. Its port is usually a private
+	// one, so whatever clients or backends see must use ID.Port.
 	Bind netip.AddrPort
 	TLS  bool
 	// Sources lists the allowed clients. Connections of others are closed or get status 403. If it is
@@ -86,9 +87,17 @@ func (l *Listener) Scheme() string {
 
 // Problem returns the problem that reports that the listener is not served.
 func (l *Listener) Problem(reason, message string) lb.Problem {
-	return lb.Problem{
-		Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(l.ID.Tenant), Name: l.ID.LoadBalancer, Port: l.ID.Port, Protocol: lb.TCP, Address: l.ID.Address},
-		Reason: reason, Message: message,
+	return lb.Problem{Object: l.object(), Reason: reason, Message: message}
+}
+
+func (l *Listener) object() lb.ObjectRef {
+	return lb.ObjectRef{
+		Kind:      lb.KindLoadBalancer,
+		Namespace: string(l.ID.Tenant),
+		Name:      l.ID.LoadBalancer,
+		Port:      l.ID.Port,
+		Protocol:  lb.TCP,
+		Address:   l.ID.Address,
 	}
 }
 

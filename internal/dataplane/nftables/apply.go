@@ -123,7 +123,6 @@ func (d *Dataplane) reload() error {
 		d.dirty.slotTables[s] = struct{}{}
 	}
 	d.sources = newSourceLists(r)
-	d.http.have, d.http.dirty = r.http, true
 	for at, have := range r.sockets {
 		s := d.socket(at)
 		s.have = &route{
@@ -179,12 +178,6 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 		full := lb.Diff(nil, next)
 		work = &full
 		d.resetDesired()
-	}
-	if d.stale || len(changes.HTTPFrontends) > 0 {
-		if err := d.planHTTP(next); err != nil {
-			d.stale = true
-			return dataplane.Outcome{}, err
-		}
 	}
 	d.retryRejected()
 	d.plan(work)
@@ -394,7 +387,6 @@ func (d *Dataplane) buildChange() *change {
 		s.appendDiff(c, d.layout)
 	}
 	d.sources.appendDiff(c, d.dirty.sockets)
-	d.http.appendDiff(c)
 	hostAddresses := sync.OnceValues(d.listHostAddresses)
 	for a := range d.dirty.vips {
 		a.appendDiff(c, d.layout.familyOf(a.addr).vips)
@@ -420,7 +412,6 @@ func (d *Dataplane) buildChange() *change {
 func (d *Dataplane) markCommitted() replacedState {
 	replaced := replacedState{routes: map[*socket]*route{}}
 	d.sources.markCommitted(d.dirty.sockets)
-	d.http.have, d.http.dirty = d.http.want, false
 	for s := range d.dirty.slotTables {
 		if len(s.have) > 0 {
 			replaced.slots = append(replaced.slots, replacedSlots{s, s.have})

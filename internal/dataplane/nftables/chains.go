@@ -109,11 +109,9 @@ func (l *layout) vipChain(w *ruleWriter, f *family) chain {
 			&expr.Lookup{SourceRegister: 1, SetName: f.sources.name, Invert: true}, goTo(chainDenied),
 		}),
 		f.markBy(f.restrictedFrontends),
-		join(f.match(), f.loadFrontendKey(), []expr.Any{lookup(f.httpFrontends), &expr.Verdict{Kind: expr.VerdictReturn}}),
 		// No load balancer uses this port. If Fairlead added the address to the host, reject the
 		// connection so that it cannot reach host services such as SSH.
 		f.destinationIn(f.assigned, goTo(chainNoTarget)),
-		f.destinationIn(f.httpAddresses, goTo(chainNoTarget)),
 		// Also reject incoming packets if the address is only routed to this host, because forwarding
 		// would send them back to the router in a loop. Traffic to the host's own addresses, and
 		// traffic that the host sends, is left alone.
@@ -187,7 +185,6 @@ func (l *layout) baseChains(w *ruleWriter) []chain {
 	for _, find := range []func(*family) []expr.Any{
 		(*family).unrestrictedRule,
 		func(f *family) []expr.Any { return f.destinationIn(f.vips, goTo(f.vip)) },
-		func(f *family) []expr.Any { return f.destinationIn(f.httpAddresses, goTo(f.vip)) },
 	} {
 		for _, f := range l.families() {
 			prerouting.rules = append(prerouting.rules, find(f))

@@ -3,12 +3,10 @@
 package nftables_test
 
 import (
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
 	"fairlead.dev/fairlead/internal/lb"
@@ -238,44 +236,4 @@ func TestNamespaceOptionAcceptsPath(t *testing.T) {
 	w.startIn(elsewhere)
 	w.apply(simple(newTarget(11, false)))
 	w.mustDial("", vip)
-}
-
-func TestHTTPAddressExposesOnlyItsHTTPPorts(t *testing.T) {
-	w := newTestEnv(t)
-	w.serve(8080, 11)
-	const alone, mixed, own = "198.18.0.1", "198.18.0.2", "198.18.0.3"
-	w.host.Address("lo", own+"/32")
-	config := newConfigBuilder().group("acme", "nodes", newTarget(11, false)).pool("acme", "web", "nodes", 8080).
-		frontend("acme", "web", lb.TCP, mixed+":81", "web", func(f *lb.Frontend) { f.AssignAddress = true }).build()
-	for _, a := range []string{alone, mixed, own} {
-		id := lb.FrontendID{Tenant: "acme", LoadBalancer: "ingress", Address: netip.MustParseAddr(a), Protocol: lb.TCP, Port: 80}
-		config.Tenants["acme"].HTTPFrontends = append(config.Tenants["acme"].HTTPFrontends, &lb.Frontend{ID: id, Mode: lb.ModeHTTP, AssignAddress: true})
-	}
-	w.apply(config)
-	err := w.host.Do(func() error {
-		for _, port := range []string{":80", ":22"} {
-			l, err := net.Listen("tcp4", port)
-			if err != nil {
-				return err
-			}
-			t.Cleanup(func() { l.Close() })
-		}
-		return hostaddr.HTTPOwner().Add(netip.MustParseAddr(alone))
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for range 2 {
-		for to, want := range map[string]bool{alone + ":80": true, alone + ":22": false, mixed + ":80": true, mixed + ":81": true, mixed + ":22": false, own + ":22": true} {
-			conn, err := w.client.Dial(w.ctx, net.Dialer{Timeout: 2 * time.Second}, "tcp", to)
-			if err == nil {
-				conn.Close()
-			}
-			if (err == nil) != want {
-				t.Errorf("connecting to %s: got error %v, want success: %t", to, err, want)
-			}
-		}
-		w.restart()
-		w.apply(config)
-	}
 }

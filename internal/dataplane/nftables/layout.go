@@ -43,9 +43,6 @@ type family struct {
 	restrictedFrontends *set
 	// restricted maps each such port to the ID of its sourceList, and sources holds the ranges by ID.
 	restricted, sources *set
-	// httpFrontends holds the ports of the layer 7 data plane, and httpAddresses the addresses that it
-	// adds to the host.
-	httpFrontends, httpAddresses *set
 	// idleTimeouts maps a port to the chain that sets its conntrack timeout.
 	idleTimeouts                *set
 	registers                   registers
@@ -156,8 +153,6 @@ func (l *layout) newFamily(f family) *family {
 	f.restricted = l.add(&set{name: "restricted" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, userdata: userdataHostData})
 	f.sources = l.add(&set{name: "sources" + f.suffix, keyType: concat(typeMark, f.addrType), keyLen: 4 + uint32(f.addrLen), interval: []uint32{4, uint32(f.addrLen)}})
 	f.idleTimeouts = l.add(&set{name: "idle_timeouts" + f.suffix, keyType: frontend, keyLen: length, dataType: unix.NFT_DATA_VERDICT})
-	f.httpFrontends = l.add(&set{name: "http_frontends" + f.suffix, keyType: frontend, keyLen: length})
-	f.httpAddresses = l.add(&set{name: "http_addresses" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
 	bucket, key := concat(frontend, typeInteger), [][]byte{f.typeofAddress, typeofProtocol, typeofPort, typeofHash}
 	f.splitMarks = l.add(&set{name: "split_marks" + f.suffix, keyType: bucket, keyLen: length + 4, dataType: typeMark, dataLen: 4, userdata: userdataTypeof(userdataHostData, typeofMark, key...)})
 	f.splitPorts = l.add(&set{name: "split_ports" + f.suffix, keyType: bucket, keyLen: length + 4, dataType: typeService, dataLen: 2, userdata: userdataTypeof(userdataNetData, typeofPort, key...)})

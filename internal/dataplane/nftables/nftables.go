@@ -85,7 +85,6 @@ type Dataplane struct {
 
 	drains   drainState
 	assigned hostAddressState
-	http     httpState
 }
 
 // dirty holds the objects whose desired state may differ from the kernel's.

@@ -23,7 +23,6 @@ type kernelState struct {
 	slotTables                  map[mark]*kernelSlotTable
 	vips, assigned, targetAddrs map[netip.Addr]bool
 	targetPorts                 map[uint16]bool
-	http                        map[httpElement]bool
 	// sources holds the first and last address of each range of each source list.
 	sources map[sourceListKey][]string
 }
@@ -90,7 +89,7 @@ func (l *layout) read(c *nl.Conn) (*kernelState, error) {
 
 func (l *layout) readOnce(c *nl.Conn) (*kernelState, error) {
 	r := &kernelState{sockets: map[lb.Socket]*kernelSocket{}, slotTables: map[mark]*kernelSlotTable{}, vips: map[netip.Addr]bool{}, assigned: map[netip.Addr]bool{}, targetAddrs: map[netip.Addr]bool{}, targetPorts: map[uint16]bool{}}
-	r.sources, r.http = map[sourceListKey][]string{}, map[httpElement]bool{}
+	r.sources = map[sourceListKey][]string{}
 	var foreign bool
 	err := c.Dump(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Header(unix.NFPROTO_INET, 0), nil, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
 		var name, note string
@@ -237,9 +236,6 @@ func (r *kernelState) recorder(l *layout, s *set) func(dumpedElement) {
 		}
 	}
 	for _, f := range l.families() {
-		if s == f.httpFrontends || s == f.httpAddresses {
-			return func(e dumpedElement) { r.http[httpElement{s, string(e.key)}] = true }
-		}
 		if record := r.familyRecorder(f, s); record != nil {
 			return record
 		}

@@ -140,7 +140,7 @@ func (d *Dataplane) matches(r *kernelState) bool {
 		len(r.assigned) == countAll(d.vips, func(a *address) bool { return a.haveAssigned && r.assigned[a.addr] }, func(a *address) bool { return a.haveAssigned }) &&
 		len(r.targetAddrs) == countAll(d.targetAddrs, func(a *address) bool { return a.have && r.targetAddrs[a.addr] }, func(a *address) bool { return a.have }) &&
 		len(r.targetPorts) == countAll(d.targetPorts, func(t *targetPort) bool { return t.have && r.targetPorts[t.port] }, func(t *targetPort) bool { return t.have })
-	if !same || !maps.Equal(d.http.have, r.http) || !maps.EqualFunc(d.sources.byKey, newSourceLists(r).byKey, func(a, b *sourceList) bool { return a.bounds == b.bounds }) {
+	if !same || !maps.EqualFunc(d.sources.byKey, newSourceLists(r).byKey, func(a, b *sourceList) bool { return a.bounds == b.bounds }) {
 		return false
 	}
 	sockets, slotTables := 0, 0

@@ -9,9 +9,9 @@ import (
 )
 
 // These priorities run a chain just before or after kube-proxy's DNAT chains, which have priority
-// -100 in both iptables and nftables mode.
+// -100 in both iptables and nftables mode. Package hostports uses -103 and -101.
 const (
-	beforeKubeProxy = -101
+	beforeKubeProxy = -102
 	afterKubeProxy  = -99
 )
 

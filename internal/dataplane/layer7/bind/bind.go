@@ -4,7 +4,6 @@ package bind
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"syscall"
@@ -52,16 +51,5 @@ func share(fd int) error {
 
 // Problem reports that the listener is not served because of err.
 func Problem(l *layer7.Listener, err error) lb.Problem {
-	switch {
-	case errors.Is(err, unix.EACCES), errors.Is(err, unix.EPERM):
-		return l.Problem("PortNotPermitted",
-			fmt.Sprintf("the proxy is not permitted to bind %s; use a port above 1023, or grant the proxy CAP_NET_BIND_SERVICE", l.Bind))
-	case errors.Is(err, unix.EADDRINUSE):
-		return l.Problem("PortInUse",
-			fmt.Sprintf("another process on the proxy host is listening on %s; stop it, or use another port", l.Bind))
-	case errors.Is(err, unix.EADDRNOTAVAIL):
-		return l.Problem("AddressNotLocal",
-			fmt.Sprintf("address %s is not configured on the proxy host; add it there, or start the proxy with --bind-as", l.Bind.Addr()))
-	}
-	return l.Problem("DataplaneUnavailable", fmt.Sprintf("the proxy failed to listen on %s and will retry: %v", l.Bind, err))
+	return layer7.BindProblem(l.ID, l.Bind.Addr(), err)
 }

@@ -72,9 +72,7 @@ func (h *proxyHost) checkAddressesExposeOnlyLoadBalancers() {
 			want[address+port] = fromTarget
 		}
 	}
-	if problems := h.apply(); len(problems) > 0 {
-		h.Errorf("got problems %v", problems)
-	}
+	h.applyWithRetries()
 	h.expect(want)
 	h.expect(map[string]string{hostIP + ":22": fromHost, hostIP + ":30080": fromHost, hostIP + ":53/udp": fromHost})
 }
@@ -114,7 +112,7 @@ func (h *proxyHost) checkRestartKeepsConnections() {
 	delete(h.ports, mixed+":30081")
 	h.http.restart()
 	h.start()
-	h.mustApply()
+	h.applyWithRetries()
 	request("after")
 	h.expect(map[string]string{mixed + ":22": fromTarget, mixed + ":30081": refused, httpOnly + ":22": refused})
 	if after := fmt.Sprint(h.server.sockets()); after != before {
@@ -143,19 +141,15 @@ func (h *proxyHost) checkDaemonOnPrivatePortGetsNoTraffic() {
 	h.expect(map[string]string{public: refused})
 
 	h.http.recover()
-	poll.Eventually(h.T, timeout, "the listener to use another port", func(context.Context) error {
-		h.apply()
-		return h.mismatches(map[string]string{public: fromHTTP})
-	})
-	h.mustApply()
+	h.applyWithRetries()
+	h.expect(map[string]string{public: fromHTTP})
 }
 
 func (h *proxyHost) checkPortChangesMode() {
 	h.ports[mixed+":6443"] = layer4Mode
 	h.ports[mixed+":22"] = lb.ModeHTTP
 	delete(h.ports, mixed+":30080")
-	h.apply() // The builtin layer 4 data plane has to wait for the HTTP listener's port.
-	h.mustApply()
+	h.applyWithRetries()
 	h.expect(map[string]string{mixed + ":6443": fromTarget, mixed + ":22": fromHTTP, mixed + ":30080": refused})
 }
 

@@ -22,10 +22,12 @@ import (
 
 	layer4 "fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
+	"fairlead.dev/fairlead/internal/dataplane/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 const (
@@ -75,6 +77,7 @@ type proxyHost struct {
 	ports   map[string]lb.Mode
 	applied *lb.Config
 
+	table      *hostports.Table
 	layer4Name string
 	layer4     layer4.Dataplane
 	layer7     *layer7.Dataplane
@@ -151,12 +154,13 @@ func (h *proxyHost) run(name string, args ...string) string {
 
 // start creates the data planes, as a new proxy process does.
 func (h *proxyHost) start() {
+	h.table = hostports.New(hostports.Options{Proxy: "edge-1", Logger: logger(h.T)})
 	if h.layer4Name == nftables.Name {
 		kernel, err := nftables.New(nftables.Options{Logger: logger(h.T)})
 		check(h.T, err)
 		h.layer4 = kernel
 	} else {
-		h.layer4 = builtin.New(builtin.Options{Logger: logger(h.T)})
+		h.layer4 = builtin.New(builtin.Options{Ports: h.table, Logger: logger(h.T)})
 	}
 	_, err := h.layer4.Recover(h.Context(), h.applied)
 	check(h.T, err)
@@ -165,6 +169,7 @@ func (h *proxyHost) start() {
 	h.server = &recordingServer{Server: h.http.Server}
 	h.layer7 = layer7.New(layer7.Options{
 		Server: h.server,
+		Ports:  h.table,
 		Bind:   func(a netip.Addr) netip.Addr { return a },
 		Logger: logger(h.T),
 	})
@@ -175,12 +180,14 @@ func (h *proxyHost) stop() {
 	cancel()
 	_ = h.layer4.Close(expired) // It reports that it has reset the open connections.
 	check(h.T, h.layer7.Close(h.Context()))
+	h.table.Close()
 }
 
 // purge stops the proxy, and does what `fairlead proxy cleanup` does.
 func (h *proxyHost) purge() {
 	h.stop()
 	check(h.T, layer7.Purge())
+	check(h.T, hostports.PurgeAll())
 
 	kernel, err := nftables.New(nftables.Options{})
 	check(h.T, err)
@@ -203,11 +210,16 @@ func (h *proxyHost) apply() []lb.Problem {
 	return slices.Concat(outcome.Rejected, problems)
 }
 
-func (h *proxyHost) mustApply() {
+// applyWithRetries retries rejected ports, as the proxy does. Envoy may still be starting, and a port that
+// changes its mode has to wait for its previous listener.
+func (h *proxyHost) applyWithRetries() {
 	h.Helper()
-	if problems := h.apply(); len(problems) > 0 {
-		h.Fatalf("got problems %v", problems)
-	}
+	poll.Eventually(h.T, timeout, "all ports to be served", func(context.Context) error {
+		if problems := h.apply(); len(problems) > 0 {
+			return fmt.Errorf("got problems %v", problems)
+		}
+		return nil
+	})
 }
 
 func (h *proxyHost) config() *lb.Config {

@@ -1,0 +1,423 @@
+package hostports
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// The default private ports lie above Linux's ephemeral ports and Kubernetes' node ports.
+const (
+	DefaultFirstPort = 61000
+	DefaultLastPort  = 65535
+)
+
+// repairInterval is the time between checks that the table is still in the kernel.
+const repairInterval = time.Second
+
+// Options configures a Table.
+type Options struct {
+	// Proxy is the proxy's name. It is part of the table's name.
+	Proxy string
+	// FirstPort and LastPort are the inclusive range of private ports. Zero selects the default.
+	FirstPort, LastPort uint16
+	Logger              *slog.Logger
+}
+
+// Table manages the private ports and the closed addresses of one proxy. It is safe for concurrent use.
+// A nil Table redirects and closes nothing.
+type Table struct {
+	o    Options
+	stop func()
+
+	mu     sync.Mutex
+	state  state
+	kernel *kernel
+	// redirects is indexed by public socket, and reserved by private socket.
+	redirects map[lb.Socket]redirect
+	reserved  map[lb.Socket]bool
+	closed    map[netip.Addr]bool
+	// changedPorts and changedAddresses hold the keys that were modified since the last commit, each
+	// with the value that it had then.
+	changedPorts     map[lb.Socket]uint16
+	changedAddresses map[netip.Addr]bool
+}
+
+type redirect struct {
+	port uint16
+	// inherited is true until a listener of this process reserves a redirect of the previous one.
+	inherited bool
+}
+
+// state says what is known about the table in the kernel.
+type state int
+
+const (
+	unread state = iota
+	// unprivileged means that the process lacks CAP_NET_ADMIN.
+	unprivileged
+	// absent means that the table does not exist, and has not been needed.
+	absent
+	// outdated means that the table has to be replaced as a whole.
+	outdated
+	// installed means that the table lacks only the recorded changes.
+	installed
+)
+
+// New returns a Table. It creates the nftables table when the first listener or address needs it.
+func New(o Options) *Table {
+	o.FirstPort = cmp.Or(o.FirstPort, DefaultFirstPort)
+	o.LastPort = cmp.Or(o.LastPort, DefaultLastPort)
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	t := &Table{
+		o:                o,
+		kernel:           newKernel(tablePrefix + o.Proxy),
+		redirects:        map[lb.Socket]redirect{},
+		reserved:         map[lb.Socket]bool{},
+		closed:           map[netip.Addr]bool{},
+		changedPorts:     map[lb.Socket]uint16{},
+		changedAddresses: map[netip.Addr]bool{},
+	}
+
+	ctx, cancel := context.WithCancel(context.Background())
+	var repairing sync.WaitGroup
+	repairing.Go(func() { t.keepRepairing(ctx) })
+	t.stop = func() {
+		cancel()
+		repairing.Wait()
+	}
+	return t
+}
+
+// Close releases the Table's resources. The rules stay in the kernel.
+func (t *Table) Close() {
+	t.stop()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.kernel.disconnect()
+}
+
+// Reserve returns the socket that the listener for a public socket must bind. Clients reach it after the
+// next Sync. preferred is a private port that the caller may still hold from an earlier reservation of
+// the same socket, or 0.
+//
+// The errors wrap those of bind(2). EADDRINUSE means that another listener has reserved the public
+// socket, or that a daemon uses it on an address of the host's network interfaces.
+func (t *Table) Reserve(public lb.Socket, preferred uint16) (netip.AddrPort, error) {
+	if !t.manages(public.Address) {
+		return netip.AddrPortFrom(public.Address, public.Port), nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if err := t.load(); err != nil {
+		return netip.AddrPort{}, err
+	}
+	if t.state == unprivileged {
+		return netip.AddrPortFrom(public.Address, public.Port), nil
+	}
+
+	port, err := t.choosePort(public, preferred)
+	if err != nil {
+		return netip.AddrPort{}, err
+	}
+	t.setRedirect(public, port)
+	return netip.AddrPortFrom(public.Address, port), nil
+}
+
+// Move replaces the private port of a reserved socket, because another program has taken it. It returns
+// EADDRINUSE if the listener has to bind its public port.
+func (t *Table) Move(public lb.Socket) (netip.AddrPort, error) {
+	if !t.manages(public.Address) {
+		return netip.AddrPort{}, unix.EADDRINUSE
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.redirects[public].port == 0 {
+		return netip.AddrPort{}, unix.EADDRINUSE
+	}
+
+	port, err := t.freePort(public)
+	if err != nil {
+		return netip.AddrPort{}, err
+	}
+	t.setRedirect(public, port)
+	return netip.AddrPortFrom(public.Address, port), nil
+}
+
+// Release ends a reservation. After the next Sync, new clients no longer reach the listener. Open TCP
+// connections continue.
+func (t *Table) Release(public lb.Socket) {
+	if !t.manages(public.Address) {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.setRedirect(public, 0)
+}
+
+// ReleaseInherited releases the redirects of the previous process that this one has not reserved.
+func (t *Table) ReleaseInherited() {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if err := t.load(); err != nil {
+		// A proxy that uses only loopback addresses needs no nftables. For others, Reserve fails too.
+		t.o.Logger.Debug("failed to look for the redirects of the previous process", "err", err)
+		return
+	}
+
+	for public, r := range t.redirects {
+		if r.inherited {
+			t.setRedirect(public, 0)
+		}
+	}
+}
+
+// AddAddress closes the ports of an address that have no load balancer, and then adds it to the host.
+func (t *Table) AddAddress(owner hostaddr.Owner, a netip.Addr) error {
+	if err := t.CloseAddress(a); err != nil {
+		return err
+	}
+	if err := owner.Add(a); err != nil {
+		return errors.Join(err, t.forgetAddress(a))
+	}
+	return nil
+}
+
+// CloseAddress closes the ports that have no load balancer, on an address that the caller has added.
+func (t *Table) CloseAddress(a netip.Addr) error {
+	if !t.manages(a) {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if err := t.load(); err != nil {
+		return err
+	}
+	if t.state == unprivileged {
+		return fmt.Errorf("closing the unused ports of %s: %w", a, unix.EPERM)
+	}
+	if t.closed[a] {
+		return nil
+	}
+
+	t.setClosed(a, true)
+	if err := t.commit(); err != nil {
+		t.setClosed(a, false)
+		return err
+	}
+	return nil
+}
+
+// RemoveAddress undoes AddAddress.
+func (t *Table) RemoveAddress(owner hostaddr.Owner, a netip.Addr) error {
+	if err := owner.Remove(a); err != nil {
+		return err
+	}
+	return t.forgetAddress(a)
+}
+
+func (t *Table) forgetAddress(a netip.Addr) error {
+	if !t.manages(a) {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.setClosed(a, false)
+	return t.commit()
+}
+
+// Sync writes the changes to the kernel in one transaction. After an error, the Table keeps retrying.
+func (t *Table) Sync() error {
+	if t == nil {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.commit()
+}
+
+func (t *Table) manages(a netip.Addr) bool { return t != nil && !a.IsLoopback() }
+
+// setRedirect sets the private port of a public socket. Port 0 removes the redirect.
+func (t *Table) setRedirect(public lb.Socket, port uint16) {
+	old := t.redirects[public].port
+	if _, recorded := t.changedPorts[public]; !recorded && port != old {
+		t.changedPorts[public] = old
+	}
+
+	delete(t.reserved, withPort(public, old))
+	delete(t.redirects, public)
+	if port != 0 {
+		t.reserved[withPort(public, port)] = true
+		t.redirects[public] = redirect{port: port}
+	}
+}
+
+func (t *Table) setClosed(a netip.Addr, closed bool) {
+	if _, recorded := t.changedAddresses[a]; !recorded && closed != t.closed[a] {
+		t.changedAddresses[a] = t.closed[a]
+	}
+
+	if closed {
+		t.closed[a] = true
+	} else {
+		delete(t.closed, a)
+	}
+}
+
+func withPort(s lb.Socket, port uint16) lb.Socket {
+	s.Port = port
+	return s
+}
+
+// load reads the table of the previous process, once.
+func (t *Table) load() error {
+	if t.state != unread {
+		return nil
+	}
+	previous, exists, err := t.kernel.read()
+	switch {
+	case hostaddr.IsPermission(err):
+		t.state = unprivileged
+		return nil
+	case err != nil:
+		return fmt.Errorf("reading nftables table %s: %w", t.kernel.table.Name, err)
+	case !exists:
+		t.state = absent
+		return nil
+	}
+
+	added, err := hostaddr.Added()
+	if err != nil {
+		return err
+	}
+	for _, a := range previous.addresses {
+		if added[a] {
+			t.closed[a] = true
+		}
+	}
+	for public, port := range previous.ports {
+		t.redirects[public] = redirect{port: port, inherited: true}
+		t.reserved[withPort(public, port)] = true
+	}
+	t.state = outdated
+	return nil
+}
+
+// commit updates the kernel. It keeps an empty table, because open connections still need its NAT hooks.
+func (t *Table) commit() error {
+	unchanged := len(t.changedPorts)+len(t.changedAddresses) == 0
+	if unchanged && t.state != outdated {
+		return nil
+	}
+
+	var err error
+	if t.state == installed {
+		err = t.kernel.update(t.difference())
+	} else {
+		err = t.kernel.replace(t.everything())
+	}
+	if err != nil {
+		t.state = outdated
+		t.kernel.disconnect()
+		const needs = "the kernel needs nf_tables with NAT, nft_fib_inet and nft_socket"
+		return fmt.Errorf("writing nftables table %s (%s): %w", t.kernel.table.Name, needs, err)
+	}
+	t.state = installed
+
+	if err := deleteStaleFlows(t.changedUDPPorts()); err != nil {
+		t.o.Logger.Warn("failed to delete the conntrack entries of changed UDP ports", "err", err)
+	}
+	clear(t.changedPorts)
+	clear(t.changedAddresses)
+	return nil
+}
+
+func (t *Table) everything() contents {
+	all := contents{ports: map[lb.Socket]uint16{}}
+	for public, r := range t.redirects {
+		all.ports[public] = r.port
+	}
+	for a := range t.closed {
+		all.addresses = append(all.addresses, a)
+	}
+	return all
+}
+
+func (t *Table) difference() (removed, added contents) {
+	removed.ports = map[lb.Socket]uint16{}
+	added.ports = map[lb.Socket]uint16{}
+	for public, old := range t.changedPorts {
+		if old != 0 {
+			removed.ports[public] = old
+		}
+		if r, ok := t.redirects[public]; ok {
+			added.ports[public] = r.port
+		}
+	}
+
+	for a, wasClosed := range t.changedAddresses {
+		if wasClosed {
+			removed.addresses = append(removed.addresses, a)
+		}
+		if t.closed[a] {
+			added.addresses = append(added.addresses, a)
+		}
+	}
+	return removed, added
+}
+
+// changedUDPPorts returns the port that now receives the datagrams of each changed UDP socket.
+func (t *Table) changedUDPPorts() map[netip.AddrPort]uint16 {
+	ports := map[netip.AddrPort]uint16{}
+	for public := range t.changedPorts {
+		if public.Protocol == lb.UDP {
+			ports[netip.AddrPortFrom(public.Address, public.Port)] = cmp.Or(t.redirects[public].port, public.Port)
+		}
+	}
+	return ports
+}
+
+func (t *Table) keepRepairing(ctx context.Context) {
+	tick := time.NewTicker(repairInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			t.repair()
+		}
+	}
+}
+
+// repair restores the table after a failed commit, or after another program has flushed the ruleset.
+func (t *Table) repair() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.state == installed && !t.kernel.hasRules() {
+		t.state = outdated
+	}
+	if t.state != outdated || len(t.redirects)+len(t.closed) == 0 {
+		return
+	}
+
+	if err := t.commit(); err != nil {
+		t.o.Logger.Debug("failed to restore the redirects to private ports", "err", err)
+		return
+	}
+	t.o.Logger.Info("restored the redirects to private ports", "table", t.kernel.table.Name)
+}
