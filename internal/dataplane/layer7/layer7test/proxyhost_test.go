@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -137,6 +138,10 @@ func newProxyHost(t *testing.T, layer4Name, httpName string) *proxyHost {
 		h.serveTCP(target, fromTarget)
 		h.serveUDP(target, fromTarget)
 	}
+
+	// Envoy is killed when the thread that started it exits, and the nftables data plane ends idle threads.
+	runtime.LockOSThread()
+	h.Cleanup(runtime.UnlockOSThread)
 	starters := map[string]func(*testing.T) *dataplane{"builtin": startBuiltin, "envoy": startEnvoy, "nginx": startNginx}
 	h.http = starters[httpName](t)
 	h.start()
