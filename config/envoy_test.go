@@ -1,6 +1,8 @@
 package config_test
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
@@ -9,5 +11,27 @@ import (
 func TestEnvoyBootstrapIsTheTestedOne(t *testing.T) {
 	if got, want := string(read(t, "proxy-envoy/envoy.json")), string(envoy.Bootstrap("/run/fairlead/envoy")); got != want {
 		t.Errorf("proxy-envoy/envoy.json is out of date; replace it with:\n%s", want)
+	}
+}
+
+func TestEnvoyKnowsItsMemoryLimit(t *testing.T) {
+	container := workloads(t, "proxy-envoy/envoy.yaml")[0].Spec.Template.Spec.Containers[0]
+	if container.Resources.Limits.Memory().IsZero() {
+		t.Error("the container has no memory limit")
+	}
+	if want := []string{"--config-yaml", envoy.MemoryLimitOption("$(MEMORY_LIMIT)")}; !slices.Equal(container.Args, want) {
+		t.Errorf("the container has the arguments %q, want %q", container.Args, want)
+	}
+	if env := container.Env[0]; env.Name != "MEMORY_LIMIT" || env.ValueFrom.ResourceFieldRef.Resource != "limits.memory" {
+		t.Errorf("got the variable %v, want MEMORY_LIMIT with the container's limit", env)
+	}
+
+	unit := string(read(t, "systemd/fairlead-envoy.service"))
+	_, rest, _ := strings.Cut(unit, "\nMemoryMax=")
+	limit, _, _ := strings.Cut(rest, "\n")
+	for _, want := range []string{"\nEnvironment=MEMORY_LIMIT=" + limit + "\n", envoy.MemoryLimitOption("${MEMORY_LIMIT}")} {
+		if !strings.Contains(unit, want) {
+			t.Errorf("fairlead-envoy.service lacks %q", want)
+		}
 	}
 }

@@ -12,6 +12,8 @@ ingress:
   enabled: false
   # Defaults to the image in config/proxy-envoy/envoy.yaml.
   envoyImage: ""
+  # Merged with the resources in that file. limits.memory (2Gi) also determines when Envoy sheds load,
+  # and how many connections it accepts: about 16,000 per GiB.
   envoyResources: {}
 
 manager:

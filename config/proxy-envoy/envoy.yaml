@@ -35,9 +35,17 @@ spec:
         image: envoyproxy/envoy:distroless-v1.40.0
         imagePullPolicy: IfNotPresent
         command: [envoy, --config-path, /etc/envoy/envoy.json, --disable-hot-restart, --log-level, warn]
+        # Envoy sheds load as it approaches the container's memory limit.
+        args:
+        - --config-yaml
+        - "{layered_runtime: {layers: [{name: memory, static_layer: {fairlead.memory_limit: $(MEMORY_LIMIT)}}]}}"
+        env:
+        - name: MEMORY_LIMIT
+          valueFrom: {resourceFieldRef: {resource: limits.memory}}
         # On a busy node, Envoy gets CPU time in proportion to this request. Raise it for heavy TLS traffic.
         resources:
           requests: {cpu: 250m, memory: 128Mi}
+          limits: {memory: 2Gi}
         securityContext:
           runAsUser: 0
           allowPrivilegeEscalation: false

@@ -24,11 +24,16 @@ import (
 // DefaultRuntimeDir is the default of --runtime-dir. /run is a tmpfs on common distributions.
 const DefaultRuntimeDir = "/run/fairlead"
 
+// DefaultHTTPConnectionsPerClient is the default of --http-connections-per-client.
+const DefaultHTTPConnectionsPerClient = layer7.DefaultConnectionsPerClient
+
 // HTTPOptions configures a proxy's HTTP data plane.
 type HTTPOptions struct {
 	Dataplane  string
 	RuntimeDir string
 	AccessLog  bool
+	// ConnectionsPerClient is as in layer7.Options.
+	ConnectionsPerClient int
 }
 
 // serverOptions holds the options of all HTTP data planes. Each uses only some of them.
@@ -79,6 +84,7 @@ func newHTTPDataplane(o *ProxyOptions, ports *hostports.Table, r prometheus.Regi
 	}
 	return layer7.New(layer7.Options{
 		Proxy: o.Name, ServerName: name, Server: server, Ports: ports, Logger: o.Logger,
-		Bind: func(a netip.Addr) netip.Addr { return builtin.BindAddress(translations, a) },
+		ConnectionsPerClient: o.HTTP.ConnectionsPerClient,
+		Bind:                 func(a netip.Addr) netip.Addr { return builtin.BindAddress(translations, a) },
 	}), nil
 }

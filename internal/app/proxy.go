@@ -124,6 +124,7 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 	if err != nil {
 		return err
 	}
+	registry.MustRegister(dataplane.NewUsageCollector(dataplane.LimitersOf(dp, routes)))
 	keys := certificates.New(certificates.Options{
 		Name: o.Name, Dir: o.HTTP.RuntimeDir, Hub: hub, Set: routes.SetCertificates, Logger: log, Expiry: certificates.NewExpiryMetric(registry),
 	})
@@ -232,6 +233,9 @@ func (o *ProxyOptions) validate() error {
 	}
 	if o.Pool == "" {
 		return errors.New("--pool: must be set")
+	}
+	if o.HTTP.ConnectionsPerClient < 0 {
+		return errors.New("--http-connections-per-client: must not be negative")
 	}
 	if o.Announce && len(o.BindAs) > 0 {
 		return errors.New("--bind-as: a host behind NAT cannot announce addresses; add --announce=false")

@@ -51,9 +51,6 @@ func newDataplane(name string, o DataplaneOptions) (dataplane.Dataplane, error) 
 	if err != nil {
 		return nil, fmt.Errorf("data plane %q: %w", name, err)
 	}
-	if l, ok := dp.(dataplane.Limiter); ok && o.Registerer != nil {
-		o.Registerer.MustRegister(dataplane.NewUsageCollector(l))
-	}
 	return dp, nil
 }
 

@@ -31,6 +31,33 @@ type Limiter interface {
 	Usage() map[lb.TenantID]Usage
 }
 
+// Limiters is a Limiter that adds up the usage of several data planes, and reports the lowest limit.
+type Limiters []Limiter
+
+// LimitersOf returns those of the data planes that implement Limiter.
+func LimitersOf(dataplanes ...any) (limiters Limiters) {
+	for _, d := range dataplanes {
+		if l, ok := d.(Limiter); ok {
+			limiters = append(limiters, l)
+		}
+	}
+	return limiters
+}
+
+// Usage implements Limiter.
+func (limiters Limiters) Usage() map[lb.TenantID]Usage {
+	sums := map[lb.TenantID]Usage{}
+	for _, l := range limiters {
+		for id, u := range l.Usage() {
+			if sum, ok := sums[id]; ok {
+				u = Usage{Open: sum.Open + u.Open, Limit: min(sum.Limit, u.Limit), Rejected: sum.Rejected + u.Rejected}
+			}
+			sums[id] = u
+		}
+	}
+	return sums
+}
+
 type usageCollector struct {
 	limiter               Limiter
 	open, limit, rejected *prometheus.Desc

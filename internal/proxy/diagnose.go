@@ -32,7 +32,8 @@ const (
 	// of another's.
 	connectsPerRound = 100
 	// limitHold is how long a tenant is reported as limited after its last refused connection.
-	limitHold = time.Minute
+	limitHold    = time.Minute
+	limitMessage = "refuses new connections because this cluster's load balancers have reached their shared connection limit"
 )
 
 // diagnoser finds LoadBalancers that the data plane has applied but that cannot carry traffic. Its
@@ -46,6 +47,12 @@ type diagnoser struct {
 	// observed holds the forwarding problems that the data plane reported in the last round. faults
 	// holds those that it reported twice in a row.
 	observed, faults map[dataplane.PoolRef]dataplane.PathFault
+	// Each data plane enforces the tenants' limits by itself.
+	layer4Refusals, httpRefusals refusals
+}
+
+// refusals tracks the tenants whose connections a data plane refuses.
+type refusals struct {
 	// usage is the data plane's usage in the last round. limited holds the time at which each tenant
 	// recently had connections refused.
 	usage   map[lb.TenantID]dataplane.Usage
@@ -110,12 +117,22 @@ func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Pr
 	d.track(config)
 	d.checkTargets(config.Health, now)
 	d.checkPaths()
-	d.checkLimits(now)
+	d.layer4Refusals.update(dataplane.LimitersOf(d.o.Dataplane), now)
+	d.httpRefusals.update(dataplane.LimitersOf(d.o.HTTP), now)
 	if !d.anyFailure() {
 		return nil
 	}
 	out := map[lb.ObjectRef]lb.Problem{}
+	report := func(f *lb.Frontend, reason, message string) {
+		object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(f.ID.Tenant), Name: f.ID.LoadBalancer}
+		out[object] = lb.Problem{Object: object, Effect: lb.Degraded, Reason: reason, Message: "proxy " + d.o.Name + " " + message}
+	}
 	for id, t := range config.Tenants {
+		if !d.httpRefusals.limited[id].IsZero() {
+			for _, f := range t.HTTPFrontends {
+				report(f, clusterv1.ReasonConnectionLimitReached, limitMessage)
+			}
+		}
 		for _, f := range slices.Backward(t.Frontends) {
 			var reason, message string
 			for _, s := range f.Shares() { // A port with weighted backends fails only if all of them do.
@@ -126,11 +143,9 @@ func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Pr
 					break
 				}
 			}
-			if reason == "" {
-				continue
+			if reason != "" {
+				report(f, reason, message)
 			}
-			object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(id), Name: f.ID.LoadBalancer}
-			out[object] = lb.Problem{Object: object, Effect: lb.Degraded, Reason: reason, Message: "proxy " + d.o.Name + " " + message}
 		}
 	}
 	return out
@@ -147,8 +162,8 @@ func (d *diagnoser) failure(ref dataplane.PoolRef) (reason, message string) {
 		return p.reason, p.message
 	case d.faults[ref] == dataplane.NoReplies:
 		return clusterv1.ReasonNoReturnPath, "forwards connections to the targets but receives no replies"
-	case !d.limited[ref.Tenant].IsZero():
-		return clusterv1.ReasonConnectionLimitReached, "refuses new connections because this cluster's load balancers have reached their shared connection limit"
+	case !d.layer4Refusals.limited[ref.Tenant].IsZero():
+		return clusterv1.ReasonConnectionLimitReached, limitMessage
 	}
 	return "", ""
 }
@@ -180,7 +195,7 @@ func (d *diagnoser) anyFailure() bool {
 			return true
 		}
 	}
-	return len(d.faults)+len(d.limited) > 0
+	return len(d.faults)+len(d.layer4Refusals.limited)+len(d.httpRefusals.limited) > 0
 }
 
 // track starts a new round of diagnosis and updates d.pools to match the target pools in config.
@@ -212,21 +227,17 @@ func (d *diagnoser) track(config *lb.Config) {
 	maps.DeleteFunc(d.pools, func(_ dataplane.PoolRef, p *poolDiagnosis) bool { return p.seen != d.round })
 }
 
-// checkLimits records the tenants whose connections were refused since the last round.
-func (d *diagnoser) checkLimits(now time.Time) {
-	limiter, ok := d.o.Dataplane.(dataplane.Limiter)
-	if !ok {
-		return
-	}
+// update records the tenants whose connections were refused since the last round.
+func (r *refusals) update(limiter dataplane.Limiter, now time.Time) {
 	usage, limited := limiter.Usage(), map[lb.TenantID]time.Time{}
 	for id, u := range usage {
-		if u.Rejected > d.usage[id].Rejected {
+		if u.Rejected > r.usage[id].Rejected {
 			limited[id] = now
-		} else if at, ok := d.limited[id]; ok && now.Sub(at) < limitHold {
+		} else if at, ok := r.limited[id]; ok && now.Sub(at) < limitHold {
 			limited[id] = at
 		}
 	}
-	d.usage, d.limited = usage, limited
+	r.usage, r.limited = usage, limited
 }
 
 // checkPaths records the forwarding problems that the data plane reports twice in a row. A single

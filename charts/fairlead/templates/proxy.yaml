@@ -7,8 +7,11 @@
 {{ include "fairlead.workload" (dict "root" . "file" "config/proxy/proxy.yaml" "values" .Values.proxy "args" $args) }}
 {{- if .Values.ingress.enabled }}
 {{- $file := "config/proxy-envoy/envoy.yaml" }}
-{{- $image := .Values.ingress.envoyImage | default (first (.Files.Get $file | fromYaml).spec.template.spec.containers).image }}
-{{ include "fairlead.workload" (dict "root" . "file" $file "values" (set (pick .Values.proxy "nodeSelector" "tolerations") "resources" .Values.ingress.envoyResources) "image" $image) }}
+{{- $envoy := first (.Files.Get $file | fromYaml).spec.template.spec.containers }}
+{{- $image := .Values.ingress.envoyImage | default $envoy.image }}
+{{- /* Merging keeps the memory limit if the values set only requests. */}}
+{{- $resources := mergeOverwrite $envoy.resources (.Values.ingress.envoyResources | default dict) }}
+{{ include "fairlead.workload" (dict "root" . "file" $file "values" (set (pick .Values.proxy "nodeSelector" "tolerations") "resources" $resources) "image" $image) }}
 ---
 apiVersion: v1
 kind: ConfigMap

@@ -29,6 +29,9 @@ type Options struct {
 	// reserved its own ports before the first Apply.
 	Ports  *hostports.Table
 	Logger *slog.Logger
+	// ConnectionsPerClient limits the connections of one client address to the shared listeners. With
+	// zero, a client is limited only while the proxy is short of capacity.
+	ConnectionsPerClient int
 }
 
 // Dataplane implements dataplane.HTTP on top of a Server.
@@ -40,6 +43,10 @@ type Dataplane struct {
 
 	// latest is the Config that the layer 4 data plane serves.
 	latest atomic.Pointer[lb.Config]
+	// limitSettings is the input of enforceLimits, and usage its result. limiting waits for it to end.
+	limitSettings atomic.Pointer[limitSettings]
+	usage         atomic.Pointer[map[lb.TenantID]dataplane.Usage]
+	limiting      sync.WaitGroup
 
 	// Only Apply uses these fields.
 	compiler *compiler
@@ -84,6 +91,7 @@ func New(o Options) *Dataplane {
 	}
 	d.compiler.socket = d.socketOf
 	go d.watch(ctx)
+	d.limiting.Go(func() { d.enforceLimits(ctx) })
 	return d
 }
 
@@ -165,6 +173,7 @@ func (d *Dataplane) apply(ctx context.Context, next *lb.Config) (*Config, error)
 		healthChanged:       len(changes.Health) > 0,
 		certificatesChanged: certificatesChanged,
 	})
+	d.limitSettings.Store(newLimitSettings(next, config))
 	serverProblems, serverErr := d.o.Server.Apply(ctx, config)
 	if err := errors.Join(redirectErr, serverErr); err != nil {
 		return nil, err
@@ -224,6 +233,11 @@ func (d *Dataplane) OutlivesProxy() bool {
 // Close implements dataplane.HTTP. The addresses stay on the host for the next process.
 func (d *Dataplane) Close(ctx context.Context) error {
 	d.stop()
+	d.limiting.Wait()
+	// Nothing would lift the refusals of a Server that keeps running.
+	if err := d.refuse(context.WithoutCancel(ctx), nil); err != nil {
+		d.o.Logger.Debug("failed to lift the limits on HTTP connections", "err", err)
+	}
 	return d.o.Server.Close(ctx)
 }
 

@@ -121,6 +121,9 @@ type Backend struct {
 	ClientCertificate *Certificate
 	// Endpoints is sorted. Idle connections to a removed endpoint must close within a few seconds.
 	Endpoints []netip.AddrPort
-	// MaxRequests limits the concurrent requests. Further ones get status 503.
+	// MaxRequests limits the concurrent requests to all of the tenant's backends together. Further ones
+	// get status 503. A TenantLimiter may apply it to each backend, and leave the sum to Refuse.
 	MaxRequests int
+	// MaxMirrored limits the concurrent copies of requests. It is positive if a rule mirrors to the backend.
+	MaxMirrored int
 }

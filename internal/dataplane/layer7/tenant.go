@@ -2,6 +2,7 @@ package layer7
 
 import (
 	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -31,6 +32,8 @@ type servedRoute struct {
 	unsupported *lb.Problem
 	// active is supported after failover.
 	active *lb.Route
+	// mirrors holds the backends that supported mirrors requests to.
+	mirrors map[lb.PoolID]bool
 }
 
 // tenant returns the state of a tenant that has Routes. Unchanged Routes and backends keep their pointers.
@@ -43,14 +46,20 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 
 	t := &tenantState{snapshot: snapshot, routes: map[*lb.Route]servedRoute{}, backends: map[lb.BackendID]*Backend{}}
 	maxEndpoints := endpointsPerBackend(snapshot)
+	mirrors := map[lb.PoolID]bool{}
 	for _, r := range snapshot.Routes {
 		served, known := previous.routes[r]
 		if !known {
 			served.supported, served.unsupported = c.support.Restrict(id, r)
+			served.mirrors = mirrorsOf(served.supported)
 		}
 		served.active = failOver(served.supported, served.active, snapshot, in.config.Health)
 		t.routes[r] = served
+		maps.Copy(mirrors, served.mirrors)
+	}
 
+	for _, r := range snapshot.Routes {
+		served := t.routes[r]
 		if served.unsupported != nil {
 			t.problems = append(t.problems, *served.unsupported)
 		} else if missesCertificate(id, r, in.certificates) {
@@ -64,6 +73,11 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 		for pool := range served.supported.Backends {
 			backendID := lb.BackendID{Tenant: id, Pool: pool}
 			backend := c.backend(backendID, r, maxEndpoints, in)
+			if mirrors[pool] {
+				// Mirrors multiply requests faster than a periodic count can follow, so they divide half
+				// of the limit among themselves in advance.
+				backend.MaxMirrored = max(backend.MaxRequests/2/len(mirrors), 1)
+			}
 			if old := previous.backends[backendID]; old != nil && old.equal(backend) {
 				backend = old
 			}
@@ -71,6 +85,18 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 		}
 	}
 	return t
+}
+
+func mirrorsOf(r *lb.Route) map[lb.PoolID]bool {
+	pools := map[lb.PoolID]bool{}
+	for _, h := range r.Hosts {
+		for _, rule := range h.Rules {
+			for _, mirror := range rule.Mirrors {
+				pools[mirror.Backend.Pool] = true
+			}
+		}
+	}
+	return pools
 }
 
 func (c *compiler) backend(id lb.BackendID, r *lb.Route, maxEndpoints int, in compileInput) *Backend {
@@ -102,6 +128,7 @@ func (b *Backend) equal(other *Backend) bool {
 	return b.Backend == other.Backend &&
 		b.ClientCertificate == other.ClientCertificate &&
 		b.MaxRequests == other.MaxRequests &&
+		b.MaxMirrored == other.MaxMirrored &&
 		slices.Equal(b.Endpoints, other.Endpoints)
 }
 

@@ -20,8 +20,7 @@ const maxAttempts = 3
 // backend is an http.RoundTripper that takes turns among the endpoints of a Backend.
 type backend struct {
 	*layer7.Backend
-	// active is shared with earlier versions of the backend, whose requests may still be running.
-	active *atomic.Int64
+	tenant lb.TenantID
 	turn   atomic.Uint64
 	pool   atomic.Pointer[pool]
 }
@@ -32,15 +31,11 @@ type pool struct {
 	created time.Time
 }
 
-func updateBackend(old *backend, config *layer7.Backend) *backend {
+func updateBackend(old *backend, tenant lb.TenantID, config *layer7.Backend) *backend {
 	if old != nil && old.Backend == config {
 		return old
 	}
-	b := &backend{Backend: config, active: new(atomic.Int64)}
-	if old != nil {
-		b.active = old.active
-	}
-	return b
+	return &backend{Backend: config, tenant: tenant}
 }
 
 // retire closes the idle connections. The others close after their request or idle timeout.

@@ -40,6 +40,7 @@ type Server struct {
 	requests *prometheus.CounterVec
 	buffers  bufferPool
 	headers  proxyHeaders
+	tenants  tenantLoads
 
 	listeners map[netip.AddrPort]*listener
 	backends  map[lb.BackendID]*backend
@@ -63,6 +64,7 @@ func New(o Options) (*Server, error) {
 		log:       cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
 		headers:   newProxyHeaders(),
 		listeners: map[netip.AddrPort]*listener{},
+		tenants:   tenantLoads{loads: map[lb.TenantID]layer7.TenantLoad{}},
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_proxy_http_requests_total", Help: "HTTP requests for a tenant's backends, by class of status code.",
 		}, []string{"tenant", "code"}),
@@ -94,7 +96,7 @@ func (s *Server) Apply(ctx context.Context, c *layer7.Config) ([]lb.Problem, err
 	s.backends = make(map[lb.BackendID]*backend, len(c.Backends))
 	tenants := map[lb.TenantID]bool{}
 	for id, b := range c.Backends {
-		s.backends[id], tenants[id.Tenant] = updateBackend(previous[id], b), true
+		s.backends[id], tenants[id.Tenant] = updateBackend(previous[id], id.Tenant, b), true
 	}
 
 	wanted := map[netip.AddrPort]*layer7.Listener{}
@@ -129,6 +131,7 @@ func (s *Server) Apply(ctx context.Context, c *layer7.Config) ([]lb.Problem, err
 			s.requests.DeletePartialMatch(prometheus.Labels{"tenant": string(id.Tenant)})
 		}
 	}
+	s.tenants.forgetIdle(tenants)
 	return problems, nil
 }
 
@@ -142,22 +145,19 @@ func (s *Server) start(ctx context.Context, t *table) error {
 	l.server = &http.Server{
 		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serve(l.table.Load(), w, r) }),
 		BaseContext:       func(net.Listener) context.Context { return s.lifetime },
-		ReadHeaderTimeout: 30 * time.Second,
+		ReadHeaderTimeout: layer7.HandshakeTimeout,
 		IdleTimeout:       5 * time.Minute,
-		MaxHeaderBytes:    60 << 10,
+		MaxHeaderBytes:    layer7.MaxHeaderBytes,
+		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: layer7.MaxStreams},
 		ErrorLog:          s.errorLog,
 	}
 	if t.TLS {
-		socket = tls.NewListener(socket, &tls.Config{
+		socket = tls.NewListener(chargeableListener{socket}, &tls.Config{
 			NextProtos: []string{"h2", "http/1.1"},
 			// A resumed session would skip the selection of the host.
 			SessionTicketsDisabled: true,
 			GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-				t := l.table.Load()
-				if h := t.host(hello.ServerName); h != nil && t.certificates[h.Certificate] != nil {
-					return t.certificates[h.Certificate].Parsed, nil
-				}
-				return nil, errors.New("no certificate for this server name")
+				return s.admit(l.table.Load(), hello)
 			},
 		})
 	}
@@ -168,6 +168,21 @@ func (s *Server) start(ctx context.Context, t *table) error {
 		}
 	})
 	return nil
+}
+
+// admit returns the certificate for a new connection, unless its tenant is at its limit.
+func (s *Server) admit(t *table, hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	h := t.host(hello.ServerName)
+	if h == nil || t.certificates[h.Certificate] == nil {
+		return nil, errors.New("no certificate for this server name")
+	}
+	if !s.tenants.admitsConnection(h.Tenant) {
+		return nil, errors.New("the tenant is at its connection limit")
+	}
+	if t.IsGuest(h) {
+		hello.Conn.(*chargeableConn).chargeTo(&s.tenants, h.Tenant)
+	}
+	return t.certificates[h.Certificate].Parsed, nil
 }
 
 // stop frees the port before it returns. Requests in progress continue in the background.

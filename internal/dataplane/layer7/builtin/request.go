@@ -36,6 +36,8 @@ func (t *table) match(r *http.Request) (*lb.Rule, int) {
 	client, _ := netip.ParseAddrPort(r.RemoteAddr)
 	host := t.host(hostname(r))
 	switch {
+	case len(r.RequestURI) > layer7.MaxPathBytes:
+		return nil, http.StatusRequestURITooLong
 	case !allowed(t.Sources, client.Addr()):
 		return nil, http.StatusForbidden
 	case r.Host != "" && !validHost.MatchString(r.Host): // HTTP/1.0 needs no Host.
@@ -161,11 +163,17 @@ func (s *Server) forward(t *table, b *backend, rule *lb.Rule, w http.ResponseWri
 		record(status)
 		http.Error(w, http.StatusText(status), status)
 	}
-	defer b.active.Add(-1)
-	if active := b.active.Add(1); len(b.Endpoints) == 0 || b.MaxRequests > 0 && active > int64(b.MaxRequests) {
+	if len(b.Endpoints) == 0 {
 		fail(http.StatusServiceUnavailable)
 		return
 	}
+	admitted := s.tenants.startRequest(b.tenant, b.MaxRequests)
+	if !admitted {
+		fail(http.StatusServiceUnavailable)
+		return
+	}
+	defer s.tenants.endRequest(b.tenant)
+
 	if rule.MaxBodyBytes > 0 {
 		r.Body = http.MaxBytesReader(w, r.Body, rule.MaxBodyBytes)
 	}

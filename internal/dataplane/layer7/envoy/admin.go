@@ -2,11 +2,16 @@ package envoy
 
 import (
 	"bufio"
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
+	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,7 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// admin reads Envoy's statistics. It implements prometheus.Collector.
+// admin is a client for Envoy's admin interface. It implements prometheus.Collector.
 type admin struct {
 	client   http.Client
 	requests *prometheus.Desc
@@ -33,22 +38,70 @@ func newAdmin(socket string) *admin {
 	}
 }
 
-// stats returns the counters and gauges whose names match the regular expression.
-func (a *admin) stats(ctx context.Context, filter string) (map[string]float64, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://envoy/stats?filter="+url.QueryEscape(filter), nil)
+// call returns the body of a successful response. form may be nil.
+func (a *admin) call(ctx context.Context, method, path string, form url.Values) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, method, "http://envoy"+path, strings.NewReader(form.Encode()))
 	if err != nil {
 		return nil, err
 	}
+	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+
 	response, err := a.client.Do(request)
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("failed to read Envoy's statistics: %s", response.Status)
+		return nil, fmt.Errorf("failed to call %s in Envoy's admin interface: %s", request.URL.Path, response.Status)
+	}
+	return io.ReadAll(response.Body)
+}
+
+// runtime returns the values of the runtime keys that are set.
+func (a *admin) runtime(ctx context.Context) (map[string]string, error) {
+	body, err := a.call(ctx, http.MethodGet, "/runtime", nil)
+	if err != nil {
+		return nil, err
+	}
+	var runtime struct {
+		Entries map[string]struct {
+			Value string `json:"final_value"`
+		} `json:"entries"`
+	}
+	if err := json.Unmarshal(body, &runtime); err != nil {
+		return nil, fmt.Errorf("failed to read Envoy's runtime keys: %w", err)
+	}
+
+	values := make(map[string]string, len(runtime.Entries))
+	for key, entry := range runtime.Entries {
+		values[key] = entry.Value
+	}
+	return values, nil
+}
+
+// modifyRuntime sets runtime keys. An empty value removes its key.
+func (a *admin) modifyRuntime(ctx context.Context, changes map[string]string) error {
+	const keysPerRequest = 2000 // Envoy accepts a body of 1 MiB.
+	for keys := range slices.Chunk(slices.Sorted(maps.Keys(changes)), keysPerRequest) {
+		form := url.Values{}
+		for _, key := range keys {
+			form.Set(key, changes[key])
+		}
+		if _, err := a.call(ctx, http.MethodPost, "/runtime_modify", form); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stats returns the counters and gauges whose names match the regular expression.
+func (a *admin) stats(ctx context.Context, filter string) (map[string]float64, error) {
+	body, err := a.call(ctx, http.MethodGet, "/stats?filter="+url.QueryEscape(filter), nil)
+	if err != nil {
+		return nil, err
 	}
 	stats := map[string]float64{}
-	lines := bufio.NewScanner(response.Body)
+	lines := bufio.NewScanner(bytes.NewReader(body))
 	for lines.Scan() {
 		name, text, _ := strings.Cut(lines.Text(), ": ")
 		if value, err := strconv.ParseFloat(text, 64); err == nil {

@@ -4,11 +4,26 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 )
 
 // validationTable is a route table that receives no traffic. Envoy's answer to an update of it tells
 // whether rules are valid, without any risk to the tables in use.
 const validationTable = "validation"
+
+const (
+	// memoryLimitKey is the runtime key with Envoy's memory limit in bytes.
+	memoryLimitKey = "fairlead.memory_limit"
+	// defaultMemoryLimit applies to an Envoy that was started without MemoryLimitOption.
+	defaultMemoryLimit = 2 << 30
+)
+
+// MemoryLimitOption returns the value of --config-yaml that tells Envoy its memory limit. bytes is a
+// number, or a reference to a variable that the container runtime or systemd expands.
+func MemoryLimitOption(bytes string) string {
+	return fmt.Sprintf("{layered_runtime: {layers: [{name: memory, static_layer: {%s: %s}}]}}", memoryLimitKey, bytes)
+}
 
 // Bootstrap returns Envoy's static configuration, which is both JSON and YAML.
 func Bootstrap(socketDir string) []byte {
@@ -16,14 +31,19 @@ func Bootstrap(socketDir string) []byte {
 		quoted, _ := json.Marshal(filepath.Join(socketDir, name))
 		return quoted
 	}
-	return fmt.Appendf(nil, bootstrap, path(adminSocket), path(xdsSocket), validationTable)
+	return fmt.Appendf(nil, bootstrap, path(adminSocket), path(xdsSocket), validationTable,
+		memoryLimitKey, int64(defaultMemoryLimit), layer7.MaxConnections)
 }
 
 // Envoy's default statistics take more memory than the configuration itself. The default limit for
 // regular expressions is too low for a wildcard of a long hostname.
+//
+// As its heap grows, Envoy first closes idle connections and the streams with the largest buffers, and
+// only then refuses work. The last threshold leaves room for memory outside the heap. A connection
+// with many HTTP/2 requests takes turns with the others.
 const bootstrap = `{
   "node": {"id": "fairlead", "cluster": "fairlead"},
-  "admin": {"address": {"pipe": {"path": %s, "mode": 432}}},
+  "admin": {"address": {"pipe": {"path": %s, "mode": 432}}, "ignore_global_conn_limit": true},
   "dynamic_resources": {
     "ads_config": {
       "api_type": "DELTA_GRPC",
@@ -69,10 +89,58 @@ const bootstrap = `{
     {"prefix": "server."},
     {"prefix": "listener_manager."},
     {"prefix": "cluster_manager."},
-    {"suffix": "xx"}
+    {"suffix": "xx"},
+    {"suffix": ".downstream_cx_active"},
+    {"suffix": ".upstream_cx_active"},
+    {"suffix": ".upstream_rq_active"},
+    {"suffix": ".upstream_rq_pending_active"},
+    {"suffix": ".upstream_rq_active_overflow"},
+    {"suffix": ".upstream_rq_pending_overflow"},
+    {"suffix": ".rate_limited"},
+    {"prefix": "overload."}
   ]}}},
-  "layered_runtime": {"layers": [{"name": "static", "static_layer": {
-    "re2.max_program_size.error_level": 1000
-  }}]}
+  "overload_manager": {
+    "refresh_interval": "0.1s",
+    "buffer_factory_config": {"minimum_account_to_track_power_of_two": 16},
+    "resource_monitors": [
+      {"name": "heap", "typed_config": {
+        "@type": "type.googleapis.com/envoy.extensions.resource_monitors.fixed_heap.v3.FixedHeapConfig",
+        "max_heap_size_bytes_runtime": {"runtime_key": %[4]q, "default_value": %[5]d}
+      }},
+      {"name": "envoy.resource_monitors.global_downstream_max_connections", "typed_config": {
+        "@type": "type.googleapis.com/envoy.extensions.resource_monitors.downstream_connections.v3.DownstreamConnectionsConfig",
+        "max_active_downstream_connections": %[6]d
+      }}
+    ],
+    "actions": [
+      {"name": "envoy.overload_actions.shrink_heap", "triggers": [{"name": "heap", "threshold": {"value": 0.6}}]},
+      {
+        "name": "envoy.overload_actions.reduce_timeouts",
+        "triggers": [{"name": "heap", "scaled": {"scaling_threshold": 0.6, "saturation_threshold": 0.75}}],
+        "typed_config": {
+          "@type": "type.googleapis.com/envoy.config.overload.v3.ScaleTimersOverloadActionConfig",
+          "timer_scale_factors": [
+            {"timer": "HTTP_DOWNSTREAM_CONNECTION_IDLE", "min_timeout": "2s"},
+            {"timer": "HTTP_DOWNSTREAM_STREAM_IDLE", "min_timeout": "10s"},
+            {"timer": "TRANSPORT_SOCKET_CONNECT", "min_timeout": "2s"}
+          ]
+        }
+      },
+      {
+        "name": "envoy.overload_actions.reset_high_memory_stream",
+        "triggers": [{"name": "heap", "scaled": {"scaling_threshold": 0.65, "saturation_threshold": 0.8}}]
+      },
+      {"name": "envoy.overload_actions.disable_http_keepalive", "triggers": [{"name": "heap", "threshold": {"value": 0.78}}]},
+      {"name": "envoy.overload_actions.stop_accepting_requests", "triggers": [{"name": "heap", "threshold": {"value": 0.82}}]},
+      {"name": "envoy.overload_actions.stop_accepting_connections", "triggers": [{"name": "heap", "threshold": {"value": 0.85}}]}
+    ]
+  },
+  "layered_runtime": {"layers": [
+    {"name": "static", "static_layer": {
+      "re2.max_program_size.error_level": 1000,
+      "http.max_requests_per_io_cycle": 4
+    }},
+    {"name": "admin", "admin_layer": {}}
+  ]}
 }
 `

@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"cmp"
 	"net/netip"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -26,22 +28,35 @@ func chainName(h *lb.Host) string { return "host/" + h.Name }
 // because Envoy drains its connections when it changes.
 func (l *listener) chain(h *lb.Host) []byte {
 	decrypts := h.Certificate != lb.CertificateID{}
-	chain := &listenerv3.FilterChain{Name: chainName(h)}
+	chain := &listenerv3.FilterChain{
+		Name:    chainName(h),
+		Filters: []*listenerv3.Filter{quotaFilter(cmp.Or(h.Tenant, l.source.ID.Tenant))},
+	}
 	switch {
 	case !l.source.TLS:
 		return nil
 	case len(h.Passthrough) > 0:
-		chain.Filters = passthroughFilters(h.Passthrough, l.source.Sources)
+		chain.Filters = append(chain.Filters, passthroughFilters(h.Passthrough, l.source.Sources)...)
 	case decrypts:
-		chain.Filters = []*listenerv3.Filter{l.connectionManager(l.tableName(h))}
+		chain.Filters = append(chain.Filters, l.connectionManager(l.tableName(h), l.statPrefix(h)))
 	default:
 		return nil
 	}
 	if decrypts {
 		chain.TransportSocket = tlsSocket(downstreamTLS(h))
-		chain.TransportSocketConnectTimeout = durationpb.New(30 * time.Second)
+		chain.TransportSocketConnectTimeout = durationpb.New(layer7.HandshakeTimeout)
 	}
 	return encode(&listenerv3.Listener{FilterChains: []*listenerv3.FilterChain{chain}})
+}
+
+// defaultStatPrefix is for the connections that the proxy attributes by their local address.
+const defaultStatPrefix = "http"
+
+func (l *listener) statPrefix(h *lb.Host) string {
+	if l.source.IsGuest(h) {
+		return guestStatPrefix + string(h.Tenant)
+	}
+	return defaultStatPrefix
 }
 
 func downstreamTLS(h *lb.Host) *tlsv3.DownstreamTlsContext {
@@ -74,7 +89,7 @@ func passthroughFilters(shares []lb.Share, sources []netip.Prefix) (filters []*l
 	weighted := &tcpproxyv3.TcpProxy_WeightedCluster{}
 	for _, share := range shares {
 		weighted.Clusters = append(weighted.Clusters, &tcpproxyv3.TcpProxy_WeightedCluster_ClusterWeight{
-			Name:   backendUse{id: share.Backend, passthrough: true}.clusterName(),
+			Name:   backendUse{id: share.Backend, kind: forPassthrough}.clusterName(),
 			Weight: uint32(share.Weight),
 		})
 	}
@@ -87,10 +102,10 @@ func passthroughFilters(shares []lb.Share, sources []netip.Prefix) (filters []*l
 }
 
 // connectionManager returns the filter that routes HTTP requests with the named table.
-func (l *listener) connectionManager(table string) *listenerv3.Filter {
+func (l *listener) connectionManager(table, statPrefix string) *listenerv3.Filter {
 	requestFilters, upgradeFilters := httpFilterChain()
 	hcm := &hcmv3.HttpConnectionManager{
-		StatPrefix:     "http",
+		StatPrefix:     statPrefix,
 		RouteSpecifier: &hcmv3.HttpConnectionManager_Rds{Rds: &hcmv3.Rds{RouteConfigName: table, ConfigSource: fromStream()}},
 		HttpFilters:    requestFilters,
 		UpgradeConfigs: []*hcmv3.HttpConnectionManager_UpgradeConfig{{UpgradeType: "websocket", Filters: upgradeFilters}},
@@ -102,13 +117,14 @@ func (l *listener) connectionManager(table string) *listenerv3.Filter {
 		MergeSlashes:               true,
 		ServerHeaderTransformation: hcmv3.HttpConnectionManager_PASS_THROUGH,
 
-		RequestHeadersTimeout:     durationpb.New(30 * time.Second),
+		MaxRequestHeadersKb:       wrapperspb.UInt32(layer7.MaxHeaderBytes >> 10),
+		RequestHeadersTimeout:     durationpb.New(layer7.HandshakeTimeout),
 		StreamIdleTimeout:         durationpb.New(lb.DefaultRequestIdleTimeout),
 		CommonHttpProtocolOptions: &corev3.HttpProtocolOptions{IdleTimeout: durationpb.New(5 * time.Minute)},
 		HttpProtocolOptions:       &corev3.Http1ProtocolOptions{AcceptHttp_10: true},
 		Http2ProtocolOptions:      http2Options(),
 	}
-	hcm.EarlyHeaderMutationExtensions = removeForgedHeaders()
+	hcm.EarlyHeaderMutationExtensions = append(removeForgedHeaders(), markLongPaths())
 	hcm.PreserveExternalRequestId = true
 	hcm.StripTrailingHostDot = true
 	if l.accessLog {

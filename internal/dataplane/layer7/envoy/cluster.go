@@ -26,34 +26,52 @@ import (
 // maxAttempts is the number of endpoints that a request tries to connect to.
 const maxAttempts = 3
 
+// maxMirrorDuration ends a mirrored request, which no client cancels. It counts toward the quota until then.
+const maxMirrorDuration = time.Minute
+
 // backendFeatures holds the features that clusters implement.
 const backendFeatures = lb.FeatureHTTP2Backends | lb.FeatureTLSBackends | lb.FeatureVerifyBackends
 
-// backendUse identifies a cluster. Passthrough has its own, which adds a layer of TLS only if the
-// backend is verified.
+// backendUse identifies a cluster.
 type backendUse struct {
-	id          lb.BackendID
-	passthrough bool
+	id   lb.BackendID
+	kind useKind
 }
 
+// useKind is the first part of a cluster's name.
+type useKind string
+
+const (
+	forRequests useKind = "http"
+	// forMirrors has a lower limit.
+	forMirrors useKind = "mirror"
+	// forPassthrough adds a layer of TLS only if the backend is verified.
+	forPassthrough useKind = "tcp"
+)
+
 func (u backendUse) clusterName() string {
-	kind := "http/"
-	if u.passthrough {
-		kind = "tcp/"
+	return string(u.kind) + "/" + string(u.id.Tenant) + "/" + string(u.id.Pool)
+}
+
+// httpUses returns the clusters that carry the requests of a backend.
+func httpUses(id lb.BackendID, b *layer7.Backend) []backendUse {
+	uses := []backendUse{{id: id, kind: forRequests}}
+	if b.MaxMirrored > 0 {
+		uses = append(uses, backendUse{id: id, kind: forMirrors})
 	}
-	return kind + string(u.id.Tenant) + "/" + string(u.id.Pool)
+	return uses
 }
 
 // backendUses returns the clusters that a Config needs. It can repeat them.
 func backendUses(c *layer7.Config) (uses []backendUse) {
-	for id := range c.Backends {
-		uses = append(uses, backendUse{id: id})
+	for id, b := range c.Backends {
+		uses = append(uses, httpUses(id, b)...)
 	}
 	for _, l := range c.Listeners {
 		for _, h := range l.Hosts {
 			for _, share := range h.Passthrough {
 				if c.Backends[share.Backend] != nil {
-					uses = append(uses, backendUse{id: share.Backend, passthrough: true})
+					uses = append(uses, backendUse{id: share.Backend, kind: forPassthrough})
 				}
 			}
 		}
@@ -106,8 +124,10 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 		ConnectTimeout:       durationpb.New(cmp.Or(b.ConnectTimeout, 5*time.Second)),
 		CommonLbConfig:       &clusterv3.Cluster_CommonLbConfig{HealthyPanicThreshold: &typev3.Percent{}},
 		CircuitBreakers:      circuitBreakers(use, b),
+
+		PerConnectionBufferLimitBytes: wrapperspb.UInt32(bufferBytes),
 	}
-	if use.passthrough {
+	if use.kind == forPassthrough {
 		if b.Verify != nil {
 			c.TransportSocket = tlsSocket(upstreamTLS(b))
 		}
@@ -115,6 +135,9 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 	}
 
 	options := protocolOptions(b)
+	if use.kind == forMirrors {
+		options.CommonHttpProtocolOptions.MaxStreamDuration = durationpb.New(maxMirrorDuration)
+	}
 	c.TypedExtensionProtocolOptions = map[string]*anypb.Any{string(proto.MessageName(options)): pack(options)}
 	switch {
 	case b.TLS && b.HTTP2:
@@ -127,13 +150,16 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 
 func circuitBreakers(use backendUse, b *layer7.Backend) *clusterv3.CircuitBreakers {
 	limit := wrapperspb.UInt32(uint32(cmp.Or(b.MaxRequests, math.MaxInt32)))
+	if use.kind == forMirrors {
+		limit = wrapperspb.UInt32(uint32(b.MaxMirrored))
+	}
 	thresholds := &clusterv3.CircuitBreakers_Thresholds{
 		MaxRequests:        limit,
 		MaxPendingRequests: limit,
 		MaxRetries:         limit,
 		MaxConnections:     limit,
 	}
-	if !use.passthrough {
+	if use.kind != forPassthrough {
 		// Idle connections of one worker must not make the requests of another wait.
 		thresholds.MaxConnections = wrapperspb.UInt32(math.MaxInt32)
 	}
@@ -204,8 +230,8 @@ func retryPolicy() *routev3.RetryPolicy {
 // http2Options limits the memory that one connection can take.
 func http2Options() *corev3.Http2ProtocolOptions {
 	return &corev3.Http2ProtocolOptions{
-		MaxConcurrentStreams:        wrapperspb.UInt32(128),
-		InitialStreamWindowSize:     wrapperspb.UInt32(1 << 20),
-		InitialConnectionWindowSize: wrapperspb.UInt32(4 << 20),
+		MaxConcurrentStreams:        wrapperspb.UInt32(layer7.MaxStreams),
+		InitialStreamWindowSize:     wrapperspb.UInt32(256 << 10),
+		InitialConnectionWindowSize: wrapperspb.UInt32(1 << 20),
 	}
 }

@@ -5,7 +5,10 @@ import (
 	"slices"
 
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
+	httpinspectorv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/listener/http_inspector/v3"
 	inspectorv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/listener/tls_inspector/v3"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
@@ -77,9 +80,20 @@ func (l *listener) assemblePlain() {
 	name := listenerName(l.source)
 	l.tables = []*resource{table(name, tableHeader(l.source), l.plainVirtualHosts())}
 	l.resource = newResource(listenerType, name, encode(&listenerv3.Listener{
-		Name:         name,
-		Address:      socketAddress(l.source.Bind),
-		FilterChains: []*listenerv3.FilterChain{{Filters: []*listenerv3.Filter{l.connectionManager(name)}}},
+		Name:    name,
+		Address: socketAddress(l.source.Bind),
+		// Without this filter, only the much longer idle timeout would apply to a client that sends nothing.
+		ListenerFilters: []*listenerv3.ListenerFilter{{
+			Name:       "first-request",
+			ConfigType: &listenerv3.ListenerFilter_TypedConfig{TypedConfig: pack(&httpinspectorv3.HttpInspector{})},
+		}},
+		FilterChains: []*listenerv3.FilterChain{{Filters: []*listenerv3.Filter{
+			quotaFilter(l.source.ID.Tenant),
+			l.connectionManager(name, defaultStatPrefix),
+		}}},
+
+		ListenerFiltersTimeout:        durationpb.New(layer7.HandshakeTimeout),
+		PerConnectionBufferLimitBytes: wrapperspb.UInt32(bufferBytes),
 	}))
 }
 
@@ -108,6 +122,9 @@ func (l *listener) assembleTLS() {
 		}},
 		FilterChains:       []*listenerv3.FilterChain{{Name: closeChain}},
 		FilterChainMatcher: chainMatcher(l.source.Hosts, hasChain),
+
+		ListenerFiltersTimeout:        durationpb.New(layer7.HandshakeTimeout),
+		PerConnectionBufferLimitBytes: wrapperspb.UInt32(bufferBytes),
 	})
 	l.resource = newResource(listenerType, name, append(withoutChains, chains...))
 }

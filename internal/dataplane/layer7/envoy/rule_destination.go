@@ -31,4 +31,6 @@ func applyDestination(route *routev3.Route, rule *lb.Rule) {
 	action.ClusterNotFoundResponseCode = routev3.RouteAction_INTERNAL_SERVER_ERROR
 }
 
-func httpClusterName(id lb.BackendID) string { return backendUse{id: id}.clusterName() }
+func httpClusterName(id lb.BackendID) string {
+	return backendUse{id: id, kind: forRequests}.clusterName()
+}

@@ -14,7 +14,7 @@ func applyMirrors(route *routev3.Route, rule *lb.Rule) {
 	}
 	for _, mirror := range rule.Mirrors {
 		action.RequestMirrorPolicies = append(action.RequestMirrorPolicies, &routev3.RouteAction_RequestMirrorPolicy{
-			Cluster:                       httpClusterName(mirror.Backend),
+			Cluster:                       backendUse{id: mirror.Backend, kind: forMirrors}.clusterName(),
 			RuntimeFraction:               fraction(mirror.Weight, typev3.FractionalPercent_MILLION),
 			DisableShadowHostSuffixAppend: true,
 		})

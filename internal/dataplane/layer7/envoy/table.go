@@ -46,7 +46,7 @@ func tableHeader(l *layer7.Listener) []byte {
 // VirtualHost message.
 func virtualHost(domains []string, routes ...[]byte) []byte {
 	header := encode(&routev3.VirtualHost{Name: "host", Domains: domains})
-	return appendField(nil, virtualHostsField, append([][]byte{header}, routes...)...)
+	return appendField(nil, virtualHostsField, append([][]byte{header, refuseLongPaths()}, routes...)...)
 }
 
 // domain returns the name of a host in Envoy's notation.

@@ -158,6 +158,7 @@ func (e *env) backend(name string, options lb.Backend) *layer7.Backend {
 	e.Cleanup(func() { server.Config.Close() })
 	options.ConnectTimeout = timeout
 	b := &layer7.Backend{Backend: options, Endpoints: []netip.AddrPort{netip.MustParseAddrPort(server.Listener.Addr().String())}, MaxRequests: 100}
+	b.MaxMirrored = b.MaxRequests
 	e.backends[backendID(name)] = b
 	return b
 }

@@ -42,7 +42,7 @@ func scenarios() []scenario {
 		{name: "websocket", behavior: "WebSockets", run: testWebSocket},
 		{name: "redirect", behavior: "Redirects to HTTPS", run: testRedirect},
 		{name: "endpoints", behavior: "Requests are balanced, and retried if an endpoint refuses the connection", run: testEndpoints},
-		{name: "max-requests", behavior: "Concurrent requests are limited per backend", run: testMaxRequests},
+		{name: "max-requests", behavior: "Concurrent requests are limited", run: testMaxRequests},
 		{name: "node-port", behavior: "Connections to node ports are replaced regularly", run: testNodePort},
 		{name: "listener-sources", behavior: "Source ranges of a load balancer", run: testListenerSources},
 		{name: "rule-sources", behavior: "Source ranges of a route", run: testRuleSources, features: lb.FeatureSourceRanges},

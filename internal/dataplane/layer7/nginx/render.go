@@ -20,7 +20,7 @@ import (
 const maxPattern = 4000
 
 // Old workers serve their WebSockets until worker_shutdown_timeout. Without buffering, workers need no
-// access to the directory.
+// access to the directory. The limits on headers are those of package layer7.
 const preamble = `daemon off;
 pid nginx.pid;
 error_log stderr crit;
@@ -44,18 +44,18 @@ proxy_temp_path temp;
 fastcgi_temp_path temp;
 uwsgi_temp_path temp;
 scgi_temp_path temp;
-client_header_timeout 30s;
+client_header_timeout 10s;
 client_max_body_size 0;
-large_client_header_buffers 4 16k;
+large_client_header_buffers 4 8k;
 underscores_in_headers on;
 keepalive_timeout 5m;
 keepalive_requests 100000;
 ssl_protocols TLSv1.2 TLSv1.3;
 ssl_session_tickets off;
-limit_conn_zone $backend zone=backends:4m;
+limit_conn_zone $tenant zone=tenants:4m;
 map $http_upgrade $websocket { default ""; websocket websocket; }
 map $websocket $upgrade { default ""; websocket upgrade; }
-map "" $backend { default ""; }
+map "" $tenant { default ""; }
 proxy_http_version 1.1;
 proxy_buffering off;
 proxy_request_buffering off;
@@ -314,7 +314,7 @@ func (r *renderer) forward(rule *lb.Rule, b *layer7.Backend) {
 		r.definitions[name] = upstream(name, b)
 	}
 	if b.MaxRequests > 0 {
-		r.line("set $backend %s;\nlimit_conn backends %d;", name, min(b.MaxRequests, 65535))
+		r.line("set $tenant %s;\nlimit_conn tenants %d;", hash([]byte(rule.Backend.Tenant)), min(b.MaxRequests, 65535))
 	}
 	if rule.MaxBodyBytes > 0 {
 		r.line("client_max_body_size %d;", rule.MaxBodyBytes)

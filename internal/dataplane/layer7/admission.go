@@ -1,0 +1,156 @@
+package layer7
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"net/netip"
+	"slices"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// minClientShare is the number of connections that a client keeps even if the proxy is full.
+const minClientShare = 16
+
+// connection identifies a client connection.
+type connection struct{ local, remote netip.AddrPort }
+
+// admission decides which connections are above a limit. It does no I/O.
+type admission struct {
+	// perClient is Options.ConnectionsPerClient.
+	perClient int
+
+	// round counts the calls of decide. firstSeen holds the round in which each connection appeared.
+	round     int
+	firstSeen map[connection]int
+	// load and usage are from the last round.
+	load  Load
+	usage map[lb.TenantID]dataplane.Usage
+}
+
+// verdict is the result of one round.
+type verdict struct {
+	resets   map[connection]bool
+	refusals map[lb.TenantID]Refusal
+	usage    map[lb.TenantID]dataplane.Usage
+}
+
+// decide takes the open connections by the owner of their listener, and the number that the Server can
+// carry.
+func (a *admission) decide(quotas map[lb.TenantID]lb.Limits, open map[lb.TenantID][]connection, load Load, capacity int) verdict {
+	a.record(open)
+	v := verdict{
+		resets:   map[connection]bool{},
+		refusals: map[lb.TenantID]Refusal{},
+		usage:    make(map[lb.TenantID]dataplane.Usage, len(quotas)),
+	}
+
+	// As at layer 4, a client connection and its backend connection count as one.
+	used := func(id lb.TenantID) int {
+		return max(len(open[id])+load.Tenants[id].SharedConnections, load.Tenants[id].Requests)
+	}
+	usedByAll, onOwnListeners := 0, 0
+	for id := range quotas {
+		usedByAll += used(id)
+		onOwnListeners += len(open[id])
+	}
+
+	for id, quota := range quotas {
+		// The lower bound keeps small tenants unblocked if another one overshoots its share.
+		share := max(dataplane.TenantShare(capacity, usedByAll-used(id)), capacity/100)
+		a.limitTenant(&v, id, dataplane.ConnectionLimit(quota, share), open[id], load.Tenants[id])
+	}
+	a.limitClients(&v, open[sharedListener], dataplane.TenantShare(capacity, onOwnListeners))
+
+	a.load = load
+	a.usage = v.usage
+	return v
+}
+
+// record starts a round.
+func (a *admission) record(open map[lb.TenantID][]connection) {
+	a.round++
+	firstSeen := make(map[connection]int, len(a.firstSeen))
+	for _, connections := range open {
+		for _, c := range connections {
+			firstSeen[c] = cmp.Or(a.firstSeen[c], a.round)
+		}
+	}
+	a.firstSeen = firstSeen
+}
+
+// limitTenant resets only connections that are new in this round, so a lower limit closes nothing that
+// was admitted before. Neither does a restart of the proxy.
+func (a *admission) limitTenant(v *verdict, id lb.TenantID, limit int, own []connection, load TenantLoad) {
+	connections := len(own) + load.SharedConnections
+	rejected := a.usage[id].Rejected
+	for _, c := range own {
+		if connections > limit && a.round > 1 && a.firstSeen[c] == a.round {
+			v.resets[c] = true
+			connections--
+			rejected++
+		}
+	}
+	if previous := a.load.Tenants[id].Refused; a.round > 1 && load.Refused > previous {
+		rejected += load.Refused - previous
+	}
+	v.usage[id] = dataplane.Usage{Open: max(connections, load.Requests), Limit: limit, Rejected: rejected}
+
+	refusal := Refusal{
+		Connections: connections >= limit,
+		// A single backend enforces the limit exactly, and must keep getting requests as others end.
+		Requests: load.Requests > limit,
+		// Idle connections to backends are useful, so there is room for as many as there are busy ones.
+		BackendConnections: load.BackendConnections > 2*limit,
+	}
+	if refusal != (Refusal{}) {
+		v.refusals[id] = refusal
+	}
+}
+
+// limitClients resets the newest connections of the clients that have too many on shared listeners.
+// budget is the number for all clients together.
+func (a *admission) limitClients(v *verdict, shared []connection, budget int) {
+	limit := cmp.Or(a.perClient, math.MaxInt)
+	if len(shared) <= min(limit, budget) {
+		return
+	}
+
+	byClient := map[netip.Prefix][]connection{}
+	for _, c := range shared {
+		client := clientOf(c.remote.Addr())
+		byClient[client] = append(byClient[client], c)
+	}
+	clients := slices.Collect(maps.Values(byClient))
+	limit = min(limit, max(fairShare(clients, budget), minClientShare))
+
+	for _, connections := range clients {
+		if len(connections) <= limit {
+			continue
+		}
+		slices.SortFunc(connections, func(x, y connection) int { return cmp.Compare(a.firstSeen[x], a.firstSeen[y]) })
+		for _, c := range connections[limit:] {
+			v.resets[c] = true
+		}
+	}
+}
+
+// clientOf treats an IPv6 subnet as one client, because a host can use all of its addresses.
+func clientOf(address netip.Addr) netip.Prefix {
+	return netip.PrefixFrom(address, min(address.BitLen(), 64)).Masked()
+}
+
+// fairShare returns the highest limit per client with which all connections fit in the budget.
+func fairShare(clients [][]connection, budget int) int {
+	slices.SortFunc(clients, func(x, y []connection) int { return cmp.Compare(len(x), len(y)) })
+	for i, connections := range clients {
+		share := budget / (len(clients) - i)
+		if len(connections) > share {
+			return share
+		}
+		budget -= len(connections)
+	}
+	return math.MaxInt
+}

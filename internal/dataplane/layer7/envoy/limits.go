@@ -1,0 +1,188 @@
+package envoy
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	ratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/local_ratelimit/v3"
+	earlymutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/http/early_header_mutation/header_mutation/v3"
+	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// Envoy limits connections per filter chain and requests per cluster, but a tenant has many of each.
+// The proxy therefore reads each tenant's sums from the statistics, and switches refusals on and off
+// with runtime keys, which drain nothing.
+
+const (
+	// bufferBytes is how much Envoy buffers for a connection before it stops reading from the other side.
+	bufferBytes = 64 << 10
+	// memoryPerConnection is an estimate for a TLS connection, with room for the configuration.
+	memoryPerConnection = 64 << 10
+
+	// These are the prefixes of the runtime keys that the proxy sets.
+	refuseKeyPrefix  = "fairlead.refuse."
+	breakerKeyPrefix = "circuit_breakers."
+
+	// guestStatPrefix precedes the tenant in the statistics of its hosts on a shared TLS listener.
+	guestStatPrefix = "guest."
+	// loadStats selects the statistics that Load reads. The bootstrap file must include them.
+	loadStats = `^(cluster|http\.guest|local_rate_limit)\.[^.]+\.[a-z_]+(_active|_overflow|_limited)$`
+
+	// longPathHeader marks a request whose path is too long.
+	longPathHeader = "x-fairlead-path-too-long"
+)
+
+// markLongPaths runs before Envoy matches routes. A route cannot test the length itself, except with a
+// regular expression that would take over 100 KiB in every virtual host.
+func markLongPaths() *corev3.TypedExtensionConfig {
+	// Envoy omits a header whose value is empty.
+	value := fmt.Sprintf("%%CEL(size(bytes(request.path)) > %d ? 'true' : '')%%", layer7.MaxPathBytes)
+	mutation := &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_Append{
+		Append: &corev3.HeaderValueOption{Header: &corev3.HeaderValue{Key: longPathHeader, Value: value}},
+	}}
+	return &corev3.TypedExtensionConfig{
+		Name:        "path-length",
+		TypedConfig: pack(&earlymutationv3.HeaderMutation{Mutations: []*mutationrulesv3.HeaderMutation{mutation}}),
+	}
+}
+
+// refuseLongPaths returns a VirtualHost message with a route that must precede all others.
+func refuseLongPaths() []byte {
+	return respond(http.StatusRequestURITooLong, &routev3.HeaderMatcher{
+		Name:                 longPathHeader,
+		HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true},
+	})
+}
+
+// quotaFilter closes new connections while the tenant's runtime key is set. Its bucket has no tokens.
+func quotaFilter(tenant lb.TenantID) *listenerv3.Filter {
+	return networkFilter("quota", &ratelimitv3.LocalRateLimit{
+		StatPrefix:  string(tenant),
+		TokenBucket: &typev3.TokenBucket{FillInterval: durationpb.New(time.Hour)},
+		RuntimeEnabled: &corev3.RuntimeFeatureFlag{
+			DefaultValue: wrapperspb.Bool(false),
+			RuntimeKey:   refuseKeyPrefix + string(tenant),
+		},
+	})
+}
+
+var _ layer7.TenantLimiter = (*Server)(nil)
+
+// Load implements layer7.TenantLimiter.
+func (s *Server) Load(ctx context.Context) (layer7.Load, error) {
+	stats, err := s.admin.stats(ctx, loadStats)
+	if err != nil {
+		return layer7.Load{}, err
+	}
+	runtime, err := s.admin.runtime(ctx)
+	if err != nil {
+		return layer7.Load{}, err
+	}
+	memory, err := strconv.ParseFloat(runtime[memoryLimitKey], 64)
+	if err != nil {
+		memory = defaultMemoryLimit
+	}
+	return layer7.Load{Capacity: int(memory / memoryPerConnection), Tenants: tenantLoads(stats)}, nil
+}
+
+// tenantLoads takes statistics whose names end with a tenant and a measure.
+func tenantLoads(stats map[string]float64) map[lb.TenantID]layer7.TenantLoad {
+	loads := map[lb.TenantID]layer7.TenantLoad{}
+	for name, value := range stats {
+		parts := strings.Split(name, ".")
+		if len(parts) < 3 {
+			continue
+		}
+		tenant, measure := lb.TenantID(parts[len(parts)-2]), parts[len(parts)-1]
+
+		load := loads[tenant]
+		switch measure {
+		case "downstream_cx_active":
+			load.SharedConnections += int(value)
+		case "upstream_rq_active", "upstream_rq_pending_active":
+			load.Requests += int(value)
+		case "upstream_cx_active":
+			load.BackendConnections += int(value)
+		case "rate_limited", "upstream_rq_active_overflow", "upstream_rq_pending_overflow":
+			load.Refused += uint64(value)
+		}
+		loads[tenant] = load
+	}
+	return loads
+}
+
+// Refuse implements layer7.TenantLimiter. It compares with Envoy's own state, because either process
+// may have restarted.
+func (s *Server) Refuse(ctx context.Context, refusals map[lb.TenantID]layer7.Refusal) error {
+	current, err := s.admin.runtime(ctx)
+	if err != nil {
+		return err
+	}
+
+	changes := refusalKeys(refusals, s.desiredBackends())
+	for key, value := range current {
+		wanted, isWanted := changes[key]
+		switch {
+		case isWanted && wanted == value:
+			delete(changes, key)
+		case !isWanted && (strings.HasPrefix(key, refuseKeyPrefix) || strings.HasPrefix(key, breakerKeyPrefix)):
+			changes[key] = ""
+		}
+	}
+	return s.admin.modifyRuntime(ctx, changes)
+}
+
+func (s *Server) desiredBackends() map[lb.BackendID]*layer7.Backend {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.desired == nil {
+		return nil
+	}
+	return s.desired.config.Backends
+}
+
+// refusalKeys returns the runtime keys and values that put refusals into effect.
+func refusalKeys(refusals map[lb.TenantID]layer7.Refusal, backends map[lb.BackendID]*layer7.Backend) map[string]string {
+	keys := map[string]string{}
+	if len(refusals) == 0 {
+		return keys
+	}
+	for tenant, refusal := range refusals {
+		if refusal.Connections {
+			keys[refuseKeyPrefix+string(tenant)] = "true"
+		}
+	}
+
+	trip := func(use backendUse, threshold string) {
+		keys[breakerKeyPrefix+use.clusterName()+".default."+threshold] = "0"
+	}
+	for id, b := range backends {
+		refusal := refusals[id.Tenant]
+		if refusal.Requests {
+			trip(backendUse{id: id, kind: forPassthrough}, "max_connections")
+		}
+		for _, use := range httpUses(id, b) {
+			if refusal.Requests {
+				trip(use, "max_requests")
+				trip(use, "max_pending_requests")
+			}
+			if refusal.BackendConnections {
+				trip(use, "max_connections")
+			}
+		}
+	}
+	return keys
+}
