@@ -13,6 +13,15 @@ filter_chain_matcher:
 filter_chains:
 - name: close
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -27,6 +36,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -51,9 +68,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -62,7 +80,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:443/
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -106,12 +124,14 @@ filter_chains:
           trusted_ca:
             inline_bytes: $(ca)
       require_client_certificate: true
-  transport_socket_connect_timeout: 30s
+  transport_socket_connect_timeout: 10s
 listener_filters:
 - name: server-name
   typed_config:
     '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
+listener_filters_timeout: 10s
 name: 192.0.2.1:443
+per_connection_buffer_limit_bytes: 65536
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -128,6 +148,15 @@ filter_chain_matcher:
 filter_chains:
 - name: close
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -142,6 +171,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -166,9 +203,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -177,7 +215,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:8443/
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -222,12 +260,14 @@ filter_chains:
           trusted_ca:
             inline_bytes: $(ca)
       require_client_certificate: false
-  transport_socket_connect_timeout: 30s
+  transport_socket_connect_timeout: 10s
 listener_filters:
 - name: server-name
   typed_config:
     '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
+listener_filters_timeout: 10s
 name: 192.0.2.1:8443
+per_connection_buffer_limit_bytes: 65536
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -244,6 +284,15 @@ filter_chain_matcher:
 filter_chains:
 - name: close
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -258,6 +307,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -282,9 +339,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -293,7 +351,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:8444/
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -333,12 +391,14 @@ filter_chains:
           sds_config:
             ads: {}
             initial_fetch_timeout: 0s
-  transport_socket_connect_timeout: 30s
+  transport_socket_connect_timeout: 10s
 listener_filters:
 - name: server-name
   typed_config:
     '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
+listener_filters_timeout: 10s
 name: 192.0.2.1:8444
+per_connection_buffer_limit_bytes: 65536
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -358,7 +418,9 @@ listener_filters:
 - name: server-name
   typed_config:
     '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
+listener_filters_timeout: 10s
 name: 192.0.2.1:8445
+per_connection_buffer_limit_bytes: 65536
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
@@ -402,6 +464,13 @@ virtual_hosts:
   - '*'
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 400
     match:
@@ -466,6 +535,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -529,6 +605,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -572,6 +655,7 @@ eds_cluster_config:
   eds_config:
     ads: {}
 name: http/prod/Route/web-ljg37vwo3m/shop/web:80
+per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:

@@ -5,6 +5,15 @@ address:
     port_value: 80
 filter_chains:
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -19,6 +28,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -43,9 +60,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -54,7 +72,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:80
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -80,7 +98,13 @@ filter_chains:
             suppress_envoy_headers: true
         upgrade_type: websocket
       use_remote_address: true
+listener_filters:
+- name: first-request
+  typed_config:
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+listener_filters_timeout: 10s
 name: 192.0.2.1:80
+per_connection_buffer_limit_bytes: 65536
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -89,6 +113,15 @@ address:
     port_value: 8080
 filter_chains:
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -103,6 +136,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -127,9 +168,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -138,7 +180,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:8080
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -164,7 +206,13 @@ filter_chains:
             suppress_envoy_headers: true
         upgrade_type: websocket
       use_remote_address: true
+listener_filters:
+- name: first-request
+  typed_config:
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+listener_filters_timeout: 10s
 name: 192.0.2.1:8080
+per_connection_buffer_limit_bytes: 65536
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
@@ -208,6 +256,13 @@ virtual_hosts:
   - '*'
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 400
     match:
@@ -272,19 +327,19 @@ virtual_hosts:
     route:
       cluster: http/prod/Route/filters-6bscplvbq3/shop/web:80
       request_mirror_policies:
-      - cluster: http/prod/Route/filters-6bscplvbq3/shop/audit:81
+      - cluster: mirror/prod/Route/filters-6bscplvbq3/shop/audit:81
         disable_shadow_host_suffix_append: true
         runtime_fraction:
           default_value:
             denominator: MILLION
             numerator: 1000000
-      - cluster: http/prod/Route/filters-6bscplvbq3/shop/audit:81
+      - cluster: mirror/prod/Route/filters-6bscplvbq3/shop/audit:81
         disable_shadow_host_suffix_append: true
         runtime_fraction:
           default_value:
             denominator: MILLION
             numerator: 200000
-      - cluster: http/prod/Route/filters-6bscplvbq3/shop/audit:81
+      - cluster: mirror/prod/Route/filters-6bscplvbq3/shop/audit:81
         disable_shadow_host_suffix_append: true
         runtime_fraction:
           default_value:
@@ -385,6 +440,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -450,6 +512,7 @@ eds_cluster_config:
   eds_config:
     ads: {}
 name: http/prod/Route/filters-6bscplvbq3/shop/audit:81
+per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
@@ -483,6 +546,7 @@ eds_cluster_config:
   eds_config:
     ads: {}
 name: http/prod/Route/filters-6bscplvbq3/shop/web:80
+per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
@@ -490,6 +554,41 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 5000
+    max_requests: 5000
+    max_retries: 5000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: mirror/prod/Route/filters-6bscplvbq3/shop/audit:81
+per_connection_buffer_limit_bytes: 65536
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+      max_stream_duration: 60s
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -520,3 +619,13 @@ endpoints:
         socket_address:
           address: 10.0.0.1
           port_value: 30080
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: mirror/prod/Route/filters-6bscplvbq3/shop/audit:81
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.0.0.1
+          port_value: 30081

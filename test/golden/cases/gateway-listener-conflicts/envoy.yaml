@@ -5,6 +5,15 @@ address:
     port_value: 80
 filter_chains:
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -19,6 +28,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -43,9 +60,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -54,7 +72,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:80
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -80,7 +98,13 @@ filter_chains:
             suppress_envoy_headers: true
         upgrade_type: websocket
       use_remote_address: true
+listener_filters:
+- name: first-request
+  typed_config:
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+listener_filters_timeout: 10s
 name: 192.0.2.1:80
+per_connection_buffer_limit_bytes: 65536
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -89,6 +113,15 @@ address:
     port_value: 81
 filter_chains:
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -103,6 +136,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -127,9 +168,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -138,7 +180,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:81
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -164,7 +206,13 @@ filter_chains:
             suppress_envoy_headers: true
         upgrade_type: websocket
       use_remote_address: true
+listener_filters:
+- name: first-request
+  typed_config:
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+listener_filters_timeout: 10s
 name: 192.0.2.1:81
+per_connection_buffer_limit_bytes: 65536
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -173,6 +221,15 @@ address:
     port_value: 82
 filter_chains:
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -187,6 +244,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -211,9 +276,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -222,7 +288,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:82
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -248,7 +314,13 @@ filter_chains:
             suppress_envoy_headers: true
         upgrade_type: websocket
       use_remote_address: true
+listener_filters:
+- name: first-request
+  typed_config:
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+listener_filters_timeout: 10s
 name: 192.0.2.1:82
+per_connection_buffer_limit_bytes: 65536
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
@@ -292,6 +364,13 @@ virtual_hosts:
   - '*'
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 400
     match:
@@ -356,6 +435,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -413,6 +499,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -442,6 +535,7 @@ eds_cluster_config:
   eds_config:
     ads: {}
 name: http/prod/Route/web-ljg37vwo3m/shop/web:80
+per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:

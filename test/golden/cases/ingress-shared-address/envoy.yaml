@@ -26,6 +26,15 @@ filter_chain_matcher:
 filter_chains:
 - name: close
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -40,6 +49,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -64,9 +81,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -75,10 +93,10 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:443/shop.example.com
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
-      stat_prefix: http
+      stat_prefix: guest.prod
       stream_idle_timeout: 3600s
       strip_trailing_host_dot: true
       upgrade_configs:
@@ -115,12 +133,14 @@ filter_chains:
           sds_config:
             ads: {}
             initial_fetch_timeout: 0s
-  transport_socket_connect_timeout: 30s
+  transport_socket_connect_timeout: 10s
 listener_filters:
 - name: server-name
   typed_config:
     '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
+listener_filters_timeout: 10s
 name: 192.0.2.1:443
+per_connection_buffer_limit_bytes: 65536
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -129,6 +149,15 @@ address:
     port_value: 80
 filter_chains:
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.fairlead-system
+      stat_prefix: fairlead-system
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -143,6 +172,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -167,9 +204,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -178,7 +216,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:80
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -204,7 +242,13 @@ filter_chains:
             suppress_envoy_headers: true
         upgrade_type: websocket
       use_remote_address: true
+listener_filters:
+- name: first-request
+  typed_config:
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+listener_filters_timeout: 10s
 name: 192.0.2.1:80
+per_connection_buffer_limit_bytes: 65536
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
@@ -249,6 +293,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -278,6 +329,13 @@ virtual_hosts:
   - '*'
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 421
     match:
@@ -326,6 +384,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 404
     match:
       prefix: /
@@ -333,6 +398,13 @@ virtual_hosts:
   - shop.example.com
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 400
     match:
@@ -383,6 +455,7 @@ eds_cluster_config:
   eds_config:
     ads: {}
 name: http/prod/Route/shop-bnsvh5bsiz/api:80
+per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
@@ -416,6 +489,7 @@ eds_cluster_config:
   eds_config:
     ads: {}
 name: http/prod/Route/shop-bnsvh5bsiz/web:80
+per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:

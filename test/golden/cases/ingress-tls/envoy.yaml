@@ -70,6 +70,15 @@ filter_chain_matcher:
 filter_chains:
 - name: close
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -84,6 +93,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -108,9 +125,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -119,7 +137,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:443/*.example.com
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -159,8 +177,17 @@ filter_chains:
           sds_config:
             ads: {}
             initial_fetch_timeout: 0s
-  transport_socket_connect_timeout: 30s
+  transport_socket_connect_timeout: 10s
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -175,6 +202,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -199,9 +234,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -210,7 +246,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:443/a.b.example.com
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -250,8 +286,17 @@ filter_chains:
           sds_config:
             ads: {}
             initial_fetch_timeout: 0s
-  transport_socket_connect_timeout: 30s
+  transport_socket_connect_timeout: 10s
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -266,6 +311,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -290,9 +343,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -301,7 +355,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:443/blog.example.com
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -341,8 +395,17 @@ filter_chains:
           sds_config:
             ads: {}
             initial_fetch_timeout: 0s
-  transport_socket_connect_timeout: 30s
+  transport_socket_connect_timeout: 10s
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -357,6 +420,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -381,9 +452,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -392,7 +464,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:443/forced.example.com
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -432,8 +504,17 @@ filter_chains:
           sds_config:
             ads: {}
             initial_fetch_timeout: 0s
-  transport_socket_connect_timeout: 30s
+  transport_socket_connect_timeout: 10s
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -448,6 +529,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -472,9 +561,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -483,7 +573,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:443/plain.example.com
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -523,8 +613,17 @@ filter_chains:
           sds_config:
             ads: {}
             initial_fetch_timeout: 0s
-  transport_socket_connect_timeout: 30s
+  transport_socket_connect_timeout: 10s
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -539,6 +638,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -563,9 +670,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -574,7 +682,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:443/shop.example.com
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -614,12 +722,14 @@ filter_chains:
           sds_config:
             ads: {}
             initial_fetch_timeout: 0s
-  transport_socket_connect_timeout: 30s
+  transport_socket_connect_timeout: 10s
 listener_filters:
 - name: server-name
   typed_config:
     '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
+listener_filters_timeout: 10s
 name: 192.0.2.1:443
+per_connection_buffer_limit_bytes: 65536
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -628,6 +738,15 @@ address:
     port_value: 80
 filter_chains:
 - filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
   - name: http
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
@@ -642,6 +761,14 @@ filter_chains:
               key_matcher:
                 safe_regex:
                   regex: forwarded|proxy|ssl[-_]client[-_]cert|ssl[-_]client[-_]issuer[-_]dn|ssl[-_]client[-_]subject[-_]dn|ssl[-_]client[-_]verify|x-forwarded_for|x-request_id|x[-_]envoy[-_].*|x[-_]forwarded[-_]client[-_]cert|x[-_]forwarded[-_]host|x[-_]forwarded[-_]port|x[-_]forwarded[-_]prefix|x[-_]forwarded[-_]proto|x[-_]forwarded[-_]scheme|x[-_]forwarded[-_]server|x[-_]forwarded[-_]ssl|x[-_]forwarded[-_]uri|x[-_]original[-_]forwarded[-_]for|x[-_]original[-_]forwarded[-_]host|x[-_]original[-_]uri|x[-_]original[-_]url|x[-_]real[-_]ip|x[-_]rewrite[-_]url|x[-_]scheme|x_forwarded-for|x_forwarded_for|x_request-id|x_request_id
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              header:
+                key: x-fairlead-path-too-long
+                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -666,9 +793,10 @@ filter_chains:
       http_protocol_options:
         accept_http_10: true
       http2_protocol_options:
-        initial_connection_window_size: 4194304
-        initial_stream_window_size: 1048576
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
         max_concurrent_streams: 128
+      max_request_headers_kb: 32
       merge_slashes: true
       normalize_path: true
       preserve_external_request_id: true
@@ -677,7 +805,7 @@ filter_chains:
           ads: {}
           initial_fetch_timeout: 0s
         route_config_name: 192.0.2.1:80
-      request_headers_timeout: 30s
+      request_headers_timeout: 10s
       server_header_transformation: PASS_THROUGH
       skip_xff_append: true
       stat_prefix: http
@@ -703,7 +831,13 @@ filter_chains:
             suppress_envoy_headers: true
         upgrade_type: websocket
       use_remote_address: true
+listener_filters:
+- name: first-request
+  typed_config:
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+listener_filters_timeout: 10s
 name: 192.0.2.1:80
+per_connection_buffer_limit_bytes: 65536
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
@@ -748,6 +882,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -790,6 +931,13 @@ virtual_hosts:
   - '*'
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 421
     match:
@@ -838,6 +986,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -861,6 +1016,13 @@ virtual_hosts:
   - '*'
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 421
     match:
@@ -909,6 +1071,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -938,6 +1107,13 @@ virtual_hosts:
   - '*'
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 421
     match:
@@ -986,6 +1162,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -1015,6 +1198,13 @@ virtual_hosts:
   - '*'
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 421
     match:
@@ -1063,6 +1253,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -1092,6 +1289,13 @@ virtual_hosts:
   - '*'
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 421
     match:
@@ -1140,6 +1344,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -1175,6 +1386,13 @@ virtual_hosts:
   - '*'
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 421
     match:
@@ -1223,6 +1441,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 404
     match:
       prefix: /
@@ -1230,6 +1455,13 @@ virtual_hosts:
   - '*.example.com'
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 400
     match:
@@ -1285,6 +1517,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -1309,6 +1548,13 @@ virtual_hosts:
   - blog.example.com
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 400
     match:
@@ -1342,6 +1588,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -1374,6 +1627,13 @@ virtual_hosts:
   name: host
   routes:
   - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
+  - direct_response:
       status: 400
     match:
       headers:
@@ -1404,6 +1664,13 @@ virtual_hosts:
   - shop.example.com
   name: host
   routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - name: x-fairlead-path-too-long
+        present_match: true
+      prefix: /
   - direct_response:
       status: 400
     match:
@@ -1478,6 +1745,7 @@ eds_cluster_config:
   eds_config:
     ads: {}
 name: http/prod/Route/forced-redirect-6r6qacuhpi/web:80
+per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
@@ -1511,6 +1779,7 @@ eds_cluster_config:
   eds_config:
     ads: {}
 name: http/prod/Route/no-redirect-zegmpzgvuv/web:80
+per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
@@ -1544,6 +1813,7 @@ eds_cluster_config:
   eds_config:
     ads: {}
 name: http/prod/Route/shop-bnsvh5bsiz/web:80
+per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
@@ -1577,6 +1847,7 @@ eds_cluster_config:
   eds_config:
     ads: {}
 name: http/prod/Route/wildcard-lhzwxorurj/web:80
+per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
