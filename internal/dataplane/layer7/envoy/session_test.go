@@ -67,8 +67,8 @@ func (f *fixture) host(name string, rules ...*lb.Rule) *lb.Host {
 func (f *fixture) config(hosts ...*lb.Host) *layer7.Config {
 	return &layer7.Config{
 		Listeners: []*layer7.Listener{
-			{ID: lb.FrontendID{Port: 80}, Bind: netip.MustParseAddrPort(plainName), Hosts: hosts, Sources: f.sources},
-			{ID: lb.FrontendID{Port: 443}, Bind: netip.MustParseAddrPort(secureName), Hosts: hosts, Sources: f.sources, TLS: true},
+			{ID: lb.FrontendID{Tenant: "blue", Port: 80}, Bind: netip.MustParseAddrPort(plainName), Hosts: hosts, Sources: f.sources},
+			{ID: lb.FrontendID{Tenant: "blue", Port: 443}, Bind: netip.MustParseAddrPort(secureName), Hosts: hosts, Sources: f.sources, TLS: true},
 		},
 		Backends:     maps.Clone(f.backends),
 		Certificates: maps.Clone(f.certificates),
@@ -105,7 +105,7 @@ func (f *fixture) routes(table, domain string) (routes []string) {
 			continue
 		}
 		for _, route := range host.Routes {
-			if route.GetDirectResponse().GetStatus() == 400 {
+			if status := route.GetDirectResponse().GetStatus(); status == 400 || status == 414 {
 				continue
 			}
 			target := route.GetRoute().GetCluster()
