@@ -24,7 +24,7 @@ e2e() {
   part http "envoy nginx nft ip" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
   part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns
-  part demo "build kube nft" test/e2e
+  part demo "build kube nft envoy" test/e2e
   part dashboard "build kube chromium" test/dashboard
   part outage "build kube nft" test/survival
   part capi "build kube capi nft" test/capi

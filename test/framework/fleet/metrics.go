@@ -80,3 +80,14 @@ func (p *Proxy) ConnectAttempts(ctx context.Context, tenant, target string) (flo
 	}
 	return sum, nil
 }
+
+// TenantConnections returns how many connections count toward a tenant's limit on the proxy.
+func (p *Proxy) TenantConnections(ctx context.Context, tenant string) (int, error) {
+	samples, err := p.metric(ctx, "fairlead_proxy_tenant_connections")
+	for _, s := range samples {
+		if s.labels["tenant"] == tenant {
+			return int(s.value), nil
+		}
+	}
+	return 0, err
+}
