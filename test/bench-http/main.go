@@ -1,6 +1,6 @@
 // Command bench-http measures Ingresses and Gateways: requests per second beside a handwritten Envoy
 // configuration, the time until a new Ingress answers beside Contour, failed requests during changes,
-// status writes, and memory. It needs root. Run it with `make bench-http`.
+// status writes, memory, and the isolation of tenants. It needs root. Run it with `make bench-http`.
 //
 // The API servers, Fairlead, Envoy and Contour are real. Nodes and Pods are simulated, and all
 // traffic uses the loopback interface of a new network namespace.
@@ -71,11 +71,15 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	b := &bench{ctx: ctx, rounds: 15, routes: 3000, hosts: 5000, requests: 10_000, attached: 1000}
-	parts := flag.String("parts", "throughput,changes,scale,gateway", "comma-separated parts to run")
+	parts := flag.String("parts", "throughput,changes,scale,gateway,"+isolationParts, "comma-separated parts to run")
+	isolation := flag.Bool("isolation", false, "run only the parts that measure the isolation of tenants: "+isolationParts)
 	quick := flag.Bool("quick", false, "use a tenth of the routes and requests, and fewer rounds; the results prove no goal")
 	output := flag.String("o", "table", "output format: table or json")
 	flag.StringVar(&b.dir, "dir", "", "new directory in which to keep the logs")
 	flag.Parse()
+	if *isolation {
+		*parts = isolationParts
+	}
 	if *quick {
 		b.rounds, b.routes, b.hosts, b.requests, b.attached = 6, b.routes/10, b.hosts/10, b.requests/10, b.attached/10
 	}
@@ -111,7 +115,14 @@ func (b *bench) run(parts []string) (err error) {
 	b.output("ip", "link", "set", "lo", "up")
 	b.output("ip", "address", "add", contourNodes+"0/24", "dev", "lo")
 	for _, name := range parts {
-		part := map[string]func(){"throughput": b.throughput, "changes": b.changes, "scale": b.scale, "gateway": b.gateway}[name]
+		part := map[string]func(){
+			"throughput": b.throughput,
+			"changes":    b.changes,
+			"scale":      b.scale,
+			"gateway":    b.gateway,
+			"noisy":      b.noisy,
+			"checks":     b.checks,
+		}[name]
 		if part == nil {
 			return fmt.Errorf("unknown part %q", name)
 		}

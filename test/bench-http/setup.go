@@ -31,9 +31,12 @@ const (
 	firstNodePort = 30000
 )
 
-// start starts a hub, one tenant cluster, and a proxy for each HTTP data plane. The first is Envoy.
+// start starts a hub, the tenant clusters, and a proxy for each HTTP data plane. The first is Envoy.
 func (b *bench) start(part string, others ...string) {
 	o := fleet.Options{Binary: binary("fairlead"), Ingress: true, Tenants: 1, Profiles: true, Audit: part == "gateway", HTTPDataplanes: append([]string{"envoy"}, others...), Logf: func(string, ...any) {}}
+	if part == "noisy" {
+		o.Tenants = 2
+	}
 	if b.dir != "" {
 		o.Dir = filepath.Join(b.dir, part)
 	}
@@ -42,7 +45,8 @@ func (b *bench) start(part string, others ...string) {
 	must(err)
 	b.tenant = b.Tenants[0]
 	must(b.LiftQuota(b.ctx, b.tenant.Name()))
-	b.envoy = b.startEnvoy("envoy", b.write("envoy.json", string(envoy.Bootstrap(filepath.Join(b.RuntimeDir(b.Proxies[0].Name), "envoy")))))
+	bootstrap := b.write("envoy.json", string(envoy.Bootstrap(filepath.Join(b.RuntimeDir(b.Proxies[0].Name), "envoy"))))
+	b.envoy = b.startEnvoy("envoy", bootstrap, "--config-yaml", envoy.MemoryLimitOption(fmt.Sprint(envoyMemory)))
 }
 
 func (b *bench) stop() {

@@ -40,7 +40,9 @@ const defaultAccessLog = `{name: stdout, typed_config: {"@type": type.googleapis
 var wrkResult = regexp.MustCompile(`(?s)(\d+) requests in.*Requests/sec:\s+(\S+)`)
 
 type variant struct {
-	name, url string
+	name, url, host string
+	// headers holds lines to send besides Host.
+	headers []string
 	// envoy is nil for the other data planes.
 	envoy *testkit.Process
 	// rates holds requests per second. costs holds Envoy's CPU time per request in microseconds, which
@@ -49,9 +51,13 @@ type variant struct {
 }
 
 // sample sends requests on 32 keep-alive connections for one second.
-func (b *bench) sample(v *variant, host string) {
+func (b *bench) sample(v *variant) {
 	before := cpuTime(cmp.Or(v.envoy, b.envoy))
-	out := b.output("wrk", "-t1", "-c32", "-d1s", "-H", "Host: "+host, v.url)
+	args := []string{"-t1", "-c32", "-d1s", "-H", "Host: " + v.host}
+	for _, header := range v.headers {
+		args = append(args, "-H", header)
+	}
+	out := b.output("wrk", append(args, v.url)...)
 	match := wrkResult.FindStringSubmatch(out)
 	if match == nil || strings.Contains(out, "Non-2xx") || strings.Contains(out, "Socket errors") {
 		must(fmt.Errorf("requests to %s failed: %s", v.url, out))
@@ -62,38 +68,50 @@ func (b *bench) sample(v *variant, host string) {
 	}
 }
 
-func (b *bench) throughput() {
-	b.start("throughput", "builtin", "nginx")
-	b.startBackend(1)
-	host, address, endpoints := hostname("shop"), b.address(), ""
-	must(b.applyIngress("shop", "static-0", ""))
+// sampleInRounds warms up the variants, and then samples them in turns.
+func (b *bench) sampleInRounds(variants []*variant) {
+	for _, v := range variants {
+		b.await(v.url, v.host)
+		b.sample(&variant{url: v.url, host: v.host})
+	}
+	order := slices.Clone(variants)
+	for range b.rounds {
+		for _, v := range order {
+			b.sample(v)
+		}
+		slices.Reverse(order) // This cancels a drift in the machine's speed.
+	}
+}
+
+// startHandwritten starts an Envoy that forwards the requests for host to the first node port.
+func (b *bench) startHandwritten(name string, port int, accessLog, host string) *variant {
+	endpoints := ""
 	for _, n := range b.tenant.Nodes() {
 		endpoints += fmt.Sprintf("{endpoint: {address: {socket_address: {address: %s, port_value: %d}}}},", n.Address, firstNodePort)
 	}
-	byHand := func(name string, port int, accessLog string) *variant {
-		file := fmt.Sprint("envoy-", port)
-		p := b.startEnvoy(file, b.write(file+".yaml", fmt.Sprintf(handwritten, port, accessLog, host, endpoints)))
-		return &variant{name: name, url: fmt.Sprintf("http://127.0.0.1:%d/", port), envoy: p}
-	}
+	file := fmt.Sprint("envoy-", port)
+	p := b.startEnvoy(file, b.write(file+".yaml", fmt.Sprintf(handwritten, port, accessLog, host, endpoints)))
+	return &variant{name: name, url: fmt.Sprintf("http://127.0.0.1:%d/", port), host: host, envoy: p}
+}
+
+func (b *bench) throughput() {
+	b.start("throughput", "builtin", "nginx")
+	b.startBackend(1)
+	host, address := hostname("shop"), b.address()
+	must(b.applyIngress("shop", "static-0", ""))
 	proxy := func(i int) string { return fmt.Sprintf("http://%s:%d/", b.Proxies[i].BindAddress(address), httpPort) }
-	baseline, own := byHand("Envoy by hand", 9001, ""), &variant{name: "Fairlead with Envoy", url: proxy(0), envoy: b.envoy}
+	baseline, own := b.startHandwritten("Envoy by hand", 9001, "", host), &variant{name: "Fairlead with Envoy", url: proxy(0), envoy: b.envoy}
 	variants := []*variant{
-		byHand("Envoy by hand, with its default access log", 9002, defaultAccessLog), baseline, own,
+		b.startHandwritten("Envoy by hand, with its default access log", 9002, defaultAccessLog, host), baseline, own,
 		{name: "Fairlead with Envoy, shared TLS listener", url: fmt.Sprintf("https://%s:%d/", host, httpsPort), envoy: b.envoy},
 		{name: "Fairlead with builtin", url: proxy(1)},
 		{name: "Fairlead with nginx", url: proxy(2)},
 	}
 	b.resolve(host, address.String())
 	for _, v := range variants {
-		b.await(v.url, host)
-		b.sample(&variant{url: v.url}, host) // Warm up.
+		v.host = host
 	}
-	for range b.rounds {
-		for _, v := range variants {
-			b.sample(v, host)
-		}
-		slices.Reverse(variants) // This cancels a drift in the machine's speed.
-	}
+	b.sampleInRounds(variants)
 	slices.SortFunc(variants, func(a, b *variant) int { return cmp.Compare(a.name, b.name) })
 	for _, v := range variants {
 		result, ratio := compare(v.rates, baseline.rates, "requests/s")
