@@ -13,7 +13,7 @@ import (
 // TestRequestSizeIsBounded uses the limits of ingress-nginx: 8 KiB for the path with its query, and
 // 32 KiB for all headers.
 func TestRequestSizeIsBounded(t *testing.T) {
-	for i, start := range []func(*testing.T) *dataplane{startBuiltin, startEnvoy, startNginx} {
+	for i, start := range []func(testing.TB) *dataplane{startBuiltin, startEnvoy, startNginx} {
 		d := start(t)
 		t.Run(d.name, func(t *testing.T) {
 			e := newEnv(t, d, uint32(240+i))

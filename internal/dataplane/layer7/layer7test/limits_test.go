@@ -35,7 +35,7 @@ type limitsEnv struct {
 }
 
 func TestConnectionLimits(t *testing.T) {
-	for i, start := range []func(*testing.T) *dataplane{startBuiltin, startEnvoy, startNginx} {
+	for i, start := range []func(testing.TB) *dataplane{startBuiltin, startEnvoy, startNginx} {
 		d := start(t)
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()

@@ -142,7 +142,7 @@ func newProxyHost(t *testing.T, layer4Name, httpName string) *proxyHost {
 	// Envoy is killed when the thread that started it exits, and the nftables data plane ends idle threads.
 	runtime.LockOSThread()
 	h.Cleanup(runtime.UnlockOSThread)
-	starters := map[string]func(*testing.T) *dataplane{"builtin": startBuiltin, "envoy": startEnvoy, "nginx": startNginx}
+	starters := map[string]func(testing.TB) *dataplane{"builtin": startBuiltin, "envoy": startEnvoy, "nginx": startNginx}
 	h.http = starters[httpName](t)
 	h.start()
 	return h
