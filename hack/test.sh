@@ -20,7 +20,7 @@ unit() {
 # prerequisites (make targets, or commands that hack/deps.sh installs) and the packages.
 e2e() {
   part cluster "cluster-images conformance-suite pebble dehydrated" test/cluster
-  part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} test/framework/netns
+  part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,hostports,nl} test/framework/netns
   part http "envoy nginx nft ip" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
   part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns

@@ -3,7 +3,6 @@ package hostports
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -187,13 +186,16 @@ func (t *Table) ReleaseInherited() {
 
 // AddAddress closes the ports of an address that have no load balancer, and then adds it to the host.
 func (t *Table) AddAddress(owner hostaddr.Owner, a netip.Addr) error {
-	if err := t.CloseAddress(a); err != nil {
+	if !t.manages(a) {
+		return owner.Add(a)
+	}
+	// The lock covers both steps, because the other data plane may be removing the same address.
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if err := t.closeAddress(a); err != nil {
 		return err
 	}
-	if err := owner.Add(a); err != nil {
-		return errors.Join(err, t.forgetAddress(a))
-	}
-	return nil
+	return owner.Add(a)
 }
 
 // CloseAddress closes the ports that have no load balancer, on an address that the caller has added.
@@ -203,6 +205,10 @@ func (t *Table) CloseAddress(a netip.Addr) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	return t.closeAddress(a)
+}
+
+func (t *Table) closeAddress(a netip.Addr) error {
 	if err := t.load(); err != nil {
 		return err
 	}
@@ -223,18 +229,15 @@ func (t *Table) CloseAddress(a netip.Addr) error {
 
 // RemoveAddress undoes AddAddress.
 func (t *Table) RemoveAddress(owner hostaddr.Owner, a netip.Addr) error {
-	if err := owner.Remove(a); err != nil {
-		return err
-	}
-	return t.forgetAddress(a)
-}
-
-func (t *Table) forgetAddress(a netip.Addr) error {
 	if !t.manages(a) {
-		return nil
+		return owner.Remove(a)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if err := owner.Remove(a); err != nil {
+		return err
+	}
+
 	t.setClosed(a, false)
 	return t.commit()
 }
