@@ -174,10 +174,10 @@ func TestLedgerBoundsMergedRules(t *testing.T) {
 	l := newLedger()
 	for i, hosts := range [][]lb.VirtualHost{
 		subdomains(20, lb.VirtualHost{AliasOf: new("a.test")}),
-		{{Name: "*.example.com", AliasOf: new("b.test"), Rules: prefixes(30)}},
+		{{Name: "*.example.com", AliasOf: new("b.test"), Rules: denials(30)}},
 		onHost("*.test", denials(40)),
 		onHost("b.test", denials(50)),
-		onHost("*.com", prefixes(60)),
+		onHost("*.com", denials(60)),
 		onHost("refused.example.com", refused),
 	} {
 		route := candidate(fmt.Sprint(i), 0, hosts).Route

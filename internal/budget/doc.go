@@ -6,6 +6,7 @@
 // all proxies agree.
 //
 //	expression.go  the cost of one regular expression
+//	guards.go      the cost of the guards that lb.Host.Steps adds
 //	footprint.go   the cost of one Route on its own
 //	ledger.go      the cost of several Routes, which inherit each other's rules
 //	admission.go   which Routes fit

@@ -19,7 +19,7 @@ const (
 	dfaStepTime = 2 * time.Nanosecond
 	nfaStepTime = 10 * time.Nanosecond
 
-	// A DFA counts as small if its construction stays within both limits.
+	// The DFA of a tenant's expression counts as small if its construction stays within both limits.
 	maxDFAStates = 1024
 	maxDFASteps  = 200_000
 
@@ -135,21 +135,9 @@ func largeExpression(size int) expression {
 
 // analyze returns the cost of matching a whole value.
 func analyze(text string) expression {
-	re, err := syntax.Parse(text, syntax.Perl)
-	if err != nil {
-		return largeExpression(MaxProgramSize)
-	}
-	size := ProgramSize(re)
-	if size > MaxProgramSize {
-		return largeExpression(size)
-	}
-	program, err := syntax.Compile(re.Simplify())
-	if err != nil {
-		return largeExpression(size)
-	}
-
-	d := &dfa{program: program, visited: make([]int, len(program.Inst))}
-	if !d.isSmall() {
+	d := &dfa{maxStates: maxDFAStates, maxSteps: maxDFASteps}
+	size, small := d.construct(text)
+	if !small {
 		return largeExpression(size)
 	}
 	// The steps count too, so that the budget also bounds the time of this analysis.
@@ -163,6 +151,8 @@ func analyze(text string) expression {
 
 // dfa runs the subset construction for a program that is anchored at both ends.
 type dfa struct {
+	maxStates, maxSteps int
+
 	program *syntax.Prog
 	// states holds the sets of instructions found so far, and pending those whose successors are unknown.
 	states  map[string]bool
@@ -174,6 +164,25 @@ type dfa struct {
 	// visited holds, for each instruction, the last round in which it was reached.
 	visited []int
 	round   int
+}
+
+// construct returns the ProgramSize of an expression, and whether its DFA is within the limits of d.
+func (d *dfa) construct(text string) (size int, small bool) {
+	re, err := syntax.Parse(text, syntax.Perl)
+	if err != nil {
+		return MaxProgramSize, false
+	}
+	size = ProgramSize(re)
+	if size > MaxProgramSize {
+		return size, false
+	}
+	d.program, err = syntax.Compile(re.Simplify())
+	if err != nil {
+		return size, false
+	}
+
+	d.visited = make([]int, len(d.program.Inst))
+	return size, d.isSmall()
 }
 
 func (d *dfa) isSmall() bool {
@@ -190,7 +199,7 @@ func (d *dfa) isSmall() bool {
 		d.pending = d.pending[1:]
 		for _, r := range alphabet {
 			d.addState(d.successor(state, r))
-			if len(d.states) > maxDFAStates || d.steps > maxDFASteps {
+			if len(d.states) > d.maxStates || d.steps > d.maxSteps {
 				return false
 			}
 		}

@@ -10,9 +10,11 @@ import (
 // The memory that Envoy needs for each part of its configuration, in bytes.
 const (
 	ruleBytes     = 4 << 10
-	hostBytes     = 512
+	hostBytes     = 3 << 10
 	tlsChainBytes = 6 << 10
 	backendBytes  = 16 << 10
+	// hostLengthBytes is the route with which a wildcard limits the Host header.
+	hostLengthBytes = 48 << 10
 	// itemBytes applies to each element of a list, such as a header, an origin or a source range.
 	itemBytes = 256
 	// labelBytes pays for the ledger's own entry for each label of a hostname.
@@ -69,17 +71,31 @@ type footprint struct {
 	fixedBytes int64
 	listeners  int
 	hosts      map[hostKey]*hostFootprint
+	reserved   []reservation
 	// slowestRewrite is the time of the most expensive rewrite. A request meets at most one.
 	slowestRewrite time.Duration
+}
+
+// reservation is an empty host for an entry of lb.Route.Reserved. Routes with the same wildcard share it.
+type reservation struct {
+	hostKey
+	bytes int64
+}
+
+// scopedAudience is the audience of one of the rules of a hostFootprint, or of one of its unlisted rules.
+type scopedAudience struct {
+	audience audience
+	unlisted bool
 }
 
 // hostFootprint is what one Route adds to a hostname, on all ports together.
 type hostFootprint struct {
 	// denials is the part of the rules that an alias copies.
-	rules, denials cost
+	rules, denials load
 	// unlisted replaces rules for a host without a name or a listener. No other host inherits those, but
 	// a wildcard repeats them for the names with more labels than it matches.
-	unlisted cost
+	unlisted  load
+	audiences map[scopedAudience]bool
 	// originals lists the hosts of which this one is an alias.
 	originals []hostKey
 	// inherits is false if the host refuses all requests, so that it needs no other rules.
@@ -90,6 +106,8 @@ type hostFootprint struct {
 type measurer struct {
 	expressions   map[string]expression
 	analyzedBytes int64
+	// guardSteps bounds the analysis of guards, most of which are never needed.
+	guardSteps int
 	// rules avoids repeated work, because the hostnames of a virtual host share their rules.
 	rules map[*lb.Rule]ruleCost
 }
@@ -98,7 +116,10 @@ type ruleCost struct {
 	match       cost
 	actionBytes int64
 	rewrite     time.Duration
-	restricted  bool
+	audience    audience
+	// These are as in lb.PossibleGuards.
+	captures, spellings, narrowed cost
+	captureSteps, spellingSteps   int
 }
 
 func measure(route *lb.Route, ports Ports) *footprint {
@@ -125,34 +146,57 @@ func measure(route *lb.Route, ports Ports) *footprint {
 		listener lb.ListenerID
 		name     string
 	}
-	times := map[listenerHost]time.Duration{}
+	onListener := map[listenerHost]load{}
 	for i := range route.Hosts {
 		v := &route.Hosts[i]
 		at := listenerHost{v.Listener, v.Name}
 		host, rules := m.addHost(f, route, v, ports)
-		times[at] += rules.time
+		onListener[at] = onListener[at].plus(rules)
 
 		total := &host.rules
 		if at == (listenerHost{}) {
 			total = &host.unlisted
 		}
-		total.bytes += rules.bytes
-		total.time = max(total.time, times[at])
+		total.base.bytes += rules.base.bytes
+		total.base.time = max(total.base.time, onListener[at].base.time)
+		total.guards.bytes += rules.guards.bytes
+		total.guards.time = max(total.guards.time, onListener[at].guards.time)
+	}
+
+	for i := range route.Unserved {
+		v := &route.Unserved[i]
+		all, _ := ports.copies(v.Listener)
+		_, denials := m.loads(v)
+		host := f.host(keyOf(route, v.Name))
+		host.denials = host.denials.plus(denials.copied(all))
+		f.fixedBytes += nameBytes(v.Name) + int64(len(v.Rules))*itemBytes
+	}
+
+	all, tls := ports.copies(lb.ListenerID{})
+	for _, name := range route.Reserved {
+		f.reserved = append(f.reserved, reservation{keyOf(route, name), all*hostBytes + tls*tlsChainBytes})
 	}
 	return f
 }
 
-// addHost adds all costs of v to f, except for that of its rules, which it returns.
-func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, ports Ports) (*hostFootprint, cost) {
-	key := keyOf(route, v.Name)
-	host := f.hosts[key]
-	if host == nil {
-		host = &hostFootprint{}
-		f.hosts[key] = host
+// host returns the entry for a hostname, and adds it if necessary.
+func (f *footprint) host(key hostKey) *hostFootprint {
+	if f.hosts[key] == nil {
+		f.hosts[key] = &hostFootprint{audiences: map[scopedAudience]bool{}}
 	}
+	return f.hosts[key]
+}
+
+// addHost adds all costs of v to f, except for that of its rules, which it returns.
+func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, ports Ports) (*hostFootprint, load) {
+	key := keyOf(route, v.Name)
+	host := f.host(key)
 
 	all, tls := ports.copies(v.Listener)
 	f.fixedBytes += all*(hostBytes+int64(len(v.Passthrough))*itemBytes) + nameBytes(v.Name)
+	if countsLabels(v) {
+		f.fixedBytes += all * hostLengthBytes
+	}
 	// The other hosts of a listener share its filter chain.
 	if v.Listener == (lb.ListenerID{}) || len(v.Passthrough) > 0 {
 		f.fixedBytes += tls * tlsChainBytes
@@ -162,25 +206,64 @@ func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, por
 		host.originals = append(host.originals, keyOf(route, *v.AliasOf))
 	}
 
-	var rules cost
+	unlisted := v.Name == "" && v.Listener == lb.ListenerID{}
 	for _, rule := range v.Rules {
 		c := m.rule(rule)
-		if lb.IsWildcard(v.Name) && v.Depth == lb.OneLabel {
-			c.match.bytes += 2 * expressionBytes // Each rule counts the labels with an expression.
-		}
-		rules = rules.plus(cost{all * (c.match.bytes + c.actionBytes), c.match.time})
-		if c.restricted {
-			host.denials = host.denials.plus(cost{all * c.match.bytes, c.match.time})
-		}
+		host.audiences[scopedAudience{c.audience, unlisted}] = true
 		f.slowestRewrite = max(f.slowestRewrite, c.rewrite)
 	}
 
+	rules, denials := m.loads(v)
+	rules = rules.copied(all)
+	host.denials = host.denials.plus(denials.copied(all))
 	if lb.RefusesHost(v.Rules) && v.AliasOf == nil && !key.isPattern {
-		f.fixedBytes += rules.bytes
+		f.fixedBytes += rules.base.bytes
 	} else {
 		host.inherits = true
 	}
 	return host, rules
+}
+
+// countsLabels reports whether each step of v checks the Host header with an expression.
+func countsLabels(v *lb.VirtualHost) bool { return lb.IsWildcard(v.Name) && v.Depth == lb.OneLabel }
+
+// loads returns the cost of one copy of the rules of v, and of the denials that an alias gets for them.
+func (m *measurer) loads(v *lb.VirtualHost) (rules, denials load) {
+	var perStep cost
+	if countsLabels(v) {
+		perStep = cost{2 * expressionBytes, conditionTime}
+	}
+
+	var restricts, rewrites bool
+	for _, rule := range v.Rules {
+		c := m.rule(rule)
+		match := c.match.plus(perStep)
+		spellings := c.spellings.plus(perStep.times(c.spellingSteps))
+		captures := c.captures.plus(perStep.times(c.captureSteps))
+
+		rules = rules.plus(load{match.plus(captures), spellings.plus(c.narrowed)})
+		rules.base.bytes += c.actionBytes
+		if rule.MaxBodyBytes > 0 { // Another route with the same match refuses large upgrades.
+			rules.base = rules.base.plus(match).plus(cost{itemBytes, conditionTime}.times(3))
+		}
+		if mustBeReplaced(rule) {
+			denials = denials.plus(load{match, spellings})
+		}
+
+		restricts = restricts || rule.Restricted()
+		rewrites = rewrites || rule.RewritePrefix != "" || strings.Contains(rule.RewritePath, "$")
+	}
+
+	switch {
+	case rewrites:
+		rules.base.bytes += dotGuardBytes
+	case restricts:
+		rules.guards.bytes += dotGuardBytes
+	}
+	if denials != (load{}) {
+		denials.guards.bytes += dotGuardBytes
+	}
+	return rules, denials
 }
 
 func (m *measurer) rule(rule *lb.Rule) ruleCost {
@@ -189,7 +272,7 @@ func (m *measurer) rule(rule *lb.Rule) ruleCost {
 		return c
 	}
 
-	c = ruleCost{match: m.match(&rule.Match), actionBytes: actionBytes(rule), restricted: mustBeReplaced(rule)}
+	c = ruleCost{match: m.match(&rule.Match), actionBytes: actionBytes(rule), audience: audienceOf(rule)}
 	switch {
 	case rule.RewritePath != "" && rule.PathType == lb.PathRegex:
 		e := m.expression(rule.Path)
@@ -198,15 +281,23 @@ func (m *measurer) rule(rule *lb.Rule) ruleCost {
 	case rule.RewritePath != "" || rule.RewritePrefix != "":
 		c.actionBytes += 2*expressionBytes + textBytes(rule.Path)
 	}
+	m.addGuards(&c, rule)
 	m.rules[rule] = c
 	return c
 }
 
 func (m *measurer) match(match *lb.Match) cost {
-	c := cost{ruleBytes + textBytes(match.Path), ruleTime}
+	c := m.conditions(match)
+	c.bytes += textBytes(match.Path)
 	if match.PathType == lb.PathRegex {
 		c = c.plus(m.search(match.Path, maxPathBytes))
 	}
+	return c
+}
+
+// conditions returns the cost of a step without its path.
+func (m *measurer) conditions(match *lb.Match) cost {
+	c := cost{ruleBytes, ruleTime}
 	for _, header := range match.Headers {
 		c = c.plus(m.condition(header, maxHeaderBytes))
 	}

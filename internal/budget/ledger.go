@@ -60,12 +60,12 @@ func (k hostKey) lineage() iter.Seq[hostKey] {
 	}
 }
 
-// relation relates hosts to each other. It counts how many Routes establish each pair.
-type relation map[hostKey]map[hostKey]int
+// relation relates hosts to other values. It counts how many Routes establish each pair.
+type relation[T comparable] map[hostKey]map[T]int
 
-func (r relation) add(from, to hostKey, count int) {
+func (r relation[T]) add(from hostKey, to T, count int) {
 	if r[from] == nil {
-		r[from] = map[hostKey]int{}
+		r[from] = map[T]int{}
 	}
 	r[from][to] += count
 
@@ -78,10 +78,11 @@ func (r relation) add(from, to hostKey, count int) {
 }
 
 // costs holds no zero values.
-type costs map[hostKey]cost
+type costs[T comparable] map[hostKey]T
 
-func (c costs) set(key hostKey, value cost) {
-	if value == (cost{}) {
+func (c costs[T]) set(key hostKey, value T) {
+	var zero T
+	if value == zero {
 		delete(c, key)
 	} else {
 		c[key] = value
@@ -92,11 +93,17 @@ func (c costs) set(key hostKey, value cost) {
 // proportion to the hosts that it affects.
 type ledger struct {
 	// rules, unlisted and denials hold what the Routes declare. merged also includes what each host inherits.
-	rules, unlisted, denials, merged costs
+	rules, unlisted, denials costs[load]
+	merged                   costs[cost]
+	// ownDenials holds the denials that an alias does not get, because their Route has rules for it.
+	ownDenials costs[load]
+	audiences  relation[scopedAudience]
+	// reserved counts the Routes that have each reservation.
+	reserved map[reservation]int
 	// heirs relates a name to the declared hosts that it covers, including itself.
-	heirs relation
+	heirs relation[hostKey]
 	// aliases relates a name to the aliases of the hosts that it covers. originals is the reverse.
-	aliases, originals relation
+	aliases, originals relation[hostKey]
 
 	bytes     int64
 	listeners int
@@ -104,13 +111,16 @@ type ledger struct {
 
 func newLedger() *ledger {
 	return &ledger{
-		rules:     costs{},
-		unlisted:  costs{},
-		denials:   costs{},
-		merged:    costs{},
-		heirs:     relation{},
-		aliases:   relation{},
-		originals: relation{},
+		rules:      costs[load]{},
+		unlisted:   costs[load]{},
+		denials:    costs[load]{},
+		merged:     costs[cost]{},
+		ownDenials: costs[load]{},
+		audiences:  relation[scopedAudience]{},
+		reserved:   map[reservation]int{},
+		heirs:      relation[hostKey]{},
+		aliases:    relation[hostKey]{},
+		originals:  relation[hostKey]{},
 	}
 }
 
@@ -150,6 +160,14 @@ func (l *ledger) change(f *footprint, sign int) usage {
 	l.listeners += sign * f.listeners
 	for key, host := range f.hosts {
 		l.declare(key, host, sign)
+		for _, original := range host.originals {
+			if own := f.hosts[original]; own != nil {
+				l.ownDenials.set(key, l.ownDenials[key].plus(own.denials.times(sign)))
+			}
+		}
+	}
+	for _, r := range f.reserved {
+		l.reserve(r, sign)
 	}
 
 	affected := l.affectedBy(f)
@@ -168,10 +186,24 @@ func (l *ledger) change(f *footprint, sign int) usage {
 	return result
 }
 
+func (l *ledger) reserve(r reservation, sign int) {
+	if l.reserved[r] == 0 {
+		l.bytes += r.bytes
+	}
+	l.reserved[r] += sign
+	if l.reserved[r] == 0 {
+		l.bytes -= r.bytes
+		delete(l.reserved, r)
+	}
+}
+
 func (l *ledger) declare(key hostKey, host *hostFootprint, sign int) {
 	l.rules.set(key, l.rules[key].plus(host.rules.times(sign)))
 	l.unlisted.set(key, l.unlisted[key].plus(host.unlisted.times(sign)))
 	l.denials.set(key, l.denials[key].plus(host.denials.times(sign)))
+	for a := range host.audiences {
+		l.audiences.add(key, a, sign)
+	}
 	if host.inherits {
 		for ancestor := range key.lineage() {
 			l.heirs.add(ancestor, key, sign)
@@ -191,10 +223,10 @@ func (l *ledger) affectedBy(f *footprint) map[hostKey]bool {
 	affected := map[hostKey]bool{}
 	for key, host := range f.hosts {
 		affected[key] = true
-		if host.rules.plus(host.unlisted) != (cost{}) || len(host.originals) > 0 {
+		if host.rules.plus(host.unlisted) != (load{}) || len(host.originals) > 0 {
 			sources[key] = true
 		}
-		if host.denials != (cost{}) {
+		if host.denials != (load{}) {
 			for alias := range l.aliases[key] {
 				sources[alias] = true
 			}
@@ -209,25 +241,57 @@ func (l *ledger) affectedBy(f *footprint) map[hostKey]bool {
 	return affected
 }
 
-// mergedCost returns the cost of all rules that a request for a host can meet.
-func (l *ledger) mergedCost(key hostKey) (total cost) {
+// mergedCost returns the cost of all rules and guards that a request for a host can meet. It ignores the
+// owners of wildcards, which only reduce inheritance.
+func (l *ledger) mergedCost(key hostKey) cost {
 	if l.heirs[key][key] == 0 {
 		return cost{}
 	}
 
+	var total load
+	audiences := map[audience]bool{}
 	for ancestor := range key.lineage() {
-		inherited := l.rules[ancestor]
-		for original := range l.originals[ancestor] {
-			inherited = inherited.plus(l.denials[original])
+		denials := l.aliasDenials(ancestor)
+		if denials != (load{}) {
+			audiences[nobody] = true
 		}
+		l.collectAudiences(audiences, ancestor, key)
+
+		inherited := l.rules[ancestor].plus(denials)
 		// A wildcard has a second copy, for the names with more labels than it matches.
 		if key.isPattern && ancestor != key {
-			inherited.bytes *= 2
+			inherited = inherited.copied(2)
 		}
 		if key.isPattern {
 			inherited = inherited.plus(l.unlisted[ancestor])
 		}
 		total = total.plus(inherited)
 	}
+
+	total.base.time += dotGuardTime
+	if len(audiences) > 1 {
+		return total.base.plus(total.guards)
+	}
+	return total.base
+}
+
+// aliasDenials returns the denials that a host gets. It gets those of a wildcard once for each original.
+func (l *ledger) aliasDenials(alias hostKey) load {
+	total := l.ownDenials[alias].times(-1)
+	for original, count := range l.originals[alias] {
+		total = total.plus(l.denials[original].times(count))
+	}
 	return total
+}
+
+// collectAudiences adds the audiences that heir gets from ancestor, until there are two.
+func (l *ledger) collectAudiences(audiences map[audience]bool, ancestor, heir hostKey) {
+	for a := range l.audiences[ancestor] {
+		if len(audiences) > 1 {
+			return
+		}
+		if heir.isPattern || !a.unlisted {
+			audiences[a.audience] = true
+		}
+	}
 }

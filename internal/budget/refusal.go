@@ -5,6 +5,7 @@ package budget
 // needs less, and the last needs nothing.
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -26,7 +27,7 @@ func mustBeReplaced(rule *lb.Rule) bool { return !rule.Canary && rule.Restricted
 func lazyRefusals(route *lb.Route, ports Ports) func() []refusal {
 	return sync.OnceValue(func() []refusal {
 		byRule := refuseRules(route)
-		if len(byRule.Hosts) == 0 {
+		if len(byRule.Hosts)+len(byRule.Unserved) == 0 {
 			return nil
 		}
 
@@ -34,6 +35,10 @@ func lazyRefusals(route *lb.Route, ports Ports) func() []refusal {
 		byHost.Hosts = slices.Clone(byRule.Hosts)
 		for i := range byHost.Hosts {
 			refuseHost(&byHost.Hosts[i])
+		}
+		byHost.Unserved = slices.Clone(byRule.Unserved)
+		for i := range byHost.Unserved {
+			refuseHost(&byHost.Unserved[i])
 		}
 		return []refusal{{byRule, measure(byRule, ports)}, {&byHost, measure(&byHost, ports)}}
 	})
@@ -79,7 +84,11 @@ func refuseHost(host *lb.VirtualHost) {
 // exceed the limit by a quarter, so that they also fit if the admitted Routes have used it up.
 func (d *decision) failClosed(admitted, rejected []*entry, limit cost) {
 	limit = limit.plus(cost{limit.bytes / 4, limit.time / 4})
-	unprotected := unprotectedHosts{names: map[hostKey]string{}, patterns: map[hostKey]string{}}
+	unprotected := unprotectedHosts{
+		names:    map[hostKey]string{},
+		patterns: map[hostKey]string{},
+		owners:   ownersOf(slices.Concat(admitted, rejected)),
+	}
 	for _, e := range rejected {
 		refusals := e.refusals()
 		if len(refusals) == 0 {
@@ -121,13 +130,29 @@ type unprotectedHosts struct {
 	names map[hostKey]string
 	// patterns holds the names that cover one of names, and that are in use.
 	patterns map[hostKey]string
+	// owners limits the effect to the hosts with the same lb.VirtualHost.Owner. The others neither inherit the
+	// restrictions of an unprotected host, nor lead to its backends.
+	owners map[hostKey]string
+}
+
+// ownersOf returns the first owner of each host.
+func ownersOf(entries []*entry) map[hostKey]string {
+	owners := map[hostKey]string{}
+	for _, e := range entries {
+		for _, host := range slices.Concat(e.Route.Hosts, e.Route.Unserved) {
+			key := keyOf(e.Route, host.Name)
+			owners[key] = cmp.Or(owners[key], host.Owner)
+		}
+	}
+	return owners
 }
 
 func (u unprotectedHosts) add(r refusal, l *ledger) {
 	for key := range r.footprint.hosts {
 		u.names[key] = r.route.Name
 		for ancestor := range key.lineage() {
-			if l.rules[ancestor].plus(l.unlisted[ancestor]) != (cost{}) || len(l.aliases[ancestor]) > 0 {
+			inUse := l.rules[ancestor].plus(l.unlisted[ancestor]) != (load{}) || len(l.aliases[ancestor]) > 0
+			if inUse && u.owners[ancestor] == u.owners[key] {
 				u.patterns[ancestor] = r.route.Name
 			}
 		}
@@ -135,9 +160,12 @@ func (u unprotectedHosts) add(r refusal, l *ledger) {
 }
 
 // overlap returns the name of a Route with an unprotected host that shares requests with key, or "".
-func (u unprotectedHosts) overlap(key hostKey) string {
+func (u unprotectedHosts) overlap(key hostKey, owner string, listener lb.ListenerID) string {
 	for ancestor := range key.lineage() {
-		if route := u.names[ancestor]; route != "" {
+		// Other hosts inherit the rules without a hostname only on a listener.
+		canBeInherited := ancestor.domain != "" || listener != lb.ListenerID{}
+		applies := ancestor == key || canBeInherited && u.owners[ancestor] == owner
+		if route := u.names[ancestor]; route != "" && applies {
 			return route
 		}
 	}
@@ -153,9 +181,10 @@ func (u unprotectedHosts) refuseIn(route *lb.Route) Verdict {
 	for i := range out.Hosts {
 		host := &out.Hosts[i]
 		key := keyOf(route, host.Name)
-		cause := u.overlap(key)
+		cause := u.overlap(key, u.owners[key], host.Listener)
 		if cause == "" && host.AliasOf != nil {
-			cause = u.overlap(keyOf(route, *host.AliasOf))
+			original := keyOf(route, *host.AliasOf)
+			cause = u.overlap(original, cmp.Or(u.owners[original], u.owners[key]), host.Listener)
 		}
 		if cause == "" || len(host.Rules) == 0 {
 			continue

@@ -4,7 +4,10 @@ package lb
 // host, its original. There, other Routes can restrict a part of those requests, such as /admin. The
 // alias refuses that part, so that it is no way around them.
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // tenantHost identifies a hostname of one tenant.
 type tenantHost struct {
@@ -30,6 +33,8 @@ type aliasIndex struct {
 	// declaredBy holds the hosts of each Route, and unserved the Unserved hosts of all Routes.
 	declaredBy map[routeHost]bool
 	unserved   map[tenantHost][]*VirtualHost
+	// owners holds the first VirtualHost.Owner of each host, whether it is served or not.
+	owners map[tenantHost]string
 	// denials counts toward maxAliasDenials. closed holds the aliases that exceeded it.
 	denials map[TenantID]int
 	closed  map[tenantHost]bool
@@ -41,6 +46,7 @@ func indexAliases(routes []Attachment) aliasIndex {
 		aliases:    map[tenantHost][]string{},
 		declaredBy: map[routeHost]bool{},
 		unserved:   map[tenantHost][]*VirtualHost{},
+		owners:     map[tenantHost]string{},
 		denials:    map[TenantID]int{},
 		closed:     map[tenantHost]bool{},
 	}
@@ -48,11 +54,13 @@ func indexAliases(routes []Attachment) aliasIndex {
 		for i, v := range a.Route.Unserved {
 			host := tenantHost{a.Tenant, v.Name}
 			index.unserved[host] = append(index.unserved[host], &a.Route.Unserved[i])
+			index.owners[host] = cmp.Or(index.owners[host], v.Owner)
 		}
 
 		for _, v := range a.Route.Hosts {
 			index.declaredBy[routeHost{a.Route, v.Name}] = true
 			alias := tenantHost{a.Tenant, v.Name}
+			index.owners[alias] = cmp.Or(index.owners[alias], v.Owner)
 			if v.AliasOf == nil || slices.Contains(index.originals[alias], *v.AliasOf) {
 				continue
 			}
@@ -111,7 +119,7 @@ func (m *hostMerger) withInheritedDenials(lineage []*Host) []*Host {
 
 	inherited := &Host{}
 	for _, original := range originals {
-		denials := m.index.unservedWildcardDenials(alias.Tenant, original)
+		denials := m.index.unservedWildcardDenials(id, original)
 		for _, h := range m.lineage(&Host{Name: original, Tenant: alias.Tenant, Listener: alias.Listener}) {
 			if h.Name != original && !slices.Contains(lineage, h) {
 				denials = append(denials, denyRestricted(h.Rules)...)
@@ -122,11 +130,18 @@ func (m *hostMerger) withInheritedDenials(lineage []*Host) []*Host {
 	return slices.Insert(lineage, 1, inherited)
 }
 
-// unservedWildcardDenials returns the denials that a host would inherit from unserved wildcards.
-func (index aliasIndex) unservedWildcardDenials(tenant TenantID, name string) (denials []*Rule) {
-	for _, pattern := range HostPatterns(name) {
-		for _, v := range index.unserved[tenantHost{tenant, pattern}] {
-			if v.Name != name && HostCovers(v.Name, v.Depth, name) {
+// unservedWildcardDenials returns the denials that an original would inherit from unserved wildcards.
+func (index aliasIndex) unservedWildcardDenials(alias tenantHost, original string) (denials []*Rule) {
+	// An unserved original without restrictions is not in the index.
+	owner := cmp.Or(index.owners[tenantHost{alias.tenant, original}], index.owners[alias])
+
+	for _, pattern := range HostPatterns(original) {
+		wildcard := tenantHost{alias.tenant, pattern}
+		if index.owners[wildcard] != owner {
+			continue
+		}
+		for _, v := range index.unserved[wildcard] {
+			if v.Name != original && HostCovers(v.Name, v.Depth, original) {
 				denials = append(denials, v.Rules...)
 			}
 		}
@@ -136,7 +151,7 @@ func (index aliasIndex) unservedWildcardDenials(tenant TenantID, name string) (d
 
 // Denials returns an entry for Route.Unserved. It has no rules if v restricts nothing.
 func (v *VirtualHost) Denials() VirtualHost {
-	return VirtualHost{Listener: v.Listener, Name: v.Name, Depth: v.Depth, Rules: denyRestricted(v.Rules)}
+	return VirtualHost{Listener: v.Listener, Name: v.Name, Depth: v.Depth, Owner: v.Owner, Rules: denyRestricted(v.Rules)}
 }
 
 // restrictUnserved returns r, or a copy whose Unserved hosts have only matches that s supports.

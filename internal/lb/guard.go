@@ -91,13 +91,50 @@ func guardedSteps(rules []*Rule, form PathForm) []Step {
 		}
 		steps = append(steps, Step{Rule: served})
 
-		// A rule for a share of the requests passes the others on anyway.
-		if rule.Restricted() && !rule.Canary && rule.Percent == 0 {
+		if needsSpellingGuards(rule) {
 			unguarded = append(unguarded, current)
 		}
 	}
 	return steps
 }
+
+// PossibleGuards lists what Steps can add for a rule, with EscapedPaths. It omits GuardDotSegments.
+type PossibleGuards struct {
+	// Captures holds the expressions of the rule's GuardCapture steps.
+	Captures []string
+	// The remaining fields apply only to a host whose rules do not all allow the same clients.
+
+	// Spellings holds the expressions of the rule's GuardSpelling steps.
+	Spellings []string
+	// Narrowed holds the expressions that can replace the rule's path and its Captures.
+	Narrowed []string
+}
+
+// PossibleGuards returns the guards that r needs in the worst case.
+func (r *Rule) PossibleGuards() PossibleGuards {
+	guards := PossibleGuards{Captures: escapingCaptures(r)}
+	if needsSpellingGuards(r) {
+		for _, step := range spellingGuards(r, EscapedPaths) {
+			guards.Spellings = append(guards.Spellings, step.Path)
+		}
+	}
+
+	refusesAll := &Rule{}
+	if narrowed := withoutParameterMatches(r, []*Rule{refusesAll}); narrowed.Path != r.Path {
+		guards.Narrowed = append(escapingCaptures(narrowed), narrowed.Path)
+	}
+	return guards
+}
+
+// ReplaceSeparators returns an expression of PossibleGuards.Spellings in which text stands for all
+// spellings of a slash.
+func ReplaceSeparators(expression, text string) string {
+	separator := EscapedPaths.separator()
+	return strings.NewReplacer(separator+`\z`, `\z`, separator, text).Replace(expression)
+}
+
+// needsSpellingGuards is false for a rule for a share of the requests, which passes the others on anyway.
+func needsSpellingGuards(r *Rule) bool { return r.Restricted() && !r.Canary && r.Percent == 0 }
 
 // newGuard returns a guard with the Route and the conditions of rule, but another path.
 func newGuard(guard Guard, rule *Rule, expression string) Step {

@@ -9,6 +9,9 @@ const (
 	PortPattern     = `(?::\d*)?`
 )
 
+// HostLengthPattern matches a Host header of at most 255 bytes. It bounds the work for a wildcard.
+const HostLengthPattern = `[!-~]{1,255}`
+
 // EnvoyHeaderPrefix starts the headers that Envoy and service meshes trust. Data planes that can match
 // names by prefix remove all of them.
 const EnvoyHeaderPrefix = "x-envoy-"

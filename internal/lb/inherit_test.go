@@ -39,3 +39,22 @@ func TestListedHostInheritsOnlyFromWildcardOfItsOwner(t *testing.T) {
 		})
 	}
 }
+
+func TestUnservedWildcardRestrictsOnlyAliasesOfItsOwner(t *testing.T) {
+	alias := lb.VirtualHost{
+		Name:    "shop.lb.test",
+		AliasOf: new("shop.example.test"),
+		Owner:   "shop",
+		Rules:   []*lb.Rule{openRule("own", "/")},
+	}
+
+	for owner, wantRules := range map[string]int{"shop": 2, "rival": 1} {
+		wildcard := lb.VirtualHost{Name: "*.example.test", Owner: owner, Rules: []*lb.Rule{openRule("other", "/admin").Denied()}}
+		unserved := attach("a", "1")
+		unserved.Route.Unserved = []lb.VirtualHost{wildcard.Denials()}
+
+		if got := mergedRules(alias.Name, unserved, attach("a", "2", alias)); len(got) != wantRules {
+			t.Errorf("wildcard of %s: the alias has the rules %q, want %d", owner, got, wantRules)
+		}
+	}
+}

@@ -242,6 +242,10 @@ type DNSSource struct {
 	// name is the name of the object.
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
+	// originNamespace is the namespace in the tenant cluster that a Route was created for.
+	// +optional
+	// +kubebuilder:validation:MaxLength=63
+	OriginNamespace string `json:"originNamespace,omitempty"`
 }
 
 // DNSRecordSpec is the desired content of one DNS name.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/diag"
@@ -16,6 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -107,6 +109,7 @@ func (r *Report) checkSecurity(f *Facts) {
 		r.checkTargetRanges(t, owners)
 		r.checkTenantOptIns(t)
 		r.checkQuota(t)
+		r.checkHostnameConflict(t)
 	}
 
 	for _, pool := range f.Pools {
@@ -170,11 +173,31 @@ func (r *Report) checkTenantOptIns(t *v1alpha1.Tenant) {
 			"spec.mergeIngressNamespaces lets anyone who can create an Ingress take the requests for any host of the cluster",
 			"Unless the cluster's users trust each other, remove spec.mergeIngressNamespaces.")
 	}
+	if t.Spec.DefaultCertificateForAllHosts {
+		r.warnLoosened("Tenant "+t.Name,
+			"spec.defaultCertificateForAllHosts lets the tenant's address present the default certificate for the names of other Tenants",
+			"Unless all tenants trust this one, remove spec.defaultCertificateForAllHosts and list its names in spec.hostnames.")
+	}
 	if namespaces := t.Spec.ExternalEndpointNamespaces; len(namespaces) > 0 {
 		r.warnLoosened("Tenant "+t.Name,
 			"these namespaces can publish addresses other than their own Pods: "+diag.List(namespaces, output.MaxListedNames),
 			"List only namespaces with trusted users in spec.externalEndpointNamespaces.")
 	}
+}
+
+// checkHostnameConflict reports a Tenant that requests the hostnames of another.
+func (r *Report) checkHostnameConflict(t *v1alpha1.Tenant) {
+	degraded := meta.FindStatusCondition(t.Status.Conditions, clusterv1.ConditionDegraded)
+	if degraded == nil || degraded.Reason != v1alpha1.ReasonHostnameConflict {
+		return
+	}
+	r.add(Result{
+		Area:    areaSecurity,
+		Object:  "Tenant " + t.Name,
+		State:   output.Warning,
+		Message: degraded.Reason + ": " + degraded.Message,
+		Fix:     "Compare spec.hostnames and spec.domain of the Tenants: kubectl get tenants.fairlead.dev -o yaml",
+	})
 }
 
 // checkQuota reports quotas that are too high to have an effect. The API server defaults unset ones.

@@ -26,6 +26,10 @@ func TestCheckWarnsAboutLoosenedTenants(t *testing.T) {
 		"{shareTargets: true}":                {"spec.shareTargets"},
 		"{externalEndpointNamespaces: [sql]}": {"their own Pods: sql"},
 		"{quota: {ports: 2147483647}}":        {"exhaust the hub: ports"},
+
+		"{defaultCertificateForAllHosts: true}": {"spec.defaultCertificateForAllHosts"},
+
+		`{}, status: {conditions: [{type: Degraded, status: "True", reason: HostnameConflict, message: a.test}]}`: {"HostnameConflict: a.test"},
 	} {
 		t.Run(spec, func(t *testing.T) {
 			var tenants []*v1alpha1.Tenant

@@ -5,6 +5,7 @@ package ingress
 
 import (
 	"fmt"
+	"maps"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/agent/source/routing"
@@ -105,7 +106,10 @@ func (t *translation) rejectOversized(in input) {
 	why := fmt.Sprintf("would need more than %d KiB in the hub, where its annotations are repeated for each host and path; "+
 		"split it, or shorten the annotations", routing.MaxRulesBytes>>10)
 
-	refusals := refuseHosts(sets.KeySet(pathSources(in)), t.denial())
+	sources := pathSources(in)
+	maps.DeleteFunc(sources, func(name string, _ []string) bool { return in.access.denies(name) })
+
+	refusals := refuseHosts(sets.KeySet(sources), t.denial())
 	t.hosts = refusals[:min(len(refusals), maxItems)]
 	if len(t.hosts) == 0 {
 		t.problems.add(clusterv1.ReasonNotSupported, "The Ingress is not served because it %s", why)

@@ -52,3 +52,12 @@ func TestOversizedIngressIsRejectedBeforeItIsBuilt(t *testing.T) {
 		})
 	}
 }
+
+func TestOversizedIngressRefusesOnlyHostsOfItsNamespace(t *testing.T) {
+	ing := newIngress(append(wideLines(128, 64), "allowlist-source-range=10.0.0.0/8")...)
+	got := translateIngress(input{main: ing, access: access{"h7.test": {allowed: true}, "h8.test": {}}})
+
+	if refused := refusedHosts(got.hosts); len(refused) != 1 || refused[0] != "h7.test" {
+		t.Errorf("got the refused hosts %q, want only h7.test", refused)
+	}
+}

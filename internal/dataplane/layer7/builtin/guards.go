@@ -8,7 +8,12 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-var validHost = regexp.MustCompile("^" + lb.HostnamePattern + lb.PortPattern + "$")
+var (
+	validHost = regexp.MustCompile("^" + lb.HostnamePattern + lb.PortPattern + "$")
+	shortHost = regexp.MustCompile("^" + lb.HostLengthPattern + "$")
+)
+
+func isValidHost(host string) bool { return shortHost.MatchString(host) && validHost.MatchString(host) }
 
 // step is an lb.Step that is ready to match requests.
 type step struct {

@@ -34,12 +34,15 @@ func (t *table) host(name string) *lb.Host {
 // match returns the rule for a request, if any, and the status that rejects the request, or 0.
 func (t *table) match(r *http.Request) (*lb.Rule, int) {
 	client, _ := netip.ParseAddrPort(r.RemoteAddr)
-	host := t.host(hostname(r))
 	switch {
 	case !allowed(t.Sources, client.Addr()):
 		return nil, http.StatusForbidden
-	case r.Host != "" && !validHost.MatchString(r.Host): // HTTP/1.0 needs no Host.
+	case r.Host != "" && !isValidHost(r.Host): // HTTP/1.0 needs no Host.
 		return nil, http.StatusBadRequest
+	}
+
+	host := t.host(hostname(r))
+	switch {
 	case r.TLS != nil && host != t.host(r.TLS.ServerName):
 		return nil, http.StatusMisdirectedRequest
 	case host == nil:

@@ -61,3 +61,14 @@ func refuseInvalidHosts() []byte {
 	invalid.InvertMatch = true
 	return respond(http.StatusBadRequest, invalid)
 }
+
+// refuseLongHosts returns a VirtualHost message that bounds the input of hostConditions, which run for each
+// route. It is empty for the other hosts, because the expression needs much memory.
+func refuseLongHosts(h *lb.Host) []byte {
+	if !isOneLabelWildcard(h) {
+		return nil
+	}
+	tooLong := headerMatcher(":authority", regexMatcher(lb.HostLengthPattern))
+	tooLong.InvertMatch = true
+	return respond(http.StatusBadRequest, tooLong)
+}

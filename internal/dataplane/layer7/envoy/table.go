@@ -73,7 +73,7 @@ func respond(status uint32, conditions ...*routev3.HeaderMatcher) []byte {
 
 // routes returns a VirtualHost message that answers every request for h.
 func (l *listener) routes(h *lb.Host) (routes []byte) {
-	routes = refuseInvalidHosts()
+	routes = append(refuseLongHosts(h), refuseInvalidHosts()...)
 	for _, part := range l.hosts[h].parts {
 		routes = append(routes, part.served(h)...)
 	}

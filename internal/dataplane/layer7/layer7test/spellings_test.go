@@ -103,7 +103,9 @@ func testExpressionSpellings(e *env) {
 }
 
 func testHostSpellings(e *env) {
-	e.apply(e.host("", e.all("default")), e.host("a.test", e.all("a")))
+	e.apply(e.host("", e.all("default")), e.host("a.test", e.all("a")), e.host("*.w.test", e.all("wildcard")))
+	e.equal("Host of 255 bytes", e.getRaw(strings.Repeat("a", 248)+".w.test", "/"), "wildcard")
+	e.equal("Host of 256 bytes", e.getRaw(strings.Repeat("a", 249)+".w.test", "/"), "400")
 	for host, want := range map[string]string{
 		"A.test.": "a", "a.test.:80": "a", "[::1]:80": "default", "my_host": "default",
 		"a.test:@evil.test": "400", "a.test:evil": "400", "a.test:80:80": "400", "a.test..": "400", "%61.test": "400", "a.test,b.test": "400",

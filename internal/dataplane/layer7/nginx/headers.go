@@ -11,7 +11,8 @@ import (
 // another one. $routed_host is the header if they agree, because only that has the client's port.
 const headerVariables = `proxy_headers_hash_bucket_size 256;
 proxy_headers_hash_max_size 4096;
-map $http_host $invalid_host { default 1; "" 0; "~^` + lb.HostnamePattern + `\.?` + lb.PortPattern + `\z" 0; }
+map $http_host $invalid_host { default 1; "" 0; "~^(?=` + lb.HostLengthPattern + `\z)` +
+	lb.HostnamePattern + `\.?` + lb.PortPattern + `\z" 0; }
 map "$host $http_host" $routed_host { default $host; "~*^(\S+) \1` + lb.PortPattern + `\z" $http_host; }
 map $http_x_request_id $kept_request_id { default $http_x_request_id; "" $request_id; }
 map "" $public_port { default ""; }

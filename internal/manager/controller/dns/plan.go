@@ -72,6 +72,9 @@ func claimsOf(o client.Object) (out []claim) {
 		}
 	case *v1alpha1.Route:
 		c.Source.Kind, c.Targets, c.serving = "Route", targets(o.Status.Addresses), true
+		if namespace := v1alpha1.OriginOf(o).Namespace; len(namespace) <= validation.DNS1123LabelMaxLength {
+			c.Source.OriginNamespace = namespace
+		}
 		for _, v := range o.Spec.VirtualHosts {
 			for _, host := range v.Hostnames {
 				add(host)

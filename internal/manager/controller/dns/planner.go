@@ -61,10 +61,10 @@ func (p *planner) Reconcile(ctx context.Context, req reconcile.Request) (reconci
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	if desired = choose(claims, current); desired != nil {
+	if desired = chooseForOwner(claims, current); desired != nil {
 		desired.ZoneName = zone.Name
 		for _, c := range claims {
-			if c.Source.Namespace != desired.Source.Namespace {
+			if c.losesTo(desired) {
 				p.events.Event(c.object, corev1.EventTypeWarning, v1alpha1.ReasonDNSNameInUse, fmt.Sprintf("%s is published for another namespace. Use another name.", c.Host))
 			}
 		}

@@ -1,0 +1,131 @@
+package budget
+
+import (
+	"fmt"
+	"regexp/syntax"
+	"time"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const (
+	// Tenants cannot simplify guards, so a DFA can be about as large as RE2's cache allows.
+	maxGuardStates = 7000
+	maxGuardSteps  = 2_000_000
+
+	// For each slash of a path, its guard has this many DFA states, and active instructions. A parameter can
+	// end at an escaped slash or continue past it, so each slash also doubles the states.
+	separatorStates = 10
+	separatorWidth  = 3
+
+	// A host has at most one guard for dot segments.
+	dotGuardBytes = ruleBytes + 8<<10
+	dotGuardTime  = ruleTime + maxPathBytes*dfaStepTime
+)
+
+// load is the cost of some rules.
+type load struct {
+	base cost
+	// guards applies only to a host whose rules have more than one audience.
+	guards cost
+}
+
+func (l load) plus(other load) load {
+	return load{l.base.plus(other.base), l.guards.plus(other.guards)}
+}
+
+func (l load) times(n int) load { return load{l.base.times(n), l.guards.times(n)} }
+
+// copied returns the load on n sockets. A request meets only one of the copies.
+func (l load) copied(n int64) load {
+	l.base.bytes *= n
+	l.guards.bytes *= n
+	return l
+}
+
+// audience identifies the clients that a rule allows.
+type audience string
+
+const nobody audience = "nobody"
+
+func audienceOf(rule *lb.Rule) audience {
+	if rule.RefusesAll() {
+		return nobody
+	}
+	return audience(fmt.Sprint(rule.Sources))
+}
+
+// addGuards adds the guards that a rule may need to its cost.
+func (m *measurer) addGuards(c *ruleCost, rule *lb.Rule) {
+	step := m.conditions(&rule.Match)
+	guards := rule.PossibleGuards()
+	c.captureSteps = len(guards.Captures)
+	c.spellingSteps = len(guards.Spellings)
+
+	for _, text := range guards.Captures {
+		c.captures = c.captures.plus(step).plus(searchPath(text, m.guardExpression(text)))
+	}
+	for _, text := range guards.Spellings {
+		c.spellings = c.spellings.plus(step).plus(searchPath(text, m.spellingExpression(text)))
+	}
+	for _, text := range guards.Narrowed {
+		c.narrowed = c.narrowed.plus(searchPath(text, m.guardExpression(text)))
+	}
+}
+
+func searchPath(text string, e expression) cost {
+	return cost{e.bytes + textBytes(text), maxPathBytes * e.match}
+}
+
+// guardStates returns the ProgramSize of a guard and the states of its DFA, which are 0 if it is large.
+func (m *measurer) guardStates(text string) (size, states int) {
+	if m.guardSteps > maxAnalyzedBytes {
+		return MaxProgramSize, 0
+	}
+
+	d := &dfa{maxStates: maxGuardStates, maxSteps: maxGuardSteps}
+	size, small := d.construct(text)
+	m.guardSteps += len(text) + d.steps
+	if !small {
+		return size, 0
+	}
+	return size, len(d.states)
+}
+
+func (m *measurer) guardExpression(text string) expression {
+	size, states := m.guardStates(text)
+	if states == 0 {
+		return largeExpression(size)
+	}
+	return smallGuard(size, states)
+}
+
+// spellingExpression analyzes a guard with plain slashes and extrapolates, because the whole DFA takes too
+// long to construct.
+func (m *measurer) spellingExpression(text string) expression {
+	size := sizeOf(text)
+	plainSize, states := m.guardStates(lb.ReplaceSeparators(text, "/"))
+	if states == 0 {
+		return largeExpression(size)
+	}
+
+	// Unlike a count in the text, this includes repetitions.
+	separators := max(sizeOf(lb.ReplaceSeparators(text, "//"))-plainSize, 1)
+	states += separators * separatorStates
+	if states <= maxGuardStates>>separators {
+		return smallGuard(size, states<<separators)
+	}
+	return expression{bytes: dfaCacheBytes, match: time.Duration(separators*separatorWidth) * nfaStepTime}
+}
+
+func smallGuard(size, states int) expression {
+	return expression{bytes: int64(expressionBytes + size*instructionBytes + states*dfaStateBytes), match: dfaStepTime}
+}
+
+func sizeOf(text string) int {
+	re, err := syntax.Parse(text, syntax.Perl)
+	if err != nil {
+		return MaxProgramSize
+	}
+	return ProgramSize(re)
+}

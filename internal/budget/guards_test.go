@@ -1,0 +1,145 @@
+package budget
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"testing"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+func allowListed(list []*lb.Rule) []*lb.Rule {
+	for _, rule := range list {
+		rule.Sources = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
+	}
+	return list
+}
+
+func rewritten(list []*lb.Rule) []*lb.Rule {
+	for _, rule := range list {
+		rule.RewritePath = "/$2"
+	}
+	return list
+}
+
+func TestGuardsCountWhereTheyAreNeeded(t *testing.T) {
+	const expression = `(?i)(?:/api%d(/|$)(.*)).*`
+	const deep = "/a/b/c/d/e/f/g/%d"
+	open := prefixes(1)
+	open[0].Path = "/"
+
+	for name, c := range map[string]struct {
+		rules    []*lb.Rule
+		rejected bool
+	}{
+		"allow lists":                  {rules: slices.Concat(allowListed(rules(30, lb.PathPrefix, "/api/v1/admin%d")), open)},
+		"rewrites":                     {rules: rewritten(rules(30, lb.PathRegex, expression))},
+		"rewrites with allow lists":    {rules: slices.Concat(allowListed(rewritten(rules(30, lb.PathRegex, expression))), open)},
+		"one allow list on every path": {rules: allowListed(rules(256, lb.PathPrefix, deep))},
+		"slow guards":                  {rules: slices.Concat(allowListed(rules(30, lb.PathPrefix, deep)), open), rejected: true},
+		"many guards":                  {rules: slices.Concat(allowListed(prefixes(1000)), open), rejected: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			alias := lb.VirtualHost{Name: "a.lb.test", AliasOf: new("a.test"), Rules: c.rules}
+			a := decide(DefaultBytes, candidate("web", 1, append(onHost("a.test", c.rules), alias)))
+			if got := a.Verdict("web").Rejection; (got != "") != c.rejected {
+				t.Errorf("got the rejection %q, want one: %t", got, c.rejected)
+			}
+		})
+	}
+}
+
+func pick[T any](random *rand.Rand, options ...T) T { return options[random.IntN(len(options))] }
+
+func randomRule(random *rand.Rand) *lb.Rule {
+	rule := &lb.Rule{Backend: lb.BackendID{Pool: "app"}, MaxBodyBytes: pick[int64](random, 0, 0, 1024)}
+	rule.Match = pick(random,
+		lb.Match{PathType: lb.PathPrefix, Path: "/"},
+		lb.Match{PathType: lb.PathPrefix, Path: "/a", Rank: 2},
+		lb.Match{PathType: lb.PathExact, Path: "/a/b", Method: "GET"},
+		lb.Match{PathType: lb.PathRegex, Path: `/(a)(.*)\.css`, Rank: 3})
+
+	if rule.PathType == lb.PathRegex {
+		rule.RewritePath = pick(random, "", "/$2")
+	}
+	switch random.IntN(4) {
+	case 0:
+		return rule.Denied()
+	case 1:
+		allowListed([]*lb.Rule{rule})
+	}
+	return rule
+}
+
+func randomRoute(random *rand.Rand, name string) *lb.Route {
+	names := []string{"a.example.com", "b.example.com", "*.example.com", "*.com", ""}
+	route := &lb.Route{Name: name}
+	for range 3 {
+		host := lb.VirtualHost{
+			Name:  pick(random, names...),
+			Depth: pick(random, lb.OneLabel, lb.AnyLabels),
+			Owner: pick(random, "", "", "shop"),
+		}
+		for range random.IntN(5) {
+			host.Rules = append(host.Rules, randomRule(random))
+		}
+
+		switch random.IntN(4) {
+		case 0:
+			route.Unserved = append(route.Unserved, host.Denials())
+			continue
+		case 1:
+			host.AliasOf = new(pick(random, names...))
+			host.Name = pick(random, "x.lb.test", "y.lb.test")
+		}
+		route.Hosts = append(route.Hosts, host)
+	}
+	return route
+}
+
+// leastCost returns a lower bound for the cost of the steps of a merged host.
+func leastCost(h *lb.Host) (total cost) {
+	for _, step := range h.Steps(lb.EscapedPaths) {
+		c := cost{ruleBytes, ruleTime}
+		if step.PathType == lb.PathRegex {
+			c = c.plus(cost{expressionBytes, maxPathBytes * dfaStepTime})
+		}
+		if step.MaxBodyBytes > 0 {
+			c = c.times(2)
+		}
+		total = total.plus(c)
+	}
+	return total
+}
+
+func TestLedgerBoundsTheStepsOfRandomRoutes(t *testing.T) {
+	port := lb.HTTPPort{HasCertificate: func(lb.CertificateID) bool { return false }}
+	for seed := range uint64(100) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		l := newLedger()
+		var attachments []lb.Attachment
+		var footprints []*footprint
+		for i := range 3 {
+			route := randomRoute(random, fmt.Sprint(i))
+			attachments = append(attachments, lb.Attachment{Route: route})
+			footprints = append(footprints, measure(route, Ports{Plain: 1}))
+			l.change(footprints[i], 1)
+		}
+
+		for _, h := range lb.MergeHosts(attachments, port) {
+			got, least := l.merged[keyOf(attachments[0].Route, h.Name)], leastCost(h)
+			if got.bytes < least.bytes || got.time < least.time {
+				t.Errorf("seed %d, host %q: got %+v, want at least %+v", seed, h.Name, got, least)
+			}
+		}
+
+		for _, f := range footprints {
+			l.remove(f)
+		}
+		if left := len(l.merged) + len(l.audiences) + len(l.ownDenials); l.totalBytes() != 0 || left > 0 {
+			t.Errorf("seed %d: an empty ledger has %d bytes and %d entries", seed, l.totalBytes(), left)
+		}
+	}
+}
