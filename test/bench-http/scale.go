@@ -97,7 +97,7 @@ func (b *bench) addMemory(name string, p *testkit.Process, goal float64, unit st
 func (b *bench) raiseRouteMemory() {
 	tenants := &v1alpha1.TenantList{}
 	must(b.Hub.API.List(b.ctx, tenants))
-	patch := client.RawPatch(types.MergePatchType, []byte(`{"spec":{"quota":{"routeMemoryMiB":400}}}`))
+	patch := client.RawPatch(types.MergePatchType, []byte(`{"spec":{"quota":{"routeMemoryMiB":600}}}`))
 	must(b.Hub.API.Patch(b.ctx, &tenants.Items[0], patch))
 }
 
