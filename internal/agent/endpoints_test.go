@@ -8,6 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -85,4 +86,38 @@ func TestEndpointsMustBePodsOfTheNamespace(t *testing.T) {
 
 	allowExternal(`["` + w.namespace + `"]`)
 	waitForTargets(own, foreign, apiServer)
+}
+
+func TestCompanionDoesNotForwardToForeignEndpoints(t *testing.T) {
+	w := newIngressEnv(t)
+	w.updateTenant(func(tenant *v1alpha1.Tenant) { tenant.Spec.ExternalEndpointNamespaces = nil })
+	w.create("web", func(s *v1.Service) { s.Spec.Type = v1.ServiceTypeClusterIP })
+	ing, route := w.createIngress("shop", "web")
+	w.waitFor(w.hub, route, "a backend", func() bool { return len(route.Spec.Backends) == 1 })
+
+	companions := &v1.ServiceList{}
+	w.must(w.tenant.api.List(t.Context(), companions, client.InNamespace(w.namespace), client.HasLabels{routing.LabelBackend}))
+	if len(companions.Items) != 1 {
+		t.Fatalf("got %d companions, want 1", len(companions.Items))
+	}
+
+	slice := &discoveryv1.EndpointSlice{
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: w.namespace,
+			Name:      "injected",
+			Labels:    map[string]string{discoveryv1.LabelServiceName: companions.Items[0].Name},
+		},
+		AddressType: discoveryv1.AddressTypeIPv4,
+		Ports:       []discoveryv1.EndpointPort{{Name: ptr.To("http"), Port: ptr.To[int32](8080)}},
+		Endpoints:   []discoveryv1.Endpoint{{Addresses: []string{"10.244.9.2"}}},
+	}
+	w.must(w.tenant.api.Create(t.Context(), slice))
+	w.waitFor(w.hub, route, "no backend", func() bool { return len(route.Spec.Backends) == 0 })
+	w.waitForIngressEvent(ing.Name, "EndpointNotAllowed", companions.Items[0].Name)
+
+	w.must(w.tenant.api.Delete(t.Context(), slice))
+	w.waitFor(w.hub, route, "a backend", func() bool { return len(route.Spec.Backends) == 1 })
+
+	w.must(w.tenant.api.Delete(t.Context(), ing))
+	w.waitForGone(w.tenant, ing)
 }

@@ -1,0 +1,41 @@
+package ingress_test
+
+import (
+	"strings"
+	"testing"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/ingress"
+	networkingv1 "k8s.io/api/networking/v1"
+)
+
+func TestHostWithoutSecretReportsUnavailableDefaultCertificate(t *testing.T) {
+	for name, c := range map[string]struct {
+		tenant      v1alpha1.TenantSpec
+		wantWarning bool
+	}{
+		"undelegated": {wantWarning: true},
+		"delegated":   {tenant: v1alpha1.TenantSpec{Hostnames: []string{"*.example.com"}}},
+		"all hosts":   {tenant: v1alpha1.TenantSpec{DefaultCertificateForAllHosts: true}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				f.settings.tenant = c.tenant
+				ing := newIngress("cart", "/")
+				ing.Spec.TLS = []networkingv1.IngressTLS{{Hosts: []string{shopHost}}}
+				f.create(newService("web", 80), ing)
+				f.start()
+
+				warned := false
+				for _, e := range f.eventsOf(ing) {
+					if e.Reason == ingress.ReasonInvalidCertificate && strings.Contains(e.Note, "spec.hostnames") {
+						warned = true
+					}
+				}
+				if warned != c.wantWarning {
+					f.Errorf("got the events %+v, want a warning: %t", f.eventsOf(ing), c.wantWarning)
+				}
+			})
+		})
+	}
+}
