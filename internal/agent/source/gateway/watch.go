@@ -40,9 +40,12 @@ func (s *source) watches() []syncer.Watch {
 		s.trigger.Watch(syncer.Key{Name: passKey}),
 		syncer.IndexValues(syncer.Tenant, &v1.Service{}, companionIndex, indexCompanion),
 		watchTenant[*v1.Service](s, kindService),
-		watchTenant[*discoveryv1.EndpointSlice](s, kindService),
-		service.WatchPods(s.Env, func(_ context.Context, slice *discoveryv1.EndpointSlice) []syncer.Key {
-			s.requestPassIfReferenced(kindService, slice)
+		syncer.WatchKind(syncer.Tenant, func(ctx context.Context, e syncer.WatchEvent[*discoveryv1.EndpointSlice]) []syncer.Key {
+			s.requestPassForSlice(ctx, e.Object)
+			return nil
+		}),
+		service.WatchPods(s.Env, func(ctx context.Context, slice *discoveryv1.EndpointSlice) []syncer.Key {
+			s.requestPassForSlice(ctx, slice)
 			return nil
 		}),
 		watchTenant[*v1.Secret](s, kindSecret),
@@ -82,12 +85,19 @@ func (s *source) requestPassIfReferenced(kind string, o client.Object) {
 	}
 }
 
-// serviceNameOf returns the Service that a companion, an EndpointSlice or a Service stands for.
+// requestPassForSlice requests a pass if the last one read a Service that depends on slice.
+func (s *source) requestPassForSlice(ctx context.Context, slice *discoveryv1.EndpointSlice) {
+	for _, name := range routing.ServicesOfSlice(ctx, s.Env.Tenant, slice) {
+		key := syncer.Key{Namespace: slice.Namespace, Name: name}
+		if _, referenced := s.references.Load(reference{kindService, key}); referenced {
+			s.requestPass()
+		}
+	}
+}
+
+// serviceNameOf returns the Service that a companion or a Service stands for.
 func serviceNameOf(o client.Object) string {
 	if name := o.GetLabels()[routing.LabelBackend]; name != "" {
-		return name
-	}
-	if name := o.GetLabels()[discoveryv1.LabelServiceName]; name != "" {
 		return name
 	}
 	return o.GetName()

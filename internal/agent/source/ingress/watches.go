@@ -113,8 +113,11 @@ func (r *adapter) affectedByService(ctx context.Context, svc *v1.Service) []sync
 }
 
 func (r *adapter) affectedByEndpointSlice(ctx context.Context, slice *discoveryv1.EndpointSlice) []syncer.Key {
-	name := cmp.Or(slice.Labels[routing.LabelBackend], slice.Labels[discoveryv1.LabelServiceName])
-	return r.users(ctx, kindService, syncer.Key{Namespace: slice.Namespace, Name: name})
+	var keys []syncer.Key
+	for _, name := range routing.ServicesOfSlice(ctx, r.Tenant, slice) {
+		keys = append(keys, r.users(ctx, kindService, syncer.Key{Namespace: slice.Namespace, Name: name})...)
+	}
+	return keys
 }
 
 func (r *adapter) affectedBySecret(ctx context.Context, secret *v1.Secret) []syncer.Key {

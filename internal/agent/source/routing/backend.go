@@ -3,6 +3,7 @@ package routing
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -116,7 +117,8 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	isLocal := s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal
 	if request.Port.NodePort == 0 || isLocal || len(verified.Refused) > 0 {
 		r.useCompanion(ctx, &targets, request, verified.Slices)
-		return targets, nil
+		err := r.verifyCompanion(ctx, &targets, request)
+		return targets, err
 	}
 	targets.Backend.Port = request.Port.NodePort
 	targets.NodePortWait = nodePortWait(s)
@@ -167,6 +169,31 @@ func (r *Resolver) useCompanion(ctx context.Context, targets *Targets, request R
 	targets.problemf(ReasonCompanionFailed, "Service %s needs the NodePort Service %s, which cannot be written (%v); "+
 		"if node ports are exhausted, free some, or set the annotation %s to Pod",
 		request.Service.Name, want.Name, err, v1alpha1.AnnotationTargetType)
+}
+
+// verifyCompanion makes the backend unusable if someone has given its companion Service an endpoint that
+// is not allowed. The node port would forward to it.
+func (r *Resolver) verifyCompanion(ctx context.Context, targets *Targets, request Request) error {
+	companion := companionFor(request.Service, request.Port, request.Suffix)
+	endpoints, err := r.endpointSlices(ctx, companion)
+	if err != nil {
+		return err
+	}
+
+	// copySlices corrects or deletes the slices that are labeled as the agent's.
+	foreign := slices.DeleteFunc(service.CustomSlices(companion, endpoints), func(slice discoveryv1.EndpointSlice) bool {
+		return slice.Labels[discoveryv1.LabelManagedBy] == sliceManager
+	})
+	verified, err := service.VerifyEndpoints(ctx, r.Env, companion, foreign)
+	if err != nil || len(verified.Refused) == 0 {
+		return err
+	}
+
+	targets.Backend.Port = 0
+	targets.NodePortWait = 0
+	targets.problemf(service.ReasonEndpointNotAllowed, "Service %s gets no requests through the NodePort Service %s because %s",
+		request.Service.Name, companion.Name, verified.Explain(companion))
+	return nil
 }
 
 // usePods points targets at the Pods behind the port, and adds their TargetGroups.

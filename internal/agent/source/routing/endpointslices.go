@@ -13,6 +13,23 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
+// ServicesOfSlice returns the names of the Services whose users depend on a slice: its own Service and,
+// if that is a companion, the original. The slice's LabelBackend counts only if its Service is gone,
+// because the author of a slice chooses its labels.
+func ServicesOfSlice(ctx context.Context, tenant client.Reader, slice *discoveryv1.EndpointSlice) []string {
+	key := client.ObjectKey{Namespace: slice.Namespace, Name: slice.Labels[discoveryv1.LabelServiceName]}
+	original := slice.Labels[LabelBackend]
+	own := &v1.Service{}
+	if err := tenant.Get(ctx, key, own); err == nil {
+		original = own.Labels[LabelBackend]
+	}
+
+	if original == "" {
+		return []string{key.Name}
+	}
+	return []string{key.Name, original}
+}
+
 // copySlices gives a companion without a selector the endpoints of the original Service.
 func (r *Resolver) copySlices(ctx context.Context, companion *v1.Service, originals []discoveryv1.EndpointSlice) error {
 	existing, err := r.endpointSlices(ctx, companion)
