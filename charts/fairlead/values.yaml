@@ -46,6 +46,9 @@ agent:
   # Let the Ingresses of all namespaces use the same hosts, as in ingress-nginx. Anyone who can create an
   # Ingress can then take the requests for any host.
   mergeIngressNamespaces: false
+  # Serve the hub's default certificate for every host of this cluster, as ingress-nginx does. This cluster
+  # can then impersonate all names in that certificate, including those of other Tenants.
+  defaultCertificateForAllHosts: false
   # The namespaces whose EndpointSlices can list addresses other than their own Pods, or ["*"].
   externalEndpointNamespaces: []
   # Overrides of the Tenant's default spec.quota, such as {loadBalancers: 2000}.

@@ -16,6 +16,9 @@ spec:
   {{- if .Values.agent.mergeIngressNamespaces }}
   mergeIngressNamespaces: true
   {{- end }}
+  {{- if .Values.agent.defaultCertificateForAllHosts }}
+  defaultCertificateForAllHosts: true
+  {{- end }}
   targetType: {{ .Values.agent.targetType }}
   targetCIDRs: {{ toJson .Values.agent.targetCIDRs }}
   {{- with .Values.agent.externalEndpointNamespaces }}

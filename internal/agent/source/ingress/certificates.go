@@ -2,10 +2,13 @@ package ingress
 
 import (
 	"context"
+	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/policy"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 )
@@ -50,4 +53,38 @@ func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, e
 	}
 	b.problems.add(ReasonInvalidCertificate, "HTTPS uses a default certificate, if there is one, because Secret %s %v", key.Name, invalid)
 	return "", nil
+}
+
+// reportHostsWithoutCertificate reports the hosts that request the default certificate, with an entry in
+// spec.tls that has no Secret, but do not get it. domain is that of the generated names, or "".
+func (b *builder) reportHostsWithoutCertificate(in input, tenant *v1alpha1.Tenant, domain string) {
+	// On a shared address, the hub reports that these hosts are not served.
+	if in.sharedByTenants || tenant.Spec.DefaultCertificateForAllHosts {
+		return
+	}
+
+	delegated := policy.Delegations{}
+	for _, name := range policy.RequestedHostnames(tenant) {
+		delegated[name] = tenant.Name
+	}
+
+	var hosts []string
+	for _, tls := range in.main.Spec.TLS {
+		if tls.SecretName != "" {
+			continue
+		}
+		for _, host := range tls.Hosts {
+			inDomain := domain != "" && strings.HasSuffix("."+host, "."+domain)
+			if !inDomain && delegated.Owner(host) == "" && certificateFor(in, host) == "" {
+				hosts = append(hosts, host)
+			}
+		}
+	}
+	if len(hosts) == 0 {
+		return
+	}
+
+	b.problems.add(ReasonInvalidCertificate, "HTTPS for %s does not use the default certificate because the name is not delegated "+
+		"to this cluster; set spec.tls[].secretName, or ask the hub administrator to add it to the Tenant's spec.hostnames",
+		diag.List(hosts, 3))
 }
