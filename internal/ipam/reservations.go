@@ -47,7 +47,9 @@ func (c *chooser) checkReserved(address netip.Addr) *diag.Problem {
 		return nil
 	}
 	return diag.Problemf(clusterv1.ReasonAddressInUse,
-		"The requested address %s is reserved because a load balancer of the hub used it recently. Request another address.", address)
+		"The requested address %s is reserved because a load balancer of the hub used it recently. Request another address, "+
+			"or recreate %s after %s. The hub administrator can hand the address over sooner with the pool's spec.restoring.",
+		address, c.requesterName(), c.reserved[address].UTC().Format(time.RFC3339))
 }
 
 // waitedForReserved returns the addresses for [Allocations.Denied] that the request wants during their
