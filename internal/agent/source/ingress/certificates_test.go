@@ -12,17 +12,19 @@ import (
 func TestHostWithoutSecretReportsUnavailableDefaultCertificate(t *testing.T) {
 	for name, c := range map[string]struct {
 		tenant      v1alpha1.TenantSpec
+		secret      string
 		wantWarning bool
 	}{
-		"undelegated": {wantWarning: true},
-		"delegated":   {tenant: v1alpha1.TenantSpec{Hostnames: []string{"*.example.com"}}},
-		"all hosts":   {tenant: v1alpha1.TenantSpec{DefaultCertificateForAllHosts: true}},
+		"undelegated":    {wantWarning: true},
+		"missing Secret": {secret: "missing", wantWarning: true},
+		"delegated":      {tenant: v1alpha1.TenantSpec{Hostnames: []string{"*.example.com"}}},
+		"all hosts":      {tenant: v1alpha1.TenantSpec{DefaultCertificateForAllHosts: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(f *fixture) {
 				f.settings.tenant = c.tenant
 				ing := newIngress("cart", "/")
-				ing.Spec.TLS = []networkingv1.IngressTLS{{Hosts: []string{shopHost}}}
+				ing.Spec.TLS = []networkingv1.IngressTLS{{Hosts: []string{shopHost}, SecretName: c.secret}}
 				f.create(newService("web", 80), ing)
 				f.start()
 
