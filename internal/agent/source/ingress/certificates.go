@@ -55,8 +55,8 @@ func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, e
 	return "", nil
 }
 
-// reportHostsWithoutCertificate reports the hosts that request the default certificate, with an entry in
-// spec.tls that has no Secret, but do not get it. domain is that of the generated names, or "".
+// reportHostsWithoutCertificate reports the hosts in spec.tls that have no usable Secret and do not
+// get the default certificate either. domain is that of the generated names, or "".
 func (b *builder) reportHostsWithoutCertificate(in input, tenant *v1alpha1.Tenant, domain string) {
 	// On a shared address, the hub reports that these hosts are not served.
 	if in.sharedByTenants || tenant.Spec.DefaultCertificateForAllHosts {
@@ -70,9 +70,6 @@ func (b *builder) reportHostsWithoutCertificate(in input, tenant *v1alpha1.Tenan
 
 	var hosts []string
 	for _, tls := range in.main.Spec.TLS {
-		if tls.SecretName != "" {
-			continue
-		}
 		for _, host := range tls.Hosts {
 			inDomain := domain != "" && strings.HasSuffix("."+host, "."+domain)
 			if !inDomain && delegated.Owner(host) == "" && certificateFor(in, host) == "" {
@@ -85,6 +82,7 @@ func (b *builder) reportHostsWithoutCertificate(in input, tenant *v1alpha1.Tenan
 	}
 
 	b.problems.add(ReasonInvalidCertificate, "HTTPS for %s does not use the default certificate because the name is not delegated "+
-		"to this cluster; set spec.tls[].secretName, or ask the hub administrator to add it to the Tenant's spec.hostnames",
+		"to this cluster; set spec.tls[].secretName to a valid TLS Secret, "+
+		"or ask the hub administrator to add the name to the Tenant's spec.hostnames",
 		diag.List(hosts, 3))
 }
