@@ -43,6 +43,7 @@ func TestHubAndTenantManifestsAgree(t *testing.T) {
 }
 
 // Access to Secrets other than named ones, the hub's Nodes and wildcard resources must be opt-in.
+// Nodes can be listed by default, because the manager excludes them from the Tenants' targets.
 func TestSensitivePermissionsAreOptIn(t *testing.T) {
 	collect := func(name string, read func() ([]*unstructured.Unstructured, error)) (all []string) {
 		objects, err := read()
@@ -60,6 +61,10 @@ func TestSensitivePermissionsAreOptIn(t *testing.T) {
 					t.Fatalf("%s: %s: %v", name, o.GetName(), err)
 				}
 				if names, _, _ := unstructured.NestedStringSlice(r.(map[string]any), "resourceNames"); slices.Equal(resources, []string{"secrets"}) && len(names) > 0 {
+					continue
+				}
+				verbs, _, _ := unstructured.NestedStringSlice(r.(map[string]any), "verbs")
+				if slices.Equal(resources, []string{"nodes"}) && slices.Equal(verbs, []string{"list"}) {
 					continue
 				}
 				all = append(all, resources...)

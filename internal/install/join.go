@@ -42,9 +42,6 @@ type JoinOptions struct {
 	Image string
 	// Ingress makes the agent serve Ingresses. An agent that already does so continues.
 	Ingress bool
-	// NodesGetReplaced keeps the proposed subnets even if other clusters use them, because the
-	// addresses of the current nodes would not last.
-	NodesGetReplaced bool
 }
 
 // Joined describes a joined cluster.
@@ -79,7 +76,7 @@ func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 		}
 	}
 	if len(o.TargetCIDRs) == 0 && existing == nil {
-		o.TargetCIDRs, err = h.proposeOwnCIDRs(ctx, cluster, o)
+		o.TargetCIDRs, err = cluster.proposeCIDRs(ctx, o.TargetType)
 		if err != nil {
 			return nil, err
 		}
@@ -87,6 +84,7 @@ func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	if installed != nil && slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, ingressFlag) {
 		o.Ingress = true
 	}
+	o.allowHubNodes = cluster.UID == h.UID
 
 	t, err := h.ensureTenant(ctx, o.TenantOptions)
 	if err != nil {
@@ -154,7 +152,7 @@ func (c *Cluster) proposeCIDRs(ctx context.Context, targets v1alpha1.TargetType)
 	for i := range nodes.Items {
 		node := &nodes.Items[i]
 		for _, address := range nodeAddresses(node) {
-			cidrs = append(cidrs, nodeSubnet(address))
+			cidrs = append(cidrs, networkAround(address, 24, 64))
 		}
 
 		if targets != v1alpha1.TargetTypePod {

@@ -40,6 +40,8 @@ type TenantOptions struct {
 	MergeIngressNamespaces bool
 	// Annotations are set only on a new Tenant.
 	Annotations map[string]string
+	// allowHubNodes is set only on a new Tenant.
+	allowHubNodes bool
 }
 
 func (o *TenantOptions) validate() error {
@@ -112,6 +114,7 @@ func (h *Hub) createTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tena
 			TargetCIDRs:            o.TargetCIDRs,
 			TargetType:             o.TargetType,
 			MergeIngressNamespaces: o.MergeIngressNamespaces,
+			AllowHubNodes:          o.allowHubNodes,
 		},
 	}
 	if err := h.Create(ctx, t); err != nil {

@@ -22,8 +22,8 @@ func TargetRanges(t *v1alpha1.Tenant) (ranges []netip.Prefix) {
 // ShareTargets reports whether two Tenants may use the same target addresses.
 func ShareTargets(a, b *v1alpha1.Tenant) bool { return a.Spec.ShareTargets && b.Spec.ShareTargets }
 
-// ExcludedTargetCIDRs returns the sorted value of a Tenant's status.excludedTargetCIDRs: the hub's
-// Service networks and the ranges of other Tenants that lie inside a broader range of t.
+// ExcludedTargetCIDRs returns the hub's Service networks and the ranges of other Tenants that lie
+// inside a broader range of t, sorted. See ApplyHubNodes for the rest of status.excludedTargetCIDRs.
 func ExcludedTargetCIDRs(t *v1alpha1.Tenant, tenants iter.Seq[*v1alpha1.Tenant], serviceNetworks []netip.Prefix) []string {
 	foreign := slices.Clone(serviceNetworks)
 	for other := range tenants {
@@ -44,6 +44,28 @@ func ExcludedTargetCIDRs(t *v1alpha1.Tenant, tenants iter.Seq[*v1alpha1.Tenant],
 	return slices.Compact(excluded)
 }
 
+// ApplyHubNodes records the hub's Node addresses in the status of t, whose excludedTargetCIDRs must
+// hold the result of ExcludedTargetCIDRs. It exempts them from those ranges if t has
+// spec.allowHubNodes, and otherwise excludes them too. The order of nodes is kept.
+func ApplyHubNodes(t *v1alpha1.Tenant, nodes []netip.Addr) {
+	t.Status.AllowedHubNodeAddresses = nil
+	own := TargetRanges(t)
+
+	for _, node := range nodes {
+		contains := func(p netip.Prefix) bool { return p.Contains(node) }
+		if !slices.ContainsFunc(own, contains) {
+			continue
+		}
+
+		single := netip.PrefixFrom(node, node.BitLen())
+		if t.Spec.AllowHubNodes {
+			t.Status.AllowedHubNodeAddresses = append(t.Status.AllowedHubNodeAddresses, node.String())
+		} else if !slices.Contains(own, single) {
+			t.Status.ExcludedTargetCIDRs = append(t.Status.ExcludedTargetCIDRs, single.String())
+		}
+	}
+}
+
 // ExclusionsChanged reports whether an update changes the target restrictions in a Tenant's status.
 func ExclusionsChanged(before, after metav1.Object) bool {
 	a, _ := before.(*v1alpha1.Tenant)
@@ -52,5 +74,6 @@ func ExclusionsChanged(before, after metav1.Object) bool {
 		return false
 	}
 	return !slices.Equal(a.Status.ExcludedTargetCIDRs, b.Status.ExcludedTargetCIDRs) ||
+		!slices.Equal(a.Status.AllowedHubNodeAddresses, b.Status.AllowedHubNodeAddresses) ||
 		!slices.Equal(a.Status.HubControlPlaneAddresses, b.Status.HubControlPlaneAddresses)
 }

@@ -22,13 +22,8 @@ func reachesKubelet(p *lb.Pool, protocol lb.Protocol) bool {
 }
 
 // hubControlPlaneOf returns the addresses of the hub's API servers within a Tenant's ranges.
-func hubControlPlaneOf(t *v1alpha1.Tenant) (addresses []netip.Addr) {
-	for _, text := range t.Status.HubControlPlaneAddresses {
-		if a, err := netip.ParseAddr(text); err == nil {
-			addresses = append(addresses, a)
-		}
-	}
-	return addresses
+func hubControlPlaneOf(t *v1alpha1.Tenant) []netip.Addr {
+	return parseAddrs(t.Status.HubControlPlaneAddresses)
 }
 
 // isHubControlPlane reports whether a is one of the hub's API servers. It is false in a namespace

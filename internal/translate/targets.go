@@ -18,8 +18,10 @@ type allowlist struct {
 	prefixes     []netip.Prefix
 	// excluded holds ranges that a broader prefix does not allow.
 	excluded []netip.Prefix
-	// hubControlPlane holds the addresses of the hub's API servers. They are exempt from excluded, so
-	// that joining a cluster in the hub's subnet does not take them from the hub's own Services.
+	// hubNodes holds the addresses that are exempt from excluded, so that joining a cluster in the
+	// hub's subnet does not take the hub's Nodes from the hub's own Services.
+	hubNodes []netip.Addr
+	// hubControlPlane holds the addresses of the hub's API servers, on which only some ports are allowed.
 	hubControlPlane []netip.Addr
 	// maxDrain limits the drain timeouts of targets, unless it is 0.
 	maxDrain time.Duration
@@ -34,6 +36,7 @@ func allowlistFor(tenant *v1alpha1.Tenant) allowlist {
 	return allowlist{
 		prefixes:        parsePrefixes(tenant.Spec.TargetCIDRs),
 		excluded:        parsePrefixes(tenant.Status.ExcludedTargetCIDRs),
+		hubNodes:        parseAddrs(tenant.Status.AllowedHubNodeAddresses),
 		hubControlPlane: hubControlPlaneOf(tenant),
 		maxDrain:        maxDrainTimeout(tenant),
 	}
@@ -43,6 +46,15 @@ func parsePrefixes(cidrs []string) (out []netip.Prefix) {
 	for _, s := range cidrs {
 		if p, err := netip.ParsePrefix(s); err == nil {
 			out = append(out, p.Masked())
+		}
+	}
+	return out
+}
+
+func parseAddrs(texts []string) (out []netip.Addr) {
+	for _, text := range texts {
+		if a, err := netip.ParseAddr(text); err == nil {
+			out = append(out, a)
 		}
 	}
 	return out
@@ -75,7 +87,7 @@ func (r allowlist) allows(a netip.Addr) bool {
 // excludes reports whether a is in an excluded range that is narrower than allowed.
 func (r allowlist) excludes(allowed netip.Prefix, a netip.Addr) bool {
 	narrower := func(p netip.Prefix) bool { return p.Bits() > allowed.Bits() && p.Contains(a) }
-	return slices.ContainsFunc(r.excluded, narrower) && !slices.Contains(r.hubControlPlane, a)
+	return slices.ContainsFunc(r.excluded, narrower) && !slices.Contains(r.hubNodes, a)
 }
 
 // isSensitive reports whether a is a loopback, link-local or cloud metadata address. A broad CIDR
@@ -125,7 +137,8 @@ func (r allowlist) hasFamily(f family) bool {
 
 func (r allowlist) equal(o allowlist) bool {
 	return r.unrestricted == o.unrestricted && r.maxDrain == o.maxDrain && slices.Equal(r.prefixes, o.prefixes) &&
-		slices.Equal(r.excluded, o.excluded) && slices.Equal(r.hubControlPlane, o.hubControlPlane)
+		slices.Equal(r.excluded, o.excluded) && slices.Equal(r.hubNodes, o.hubNodes) &&
+		slices.Equal(r.hubControlPlane, o.hubControlPlane)
 }
 
 // targetGroup is a parsed TargetGroup. It is immutable.

@@ -119,6 +119,10 @@ type TenantSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self.all(r, isCIDR(r))",message="targetCIDRs must be CIDRs, such as 10.1.0.0/16"
 	// +listType=atomic
 	TargetCIDRs []string `json:"targetCIDRs,omitempty"`
+	// allowHubNodes lets the Tenant use the hub's Nodes within spec.targetCIDRs as targets, even if
+	// another Tenant has their subnet. Set it only on the Tenant of the hub's own cluster.
+	// +optional
+	AllowHubNodes bool `json:"allowHubNodes,omitempty"`
 	// shareTargets lets the Tenant use the same target addresses as other Tenants that set this
 	// field. By default, a proxy pool serves an address only for the Tenant that listed it first.
 	// +optional
@@ -222,13 +226,20 @@ type TenantStatus struct {
 	AgentVersion string `json:"agentVersion,omitempty"`
 	// +optional
 	Usage *TenantUsage `json:"usage,omitempty"`
-	// excludedTargetCIDRs lists the hub's Service networks and the ranges of other Tenants that lie
-	// inside a broader entry of spec.targetCIDRs. To allow one, give it its own entry there.
+	// excludedTargetCIDRs lists the hub's Service networks and Nodes, and the ranges of other Tenants,
+	// that lie inside a broader entry of spec.targetCIDRs. To allow one, give it its own entry there.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16384
 	// +kubebuilder:validation:items:MaxLength=49
 	// +listType=atomic
 	ExcludedTargetCIDRs []string `json:"excludedTargetCIDRs,omitempty"`
+	// allowedHubNodeAddresses lists the addresses of the hub's Nodes that are exempt from
+	// excludedTargetCIDRs. It is empty unless spec.allowHubNodes is true.
+	// +optional
+	// +kubebuilder:validation:MaxItems=16384
+	// +kubebuilder:validation:items:MaxLength=45
+	// +listType=atomic
+	AllowedHubNodeAddresses []string `json:"allowedHubNodeAddresses,omitempty"`
 	// hubControlPlaneAddresses lists the addresses of the hub's API servers that lie inside
 	// spec.targetCIDRs. Proxies allow only the same ports on them as on their own host.
 	// +optional

@@ -19,6 +19,7 @@ spec:
   {{- if .Values.agent.defaultCertificateForAllHosts }}
   defaultCertificateForAllHosts: true
   {{- end }}
+  allowHubNodes: true
   targetType: {{ .Values.agent.targetType }}
   targetCIDRs: {{ toJson .Values.agent.targetCIDRs }}
   {{- with .Values.agent.externalEndpointNamespaces }}

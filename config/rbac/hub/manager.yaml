@@ -22,6 +22,10 @@ rules:
 - apiGroups: [networking.k8s.io]
   resources: [servicecidrs]
   verbs: [list]
+# Reserve the hub's Nodes for the hub's own Tenant.
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [list]
 # Record address allocations.
 - apiGroups: [fairlead.dev]
   resources: [addresses]

@@ -165,6 +165,11 @@ func (r *Report) checkTenantOptIns(t *v1alpha1.Tenant) {
 			"spec.shareTargets lets other Tenants that set it reach this tenant's targets",
 			"Unless these tenants trust each other, remove spec.shareTargets.")
 	}
+	if t.Spec.AllowHubNodes && t.NamespaceName() != localNamespace {
+		r.warnLoosened("Tenant "+t.Name,
+			"spec.allowHubNodes lets the tenant publish the hub's Nodes",
+			"Unless this tenant is the hub's own cluster, remove spec.allowHubNodes.")
+	}
 	if t.Spec.MergeIngressNamespaces {
 		r.warnLoosened("Tenant "+t.Name,
 			"spec.mergeIngressNamespaces lets anyone who can create an Ingress take the requests for any host of the cluster",

@@ -143,6 +143,7 @@ func trimTenant(o Object) {
 		NamespaceState:           t.Status.NamespaceState,
 		Hostnames:                t.Status.Hostnames,
 		ExcludedTargetCIDRs:      t.Status.ExcludedTargetCIDRs,
+		AllowedHubNodeAddresses:  t.Status.AllowedHubNodeAddresses,
 		HubControlPlaneAddresses: t.Status.HubControlPlaneAddresses,
 		HubEpoch:                 t.Status.HubEpoch,
 		AgentEpoch:               t.Status.AgentEpoch,

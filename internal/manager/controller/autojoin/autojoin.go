@@ -194,8 +194,7 @@ func (r *reconciler) join(ctx context.Context, cluster client.Object, agent inst
 			Name:        agent.tenant,
 			Annotations: map[string]string{v1alpha1.AnnotationOrigin: originOf(cluster)},
 		},
-		Ingress:          agent.ingress,
-		NodesGetReplaced: true,
+		Ingress: agent.ingress,
 	})
 	return err
 }

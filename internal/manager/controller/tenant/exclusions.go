@@ -13,17 +13,19 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/policy"
+	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
 const (
-	// hubNetworkInterval is how often the manager reads the hub's Service networks and API servers.
+	// hubNetworkInterval is how often the manager reads the hub's Service networks, API servers and Nodes.
 	hubNetworkInterval = 30 * time.Second
 	// apiServerRetention is how long an address stays protected after its API server has left the
 	// Service default/kubernetes, which it does on every restart.
@@ -34,6 +36,7 @@ const (
 type hubNetwork struct {
 	services   []netip.Prefix
 	apiServers []netip.Addr
+	nodes      []netip.Addr
 }
 
 // tenantVersion identifies one spec of a Tenant.
@@ -53,7 +56,7 @@ type exclusionTracker struct {
 	hub *hubNetwork
 	// lastSeen records when each address of an API server was last listed.
 	lastSeen map[netip.Addr]time.Time
-	// excluded caches status.excludedTargetCIDRs, so that a usage update does not read all Tenants.
+	// excluded caches policy.ExcludedTargetCIDRs, so that a usage update does not read all Tenants.
 	excluded map[tenantVersion][]string
 }
 
@@ -67,7 +70,7 @@ func newExclusionTracker(o Options, queue *kube.Queue) *exclusionTracker {
 }
 
 // Start follows the hub's network until ctx ends. It polls, because the manager's cache has only
-// Fairlead's own EndpointSlices.
+// Fairlead's own EndpointSlices, and watching Nodes is an optional permission.
 func (e *exclusionTracker) Start(ctx context.Context) error {
 	ticker := time.NewTicker(hubNetworkInterval)
 	defer ticker.Stop()
@@ -84,7 +87,7 @@ func (e *exclusionTracker) Start(ctx context.Context) error {
 	}
 }
 
-// refresh reads the hub's network, and enqueues all Tenants if it changed.
+// refresh reads the hub's network, and enqueues the Tenants that a change can affect.
 func (e *exclusionTracker) refresh(ctx context.Context) error {
 	found, err := readHubNetwork(ctx, e.Reader)
 	if err != nil {
@@ -108,6 +111,8 @@ func (e *exclusionTracker) refresh(ctx context.Context) error {
 	maps.DeleteFunc(e.lastSeen, func(_ netip.Addr, seen time.Time) bool { return now.Sub(seen) > apiServerRetention })
 	found.apiServers = slices.SortedFunc(maps.Keys(e.lastSeen), netip.Addr.Compare)
 	if e.hub != nil && slices.Equal(e.hub.services, found.services) && slices.Equal(e.hub.apiServers, found.apiServers) {
+		e.enqueueForNodes(tenants, e.hub.nodes, found.nodes)
+		e.hub = &found
 		return nil
 	}
 
@@ -117,6 +122,21 @@ func (e *exclusionTracker) refresh(ctx context.Context) error {
 		e.queue.Add("", tenants[i].Name)
 	}
 	return nil
+}
+
+// enqueueForNodes enqueues the Tenants whose ranges contain an added or removed Node address.
+func (e *exclusionTracker) enqueueForNodes(tenants []v1alpha1.Tenant, before, after []netip.Addr) {
+	changed := sets.New(before...).SymmetricDifference(sets.New(after...)).UnsortedList()
+	if len(changed) == 0 {
+		return
+	}
+
+	containsChanged := func(p netip.Prefix) bool { return slices.ContainsFunc(changed, p.Contains) }
+	for i := range tenants {
+		if slices.ContainsFunc(policy.TargetRanges(&tenants[i]), containsChanged) {
+			e.queue.Add("", tenants[i].Name)
+		}
+	}
 }
 
 // rememberAPIServers restores lastSeen from the status that an earlier manager wrote.
@@ -156,7 +176,30 @@ func readHubNetwork(ctx context.Context, api client.Reader) (hubNetwork, error) 
 			}
 		}
 	}
-	return hub, nil
+
+	var err error
+	hub.nodes, err = readNodeAddresses(ctx, api)
+	return hub, err
+}
+
+// readNodeAddresses returns the sorted IP addresses of the hub's Nodes. It omits loopback addresses,
+// which identify no host and have their own rule.
+func readNodeAddresses(ctx context.Context, api client.Reader) ([]netip.Addr, error) {
+	nodes := &corev1.NodeList{}
+	if err := api.List(ctx, nodes); err != nil {
+		return nil, fmt.Errorf("listing the hub's Nodes: %w", err)
+	}
+
+	var addresses []netip.Addr
+	for i := range nodes.Items {
+		for _, address := range nodes.Items[i].Status.Addresses {
+			if a, err := netip.ParseAddr(address.Address); err == nil && !a.IsLoopback() {
+				addresses = append(addresses, a)
+			}
+		}
+	}
+	slices.SortFunc(addresses, netip.Addr.Compare)
+	return slices.Compact(addresses), nil
 }
 
 func (e *exclusionTracker) listTenants(ctx context.Context) ([]v1alpha1.Tenant, error) {
@@ -194,7 +237,7 @@ func (e *exclusionTracker) hasReadHub() bool {
 	return e.hub != nil
 }
 
-// setStatus sets status.excludedTargetCIDRs and status.hubControlPlaneAddresses in t.
+// setStatus sets the target restrictions in the status of t.
 func (e *exclusionTracker) setStatus(ctx context.Context, t *v1alpha1.Tenant) error {
 	if !e.hasReadHub() {
 		if err := e.refresh(ctx); err != nil {
@@ -213,6 +256,7 @@ func (e *exclusionTracker) setStatus(ctx context.Context, t *v1alpha1.Tenant) er
 		e.excluded[version] = policy.ExcludedTargetCIDRs(t, policy.Items(tenants), e.hub.services)
 	}
 	t.Status.ExcludedTargetCIDRs = slices.Clone(e.excluded[version])
+	policy.ApplyHubNodes(t, e.hub.nodes)
 
 	ranges := policy.TargetRanges(t)
 	t.Status.HubControlPlaneAddresses = nil

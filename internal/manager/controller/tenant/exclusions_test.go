@@ -74,6 +74,55 @@ func TestStatusExcludesHubAndOtherTenants(t *testing.T) {
 	expect(local, "10.96.0.0/12", "")
 }
 
+func TestHubNodesBelongToHubTenant(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	tenantWith := func(name string, cidrs ...string) *v1alpha1.Tenant {
+		return &v1alpha1.Tenant{
+			ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)},
+			Spec:       v1alpha1.TenantSpec{TargetCIDRs: cidrs},
+		}
+	}
+	nodeAt := func(address string) *corev1.Node {
+		return &corev1.Node{
+			ObjectMeta: metav1.ObjectMeta{Name: address},
+			Status:     corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: address}}},
+		}
+	}
+
+	local, shop, demo := tenantWith("local", "10.0.0.0/8"), tenantWith("shop", "10.1.0.0/24"), tenantWith("demo", "127.0.0.0/8")
+	local.Spec.AllowHubNodes = true
+	first := nodeAt("10.1.0.2")
+	scheme := runtime.NewScheme()
+	must(errors.Join(clientgoscheme.AddToScheme(scheme), v1alpha1.AddToScheme(scheme)))
+	api := fake.NewClientBuilder().WithScheme(scheme).WithObjects(local, shop, demo, first, nodeAt("127.0.0.2")).Build()
+
+	tracker := newExclusionTracker(Options{Client: api, Reader: api, Now: time.Now}, &kube.Queue{})
+	expect := func(tenant *v1alpha1.Tenant, wantExcluded, wantAllowed string) {
+		t.Helper()
+		must(tracker.setStatus(t.Context(), tenant))
+		excluded := strings.Join(tenant.Status.ExcludedTargetCIDRs, " ")
+		allowed := strings.Join(tenant.Status.AllowedHubNodeAddresses, " ")
+		if excluded != wantExcluded || allowed != wantAllowed {
+			t.Errorf("%s: got %q and %q, want %q and %q", tenant.Name, excluded, allowed, wantExcluded, wantAllowed)
+		}
+	}
+	expect(local, "10.1.0.0/24", "10.1.0.2")
+	expect(shop, "10.1.0.2/32", "")
+	expect(demo, "", "")
+
+	// The hub replaces its node.
+	must(api.Delete(t.Context(), first))
+	must(api.Create(t.Context(), nodeAt("10.1.0.3")))
+	must(tracker.refresh(t.Context()))
+	expect(local, "10.1.0.0/24", "10.1.0.3")
+	expect(shop, "10.1.0.3/32", "")
+}
+
 func TestUncountedResourceQuotaKeepsChanging(t *testing.T) {
 	tenant := &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{Quota: &v1alpha1.TenantQuota{Routes: new(int32(1))}}}
 	first, second := resourceQuota(tenant), resourceQuota(tenant)

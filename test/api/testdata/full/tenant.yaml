@@ -17,6 +17,7 @@ spec:
   quota: {loadBalancers: 200, addresses: 20, ports: 500, targets: 2000, routes: 100, routeMemoryMiB: 200, connections: 50000, healthChecksPerSecond: 500}
   maxDrainTimeout: 2h0m0s
   suspend: true
+  allowHubNodes: true
   shareTargets: true
   externalEndpointNamespaces: [legacy]
 status:
@@ -25,6 +26,7 @@ status:
   clusterUID: u
   agentVersion: v
   excludedTargetCIDRs: [10.1.2.0/24]
+  allowedHubNodeAddresses: [10.1.2.3]
   hubControlPlaneAddresses: [10.1.0.2]
   hubEpoch: 3
   agentEpoch: 2
