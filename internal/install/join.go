@@ -84,7 +84,8 @@ func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	if installed != nil && slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, ingressFlag) {
 		o.Ingress = true
 	}
-	o.allowHubNodes = cluster.UID == h.UID
+	// Automatic joins leave h.UID empty, so a cluster cannot get the hub's Nodes by reporting the hub's UID.
+	o.allowHubNodes = h.UID != "" && cluster.UID == h.UID
 
 	t, err := h.ensureTenant(ctx, o.TenantOptions)
 	if err != nil {
