@@ -16,6 +16,10 @@ spec:
   {{- if .Values.agent.mergeIngressNamespaces }}
   mergeIngressNamespaces: true
   {{- end }}
+  {{- if .Values.agent.defaultCertificateForAllHosts }}
+  defaultCertificateForAllHosts: true
+  {{- end }}
+  allowHubNodes: true
   targetType: {{ .Values.agent.targetType }}
   targetCIDRs: {{ toJson .Values.agent.targetCIDRs }}
   {{- with .Values.agent.externalEndpointNamespaces }}
