@@ -122,10 +122,18 @@ func (a *Announcer) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 	a.dhcp.Hold(ctx, state.Leases)
 
 	settings := &follower{Announcer: a, hubTrusted: hubTrusted, state: state}
+	claims := &claimChecker{
+		name:        a.o.Name,
+		coordinator: a.coordinator,
+		getProxy:    a.o.Hub.GetProxy,
+		followsHub:  func() bool { return a.synced.Load() && hubTrusted() },
+		logger:      a.o.Logger,
+	}
+
 	var wg sync.WaitGroup
 	wg.Go(func() { settings.run(ctx) })
 	wg.Go(func() { a.watchStatus(ctx) })
-	wg.Go(func() { a.checkClaims(ctx, hubTrusted) })
+	wg.Go(func() { claims.run(ctx) })
 	wg.Go(func() {
 		if err := a.coordinator.Run(ctx, key); err != nil {
 			a.fail(err.Error())

@@ -2,8 +2,10 @@ package announcer
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/backoff"
 )
 
@@ -14,30 +16,45 @@ const (
 	hubAnswerTimeout    = 2 * time.Second
 )
 
-// checkClaims asks the hub once per pollInterval for as long as a peer says that this proxy is fenced
+// disputes is the part of announce.Coordinator that a claimChecker uses.
+type disputes interface {
+	Disputed() bool
+	HubAnswered()
+}
+
+// claimChecker lets the hub refute what peers say about this proxy.
+type claimChecker struct {
+	name        string
+	coordinator disputes
+	getProxy    func(ctx context.Context, name string) (*v1alpha1.Proxy, error)
+	// followsHub reports whether the proxy serves the configuration of a hub that it trusts.
+	followsHub func() bool
+	logger     *slog.Logger
+}
+
+// run asks the hub once per pollInterval for as long as a peer says that this proxy is fenced
 // or outdated. An open watch proves nothing, because it notices a partition only after a long time.
-func (a *Announcer) checkClaims(ctx context.Context, hubTrusted func() bool) {
+func (c *claimChecker) run(ctx context.Context) {
 	for backoff.Sleep(ctx, disputePollInterval) {
-		followsHub := a.synced.Load() && hubTrusted()
-		if !followsHub || !a.coordinator.Disputed() {
+		if !c.followsHub() || !c.coordinator.Disputed() {
 			continue
 		}
 
-		if a.isInService(ctx) {
-			a.coordinator.HubAnswered()
+		if c.isInService(ctx) {
+			c.coordinator.HubAnswered()
 		}
 		backoff.Sleep(ctx, pollInterval-disputePollInterval)
 	}
 }
 
 // isInService reports whether the hub answers, and has this Proxy without a fence.
-func (a *Announcer) isInService(ctx context.Context) bool {
+func (c *claimChecker) isInService(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, hubAnswerTimeout)
 	defer cancel()
 
-	self, err := a.o.Hub.GetProxy(ctx, a.o.Name)
+	self, err := c.getProxy(ctx, c.name)
 	if err != nil {
-		a.o.Logger.Debug("failed to check a peer's claim with the hub", "err", err)
+		c.logger.Debug("failed to check a peer's claim with the hub", "err", err)
 		return false
 	}
 	return self.Spec.Fenced == nil
