@@ -4,7 +4,7 @@ image: ""
 imagePullSecrets: []
 
 # The output of "kubectl fairlead token create tenant". The agent exchanges it for its own
-# credentials, so it can stay here after it expires. If it is empty, create the Secret
+# credentials, and it works only once, so it can stay here. If it is empty, create the Secret
 # fairlead-system/fairlead-hub yourself, with the base64-decoded token in the key kubeconfig.
 joinToken: ""
 

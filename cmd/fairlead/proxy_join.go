@@ -19,7 +19,7 @@ func newProxyJoinCommand() *cobra.Command {
 		Short: "Connect this host to the hub with a join token",
 		Long: `Read a token of "fairlead token create proxy" from standard input, check that the hub accepts it,
 and write the proxy's kubeconfig. Start the proxy before the token expires. With --token-lifetime, it
-then invalidates the token and renews its own credentials. A running proxy picks up the new token.`,
+then uses up the token and renews its own credentials. A running proxy picks up the new token.`,
 		Example: "  kubectl fairlead token create proxy edge-1 --pool edge | ssh root@edge-1 fairlead proxy join",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -37,6 +37,9 @@ func annotate(ctx context.Context, hub *rest.Config, resource schema.GroupVersio
 // renewToken renews the token of hub until ctx is done, and returns a config that uses it. It
 // records the expiry on the given object.
 func renewToken(ctx context.Context, hub *rest.Config, o credential.Options, metrics prometheus.Registerer, resource schema.GroupVersionResource, namespace, name string) (*rest.Config, error) {
+	if o.Lifetime == 0 && credential.Parse(hub.BearerToken).IsJoinToken() {
+		return nil, errors.New("the hub's kubeconfig has a join token, which must be exchanged; set --token-lifetime, such as 720h")
+	}
 	if o.Lifetime == 0 {
 		return hub, nil
 	} else if o.Lifetime < credential.MinLifetime || o.Lifetime > credential.MaxLifetime {
@@ -48,6 +51,9 @@ func renewToken(ctx context.Context, hub *rest.Config, o credential.Options, met
 	renewer, hub := credential.New(ctx, hub, o)
 	if renewer != nil {
 		metrics.MustRegister(renewer)
+		if err := renewer.Join(ctx); err != nil {
+			o.Logger.Error("failed to exchange the join token; retrying", "err", err)
+		}
 		go renewer.Run(ctx)
 	}
 	return hub, nil

@@ -4,8 +4,8 @@
 // long-lived token of the same ServiceAccount, saves that, and renews it early, so that most of its
 // lifetime is left when a hub outage begins. Deleting the ServiceAccount revokes all of its tokens.
 //
-// A join token is bound to a Secret in the hub, and the API server accepts it only while that Secret
-// exists. The component deletes the Secret once its own token is saved, so a crash loses nothing.
+// A printed join token belongs to another ServiceAccount, and the hub lets only one party exchange it.
+// See JoinAccount.
 package credential
 
 import (
@@ -48,15 +48,13 @@ type Token struct {
 	Text            string
 	Namespace, Name string
 	Issued, Expires time.Time
-	// Secret is zero unless the token works only once.
-	Secret BoundSecret
+	// Join is zero except in a join token. Namespace and Name then identify the ServiceAccount that
+	// the token can be exchanged for.
+	Join JoinAccount
 }
 
-// BoundSecret identifies the Secret whose deletion invalidates a token. It is in the token's namespace.
-type BoundSecret struct {
-	Name string    `json:"name"`
-	UID  types.UID `json:"uid"`
-}
+// IsJoinToken reports whether t must be exchanged before it gives any access.
+func (t Token) IsJoinToken() bool { return t.Join.Name != "" }
 
 // Parse returns the zero Token unless text is a ServiceAccount token that expires.
 func Parse(text string) Token {
@@ -64,8 +62,10 @@ func Parse(text string) Token {
 		Subject string `json:"sub"`
 		Issued  int64  `json:"iat"`
 		Expires int64  `json:"exp"`
-		Bound   struct {
-			Secret BoundSecret `json:"secret"`
+		Private struct {
+			Account struct {
+				UID types.UID `json:"uid"`
+			} `json:"serviceaccount"`
 		} `json:"kubernetes.io"`
 	}
 	parts := strings.Split(text, ".")
@@ -81,39 +81,40 @@ func Parse(text string) Token {
 		return Token{}
 	}
 	namespace, name, _ := strings.Cut(account, ":")
-	return Token{
+	token := Token{
 		Text:      text,
 		Namespace: namespace,
 		Name:      name,
 		Issued:    time.Unix(claims.Issued, 0),
 		Expires:   time.Unix(claims.Expires, 0),
-		Secret:    claims.Bound.Secret,
 	}
+
+	subject := JoinAccount{Namespace: namespace, Name: name, UID: claims.Private.Account.UID}
+	if target, ok := subject.target(); ok {
+		token.Join = subject
+		token.Namespace = target.Namespace
+		token.Name = target.Name
+	}
+	return token
 }
 
 // Request returns a new token for a ServiceAccount. The API server can shorten the lifetime.
 func Request(ctx context.Context, hub *rest.Config, namespace, name string, lifetime time.Duration) (Token, error) {
-	return RequestBound(ctx, hub, namespace, name, lifetime, BoundSecret{})
+	return requestAnnotated(ctx, hub, namespace, name, lifetime, nil)
 }
 
-// RequestBound is like Request, but the token is valid only while secret exists, unless that is zero.
-func RequestBound(
-	ctx context.Context, hub *rest.Config, namespace, name string, lifetime time.Duration, secret BoundSecret,
+func requestAnnotated(
+	ctx context.Context, hub *rest.Config, namespace, name string, lifetime time.Duration, annotations map[string]string,
 ) (Token, error) {
 	core, err := corev1client.NewForConfig(hub)
 	if err != nil {
 		return Token{}, err
 	}
-	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: new(int64(lifetime.Seconds()))}}
-	if secret.Name != "" {
-		request.Spec.BoundObjectRef = &authenticationv1.BoundObjectReference{
-			APIVersion: "v1",
-			Kind:       "Secret",
-			Name:       secret.Name,
-			UID:        secret.UID,
-		}
-	}
 
+	request := &authenticationv1.TokenRequest{
+		ObjectMeta: metav1.ObjectMeta{Annotations: annotations},
+		Spec:       authenticationv1.TokenRequestSpec{ExpirationSeconds: new(int64(lifetime.Seconds()))},
+	}
 	response, err := core.ServiceAccounts(namespace).CreateToken(ctx, name, request, metav1.CreateOptions{})
 	if err != nil {
 		return Token{}, fmt.Errorf("requesting a token for ServiceAccount %s/%s: %w", namespace, name, err)
@@ -126,6 +127,9 @@ type Store interface {
 	// Load returns "" if no token was saved.
 	Load(context.Context) (string, error)
 	Save(ctx context.Context, token string) error
+	// Nonce returns the random value with which to claim the token of a join account. It saves the
+	// value first, and returns the same one to every process that shares the store.
+	Nonce(ctx context.Context, account types.UID) (string, error)
 }
 
 // Options configures a Renewer.
@@ -146,13 +150,15 @@ type Renewer struct {
 	o       Options
 	config  *rest.Config
 	current atomic.Pointer[Token]
+	// initial is the configuration that New was given. Unlike config, it can carry another token.
+	initial *rest.Config
 
 	// The remaining fields belong to Run.
 	saved       Token
 	published   time.Time
 	publishedAt time.Time
-	// given is the token in the kubeconfig, and spent is the last one that was invalidated.
-	given, spent Token
+	// given is the token in the kubeconfig, and exchanged is the last join token that was exchanged.
+	given, exchanged Token
 }
 
 // New returns a Renewer and a copy of hub that always uses the Renewer's token. If hub has another
@@ -162,7 +168,7 @@ func New(ctx context.Context, hub *rest.Config, o Options) (*Renewer, *rest.Conf
 	if token.Text == "" || hub.BearerTokenFile != "" {
 		return nil, hub
 	}
-	r := &Renewer{o: o, config: rest.CopyConfig(hub)}
+	r := &Renewer{o: o, config: rest.CopyConfig(hub), initial: hub}
 	r.current.Store(&token)
 	r.config.BearerToken = ""
 	r.config.Wrap(func(next http.RoundTripper) http.RoundTripper { return &transport{next, r} })
@@ -173,6 +179,18 @@ func New(ctx context.Context, hub *rest.Config, o Options) (*Renewer, *rest.Conf
 		o.Logger.Warn("failed to read the saved hub token; retrying", "err", err)
 	}
 	return r, r.config
+}
+
+// Join tries to exchange the join token if there is no other token, so that the component's first
+// requests succeed. Call it before Run, which retries after a failure.
+func (r *Renewer) Join(ctx context.Context) error {
+	if !r.current.Load().IsJoinToken() {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, pollInterval)
+	defer cancel()
+	return r.exchangeJoinToken(ctx, time.Now())
 }
 
 // Run renews the token until ctx is done.
@@ -216,7 +234,11 @@ func (r *Renewer) reload(ctx context.Context, now time.Time) error {
 func sameAccount(a, b Token) bool { return a.Namespace == b.Namespace && a.Name == b.Name }
 
 // better reports whether a should replace b. The newer token wins, because b may have been revoked.
+// A join token gives no access, so it is the last resort.
 func better(a, b Token, now time.Time) bool {
+	if a.IsJoinToken() != b.IsJoinToken() {
+		return b.IsJoinToken()
+	}
 	if valid := now.Before(a.Expires); valid != now.Before(b.Expires) {
 		return valid
 	}
@@ -229,21 +251,55 @@ func due(t Token, now time.Time) bool {
 
 func (r *Renewer) step(ctx context.Context, now time.Time) error {
 	reloadErr := r.reload(ctx, now)
+	joinErr := r.exchangeJoinToken(ctx, now)
+	if r.current.Load().IsJoinToken() {
+		return errors.Join(joinErr, reloadErr)
+	}
+
+	// A join token that cannot be exchanged must not keep a working token from being renewed.
+	return errors.Join(joinErr, r.renew(ctx, now), reloadErr)
+}
+
+// exchangeJoinToken exchanges the kubeconfig's join token even if another token works, so that nobody
+// else can. After a restart, the saved nonce lets it repeat the exchange.
+func (r *Renewer) exchangeJoinToken(ctx context.Context, now time.Time) error {
+	join := *r.current.Load()
+	if !join.IsJoinToken() {
+		join = r.given
+		if !join.IsJoinToken() || join == r.exchanged || now.After(join.Expires) {
+			return nil
+		}
+	}
+
+	nonce, err := r.o.Store.Nonce(ctx, join.Join.UID)
+	if err != nil {
+		return fmt.Errorf("saving the nonce for the join token: %w", err)
+	}
+
+	hub := rest.CopyConfig(r.initial)
+	hub.BearerToken = join.Text
+	token, err := exchange(ctx, hub, join, nonce, r.o.Lifetime)
+	if err != nil {
+		return Explain(err, join, hub.Host)
+	}
+	r.exchanged = join
+	return r.adopt(ctx, token)
+}
+
+// renew replaces the current token if that is due, and publishes the expiry.
+func (r *Renewer) renew(ctx context.Context, now time.Time) error {
 	token := *r.current.Load()
 	if token != r.saved || due(token, now) {
-		next, err := r.exchange(ctx, token)
+		next, err := Request(ctx, r.config, token.Namespace, token.Name, r.o.Lifetime)
 		if err != nil {
 			return Explain(err, token, r.config.Host)
 		}
-		token = next
-		r.current.Store(&next)
-		if err := r.o.Store.Save(ctx, token.Text); err != nil {
-			return fmt.Errorf("saving the new token, which will be lost in a restart: %w", err)
+		if err := r.adopt(ctx, next); err != nil {
+			return err
 		}
-		r.saved = token
-		r.o.Logger.Info("renewed the hub token", "expires", token.Expires)
+		token = next
 	}
-	spendErr := r.spendJoinToken(ctx)
+
 	if !token.Expires.Equal(r.published) || now.Sub(r.publishedAt) > publishInterval {
 		switch err := r.o.Publish(ctx, r.config, token.Expires); {
 		case err == nil:
@@ -252,45 +308,17 @@ func (r *Renewer) step(ctx context.Context, now time.Time) error {
 			return Explain(err, token, r.config.Host)
 		}
 	}
-	return errors.Join(reloadErr, spendErr)
+	return nil
 }
 
-// exchange requests a successor for the current token. If the hub rejects that token, it tries the
-// saved one, which a used or replaced join token must not displace.
-func (r *Renewer) exchange(ctx context.Context, current Token) (Token, error) {
-	next, err := Request(ctx, r.config, current.Namespace, current.Name, r.o.Lifetime)
-	saved := r.saved
-	if !apierrors.IsUnauthorized(err) || saved == current || !sameAccount(saved, current) {
-		return next, err
+// adopt uses and saves a token that the hub has just issued.
+func (r *Renewer) adopt(ctx context.Context, token Token) error {
+	r.current.Store(&token)
+	if err := r.o.Store.Save(ctx, token.Text); err != nil {
+		return fmt.Errorf("saving the new token, which will be lost in a restart: %w", err)
 	}
-
-	r.current.Store(&saved)
-	next, savedErr := Request(ctx, r.config, saved.Namespace, saved.Name, r.o.Lifetime)
-	if savedErr != nil {
-		r.current.Store(&current)
-		return Token{}, err
-	}
-	return next, nil
-}
-
-// spendJoinToken invalidates the token in the kubeconfig. Call it only when another token is saved.
-func (r *Renewer) spendJoinToken(ctx context.Context) error {
-	join := r.given
-	if join.Secret.Name == "" || join == r.spent {
-		return nil
-	}
-	core, err := corev1client.NewForConfig(r.config)
-	if err != nil {
-		return err
-	}
-
-	// With another UID, the Secret belongs to a later join token, and the hub reports a conflict.
-	options := metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &join.Secret.UID}}
-	err = core.Secrets(join.Namespace).Delete(ctx, join.Secret.Name, options)
-	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
-		return fmt.Errorf("invalidating the join token: %w", Explain(err, *r.current.Load(), r.config.Host))
-	}
-	r.spent = join
+	r.saved = token
+	r.o.Logger.Info("renewed the hub token", "expires", token.Expires)
 	return nil
 }
 

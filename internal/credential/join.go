@@ -13,7 +13,6 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
@@ -44,7 +43,8 @@ func Kubeconfig(hub *rest.Config, server string, token Token) ([]byte, error) {
 	})
 }
 
-// Redeem checks that the hub accepts a join token, and returns its kubeconfig and token.
+// Redeem checks that the hub accepts a join token and that nobody has used it, and returns its kubeconfig
+// and token. It leaves the token unused.
 func Redeem(ctx context.Context, joinToken string) ([]byte, Token, error) {
 	malformed := errors.New("the join token is malformed; copy the whole output of kubectl fairlead token create")
 	kubeconfig, err := base64.StdEncoding.DecodeString(strings.TrimSpace(joinToken))
@@ -52,15 +52,14 @@ func Redeem(ctx context.Context, joinToken string) ([]byte, Token, error) {
 		return nil, Token{}, malformed
 	}
 	hub, err := clientcmd.RESTConfigFromKubeConfig(kubeconfig)
-	if err != nil || hub.ExecProvider != nil || Parse(hub.BearerToken).Text == "" {
+	if err != nil || hub.ExecProvider != nil || !Parse(hub.BearerToken).IsJoinToken() {
 		return nil, Token{}, malformed
 	}
-	core, err := corev1client.NewForConfig(hub)
-	if err != nil {
-		return nil, Token{}, malformed
-	}
+
 	token := Parse(hub.BearerToken)
-	_, err = core.Namespaces().Get(ctx, metav1.NamespaceSystem, metav1.GetOptions{})
+	err = retryWhileForbidden(ctx, func() error {
+		return claim(ctx, hub, token.Join, newNonce(), metav1.UpdateOptions{DryRun: []string{metav1.DryRunAll}})
+	})
 	return kubeconfig, token, Explain(err, token, hub.Host)
 }
 
@@ -72,8 +71,8 @@ func Explain(err error, token Token, server string) error {
 	switch {
 	case apierrors.IsUnauthorized(err) && !token.Expires.IsZero() && time.Now().After(token.Expires):
 		return fmt.Errorf("the hub token expired at %s; %s", token.Expires.UTC().Format(time.RFC3339), rejoin)
-	case apierrors.IsUnauthorized(err) && token.Secret.Name != "":
-		return fmt.Errorf("the hub rejected the join token, which has been used, was revoked or was replaced by a newer one; %s", rejoin)
+	case apierrors.IsUnauthorized(err) && token.IsJoinToken():
+		return fmt.Errorf("the hub rejected the join token, which was revoked, was replaced or belongs to another hub; %s", rejoin)
 	case apierrors.IsUnauthorized(err):
 		return fmt.Errorf("the hub rejected the token, which has expired, was revoked or belongs to another hub; %s", rejoin)
 	case errors.As(err, &certificate):

@@ -2,14 +2,17 @@ package credential
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	corev1apply "k8s.io/client-go/applyconfigurations/core/v1"
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 )
@@ -22,14 +25,17 @@ const SecretName = "fairlead-hub-token"
 type Secret struct{ Client corev1client.SecretsGetter }
 
 // Load implements Store.
-func (s Secret) Load(ctx context.Context) (string, error) {
+func (s Secret) Load(ctx context.Context) (string, error) { return s.read(ctx, "token") }
+
+// read returns "" if the Secret or the key does not exist.
+func (s Secret) read(ctx context.Context, key string) (string, error) {
 	secret, err := s.Client.Secrets(v1alpha1.SystemNamespace).Get(ctx, SecretName, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return "", nil
 	} else if err != nil {
 		return "", err
 	}
-	return string(secret.Data["token"]), nil
+	return string(secret.Data[key]), nil
 }
 
 // Save implements Store.
@@ -37,6 +43,25 @@ func (s Secret) Save(ctx context.Context, token string) error {
 	secret := corev1apply.Secret(SecretName, v1alpha1.SystemNamespace).WithData(map[string][]byte{"token": []byte(token)})
 	_, err := s.Client.Secrets(v1alpha1.SystemNamespace).Apply(ctx, secret, metav1.ApplyOptions{FieldManager: "fairlead-agent", Force: true})
 	return err
+}
+
+// Nonce implements Store.
+func (s Secret) Nonce(ctx context.Context, account types.UID) (string, error) {
+	key := "nonce-" + string(account)
+	nonce, err := s.read(ctx, key)
+	if err != nil || nonce != "" {
+		return nonce, err
+	}
+
+	// With a unique field manager, only the first of several replicas can set the key.
+	nonce = newNonce()
+	secret := corev1apply.Secret(SecretName, v1alpha1.SystemNamespace).WithData(map[string][]byte{key: []byte(nonce)})
+	options := metav1.ApplyOptions{FieldManager: "fairlead-join-" + rand.Text()}
+	_, err = s.Client.Secrets(v1alpha1.SystemNamespace).Apply(ctx, secret, options)
+	if apierrors.IsConflict(err) {
+		return s.read(ctx, key)
+	}
+	return nonce, err
 }
 
 // File is the path of a file that stores a proxy's token.
@@ -67,4 +92,22 @@ func (f File) Save(_ context.Context, text string) error {
 		return err
 	}
 	return os.Rename(temporary.Name(), string(f))
+}
+
+// nonceFile returns the file next to f that holds the nonce for the latest join token.
+func (f File) nonceFile() File { return f + ".nonce" }
+
+// Nonce implements Store, for one process at a time.
+func (f File) Nonce(ctx context.Context, account types.UID) (string, error) {
+	text, err := f.nonceFile().Load(ctx)
+	if err != nil {
+		return "", err
+	}
+	prefix := string(account) + " "
+	if nonce, ok := strings.CutPrefix(text, prefix); ok {
+		return nonce, nil
+	}
+
+	nonce := newNonce()
+	return nonce, f.nonceFile().Save(ctx, prefix+nonce)
 }

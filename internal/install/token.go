@@ -14,12 +14,12 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/credential"
 	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 	corev1apply "k8s.io/client-go/applyconfigurations/core/v1"
-	metav1apply "k8s.io/client-go/applyconfigurations/meta/v1"
 	rbacv1apply "k8s.io/client-go/applyconfigurations/rbac/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -182,53 +182,20 @@ func isLoopback(server string) bool {
 	return address.IsLoopback() || u.Hostname() == "localhost"
 }
 
-// waitForAccount returns a ServiceAccount. The manager recreates that of a revoked agent.
-func (h *Hub) waitForAccount(ctx context.Context, namespace, name string) (*corev1.ServiceAccount, error) {
-	account := &corev1.ServiceAccount{}
-	err := h.wait(ctx, "the ServiceAccount", func() error {
-		return h.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, account)
+// waitForAccount waits for a ServiceAccount. The manager recreates that of a revoked agent.
+func (h *Hub) waitForAccount(ctx context.Context, namespace, name string) error {
+	return h.wait(ctx, "the ServiceAccount", func() error {
+		return h.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, &corev1.ServiceAccount{})
 	})
-	return account, err
 }
 
 // issue returns a token that works until it expires. It is for Join, which stores it next to the
 // agent's own token and shows it to nobody.
 func (h *Hub) issue(ctx context.Context, namespace, name string, ttl time.Duration) (*JoinToken, error) {
-	if _, err := h.waitForAccount(ctx, namespace, name); err != nil {
+	if err := h.waitForAccount(ctx, namespace, name); err != nil {
 		return nil, err
 	}
 	token, err := credential.Request(ctx, h.Config, namespace, name, ttl)
-	if err != nil {
-		return nil, err
-	}
-	return h.joinToken(token)
-}
-
-// joinSecret returns the name of the Secret to which a ServiceAccount's join token is bound.
-func joinSecret(account string) string { return account + "-join" }
-
-// issueSingleUse returns a token that its recipient invalidates after the exchange, by deleting a
-// Secret. It invalidates the previous such token.
-func (h *Hub) issueSingleUse(ctx context.Context, namespace, name string, ttl time.Duration) (*JoinToken, error) {
-	account, err := h.waitForAccount(ctx, namespace, name)
-	if err != nil {
-		return nil, err
-	}
-
-	secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{
-		Namespace:       namespace,
-		Name:            joinSecret(name),
-		OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "ServiceAccount", Name: name, UID: account.UID}},
-	}}
-	if err := h.Delete(ctx, secret.DeepCopy()); client.IgnoreNotFound(err) != nil {
-		return nil, fmt.Errorf("invalidating the previous join token: %w", err)
-	}
-	if err := h.Create(ctx, secret); err != nil {
-		return nil, fmt.Errorf("creating the Secret of the join token: %w", err)
-	}
-
-	bound := credential.BoundSecret{Name: secret.Name, UID: secret.UID}
-	token, err := credential.RequestBound(ctx, h.Config, namespace, name, ttl, bound)
 	if err != nil {
 		return nil, err
 	}
@@ -265,7 +232,17 @@ func (h *Hub) TenantToken(ctx context.Context, o TenantOptions, ttl time.Duratio
 	if t.NamespaceName() != t.Name {
 		h.progress("The Tenant's namespace has another name, so run the agent with --tenant=%s", t.Name)
 	}
-	return h.issueSingleUse(ctx, t.NamespaceName(), v1alpha1.AgentServiceAccount, ttl)
+
+	if err := h.waitForAccount(ctx, t.NamespaceName(), v1alpha1.AgentServiceAccount); err != nil {
+		return nil, err
+	}
+	exchange := rbacv1.PolicyRule{
+		APIGroups:     []string{""},
+		Resources:     []string{"serviceaccounts/token"},
+		ResourceNames: []string{v1alpha1.AgentServiceAccount},
+		Verbs:         []string{"create"},
+	}
+	return h.issueSingleUse(ctx, credential.AgentJoinAccount(t.NamespaceName()), ttl, exchange)
 }
 
 // ProxyToken creates the identity of a proxy, and returns a join token for it. The hub lets the proxy
@@ -297,41 +274,39 @@ func (h *Hub) ProxyToken(ctx context.Context, name, pool string, ttl time.Durati
 	if err := h.ensureProxyIdentity(ctx, name, pool); err != nil {
 		return nil, err
 	}
-	return h.issueSingleUse(ctx, v1alpha1.ProxyNamespace, name, ttl)
+	return h.issueSingleUse(ctx, credential.ProxyJoinAccount(name), ttl)
 }
 
-// ensureProxyIdentity applies a proxy's ServiceAccount, and a Role that lets the proxy manage only its
-// own tokens and join only its pool. The Role and its binding are deleted with the ServiceAccount.
+// ensureProxyIdentity applies a proxy's ServiceAccount, and a Role that lets the proxy and its join
+// account request only its tokens and join only its pool. The Role and its binding outlive the
+// ServiceAccount, because the API server accepts a revoked token for some seconds, and a proxy without
+// that Role can choose its pool.
 func (h *Hub) ensureProxyIdentity(ctx context.Context, name, pool string) error {
 	account := corev1apply.ServiceAccount(name, v1alpha1.ProxyNamespace)
 	if err := h.Apply(ctx, account); err != nil {
 		return fmt.Errorf("creating the proxy's ServiceAccount: %w", err)
 	}
 
-	owner := metav1apply.OwnerReference().WithAPIVersion("v1").WithKind("ServiceAccount").WithName(name).WithUID(*account.UID)
 	renewal := rbacv1apply.PolicyRule().
 		WithAPIGroups("").
 		WithResources("serviceaccounts/token").
 		WithResourceNames(name).
 		WithVerbs("create")
-	spending := rbacv1apply.PolicyRule().
-		WithAPIGroups("").
-		WithResources("secrets").
-		WithResourceNames(joinSecret(name)).
-		WithVerbs("delete")
 	// The admission policy fairlead-proxy-fields checks this verb.
 	joining := rbacv1apply.PolicyRule().
 		WithAPIGroups(v1alpha1.GroupVersion.Group).
 		WithResources("proxypools").
 		WithResourceNames(pool).
 		WithVerbs("join")
-	role := rbacv1apply.Role(name, v1alpha1.ProxyNamespace).
-		WithOwnerReferences(owner).
-		WithRules(renewal, spending, joining)
+	role := rbacv1apply.Role(name, v1alpha1.ProxyNamespace).WithRules(renewal, joining)
+
+	joinAccount := credential.ProxyJoinAccount(name)
 	binding := rbacv1apply.RoleBinding(name, v1alpha1.ProxyNamespace).
-		WithOwnerReferences(owner).
 		WithRoleRef(rbacv1apply.RoleRef().WithAPIGroup("rbac.authorization.k8s.io").WithKind("Role").WithName(name)).
-		WithSubjects(rbacv1apply.Subject().WithKind("ServiceAccount").WithNamespace(v1alpha1.ProxyNamespace).WithName(name))
+		WithSubjects(
+			rbacv1apply.Subject().WithKind("ServiceAccount").WithNamespace(v1alpha1.ProxyNamespace).WithName(name),
+			rbacv1apply.Subject().WithKind("ServiceAccount").WithNamespace(joinAccount.Namespace).WithName(joinAccount.Name),
+		)
 
 	roleErr := h.Apply(ctx, role, client.ForceOwnership)
 	bindingErr := h.Apply(ctx, binding, client.ForceOwnership)
@@ -351,12 +326,20 @@ func (h *Hub) RevokeTenant(ctx context.Context, name string) error {
 		return fmt.Errorf("there is no Tenant %s; list them with kubectl get tenants", name)
 	}
 
+	if err := h.removeJoinAccount(ctx, credential.AgentJoinAccount(t.NamespaceName())); err != nil {
+		return err
+	}
+
 	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: t.NamespaceName(), Name: v1alpha1.AgentServiceAccount}}
 	return client.IgnoreNotFound(h.Delete(ctx, account))
 }
 
 // RevokeProxy invalidates all tokens of a proxy that joined with a token.
 func (h *Hub) RevokeProxy(ctx context.Context, name string) error {
+	if err := h.removeJoinAccount(ctx, credential.ProxyJoinAccount(name)); err != nil {
+		return err
+	}
+
 	err := h.Delete(ctx, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: name}})
 	if apierrors.IsNotFound(err) {
 		return fmt.Errorf("proxy %s has no tokens to revoke; list those that have with kubectl -n %s get serviceaccounts",

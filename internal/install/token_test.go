@@ -33,7 +33,7 @@ func TestTenantTokenDoesNotChangeJoinedTenant(t *testing.T) {
 					return
 				}
 				f.must(err)
-				f.expectKubeconfig(token.Kubeconfig, f.hub.Config.Host, c.options.Name, v1alpha1.AgentServiceAccount)
+				f.expectKubeconfig(token.Kubeconfig, f.hub.Config.Host, c.options.Name, "fairlead-join")
 			})
 		})
 	}
@@ -43,7 +43,7 @@ func TestProxyTokenLimitsProxyToItsOwnTokensAndPool(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		token, err := f.hub.ProxyToken(f.ctx, "edge-1", "edge", JoinTokenTTL)
 		f.must(err)
-		f.expectKubeconfig(token.Kubeconfig, f.hub.Config.Host, v1alpha1.ProxyNamespace, "edge-1")
+		f.expectKubeconfig(token.Kubeconfig, f.hub.Config.Host, v1alpha1.SystemNamespace, "fairlead-join-proxy-edge-1")
 
 		role := &rbacv1.Role{ObjectMeta: named(v1alpha1.ProxyNamespace, "edge-1")}
 		f.hubAPI.load(role)
@@ -53,11 +53,6 @@ func TestProxyTokenLimitsProxyToItsOwnTokensAndPool(t *testing.T) {
 			ResourceNames: []string{"edge-1"},
 			Verbs:         []string{"create"},
 		}, {
-			APIGroups:     []string{""},
-			Resources:     []string{"secrets"},
-			ResourceNames: []string{"edge-1-join"},
-			Verbs:         []string{"delete"},
-		}, {
 			APIGroups:     []string{"fairlead.dev"},
 			Resources:     []string{"proxypools"},
 			ResourceNames: []string{"edge"},
@@ -66,8 +61,8 @@ func TestProxyTokenLimitsProxyToItsOwnTokensAndPool(t *testing.T) {
 		if diff := cmp.Diff(want, role.Rules); diff != "" {
 			f.Errorf("rules (-want +got):\n%s", diff)
 		}
-		if len(role.OwnerReferences) != 1 || role.OwnerReferences[0].Kind != "ServiceAccount" {
-			f.Errorf("got owners %v, want the ServiceAccount", role.OwnerReferences)
+		if len(role.OwnerReferences) != 0 {
+			f.Errorf("got owners %v, want the pool to stay fixed after a revocation", role.OwnerReferences)
 		}
 	})
 }
@@ -100,19 +95,32 @@ func TestProxyTokenRefusesMissingOrOtherPool(t *testing.T) {
 	})
 }
 
-func TestTenantTokenReplacesPreviousJoinToken(t *testing.T) {
+func TestPreviousJoinTokenIsWithdrawn(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.addTenant("prod", testUID)
-		for range 2 {
+		issue := func() {
+			f.hubAPI.writes = nil
 			_, err := f.hub.TenantToken(f.ctx, TenantOptions{Name: "prod"}, JoinTokenTTL)
 			f.must(err)
 		}
+		withdrawal := []string{
+			"delete RoleBinding fairlead-join:claim",
+			"delete RoleBinding fairlead-join",
+			"delete Role fairlead-join",
+			"delete ServiceAccount fairlead-join",
+		}
 
-		// config/rbac/hub/agent.yaml has the same name.
-		const secret = "Secret fairlead-agent-join"
-		want := []string{"create " + secret, "delete " + secret, "create " + secret}
-		if !slices.Equal(f.hubAPI.writes, want) {
-			f.Errorf("got writes %q, want %q", f.hubAPI.writes, want)
+		issue()
+		creation := f.hubAPI.writes
+		issue()
+		if diff := cmp.Diff(slices.Concat(withdrawal, creation), f.hubAPI.writes); diff != "" {
+			f.Errorf("writes for a second token (-want +got):\n%s", diff)
+		}
+
+		f.hubAPI.writes = nil
+		f.must(f.hub.RevokeTenant(f.ctx, "prod"))
+		if diff := cmp.Diff(append(withdrawal, "delete ServiceAccount fairlead-agent"), f.hubAPI.writes); diff != "" {
+			f.Errorf("writes for a revocation (-want +got):\n%s", diff)
 		}
 	})
 }

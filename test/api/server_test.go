@@ -59,6 +59,8 @@ func TestOnServer(t *testing.T) {
 		{"token lifetime", testTokenLifetime},
 		{"join token fixes the pool", testJoinTokenFixesPool},
 		{"join token works once", testJoinTokenWorksOnce},
+		{"agent replicas share a join token", testReplicasShareJoinToken},
+		{"revoked tokens", testRevokedTokens},
 		{"deletion protection", testDeletionProtection},
 		{"manager confinement", testManagerConfinement},
 	} {

@@ -1,5 +1,5 @@
 # Agent permissions in the hub. The manager binds this role in each Tenant's namespace. It excludes
-# status updates, reading Secrets, and other Leases.
+# status updates, Secrets and other Leases.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -23,8 +23,3 @@ rules:
   resources: [serviceaccounts/token]
   verbs: [create]
   resourceNames: [fairlead-agent]
-# Invalidate its join token, which is bound to this empty Secret.
-- apiGroups: [""]
-  resources: [secrets]
-  verbs: [delete]
-  resourceNames: [fairlead-agent-join]
