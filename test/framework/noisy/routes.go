@@ -193,7 +193,7 @@ func (t *Tenant) submit(ctx context.Context, name string, hosts []v1alpha1.Virtu
 }
 
 // submitWideIngress creates a small Ingress whose Route would repeat its annotations for each host and
-// path, and waits for the agent's warning.
+// path, waits for the agent's warning, and deletes the Ingress.
 func (t *Tenant) submitWideIngress(ctx context.Context) error {
 	var origins, hosts []string
 	var paths []networkingv1.HTTPIngressPath
@@ -208,7 +208,7 @@ func (t *Tenant) submitWideIngress(ctx context.Context) error {
 		})
 	}
 	ingress := &networkingv1.Ingress{
-		ObjectMeta: metav1.ObjectMeta{Namespace: v1.NamespaceDefault, Name: "wide", Annotations: map[string]string{
+		ObjectMeta: metav1.ObjectMeta{Namespace: v1.NamespaceDefault, GenerateName: "wide-", Annotations: map[string]string{
 			"nginx.ingress.kubernetes.io/enable-cors":       "true",
 			"nginx.ingress.kubernetes.io/cors-allow-origin": strings.Join(origins, ","),
 		}},
@@ -220,14 +220,11 @@ func (t *Tenant) submitWideIngress(ctx context.Context) error {
 			}},
 		},
 	}
-	if err := client.IgnoreNotFound(t.API.Delete(ctx, ingress)); err != nil {
-		return err
-	}
 	if err := t.API.Create(ctx, ingress); err != nil {
 		return err
 	}
 
-	return poll.Until(ctx, pollInterval, "a warning about the wide Ingress", func(ctx context.Context) error {
+	err := poll.Until(ctx, pollInterval, "a warning about the wide Ingress", func(ctx context.Context) error {
 		events := &v1.EventList{}
 		about := client.MatchingFields{"involvedObject.uid": string(ingress.UID), "type": v1.EventTypeWarning}
 		if err := t.API.List(ctx, events, client.InNamespace(ingress.Namespace), about); err != nil {
@@ -238,4 +235,5 @@ func (t *Tenant) submitWideIngress(ctx context.Context) error {
 		}
 		return nil
 	})
+	return errors.Join(err, t.API.Delete(ctx, ingress))
 }
