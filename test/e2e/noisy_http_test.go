@@ -238,7 +238,7 @@ func (n *noisyHTTP) exceedQuota(idle *noisy.Idle) {
 	})
 
 	before := idle.Open()
-	n.noisy.HoldTLS(n.ctx, idle, envoyFiles)
+	n.noisy.HoldTLS(n.ctx, idle, 3*noisyHTTPQuota)
 	if after := idle.Open(); after > before {
 		n.Fatalf("the noisy tenant went from %d to %d connections with a quota of %d", before, after, noisyHTTPQuota)
 	}
