@@ -88,6 +88,11 @@ spec:
                     description: namespace is the namespace of the object.
                     maxLength: 63
                     type: string
+                  originNamespace:
+                    description: originNamespace is the namespace in the tenant cluster
+                      that a Route was created for.
+                    maxLength: 63
+                    type: string
                 required:
                 - kind
                 - name

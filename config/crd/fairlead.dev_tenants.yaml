@@ -63,6 +63,11 @@ spec:
             description: TenantSpec defines the permissions, defaults and quotas of
               a tenant cluster.
             properties:
+              allowHubNodes:
+                description: |-
+                  allowHubNodes lets the Tenant use the hub's Nodes within spec.targetCIDRs as targets, even if
+                  another Tenant has their subnet. Set it only on the Tenant of the hub's own cluster.
+                type: boolean
               classes:
                 description: |-
                   classes lists the LoadBalancerClasses that the Tenant can use. If it is empty, all are allowed,
@@ -286,6 +291,16 @@ spec:
                 description: agentVersion is the Fairlead version of the agent.
                 maxLength: 63
                 type: string
+              allowedHubNodeAddresses:
+                description: |-
+                  allowedHubNodeAddresses lists the addresses of the hub's Nodes that are exempt from
+                  excludedTargetCIDRs. It is empty unless spec.allowHubNodes is true.
+                items:
+                  maxLength: 45
+                  type: string
+                maxItems: 16384
+                type: array
+                x-kubernetes-list-type: atomic
               clusterUID:
                 description: |-
                   clusterUID is the UID of the cluster's kube-system namespace, recorded when the agent first
@@ -360,8 +375,8 @@ spec:
                 x-kubernetes-list-type: map
               excludedTargetCIDRs:
                 description: |-
-                  excludedTargetCIDRs lists the hub's Service networks and the ranges of other Tenants that lie
-                  inside a broader entry of spec.targetCIDRs. To allow one, give it its own entry there.
+                  excludedTargetCIDRs lists the hub's Service networks and Nodes, and the ranges of other Tenants,
+                  that lie inside a broader entry of spec.targetCIDRs. To allow one, give it its own entry there.
                 items:
                   maxLength: 49
                   type: string

@@ -34,7 +34,7 @@ func TestWaitForCachesCoversBothClusters(t *testing.T) {
 		if err := waitForCaches(t.Context(), tenant, hub, newTestResyncer(t, nil, nil).sources); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", c.name, err)
 		}
-		if c.want == nil && (!slices.Equal(tenant.requested, []string{"*v1.EndpointSlice", "*v1.Node", "*v1.Service"}) || !slices.Equal(hub.requested, []string{"*v1alpha1.TargetGroup", "*v1beta1.LoadBalancer"})) {
+		if c.want == nil && (!slices.Equal(tenant.requested, []string{"*v1.EndpointSlice", "*v1.Node", "*v1.Pod", "*v1.Service"}) || !slices.Equal(hub.requested, []string{"*v1alpha1.TargetGroup", "*v1beta1.LoadBalancer"})) {
 			t.Errorf("unexpected informers: tenant %q, hub %q", tenant.requested, hub.requested)
 		}
 	}

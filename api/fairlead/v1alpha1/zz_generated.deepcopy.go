@@ -2775,6 +2775,11 @@ func (in *TenantStatus) DeepCopyInto(out *TenantStatus) {
 		*out = make([]string, len(*in))
 		copy(*out, *in)
 	}
+	if in.AllowedHubNodeAddresses != nil {
+		in, out := &in.AllowedHubNodeAddresses, &out.AllowedHubNodeAddresses
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.HubControlPlaneAddresses != nil {
 		in, out := &in.HubControlPlaneAddresses, &out.HubControlPlaneAddresses
 		*out = make([]string, len(*in))

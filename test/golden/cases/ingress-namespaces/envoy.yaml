@@ -216,6 +216,16 @@ virtual_hosts:
         name: :authority
         string_match:
           safe_regex:
+            regex: '[!-~]{1,255}'
+      prefix: /
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
             regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
       prefix: /
   - match:
