@@ -334,7 +334,6 @@ func escapingCaptures(rule *Rule) (expressions []string) {
 	if rule.PathType != PathRegex || !rewritesPartOfPath(rule) {
 		return nil
 	}
-	dots, _ := syntax.Parse(`(?i)(?:.*`+anySlash+`)?`+anyDot+`{2}`+afterDots, syntax.Perl) // It is valid.
 	parsed, err := syntax.Parse(rule.Path, syntax.Perl)
 	if err != nil {
 		return nil // Data planes reject the rule.
@@ -346,11 +345,44 @@ func escapingCaptures(rule *Rule) (expressions []string) {
 			continue
 		}
 		original := group.Sub[0]
-		group.Sub[0] = dots
+		group.Sub[0] = withDotSegment("{2}")
+		if mayRepeatDot(original) && adjoinsDotOrGroup(rule.RewritePath, number) {
+			group.Sub[0] = withDotSegment("{1,2}")
+		}
 		expressions = append(expressions, requiring(parsed, number).String())
 		group.Sub[0] = original
 	}
 	return expressions
+}
+
+// withDotSegment returns an expression for text with a segment of dots. count is a repetition such as {2}.
+func withDotSegment(count string) *syntax.Regexp {
+	parsed, _ := syntax.Parse(`(?i)(?:.*`+anySlash+`)?`+anyDot+count+afterDots, syntax.Perl) // It is valid.
+	return parsed
+}
+
+var anyGroupReference = regexp.MustCompile(`\$[1-9]`)
+
+// adjoinsDotOrGroup reports whether a rewrite can put a second dot next to one from a group, as /$1.$2 does.
+func adjoinsDotOrGroup(rewrite string, number int) bool {
+	reference := "$" + strconv.Itoa(number)
+	othersAsDots := anyGroupReference.ReplaceAllStringFunc(rewrite, func(found string) string {
+		if found == reference {
+			return found
+		}
+		return "."
+	})
+	return strings.Contains(othersAsDots, "."+reference) ||
+		strings.Contains(othersAsDots, reference+".") ||
+		strings.Contains(othersAsDots, reference+reference)
+}
+
+// mayRepeatDot is false for a group such as (\.), whose ordinary value is one dot.
+func mayRepeatDot(re *syntax.Regexp) bool {
+	if re.Op == syntax.OpStar || re.Op == syntax.OpPlus || re.Op == syntax.OpRepeat {
+		return mayMatchDot(re)
+	}
+	return slices.ContainsFunc(re.Sub, mayRepeatDot)
 }
 
 func findGroup(re *syntax.Regexp, number int) *syntax.Regexp {
