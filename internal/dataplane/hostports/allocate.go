@@ -59,7 +59,8 @@ func (t *Table) freePort(public lb.Socket) (uint16, error) {
 	for i := range count {
 		// Starting at the public port usually finds a free one at once.
 		private := withPort(public, uint16(first+(int(public.Port)+i)%count))
-		if t.reserved[private] {
+		// The kernel does not mark a connection as redirected if its port stays, so it would be refused.
+		if t.reserved[private] || private == public {
 			continue
 		}
 
