@@ -83,13 +83,19 @@ type limitSettings struct {
 	quotas map[lb.TenantID]lb.Limits
 	// owners maps the local address of each listener to its tenant, or to sharedListener.
 	owners map[netip.AddrPort]lb.TenantID
+	// sharing holds the tenants that have a shared listener.
+	sharing map[lb.TenantID]bool
 }
 
 // sharedListener is the owner of a listener that serves the hosts of other tenants.
 const sharedListener lb.TenantID = ""
 
 func newLimitSettings(in *lb.Config, c *Config) *limitSettings {
-	s := &limitSettings{quotas: map[lb.TenantID]lb.Limits{}, owners: map[netip.AddrPort]lb.TenantID{}}
+	s := &limitSettings{
+		quotas:  map[lb.TenantID]lb.Limits{},
+		owners:  map[netip.AddrPort]lb.TenantID{},
+		sharing: map[lb.TenantID]bool{},
+	}
 	for id, tenant := range in.Tenants {
 		if len(tenant.HTTPFrontends)+len(tenant.Routes) > 0 {
 			s.quotas[id] = tenant.Limits
@@ -99,9 +105,21 @@ func newLimitSettings(in *lb.Config, c *Config) *limitSettings {
 		s.owners[l.Bind] = l.ID.Tenant
 		if slices.ContainsFunc(l.Hosts, l.IsGuest) {
 			s.owners[l.Bind] = sharedListener
+			s.sharing[l.ID.Tenant] = true
 		}
 	}
 	return s
+}
+
+// keepSharedListenersOpen removes the refusals that would also close the connections of guests, which a
+// listener without TLS cannot tell apart. Resets still limit the other listeners of those tenants.
+func (s *limitSettings) keepSharedListenersOpen(refusals map[lb.TenantID]Refusal) {
+	for id, refusal := range refusals {
+		if s.sharing[id] {
+			refusal.Connections = false
+			refusals[id] = refusal
+		}
+	}
 }
 
 // IsGuest reports whether h belongs to another tenant than the listener.
@@ -163,6 +181,7 @@ func (d *Dataplane) limitOnce(ctx context.Context, a *admission) error {
 	if err != nil || !answered {
 		return err
 	}
+	settings.keepSharedListenersOpen(verdict.refusals)
 	return d.refuse(ctx, verdict.refusals)
 }
 
