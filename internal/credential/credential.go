@@ -260,8 +260,8 @@ func (r *Renewer) step(ctx context.Context, now time.Time) error {
 	return errors.Join(joinErr, r.renew(ctx, now), reloadErr)
 }
 
-// exchangeJoinToken exchanges the kubeconfig's join token even if another token works, so that nobody
-// else can. After a restart, the saved nonce lets it repeat the exchange.
+// exchangeJoinToken exchanges the kubeconfig's join token even if another token works, so that no other
+// party can. After a restart, the saved nonce lets it repeat the exchange.
 func (r *Renewer) exchangeJoinToken(ctx context.Context, now time.Time) error {
 	join := *r.current.Load()
 	if !join.IsJoinToken() {

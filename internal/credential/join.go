@@ -43,8 +43,8 @@ func Kubeconfig(hub *rest.Config, server string, token Token) ([]byte, error) {
 	})
 }
 
-// Redeem checks that the hub accepts a join token and that nobody has used it, and returns its kubeconfig
-// and token. It leaves the token unused.
+// Redeem checks that the hub accepts a join token and that the token is unused, and returns its
+// kubeconfig and token. It does not use up the token.
 func Redeem(ctx context.Context, joinToken string) ([]byte, Token, error) {
 	malformed := errors.New("the join token is malformed; copy the whole output of kubectl fairlead token create")
 	kubeconfig, err := base64.StdEncoding.DecodeString(strings.TrimSpace(joinToken))

@@ -193,7 +193,7 @@ func (h *Hub) waitForAccount(ctx context.Context, namespace, name string) error 
 }
 
 // issue returns a token that works until it expires. It is for Join, which stores it next to the
-// agent's own token and shows it to nobody.
+// agent's own token and never prints it.
 func (h *Hub) issue(ctx context.Context, namespace, name string, ttl time.Duration) (*JoinToken, error) {
 	if err := h.waitForAccount(ctx, namespace, name); err != nil {
 		return nil, err

@@ -1,7 +1,8 @@
 package lb
 
 // DefaultCertificateScope selects the hosts of a Route that can use the hub's default certificate. That
-// certificate covers the names of all tenants, so whoever serves it for a name can impersonate its owner.
+// certificate covers the names of all tenants, so a tenant that serves it for another's name can
+// impersonate the owner.
 type DefaultCertificateScope struct {
 	// AllHosts includes the host for unlisted names, which also gets the clients without SNI.
 	AllHosts bool

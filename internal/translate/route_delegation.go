@@ -6,7 +6,7 @@ import (
 )
 
 // checkDelegation reports whether the Route may serve a hostname, and records a problem if not. A name
-// that is delegated to nobody can be used on the tenant's own address.
+// that is not delegated to any Tenant can be used on the tenant's own address.
 func (c *routeConverter) checkDelegation(field, name string) bool {
 	switch {
 	case c.shared && c.delegations().Owner(name) != c.in.Namespace:

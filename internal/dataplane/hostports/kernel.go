@@ -121,7 +121,7 @@ func (k *kernel) hasRules() bool {
 	return err == nil && len(rules) > 0
 }
 
-// replace creates the table anew in one transaction.
+// replace recreates the table in one transaction.
 func (k *kernel) replace(c contents) error {
 	if err := k.connect(); err != nil {
 		return err

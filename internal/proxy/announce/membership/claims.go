@@ -60,7 +60,7 @@ func (p *peer) recordFence(h heartbeat) {
 	}
 }
 
-// updateClaim ages the peers' claims by one tick and judges the most severe one.
+// updateClaim ages the peers' claims by one tick and evaluates the most severe one.
 func (g *Group) updateClaim(local Local) {
 	g.updateLag(local)
 
