@@ -39,8 +39,8 @@ connections, so run "kubectl fairlead drain proxy" first.`,
 	f.StringVar(&o.Pool, "pool", "", "proxy pool to join; all proxies in a pool serve the same addresses")
 	f.StringVar(&o.Zone, "zone", "", "topology zone of this host")
 	f.StringSliceVar(&o.Addresses, "address", nil, "IP addresses at which clients reach this host; used by AddressPools with spec.proxyHosts")
-	f.StringSliceVar(&o.AllowTargets, "allow-targets", nil, "CIDRs in which load balancer, loopback, link-local and cloud metadata addresses, and all ports of this host, can be targets; the ranges of Tenants and classes still apply")
-	f.StringSliceVar(&o.HostTargetPorts, "host-target-ports", nil, "ports and port ranges on which this host can be a target (default: 10256,30000-32767, and 6443 in namespaces without a Tenant)")
+	f.StringSliceVar(&o.AllowTargets, "allow-targets", nil, "CIDRs in which load balancer, loopback, link-local and cloud metadata addresses, the kubelet's ports, and all ports of this host, can be targets; the ranges of Tenants and classes still apply")
+	f.StringSliceVar(&o.HostTargetPorts, "host-target-ports", nil, "ports and port ranges on which this host and the hub's control plane nodes can be targets (default: 10256,30000-32767, and 6443 in namespaces without a Tenant)")
 	f.StringVar(&o.Dataplane, "dataplane", "builtin", "data plane that forwards traffic: "+strings.Join(app.Dataplanes(), ", "))
 	f.StringVar(&o.HTTP.Dataplane, "http-dataplane", "builtin", "data plane that serves Ingresses: "+strings.Join(app.HTTPDataplanes(), ", "))
 	f.IntVar(&o.HTTP.ConnectionsPerClient, "http-connections-per-client", app.DefaultHTTPConnectionsPerClient,

@@ -17,6 +17,7 @@ const validHosts = `
   hostnames: ["*.example.com"]
   wildcardDepth: AnyLabels
   aliasOf: www.example.com
+  owner: shop
   certificate: shop
   passthrough: [{backend: web, weight: 2}]
   rules:

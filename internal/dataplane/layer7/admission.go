@@ -62,7 +62,10 @@ func (a *admission) decide(quotas map[lb.TenantID]lb.Limits, open map[lb.TenantI
 		share := max(dataplane.TenantShare(capacity, usedByAll-used(id)), capacity/100)
 		a.limitTenant(&v, id, dataplane.ConnectionLimit(quota, share), open[id], load.Tenants[id])
 	}
-	a.limitClients(&v, open[sharedListener], dataplane.TenantShare(capacity, onOwnListeners))
+
+	// The lower bound keeps a tenant that fills its own listeners from closing the connections of others.
+	sharedBudget := max(dataplane.TenantShare(capacity, onOwnListeners), capacity/2)
+	a.limitClients(&v, open[sharedListener], sharedBudget)
 
 	a.load = load
 	a.usage = v.usage

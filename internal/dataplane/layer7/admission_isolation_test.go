@@ -75,3 +75,13 @@ func TestFloodOfSharedPortKeepsConnectionsOfOthers(t *testing.T) {
 		t.Errorf("got the refusals %+v, or another client lost a connection", v.refusals)
 	}
 }
+
+func TestTenantAtItsLimitDoesNotResetClientsOfSharedPorts(t *testing.T) {
+	cdn := connectionsFrom("192.0.2.1", 0, 400)
+	open := map[lb.TenantID][]connection{"a": connectionsFrom("192.0.2.2", 0, 800), sharedListener: cdn}
+	v := (&admission{}).decide(quotaOf(0), open, Load{}, 1000)
+
+	if slices.ContainsFunc(cdn, func(c connection) bool { return v.resets[c] }) {
+		t.Error("a client of the shared port lost a connection")
+	}
+}

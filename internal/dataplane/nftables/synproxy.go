@@ -96,6 +96,12 @@ func newSYNProxy(d *Dataplane) *synProxy {
 	return p
 }
 
+// chains returns the rules for a protected port. A connection passes them in three steps:
+//
+//  1. untrack_syns keeps the client's SYN out of conntrack, and input or forward answers it with a cookie.
+//  2. mark_acks marks the client's ACK, and skip_nat keeps the main table from resetting it. Then input or
+//     forward checks the cookie.
+//  3. The kernel sends a new SYN in the client's name, which count_opened counts.
 func (p *synProxy) chains() []chain {
 	untrackSYNs := chain{name: "untrack_syns", kind: "filter", hook: unix.NF_INET_PRE_ROUTING, priority: beforeConntrack}
 	markACKs := chain{name: "mark_acks", kind: "filter", hook: unix.NF_INET_PRE_ROUTING, priority: afterRelay}

@@ -46,7 +46,7 @@ func TestEditedRouteIsRejectedUntilAnotherMakesRoom(t *testing.T) {
 		requeue:    func(_, name string) { requeued = append(requeued, name) },
 		namespaces: map[string]namespaceBudgets{},
 	}
-	verdict, err := b.admit(t.Context(), edited, nil)
+	verdict, err := b.admit(t.Context(), edited, routeOwner{})
 	if err != nil {
 		t.Fatal(err)
 	}
