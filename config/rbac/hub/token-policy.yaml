@@ -23,7 +23,7 @@ spec:
     reason: Forbidden
   # The API server can extend a token that is bound to a Pod to one year.
   - expression: >-
-      !has(object.spec.boundObjectRef) ||
+      !has(object.spec.boundObjectRef) || object.spec.boundObjectRef == null ||
       request.userInfo.username != 'system:serviceaccount:' + request.namespace + ':' + request.name
     message: >-
       an agent or a proxy cannot bind its own token to an object: remove spec.boundObjectRef
@@ -135,7 +135,7 @@ spec:
       If you did not use it, first run kubectl fairlead token revoke tenant NAME, or kubectl fairlead token revoke proxy NAME
     reason: Forbidden
   - expression: >-
-      !has(object.spec.boundObjectRef)
+      !has(object.spec.boundObjectRef) || object.spec.boundObjectRef == null
     message: >-
       a join token cannot bind a token to an object: remove spec.boundObjectRef
     reason: Forbidden
