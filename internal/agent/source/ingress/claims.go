@@ -7,11 +7,8 @@ package ingress
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/routing"
@@ -22,13 +19,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-const (
-	// claimIndex indexes Routes by the result of routeClaims.
-	claimIndex = "claims"
-	// reservationPeriod is how long a namespace keeps a host that it no longer lists, so that it can
-	// recreate its Ingress.
-	reservationPeriod = 10 * time.Minute
-)
+// claimIndex indexes Routes by the result of routeClaims.
+const claimIndex = "claims"
 
 // claim identifies something that a namespace can own.
 type claim string
@@ -72,53 +64,6 @@ func ownedClaims(route *v1alpha1.Route) []claim {
 		}
 	}
 	return claims
-}
-
-// reservation assigns a claim to a namespace. The zero value stands for no owner.
-type reservation struct {
-	namespace string
-	until     time.Time
-}
-
-// reservations covers the times at which the Routes in the cache do not show an owner: before the
-// first write, and after the last Ingress is gone. It is safe for concurrent use.
-type reservations struct {
-	mu        sync.Mutex
-	byClaim   map[claim]reservation
-	nextSweep time.Time
-}
-
-func (r *reservations) get(c claim) reservation {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	current := r.byClaim[c]
-	if !time.Now().Before(current.until) {
-		return reservation{}
-	}
-	return current
-}
-
-// reserve starts or extends a reservation, unless another namespace has one. It returns the one in effect.
-func (r *reservations) reserve(c claim, namespace string) reservation {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	now := time.Now()
-	current := r.byClaim[c]
-	if now.Before(current.until) && current.namespace != namespace {
-		return current
-	}
-
-	if now.After(r.nextSweep) {
-		maps.DeleteFunc(r.byClaim, func(_ claim, old reservation) bool { return now.After(old.until) })
-		r.nextSweep = now.Add(reservationPeriod)
-	}
-	if r.byClaim == nil {
-		r.byClaim = map[claim]reservation{}
-	}
-	r.byClaim[c] = reservation{namespace: namespace, until: now.Add(reservationPeriod)}
-	return r.byClaim[c]
 }
 
 // extendReservations must run before the agent changes or deletes route, which may be nil.
