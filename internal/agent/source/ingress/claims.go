@@ -315,32 +315,36 @@ func (a arbiter) admittedByWildcard(ctx context.Context, host string, candidates
 		return candidates, nil
 	}
 
-	current, err := a.currentOwner(ctx, wildcard)
+	owner, err := a.currentOwner(ctx, wildcard)
 	if err != nil {
 		return nil, err
 	}
-	owners, err := a.claimants(ctx, wildcard, current.namespace)
+	holders, err := a.claimants(ctx, wildcard, owner.namespace)
 	if err != nil {
 		return nil, err
+	}
+
+	if owner.namespace != "" {
+		return slices.DeleteFunc(candidates, func(ing *networkingv1.Ingress) bool {
+			return !a.wildcardAdmits(ing, host, owner.namespace, holders)
+		}), nil
+	}
+	if len(holders) == 0 {
+		return candidates, nil
 	}
 
 	// While the wildcard has no owner, its oldest Ingress excludes only newer ones.
-	namespace := current.namespace
-	isOlder := func(*networkingv1.Ingress) bool { return false }
-	if namespace == "" {
-		if len(owners) == 0 {
-			return candidates, nil
-		}
-		oldest := owners[0]
-		namespace = oldest.Namespace
-		isOlder = func(ing *networkingv1.Ingress) bool { return byAge(ing, oldest) < 0 }
-		owners = slices.DeleteFunc(owners, func(ing *networkingv1.Ingress) bool { return ing.Namespace != namespace })
-	}
-
+	oldest := holders[0]
+	holders = slices.DeleteFunc(holders, func(ing *networkingv1.Ingress) bool { return ing.Namespace != oldest.Namespace })
 	return slices.DeleteFunc(candidates, func(ing *networkingv1.Ingress) bool {
-		// A wildcard over the cluster's domain must not deprive all Ingresses of their generated names.
-		isGenerated := ing.Name == a.generatedFor(host)
-		admitted := ing.Namespace == namespace || isGenerated || isOlder(ing) || consents(owners, ing.Namespace)
-		return !admitted
+		return byAge(ing, oldest) >= 0 && !a.wildcardAdmits(ing, host, oldest.Namespace, holders)
 	}), nil
+}
+
+// wildcardAdmits reports whether ing may use host although namespace has the wildcard over it. holders
+// are the Ingresses of that namespace that list the wildcard.
+func (a arbiter) wildcardAdmits(ing *networkingv1.Ingress, host, namespace string, holders []*networkingv1.Ingress) bool {
+	// A wildcard over the cluster's domain must not deprive all Ingresses of their generated names.
+	isGenerated := ing.Name == a.generatedFor(host)
+	return ing.Namespace == namespace || isGenerated || consents(holders, ing.Namespace)
 }
