@@ -28,6 +28,29 @@ func TestRewriteCannotJoinDotsToLeaveItsDirectory(t *testing.T) {
 	}
 }
 
+func TestRewriteCannotCompleteAnEscape(t *testing.T) {
+	for _, test := range []struct{ target, path, want string }{
+		{"/public/$1$2", "/img/%2_e%2e/secret", "400"},
+		{"/public/$1$2", "/img/%2e%_2e/secret", "400"},
+		{"/public/$1$2", "/img/..%2_fsecret", "400"},
+		{"/public/$2$1", "/img/e%2e/secret_%2", "400"},
+		{"/public/$1e/$2", "/img/.%2_secret", "400"},
+		{"/public/$1$2", "/img/a%20b_%C3%A9%25", "rewrite"},
+		{"/$1$2", "/img/logo_.png", "rewrite"},
+		{"/$2", "/img/100%_a", "rewrite"},
+		{"/api/$1", "/img/100%_a", "rewrite"},
+		{"/$1/$2", "/img/100%_a", "rewrite"},
+	} {
+		rule := pathRule("rewrite", lb.PathRegex, `/img/(.*)_(.*)`)
+		rule.RewritePath = test.target
+		steps := (&lb.Host{Rules: []*lb.Rule{rule}}).Steps(lb.EscapedPaths)
+
+		if got := firstMatch(steps, http.MethodGet, test.path); got != test.want {
+			t.Errorf("%s rewritten to %s: got %s, want %s", test.path, test.target, got, test.want)
+		}
+	}
+}
+
 func TestRewriteKeepsGroupThatIsOneDot(t *testing.T) {
 	rule := pathRule("rewrite", lb.PathRegex, `/(\w+)(\.)(\w+)`)
 	rule.RewritePath = "/public/$1$2$3"

@@ -329,7 +329,8 @@ func isOptional(re *syntax.Regexp) bool {
 }
 
 // escapingCaptures returns an expression for each group that the rule's rewrite uses. It matches the
-// paths in which the group has the segment "..", as /assets(.*) does in /assets../secret.
+// paths in which the group has the segment "..", as /assets(.*) does in /assets../secret. If the rewrite
+// could complete an escape at the end of a group, the result also has incompleteEscape.
 func escapingCaptures(rule *Rule) (expressions []string) {
 	if rule.PathType != PathRegex || !rewritesPartOfPath(rule) {
 		return nil
@@ -339,6 +340,7 @@ func escapingCaptures(rule *Rule) (expressions []string) {
 		return nil // Data planes reject the rule.
 	}
 
+	completesEscapes := false
 	for number := 1; number <= 9; number++ {
 		group := findGroup(parsed, number)
 		if group == nil || !strings.Contains(rule.RewritePath, "$"+strconv.Itoa(number)) || !mayMatchDot(group) {
@@ -351,8 +353,27 @@ func escapingCaptures(rule *Rule) (expressions []string) {
 		}
 		expressions = append(expressions, requiring(parsed, number).String())
 		group.Sub[0] = original
+		completesEscapes = completesEscapes || precedesHexDigitOrGroup(rule.RewritePath, number)
+	}
+
+	if completesEscapes {
+		expressions = append(expressions, incompleteEscape)
 	}
 	return expressions
+}
+
+// incompleteEscape matches the invalid paths in which two hexadecimal digits do not follow a percent sign.
+const incompleteEscape = `.*%[0-9A-Fa-f]?(?:[^0-9A-Fa-f].*)?`
+
+// precedesHexDigitOrGroup reports whether a rewrite can turn %2 at the end of a group into %2e, as /$1$2 does.
+func precedesHexDigitOrGroup(rewrite string, number int) bool {
+	reference := "$" + strconv.Itoa(number)
+	for _, next := range "$0123456789ABCDEFabcdef" {
+		if strings.Contains(rewrite, reference+string(next)) {
+			return true
+		}
+	}
+	return false
 }
 
 // withDotSegment returns an expression for text with a segment of dots. count is a repetition such as {2}.
