@@ -44,7 +44,7 @@ connections, so run "kubectl fairlead drain proxy" first.`,
 	f.StringVar(&o.Dataplane, "dataplane", "builtin", "data plane that forwards traffic: "+strings.Join(app.Dataplanes(), ", "))
 	f.StringVar(&o.HTTP.Dataplane, "http-dataplane", "builtin", "data plane that serves Ingresses: "+strings.Join(app.HTTPDataplanes(), ", "))
 	f.IntVar(&o.HTTP.ConnectionsPerClient, "http-connections-per-client", app.DefaultHTTPConnectionsPerClient,
-		"maximum connections from one IPv4 address or IPv6 /64 to shared HTTP and HTTPS ports; with 0, clients are limited only while the proxy is nearly full")
+		"maximum connections from one IPv4 address or IPv6 /64 to shared HTTP and HTTPS ports, and to each tenant's own; with 0, only shared ports limit clients, while the proxy is nearly full")
 	f.BoolVar(&o.HTTP.AccessLog, "access-log", false, "write one line of JSON per HTTP request to standard output; Envoy writes to its own standard output")
 	f.StringVar(&o.HTTP.RuntimeDir, "runtime-dir", app.DefaultRuntimeDir, "directory for private keys and the files shared with Envoy or nginx; it should be on tmpfs")
 	f.BoolVar(&o.Announce, "announce", true, "announce addresses by ARP, NDP or BGP, as their class specifies; turn it off if the network routes all addresses to this host")

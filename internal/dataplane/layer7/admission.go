@@ -58,9 +58,13 @@ func (a *admission) decide(quotas map[lb.TenantID]lb.Limits, open map[lb.TenantI
 	}
 
 	for id, quota := range quotas {
+		// This comes first, so that a client's excess does not cost other clients their new connections.
+		a.limitClients(&v, open[id], math.MaxInt)
+		remaining := slices.DeleteFunc(slices.Clone(open[id]), func(c connection) bool { return v.resets[c] })
+
 		// The lower bound keeps small tenants unblocked if another one overshoots its share.
 		share := max(dataplane.TenantShare(capacity, usedByAll-used(id)), capacity/100)
-		a.limitTenant(&v, id, dataplane.ConnectionLimit(quota, share), open[id], load.Tenants[id])
+		a.limitTenant(&v, id, dataplane.ConnectionLimit(quota, share), remaining, load.Tenants[id])
 	}
 
 	// The lower bound keeps a tenant that fills its own listeners from closing the connections of others.
@@ -113,16 +117,16 @@ func (a *admission) limitTenant(v *verdict, id lb.TenantID, limit int, own []con
 	}
 }
 
-// limitClients resets the newest connections of the clients that have too many on shared listeners.
+// limitClients resets the newest connections of the clients that have too many of the open ones.
 // budget is the number for all clients together.
-func (a *admission) limitClients(v *verdict, shared []connection, budget int) {
+func (a *admission) limitClients(v *verdict, open []connection, budget int) {
 	limit := cmp.Or(a.perClient, math.MaxInt)
-	if len(shared) <= min(limit, budget) {
+	if len(open) <= min(limit, budget) {
 		return
 	}
 
 	byClient := map[netip.Prefix][]connection{}
-	for _, c := range shared {
+	for _, c := range open {
 		client := clientOf(c.remote.Addr())
 		byClient[client] = append(byClient[client], c)
 	}

@@ -85,3 +85,24 @@ func TestTenantAtItsLimitDoesNotResetClientsOfSharedPorts(t *testing.T) {
 		t.Error("a client of the shared port lost a connection")
 	}
 }
+
+func TestOneClientCannotFillOwnAddressOfTenant(t *testing.T) {
+	a := &admission{perClient: 20}
+	established := connectionsFrom("192.0.2.1", 0, 20)
+	a.decide(quotaOf(50), map[lb.TenantID][]connection{"a": established}, Load{}, 1000)
+
+	excess := connectionsFrom("192.0.2.1", 20, 80)
+	neighbor := connectionsFrom("192.0.2.2", 0, 20)
+	open := map[lb.TenantID][]connection{
+		"a": slices.Concat(neighbor, excess, established),
+		"b": connectionsFrom("192.0.2.1", 100, 20),
+	}
+	v := a.decide(quotaOf(50), open, Load{}, 1000)
+
+	if len(v.resets) != len(excess) || slices.ContainsFunc(excess, func(c connection) bool { return !v.resets[c] }) {
+		t.Errorf("got %d resets, want exactly the %d newest connections of the large client", len(v.resets), len(excess))
+	}
+	if len(v.refusals) > 0 || v.usage["a"].Open != 40 {
+		t.Errorf("got the refusals %+v and the usage %+v, want none and 40 open", v.refusals, v.usage["a"])
+	}
+}

@@ -29,8 +29,9 @@ type Options struct {
 	// reserved its own ports before the first Apply.
 	Ports  *hostports.Table
 	Logger *slog.Logger
-	// ConnectionsPerClient limits the connections of one client address to the shared listeners. With
-	// zero, a client is limited only while the proxy is short of capacity.
+	// ConnectionsPerClient limits the connections of one client address to the shared listeners, and
+	// separately to each tenant's own listeners. With zero, only the clients of shared listeners are
+	// limited, and only while the proxy is short of capacity.
 	ConnectionsPerClient int
 }
 
