@@ -34,7 +34,7 @@ type TenantQuota struct {
 	// ports is the maximum number of ports.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
-	// +kubebuilder:default=5000
+	// +kubebuilder:default=2000
 	Ports *int32 `json:"ports,omitempty"`
 	// targets is the maximum number of targets.
 	// +optional
