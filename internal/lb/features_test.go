@@ -65,6 +65,17 @@ func TestFeatureTableListsEveryFeature(t *testing.T) {
 	}
 }
 
+// Rules that differ only in an access feature that the guards do not compare would get no guards, so
+// another spelling of a path would bypass the feature.
+func TestGuardsCompareEveryAccessFeature(t *testing.T) {
+	const compared = FeatureSourceRanges
+	for _, f := range featureTable {
+		if f.kind == accessFeature && !compared.Has(f.id) {
+			t.Errorf("guards ignore the access feature %q; compare it in allowsMore and budget.audienceOf, then list it here", f.name)
+		}
+	}
+}
+
 func TestDeniedRuleKeepsOnlyItsMatch(t *testing.T) {
 	var rule Rule
 	setNonzero(reflect.ValueOf(&rule).Elem())
