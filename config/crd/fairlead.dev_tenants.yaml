@@ -211,7 +211,7 @@ spec:
                     minimum: 0
                     type: integer
                   ports:
-                    default: 5000
+                    default: 2000
                     description: ports is the maximum number of ports.
                     format: int32
                     maximum: 2147483647
