@@ -23,13 +23,10 @@ e2e() {
   part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,hostports,nl} test/framework/netns
   part http "envoy nginx nft ip" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
-  part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns
   part demo "build kube nft envoy" test/e2e
   part dashboard "build kube chromium" test/dashboard
   part outage "build kube nft" test/survival
   part capi "build kube capi nft" test/capi
-  part bootstrap "kube moto" bootstrap/test
-  part aws "build kube moto helm" providers/aws/test
   race internal/{lb,dataplane/health,dataplane/builtin} test/framework/traffic
 }
 
@@ -42,6 +39,8 @@ long() {
   part demo "build kube nft" test/e2e
   part install "build kube metallb contour envoy nft conntrack" test/{install,differential}
   part bootstrap "cluster-images bootstrap named conntrack" test/bootstrap
+  part clouds "kube moto" bootstrap/test
+  part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns
   part conformance "cluster-images conformance-suite" test/cluster
   part providers "build kube" test/providers
   part aws "build kube moto helm" providers/aws/test
