@@ -55,19 +55,24 @@ func agree(previous string, candidates []candidate, entitled int) agreement {
 	case len(hashes) == 1:
 		// One tenant's rules apply while it is alone, but must not exclude the others when they return.
 		return agreement{served: voters[0].hash, agreed: previous}
-	case previous != "":
+	case hashes.Has(previous):
 		return agreement{served: previous, agreed: previous}
 	case len(voters) > 0:
-		return firstAgreement(voters)
+		// No member has the agreed rules, so insisting on them would fail all requests.
+		chosen := chooseByWeight(voters)
+		chosen.agreed = cmp.Or(chosen.agreed, previous)
+		return chosen
+	case previous != "":
+		return agreement{served: previous, agreed: previous}
 	case len(candidates) > 0:
 		return agreement{served: candidates[0].hash}
 	}
 	return agreement{}
 }
 
-// firstAgreement chooses among members that have never all agreed. The hub administrator's priorities and
-// weights decide, and then the order of spec.members.
-func firstAgreement(voters []candidate) agreement {
+// chooseByWeight chooses among members of which none has agreed rules. The hub administrator's priorities
+// and weights decide, and then the order of spec.members.
+func chooseByWeight(voters []candidate) agreement {
 	best := slices.MinFunc(voters, func(a, b candidate) int { return cmp.Compare(a.priority(), b.priority()) }).priority()
 	weights := map[string]int32{}
 	for _, c := range voters {
