@@ -84,6 +84,10 @@ func CollectHub(ctx context.Context, h *inspect.Hub, version string) (*Facts, er
 	if f.OptIns, err = collectOptIns(ctx, h.Client); err != nil {
 		return nil, err
 	}
+	f.EnvoyMemory, err = collectEnvoyMemory(ctx, h.Client)
+	if err != nil {
+		return nil, err
+	}
 	requirements := requirementsFromBindings(areaRoles, roles)
 	for _, t := range f.Tenants {
 		requirements = append(requirements, agentRequirement(roles, t))

@@ -17,6 +17,8 @@ type Facts struct {
 	AgentLeases map[string]AgentLease
 	// OptIns lists the opt-ins that are not part of Fairlead's own objects.
 	OptIns []OptIn
+	// EnvoyMemory is the memory limit of the hub's Envoy DaemonSet in bytes, or 0 if it is unknown.
+	EnvoyMemory int64
 	// Version is the version of the CLI.
 	Version string
 	// Cluster describes a tenant cluster. It is nil if none was checked.

@@ -111,6 +111,7 @@ func (r *Report) checkSecurity(f *Facts) {
 		r.checkQuota(t)
 		r.checkHostnameConflict(t)
 	}
+	r.checkRouteMemory(f)
 
 	for _, pool := range f.Pools {
 		if pool.Spec.SharingPolicy == v1alpha1.SharingAny {
