@@ -1,0 +1,80 @@
+package ingress_test
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/ingress"
+	networkingv1 "k8s.io/api/networking/v1"
+)
+
+const canaryNamespace = "next"
+
+// newForeignCanary returns a canary for shopHost in canaryNamespace.
+func newForeignCanary() *networkingv1.Ingress {
+	canary := ingressIn(canaryNamespace, "canary", shopHost)
+	canary.Annotations[nginx+"canary"] = "true"
+	canary.Annotations[nginx+"canary-weight"] = "10"
+	return canary
+}
+
+func TestCanaryInOtherNamespaceNeedsConsentOfHostOwner(t *testing.T) {
+	run(t, func(f *fixture) {
+		site := ingressIn(namespace, "site", shopHost)
+		canary := newForeignCanary()
+		// A namespace that does not own the host must not get the canary's backend under its own names.
+		lure := ingressIn("rival", "lure", rivalHost, shopHost)
+		lure.Annotations[v1alpha1.AnnotationSharingNamespaces] = "*"
+		f.createInOrder(site, lure, canary)
+		f.start()
+		f.wantHosts(canary)
+		f.wantWarning(canary, ingress.ReasonNoMainIngress, v1alpha1.AnnotationSharingNamespaces)
+
+		f.edit(site, func() {
+			site.Annotations[v1alpha1.AnnotationSharingNamespaces] = canaryNamespace
+			site.Annotations[nginx+"allowlist-source-range"] = "10.0.0.0/8"
+		})
+		host := f.route(canary).Spec.VirtualHosts[0]
+		rule := host.Rules[0]
+		if host.Owner != namespace || rule.Percent != 10 || !slices.Equal(rule.SourceRanges, []string{"10.0.0.0/8"}) {
+			f.Errorf("got %+v, want 10 percent, and the owner and source ranges of the main Ingress", host)
+		}
+
+		f.edit(site, func() { delete(site.Annotations, v1alpha1.AnnotationSharingNamespaces) })
+		f.wantHosts(canary)
+	})
+}
+
+func TestCanaryInMergedNamespaceFollowsItsMainIngress(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.settings.tenant.MergeIngressNamespaces = true
+		site := ingressIn(namespace, "site", shopHost)
+		canary := newForeignCanary()
+		canary.Annotations[nginx+"canary-by-header"] = "x-canary"
+		namesake := newService("web", 81)
+		namesake.Namespace = canaryNamespace
+		f.create(newService("web", 80), namesake)
+		f.createInOrder(canary, site)
+		f.start()
+		f.advance(2 * nodePortDelay)
+
+		route := f.route(canary)
+		ports := map[string]int32{}
+		for _, backend := range route.Spec.Backends {
+			ports[backend.Name] = backend.Port
+		}
+		var got []int32
+		for _, rule := range route.Spec.VirtualHosts[0].Rules {
+			got = append(got, ports[rule.Backend])
+		}
+		// The rules are for "always", for "never", and for the weight.
+		if want := []int32{30081, 30080, 30081}; !slices.Equal(got, want) {
+			f.Errorf("got the node ports %v from the backends %q, want %v", got, slices.Sorted(maps.Keys(ports)), want)
+		}
+
+		f.edit(site, func() { site.Spec.Rules[0].Host = rivalHost })
+		f.wantHosts(canary)
+	})
+}
