@@ -156,13 +156,14 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 		return nil, errNoTenant
 	}
 
-	main, mainRoute, err := b.findMain(ctx)
+	main, mainRoute, err := b.findMain(ctx, tenant)
 	if err != nil {
 		return nil, err
 	}
 	if main == nil {
 		b.problems.add(ReasonNoMainIngress, "The canary is not served because no other Ingress in this namespace has the same host and path; "+
-			"create the main Ingress, or remove the annotation %scanary", nginxPrefix)
+			"create the main Ingress, add %s to the annotation %s of a main Ingress in another namespace, or remove the annotation %scanary",
+			b.key.Namespace, v1alpha1.AnnotationSharingNamespaces, nginxPrefix)
 		return nil, nil
 	}
 
@@ -203,6 +204,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	if err != nil {
 		return nil, err
 	}
+	route.Spec.Backends = append(route.Spec.Backends, t.borrowedBackends(mainRoute)...)
 	route.Spec.VirtualHosts = keepBackends(t.hosts, route.Spec.Backends)
 	in.access.recordOwners(route.Spec.VirtualHosts)
 
@@ -213,7 +215,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 
 // findMain returns the Ingress that determines the class, hosts and paths, and its Route, if any. That
 // is b.ingress, unless it is a canary. The result is nil for a canary without a main Ingress.
-func (b *builder) findMain(ctx context.Context) (*networkingv1.Ingress, *v1alpha1.Route, error) {
+func (b *builder) findMain(ctx context.Context, tenant *v1alpha1.Tenant) (*networkingv1.Ingress, *v1alpha1.Route, error) {
 	if !isCanary(b.ingress) {
 		return b.ingress, b.route, nil
 	}
@@ -223,6 +225,13 @@ func (b *builder) findMain(ctx context.Context) (*networkingv1.Ingress, *v1alpha
 		return nil, nil, err
 	}
 	main := mainIngress(b.ingress, neighbors)
+	if main == nil {
+		foreign, err := b.foreignMainCandidates(ctx, tenant)
+		if err != nil {
+			return nil, nil, err
+		}
+		main = mainIngress(b.ingress, foreign)
+	}
 	if main == nil {
 		return nil, nil, nil
 	}

@@ -40,7 +40,7 @@ const (
 	// ReasonInvalidCertificate: a TLS Secret of the Ingress is missing or invalid; create or correct it.
 	ReasonInvalidCertificate = "InvalidCertificate"
 	// ReasonNoMainIngress: no Ingress has the host and path of a canary Ingress; create one in the same
-	// namespace.
+	// namespace, or list the canary's namespace in fairlead.dev/sharing-namespaces on the main Ingress.
 	ReasonNoMainIngress = "NoMainIngress"
 	// ReasonHostnameConflict: Ingresses in two namespaces use the same host, and only the first is served;
 	// use another host, or list the second namespace in fairlead.dev/sharing-namespaces on the first Ingress.

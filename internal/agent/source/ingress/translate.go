@@ -44,11 +44,16 @@ type translation struct {
 	hosts []v1alpha1.VirtualHost
 	// services is keyed by backend name.
 	services map[string]networkingv1.IngressServiceBackend
+	// borrowed names the backends of the main Ingress that a canary in another namespace uses.
+	borrowed sets.Set[string]
 }
 
 // translateIngress converts an Ingress without reading any other object.
 func translateIngress(in input) *translation {
-	t := &translation{services: map[string]networkingv1.IngressServiceBackend{}}
+	t := &translation{
+		services: map[string]networkingv1.IngressServiceBackend{},
+		borrowed: sets.New[string](),
+	}
 	if in.canary == nil {
 		t.settings = parseAnnotations(in.main.Annotations)
 	} else {
@@ -97,7 +102,7 @@ func (t *translation) addHost(in input, plan hostPlan) {
 	}
 	// The proxy selects a passthrough backend by the server name, so the host needs one.
 	if t.passthrough && plan.name != "" && len(plan.paths) > 0 {
-		backend := t.useBackend(passthroughEntry(plan.paths).backend)
+		backend := t.useMainBackend(in, passthroughEntry(plan.paths).backend)
 		host.Passthrough = []v1alpha1.WeightedBackend{{Backend: backend, Weight: 1}}
 	}
 	t.hosts = append(t.hosts, host)
@@ -118,7 +123,7 @@ func (t *translation) hostRules(in input, plan hostPlan, certificate string) []v
 			rule.Backend = t.useBackend(e.backend)
 			rules = append(rules, rule)
 		} else {
-			rules = append(rules, t.canaryRules(rule, e, in.canary)...)
+			rules = append(rules, t.canaryRules(in, rule, e)...)
 		}
 	}
 	if len(rules) > maxItems {
@@ -179,10 +184,10 @@ func (s *settings) pathMatch(e entry) (match *v1alpha1.PathMatch, groups int, in
 	return match, expression.NumSubexp(), nil
 }
 
-// canaryRules returns one variant of the main Ingress's rule for each split. It returns nil if canary
+// canaryRules returns one variant of the main Ingress's rule for each split. It returns nil if in.canary
 // does not have the host and path of mainEntry.
-func (t *translation) canaryRules(mainRule v1alpha1.RouteRule, mainEntry entry, canary *networkingv1.Ingress) []v1alpha1.RouteRule {
-	canaryEntries := entries(canary)
+func (t *translation) canaryRules(in input, mainRule v1alpha1.RouteRule, mainEntry entry) []v1alpha1.RouteRule {
+	canaryEntries := entries(in.canary)
 	i := slices.IndexFunc(canaryEntries, mainEntry.sameLocation)
 	if i < 0 {
 		return nil
@@ -190,15 +195,14 @@ func (t *translation) canaryRules(mainRule v1alpha1.RouteRule, mainEntry entry, 
 
 	var rules []v1alpha1.RouteRule
 	for _, s := range t.splits {
-		backend := canaryEntries[i].backend
-		if s.toMain {
-			backend = mainEntry.backend
-		}
-
 		rule := mainRule
 		rule.Headers = s.headers
 		rule.Percent = s.percent
-		rule.Backend = t.useBackend(backend)
+		if s.toMain {
+			rule.Backend = t.useMainBackend(in, mainEntry.backend)
+		} else {
+			rule.Backend = t.useBackend(canaryEntries[i].backend)
+		}
 		rules = append(rules, rule)
 	}
 	return rules

@@ -39,6 +39,9 @@ func references(o client.Object) []string {
 	refs := []string{nameReference(ing.Name)}
 	if isCanary(ing) {
 		refs = append(refs, canaryReference(ing.Namespace))
+		for _, host := range ruleHosts(ing) {
+			refs = append(refs, canaryHostReference(host))
+		}
 	}
 
 	for _, e := range entries(ing) {
@@ -102,7 +105,7 @@ func (r *adapter) affectedByIngressClass(ctx context.Context, _ *networkingv1.In
 func (r *adapter) affectedByIngress(ctx context.Context, ing *networkingv1.Ingress) []syncer.Key {
 	namesakes := r.referring(ctx, nameReference(ing.Name))
 	canaries := r.referring(ctx, canaryReference(ing.Namespace))
-	return append(namesakes, canaries...)
+	return slices.Concat(namesakes, canaries, r.canariesOf(ctx, ruleHosts(ing)))
 }
 
 func (r *adapter) affectedByService(ctx context.Context, svc *v1.Service) []syncer.Key {
@@ -150,7 +153,10 @@ func (r *adapter) affectedByRoute(ctx context.Context, e syncer.WatchEvent[*v1al
 	if !ok || e.Type == syncer.Listed {
 		return nil
 	}
-	return r.referring(ctx, canaryReference(owner.Namespace))
+
+	// A canary in another namespace must also learn that its main Ingress has dropped their host.
+	hosts := slices.Concat(hostnames(e.Old), hostnames(e.Object))
+	return append(r.referring(ctx, canaryReference(owner.Namespace)), r.canariesOf(ctx, hosts)...)
 }
 
 func (r *adapter) affectedBySettings(ctx context.Context, _ client.Object) []reconcile.Request {
