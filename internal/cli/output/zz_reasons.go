@@ -140,7 +140,7 @@ func reasonText(reason string) string {
 	case "NoInternalClass":
 		return "The Service requests an internal load balancer, but the tenant has no internal class; ask the hub administrator to set the Tenant's spec.internalClass to an existing class."
 	case "NoMainIngress":
-		return "No Ingress has the host and path of a canary Ingress; create one in the same namespace."
+		return "No Ingress has the host and path of a canary Ingress; create one in the same namespace, or list the canary's namespace in fairlead.dev/sharing-namespaces on the main Ingress."
 	case "NoNodePort":
 		return "A Service port has no nodePort; set one, or enable spec.allocateLoadBalancerNodePorts."
 	case "NoPorts":
