@@ -16,7 +16,7 @@ const (
 	DefaultBytes = 150 << 20
 
 	// maxMatchTime limits the search for a request's rule, and maxRewriteTime the rewrite of its path.
-	maxMatchTime   = 12 * time.Millisecond
+	maxMatchTime   = 8 * time.Millisecond
 	maxRewriteTime = 8 * time.Millisecond
 
 	// maxWastedHosts limits the hosts that one decision computes for Routes that do not fit. The

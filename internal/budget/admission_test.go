@@ -66,7 +66,7 @@ func TestAdmissionRejectsOnlyTheNewerRoute(t *testing.T) {
 	expressions := func(count int, format string) []lb.VirtualHost {
 		return onHost("a.example.com", rules(count, lb.PathRegex, format))
 	}
-	slowWildcard := onHost("*.example.com", rules(1, lb.PathRegex, "/[ab]*a[ab]{80}c%d"))
+	slowWildcard := onHost("*.example.com", rules(1, lb.PathRegex, "/[ab]*a[ab]{12}c%d"))
 	onListener := lb.VirtualHost{Listener: lb.ListenerID{Port: 80}}
 	listenerDefault := lb.VirtualHost{Listener: onListener.Listener, Rules: prefixes(256)}
 	aliases := subdomains(768, lb.VirtualHost{AliasOf: new("a.test")})
@@ -83,9 +83,9 @@ func TestAdmissionRejectsOnlyTheNewerRoute(t *testing.T) {
 		{"aliases copy denials", onHost("a.test", denials(256)), aliases, tooLarge},
 		{"aliases copy no open rules", onHost("a.test", prefixes(256)), aliases, ""},
 		{"one slow expression", nil, expressions(1, "/[ab]*a[ab]{400}c%d"), tooSlow},
-		{"inherited slow expression", slowWildcard, expressions(1, "/[ab]*a[ab]{80}d%d"), tooSlow},
+		{"inherited slow expression", slowWildcard, expressions(1, "/[ab]*a[ab]{12}d%d"), tooSlow},
 		{"ordinary expressions", nil, expressions(256, `(?i)(?:/api%d(/|$)(.*)).*`), ""},
-		{"too many rules on one host", onHost("a.test", prefixes(4000)), onHost("a.test", prefixes(4000)), tooSlow},
+		{"too many rules on one host", onHost("a.test", prefixes(3000)), onHost("a.test", prefixes(3000)), tooSlow},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			older, newer := candidate("older", 1, c.older), candidate("newer", 2, c.newer)

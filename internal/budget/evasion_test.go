@@ -25,9 +25,9 @@ func TestSlowExpressionCountsWhereverItIs(t *testing.T) {
 }
 
 func TestEditedRouteCannotDisplaceNewerOne(t *testing.T) {
-	grown := candidate("grown", 1, onHost("a.test", prefixes(4000)))
+	grown := candidate("grown", 1, onHost("a.test", prefixes(3000)))
 	grown.Standing = Edited
-	newer := candidate("newer", 2, onHost("a.test", prefixes(4000)))
+	newer := candidate("newer", 2, onHost("a.test", prefixes(3000)))
 
 	a := decide(DefaultBytes, grown, newer)
 	if a.Verdict("grown").Rejection == "" || a.Verdict("newer").Rejection != "" {

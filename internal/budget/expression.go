@@ -18,6 +18,8 @@ const (
 	// for each active instruction.
 	dfaStepTime = 2 * time.Nanosecond
 	nfaStepTime = 10 * time.Nanosecond
+	// overflowStepTime includes the states that RE2 builds and discards before it gives up on the DFA.
+	overflowStepTime = 35 * time.Nanosecond
 
 	// The DFA of a tenant's expression counts as small if its construction stays within both limits.
 	maxDFAStates = 1024
@@ -129,8 +131,11 @@ type expression struct {
 
 // largeExpression returns the cost of a program whose DFA may not fit in the cache.
 func largeExpression(size int) expression {
-	perByte := time.Duration(size) * nfaStepTime
-	return expression{bytes: dfaCacheBytes, match: perByte, capture: perByte}
+	return expression{
+		bytes:   dfaCacheBytes,
+		match:   time.Duration(size) * overflowStepTime,
+		capture: time.Duration(size) * nfaStepTime,
+	}
 }
 
 // analyze returns the cost of matching a whole value.

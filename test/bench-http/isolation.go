@@ -184,8 +184,8 @@ var browserHeaders = []string{
 	"Sec-Fetch-Site: none",
 }
 
-// checks measures what the limits, the proxy headers and the path guards cost. The handwritten
-// configuration has none of them.
+// checks measures what the limits, the removal of forged headers and the path guards cost. The
+// handwritten configuration has none of them.
 func (b *bench) checks() {
 	const path = "catalog/shoes/running?page=2"
 	b.start("checks")

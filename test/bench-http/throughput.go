@@ -12,8 +12,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// handwritten is a static Envoy configuration with one host. Its parameters are the port, the access
-// log, the hostname and the endpoints.
+// handwritten is a static Envoy configuration with one host, which sends backends the same headers as
+// Fairlead. Its parameters are the port, the access log, the hostname and the endpoints.
 const handwritten = `static_resources:
   listeners:
   - address: {socket_address: {address: 127.0.0.1, port_value: %d}}
@@ -27,7 +27,16 @@ const handwritten = `static_resources:
           normalize_path: true
           merge_slashes: true
           access_log: [%s]
+          skip_xff_append: true
           route_config:
+            request_headers_to_add:
+            - header: {key: x-original-forwarded-for, value: "%%REQ(X-FORWARDED-FOR)%%"}
+            - header: {key: x-forwarded-for, value: "%%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%%"}
+            - header: {key: x-real-ip, value: "%%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%%"}
+            - header: {key: x-forwarded-host, value: "%%REQ(:AUTHORITY)%%"}
+            - header: {key: x-forwarded-port, value: "80"}
+            - header: {key: x-forwarded-scheme, value: http}
+            - header: {key: x-scheme, value: http}
             virtual_hosts: [{name: web, domains: [%s], routes: [{match: {prefix: /}, route: {cluster: web}}]}]
           http_filters: [{name: router, typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router}}]
   clusters:

@@ -14,6 +14,7 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	ratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/local_ratelimit/v3"
 	earlymutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/http/early_header_mutation/header_mutation/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -41,29 +42,38 @@ const (
 	// loadStats selects the statistics that Load reads. The bootstrap file must include them.
 	loadStats = `^(cluster|http\.guest|local_rate_limit)\.[^.]+\.[a-z_]+(_active|_overflow|_limited)$`
 
-	// longPathHeader marks a request whose path is too long.
-	longPathHeader = "x-fairlead-path-too-long"
+	// pathCopyHeader is set by markLongPaths. The route table removes it.
+	pathCopyHeader = "x-fairlead-path"
+	// pathEnd cannot occur in a path, because Envoy refuses a request with a fragment.
+	pathEnd = "#"
 )
 
-// markLongPaths runs before Envoy matches routes. A route cannot test the length itself, except with a
-// regular expression that would take over 100 KiB in every virtual host.
+// markLongPaths runs before Envoy matches routes. It appends pathEnd to a copy of the path, and truncates
+// the copy, so that only a path within the limit keeps that suffix. A CEL expression would cost 15% of the
+// throughput, and a regular expression over 100 KiB in every virtual host.
 func markLongPaths() *corev3.TypedExtensionConfig {
-	// Envoy omits a header whose value is empty.
-	value := fmt.Sprintf("%%CEL(size(bytes(request.path)) > %d ? 'true' : '')%%", layer7.MaxPathBytes)
-	mutation := &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_Append{
-		Append: &corev3.HeaderValueOption{Header: &corev3.HeaderValue{Key: longPathHeader, Value: value}},
-	}}
+	set := func(format string) *mutationrulesv3.HeaderMutation {
+		return &mutationrulesv3.HeaderMutation{
+			Action: &mutationrulesv3.HeaderMutation_Append{Append: setHeader(pathCopyHeader, format)},
+		}
+	}
+	mutations := []*mutationrulesv3.HeaderMutation{
+		set("%REQ(:PATH)%" + pathEnd),
+		set(fmt.Sprintf("%%REQ(%s):%d%%", pathCopyHeader, layer7.MaxPathBytes+len(pathEnd))),
+	}
 	return &corev3.TypedExtensionConfig{
 		Name:        "path-length",
-		TypedConfig: pack(&earlymutationv3.HeaderMutation{Mutations: []*mutationrulesv3.HeaderMutation{mutation}}),
+		TypedConfig: pack(&earlymutationv3.HeaderMutation{Mutations: mutations}),
 	}
 }
 
 // refuseLongPaths returns a VirtualHost message with a route that must precede all others.
 func refuseLongPaths() []byte {
+	complete := &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Suffix{Suffix: pathEnd}}
 	return respond(http.StatusRequestURITooLong, &routev3.HeaderMatcher{
-		Name:                 longPathHeader,
-		HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true},
+		Name:                 pathCopyHeader,
+		HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: complete},
+		InvertMatch:          true,
 	})
 }
 

@@ -33,6 +33,7 @@ func tableHeader(l *layer7.Listener) []byte {
 	header := &routev3.RouteConfiguration{
 		IgnorePortInHostMatching: true,
 		RequestHeadersToAdd:      setProxyHeaders(l),
+		RequestHeadersToRemove:   []string{pathCopyHeader},
 		// A route's own changes apply afterward.
 		MostSpecificHeaderMutationsWins: true,
 	}

@@ -14,7 +14,7 @@ import (
 
 // slowRoute returns a Route that uses more than half of the time for the requests of its host.
 func slowRoute(name string, generation, admittedGeneration int64) *v1alpha1.Route {
-	path := &v1alpha1.PathMatch{Type: v1alpha1.PathRegularExpression, Value: "/[ab]*a[ab]{80}c"}
+	path := &v1alpha1.PathMatch{Type: v1alpha1.PathRegularExpression, Value: "/[ab]*a[ab]{12}c"}
 	return &v1alpha1.Route{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: name, Generation: generation},
 		Spec: v1alpha1.RouteSpec{

@@ -41,9 +41,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -176,9 +182,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -312,9 +324,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -459,6 +477,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: https
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - '*'
@@ -468,8 +488,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -529,6 +551,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: https
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - '*'
@@ -538,8 +562,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -599,6 +625,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: https
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - '*'
@@ -608,8 +636,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400

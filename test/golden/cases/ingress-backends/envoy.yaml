@@ -89,9 +89,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -199,6 +205,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: http
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - '*'
@@ -208,8 +216,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 404
@@ -223,8 +233,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -253,8 +265,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -284,8 +298,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -315,8 +331,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -346,8 +364,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -383,8 +403,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400

@@ -55,9 +55,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -165,6 +171,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: http
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - '*'
@@ -174,8 +182,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -211,8 +221,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -288,8 +300,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -319,8 +333,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -350,8 +366,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -387,8 +405,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -424,8 +444,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -455,8 +477,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -492,8 +516,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400

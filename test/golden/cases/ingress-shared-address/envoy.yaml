@@ -54,9 +54,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -177,9 +183,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -287,6 +299,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: https
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - shop.example.com
@@ -296,8 +310,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -333,8 +349,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 421
@@ -378,6 +396,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: http
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - '*'
@@ -387,8 +407,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 404
@@ -402,8 +424,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400

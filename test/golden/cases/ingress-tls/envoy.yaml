@@ -98,9 +98,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -207,9 +213,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -316,9 +328,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -425,9 +443,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -534,9 +558,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -643,9 +673,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -766,9 +802,15 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
           mutations:
           - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
               header:
-                key: x-fairlead-path-too-long
-                value: '%CEL(size(bytes(request.path)) > 8192 ? ''true'' : '''')%'
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
       http_filters:
       - disabled: true
         name: listener-sources
@@ -876,6 +918,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: https
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - '*.example.com'
@@ -885,8 +929,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -945,8 +991,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 421
@@ -990,6 +1038,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: https
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - a.b.example.com
@@ -999,8 +1049,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -1030,8 +1082,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 421
@@ -1075,6 +1129,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: https
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - blog.example.com
@@ -1084,8 +1140,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -1121,8 +1179,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 421
@@ -1166,6 +1226,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: https
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - forced.example.com
@@ -1175,8 +1237,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -1212,8 +1276,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 421
@@ -1257,6 +1323,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: https
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - plain.example.com
@@ -1266,8 +1334,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -1303,8 +1373,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 421
@@ -1348,6 +1420,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: https
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - shop.example.com
@@ -1357,8 +1431,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -1400,8 +1476,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 421
@@ -1445,6 +1523,8 @@ request_headers_to_add:
   header:
     key: x-scheme
     value: http
+request_headers_to_remove:
+- x-fairlead-path
 virtual_hosts:
 - domains:
   - '*'
@@ -1454,8 +1534,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 404
@@ -1469,8 +1551,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -1540,8 +1624,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -1572,8 +1658,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -1611,8 +1699,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -1650,8 +1740,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
@@ -1688,8 +1780,10 @@ virtual_hosts:
       status: 414
     match:
       headers:
-      - name: x-fairlead-path-too-long
-        present_match: true
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
       prefix: /
   - direct_response:
       status: 400
