@@ -55,6 +55,7 @@ func TestManagementCluster(t *testing.T) {
 	m.proxy.renewFrequently()
 	here.Create(here.t, c, m.lb)
 	stop := m.testRollout(m.startAgentWithoutEndpointRBAC())
+	testLateAddresses(m.targetFixture)
 	m.testEndpointPublished()
 	m.testAddressChangeBeforePublish()
 	m.testHubAnnotation()

@@ -196,6 +196,8 @@ func (h *hub) testPublishing(stop func()) map[string]int {
 		})
 	}
 	f.testClassAnnotation(writes)
+	f.testClassOnControlPlane()
+	f.testProviderEndpointWins()
 	f.testEndpointConflicts()
 	f.testMultipleLoadBalancers()
 	f.testRestartAndDeletion(stop, writes)

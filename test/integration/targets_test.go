@@ -61,6 +61,7 @@ func TestTargetLifecycle(t *testing.T) {
 		{"drained", testDrainCommand}, {"paused", testPausedCluster}, {"deleted", testLoadBalancerDeletion}, {"hook-removed", testHookRemovedManually},
 		{"selectors", testMachineSelectors}, {"maxwait", testMaxWait}, {"cluster-deleted", testClusterDeletion}, {"name-conflict", testTargetGroupNameConflict}, {"no-cluster-name", testWithoutClusterName}, {"sync-blocked", testSyncBlocked}, {"replacement", testLoadBalancerReplacement},
 		{"hooktypes", testHookTypes}, {"control-plane-deleted", testControlPlaneDeletion}, {"machine-pool", testMachinePool},
+		{"late-addresses", testLateAddresses},
 	} {
 		t.Run(scenario.name, func(t *testing.T) {
 			h := &hub{Cluster: shared.Cluster, t: t, name: scenario.name}

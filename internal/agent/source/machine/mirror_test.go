@@ -86,7 +86,7 @@ func TestControlPlaneDefaultsToReadyzCheck(t *testing.T) {
 	}{
 		"a control plane": {func(*clusterv1.LoadBalancerSpec) {}, clusterv1.HealthCheckHTTPS},
 		"custom port":     {func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{{Port: 443, TargetPort: 6443}} }, clusterv1.HealthCheckHTTPS},
-		"additional port": {func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{{Port: 6443}, {Port: 9345}} }, ""},
+		"additional port": {func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{{Port: 6443}, {Port: 9345}} }, clusterv1.HealthCheckHTTPS},
 		"UDP port": {func(s *clusterv1.LoadBalancerSpec) {
 			s.Ports = []clusterv1.Port{{Port: 53, Protocol: clusterv1.ProtocolUDP}}
 		}, ""},

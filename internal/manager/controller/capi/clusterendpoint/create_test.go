@@ -49,8 +49,8 @@ func TestClassAnnotationCreatesLoadBalancer(t *testing.T) {
 		"custom name":            {[]client.Object{clusterWith("", 0, withClass("edge", lifecycle.NameAnnotation, "mine"))}, "mine edge 6443→6443 none []", EventCreated},
 		"existing endpoint":      {[]client.Object{clusterWith("api.example.com", 443, withClass("edge"))}, "my-cluster-api edge 443→6443 api.example.com:443 []", EventCreated},
 		"custom API server port": {[]client.Object{clusterWith("", 0, withClass("edge"), listens)}, "my-cluster-api edge 8443→8443 none []", EventCreated},
-		"address from another source is not requested": {
-			[]client.Object{clusterWith("192.0.2.9", 6443, withClass("edge"))}, "my-cluster-api edge 6443→6443 192.0.2.9:6443 []", EventCreated,
+		"the Cluster's address is requested": {
+			[]client.Object{clusterWith("192.0.2.9", 6443, withClass("edge"))}, "my-cluster-api edge 6443→6443 192.0.2.9:6443 [192.0.2.9]", EventCreated,
 		},
 		"previous address is requested again": {
 			[]client.Object{clusterWith("192.0.2.9", 6443, withClass("edge")), generatedEndpoint}, "my-cluster-api edge 6443→6443 192.0.2.9:6443 [192.0.2.9]", EventCreated,
