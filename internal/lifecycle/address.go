@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"fmt"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -62,6 +63,32 @@ func Addresses(candidates []Address, types []string, exclude func(netip.Addr) bo
 		out = append(out, name)
 	}
 	return out
+}
+
+// PreferredAddresses is like Addresses, but ranks by preferences, a comma-separated list of IP
+// addresses and CIDRs. An IP address is used even if it is not a candidate. A CIDR matches
+// candidates of any type. It returns an error if an entry is neither.
+func PreferredAddresses(candidates []Address, preferences string, exclude func(netip.Addr) bool) ([]string, error) {
+	const anyType = "IP"
+	var ranked []Address
+	for entry := range strings.SplitSeq(preferences, ",") {
+		entry = strings.TrimSpace(entry)
+		if _, err := netip.ParseAddr(entry); err == nil {
+			ranked = append(ranked, Address{Type: anyType, Value: entry})
+			continue
+		}
+
+		prefix, err := netip.ParsePrefix(entry)
+		if err != nil {
+			return nil, fmt.Errorf("%.60q is neither an IP address nor a CIDR", entry)
+		}
+		for _, candidate := range candidates {
+			if ip, err := parseLenient(candidate.Value); err == nil && prefix.Contains(ip) {
+				ranked = append(ranked, Address{Type: anyType, Value: candidate.Value})
+			}
+		}
+	}
+	return Addresses(ranked, []string{anyType}, exclude), nil
 }
 
 // keepFirst stores ip unless an address of its family is already stored.

@@ -30,7 +30,8 @@ func States() []State {
 
 // Reasons that explain a target's state.
 const (
-	// ReasonNoAddress: the Machine or Node has no usable address. Check spec.addressTypes.
+	// ReasonNoAddress: the Machine or Node has no usable address. Check spec.addressTypes, or set the
+	// Machine annotation fairlead.dev/target-address.
 	ReasonNoAddress = "NoAddress"
 	// ReasonWaitingForHook: the target will be added once its Machine has the hook that delays
 	// deletion until connections are drained.
@@ -54,6 +55,9 @@ const (
 	ReasonUpdating = "Updating"
 	// ReasonScalingDown: the cluster autoscaler is about to delete the target's Node.
 	ReasonScalingDown = "ScalingDown"
+	// ReasonLeavingEtcd: the target is drained because its control plane provider is removing the
+	// Machine from etcd.
+	ReasonLeavingEtcd = "LeavingEtcd"
 	// ReasonMaxWaitExceeded: the Machine's deletion was allowed to proceed because
 	// spec.machineHooks.maxWait elapsed before all proxies had drained the Machine's connections.
 	ReasonMaxWaitExceeded = "MaxWaitExceeded"
@@ -63,17 +67,24 @@ const (
 )
 
 // Cause says why Fairlead drains a target without a user's request: its Machine is being updated in
-// place, or its Node is about to be removed by the autoscaler.
+// place or is leaving etcd, or its Node is about to be removed by the autoscaler.
 type Cause string
 
 const (
-	// NoCause means that neither an in-place update nor a scale-down requires a drain.
+	// NoCause means that nothing requires a drain.
 	NoCause Cause = ""
 	// InPlaceUpdate means that the Machine's Updating condition is true.
 	InPlaceUpdate Cause = "InPlaceUpdate"
 	// ScaleDown means that the Node has ScaleDownTaint.
 	ScaleDown Cause = "ScaleDown"
+	// LeavingEtcd means that the Machine has EtcdLeavingAnnotation.
+	LeavingEtcd Cause = "LeavingEtcd"
 )
+
+// EtcdLeavingAnnotation is set to "true" by the Talos control plane provider before it removes a
+// Machine from etcd. The provider can do so before it deletes the Machine, which is too early for a
+// deletion hook.
+const EtcdLeavingAnnotation = "controlplane.cluster.x-k8s.io/etcd-leaving"
 
 // Absent is the state of a target that is not listed in any TargetGroup.
 const Absent v1alpha1.TargetState = ""
@@ -112,7 +123,7 @@ type Target struct {
 	MachineUnhealthy bool
 	// Disabled is true if a user has set the disabled annotation.
 	Disabled bool
-	// Cause is set if the target should drain for an in-place update or an autoscaler scale-down.
+	// Cause is set if the target should drain although no user requested it.
 	Cause Cause
 	// HasAddress is true if the object has a usable address.
 	HasAddress bool
@@ -271,8 +282,7 @@ func (m *Target) decideRemoval(l LoadBalancer, s targetCounts) Decision {
 	return d
 }
 
-// decideInferredDrain drains a target whose Machine is being updated in place or whose Node is
-// being scaled down, unless no other target is active.
+// decideInferredDrain drains a target that has a Cause, unless no other target is active.
 func (m *Target) decideInferredDrain(l LoadBalancer, s targetCounts) Decision {
 	if s.active == 0 {
 		d := m.serve()
@@ -282,7 +292,7 @@ func (m *Target) decideInferredDrain(l LoadBalancer, s targetCounts) Decision {
 		return d
 	}
 	during, after := Updating, Updating
-	if m.Cause == ScaleDown {
+	if m.Cause != InPlaceUpdate {
 		during, after = Removing, Removed
 	}
 	d := m.drain(l, during, after)
@@ -293,15 +303,21 @@ func (m *Target) decideInferredDrain(l LoadBalancer, s targetCounts) Decision {
 }
 
 func (c Cause) reason() string {
-	if c == ScaleDown {
+	switch c {
+	case ScaleDown:
 		return ReasonScalingDown
+	case LeavingEtcd:
+		return ReasonLeavingEtcd
 	}
 	return ReasonUpdating
 }
 
 func (c Cause) text() string {
-	if c == ScaleDown {
+	switch c {
+	case ScaleDown:
 		return "its Node is about to be removed by an autoscaler"
+	case LeavingEtcd:
+		return "its Machine is leaving etcd"
 	}
 	return "its Machine is being updated in place"
 }

@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -40,10 +41,16 @@ func ControlPlaneLoadBalancerName(name string, cluster, controlPlane map[string]
 		return cluster[NameAnnotation]
 	case controlPlane[NameAnnotation] != "":
 		return controlPlane[NameAnnotation]
-	case cluster[clusterv1.ClassAnnotation] != "":
+	case RequestedClass(cluster, controlPlane) != "":
 		return DefaultLoadBalancerName(name)
 	}
 	return ""
+}
+
+// RequestedClass returns the LoadBalancerClass that the annotations of a Cluster request, or else
+// those of its control plane object, where a ClusterClass can set them. It returns "" for none.
+func RequestedClass(cluster, controlPlane map[string]string) string {
+	return cmp.Or(cluster[clusterv1.ClassAnnotation], controlPlane[clusterv1.ClassAnnotation])
 }
 
 // maxName limits the length of a LoadBalancer name, which is also used as a label value.

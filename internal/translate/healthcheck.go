@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -76,7 +77,8 @@ func validOrNil(c *clusterv1.HealthCheck) *clusterv1.HealthCheck {
 // effectiveCheck returns the health check for a target port. It prefers the LoadBalancer's check,
 // then the TargetGroup's, then the class's. The default is /readyz for API servers and a TCP check
 // otherwise. UDP and SCTP ports have no default, and inherit a TCP check only if it names a port.
-func effectiveCheck(p lb.Protocol, port uint16, apiServers bool, own, group, class *clusterv1.HealthCheck) lb.Check {
+// apiPort is the port of the targets' API servers, or 0 if they run none.
+func effectiveCheck(p lb.Protocol, port, apiPort uint16, own, group, class *clusterv1.HealthCheck) lb.Check {
 	if own != nil {
 		return toCheck(own, port)
 	}
@@ -88,8 +90,8 @@ func effectiveCheck(p lb.Protocol, port uint16, apiServers bool, own, group, cla
 	switch {
 	case p != lb.TCP:
 		return lb.Check{Kind: lb.CheckNone}
-	case apiServers:
-		return readyz(port)
+	case apiPort != 0:
+		return readyz(apiPort)
 	}
 	return toCheck(&clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, port)
 }
@@ -97,6 +99,48 @@ func effectiveCheck(p lb.Protocol, port uint16, apiServers bool, own, group, cla
 // targetsAPIServers reports whether the targets of l are control plane Machines.
 func targetsAPIServers(l *clusterv1.LoadBalancer) bool {
 	return l.Spec.Role == clusterv1.RoleControlPlane && targetKind(l) == kindMachine
+}
+
+// apiServerPort returns the port on which the targets of l run the API server, or 0 if they are not
+// control plane Machines or l has no TCP port. It is 6443 if a port forwards to that. Otherwise it is
+// the target of the endpoint's port, or else of the first TCP port.
+func apiServerPort(l *clusterv1.LoadBalancer) uint16 {
+	if !targetsAPIServers(l) {
+		return 0
+	}
+
+	const standardPort = 6443
+	var first, ofEndpoint int32
+	for _, p := range Ports(l) {
+		if protocol(p) != lb.TCP {
+			continue
+		}
+		target := cmp.Or(p.TargetPort, p.Port)
+		if target == standardPort {
+			return standardPort
+		}
+		first = cmp.Or(first, target)
+		if l.Spec.Endpoint != nil && l.Spec.Endpoint.Port == p.Port {
+			ofEndpoint = target
+		}
+	}
+	return portNumber(cmp.Or(ofEndpoint, first))
+}
+
+// ControlPlaneCheck returns the default health check for all ports of l, or nil if its targets are
+// not API servers. Every port follows the API server's readiness, because a port such as RKE2's 9345
+// opens while its server is still joining, and the server would be sent its own join request.
+func ControlPlaneCheck(l *clusterv1.LoadBalancer) *clusterv1.HealthCheck {
+	port := apiServerPort(l)
+	if port == 0 {
+		return nil
+	}
+
+	check := Readyz()
+	if len(l.Spec.Ports) > 1 {
+		check.Port = int32(port)
+	}
+	return check
 }
 
 // Readyz returns the default health check for API servers, an HTTPS request for /readyz. A server
@@ -128,8 +172,8 @@ func ProviderHealthCheck(l *clusterv1.LoadBalancer, class *clusterv1.HealthCheck
 		return l.Spec.HealthCheck
 	case class != nil && (tcp || class.Type != clusterv1.HealthCheckTCP || class.Port != 0):
 		return class
-	case tcp && targetsAPIServers(l):
-		return Readyz()
+	case tcp:
+		return ControlPlaneCheck(l)
 	}
 	return nil
 }

@@ -39,12 +39,12 @@ func TestCheckDefaultsToTargetPort(t *testing.T) {
 	group := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
 	class := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
 	for protocol, want := range map[lb.Protocol]string{lb.TCP: "TCP:31080", lb.UDP: "None", lb.SCTP: "None"} {
-		if c := effectiveCheck(protocol, 31080, false, nil, group, class); c.String() != want {
+		if c := effectiveCheck(protocol, 31080, 0, nil, group, class); c.String() != want {
 			t.Errorf("%s: %s", protocol, c)
 		}
 	}
 	own := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: 32000, Path: "/healthz"}
-	if c := effectiveCheck(lb.UDP, 31080, false, own, group, class); c.String() != "HTTP:32000/healthz" {
+	if c := effectiveCheck(lb.UDP, 31080, 0, own, group, class); c.String() != "HTTP:32000/healthz" {
 		t.Errorf("got %s, want the LoadBalancer's check", c)
 	}
 }
@@ -62,7 +62,7 @@ func TestControlPlaneDefaultsToReadyz(t *testing.T) {
 		"TargetGroup check":  {protocol: lb.TCP, group: tcp, want: "TCP:6443"},
 		"class check":        {protocol: lb.TCP, class: tcp, want: "TCP:6443"},
 	} {
-		got := effectiveCheck(c.protocol, 6443, true, c.own, c.group, c.class)
+		got := effectiveCheck(c.protocol, 6443, 6443, c.own, c.group, c.class)
 		if got.String() != c.want || got.Lenient != (name == "by default") {
 			t.Errorf("%s: %+v", name, got)
 		}
@@ -80,6 +80,36 @@ func TestReadyzDetectsHungAPIServer(t *testing.T) {
 	}
 	if c.Timeout < 2*time.Second {
 		t.Errorf("got timeout %s, want at least 2s", c.Timeout)
+	}
+}
+
+// A port such as RKE2's 9345 opens before the API server is ready, so it must not be checked itself.
+func TestAllControlPlanePortsFollowAPIServer(t *testing.T) {
+	for name, c := range map[string]struct {
+		ports    []clusterv1.Port
+		endpoint *clusterv1.Endpoint
+		want     uint16
+	}{
+		"standard port": {ports: []clusterv1.Port{{Port: 9345}, {Port: 443, TargetPort: 6443}}, want: 6443},
+		"first port":    {ports: []clusterv1.Port{{Port: 8443}, {Port: 9345}}, want: 8443},
+		"endpoint's port": {
+			ports:    []clusterv1.Port{{Port: 9345}, {Port: 443, TargetPort: 8443}},
+			endpoint: &clusterv1.Endpoint{Host: "api.example.com", Port: 443},
+			want:     8443,
+		},
+	} {
+		l := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{
+			Role:        clusterv1.RoleControlPlane,
+			ClusterName: "prod",
+			Ports:       c.ports,
+			Endpoint:    c.endpoint,
+		}}
+		if got := effectiveCheck(lb.TCP, 9345, apiServerPort(l), nil, nil, nil); got != readyz(c.want) {
+			t.Errorf("%s: proxies run %s, want /readyz on port %d", name, got, c.want)
+		}
+		if got := toCheck(ProviderHealthCheck(l, nil), 9345); got.Port != c.want {
+			t.Errorf("%s: providers run %s, want /readyz on port %d", name, got, c.want)
+		}
 	}
 }
 

@@ -190,7 +190,7 @@ func (in *inputs) pool(p clusterv1.Port, f family, c *targetSelection, targetPor
 	if l.Spec.TrafficDistribution == clusterv1.PreferSameZone {
 		out.Zone = in.proxy.Zone
 	}
-	out.Check = effectiveCheck(protocol(p), out.Port, targetsAPIServers(l), validOrNil(l.Spec.HealthCheck), c.check, validOrNil(defaultsOf(in.class).HealthCheck))
+	out.Check = effectiveCheck(protocol(p), out.Port, apiServerPort(l), validOrNil(l.Spec.HealthCheck), c.check, validOrNil(defaultsOf(in.class).HealthCheck))
 	if out.Check.Kind != lb.CheckNone {
 		out.Check.ProxyProtocol = checkProxyProtocol(l, out.Check.Port)
 	}

@@ -135,7 +135,7 @@ func (r *route) addPools(n *namespace, class *v1alpha1.LoadBalancerClass) {
 			Port:         port,
 			Hash:         lb.HashFlow,
 			FailOpen:     true,
-			Check:        effectiveCheck(lb.TCP, port, false, nil, selection.check, validOrNil(defaults.HealthCheck)),
+			Check:        effectiveCheck(lb.TCP, port, 0, nil, selection.check, validOrNil(defaults.HealthCheck)),
 			DrainTimeout: capDrain(firstDuration(defaultDrainTimeout, defaults.DrainTimeout), maxDrainTimeout(n.tenant)),
 		})
 	}

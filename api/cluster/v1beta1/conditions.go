@@ -17,7 +17,8 @@ const (
 	// selected Machines. It is set only for Machine targets.
 	ConditionTargetsSynced = "TargetsSynced"
 	// ConditionEndpointPublished is true if the Cluster's spec.controlPlaneEndpoint matches the
-	// LoadBalancer's endpoint. It is set only for a Cluster's control plane LoadBalancer.
+	// LoadBalancer's endpoint and does not belong to a provider's own load balancer. It is set only
+	// for a Cluster's control plane LoadBalancer.
 	ConditionEndpointPublished = "EndpointPublished"
 	// ConditionMirrored is true if the hub's copy of the LoadBalancer is up to date. It is set only
 	// in a management cluster that is not the hub, whose agent copies LoadBalancers to the hub.
@@ -233,6 +234,9 @@ const (
 	// addresses; request the endpoint's IP in spec.addresses, or forward traffic from that IP to the
 	// LoadBalancer.
 	ReasonEndpointAddressNotAssigned = "EndpointAddressNotAssigned"
+	// ReasonLoadBalancerBypassed: the Cluster got its endpoint from its InfraCluster or control plane
+	// object, and that endpoint does not lead to the LoadBalancer; follow the fix in the message.
+	ReasonLoadBalancerBypassed = "LoadBalancerBypassed"
 	// ReasonNotResolvable: the endpoint's host does not resolve; create its DNS record, or see the
 	// message for why Fairlead has not published it.
 	ReasonNotResolvable = "NotResolvable"
@@ -277,8 +281,17 @@ const (
 	// DisabledAnnotation removes a target from load balancing while it is present. The value is
 	// ignored.
 	DisabledAnnotation = "loadbalancer.cluster.x-k8s.io/disabled"
-	// ClassAnnotation on a Cluster requests a control plane LoadBalancer of the given class.
+	// ClassAnnotation on a Cluster or its control plane object requests a control plane LoadBalancer
+	// of the given class.
 	ClassAnnotation = "loadbalancer.cluster.x-k8s.io/class"
+	// AdditionalPortsAnnotation on a Cluster or its control plane object lists the TCP ports that the
+	// control plane needs besides the API server's, such as "8132,9443". It replaces the default for
+	// the control plane's kind. An empty value means none.
+	AdditionalPortsAnnotation = "fairlead.dev/additional-ports"
+	// TargetAddressAnnotation on a Machine selects the address that receives traffic. The value is a
+	// comma-separated list in order of preference. An IP address is used as it is, and a CIDR selects
+	// among the addresses that the Machine reports.
+	TargetAddressAnnotation = "fairlead.dev/target-address"
 )
 
 // Cluster API annotations. PausedAnnotation stops reconciliation of an object. clusterctl move sets

@@ -4,7 +4,8 @@ kind: ClusterRole
 metadata:
   name: fairlead-cluster-api
 rules:
-# Read spec.controlPlaneEndpoint to find out which object supplied a Cluster's endpoint.
+# Read spec.controlPlaneEndpoint to find out which object supplied a Cluster's endpoint, and the
+# addresses of InfraMachines.
 - apiGroups: [controlplane.cluster.x-k8s.io, infrastructure.cluster.x-k8s.io]
   resources: ["*"]
   verbs: [get]

@@ -20,7 +20,8 @@ rules:
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers]
   verbs: [create]
-# Read spec.controlPlaneEndpoint to find out which object supplied a Cluster's endpoint.
+# Read spec.controlPlaneEndpoint to find out which object supplied a Cluster's endpoint, and the
+# addresses of InfraMachines.
 - apiGroups: [controlplane.cluster.x-k8s.io, infrastructure.cluster.x-k8s.io]
   resources: ["*"]
   verbs: [get]

@@ -44,11 +44,18 @@ func (r Reference) InfraCluster() *endpoint.InfraCluster {
 		return nil
 	}
 	spec, _, _ := unstructured.NestedMap(r.Object.Object, "spec")
-	return &endpoint.InfraCluster{Group: r.Kind.Group, Kind: r.Kind.Kind, Name: r.Name, Endpoint: Endpoint(r.Object), Spec: spec}
+	return &endpoint.InfraCluster{
+		Group:    r.Kind.Group,
+		Kind:     r.Kind.Kind,
+		Name:     r.Name,
+		Version:  r.Object.GroupVersionKind().Version,
+		Endpoint: Endpoint(r.Object),
+		Spec:     spec,
+	}
 }
 
-// ReferenceOf parses a field of a Cluster's spec, such as controlPlaneRef. It returns false if the
-// cluster is nil or the field names no object.
+// ReferenceOf parses a field of a Cluster's or Machine's spec, such as infrastructureRef. It returns
+// false if the object is nil or the field names no object.
 func ReferenceOf(cluster *unstructured.Unstructured, field string) (Reference, bool) {
 	if cluster == nil {
 		return Reference{}, false

@@ -1,6 +1,7 @@
 package endpoint
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,6 +32,9 @@ const (
 	// ReasonLegacyEndpoint: the endpoint comes from the InfraCluster, which is the legacy mechanism.
 	// Create a ClusterEndpoint with the same host and port.
 	ReasonLegacyEndpoint = "LegacyEndpoint"
+	// ReasonLoadBalancerBypassed: the Cluster got its endpoint from its InfraCluster or control plane
+	// object, and that endpoint does not lead to the LoadBalancer; follow the fix in the message.
+	ReasonLoadBalancerBypassed = "LoadBalancerBypassed"
 )
 
 // Problem describes a misconfiguration. Its message gives the cause, followed by the fix.
@@ -39,6 +43,8 @@ type Problem struct {
 	// Source is the kind of object whose endpoint has the problem. It is empty if that object is the
 	// Cluster or a ClusterEndpoint.
 	Source Source
+	// Advisory is true if the Cluster works regardless.
+	Advisory bool
 }
 
 // Generated describes the ClusterEndpoint that the controller generates for a Cluster.
@@ -93,6 +99,9 @@ func Decide(f Input) Plan {
 		if gen != nil {
 			p.Generated = &Generated{gen.HostPort, gen.Source}
 		}
+		if bypass := f.bypass(p.Generated); bypass != nil {
+			p.Problems = append(p.Problems, *bypass)
+		}
 		return p
 	}
 	primary := f.primary(&p)
@@ -102,7 +111,11 @@ func Decide(f Input) Plan {
 	if len(f.explicit()) == 0 || primary != nil && !resolved {
 		f.generate(&p, value)
 	}
-	f.pushToLoadBalancer(&p, value)
+	if bypass := f.bypass(p.Generated); bypass != nil {
+		p.Problems = append(p.Problems, *bypass)
+	} else {
+		f.pushToLoadBalancer(&p, value)
+	}
 	f.pushToProvider(&p)
 	f.pushToInfraCluster(&p, value, resolved)
 	slices.SortStableFunc(p.Problems, func(a, b Problem) int { return strings.Compare(a.Reason, b.Reason) })
@@ -275,11 +288,21 @@ func (f *Input) pushToInfraCluster(p *Plan, value HostPort, explicit bool) {
 		return // Without a LoadBalancer or a user's ClusterEndpoint, there is no endpoint to copy.
 	}
 	rule := InfraRuleFor(i.Group, i.Kind)
-	missing := rule.MissingSettings(i.Spec)
+	missing := i.missingSettings()
 	switch {
 	case rule.Policy == PolicySelfManaged:
-		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s always creates its own load balancer and endpoint, which Fairlead cannot replace: use %s only as an additional endpoint, or use another infrastructure provider", i.Kind, i.Name, value)
+		fix := cmp.Or(rule.Alternative, fmt.Sprintf("use %s only as an additional endpoint, or use another infrastructure provider", value))
+		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint,
+			"%s %s always creates its own load balancer and endpoint, which Fairlead cannot replace: %s", i.Kind, i.Name, fix)
 	case rule.Policy != PolicyPropagate || i.Endpoint.Equivalent(value):
+	case len(missing) > 0 && i.Endpoint.IsComplete():
+		p.Problems = append(p.Problems, Problem{
+			Reason:   ReasonInfraManagesEndpoint,
+			Source:   FromInfraCluster,
+			Advisory: true,
+			Message: fmt.Sprintf("%s %s created its own endpoint %s: no action is needed, because the Cluster uses %s",
+				i.Kind, i.Name, i.Endpoint, value),
+		})
 	case len(missing) > 0:
 		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s creates its own control plane endpoint: to use Fairlead's endpoint instead, set %s", i.Kind, i.Name, strings.Join(missing, ", "))
 	case i.Endpoint.IsComplete():

@@ -202,7 +202,9 @@ func TestInfraRulesAreValid(t *testing.T) {
 		}
 		seen[p.Group+p.Kind] = true
 		for _, s := range p.Settings {
-			if !strings.HasPrefix(s.Field, "spec.") || s.Required == s.Default {
+			// A setting may require its default, but every version needs one that does not.
+			byDefault := &InfraCluster{Group: p.Group, Kind: p.Kind, Version: s.Version}
+			if !strings.HasPrefix(s.Field, "spec.") || len(byDefault.missingSettings()) == 0 {
 				t.Errorf("%s: %+v", p.Kind, s)
 			}
 		}

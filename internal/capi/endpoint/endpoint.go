@@ -92,6 +92,8 @@ type LoadBalancer struct {
 	Alternates []HostPort
 	// Allocated is the address and port assigned to the LoadBalancer. It is empty until allocation.
 	Allocated HostPort
+	// Addresses holds all IP addresses and DNS names in status.addresses.
+	Addresses []string
 	// Programmed is true if the load balancer is listening, even if it has no targets.
 	Programmed bool
 	// WaitsForDNS is true if spec.waitForDNS is set and the host in Spec does not resolve yet.
@@ -116,7 +118,9 @@ type Provider struct {
 type InfraCluster struct {
 	// Group and Kind determine which provider-specific rule in InfraRules applies.
 	Group, Kind, Name string
-	Endpoint          HostPort
+	// Version is the API version in which Spec was read.
+	Version  string
+	Endpoint HostPort
 	// Spec is the object's unstructured spec.
 	Spec map[string]any
 }

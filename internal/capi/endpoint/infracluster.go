@@ -30,6 +30,8 @@ type Setting struct {
 	Field string
 	// Required is the value that the field must have. Default applies if the field is unset.
 	Required, Default string
+	// Version is the only API version that has the field. If it is empty, all versions do.
+	Version string
 }
 
 // InfraRule describes how an InfraCluster kind handles the control plane endpoint.
@@ -39,6 +41,9 @@ type InfraRule struct {
 	// Settings lists the fields that must have their required values before Fairlead writes the
 	// control plane endpoint to the InfraCluster.
 	Settings []Setting
+	// Alternative is a clause that says how to use Fairlead with a kind that always creates its own
+	// endpoint. It may be empty.
+	Alternative string
 }
 
 // infrastructure is the API group of most Cluster API infrastructure providers.
@@ -49,14 +54,25 @@ const infrastructure = "infrastructure.cluster.x-k8s.io"
 // August 2026. Tests check them against the CRDs that hack/infraclusters can download.
 func InfraRules() []InfraRule {
 	return []InfraRule{
-		{Group: infrastructure, Kind: "AWSCluster", Policy: PolicyPropagate, Settings: []Setting{{"spec.controlPlaneLoadBalancer.loadBalancerType", "disabled", "classic"}}},
-		{Group: infrastructure, Kind: "AzureCluster", Policy: PolicyPropagate, Settings: []Setting{{"spec.controlPlaneEnabled", "false", "true"}}},
-		{Group: infrastructure, Kind: "HetznerCluster", Policy: PolicyPropagate, Settings: []Setting{{"spec.controlPlaneLoadBalancer.enabled", "false", "true"}}},
+		{Group: infrastructure, Kind: "AWSCluster", Policy: PolicyPropagate, Settings: []Setting{
+			{Field: "spec.controlPlaneLoadBalancer.loadBalancerType", Required: "disabled", Default: "classic"},
+		}},
+		{Group: infrastructure, Kind: "AzureCluster", Policy: PolicyPropagate, Settings: []Setting{
+			{Field: "spec.controlPlaneEnabled", Required: "false", Default: "true"},
+		}},
+		{Group: infrastructure, Kind: "HetznerCluster", Policy: PolicyPropagate, Settings: []Setting{
+			{Field: "spec.controlPlaneLoadBalancer.enabled", Required: "false", Default: "true"},
+		}},
 		{Group: infrastructure, Kind: "Metal3Cluster", Policy: PolicyPropagate},
-		// The fields that disable OpenStack's load balancer differ in each API version, so they are not
-		// checked. If the OpenStack provider creates its own endpoint, Decide reports the mismatch.
-		{Group: infrastructure, Kind: "OpenStackCluster", Policy: PolicyPropagate},
-		{Group: infrastructure, Kind: "ProxmoxCluster", Policy: PolicyPropagate, Settings: []Setting{{"spec.externalManagedControlPlane", "true", "false"}}},
+		{Group: infrastructure, Kind: "OpenStackCluster", Policy: PolicyPropagate, Settings: []Setting{
+			{Version: "v1beta1", Field: "spec.disableAPIServerFloatingIP", Required: "true", Default: "false"},
+			{Version: "v1beta1", Field: "spec.apiServerLoadBalancer.enabled", Required: "false", Default: "false"},
+			{Version: "v1beta2", Field: "spec.apiServer.enableFloatingIP", Required: "false", Default: "true"},
+			{Version: "v1beta2", Field: "spec.apiServer.managedLoadBalancer.enabled", Required: "false", Default: "false"},
+		}},
+		{Group: infrastructure, Kind: "ProxmoxCluster", Policy: PolicyPropagate, Settings: []Setting{
+			{Field: "spec.externalManagedControlPlane", Required: "true", Default: "false"},
+		}},
 		// These kinds become ready even if their control plane endpoint is not set.
 		{Group: infrastructure, Kind: "NutanixCluster", Policy: PolicyIgnore},
 		{Group: infrastructure, Kind: "VSphereCluster", Policy: PolicyIgnore},
@@ -69,25 +85,37 @@ func InfraRules() []InfraRule {
 		{Group: infrastructure, Kind: "DevCluster", Policy: PolicyNeverWrite},
 		{Group: infrastructure, Kind: "DockerCluster", Policy: PolicyNeverWrite},
 		{Group: infrastructure, Kind: "GCPCluster", Policy: PolicySelfManaged},
+		{
+			Group: infrastructure, Kind: "KubevirtCluster", Policy: PolicySelfManaged,
+			Alternative: "set spec.controlPlaneServiceTemplate.spec.type=LoadBalancer and let Fairlead serve that Service",
+		},
 	}
 }
 
 // InfraRuleFor returns how to handle the control plane endpoint of an InfraCluster kind. Unknown
 // kinds get PolicyIgnore.
 func InfraRuleFor(group, kind string) InfraRule {
-	for _, p := range InfraRules() {
-		if p.Group == group && p.Kind == kind {
-			return p
-		}
-	}
-	return InfraRule{Group: group, Kind: kind, Policy: PolicyIgnore}
+	rule, _ := lookUpInfraRule(group, kind)
+	return rule
 }
 
-// MissingSettings returns the required settings that spec lacks, formatted as field=value.
-func (p InfraRule) MissingSettings(spec map[string]any) []string {
+func lookUpInfraRule(group, kind string) (rule InfraRule, known bool) {
+	for _, p := range InfraRules() {
+		if p.Group == group && p.Kind == kind {
+			return p, true
+		}
+	}
+	return InfraRule{Group: group, Kind: kind, Policy: PolicyIgnore}, false
+}
+
+// missingSettings returns the required settings that i lacks, formatted as field=value.
+func (i *InfraCluster) missingSettings() []string {
 	var out []string
-	for _, s := range p.Settings {
-		value, at := s.Default, any(spec)
+	for _, s := range InfraRuleFor(i.Group, i.Kind).Settings {
+		if s.Version != "" && s.Version != i.Version {
+			continue
+		}
+		value, at := s.Default, any(i.Spec)
 		for _, name := range strings.Split(strings.TrimPrefix(s.Field, "spec."), ".") {
 			fields, ok := at.(map[string]any)
 			if !ok {

@@ -15,7 +15,7 @@ import (
 
 // kindsWithoutCRD lists the InfraCluster kinds that have no CRD in testdata, because their
 // providers' Go modules are unavailable.
-var kindsWithoutCRD = []string{"HetznerCluster", "Metal3Cluster", "MicrovmCluster", "NutanixCluster", "OpenStackCluster", "ProxmoxCluster", "TinkerbellCluster"}
+var kindsWithoutCRD = []string{"HetznerCluster", "KubevirtCluster", "Metal3Cluster", "MicrovmCluster", "NutanixCluster", "OpenStackCluster", "ProxmoxCluster", "TinkerbellCluster"}
 
 // Every InfraCluster field that Fairlead reads or writes must have the expected type in all served
 // versions of the provider's CRD.

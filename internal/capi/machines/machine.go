@@ -19,11 +19,13 @@ type Machine struct {
 	// Unhealthy is true if the Machine has failed its MachineHealthCheck (the HealthCheckSucceeded
 	// condition is false). The Machine may still be serving traffic.
 	Unhealthy bool
-	// Cause is set if the target should drain for an in-place update or an autoscaler scale-down.
+	// Cause is set if the target should drain although no user requested it.
 	Cause lifecycle.Cause
 	// Ready is the status of the APIServerPodHealthy condition if there is one, and otherwise the
 	// Node's readiness. It is "True", "False", "Unknown", or "" if neither is reported.
 	Ready string
+	// Infra describes the Machine's InfraMachine. Callers set it if Input.NeedsInfraMachine is true.
+	Infra InfraMachine
 }
 
 // Cluster returns the name of the Machine's Cluster, or "" if it has none.
@@ -52,9 +54,7 @@ func Read(u *unstructured.Unstructured) Machine {
 		Name: u.GetName(), UID: string(u.GetUID()), Labels: u.GetLabels(), Annotations: u.GetAnnotations(),
 		Deleting: u.GetDeletionTimestamp() != nil, Zone: nestedString(u, "spec", "failureDomain"),
 	}
-	for _, a := range nestedObjects(u, "status", "addresses") {
-		m.Addresses = append(m.Addresses, lifecycle.Address{Type: stringField(a, "type"), Value: stringField(a, "address")})
-	}
+	m.Addresses = ReadAddresses(u)
 	apiServerHealthy := ""
 	for _, c := range slices.Concat(nestedObjects(u, "status", "conditions"), nestedObjects(u, "status", "v1beta2", "conditions")) {
 		switch status := stringField(c, "status"); stringField(c, "type") {
@@ -71,7 +71,19 @@ func Read(u *unstructured.Unstructured) Machine {
 		}
 	}
 	m.Ready = cmp.Or(apiServerHealthy, m.Ready)
+	if m.Annotations[lifecycle.EtcdLeavingAnnotation] == "true" {
+		m.Cause = lifecycle.LeavingEtcd
+	}
 	return m
+}
+
+// ReadAddresses returns status.addresses of a Machine or InfraMachine.
+func ReadAddresses(u *unstructured.Unstructured) []lifecycle.Address {
+	var out []lifecycle.Address
+	for _, a := range nestedObjects(u, "status", "addresses") {
+		out = append(out, lifecycle.Address{Type: stringField(a, "type"), Value: stringField(a, "address")})
+	}
+	return out
 }
 
 func nestedString(u *unstructured.Unstructured, fields ...string) string {

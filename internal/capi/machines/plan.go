@@ -12,6 +12,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lifecycle"
 	"k8s.io/apimachinery/pkg/labels"
 )
@@ -105,6 +106,8 @@ type Plan struct {
 	Groups [][]v1alpha1.Target
 	// HasOrphans is true if Groups contains a target whose Machine no longer exists.
 	HasOrphans bool
+	// AddressProblem is set if a selected Machine has no usable address and a user has to act.
+	AddressProblem *diag.Problem
 }
 
 // HookType returns the type of deletion hook that a LoadBalancer sets on its Machines.
@@ -184,9 +187,8 @@ func NewPlan(f Input) Plan {
 			}
 		}
 	}
-	isOwn := lifecycle.MatchAddresses(loadBalancerAddresses(l)...)
 	var out Plan
-	usable := map[string][]string{}
+	choices := map[string]addressChoice{}
 	for i := range f.Machines {
 		m := &f.Machines[i]
 		p, placed := places[m.UID]
@@ -198,8 +200,8 @@ func NewPlan(f Input) Plan {
 		if !placed && !x.Observed.Selected && !x.Observed.HasHook && x.Observed.PreviousState == "" {
 			continue
 		}
-		addresses := lifecycle.Addresses(m.Addresses, l.Spec.AddressTypes, isOwn)
-		usable[m.UID] = addresses
+		choices[m.UID] = f.addressesOf(m)
+		addresses := choices[m.UID].addresses
 		x.Observed.HasAddress = len(addresses) > 0
 		x.Address = (&v1alpha1.Target{Addresses: addresses}).PrimaryAddress()
 		if placed {
@@ -214,6 +216,7 @@ func NewPlan(f Input) Plan {
 	}
 	slices.SortFunc(out.Targets, func(a, b Target) int { return strings.Compare(a.Machine.Name, b.Machine.Name) })
 	out.decide(f.Shared)
+	out.explainAddresses(choices)
 	for i := range out.Targets {
 		if x := &out.Targets[i]; x.Machine.PauseReason() != "" {
 			x.DesiredExternalState = lifecycle.DesiredStateIn(x.Machine.Annotations, l.Name)
@@ -238,7 +241,7 @@ func NewPlan(f Input) Plan {
 			r.Ready = x.Machine.ready(places[x.Machine.UID])
 		}
 		if x.DesiredGroupState == v1alpha1.TargetServing && x.Machine.PauseReason() == "" {
-			r.Addresses = usable[x.Machine.UID] // Update only serving targets. A draining target keeps its old address, because proxies report drain progress for that address.
+			r.Addresses = choices[x.Machine.UID].addresses // Update only serving targets. A draining target keeps its old address, because proxies report drain progress for that address.
 		}
 		targets = append(targets, r)
 	}

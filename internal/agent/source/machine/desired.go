@@ -38,7 +38,7 @@ func NewDesired(l, hubCopy *clusterv1.LoadBalancer) Desired {
 			ClassName: s.ClassName, InfrastructureRef: s.InfrastructureRef,
 			TargetKind: &clusterv1.KindReference{APIGroup: v1alpha1.GroupVersion.Group, Kind: "TargetGroup"},
 			Selector:   &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: Name(key)}},
-			Ports:      translate.Ports(&clusterv1.LoadBalancer{Spec: *s}), HealthCheck: healthCheck(s), FailOpen: s.FailOpen,
+			Ports:      translate.Ports(&clusterv1.LoadBalancer{Spec: *s}), HealthCheck: healthCheck(l), FailOpen: s.FailOpen,
 			Addresses: requestedAddresses(l, hubCopy), AddressPools: s.AddressPools, IPFamilyPolicy: s.IPFamilyPolicy, IPFamilies: s.IPFamilies,
 			SharingKey: s.SharingKey, SharingNamespaces: s.SharingNamespaces,
 			SourceRanges: s.SourceRanges, SessionAffinity: s.SessionAffinity, SessionAffinityTimeout: s.SessionAffinityTimeout,
@@ -48,16 +48,14 @@ func NewDesired(l, hubCopy *clusterv1.LoadBalancer) Desired {
 	}
 }
 
-// healthCheck returns the health check for a LoadBalancer's copy in the hub. For a control plane
-// with one port, it defaults to /readyz, because the hub does not know that the targets are API
-// servers and would use a TCP check. With several ports there is no such default, because some
-// ports may not serve /readyz.
-func healthCheck(s *clusterv1.LoadBalancerSpec) *clusterv1.HealthCheck {
-	ports := translate.Ports(&clusterv1.LoadBalancer{Spec: *s})
-	if s.HealthCheck != nil || s.Role != clusterv1.RoleControlPlane || len(ports) != 1 || ports[0].Protocol == clusterv1.ProtocolUDP {
-		return s.HealthCheck
+// healthCheck returns the health check for a LoadBalancer's copy in the hub. It spells out the
+// default for a control plane, because the hub does not know that the targets are API servers and
+// would use a TCP check.
+func healthCheck(l *clusterv1.LoadBalancer) *clusterv1.HealthCheck {
+	if l.Spec.HealthCheck != nil {
+		return l.Spec.HealthCheck.DeepCopy()
 	}
-	return translate.Readyz()
+	return translate.ControlPlaneCheck(l)
 }
 
 // requestedAddresses returns spec.addresses for the copy of l in the hub. These are the addresses

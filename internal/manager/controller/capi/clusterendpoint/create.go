@@ -4,12 +4,16 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/capi/contract"
 	rules "fairlead.dev/fairlead/internal/capi/endpoint"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/translate"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -28,12 +32,16 @@ const (
 
 // ensureLoadBalancer creates the LoadBalancer that a Cluster requests with the class annotation. It
 // never updates or deletes one, even if the annotation is removed, because only a user should
-// remove a control plane's address.
-func (r *Reconciler) ensureLoadBalancer(ctx context.Context, c *unstructured.Unstructured, named string, f *loadBalancerSet, previousEndpoint rules.HostPort) error {
-	class := c.GetAnnotations()[clusterv1.ClassAnnotation]
+// remove a control plane's address. requested is the endpoint to serve, or the zero value for any.
+func (r *Reconciler) ensureLoadBalancer(
+	ctx context.Context, c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, requested rules.HostPort,
+) error {
+	class := lifecycle.RequestedClass(c.GetAnnotations(), control.Annotations())
 	if class == "" {
 		return nil
 	}
+
+	named := f.named
 	switch {
 	case f.rejection != "":
 		r.recordEvent(c, "Warning", EventNotCreated, diag.Sentence(f.rejection))
@@ -47,19 +55,62 @@ func (r *Reconciler) ensureLoadBalancer(ctx context.Context, c *unstructured.Uns
 		}
 		return nil
 	}
-	l := desiredLoadBalancer(c, named, class, previousEndpoint)
-	if err := r.Client.Create(ctx, l, client.FieldOwner(kube.FieldManager)); err != nil {
-		return fmt.Errorf("creating LoadBalancer %s/%s for Cluster %s: %w", l.Namespace, l.Name, c.GetName(), err)
+	if hasTopology(c) && control.Name == "" {
+		return nil // The ports depend on the control plane's kind, which Cluster API is about to set.
 	}
+
+	ports, err := additionalPorts(c, control)
+	if err != nil {
+		r.recordEvent(c, "Warning", EventNotCreated, diag.Sentence(err.Error()))
+		return nil
+	}
+
+	l := desiredLoadBalancer(c, named, class, requested, ports)
+	if err := r.Client.Create(ctx, l, client.FieldOwner(kube.FieldManager)); err != nil {
+		err = fmt.Errorf("creating LoadBalancer %s/%s for Cluster %s: %w", l.Namespace, l.Name, c.GetName(), err)
+		if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) {
+			r.recordEvent(c, "Warning", EventNotCreated, diag.Sentence(err.Error()))
+		}
+		return err
+	}
+
 	r.Logger.Info("created control plane LoadBalancer", "loadbalancer", l.Namespace+"/"+l.Name, "cluster", c.GetName(), "class", class)
-	r.recordEvent(c, "Normal", EventCreated, fmt.Sprintf("Created LoadBalancer %s with class %s for the control plane.", l.Name, class))
+	message := fmt.Sprintf("Created LoadBalancer %s with class %s for the control plane.", l.Name, class)
+	if rules.RejectsAnonymousRequests(control.Kind.Kind) {
+		message += fmt.Sprintf(" By default, the API servers of a %s reject anonymous requests, so health checks "+
+			"cannot tell whether they are ready: allow anonymous requests for /readyz.", control.Kind.Kind)
+	}
+	r.recordEvent(c, "Normal", EventCreated, message)
 	return nil
 }
 
-// desiredLoadBalancer returns the LoadBalancer for a Cluster's control plane. If the Cluster still
-// uses the IP address of a deleted LoadBalancer, the new one requests that address so that clients
-// keep working. The last argument is the deleted LoadBalancer's endpoint.
-func desiredLoadBalancer(c *unstructured.Unstructured, name, class string, previousEndpoint rules.HostPort) *clusterv1.LoadBalancer {
+// hasTopology reports whether a Cluster is based on a ClusterClass.
+func hasTopology(c *unstructured.Unstructured) bool {
+	topology, _, err := unstructured.NestedFieldNoCopy(c.Object, "spec", "topology")
+	return err == nil && topology != nil
+}
+
+// additionalPorts returns the ports that a Cluster's control plane needs besides the API server's.
+// It returns an error if the annotation that lists them is invalid.
+func additionalPorts(c *unstructured.Unstructured, control contract.Reference) ([]int32, error) {
+	const annotation = clusterv1.AdditionalPortsAnnotation
+	for _, annotations := range []map[string]string{c.GetAnnotations(), control.Annotations()} {
+		list, ok := annotations[annotation]
+		if !ok {
+			continue
+		}
+		ports, err := rules.ParsePorts(list)
+		if err != nil {
+			return nil, fmt.Errorf("in the annotation %s, %w: use a list such as 8132,9443", annotation, err)
+		}
+		return ports, nil
+	}
+	return rules.DefaultAdditionalPorts(control.Kind.Kind), nil
+}
+
+// desiredLoadBalancer returns the LoadBalancer for a Cluster's control plane. If the requested
+// endpoint has an IP address, the LoadBalancer requests it, because clients use no other.
+func desiredLoadBalancer(c *unstructured.Unstructured, name, class string, requested rules.HostPort, additional []int32) *clusterv1.LoadBalancer {
 	port := contract.APIServerPort(c)
 	l := &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{
@@ -72,34 +123,41 @@ func desiredLoadBalancer(c *unstructured.Unstructured, name, class string, previ
 			Ports: []clusterv1.Port{{Protocol: clusterv1.ProtocolTCP, Port: port, TargetPort: port}},
 		},
 	}
-	if h := contract.Endpoint(c); h.IsComplete() {
-		l.Spec.Endpoint, l.Spec.Ports[0].Port = &clusterv1.Endpoint{Host: h.Host, Port: h.Port}, h.Port
-		if a, err := netip.ParseAddr(h.Host); err == nil && previousEndpoint.Equivalent(h) {
+
+	if requested.IsComplete() {
+		l.Spec.Endpoint = &clusterv1.Endpoint{Host: requested.Host, Port: requested.Port}
+		l.Spec.Ports[0].Port = requested.Port
+		if a, err := netip.ParseAddr(requested.Host); err == nil {
 			l.Spec.Addresses = []string{a.Unmap().String()}
+		}
+	}
+
+	for _, number := range additional {
+		if !hasTCPPort(l, number) {
+			l.Spec.Ports = append(l.Spec.Ports, clusterv1.Port{Protocol: clusterv1.ProtocolTCP, Port: number, TargetPort: number})
 		}
 	}
 	return l
 }
 
-// endpointFromLoadBalancer returns the host and port that this controller once copied from a
-// LoadBalancer into a ClusterEndpoint, or the zero value. That LoadBalancer may no longer exist.
-func endpointFromLoadBalancer(all []clusterv1.ClusterEndpoint) rules.HostPort {
-	for i := range all {
-		if e := endpointInput(&all[i]); e.Generated && e.Source == rules.FromLoadBalancer {
-			return e.HostPort
-		}
-	}
-	return rules.HostPort{}
+func hasTCPPort(l *clusterv1.LoadBalancer, number int32) bool {
+	return slices.ContainsFunc(translate.Ports(l), func(p clusterv1.Port) bool {
+		return p.Port == number && (p.Protocol == clusterv1.ProtocolTCP || p.Protocol == "")
+	})
 }
 
-// recordEvent emits an event on a Cluster, unless the Cluster's previous event had the same
-// message.
+// recordEvent emits an event on a Cluster, unless the Cluster's previous event with that reason had
+// the same message.
 func (r *Reconciler) recordEvent(c *unstructured.Unstructured, kind, reason, message string) {
 	clusterKey := client.ObjectKeyFromObject(c)
 	r.mu.Lock()
-	before := r.lastEvent[clusterKey]
-	r.lastEvent[clusterKey] = message
+	if r.lastEvent[clusterKey] == nil {
+		r.lastEvent[clusterKey] = map[string]string{}
+	}
+	before := r.lastEvent[clusterKey][reason]
+	r.lastEvent[clusterKey][reason] = message
 	r.mu.Unlock()
+
 	if before != message && r.Events != nil {
 		r.Events.Event(c, kind, reason, message)
 	}

@@ -126,6 +126,14 @@ func (r *Reconciler) syncGenerated(ctx context.Context, c *unstructured.Unstruct
 		found = true
 		old := e.DeepCopy()
 		e.Spec.Host, e.Spec.Port, e.Spec.ServiceRef = plan.Generated.Host, plan.Generated.Port, nil
+		if source := plan.Generated.Source; source == rules.FromInfraCluster || source == rules.FromControlPlane {
+			// If the provider's endpoint reached the Cluster just before the LoadBalancer's, e still names
+			// the LoadBalancer as the source, which would hide that traffic bypasses it.
+			if endpointInput(e).Source == rules.FromLoadBalancer {
+				e.Annotations[clusterv1.GeneratedFromAnnotation] = string(source)
+				e.OwnerReferences = ownersFor(owner, c)
+			}
+		}
 		if plan.Generated.Source == rules.FromLoadBalancer && plan.WaitReason == "" {
 			if want := ownersFor(owner, c); !hasOwners(e, want) {
 				e.OwnerReferences = want

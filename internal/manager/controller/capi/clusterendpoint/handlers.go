@@ -111,7 +111,10 @@ var LoadBalancerChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) 
 	if before.UID != after.UID || before.Generation != after.Generation || (before.DeletionTimestamp == nil) != (after.DeletionTimestamp == nil) {
 		return true
 	}
-	for _, kind := range []string{clusterv1.ConditionProgrammed, clusterv1.ConditionEndpointPublished, clusterv1.ConditionMirrored, clusterv1.ConditionDNSResolvable} {
+	for _, kind := range []string{
+		clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed,
+		clusterv1.ConditionEndpointPublished, clusterv1.ConditionMirrored, clusterv1.ConditionDNSResolvable,
+	} {
 		if cond(before, kind) != cond(after, kind) {
 			return true
 		}

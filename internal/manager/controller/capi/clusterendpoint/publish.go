@@ -29,6 +29,9 @@ const namePollInterval = time.Minute
 
 // loadBalancerSet holds the LoadBalancers that are relevant to a Cluster's endpoint.
 type loadBalancerSet struct {
+	// named is the LoadBalancer that the annotations of the Cluster or its control plane object select,
+	// or is empty.
+	named string
 	// controlPlane lists the control plane LoadBalancers, sorted by name.
 	controlPlane []*clusterv1.LoadBalancer
 	// former lists LoadBalancers that no longer serve the control plane but still have the
@@ -58,7 +61,7 @@ func (r *Reconciler) listLoadBalancers(ctx context.Context, cluster types.Namesp
 	if err := r.Client.List(ctx, list, client.InNamespace(cluster.Namespace), client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("listing the LoadBalancers of namespace %s: %w", cluster.Namespace, err)
 	}
-	out := &loadBalancerSet{}
+	out := &loadBalancerSet{named: named}
 	for i := range list.Items {
 		l := &list.Items[i]
 		controlPlane := lifecycle.ClusterName(l)
@@ -120,6 +123,9 @@ func loadBalancerInput(l *clusterv1.LoadBalancer) rules.LoadBalancer {
 	out := rules.LoadBalancer{Name: l.Name, Spec: hostPort(l.Spec.Endpoint)}
 	for i := range l.Spec.AlternateEndpoints {
 		out.Alternates = append(out.Alternates, hostPort(&l.Spec.AlternateEndpoints[i]))
+	}
+	for _, address := range l.Status.Addresses {
+		out.Addresses = append(out.Addresses, address.Value)
 	}
 	tcp := slices.IndexFunc(translate.Ports(l), func(p clusterv1.Port) bool { return p.Protocol == clusterv1.ProtocolTCP || p.Protocol == "" })
 	if tcp >= 0 && len(l.Status.Addresses) > 0 {
@@ -213,7 +219,14 @@ func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, current 
 	at := slices.IndexFunc(p.Problems, func(x rules.Problem) bool {
 		return x.Source == rules.FromLoadBalancer && x.Reason == rules.ReasonEndpointConflict || x.Source == "" && x.Reason == rules.ReasonEndpointIncomplete
 	})
+	pending := func(message string) metav1.Condition {
+		if cause := servingFailure(l); cause != "" {
+			message += ": " + cause
+		}
+		return no(clusterv1.ReasonPending, message)
+	}
 	fact := loadBalancerInput(l)
+	bypass := findProblem(p, rules.ReasonLoadBalancerBypassed)
 	switch {
 	case f.rejection != "":
 		return no(clusterv1.ReasonNotSupported, f.rejection)
@@ -221,7 +234,12 @@ func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, current 
 		return no(f.problem.Reason, f.problem.Message)
 	case f.primary != l:
 		return no(clusterv1.ReasonNotPrimary, fmt.Sprintf("the Cluster uses the endpoint of LoadBalancer %s instead of this LoadBalancer's endpoint", f.primary.Name))
+	case bypass != nil:
+		return no(clusterv1.ReasonLoadBalancerBypassed, bypass.Message)
 	case current.IsComplete() && (fact.Spec.Equivalent(current) || slices.ContainsFunc(fact.Alternates, current.Equivalent)):
+		if current.IsIP() && awaitsRequestedAddress(l) {
+			return pending(fmt.Sprintf("the Cluster's endpoint is %s, but LoadBalancer %s has no address yet", current, l.Name))
+		}
 		if isUnassignedIP(l, current.Host) {
 			return cond(metav1.ConditionTrue, clusterv1.ReasonEndpointAddressNotAssigned, fmt.Sprintf("The Cluster's control plane endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's IP address in the LoadBalancer's spec.addresses, or forward traffic from that IP address to the LoadBalancer.", current, fact.Allocated.Host))
 		}
@@ -229,9 +247,15 @@ func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, current 
 	case at >= 0:
 		return no(p.Problems[at].Reason, p.Problems[at].Message)
 	case p.WaitReason != "":
-		return no(clusterv1.ReasonPending, p.WaitReason)
+		return pending(p.WaitReason)
 	}
 	return no(clusterv1.ReasonPending, "waiting for the Cluster's control plane endpoint to be set")
+}
+
+// awaitsRequestedAddress reports whether l requests an address and has not been given one.
+func awaitsRequestedAddress(l *clusterv1.LoadBalancer) bool {
+	allocated := meta.IsStatusConditionTrue(l.Status.Conditions, clusterv1.ConditionAddressAllocated)
+	return len(l.Spec.Addresses) > 0 && len(l.Status.Addresses) == 0 && !allocated
 }
 
 // isUnassignedIP reports whether host is an IP address that differs from all addresses of l. It

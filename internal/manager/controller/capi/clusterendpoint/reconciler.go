@@ -58,8 +58,8 @@ type Reconciler struct {
 	// clustersByLB is the reverse index.
 	lbByCluster  map[types.NamespacedName]string
 	clustersByLB map[types.NamespacedName]map[string]bool
-	// lastEvent holds the message of each Cluster's latest event.
-	lastEvent map[types.NamespacedName]string
+	// lastEvent holds the message of each Cluster's latest event, by reason.
+	lastEvent map[types.NamespacedName]map[string]string
 	// lastResolved holds the latest result of looking up the Services that each Cluster's
 	// ClusterEndpoints refer to.
 	lastResolved map[types.NamespacedName]serviceEndpoints
@@ -68,7 +68,7 @@ type Reconciler struct {
 // New returns a reconciler.
 func New(o Options) *Reconciler {
 	o.Component = cmp.Or(o.Component, contract.Manager())
-	return &Reconciler{Options: o, lbByCluster: map[types.NamespacedName]string{}, clustersByLB: map[types.NamespacedName]map[string]bool{}, lastEvent: map[types.NamespacedName]string{}, lastResolved: map[types.NamespacedName]serviceEndpoints{}}
+	return &Reconciler{Options: o, lbByCluster: map[types.NamespacedName]string{}, clustersByLB: map[types.NamespacedName]map[string]bool{}, lastEvent: map[types.NamespacedName]map[string]string{}, lastResolved: map[types.NamespacedName]serviceEndpoints{}}
 }
 
 // Reconcile syncs a Cluster's endpoint with its ClusterEndpoints and LoadBalancers.
@@ -113,9 +113,6 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		if all, err = r.pruneStale(ctx, c, infra, control, lbs, all); err != nil {
 			return reconcile.Result{}, err
 		}
-		if err := r.ensureLoadBalancer(ctx, c, named, lbs, endpointFromLoadBalancer(all)); err != nil {
-			return reconcile.Result{}, err
-		}
 	}
 	resolved, err := r.resolveServices(ctx, req.NamespacedName, all, contract.Endpoint(c))
 	if err != nil {
@@ -123,6 +120,11 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	for i := range all {
 		facts.Endpoints = append(facts.Endpoints, resolved.endpointInput(&all[i]))
+	}
+	if facts.PauseReason == "" {
+		if err := r.ensureLoadBalancer(ctx, c, control, lbs, facts.Requested()); err != nil {
+			return reconcile.Result{}, err
+		}
 	}
 	// With this annotation, a user approves replacing an endpoint that is in use. An invalid value is
 	// ignored.
@@ -179,8 +181,13 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		requeue = pollInterval // The Cluster's endpoint cannot change while a kubeconfig Secret or Machine uses it, so check again later.
 	case unverified:
 		requeue = hubRetryInterval
+	case named == "" && control.Name != "" && !contract.Endpoint(c).IsComplete():
+		requeue = pollInterval // The control plane object is not watched, and may yet request a LoadBalancer.
 	case requeue == 0 && lbs.roleUnknown:
 		requeue = namePollInterval
+	}
+	if facts.PauseReason == "" {
+		r.reportBlocked(c, control, lbs, plan)
 	}
 	current := contract.Endpoint(c)
 	if err := r.updateLoadBalancerStatus(ctx, lbs, func(l *clusterv1.LoadBalancer) metav1.Condition { return lbs.publishedCondition(l, current, plan) }); err != nil {

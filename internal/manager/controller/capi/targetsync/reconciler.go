@@ -1,6 +1,7 @@
 package targetsync
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,6 +79,9 @@ type Reconciler struct {
 	// missingSince records when the controller first noticed that a LoadBalancer is gone although its
 	// Machine deletion hooks or TargetGroups remain.
 	missingSince map[types.NamespacedName]time.Time
+	// infraReads holds the InfraMachines that each LoadBalancer last needed, by Machine UID. The inner
+	// maps are replaced, never modified.
+	infraReads map[types.NamespacedName]map[string]infraRead
 	// pools holds the last seen names and liveness of the proxies in each pool, to detect changes.
 	pools             map[string]string
 	discoveryRequests chan struct{}
@@ -102,6 +106,7 @@ func New(o Options) *Reconciler {
 	r := &Reconciler{
 		Options: o, Queue: &kube.Queue{}, tracked: map[types.NamespacedName]trackedLoadBalancer{}, removingSince: map[removalKey]time.Time{}, targets: map[targetKey]*targetRecord{}, pools: map[string]string{}, missingSince: map[types.NamespacedName]time.Time{},
 		watches: map[rules.Kind]watchState{}, discoveryRequests: make(chan struct{}, 1),
+		infraReads: map[types.NamespacedName]map[string]infraRead{},
 	}
 	if o.ProxyTracker != nil {
 		o.ProxyTracker.Subscribe(r.onProxyChange)
@@ -160,6 +165,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			v.problem = p
 		}
 	}
+	v.problem = cmp.Or(v.problem, plan.AddressProblem)
 	requeue := r.track(req.NamespacedName, v, &plan)
 	if len(others) > 0 && (requeue == 0 || requeue > pollInterval) {
 		requeue = pollInterval
@@ -259,6 +265,7 @@ func (r *Reconciler) track(lbKey types.NamespacedName, v *snapshot, plan *machin
 		}
 	}
 	within(v.observer.State().RequeueAfter)
+	within(v.infraRequeue)
 	if v.problem != nil {
 		within(pollInterval)
 	}
@@ -285,6 +292,7 @@ func (r *Reconciler) forget(lbKey types.NamespacedName) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.tracked, lbKey)
+	delete(r.infraReads, lbKey)
 	for k := range r.removingSince {
 		if k.lb == lbKey {
 			delete(r.removingSince, k)

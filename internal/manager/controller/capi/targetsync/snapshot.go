@@ -32,6 +32,8 @@ type snapshot struct {
 	// labelMachines is true if the control plane Machines must be labeled with this LoadBalancer's
 	// name, because it serves the Cluster's API servers.
 	labelMachines bool
+	// infraRequeue is the delay until InfraMachines must be read again, or 0 if none was needed.
+	infraRequeue time.Duration
 }
 
 // readers holds the clients for listing Machines or Nodes and for listing TargetGroups. Use
@@ -89,6 +91,7 @@ func (r *Reconciler) readSnapshot(ctx context.Context, l *clusterv1.LoadBalancer
 	} else if err := r.selectMachines(ctx, v); err != nil {
 		return nil, err
 	}
+	r.readInfraMachines(ctx, v)
 	if reason := machines.AllMissingMessage(v.Input); reason != "" {
 		v.pause(clusterv1.ReasonReconciliationPaused, reason)
 	}

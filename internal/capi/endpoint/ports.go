@@ -1,0 +1,44 @@
+package endpoint
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// DefaultAdditionalPorts returns the TCP ports, besides the API server's, that the nodes of a control
+// plane kind reach through the endpoint.
+func DefaultAdditionalPorts(controlPlaneKind string) []int32 {
+	switch controlPlaneKind {
+	case "RKE2ControlPlane":
+		return []int32{9345} // Node registration.
+	case "K0sControlPlane":
+		return []int32{8132, 9443} // Konnectivity and the join API.
+	}
+	return nil
+}
+
+// RejectsAnonymousRequests reports whether the API servers of a control plane kind answer /readyz
+// with status 401 by default. A health check then sees that a server responds, but not whether it
+// is ready.
+func RejectsAnonymousRequests(controlPlaneKind string) bool {
+	return slices.Contains([]string{"K0sControlPlane", "KThreesControlPlane", "RKE2ControlPlane", "TalosControlPlane"}, controlPlaneKind)
+}
+
+// ParsePorts parses a comma-separated list of ports, such as "8132,9443". An empty string has none.
+func ParsePorts(list string) ([]int32, error) {
+	if strings.TrimSpace(list) == "" {
+		return nil, nil
+	}
+
+	var ports []int32
+	for entry := range strings.SplitSeq(list, ",") {
+		port, err := strconv.ParseUint(strings.TrimSpace(entry), 10, 16)
+		if err != nil || port == 0 {
+			return nil, fmt.Errorf("%.20q is not a port from 1 to 65535", entry)
+		}
+		ports = append(ports, int32(port))
+	}
+	return ports, nil
+}

@@ -1,0 +1,118 @@
+package clusterendpoint
+
+import (
+	"fmt"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/capi/contract"
+	rules "fairlead.dev/fairlead/internal/capi/endpoint"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/lifecycle"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+)
+
+// Event reasons for Clusters that cannot make progress without a user. Cluster API owns a Cluster's
+// status, so Fairlead reports there with events.
+const (
+	// EventEndpointBlocked: the Cluster cannot get or use the LoadBalancer's endpoint; follow the fix in
+	// the message.
+	EventEndpointBlocked = "ControlPlaneEndpointBlocked"
+	// EventPortMissing: the LoadBalancer lacks a port that nodes need to join the Cluster; add it to the
+	// LoadBalancer's spec.ports.
+	EventPortMissing = "ControlPlanePortMissing"
+)
+
+// reportBlocked records events on a Cluster that waits for something that will not happen by itself.
+func (r *Reconciler) reportBlocked(c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, plan rules.Plan) {
+	if cause := blockedCause(c, control, f, plan); cause != "" {
+		r.recordEvent(c, "Warning", EventEndpointBlocked, diag.Sentence(cause))
+	}
+	if cause := missingPortCause(c, control, f.primary); cause != "" {
+		r.recordEvent(c, "Warning", EventPortMissing, diag.Sentence(cause))
+	}
+}
+
+// blockedCause returns why a Cluster cannot get or use its LoadBalancer's endpoint, with the fix. It
+// returns "" if nothing is wrong, or if ensureLoadBalancer reports the cause.
+func blockedCause(c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, plan rules.Plan) string {
+	if f.primary != nil {
+		if bypass := findProblem(plan, rules.ReasonLoadBalancerBypassed); bypass != nil {
+			return bypass.Message
+		}
+		if cause := servingFailure(f.primary); cause != "" && !loadBalancerInput(f.primary).Programmed {
+			return fmt.Sprintf("LoadBalancer %s cannot serve the control plane: %s", f.primary.Name, cause)
+		}
+		for _, problem := range plan.Problems {
+			if problem.Source != "" && !problem.Advisory || problem.Reason == rules.ReasonEndpointIncomplete {
+				return problem.Message
+			}
+		}
+		return ""
+	}
+
+	hasClass := lifecycle.RequestedClass(c.GetAnnotations(), control.Annotations()) != ""
+	switch {
+	case hasClass, contract.Endpoint(c).IsComplete():
+		return ""
+	case f.rejection != "":
+		return f.rejection
+	case f.conflict != "":
+		return f.conflict + ": choose another name with the annotation " + lifecycle.NameAnnotation
+	case f.named != "" && !f.exists:
+		return fmt.Sprintf("the Cluster waits for LoadBalancer %s, which does not exist: create it, or set the annotation %s to have it created",
+			f.named, clusterv1.ClassAnnotation)
+	case f.problem != nil:
+		return f.problem.Message
+	}
+	return ""
+}
+
+// missingPortCause returns a message if l lacks a port that the control plane needs, and "" otherwise.
+// l may be nil.
+func missingPortCause(c *unstructured.Unstructured, control contract.Reference, l *clusterv1.LoadBalancer) string {
+	if l == nil {
+		return ""
+	}
+	ports, err := additionalPorts(c, control)
+	if err != nil {
+		return err.Error()
+	}
+
+	var missing []string
+	for _, port := range ports {
+		if !hasTCPPort(l, port) {
+			missing = append(missing, fmt.Sprint(port))
+		}
+	}
+	if len(missing) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("nodes cannot join through LoadBalancer %s: add %s to its spec.ports, "+
+		"or list the ports that the control plane needs in the Cluster annotation %s",
+		l.Name, diag.List(missing, 8), clusterv1.AdditionalPortsAnnotation)
+}
+
+// servingFailure returns the message of the first condition that keeps l from being served and is
+// not expected to clear by itself, or "" if there is none.
+func servingFailure(l *clusterv1.LoadBalancer) string {
+	for _, kind := range []string{
+		clusterv1.ConditionMirrored, clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed,
+	} {
+		c := meta.FindStatusCondition(l.Status.Conditions, kind)
+		if c != nil && c.Status == metav1.ConditionFalse && !clusterv1.IsTransient(c.Reason) {
+			return c.Message
+		}
+	}
+	return ""
+}
+
+func findProblem(plan rules.Plan, reason string) *rules.Problem {
+	for i := range plan.Problems {
+		if plan.Problems[i].Reason == reason {
+			return &plan.Problems[i]
+		}
+	}
+	return nil
+}
