@@ -181,8 +181,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		requeue = pollInterval // The Cluster's endpoint cannot change while a kubeconfig Secret or Machine uses it, so check again later.
 	case unverified:
 		requeue = hubRetryInterval
-	case named == "" && control.Name != "" && !contract.Endpoint(c).IsComplete():
-		requeue = pollInterval // The control plane object is not watched, and may yet request a LoadBalancer.
+	case lbs.primary == nil && control.Name != "" && !contract.Endpoint(c).IsComplete():
+		requeue = pollInterval // The control plane object is not watched, and its annotations may yet change.
 	case requeue == 0 && lbs.roleUnknown:
 		requeue = namePollInterval
 	}
