@@ -27,6 +27,7 @@ type Allocations struct {
 	hosts         map[string][]netip.Addr  // proxy host addresses, by proxy pool
 	inactiveHosts map[string][]netip.Addr  // addresses of proxy hosts that are out of service, by proxy pool
 	reserved      map[netip.Addr]time.Time // when each reservation ends
+	supplies      map[string]*supply       // by pool, for the pools that use IPAM
 }
 
 type poolState struct {
@@ -167,6 +168,7 @@ func (l *Allocations) Set(e Entry) {
 	}
 	l.entries[e.Name] = e
 	l.count(e, 1)
+	l.updateSpare(e.Address)
 }
 
 // Delete removes an entry.
@@ -190,6 +192,7 @@ func (l *Allocations) Delete(name string) {
 	if p, i, a := l.poolAt(e.Address); !l.isHeld(e.Address) && p != nil && i >= 0 {
 		a.markFree(i, e.Address)
 	}
+	l.updateSpare(e.Address)
 }
 
 // isHeld reports whether an Address object exists for the IP address a or for any of its ports.
@@ -345,8 +348,12 @@ func (p *poolState) tally(e Entry, sign int64) {
 	}
 }
 
-// contains reports whether e is within the pool's address ranges or host port range.
+// contains reports whether e is within the pool's address ranges or host port range. A pool that uses
+// IPAM has no ranges for e to be outside of.
 func (p *poolState) contains(e Entry) bool {
+	if p.UsesIPAM() {
+		return true
+	}
 	if e.IsHostPort() {
 		return p.Hosts == e.ProxyPool && p.HostPorts.Contains(e.Port.Number)
 	}

@@ -42,7 +42,7 @@ func (c *chooser) checkNewAllocation(pool *poolState) *diag.Problem {
 
 func (c *chooser) checkFamily(pool *poolState) *diag.Problem {
 	switch {
-	case c.family == AnyFamily:
+	case c.family == AnyFamily, slices.Contains(pool.IPAMFamilies, c.family):
 	case pool.Hosts != "" && !c.hostsHaveFamily(pool.Hosts, c.family):
 		return diag.Problemf(clusterv1.ReasonFamilyNotInPool, "The proxy hosts of address pool %s have no %s addresses. %s", pool.Name, c.family, familyFix(c.family))
 	case pool.Hosts == "" && pool.sizeOf(c.family) == 0:

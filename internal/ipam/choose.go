@@ -8,6 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/diag"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // MaxHolders is how many LoadBalancers can share an Address, and MaxPorts is how many ports each
@@ -34,6 +35,9 @@ type chooser struct {
 	newEntries    map[string]int
 	releasedPorts map[string]int // number of ports that this decision releases, by pool
 	problem       *diag.Problem  // the first part of the request that could not be satisfied
+
+	wants    []Want               // what the request needs from IPAM providers
+	promised sets.Set[netip.Addr] // spare addresses that older requests want
 }
 
 func (c *chooser) recordProblem(p *diag.Problem) {
@@ -296,6 +300,9 @@ func (c *chooser) tryReclaim(e Entry) []Step {
 	if len(e.Holders) != 1 || e.ProxyPool != c.ProxyPool || pool == nil || !slices.Contains(c.Pools, e.Pool) || pool.Unusable != "" || !pool.Allows(c.Owner) || !pool.contains(e) || c.lostHostFamily(e) {
 		return nil
 	}
+	if c.lacksClaim(e) {
+		return nil
+	}
 	requested := c.requested()
 	if !c.family.Has(e.Address) || len(requested) > 0 && !c.satisfies(requested, e) {
 		return nil
@@ -336,6 +343,14 @@ func (c *chooser) allocateNew() ([]Step, *diag.Problem) {
 			}
 		case pool != nil:
 			p = c.checkNewAllocation(pool)
+		}
+		if p == nil && pool.UsesIPAM() {
+			var s []Step
+			s, p = c.allocateSupplied(pool)
+			// Later pools are used only if the provider fails.
+			if p == nil || p.Reason == clusterv1.ReasonPending {
+				return s, p
+			}
 		}
 		if p == nil {
 			for _, a := range pool.allocators(c.family) {
@@ -386,6 +401,6 @@ func rank(reason string) int {
 	return slices.Index([]string{
 		clusterv1.ReasonPoolNotFound, clusterv1.ReasonNotSupported, clusterv1.ReasonPoolNotAllowed, clusterv1.ReasonFamilyNotInPool,
 		clusterv1.ReasonPortNotPermitted, clusterv1.ReasonQuotaExceeded, clusterv1.ReasonPending, clusterv1.ReasonHubChanged,
-		clusterv1.ReasonPoolExhausted, clusterv1.ReasonAddressInUse, clusterv1.ReasonPortInUse,
+		clusterv1.ReasonIPAMFailed, clusterv1.ReasonPoolExhausted, clusterv1.ReasonAddressInUse, clusterv1.ReasonPortInUse,
 	}, reason)
 }

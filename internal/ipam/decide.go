@@ -34,6 +34,8 @@ type Decision struct {
 	// Surplus lists the Addresses that the LoadBalancer no longer needs. The caller releases them
 	// after applying Steps.
 	Surplus []Entry
+	// Wants lists the addresses that the request needs from IPAM providers.
+	Wants []Want
 	// MissingFamily is true if the LoadBalancer has an address but lacks a required IP family.
 	MissingFamily bool
 	// Reason and Message explain why the request is not fully satisfied, for use in a condition. They
@@ -60,6 +62,13 @@ func (d *Decision) IsUnchanged() bool {
 // applied the latest version of that address's Entry. The applied function reports whether they
 // have. If applied is nil, the check is skipped.
 func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
+	c := l.newChooser(n, applied)
+	d := c.decide()
+	d.Wants = c.wants
+	return d
+}
+
+func (l *Allocations) newChooser(n Request, applied func(Entry) bool) *chooser {
 	n.Ports = SortPorts(n.Ports)
 	c := &chooser{Allocations: l, Request: n, applied: applied, newEntries: map[string]int{}, releasedPorts: map[string]int{}}
 	var allocated []Entry
@@ -72,7 +81,11 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 		}
 	}
 	c.allAllocated, c.portsHeld = allocated, len(portsOf(n.Ref, allocated))
+	return c
+}
 
+func (c *chooser) decide() Decision {
+	n, allocated := c.Request, c.allAllocated
 	families := n.Families
 	if len(families) == 0 {
 		families = []Family{AnyFamily}
@@ -84,6 +97,7 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 	}
 	d := Decision{}
 	var missing *diag.Problem
+	var blocked *diag.Problem // why a family is unavailable, whatever IPAM providers answer
 	families, gone := c.partitionFamilies(families)
 	for _, f := range append(families, gone...) {
 		if slices.Contains(gone, f) {
@@ -92,7 +106,11 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 			}
 			clear(c.releasedPorts) // The LoadBalancer got no address in the IP family that the hosts still have, so do not release its existing ports.
 		}
+		wanted := len(c.wants)
 		s, p := c.chooseFamily(f)
+		if len(s) == 0 && len(c.wants) == wanted {
+			blocked = p
+		}
 		switch {
 		case len(s) > 0:
 			d.Steps = append(d.Steps, s...)
@@ -100,6 +118,10 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 		case missing == nil || missing.Reason == clusterv1.ReasonFamilyNotInPool && !n.RequireAllFamilies:
 			missing = p
 		}
+	}
+	if blocked != nil && n.RequireAllFamilies && len(c.wants) > 0 {
+		c.wants = nil // The request could not use an address of the other family.
+		missing = blocked
 	}
 	if missing != nil && (n.RequireAllFamilies || len(d.Steps) == 0) {
 		return c.keepExisting(d, missing)

@@ -7,7 +7,7 @@ import (
 )
 
 // poolAt returns the pool, range index and range allocator for addr, or nil, -1, nil if no pool
-// contains it.
+// contains it. An address from an IPAM provider has a pool, but no range.
 func (l *Allocations) poolAt(addr netip.Addr) (*poolState, int, *rangeAllocator) {
 	for _, p := range l.pools {
 		a := p.allocator(addr)
@@ -15,7 +15,7 @@ func (l *Allocations) poolAt(addr netip.Addr) (*poolState, int, *rangeAllocator)
 			return p, i, a
 		}
 	}
-	return nil, -1, nil
+	return l.supplierOf(addr), -1, nil
 }
 
 func (p *poolState) allocator(addr netip.Addr) *rangeAllocator {
@@ -95,6 +95,7 @@ func (l *Allocations) SetPools(pools []Pool) {
 		s.v6.setSubnets(p.Subnets)
 		l.pools[p.Name] = s
 	}
+	l.syncSupplies()
 	for _, e := range l.entries {
 		if p := l.pools[e.Pool]; p != nil {
 			p.tally(e, 1)
@@ -152,6 +153,10 @@ func (l *Allocations) CountsOf(pool string) Counts {
 	c := Counts{
 		Allocated: p.allocated, Releasing: p.releasing, OutOfRange: p.outOfRange, Overlaps: slices.Clone(p.overlaps),
 		NoHosts: p.Hosts != "" && len(l.hosts[p.Hosts]) == 0,
+	}
+	if p.UsesIPAM() {
+		c.Free = int64(len(l.supplies[pool].spare))
+		return c
 	}
 	if p.ByPort {
 		c.Free = p.freePorts()

@@ -92,6 +92,11 @@ type Pool struct {
 	Subnets []Range
 	// Leased is true if Ranges holds DHCP leases. An address that leaves them must be replaced.
 	Leased bool
+	// IPAMFamilies lists the families, IPv4 first, whose addresses come from an IPAM provider instead
+	// of Ranges. See [Allocations.SetSupplied].
+	IPAMFamilies []Family
+	// Deleting is true if the AddressPool is being deleted.
+	Deleting bool
 	// ByPort is true if the pool allocates individual ports, so that LoadBalancers share its
 	// addresses.
 	ByPort bool

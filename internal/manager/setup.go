@@ -153,7 +153,7 @@ func (s *state) controllers(backends backend.Registry) map[string][]controller {
 	m, fencing := s.mgr, setup.Recorder[*v1alpha1.Proxy](s.mgr, "Fence")
 	return map[string][]controller{
 		class.Name:        {&class.Reconciler{Client: m.Client}},
-		addresspool.Name:  {s.pools},
+		addresspool.Name:  {s.pools, s.claims},
 		targetgroup.Name:  {s.groups},
 		dns.Name:          {dns.Controllers{Resolver: s.DNSResolver, Metrics: s.Metrics}},
 		route.Name:        {route.New(m.Client, s.tracker, s.versions, backends)},

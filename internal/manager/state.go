@@ -16,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/backend/service"
 	"fairlead.dev/fairlead/internal/manager/controller/address"
 	"fairlead.dev/fairlead/internal/manager/controller/addresspool"
+	"fairlead.dev/fairlead/internal/manager/controller/ipamclaim"
 	"fairlead.dev/fairlead/internal/manager/controller/targetgroup"
 	"fairlead.dev/fairlead/internal/manager/controller/tenant"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
@@ -42,6 +43,7 @@ type state struct {
 	loadBalancers *kube.Queue
 	addresses     *address.Reconciler
 	pools         *addresspool.Reconciler
+	claims        *ipamclaim.Reconciler
 	tenants       *tenant.Reconciler
 	groups        *targetgroup.Reconciler
 }
@@ -72,6 +74,14 @@ func newState(m *setup.Manager, o Options) *state {
 		},
 	})
 	s.pools = &addresspool.Reconciler{Client: m.Client, Allocator: s.allocator, Tracker: s.tracker, Queue: &kube.Queue{}, Events: setup.Recorder[*v1alpha1.AddressPool](m, "Release")}
+	s.claims = ipamclaim.New(ipamclaim.Options{
+		Logger:    s.logger("ipamclaim"),
+		Client:    m.Client,
+		Cache:     m.GetCache(),
+		Reader:    m.GetAPIReader(),
+		Allocator: s.allocator,
+		Now:       time.Now,
+	})
 	s.tenants = tenant.New(tenant.Options{
 		Logger:    s.logger(tenant.Name),
 		Client:    m.Client,
@@ -208,6 +218,7 @@ func (s *state) poolsOf(proxyPool string) []string {
 func (s *state) usageChanged(pools, namespaces []string) {
 	for _, p := range pools {
 		s.pools.Changed(p)
+		s.claims.Changed(p)
 	}
 	for _, n := range namespaces {
 		s.services.NamespaceChanged(n)

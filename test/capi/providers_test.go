@@ -41,6 +41,12 @@ var providers = []provider{
 // startProviders installs and starts Cluster API, with its webhooks.
 func (h *hub) startProviders() {
 	h.t.Helper()
+	h.startSelectedProviders(providers)
+}
+
+// startSelectedProviders is like startProviders for a part of Cluster API.
+func (h *hub) startSelectedProviders(providers []provider) {
+	h.t.Helper()
 	built := filepath.Join(root(h.t), "bin", "capi")
 	certs := h.t.TempDir()
 	cert, key, err := newServingCert(nil, "127.0.0.1")

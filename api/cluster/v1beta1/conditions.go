@@ -72,6 +72,9 @@ const (
 	// ReasonPoolExhausted: the address pool has no free address; delete a LoadBalancer, or ask the
 	// hub administrator to extend the pool. Allocation resumes automatically.
 	ReasonPoolExhausted = "PoolExhausted"
+	// ReasonIPAMFailed: the address pool cannot get an address from its IPAM provider; the hub
+	// administrator finds the cause in the AddressPool's conditions. Allocation resumes automatically.
+	ReasonIPAMFailed = "IPAMFailed"
 	// ReasonFamilyNotInPool: none of the usable address pools has addresses in the requested IP
 	// family; stop requesting that family, or ask the hub administrator to add an address range or a
 	// proxy host in that family.
@@ -180,7 +183,7 @@ const (
 	// ReasonNameConflict: another object in the hub has the name that the LoadBalancer needs; rename
 	// one of them.
 	ReasonNameConflict = "NameConflict"
-	// ReasonNotInstalled: the Machine, Cluster or ClusterEndpoint API is missing or not readable;
+	// ReasonNotInstalled: the Machine, Cluster, ClusterEndpoint or IPAM API is missing or not readable;
 	// install Cluster API and Fairlead's CRDs, and grant the permissions that the message names.
 	ReasonNotInstalled = "NotInstalled"
 	// ReasonForbidden: the manager, or a management cluster's agent, lacks an RBAC permission; grant

@@ -78,6 +78,43 @@ type DHCPLease struct {
 	Error string `json:"error,omitempty"`
 }
 
+// IPAMSource gets addresses from a Cluster API IPAM provider. The manager creates an IPAddressClaim
+// when a LoadBalancer needs an address, and deletes it after the address is released.
+//
+// +kubebuilder:validation:XValidation:rule="has(self.ipv4PoolRef) || has(self.ipv6PoolRef)",message="set ipv4PoolRef, ipv6PoolRef or both"
+type IPAMSource struct {
+	// namespace is where the manager creates the claims. If the provider's pools are namespaced, it
+	// must be their namespace. It is immutable.
+	// +kubebuilder:validation:MaxLength=63
+	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`
+	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="namespace is immutable: create another pool"
+	Namespace string `json:"namespace"`
+	// ipv4PoolRef is the provider's pool of IPv4 addresses. Changing it does not affect allocated
+	// addresses.
+	// +optional
+	IPv4PoolRef *IPAMPoolReference `json:"ipv4PoolRef,omitempty"`
+	// ipv6PoolRef is the provider's pool of IPv6 addresses. Changing it does not affect allocated
+	// addresses.
+	// +optional
+	IPv6PoolRef *IPAMPoolReference `json:"ipv6PoolRef,omitempty"`
+}
+
+// IPAMPoolReference identifies a pool of a Cluster API IPAM provider.
+type IPAMPoolReference struct {
+	// apiGroup is the API group of the pool, such as ipam.cluster.x-k8s.io.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=253
+	APIGroup string `json:"apiGroup"`
+	// kind is the kind of the pool, such as InClusterIPPool.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=63
+	Kind string `json:"kind"`
+	// name is the name of the pool.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=253
+	Name string `json:"name"`
+}
+
 // Granularity is the unit of allocation of an address pool.
 //
 // +kubebuilder:validation:Enum=Address;Port
@@ -121,9 +158,10 @@ type AllowedConsumers struct {
 
 // AddressPoolSpec defines a pool's addresses and allocation policy.
 //
-// +kubebuilder:validation:XValidation:rule="[has(self.ranges), has(self.proxyHosts), has(self.dhcp)].filter(x, x).size() == 1",message="set exactly one of ranges, proxyHosts and dhcp"
-// +kubebuilder:validation:XValidation:rule="has(self.ranges) == has(oldSelf.ranges) && has(self.dhcp) == has(oldSelf.dhcp)",message="cannot switch between ranges, proxyHosts and dhcp: create another pool"
+// +kubebuilder:validation:XValidation:rule="[has(self.ranges), has(self.proxyHosts), has(self.dhcp), has(self.ipam)].filter(x, x).size() == 1",message="set exactly one of ranges, proxyHosts, dhcp and ipam"
+// +kubebuilder:validation:XValidation:rule="has(self.ranges) == has(oldSelf.ranges) && has(self.dhcp) == has(oldSelf.dhcp) && has(self.ipam) == has(oldSelf.ipam)",message="cannot switch between ranges, proxyHosts, dhcp and ipam: create another pool"
 // +kubebuilder:validation:XValidation:rule="!has(self.dhcp) || !has(self.granularity) || self.granularity == 'Address'",message="granularity must be Address or unset when dhcp is set"
+// +kubebuilder:validation:XValidation:rule="!has(self.ipam) || !has(self.granularity) || self.granularity == 'Address'",message="granularity must be Address or unset when ipam is set"
 // +kubebuilder:validation:XValidation:rule="!has(self.proxyHosts) || !has(self.granularity) || self.granularity == 'Port'",message="granularity must be Port or unset when proxyHosts is set"
 // +kubebuilder:validation:XValidation:rule="!has(self.sharingPolicy) || self.sharingPolicy == 'Any' || !has(self.proxyHosts) && (!has(self.granularity) || self.granularity == 'Address')",message="with Port granularity or proxyHosts, sharingPolicy must be Any or unset"
 // +kubebuilder:validation:XValidation:rule="has(self.proxyHosts) || (has(self.granularity) ? self.granularity : 'Address') == (has(oldSelf.granularity) ? oldSelf.granularity : 'Address')",message="granularity is immutable: create another pool"
@@ -142,6 +180,8 @@ type AddressPoolSpec struct {
 	ProxyHosts *ProxyHostsSource `json:"proxyHosts,omitempty"`
 	// +optional
 	DHCP *DHCPSource `json:"dhcp,omitempty"`
+	// +optional
+	IPAM *IPAMSource `json:"ipam,omitempty"`
 	// granularity is the unit of allocation. Defaults to Port if proxyHosts is set, and to Address
 	// otherwise. It is immutable.
 	// +optional
@@ -193,7 +233,8 @@ type ReservedAddress struct {
 // free if it is not allocated for any protocol. With spec.ranges, each port counts once per
 // address. With spec.proxyHosts, it counts once, regardless of the number of hosts.
 type AddressPoolStatus struct {
-	// free is the number of addresses or ports that are available.
+	// free is the number of addresses or ports that are available. With spec.ipam, it counts only
+	// addresses that are already claimed, so it is usually 0.
 	// +optional
 	Free int64 `json:"free"`
 	// allocated is the number of addresses or ports that are in use.
@@ -231,6 +272,7 @@ type AddressPoolStatus struct {
 // +kubebuilder:subresource:status
 // +kubebuilder:storageversion
 // +kubebuilder:resource:path=addresspools,scope=Cluster,shortName=pool,categories=fairlead
+// +kubebuilder:validation:XValidation:rule="!has(self.spec.ipam) || self.metadata.name.size() <= 63",message="the name of a pool with spec.ipam must have at most 63 characters, because it is used as a label value"
 // +kubebuilder:selectablefield:JSONPath=`.spec.dhcp.proxyPool`
 // +kubebuilder:printcolumn:name="Ranges",type=string,JSONPath=`.spec.ranges`
 // +kubebuilder:printcolumn:name="Free",type=integer,JSONPath=`.status.free`

@@ -74,6 +74,12 @@ const (
 	// ReasonDHCPFailed: the proxies cannot get or renew a DHCP lease, and keep trying; see the message
 	// and the AddressPool's status.leases.
 	ReasonDHCPFailed = "DHCPFailed"
+	// ReasonIPAMAddressConflict: an IPAM provider assigned an address that has another use in the hub;
+	// exclude the address from the provider's pool and delete the IPAddressClaim, or end the other use.
+	ReasonIPAMAddressConflict = "IPAMAddressConflict"
+	// ReasonIPAMClaimLost: an address is in use, but its IPAddressClaim or IPAddress is gone; restore
+	// them, or recreate the load balancer.
+	ReasonIPAMClaimLost = "IPAMClaimLost"
 	// ReasonHostnameNotAllowed: a hostname is delegated to another tenant, or a shared load balancer
 	// needs a delegation; ask the hub administrator to add it to the Tenant's spec.hostnames.
 	ReasonHostnameNotAllowed = "HostnameNotAllowed"

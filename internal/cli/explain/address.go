@@ -157,10 +157,12 @@ func poolStage(o *inspect.Objects, a netip.Addr) output.Stage {
 	if o.IsForbidden("addresspools") {
 		return output.Stage{Name: "pool", State: output.Skipped, Message: "no permission to list AddressPools"}
 	}
+	entry := allocationFor(o, a)
 	var pools []*v1alpha1.AddressPool
 	for _, p := range o.Pools {
 		if slices.ContainsFunc(p.Spec.Ranges, func(s string) bool { x, err := ipam.ParseRange(s); return err == nil && x.Contains(a) }) ||
 			slices.ContainsFunc(p.Status.Leases, func(l v1alpha1.DHCPLease) bool { return l.Address == a.String() }) ||
+			p.Spec.IPAM != nil && entry != nil && entry.Spec.Pool == p.Name ||
 			p.Spec.ProxyHosts != nil && isHostAddress(o, p.Spec.ProxyHosts.Pool, a) {
 			pools = append(pools, p)
 		}

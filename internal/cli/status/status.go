@@ -82,12 +82,28 @@ func (v *Overview) addPools(o *inspect.Objects) {
 		if d := inspect.CurrentCondition(p.Status.Conditions, clusterv1.ConditionDegraded, p.Generation); d != nil && d.Reason == v1alpha1.ReasonDHCPFailed && (c == nil || c.Reason != d.Reason) {
 			v.addCondition("AddressPool "+p.Name, d, metav1.ConditionFalse, output.Warning)
 		}
+		if p.Spec.IPAM != nil {
+			// The pool claims addresses on demand, so only Degraded tells whether it can get more.
+			degraded := inspect.CurrentCondition(p.Status.Conditions, clusterv1.ConditionDegraded, p.Generation)
+			if degraded != nil && isIPAMReason(degraded.Reason) {
+				v.addCondition("AddressPool "+p.Name, degraded, metav1.ConditionFalse, output.Warning)
+			}
+			continue
+		}
 		if c != nil && c.Status == metav1.ConditionTrue && p.Status.Free == 0 {
 			v.add(Problem{State: output.Warning, Object: "AddressPool " + p.Name, Reason: clusterv1.ReasonPoolExhausted,
 				Message: fmt.Sprintf("no free addresses (%d allocated, %d being released)", p.Status.Allocated, p.Status.Releasing)})
 		}
 	}
 	slices.SortFunc(v.Pools, func(a, b PoolLine) int { return cmp.Compare(a.Name, b.Name) })
+}
+
+func isIPAMReason(reason string) bool {
+	switch reason {
+	case clusterv1.ReasonPoolExhausted, clusterv1.ReasonIPAMFailed, v1alpha1.ReasonIPAMAddressConflict, v1alpha1.ReasonIPAMClaimLost:
+		return true
+	}
+	return false
 }
 
 func (v *Overview) addClasses(o *inspect.Objects) {

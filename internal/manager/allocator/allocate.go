@@ -123,6 +123,9 @@ func (k *Allocator) decide(n ipam.Request) ipam.Decision {
 		k.awaitingProxies = true
 		return false
 	})
+	for _, w := range d.Wants {
+		k.changedPools[w.Pool] = struct{}{}
+	}
 	if d.IsPending() {
 		for _, a := range n.Published {
 			k.published[a] = true

@@ -45,7 +45,8 @@ type Options struct {
 	PoolsOf func(proxyPool string) []string
 	// Enqueue is called for each LoadBalancer whose allocation has changed or may now change.
 	Enqueue func(ipam.Ref)
-	// UsageChanged is called with the pools and namespaces whose number of allocations has changed.
+	// UsageChanged is called with the pools and namespaces whose number of allocations has changed,
+	// and with the pools whose IPAM provider a request waits for.
 	UsageChanged func(pools, namespaces []string)
 }
 

@@ -49,6 +49,8 @@ func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 			out.Subnets = append(out.Subnets, r)
 		}
 	}
+	out.IPAMFamilies = ipamFamilies(p.Spec.IPAM)
+	out.Deleting = p.DeletionTimestamp != nil
 	out.Leased = p.Spec.DHCP != nil
 	for _, l := range p.Status.Leases {
 		if a, err := netip.ParseAddr(l.Address); err == nil {

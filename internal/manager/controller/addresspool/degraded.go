@@ -24,6 +24,8 @@ type problems struct {
 	blocked []string
 	// orphaned lists the addresses whose LoadBalancers are missing.
 	orphaned []allocator.Address
+	// claims is the most severe problem of the pool's IPAddressClaims.
+	claims diag.Problem
 }
 
 func (r *Reconciler) findProblems(ctx context.Context, p *v1alpha1.AddressPool) (problems, error) {
@@ -48,6 +50,8 @@ func degraded(p *v1alpha1.AddressPool, t problems) metav1.Condition {
 		c.Reason, c.Message = t.frozen[0].HubChanged, ack.FrozenMessage(t.frozen)
 	case leaseProblem(p.Status.Leases) != "":
 		c.Reason, c.Message = v1alpha1.ReasonDHCPFailed, leaseProblem(p.Status.Leases)
+	case t.claims.Reason != "":
+		c.Reason, c.Message = t.claims.Reason, t.claims.Message
 	case len(t.blocked) > 0:
 		c.Reason = clusterv1.ReasonReleaseBlocked
 		c.Message = fmt.Sprintf("Addresses cannot be released because proxies are unreachable: %s. Restart each proxy or, if it no longer serves traffic, set spec.fenced on its Proxy or delete the Proxy.", strings.Join(t.blocked, ", "))

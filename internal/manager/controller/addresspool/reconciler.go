@@ -122,12 +122,24 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err := r.Client.Get(ctx, req.NamespacedName, p); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
+	var supply ipam.SupplyStatus
+	if p.Spec.IPAM != nil {
+		status := r.Allocator.SupplyStatusOf(p.Name)
+		if status == nil {
+			// The allocator calls Changed once the pool's claims have been read.
+			return reconcile.Result{}, nil
+		}
+		supply = *status
+	}
+
 	counts := r.Allocator.CountsOf(p.Name)
 	blockedMessage := ""
-	if p.DeletionTimestamp != nil {
-		if counts.Allocated+counts.Releasing == 0 {
+	if p.DeletionTimestamp != nil && counts.Allocated+counts.Releasing == 0 {
+		if p.Spec.IPAM == nil || supply.Returned {
 			return reconcile.Result{}, kube.RemoveFinalizer(ctx, r.Client, p, v1alpha1.FinalizerInUse)
 		}
+		blockedMessage = claimsRemainMessage(supply)
+	} else if p.DeletionTimestamp != nil {
 		blockedMessage = fmt.Sprintf("Deletion is blocked because addresses are in use (allocated: %d, releasing: %d). They keep working, but no new ones are allocated. To finish, delete the Services that use them (see kubectl get addresses).",
 			counts.Allocated, counts.Releasing)
 	}
@@ -138,13 +150,14 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err != nil {
 		return reconcile.Result{}, err
 	}
+	t.claims = claimProblem(supply)
 	next := p.DeepCopy()
 	next.Status.Free, next.Status.Allocated, next.Status.Releasing = counts.Free, counts.Allocated, counts.Releasing
 	next.Status.Orphaned = int32(len(t.orphaned))
 	if next.Status.Leases, err = r.leases(ctx, p); err != nil {
 		return reconcile.Result{}, err
 	}
-	for _, c := range []metav1.Condition{ready(next, counts), degraded(next, t)} {
+	for _, c := range []metav1.Condition{ready(next, counts, supply), degraded(next, t)} {
 		meta.SetStatusCondition(&next.Status.Conditions, c)
 	}
 	kube.SetDeletionBlocked(&next.Status.Conditions, p.Generation, blockedMessage)
@@ -159,7 +172,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{RequeueAfter: r.Allocator.ExpireReservations()}, nil
 }
 
-func ready(p *v1alpha1.AddressPool, counts ipam.Counts) metav1.Condition {
+func ready(p *v1alpha1.AddressPool, counts ipam.Counts, supply ipam.SupplyStatus) metav1.Condition {
 	c := metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, ObservedGeneration: p.Generation}
 	switch why := Convert(p).Unusable; {
 	case p.DeletionTimestamp != nil:
@@ -168,6 +181,8 @@ func ready(p *v1alpha1.AddressPool, counts ipam.Counts) metav1.Condition {
 		c.Reason, c.Message = v1alpha1.ReasonDHCPFailed, leaseProblem(p.Status.Leases)
 	case why != "":
 		c.Reason, c.Message = clusterv1.ReasonNotSupported, diag.Capitalize(why)
+	case supply.Unavailable.Reason != "":
+		c.Reason, c.Message = supply.Unavailable.Reason, supply.Unavailable.Message
 	case counts.NoHosts:
 		c.Reason = clusterv1.ReasonNoProxies
 		c.Message = fmt.Sprintf("This AddressPool allocates ports on the proxies' own IP addresses, but no proxy in pool %s has a host address, so the ports receive no traffic. Start a proxy with --address.", p.Spec.ProxyHosts.Pool)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
@@ -85,6 +86,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 	}
 	r.Allocator.PruneConflicts(claims)
 	proxies, stale, failed := r.Tracker.All(), map[string][]string{}, []error(nil)
+	var result reconcile.Result
 	for _, key := range slices.SortedFunc(maps.Keys(claims), func(a, b ipam.Key) int { return strings.Compare(a.Name(), b.Name()) }) {
 		if slices.ContainsFunc(claims[key], func(c ipam.Claim) bool { _, waits := pendingPools[c.ProxyPool]; return waits }) {
 			continue // Wait until every proxy in the pool has reported its addresses. A new report triggers another reconcile.
@@ -101,6 +103,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 		}
 		switch {
 		case d.NoPool:
+			result.RequeueAfter = noPoolInterval
 			r.warnUnadoptable(ctx, claims[key], "no AddressPool contains the address; add the address to an AddressPool")
 		case d.Full:
 			r.warnUnadoptable(ctx, claims[key], fmt.Sprintf("%d LoadBalancers already share the address, which is the limit; delete one of them", ipam.MaxHolders))
@@ -111,8 +114,15 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 			failed = append(failed, fmt.Errorf("marking proxy %s as out of service: %w", name, err))
 		}
 	}
-	return reconcile.Result{}, joinErrors(failed)
+	if len(failed) > 0 {
+		return reconcile.Result{}, joinErrors(failed)
+	}
+	return result, nil
 }
+
+// noPoolInterval is how often to look for the pool of an address again. A pool can gain an address
+// from its IPAM provider without a change to the AddressPool.
+const noPoolInterval = 5 * time.Second
 
 const maxErrors = 8
 

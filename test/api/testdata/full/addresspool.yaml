@@ -38,3 +38,12 @@ status:
   allocated: 1
   releasing: 0
   leases: [{clientID: hub-0, address: 192.0.2.7, since: "2026-01-02T03:04:05Z", expired: true, error: e}]
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: AddressPool
+metadata: {name: full-ipam}
+spec:
+  ipam:
+    namespace: fairlead-system
+    ipv4PoolRef: {apiGroup: ipam.cluster.x-k8s.io, kind: InClusterIPPool, name: v4}
+    ipv6PoolRef: {apiGroup: ipam.cluster.x-k8s.io, kind: InClusterIPPool, name: v6}

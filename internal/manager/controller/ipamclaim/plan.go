@@ -1,0 +1,173 @@
+package ipamclaim
+
+import (
+	"fmt"
+	"net/netip"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/ipam"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+const (
+	// answerTimeout is how long a provider can ignore a claim before the pool reports it.
+	answerTimeout = 30 * time.Second
+	// maxOpenClaims limits a pool's claims without a usable address, for each IP family.
+	maxOpenClaims = 32
+	// reasonExhausted is the IPAM contract's reason for a pool without free addresses.
+	reasonExhausted = "PoolExhausted"
+)
+
+// snapshot is the state of one pool.
+type snapshot struct {
+	source *v1alpha1.IPAMSource
+	// claims is sorted oldest first.
+	claims     []claim
+	collisions map[netip.Addr]ipam.Collision
+	demand     ipam.Demand
+}
+
+// plan lists the changes that make a pool's claims match its demand.
+type plan struct {
+	// create has the IP family of each claim to create.
+	create []ipam.Family
+	// unused lists the claims whose address is in the pool but not needed.
+	unused []claim
+	// surplus lists the claims that have no usable address and that no request waits for.
+	surplus []claim
+	// open is the number of claims without a usable address, including the surplus ones.
+	open   int
+	status ipam.SupplyStatus
+}
+
+// answers returns the valid addresses of claims.
+func answers(claims []claim) []netip.Addr {
+	var out []netip.Addr
+	for _, c := range claims {
+		if address, valid := c.address(); valid {
+			out = append(out, address)
+		}
+	}
+	return out
+}
+
+// makePlan decides which claims to create and delete. A claim with an unusable answer is not
+// replaced while a request waits for it, because replacements could drain the provider's pool.
+func makePlan(s snapshot) plan {
+	var p plan
+	awaited := map[ipam.Family]int{}
+	seen := sets.New[netip.Addr]()
+	for _, c := range s.claims {
+		address, valid := c.address()
+		duplicate := valid && seen.Has(address)
+		if valid {
+			seen.Insert(address)
+		}
+
+		collision, collides := s.collisions[address]
+		if valid && !duplicate && (!collides || collision.Allocated) {
+			if collides {
+				p.status.Unprotected = s.allocatedCollision(c, collision)
+			}
+			if s.demand.Unused.Has(address) && !s.demand.Paused {
+				p.unused = append(p.unused, c)
+			}
+			continue
+		}
+
+		p.open++
+		if duplicate {
+			collision = ipam.Collision{With: "another IPAddressClaim"}
+		}
+		ref := poolRefFor(s.source, c.family)
+		current := ref != nil && *ref == c.poolRef
+		if current {
+			p.report(c.family, s.problemOf(c, collision))
+		}
+
+		// Deleting a duplicate could release the address of the other claim. While an allocation lacks
+		// its claim, a claim that looks unanswered may be that one, for example after a restore.
+		deletable := !duplicate && !s.demand.Paused && len(s.demand.Unclaimed) == 0
+		if current && awaited[c.family] < s.demand.Missing[c.family] {
+			awaited[c.family]++
+		} else if deletable {
+			p.surplus = append(p.surplus, c)
+		}
+	}
+
+	for _, family := range []ipam.Family{ipam.IPv4, ipam.IPv6} {
+		if poolRefFor(s.source, family) == nil {
+			continue
+		}
+		for range min(s.demand.Missing[family], maxOpenClaims) - awaited[family] {
+			p.create = append(p.create, family)
+		}
+	}
+
+	if len(s.demand.Unclaimed) > 0 {
+		p.status.Unprotected = unclaimedProblem(s.demand.Unclaimed)
+	}
+	return p
+}
+
+// report records the first problem of an IP family.
+func (p *plan) report(family ipam.Family, problem *diag.Problem) {
+	first := &p.status.IPv6
+	if family == ipam.IPv4 {
+		first = &p.status.IPv4
+	}
+	if problem != nil && first.Reason == "" {
+		*first = *problem
+	}
+}
+
+// problemOf says why a claim has no usable address. It returns nil if an answer can still be expected.
+func (s snapshot) problemOf(c claim, collision ipam.Collision) *diag.Problem {
+	name := s.describe(c)
+	pool := c.poolRef.Kind + " " + c.poolRef.Name
+	switch {
+	case collision.With != "":
+		return diag.Problemf(v1alpha1.ReasonIPAMAddressConflict,
+			"%s got the address %s, which collides with %s and is not used. Exclude the address from %s and delete the claim, "+
+				"or end the other use.", name, c.answer, collision.With, pool)
+	case c.answer != "":
+		return diag.Problemf(clusterv1.ReasonIPAMFailed,
+			"%s got %q, which is not a unicast %s address. Correct spec.ipam, or correct %s and delete the claim.",
+			name, diag.Truncate(c.answer, maxQuoted), c.family, pool)
+	case c.refusal.Reason == reasonExhausted:
+		return diag.Problemf(clusterv1.ReasonPoolExhausted,
+			"%s has no free address for %s. Add addresses to it, or delete unused load balancers.", pool, name)
+	case c.refusal.Reason != "" || c.refusal.Message != "":
+		return diag.Problemf(clusterv1.ReasonIPAMFailed,
+			"The IPAM provider refused %s with reason %s: %q. Check %s and the provider's logs.",
+			name, diag.Truncate(c.refusal.Reason, maxQuoted), diag.Truncate(c.refusal.Message, maxQuoted), pool)
+	case c.age >= answerTimeout:
+		return diag.Problemf(clusterv1.ReasonIPAMFailed,
+			"No IPAM provider has answered %s within %s. Check that %s exists and has free addresses, and that its provider is running.",
+			name, answerTimeout, pool)
+	}
+	return nil
+}
+
+func (s snapshot) describe(c claim) string {
+	return fmt.Sprintf("%s %s/%s", claimKind, s.source.Namespace, c.name)
+}
+
+func (s snapshot) allocatedCollision(c claim, collision ipam.Collision) diag.Problem {
+	return *diag.Problemf(v1alpha1.ReasonIPAMAddressConflict,
+		"The allocated address %s of %s collides with %s. Its load balancers keep it. End the other use.",
+		c.answer, s.describe(c), collision.With)
+}
+
+func unclaimedProblem(addresses []netip.Addr) diag.Problem {
+	var names []string
+	for _, address := range addresses {
+		names = append(names, address.String())
+	}
+	return *diag.Problemf(v1alpha1.ReasonIPAMClaimLost,
+		"Addresses are in use without an answered IPAddressClaim, so the IPAM provider may assign them to others: %s. "+
+			"Restore the claims, or recreate the load balancers to give them new addresses.", diag.List(names, 3))
+}
