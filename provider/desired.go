@@ -46,6 +46,7 @@ func (p *scope) prepare(ctx context.Context, l *clusterv1.LoadBalancer, cluster 
 		Name: p.object.GetNamespace() + "/" + p.object.GetName(), Endpoint: decision.endpoint, Ports: effectivePorts(l, controlPlane, decision.endpoint),
 		HealthCheck: check, SourceRanges: l.Spec.SourceRanges, ProxyProtocol: l.Spec.ProxyProtocol,
 		ClientAffinity: l.Spec.SessionAffinity == clusterv1.SessionAffinityClientIP,
+		Address:        spec.Address,
 	}
 	if !isSet(w.Endpoint) {
 		w.Endpoint = clusterv1.Endpoint{}

@@ -72,7 +72,10 @@ type Desired struct {
 	// must listen on it. If it is empty or a DNS name, the provider chooses the address, and the user
 	// manages the DNS record. The port is one of Ports.
 	Endpoint clusterv1.Endpoint `json:"endpoint,omitzero"`
-	Ports    []clusterv1.Port   `json:"ports"`
+	// Address is an IP address from an AddressPool. If it is set, the load balancer must listen on it,
+	// also if Endpoint is empty or a DNS name. It may be reused once Delete returns ErrNotFound.
+	Address string           `json:"address,omitempty"`
+	Ports   []clusterv1.Port `json:"ports"`
 	// HealthCheck comes from the LoadBalancer or its class. For control plane Machines it defaults to
 	// HTTPS on /readyz without certificate verification. Nil means a connection check on the target
 	// port.
@@ -159,6 +162,8 @@ type Supports struct {
 	UDP, SCTP, HealthCheck, SourceRanges, ClientAffinity, ProxyProtocol bool
 	// Names is true if the provider accepts DNS names as target addresses.
 	Names bool
+	// Address is true if the provider can listen on Desired.Address.
+	Address bool
 }
 
 // Default values for Options.

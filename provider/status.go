@@ -286,6 +286,8 @@ func (s Supports) validate(w Desired, l *clusterv1.LoadBalancer) *diag.Problem {
 		}
 	}
 	switch {
+	case w.Address != "" && !s.Address:
+		return unsupported("spec.addressPools", "addresses from AddressPools")
 	case w.HealthCheck != nil && !s.HealthCheck:
 		return unsupported("spec.healthCheck", "custom health checks")
 	case len(w.SourceRanges) > 0 && !s.SourceRanges:

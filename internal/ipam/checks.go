@@ -14,6 +14,8 @@ func (c *chooser) checkPool(pool *poolState) *diag.Problem {
 	switch {
 	case pool.Unusable != "":
 		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s is misconfigured and must be fixed by the hub administrator: %s", pool.Name, pool.Unusable)
+	case c.External && (pool.ByPort || pool.Leased):
+		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s allocates ports or DHCP leases, which a provider cannot use. Ask the hub administrator to give the class a pool of whole addresses.", pool.Name)
 	case pool.Hosts != "" && pool.Hosts != c.ProxyPool:
 		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s uses the host addresses of proxy pool %s, but the load balancer class uses proxy pool %s. Ask the hub administrator to remove the address pool from the class.", pool.Name, pool.Hosts, c.ProxyPool)
 	case !pool.Allows(c.Owner):
@@ -75,6 +77,8 @@ func (c *chooser) tryShare(pool *poolState, e Entry) ([]Step, *diag.Problem) {
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is reserved for a load balancer that moved to another hub cluster. Request another address, or ask the hub administrator to delete Address %s once it is unused.", e.Address, e.Name)
 	case e.Phase != Allocated:
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is still being released by %s. It will be allocated once all proxies have stopped serving it.", e.Address, holder)
+	case c.External:
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is held by %s, and a provider cannot share it. Request another address, or remove the request.", e.Address, holder)
 	case e.Pool != pool.Name:
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s cannot be shared: another load balancer got it from pool %s, but the address now belongs to pool %s. Request another address, or wait until this address is released.", e.Address, e.Pool, pool.Name)
 	case len(e.Holders) >= MaxHolders:

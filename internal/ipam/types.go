@@ -277,6 +277,9 @@ type Request struct {
 	Settings Settings
 	// ProxyPool is the proxy pool that will serve the addresses.
 	ProxyPool string
+	// External is true if a provider serves the address, and ProxyPool is empty. Such an address is
+	// never shared, and cannot come from a pool that depends on proxies.
+	External bool
 	// OriginKind is the kind of the object that the LoadBalancer was created for, if any. It affects
 	// only the wording of messages.
 	OriginKind v1alpha1.OriginKind

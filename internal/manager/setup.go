@@ -126,14 +126,16 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 // backends registers one backend for each translate.BackendType.
 func (s *state) backends() backend.Registry {
 	m := s.mgr
+	proxies := proxy.New(proxy.Options{
+		Logger: s.logger(loadbalancer.Name), Client: m.Client, Allocator: s.allocator, Tracker: s.tracker, Versions: s.versions, Metrics: proxy.NewMetrics(s.Metrics),
+		Queue: s.loadBalancers, Addresses: s.addresses.Queue, QuotaUsed: s.services.Count, ProxiesFor: s.groups.Proxies, Now: time.Now,
+	})
 	return backend.Registry{
-		proxy.New(proxy.Options{
-			Logger: s.logger(loadbalancer.Name), Client: m.Client, Allocator: s.allocator, Tracker: s.tracker, Versions: s.versions, Metrics: proxy.NewMetrics(s.Metrics),
-			Queue: s.loadBalancers, Addresses: s.addresses.Queue, QuotaUsed: s.services.Count, ProxiesFor: s.groups.Proxies, Now: time.Now,
-		}),
+		proxies,
 		provider.New(provider.Options{
 			Logger: s.Logger.With("part", "provider"), Client: m.Client, Cache: m.GetCache(), Reader: m.GetAPIReader(), RESTMapper: m.GetRESTMapper(),
 			StartInformer: m.StartInformer, Now: time.Now,
+			Allocator: s.allocator, AllocationRequest: proxies.AllocationRequest,
 			QuotaUsed: func(namespace string) int {
 				return s.allocator.UsageOf(namespace).LoadBalancers + s.services.Count(namespace)
 			},

@@ -63,8 +63,8 @@ type Kinds struct {
 type Backend struct {
 	Type   BackendType
 	Serves Kinds
-	// Delegated is true if another system assigns the addresses and forwards the traffic, so that
-	// no AddressPool or proxy is involved.
+	// Delegated is true if another system forwards the traffic, so that no proxy is involved. It also
+	// assigns the addresses, unless ProviderUsesPools is true.
 	Delegated bool
 	// ManagesEndpoint is true if the backend honors spec.endpoint and can choose ports when
 	// spec.ports is empty.

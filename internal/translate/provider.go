@@ -61,6 +61,15 @@ func ForProvider(l *clusterv1.LoadBalancer, tenant *v1alpha1.Tenant) *clusterv1.
 	return l
 }
 
+// ProviderUsesPools reports whether the manager allocates the address of l's provider object from
+// AddressPools. class may be nil.
+func ProviderUsesPools(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) bool {
+	if l.Spec.InfrastructureRef != nil || class == nil {
+		return false
+	}
+	return class.Spec.InfrastructureTemplate != nil && len(class.Spec.AddressPools) > 0
+}
+
 // CreatedForOtherClass reports whether the manager created a Tenant's provider object for a class
 // that l no longer uses. The object still has the network and credentials of that class.
 func CreatedForOtherClass(o metav1.Object, l *clusterv1.LoadBalancer) bool {
@@ -93,17 +102,18 @@ func (f *validator) validateProviderClass(class *v1alpha1.LoadBalancerClass) {
 	case KindOfTemplate(t.Kind) == "":
 		f.reject("spec.infrastructureTemplate.kind", clusterv1.ReasonInvalid, "%q is not a template kind; use a kind that ends in %s", t.Kind, templateSuffix)
 	}
-	if len(class.Spec.AddressPools) > 0 {
-		f.degrade("spec.addressPools", clusterv1.ReasonNotSupported, "addresses come from the provider or the LoadBalancer's spec.endpoint; remove addressPools")
-	}
 	if d := class.Spec.Defaults; d != nil && d.HealthCheck != nil {
 		f.degrade("spec.defaults.healthCheck", clusterv1.ReasonNotSupported, "a default health check is not supported for provider classes; set spec.healthCheck on the LoadBalancer instead")
 	}
 }
 
 // validateForProvider reports a problem if l sets fields that a provider backend ignores.
-func (f *validator) validateForProvider(l *clusterv1.LoadBalancer, _ *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
-	if len(l.Spec.AddressPools)+len(l.Spec.Addresses) > 0 {
+func (f *validator) validateForProvider(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
+	usesPools := ProviderUsesPools(l, class)
+	if usesPools && l.Spec.SharingKey != "" {
+		f.degrade("spec.sharingKey", clusterv1.ReasonNotSupported, "a provider's address cannot be shared; remove the sharing key")
+	}
+	if !usesPools && len(l.Spec.AddressPools)+len(l.Spec.Addresses) > 0 {
 		fix := "remove addresses and addressPools, and use spec.endpoint to request a specific address"
 		if v1alpha1.OriginOf(l).Kind.HidesHub() {
 			fix = "remove the requested addresses and address pools"

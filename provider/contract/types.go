@@ -13,6 +13,11 @@ type Spec struct {
 	// +optional
 	// +nullable
 	Endpoint *clusterv1.Endpoint `json:"endpoint,omitempty"`
+	// address is the IP address that the load balancer must listen on. The manager sets it at creation
+	// if the class has addressPools, and releases it when this object is gone. Do not change it.
+	// +optional
+	// +kubebuilder:validation:MaxLength=45
+	Address string `json:"address,omitempty"`
 	// id identifies the external load balancer. Set it to adopt an existing load balancer, which is
 	// retained when this object is deleted. Otherwise the provider sets it after creation.
 	// +optional

@@ -19,6 +19,7 @@ var scenarios = map[string]func(*fixture){
 	"waits for the endpoint to propagate":        testEndpointPropagation,
 	"prefers the LoadBalancer endpoint":          testEndpointPrecedence,
 	"chooses an endpoint if none is set":         testDefaultEndpoint,
+	"uses an allocated address":                  testAllocatedAddress,
 	"reports target states":                      testTargetStates,
 	"keeps targets without a TargetGroup":        testNoTargetGroups,
 	"removes manually added targets":             testUnexpectedTarget,
@@ -101,6 +102,25 @@ func testDefaultEndpoint(p *fixture) {
 	}
 	if status.TargetKind != "TargetGroup.fairlead.dev" || status.TargetSelector != "scenario=chosen" {
 		p.t.Errorf("unexpected targetKind %q or targetSelector %q", status.TargetKind, status.TargetSelector)
+	}
+}
+
+func testAllocatedAddress(p *fixture) {
+	o, l := p.newObjects("allocated", nil)
+	if !p.Options.Supports.Address {
+		specOf(o).Address = "192.0.2.1"
+		p.create(l, o)
+		p.waitFor(o, "Ready=False/NotSupported")
+		return
+	}
+
+	e := p.Endpoint()
+	specOf(o).Address = e.Host
+	l.Spec.Ports[0].Port = e.Port
+	p.create(l, o)
+	p.waitFor(o, "Ready=True")
+	if _, status := o.Contract(); status.Endpoint == nil || *status.Endpoint != e {
+		p.t.Errorf("status.endpoint = %v, want %v", status.Endpoint, e)
 	}
 }
 

@@ -322,7 +322,7 @@ type AddressSpec struct {
 	// pool is the AddressPool that the address was allocated from.
 	// +kubebuilder:validation:MaxLength=253
 	Pool string `json:"pool"`
-	// proxyPool is the pool of proxies that can serve the address.
+	// proxyPool is the pool of proxies that can serve the address. It is empty if a provider serves it.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	ProxyPool string `json:"proxyPool,omitempty"`

@@ -137,7 +137,8 @@ type LoadBalancerClassSpec struct {
 	InfrastructureTemplate *clusterv1.ObjectReference `json:"infrastructureTemplate,omitempty"`
 	// +optional
 	HooksOnly *ClassHooksOnly `json:"hooksOnly,omitempty"`
-	// addressPools lists the AddressPools to allocate from, in order of preference.
+	// addressPools lists the AddressPools to allocate from, in order of preference. With
+	// infrastructureTemplate it is optional, and the provider must support allocated addresses.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=253

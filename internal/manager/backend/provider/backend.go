@@ -48,40 +48,66 @@ func (k *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	if req.Tenant != nil {
 		state = state.forTenant(req.LoadBalancer)
 	}
+	if p := state.unallocated; p != nil {
+		state.Reason, state.Message = p.Reason, p.Message
+	}
 	invalid, err := k.copyEndpoint(ctx, req.LoadBalancer, state.Endpoint)
 	state.Degraded = cmp.Or(state.Degraded, invalid)
 	status := state.Status(req)
 	status.Conditions = state.Conditions
+	status.AddressProblem = state.addressProblem
 	return status, err
 }
 
 // Release cleans up the provider object after the LoadBalancer switched to another backend. The new
-// backend can start before the cleanup finishes.
+// backend can start before the cleanup finishes, unless the object has an address from a pool.
 func (k *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
-	if k.Claim(req) == backend.ClaimNone {
-		return backend.Wait{}, nil
-	}
-	if progress, err := k.detach(ctx, req.LoadBalancer); err != nil || progress == "" {
+	progress, err := k.detach(ctx, req.LoadBalancer)
+	if err != nil {
 		return backend.Wait{}, err
 	}
-	return backend.Wait{RequeueAfter: releasePollInterval}, nil
+	if progress == "" {
+		return backend.Wait{}, k.Allocator.ReleaseExternal(ctx, req.Ref())
+	}
+
+	wait := backend.Wait{RequeueAfter: releasePollInterval}
+	if _, holds := k.heldAddress(req.Ref()); holds { // The new backend would release or serve the address.
+		wait.Reason = clusterv1.ReasonWaitingForProvider
+		wait.Message = "the new class applies once the previous load balancer is deleted: " + progressFor(req, progress)
+	}
+	return wait, nil
 }
 
-// Delete deletes the provider object, unless the LoadBalancer is moving to another hub.
+// Delete deletes the provider object and then releases its address, unless the LoadBalancer is
+// moving to another hub.
 func (k *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	l := req.LoadBalancer
-	selected := translate.BackendOf(l, req.Class).Type == k.Type()
-	if contract.IsMoving(l) || !HasObject(l) && !selected {
+	k.Allocator.RemoveWaiter(req.Ref())
+	if contract.IsMoving(l) {
 		return backend.Wait{}, nil
 	}
-	progress, err := k.PauseReason(ctx, l)
-	if err == nil && progress == "" {
-		progress, err = k.release(ctx, l, req.Class)
+
+	if HasObject(l) || translate.BackendOf(l, req.Class).Type == k.Type() {
+		progress, err := k.PauseReason(ctx, l)
+		if err == nil && progress == "" {
+			progress, err = k.release(ctx, l, req.Class)
+		}
+		if err != nil {
+			return backend.Wait{}, err
+		}
+		if progress != "" {
+			return backend.Deleting(progressFor(req, progress), releasePollInterval), nil
+		}
 	}
-	if progress != "" && req.Tenant != nil {
-		progress = "the provider is deleting the load balancer; if this takes more than 10 minutes, ask the hub administrator to check the provider"
+	return backend.Wait{}, k.Allocator.Release(ctx, req.Ref())
+}
+
+// progressFor returns the progress of a deletion, without the hub's details if a tenant reads it.
+func progressFor(req *backend.Request, progress string) string {
+	if req.Tenant == nil {
+		return progress
 	}
-	return backend.Deleting(progress, releasePollInterval), err
+	return "the provider is deleting the load balancer; if this takes more than 10 minutes, ask the hub administrator to check the provider"
 }
 
 // Forget does nothing, because Kubernetes garbage collection deletes the provider object.

@@ -6,6 +6,10 @@
 // load balancer exists. After that, the object's endpoint is copied to a LoadBalancer that has
 // none.
 //
+// If the class has AddressPools, the backend allocates one address before it creates the object,
+// and passes it in spec.address. The address is released only once the object is gone, because the
+// provider's finalizer keeps the object until the external load balancer is deleted.
+//
 // An annotation on the LoadBalancer records the object before it is created or adopted, so a crash
 // or a spec change cannot leak it. When a LoadBalancer switches objects, a cloned object is
 // deleted. An adopted object only loses its owner reference and keeps working.

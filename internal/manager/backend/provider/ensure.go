@@ -39,6 +39,7 @@ func (k *Backend) ensure(ctx context.Context, req *backend.Request) (State, erro
 		return State{}, err
 	}
 	if rejected || !ok || paused != "" {
+		k.Allocator.RemoveWaiter(req.Ref())
 		return k.observe(ctx, l, have, has, paused)
 	}
 	kind, t, err := k.ensureWatch(ctx, want.GroupKind)
@@ -70,12 +71,28 @@ func (k *Backend) ensure(ctx context.Context, req *backend.Request) (State, erro
 		case t != nil:
 			return k.observeBlocked(ctx, l, have, has, t)
 		}
+		if has { // The previous provider object is gone.
+			if err := k.Allocator.ReleaseExternal(ctx, req.Ref()); err != nil {
+				return State{}, err
+			}
+		}
 		if err := k.recordReference(ctx, l, want.String()); err != nil {
 			return State{}, err
 		}
 	}
 	l = translate.ForProvider(l, req.Tenant)
+	if _, holds := k.heldAddress(req.Ref()); o == nil && holds {
+		// The cache may lack an object that was just created with the address.
+		o, err = k.read(ctx, k.Reader, kind, l.Namespace, want.Name)
+		if err != nil {
+			return State{}, err
+		}
+	}
 	if o == nil {
+		unallocated, err := k.allocate(ctx, req)
+		if err != nil || unallocated != nil {
+			return State{unallocated: unallocated}, err
+		}
 		if o, t, err = k.create(ctx, l, req, want, kind, template); err != nil || t != nil {
 			return blockedState(t), err
 		}
@@ -103,7 +120,7 @@ func (k *Backend) ensure(ctx context.Context, req *backend.Request) (State, erro
 	if !contract.Endpoint(cluster).IsEmpty() && l.Spec.Role != clusterv1.RoleWorkload {
 		out.Endpoint = clusterv1.Endpoint{} // The Cluster already has a control plane endpoint, so ignore the provider's.
 	}
-	return out, nil
+	return k.keepAddress(ctx, req, o, out)
 }
 
 // observe returns the state of the current provider object without modifying it.
@@ -245,10 +262,15 @@ func (k *Backend) create(ctx context.Context, l *clusterv1.LoadBalancer, req *ba
 		return nil, t, err
 	}
 	o := cloneTemplate(l, ref, kind, from)
+	if held, holds := k.heldAddress(req.Ref()); holds {
+		if err := unstructured.SetNestedField(o.Object, held.Address.String(), "spec", "address"); err != nil {
+			return nil, nil, fmt.Errorf("setting the address of %s: %w", ref.describe(l.Namespace), err)
+		}
+	}
 	if tenant := req.Tenant; tenant != nil {
 		k.admitting.Lock()
 		defer k.admitting.Unlock()
-		if t, err := k.checkQuota(ctx, tenant, kind); err != nil || t != nil {
+		if t, err := k.checkQuota(ctx, req, kind); err != nil || t != nil {
 			return nil, t, err
 		}
 		labels, annotations := o.GetLabels(), o.GetAnnotations()
@@ -305,6 +327,7 @@ func cloneTemplate(l *clusterv1.LoadBalancer, ref reference, kind schema.GroupVe
 	}
 	delete(spec, "id")
 	delete(spec, "endpoint")
+	delete(spec, "address")
 	if e := endpointValue(l.Spec.Endpoint); e.Host != "" && e.Port != 0 {
 		spec["endpoint"] = map[string]any{"host": e.Host, "port": int64(e.Port)}
 	}

@@ -2,6 +2,7 @@ package provider
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
@@ -36,12 +37,12 @@ func readyObject(name, address string) *unstructured.Unstructured {
 func newTestBackend(t *testing.T, forbidden string, objects ...client.Object) *Backend {
 	t.Helper()
 	scheme := runtime.NewScheme()
-	if err := clusterv1.AddToScheme(scheme); err != nil {
+	if err := errors.Join(clusterv1.AddToScheme(scheme), v1alpha1.AddToScheme(scheme)); err != nil {
 		t.Fatal(err)
 	}
 	ref, core := foo.WithVersion("v1").GroupVersion(), schema.GroupVersion{Version: "v1"}
 	kinds := meta.NewDefaultRESTMapper([]schema.GroupVersion{ref, core})
-	for _, k := range []schema.GroupVersionKind{ref.WithKind(foo.Kind), ref.WithKind("Secret"), core.WithKind("Secret")} {
+	for _, k := range []schema.GroupVersionKind{ref.WithKind(foo.Kind), ref.WithKind(foo.Kind + "Template"), ref.WithKind("Secret"), core.WithKind("Secret")} {
 		kinds.Add(k, meta.RESTScopeNamespace)
 	}
 	c := fake.NewClientBuilder().WithScheme(scheme).WithRESTMapper(kinds).WithObjects(objects...).WithInterceptorFuncs(interceptor.Funcs{
@@ -54,6 +55,7 @@ func newTestBackend(t *testing.T, forbidden string, objects ...client.Object) *B
 	}).Build()
 	return New(Options{
 		Logger: slog.New(slog.DiscardHandler), Client: c, Cache: c, Reader: c, RESTMapper: kinds, Now: time.Now,
+		Allocator: newTestAllocator(c), AllocationRequest: testRequest,
 		StartInformer: func(_ context.Context, kind schema.GroupVersionKind) error {
 			if kind.Kind == forbidden {
 				return apierrors.NewForbidden(schema.GroupResource{Resource: kind.Kind}, "", nil)

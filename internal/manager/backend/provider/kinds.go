@@ -9,6 +9,9 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/manager/allocator"
+	"fairlead.dev/fairlead/internal/manager/backend"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -33,7 +36,11 @@ type Options struct {
 	StartInformer func(ctx context.Context, kind schema.GroupVersionKind) error
 	// QuotaUsed returns how many LoadBalancers of other backends count against a namespace's quota.
 	QuotaUsed func(namespace string) int
-	Now       func() time.Time
+	// Allocator allocates the addresses of classes that have AddressPools, and AllocationRequest
+	// returns what a LoadBalancer asks of it.
+	Allocator         *allocator.Allocator
+	AllocationRequest func(*backend.Request) ipam.Request
+	Now               func() time.Time
 }
 
 // Backend implements LoadBalancers with provider objects. It is safe for concurrent use with

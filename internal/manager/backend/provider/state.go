@@ -32,6 +32,9 @@ type State struct {
 	Syncing bool
 	// cause is the provider's Degraded condition.
 	cause metav1.Condition
+	// unallocated explains why the provider object has no allocated address, and addressProblem why
+	// its address is not the requested one. Tenants may read both.
+	unallocated, addressProblem *diag.Problem
 }
 
 // unreadableState returns the state to report when the provider's custom resources cannot be read.

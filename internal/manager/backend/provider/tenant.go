@@ -6,8 +6,9 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -17,7 +18,8 @@ import (
 
 // checkQuota returns a blocker if the Tenant may not have another provider object. It counts the
 // objects instead of their LoadBalancers, which the tenant could delete without them.
-func (k *Backend) checkQuota(ctx context.Context, tenant *v1alpha1.Tenant, kind schema.GroupVersionKind) (*blocker, error) {
+func (k *Backend) checkQuota(ctx context.Context, req *backend.Request, kind schema.GroupVersionKind) (*blocker, error) {
+	tenant := req.Tenant
 	if tenant.Spec.Quota == nil || tenant.Spec.Quota.LoadBalancers == nil {
 		return nil, nil
 	}
@@ -26,7 +28,19 @@ func (k *Backend) checkQuota(ctx context.Context, tenant *v1alpha1.Tenant, kind 
 	if err := k.Reader.List(ctx, objects, client.InNamespace(tenant.NamespaceName())); err != nil {
 		return nil, fmt.Errorf("counting the objects of kind %s of Tenant %s: %w", kind.Kind, tenant.Name, err)
 	}
-	if used, limit := len(objects.Items)+k.QuotaUsed(tenant.NamespaceName()), int(*tenant.Spec.Quota.LoadBalancers); used >= limit {
+
+	// QuotaUsed includes every LoadBalancer that holds an address, so do not count those again.
+	used := k.QuotaUsed(tenant.NamespaceName())
+	for _, o := range objects.Items {
+		if _, holds := k.heldAddress(ipam.Ref{Namespace: o.GetNamespace(), Name: o.GetName()}); !holds {
+			used++
+		}
+	}
+	if _, holds := k.heldAddress(req.Ref()); holds {
+		used--
+	}
+
+	if limit := int(*tenant.Spec.Quota.LoadBalancers); used >= limit {
 		return newBlocker(clusterv1.ReasonQuotaExceeded, "load balancer quota exceeded (%d in use, limit %d); delete a load balancer, or ask the hub administrator to raise the Tenant's spec.quota.loadBalancers", used, limit), nil
 	}
 	return nil, nil

@@ -33,7 +33,7 @@ func (b *Backend) allocate(ctx context.Context, f *evaluation) error {
 		return nil
 	}
 	start := b.Now()
-	allocation, err := b.Allocator.Allocate(ctx, b.allocationRequest(&f.Request))
+	allocation, err := b.Allocator.Allocate(ctx, b.AllocationRequest(&f.Request))
 	if err != nil {
 		b.Metrics.failed("Error")
 		return err
@@ -73,9 +73,9 @@ func (b *Backend) pinAddresses(ctx context.Context, l *clusterv1.LoadBalancer, a
 	return nil
 }
 
-// allocationRequest builds the allocator request for a LoadBalancer. The allocator does not see
-// LoadBalancers that use other backends, so their number is subtracted from the Tenant's quota.
-func (b *Backend) allocationRequest(req *backend.Request) ipam.Request {
+// AllocationRequest builds the allocator request for a LoadBalancer. The allocator does not see
+// LoadBalancers that use Services in the hub, so their number is subtracted from the Tenant's quota.
+func (b *Backend) AllocationRequest(req *backend.Request) ipam.Request {
 	l, services := req.LoadBalancer, b.QuotaUsed(req.LoadBalancer.Namespace)
 	n := ipam.Request{
 		Ref:       ipam.Ref{Namespace: l.Namespace, Name: l.Name},

@@ -108,7 +108,7 @@ func (b *Backend) Prime(reqs []*backend.Request) {
 	var needs []ipam.Request
 	for _, req := range reqs {
 		if !req.Rejected() && len(b.Allocator.HeldBy(req.Ref())) == 0 {
-			needs = append(needs, b.allocationRequest(req))
+			needs = append(needs, b.AllocationRequest(req))
 		}
 	}
 	b.Allocator.AddWaiters(needs)
@@ -192,13 +192,13 @@ func (b *Backend) requiredVersions(f *evaluation) ack.Vector {
 	return need
 }
 
-// Release frees the addresses of a LoadBalancer that switched to another backend.
+// Release frees the proxies' addresses of a LoadBalancer that switched to another backend.
 func (b *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	if wait := b.frozen(req.Ref()); wait.Reason != "" {
 		return wait, nil
 	}
 	b.stopWaiting(req.Ref())
-	return backend.Wait{}, b.Allocator.Release(ctx, req.Ref())
+	return backend.Wait{}, b.Allocator.ReleaseProxied(ctx, req.Ref())
 }
 
 // Delete releases the LoadBalancer's addresses. If the LoadBalancer is moving to another hub, its
@@ -219,7 +219,7 @@ func (b *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wai
 			b.Logger.Info("handed addresses over to another hub", "loadbalancer", ref.String(), "addresses", strings.Join(moved, ","))
 		}
 	}
-	return backend.Wait{}, b.Allocator.Release(ctx, ref)
+	return backend.Wait{}, b.Allocator.ReleaseProxied(ctx, ref)
 }
 
 // frozen returns a reason to delay releasing ref's addresses if proxies still serve their
@@ -227,7 +227,7 @@ func (b *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wai
 // they serve has an Address object.
 func (b *Backend) frozen(ref ipam.Ref) backend.Wait {
 	for _, e := range b.Allocator.HeldBy(ref) {
-		if frozen := b.Allocator.FrozenBy(e.Pool); e.Phase == ipam.Allocated && len(frozen) > 0 {
+		if frozen := b.Allocator.FrozenBy(e.Pool); e.Phase == ipam.Allocated && !e.IsExternal() && len(frozen) > 0 {
 			return backend.Wait{Reason: clusterv1.ReasonHubChanged, Message: ack.FrozenMessage(frozen), RequeueAfter: waitingStatusDelay}
 		}
 	}

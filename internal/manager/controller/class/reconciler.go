@@ -99,7 +99,7 @@ func accepted(class *v1alpha1.LoadBalancerClass, missing []string) metav1.Condit
 		}
 	}
 	switch {
-	case translate.BackendOfClass(class).Delegated:
+	case translate.BackendOfClass(class).Delegated && (class.Spec.InfrastructureTemplate == nil || len(missing) == 0):
 		c.Status, c.Reason = metav1.ConditionTrue, clusterv1.ReasonAccepted
 		c.Message = ignoredFieldsMessage(class)
 	case len(class.Spec.AddressPools) == 0:

@@ -46,7 +46,7 @@ func (r *Reconciler) reconcileDelete(ctx context.Context, l *clusterv1.LoadBalan
 	return reconcile.Result{}, nil
 }
 
-// reportBlocked records in the Ready condition why the deletion is waiting.
+// reportBlocked records in the Ready condition why a deletion or a change of backend is waiting.
 func (r *Reconciler) reportBlocked(ctx context.Context, l *clusterv1.LoadBalancer, wait backend.Wait) error {
 	next := l.DeepCopy()
 	conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionReady, metav1.ConditionFalse, wait.Reason, diag.Sentence(wait.Message))

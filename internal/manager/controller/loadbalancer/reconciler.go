@@ -101,6 +101,8 @@ func (r *Reconciler) ensure(ctx context.Context, in *backend.Request) (reconcile
 			continue
 		}
 		switch wait, err := b.Release(ctx, in); {
+		case err == nil && wait.Reason == clusterv1.ReasonWaitingForProvider:
+			return reconcile.Result{RequeueAfter: wait.RequeueAfter}, r.reportBlocked(ctx, l, wait)
 		case err != nil, wait.Reason != "":
 			return reconcile.Result{RequeueAfter: wait.RequeueAfter}, err
 		case wait.RequeueAfter > 0:

@@ -1,0 +1,111 @@
+package provider
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/translate"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+)
+
+// heldAddress returns the allocation of a LoadBalancer's provider object, if it has one.
+func (k *Backend) heldAddress(ref ipam.Ref) (ipam.Entry, bool) {
+	for _, e := range k.Allocator.HeldBy(ref) {
+		if e.IsExternal() && e.Phase == ipam.Allocated {
+			return e, true
+		}
+	}
+	return ipam.Entry{}, false
+}
+
+// addressRequest asks for one address that is not shared.
+func (k *Backend) addressRequest(req *backend.Request) ipam.Request {
+	n := k.AllocationRequest(req)
+	n.External = true
+	n.ProxyPool = ""
+	n.Settings = ipam.Settings{}
+	n.Published = nil // They may come from a previous class, whose addresses the provider cannot serve.
+	n.Families = n.Families[:min(len(n.Families), 1)]
+	n.RequireAllFamilies = false
+
+	e := endpointValue(translate.ForProvider(req.LoadBalancer, req.Tenant).Spec.Endpoint)
+	if host, err := netip.ParseAddr(e.Host); err == nil {
+		n.Addresses = []netip.Addr{host.Unmap()}
+	}
+	return n
+}
+
+// allocate prepares the address for a provider object that does not exist. It returns a Problem if
+// the object must not be created yet. The allocator enqueues the LoadBalancer when that changes.
+func (k *Backend) allocate(ctx context.Context, req *backend.Request) (*diag.Problem, error) {
+	if !translate.ProviderUsesPools(req.LoadBalancer, req.Class) {
+		return nil, k.Allocator.ReleaseExternal(ctx, req.Ref())
+	}
+
+	n := k.addressRequest(req)
+	n.PoolsRequested = true // Replace the address of a previous object if the pools have changed.
+	result, err := k.Allocator.Allocate(ctx, n)
+	if err != nil || result.Reason == "" {
+		return nil, err
+	}
+	return &diag.Problem{Reason: result.Reason, Message: result.Message}, nil
+}
+
+// keepAddress keeps the address of the existing provider object o allocated, and adds any problems
+// to its state. After a move or a restore of the hub, this recreates the Address object.
+func (k *Backend) keepAddress(ctx context.Context, req *backend.Request, o *unstructured.Unstructured, state State) (State, error) {
+	usesPools := translate.ProviderUsesPools(req.LoadBalancer, req.Class)
+	held, holds := k.heldAddress(req.Ref())
+	address := held.Address
+	if !holds && usesPools {
+		address = addressOf(o)
+	}
+	if !address.IsValid() {
+		k.Allocator.RemoveWaiter(req.Ref())
+		if usesPools {
+			state.addressProblem = diag.Problemf(clusterv1.ReasonAddressNotInPool,
+				"the provider chose the address, because the class had no address pools at the time or the provider lacks spec.address; recreate the load balancer, or remove the class's addressPools")
+		}
+		return state, nil
+	}
+
+	n := k.addressRequest(req)
+	if len(n.Addresses) > 0 && !slices.Contains(n.Addresses, address) {
+		state.addressProblem = diag.Problemf(clusterv1.ReasonNotSupported,
+			"a provider's address cannot change from %s to %s; remove the request, or recreate the load balancer", address, n.Addresses[0])
+	}
+	n.Addresses = []netip.Addr{address}
+	n.Published = n.Addresses
+	n.Families = []ipam.Family{ipam.FamilyOf(address)}
+	n.PoolsRequested = false
+	result, err := k.Allocator.Allocate(ctx, n)
+	if err != nil {
+		return State{}, err
+	}
+
+	switch {
+	case len(result.Entries) == 0:
+		state.unallocated = &diag.Problem{Reason: result.Reason, Message: result.Message}
+	case len(state.Addresses) > 0 && state.Addresses[0].Value != address.String():
+		state.Reason = clusterv1.ReasonEndpointMismatch
+		state.Message = fmt.Sprintf("the provider listens on %s instead of the allocated address %s; set spec.address of %s %s to %[2]s, or use a class without addressPools",
+			state.Addresses[0].Value, address, o.GetKind(), o.GetName())
+		state.Endpoint = clusterv1.Endpoint{}
+	case result.Reason != "":
+		state.addressProblem = &diag.Problem{Reason: result.Reason, Message: result.Message}
+	}
+	return state, nil
+}
+
+// addressOf returns the spec.address of a provider object, or the zero Addr if it has no valid one.
+func addressOf(o *unstructured.Unstructured) netip.Addr {
+	text, _, _ := unstructured.NestedString(o.Object, "spec", "address")
+	address, _ := netip.ParseAddr(text)
+	return address.Unmap()
+}
