@@ -134,3 +134,10 @@ linters:
             - "${base-path}/examples/**"
           deny:
             - pkg: fairlead.dev/fairlead/internal
+        haproxy:
+          files:
+            - "${base-path}/providers/haproxy/**"
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+            - pkg: fairlead.dev/fairlead/examples
+            - pkg: fairlead.dev/fairlead/test

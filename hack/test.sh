@@ -28,6 +28,7 @@ e2e() {
   part dashboard "build kube chromium" test/dashboard
   part outage "build kube nft" test/survival
   part capi "build kube capi nft" test/capi
+  part haproxy "build kube haproxy" providers/haproxy/test
   part bootstrap "kube moto" bootstrap/test
   part aws "build kube moto helm" providers/aws/test
   race internal/{lb,dataplane/health,dataplane/builtin} test/framework/traffic

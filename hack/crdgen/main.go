@@ -68,7 +68,8 @@ func generate(tmp string) (map[string][]byte, error) {
 		return nil, err
 	}
 	packages = append(packages, "provider/contract/doc.go", "examples/foo-provider/api/doc.go",
-		"examples/fks-provider/api/infrastructure/doc.go", "examples/fks-provider/api/controlplane/doc.go", "providers/aws/api/doc.go")
+		"examples/fks-provider/api/infrastructure/doc.go", "examples/fks-provider/api/controlplane/doc.go", "providers/aws/api/doc.go",
+		"providers/haproxy/api/doc.go")
 	for _, doc := range packages {
 		dir := filepath.Dir(doc)
 		out := filepath.Join(tmp, dir)
@@ -82,6 +83,7 @@ func generate(tmp string) (map[string][]byte, error) {
 	for i, from := range []struct{ paths, dir string }{
 		{"./api/...", crdDir}, {"./examples/foo-provider/api", "examples/foo-provider/config"}, {"./examples/fks-provider/api/...", "examples/fks-provider/config"},
 		{"./providers/aws/api", "providers/aws/config"},
+		{"./providers/haproxy/api", "providers/haproxy/config"},
 	} {
 		raw := filepath.Join(tmp, fmt.Sprint("crd", i))
 		if err := command(tool, "crd:crdVersions=v1", "paths="+from.paths, "output:crd:dir="+raw); err != nil {

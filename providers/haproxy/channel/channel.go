@@ -1,0 +1,200 @@
+// Package channel connects the controller in the hub to the HAProxy hosts. It carries the provider
+// webhook protocol over TLS, and both sides must present a certificate from the same CA.
+package channel
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"time"
+
+	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/provider/webhook"
+	"fairlead.dev/fairlead/providers/haproxy/api"
+)
+
+// The keys of a Secret with credentials, and the files of a directory with credentials.
+const (
+	caFile          = "ca.crt"
+	certificateFile = "tls.crt"
+	keyFile         = "tls.key"
+)
+
+const connectTimeout = 5 * time.Second
+
+// ReadCredentials reads ca.crt, tls.crt and tls.key from a directory.
+func ReadCredentials(dir string) (provider.Secret, error) {
+	out := provider.Secret{}
+	for _, name := range []string{caFile, certificateFile, keyFile} {
+		data, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil {
+			return nil, err
+		}
+		out[name] = data
+	}
+	return out, nil
+}
+
+// tlsConfig returns the configuration for either side. Go checks the extended key usage, so a host's
+// server certificate does not let it configure other hosts.
+func tlsConfig(credentials provider.Secret) (*tls.Config, error) {
+	certificate, err := tls.X509KeyPair(credentials[certificateFile], credentials[keyFile])
+	if err != nil {
+		return nil, fmt.Errorf("%s and %s: %w", certificateFile, keyFile, err)
+	}
+	authorities := x509.NewCertPool()
+	if !authorities.AppendCertsFromPEM(credentials[caFile]) {
+		return nil, fmt.Errorf("%s has no PEM certificate", caFile)
+	}
+
+	return &tls.Config{
+		MinVersion:   tls.VersionTLS13,
+		Certificates: []tls.Certificate{certificate},
+		RootCAs:      authorities,
+		ClientCAs:    authorities,
+		ClientAuth:   tls.RequireAndVerifyClientCert,
+	}, nil
+}
+
+// Serve serves host on an address until ctx ends. It reads the credentials in dir for each
+// connection, so renewing them needs no restart.
+func Serve(ctx context.Context, address, dir string, host provider.Provider) error {
+	load := func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		credentials, err := ReadCredentials(dir)
+		if err != nil {
+			return nil, err
+		}
+		return tlsConfig(credentials)
+	}
+	if _, err := load(nil); err != nil {
+		return fmt.Errorf("loading the credentials in %s: %w", dir, err)
+	}
+
+	listener, err := tls.Listen("tcp", address, &tls.Config{GetConfigForClient: load})
+	if err != nil {
+		return err
+	}
+	server := &http.Server{Handler: webhook.Handler(host, nil), ReadHeaderTimeout: connectTimeout}
+	failed := make(chan error, 1)
+	go func() { failed <- server.Serve(listener) }()
+
+	select {
+	case err := <-failed:
+		return err
+	case <-ctx.Done():
+	}
+
+	// Let a running change finish.
+	ctx, cancel := context.WithTimeout(context.Background(), provider.DefaultTimeout)
+	defer cancel()
+	return server.Shutdown(ctx)
+}
+
+// Options returns the options of the HAProxyLoadBalancer controller. dir holds the credentials for
+// objects that have no credentialRef.
+func Options(dir string) provider.Options {
+	return provider.Options{
+		Kind:     &api.HAProxyLoadBalancer{},
+		Provider: client{dir},
+		Supports: provider.Supports{
+			Address:        true,
+			HealthCheck:    true,
+			SourceRanges:   true,
+			ClientAffinity: true,
+			ProxyProtocol:  true,
+		},
+		// A weight applies at once, but a connection that was just accepted is not counted yet.
+		Settle: 500 * time.Millisecond,
+	}
+}
+
+// client forwards each call to the host in the object's spec.url.
+type client struct{ dir string }
+
+func (c client) Describe(ctx context.Context, ref provider.Ref) (provider.State, error) {
+	host, err := c.hostOf(ref)
+	if err != nil {
+		return provider.State{}, err
+	}
+	state, err := host.Describe(ctx, ref)
+	return state, explain(err)
+}
+
+func (c client) Ensure(ctx context.Context, desired provider.Desired) (provider.State, error) {
+	host, err := c.hostOf(desired.Ref)
+	if err != nil {
+		return provider.State{}, err
+	}
+	state, err := host.Ensure(ctx, desired)
+	return state, explain(err)
+}
+
+func (c client) SetTargets(ctx context.Context, ref provider.Ref, targets []provider.Target) error {
+	host, err := c.hostOf(ref)
+	if err != nil {
+		return err
+	}
+	return explain(host.SetTargets(ctx, ref, targets))
+}
+
+func (c client) Delete(ctx context.Context, ref provider.Ref) error {
+	host, err := c.hostOf(ref)
+	if err != nil {
+		return err
+	}
+	return explain(host.Delete(ctx, ref))
+}
+
+func (c client) hostOf(ref provider.Ref) (*webhook.Client, error) {
+	object, ok := ref.Object.(*api.HAProxyLoadBalancer)
+	if !ok {
+		return nil, provider.Terminal("got %T instead of an HAProxyLoadBalancer", ref.Object)
+	}
+	if u, err := url.Parse(object.Spec.URL); err != nil || u.Scheme != "https" || u.Host == "" {
+		return nil, provider.Terminal("spec.url: %q is invalid; use a URL such as https://haproxy.example.com:5557", object.Spec.URL)
+	}
+
+	credentials, err := c.credentialsOf(ref)
+	if err != nil {
+		return nil, err
+	}
+	config, err := tlsConfig(credentials)
+	if err != nil {
+		return nil, provider.Terminal("the credentials are invalid: %w; correct the Secret in spec.credentialRef or the provider's own", err)
+	}
+
+	transport := &http.Transport{
+		DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		TLSClientConfig:     config,
+		TLSHandshakeTimeout: connectTimeout,
+		DisableKeepAlives:   true, // The transport serves one call.
+	}
+	return webhook.New(webhook.Options{URL: object.Spec.URL, HTTP: &http.Client{Transport: transport}})
+}
+
+func (c client) credentialsOf(ref provider.Ref) (provider.Secret, error) {
+	if ref.Credentials.Ref != nil {
+		return ref.Credentials.Secret, nil
+	}
+	credentials, err := ReadCredentials(c.dir)
+	if err != nil {
+		return nil, provider.Terminal("the provider has no credentials: %w; create its Secret fairlead-haproxy, or set spec.credentialRef", err)
+	}
+	return credentials, nil
+}
+
+// explain adds the fix to an error of the connection. Errors from the host already have one.
+func explain(err error) error {
+	var failed *url.Error
+	if !errors.As(err, &failed) {
+		return err
+	}
+	return fmt.Errorf("the HAProxy host is unreachable: %w; check spec.url, that fairlead-haproxy host runs there, and that both sides have valid certificates from the same CA", failed)
+}

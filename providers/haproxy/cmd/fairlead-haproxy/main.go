@@ -1,0 +1,118 @@
+// Command fairlead-haproxy is the provider for HAProxy hosts. Its subcommand "controller" runs in the
+// hub, and "host" runs next to each HAProxy.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"time"
+
+	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/providers/haproxy/api"
+	"fairlead.dev/fairlead/providers/haproxy/channel"
+	"fairlead.dev/fairlead/providers/haproxy/host"
+	"github.com/go-logr/logr"
+	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/runtime"
+	ctrl "sigs.k8s.io/controller-runtime"
+	"sigs.k8s.io/controller-runtime/pkg/healthz"
+)
+
+func main() {
+	slog.SetDefault(slog.New(slog.NewJSONHandler(os.Stderr, nil)))
+	ctrl.SetLogger(logr.FromSlogHandler(slog.Default().Handler()))
+
+	root := &cobra.Command{Use: "fairlead-haproxy", Short: "Implement LoadBalancers on HAProxy hosts", SilenceUsage: true}
+	tlsDir := root.PersistentFlags().String("tls-dir", "/etc/fairlead-haproxy", "directory with ca.crt, tls.crt and tls.key")
+	root.AddCommand(controllerCommand(tlsDir), hostCommand(tlsDir))
+	if err := root.ExecuteContext(ctrl.SetupSignalHandler()); err != nil {
+		os.Exit(1)
+	}
+}
+
+func controllerCommand(tlsDir *string) *cobra.Command {
+	o := ctrl.Options{Scheme: runtime.NewScheme(), LeaderElectionID: "fairlead-haproxy", LeaderElectionReleaseOnCancel: true}
+	var resync time.Duration
+
+	cmd := &cobra.Command{Use: "controller", Short: "Reconcile the HAProxyLoadBalancers of a hub", Args: cobra.NoArgs}
+	flags := cmd.Flags()
+	flags.AddGoFlagSet(flag.CommandLine) // controller-runtime registers --kubeconfig there.
+	flags.BoolVar(&o.LeaderElection, "leader-elect", true, "use leader election")
+	flags.StringVar(&o.LeaderElectionNamespace, "leader-election-namespace", "", "namespace of the leader election Lease; defaults to the Pod's")
+	flags.StringVar(&o.Metrics.BindAddress, "metrics-address", "0", "address to serve metrics on, or 0 to disable metrics")
+	flags.StringVar(&o.HealthProbeBindAddress, "health-address", "0", "address to serve /healthz on, or 0 to disable it")
+	flags.DurationVar(&resync, "resync", provider.DefaultResync, "interval between checks for drift, and between retries of rejected changes")
+
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if resync < time.Second {
+			return errors.New("--resync must be at least 1s")
+		}
+		options := channel.Options(*tlsDir)
+		options.Resync = resync
+		return runController(cmd.Context(), o, options)
+	}
+	return cmd
+}
+
+func runController(ctx context.Context, o ctrl.Options, options provider.Options) error {
+	cfg, err := ctrl.GetConfig()
+	if err != nil {
+		return fmt.Errorf("--kubeconfig: %w", err)
+	}
+	if err := errors.Join(provider.AddToScheme(o.Scheme), api.AddToScheme(o.Scheme)); err != nil {
+		return err
+	}
+
+	mgr, err := ctrl.NewManager(cfg, o)
+	if err != nil {
+		return fmt.Errorf("creating the controller manager: %w", err)
+	}
+	if err := errors.Join(provider.Setup(ctx, mgr, options), mgr.AddHealthzCheck("ping", healthz.Ping)); err != nil {
+		return err
+	}
+	return mgr.Start(ctx)
+}
+
+func hostCommand(tlsDir *string) *cobra.Command {
+	var o host.Options
+	var listen, fallback string
+	var addresses []string
+
+	cmd := &cobra.Command{Use: "host", Short: "Let the controller configure the local HAProxy", Args: cobra.NoArgs}
+	flags := cmd.Flags()
+	flags.StringVar(&listen, "listen", ":5557", "address to serve the controller on")
+	flags.StringSliceVar(&addresses, "addresses", nil, "CIDRs that load balancers may listen on")
+	flags.StringVar(&fallback, "fallback-addresses", "", "CIDR for load balancers that have no address; it must not overlap an AddressPool")
+	flags.StringVar(&o.Binary, "haproxy", "/usr/sbin/haproxy", "the haproxy program")
+	flags.StringSliceVar(&o.Configs, "config", []string{"/etc/haproxy/haproxy.cfg"}, "files and directories that HAProxy loads before --dir")
+	flags.StringVar(&o.Dir, "dir", "/etc/haproxy/fairlead.d", "directory for the load balancers' files, which HAProxy must load last")
+	flags.StringVar(&o.MasterSocket, "master-socket", "/run/haproxy-master.sock", "path in HAProxy's option -S")
+
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if len(addresses) == 0 && fallback == "" {
+			return errors.New("set --addresses to the CIDRs that load balancers may listen on")
+		}
+		for _, text := range addresses {
+			prefix, err := netip.ParsePrefix(text)
+			if err != nil {
+				return fmt.Errorf("--addresses: %w; use a CIDR such as 192.0.2.64/27", err)
+			}
+			o.Addresses = append(o.Addresses, prefix)
+		}
+		if err := o.FallbackAddresses.UnmarshalText([]byte(fallback)); err != nil {
+			return fmt.Errorf("--fallback-addresses: %w; use a CIDR such as 192.0.2.10/32", err)
+		}
+		if _, err := os.Stat(o.Dir); err != nil {
+			return fmt.Errorf("--dir: %w; create the directory", err)
+		}
+
+		slog.Info("starting", "address", listen, "dir", o.Dir)
+		return channel.Serve(cmd.Context(), listen, *tlsDir, host.New(o))
+	}
+	return cmd
+}

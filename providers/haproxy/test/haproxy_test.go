@@ -1,0 +1,293 @@
+//go:build e2e
+
+package test
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/provider/contract"
+	"fairlead.dev/fairlead/provider/providertest"
+	"fairlead.dev/fairlead/providers/haproxy/api"
+	"fairlead.dev/fairlead/providers/haproxy/channel"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
+	"fairlead.dev/fairlead/test/framework/testkit"
+	"github.com/go-logr/logr"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	ctrl "sigs.k8s.io/controller-runtime"
+)
+
+func TestHAProxyProvider(t *testing.T) {
+	ctrl.SetLogger(logr.Discard()) // Failures are visible in conditions.
+	binary := kubetest.Build(t, "providers/haproxy/cmd/fairlead-haproxy")
+	t.Run("conformance", func(t *testing.T) { testConformance(t, binary) })
+	t.Run("lifecycle", func(t *testing.T) { testLifecycle(t, binary) })
+}
+
+func testConformance(t *testing.T, binary string) {
+	t.Parallel()
+	hub := kubetest.StartCluster(t, testkit.Options{Name: "hub"})
+	installProvider(t, hub)
+	a := startAppliance(t, hub, binary)
+	credentials, err := channel.ReadCredentials(a.clientTLS)
+	kubetest.Must(t, err)
+
+	var used atomic.Int32
+	providertest.Suite{
+		Config:           hub.RESTConfig(),
+		ControllerConfig: hub.ConfigFor(t, systemNamespace, "fairlead-haproxy"),
+		Options:          channel.Options(a.clientTLS),
+		AddToScheme:      api.AddToScheme,
+		Secret:           credentials,
+		Targets:          a.targets,
+		TargetPort:       targetPort,
+		New:              func() provider.Object { return a.newObject() },
+		Endpoint: func() clusterv1.Endpoint {
+			return clusterv1.Endpoint{Host: hub.Address(byte(100 + used.Add(1))).String(), Port: 7443}
+		},
+	}.Run(t)
+}
+
+func (a *appliance) newObject() *api.HAProxyLoadBalancer {
+	return &api.HAProxyLoadBalancer{Spec: api.HAProxyLoadBalancerSpec{URL: a.url}}
+}
+
+// lifecycle follows one LoadBalancer of the example class, whose pool has a single address.
+type lifecycle struct {
+	*appliance
+	hub    *kubetest.Cluster
+	at     netip.AddrPort
+	lb     *clusterv1.LoadBalancer
+	group  *v1alpha1.TargetGroup
+	object *api.HAProxyLoadBalancer
+}
+
+func testLifecycle(t *testing.T, binary string) {
+	t.Parallel()
+	l := startLifecycle(t, binary)
+	foreign := waitForTarget(t, l.foreign, l.targets[2])
+	config := readFile(t, l.config)
+
+	l.checkAuthentication(t)
+	l.checkCreation(t)
+	l.checkDrainAcrossReload(t)
+	l.checkRejectedConfiguration(t)
+	kubetest.Must(t, checkTarget(foreign, l.targets[2])) // It has survived all reloads.
+	waitForTarget(t, l.foreign, l.targets[2]).Close()
+	l.checkOutageAndRelease(t)
+
+	if got := readFile(t, l.config); got != config {
+		t.Errorf("HAProxy's own configuration changed to:\n%s", got)
+	}
+}
+
+func startLifecycle(t *testing.T, binary string) *lifecycle {
+	hub := kubetest.StartHub(t, testkit.Options{Name: "hub"})
+	installProvider(t, hub)
+	l := &lifecycle{
+		appliance: startAppliance(t, hub, binary),
+		hub:       hub,
+		at:        netip.AddrPortFrom(hub.Address(101), 7443),
+		lb:        newLoadBalancer("web"),
+		group:     &v1alpha1.TargetGroup{ObjectMeta: objectMeta("web")},
+		object:    &api.HAProxyLoadBalancer{ObjectMeta: objectMeta("web")},
+	}
+
+	kubetest.StartProcess(t, testkit.Command{Name: "manager", Path: kubetest.Build(t, "cmd/fairlead"), Args: []string{
+		"manager", "--leader-elect=false", "--kubeconfig", hub.KubeconfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager"),
+	}})
+	kubetest.StartProcess(t, testkit.Command{Name: "controller", Path: binary, Args: []string{
+		"controller",
+		"--resync=1s",
+		"--tls-dir", l.clientTLS,
+		"--leader-election-namespace", systemNamespace,
+		"--kubeconfig", hub.KubeconfigFor(t, systemNamespace, "fairlead-haproxy"),
+	}})
+
+	example := strings.NewReplacer("192.0.2.64/27", l.at.Addr().String()+"/32", "https://haproxy.example.com:5557", l.url)
+	apply(t, hub, example.Replace(readFile(t, "../examples/class.yaml")))
+	return l
+}
+
+func objectMeta(name string) metav1.ObjectMeta {
+	return metav1.ObjectMeta{Namespace: "default", Name: name}
+}
+
+func newLoadBalancer(name string) *clusterv1.LoadBalancer {
+	return &clusterv1.LoadBalancer{
+		ObjectMeta: objectMeta(name),
+		Spec: clusterv1.LoadBalancerSpec{
+			ClassName:    "haproxy",
+			Selector:     &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}},
+			Ports:        []clusterv1.Port{{Name: "first", Port: 7443, TargetPort: targetPort}},
+			DrainTimeout: &metav1.Duration{Duration: time.Hour},
+		},
+	}
+}
+
+func newTarget(address string) v1alpha1.Target {
+	return v1alpha1.Target{Name: address, UID: address, Addresses: []string{address}}
+}
+
+func (l *lifecycle) addPort(t *testing.T, port uint16) netip.AddrPort {
+	t.Helper()
+	kubetest.Update(t, l.hub.API, l.lb, func(lb *clusterv1.LoadBalancer) {
+		lb.Spec.Ports = append(lb.Spec.Ports, clusterv1.Port{Name: fmt.Sprint("port-", port), Port: int32(port), TargetPort: targetPort})
+	})
+	return netip.AddrPortFrom(l.at.Addr(), port)
+}
+
+// waitForCondition waits until a condition of a LoadBalancer has the status and contains the text.
+func (l *lifecycle) waitForCondition(t *testing.T, lb *clusterv1.LoadBalancer, kind string, status metav1.ConditionStatus, text string) {
+	t.Helper()
+	kubetest.Wait(t, l.hub.API, lb, fmt.Sprintf("%s=%s with %q", kind, status, text), func(lb *clusterv1.LoadBalancer) error {
+		c := meta.FindStatusCondition(lb.Status.Conditions, kind)
+		if c == nil || c.Status != status || !strings.Contains(c.Message, text) {
+			return fmt.Errorf("got %+v", lb.Status.Conditions)
+		}
+		return nil
+	})
+}
+
+func (l *lifecycle) waitForState(t *testing.T, target, state string) {
+	t.Helper()
+	kubetest.Wait(t, l.hub.API, l.object, target+" to be "+state, func(o *api.HAProxyLoadBalancer) error {
+		if !slices.ContainsFunc(o.Status.Targets, func(s clusterv1.TargetStatus) bool { return s.Name == target && s.State == state }) {
+			return fmt.Errorf("got %+v", o.Status)
+		}
+		return nil
+	})
+}
+
+func (l *lifecycle) checkAuthentication(t *testing.T) {
+	stranger, _ := issueCredentials(t, l.at.Addr())
+	ref := provider.Ref{Owner: "nobody", Object: l.newObject()}
+	if _, err := channel.Options(l.clientTLS).Provider.Describe(t.Context(), ref); !errors.Is(err, provider.ErrNotFound) {
+		t.Fatalf("Describe() with valid credentials = %v, want ErrNotFound", err)
+	}
+	var untrusted *tls.CertificateVerificationError
+	if _, err := channel.Options(stranger).Provider.Describe(t.Context(), ref); !errors.As(err, &untrusted) {
+		t.Errorf("Describe() with another CA = %v, want a verification error", err)
+	}
+
+	for name, dir := range map[string]string{"no certificate": "", "another CA": stranger, "a server certificate": l.serverTLS} {
+		config := &tls.Config{InsecureSkipVerify: true}
+		if dir != "" {
+			certificate, err := tls.LoadX509KeyPair(filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key"))
+			kubetest.Must(t, err)
+			config.Certificates = []tls.Certificate{certificate}
+		}
+
+		client := http.Client{Transport: &http.Transport{TLSClientConfig: config}, Timeout: ioTimeout}
+		response, err := client.Post(l.url+"/describe", "application/json", strings.NewReader(`{"owner": "nobody"}`))
+		if err == nil {
+			response.Body.Close()
+			t.Errorf("the host answered a client with %s: %s", name, response.Status)
+		}
+	}
+}
+
+func (l *lifecycle) checkCreation(t *testing.T) {
+	l.group.Labels = map[string]string{"app": "web"}
+	l.group.Spec.Targets = []v1alpha1.Target{newTarget(l.targets[0])}
+	l.hub.Create(t, l.group, l.lb)
+
+	l.waitForCondition(t, l.lb, clusterv1.ConditionProgrammed, metav1.ConditionTrue, "")
+	if got := l.lb.Status.Addresses; len(got) != 1 || got[0].Value != l.at.Addr().String() {
+		t.Fatalf("status.addresses = %+v, want the pool's address %s", got, l.at.Addr())
+	}
+	l.waitForState(t, l.targets[0], contract.StateActive)
+}
+
+// checkDrainAcrossReload replaces a target whose only connection belongs to an old worker.
+func (l *lifecycle) checkDrainAcrossReload(t *testing.T) {
+	first, second := l.targets[0], l.targets[1]
+	open := waitForTarget(t, l.at, first)
+	waitForTarget(t, l.addPort(t, 7444), first).Close()
+	worker := l.worker(t)
+
+	kubetest.Update(t, l.hub.API, l.group, func(g *v1alpha1.TargetGroup) {
+		g.Spec.Targets = []v1alpha1.Target{newTarget(first), newTarget(second)}
+		g.Spec.Targets[0].State = v1alpha1.TargetDraining
+	})
+	l.waitForState(t, second, contract.StateActive)
+	l.waitForState(t, first, contract.StateRemoving)
+	waitForTarget(t, l.at, second).Close()
+
+	ref := provider.Ref{ID: l.object.Spec.ID, Owner: string(l.object.UID), Object: l.object}
+	poll.Eventually(t, kubetest.Timeout, "one counted connection", func(ctx context.Context) error {
+		state, err := channel.Options(l.clientTLS).Provider.Describe(ctx, ref)
+		if err != nil {
+			return err
+		}
+		counted := func(s provider.TargetState) bool {
+			return s.Address == first && s.Connections != nil && *s.Connections == 1
+		}
+		if !slices.ContainsFunc(state.Targets, counted) {
+			return fmt.Errorf("got %+v", state.Targets)
+		}
+		return nil
+	})
+	kubetest.Must(t, checkTarget(open, first))
+
+	open.Close()
+	l.waitForState(t, first, contract.StateRemoved)
+	if got := l.worker(t); got != worker {
+		t.Errorf("changing targets replaced worker %s with %s", worker, got)
+	}
+}
+
+func (l *lifecycle) checkRejectedConfiguration(t *testing.T) {
+	valid := readFile(t, l.config)
+	writeFile(t, l.config, valid+"  no-such-keyword\n")
+	added := l.addPort(t, 7445)
+	l.waitForCondition(t, l.lb, contract.ConditionMatchesConfig, metav1.ConditionFalse, "no-such-keyword")
+	waitForTarget(t, l.at, l.targets[1]).Close()
+
+	writeFile(t, l.config, valid)
+	l.waitForCondition(t, l.lb, contract.ConditionMatchesConfig, metav1.ConditionTrue, "")
+	waitForTarget(t, added, l.targets[1]).Close()
+}
+
+// checkOutageAndRelease restarts HAProxy and deletes the LoadBalancer while the host is unreachable.
+func (l *lifecycle) checkOutageAndRelease(t *testing.T) {
+	kubetest.Must(t, l.host.Stop(t.Context()))
+	kubetest.Must(t, l.haproxy.Restart(t.Context()))
+	open := waitForTarget(t, l.at, l.targets[1])
+
+	next := newLoadBalancer("next")
+	l.hub.Delete(t, l.lb)
+	l.hub.Create(t, next)
+	l.waitForCondition(t, l.lb, clusterv1.ConditionReady, metav1.ConditionFalse, "HAProxy host is unreachable")
+	l.waitForCondition(t, next, clusterv1.ConditionAddressAllocated, metav1.ConditionFalse, "has no free address")
+	kubetest.Must(t, checkTarget(open, l.targets[1]))
+
+	kubetest.Must(t, l.host.Start())
+	l.hub.WaitDeleted(t, l.lb)
+	if err := checkTarget(open, l.targets[1]); err == nil {
+		t.Error("a connection outlived its load balancer")
+	}
+	l.waitForCondition(t, next, clusterv1.ConditionProgrammed, metav1.ConditionTrue, "")
+	waitForTarget(t, l.at, l.targets[1]).Close()
+
+	_, err := os.Stat(filepath.Join(l.dir, "fairlead-"+l.object.Spec.ID+".cfg"))
+	if !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the file of the deleted load balancer: got %v, want it gone", err)
+	}
+}
