@@ -20,6 +20,12 @@ builds:
   no_unique_dist_dir: true
   ldflags: *ldflags
   targets: [linux_amd64, linux_arm64]
+- id: fairlead-haproxy
+  main: ./providers/haproxy/cmd/fairlead-haproxy
+  binary: "out/fairlead-haproxy-{{ .Version }}-{{ .Os }}-{{ .Arch }}"
+  no_unique_dist_dir: true
+  ldflags: *ldflags
+  targets: [linux_amd64, linux_arm64]
 - id: kubectl-fairlead
   main: ./cmd/kubectl-fairlead
   binary: "out/kubectl-fairlead-{{ .Version }}-{{ .Os }}-{{ .Arch }}"

@@ -105,6 +105,15 @@ aws-image: ## Build the AWS provider's image bin/fairlead-aws.tar; accepts AWS_I
 	go build -C hack/image -o ../../bin/image .
 	hack/aws-image.sh bin/aws-build/fairlead-aws $(CA_BUNDLE) -o bin/fairlead-aws.tar -tag $(AWS_IMAGE) -arch $(ARCH) -push=$(or $(PUSH),false)
 
+.PHONY: haproxy-image
+HAPROXY_IMAGE ?= fairlead-haproxy:latest
+haproxy-image: ## Build the HAProxy provider in bin/haproxy-build and its image bin/fairlead-haproxy.tar; accepts HAPROXY_IMAGE=<name>, ARCH and PUSH
+	GOOS=linux GOARCH=$(ARCH) $(BIG) go build -ldflags=-s -o bin/haproxy-build/ ./providers/haproxy/cmd/fairlead-haproxy
+	go build -C hack/image -o ../../bin/image .
+	chmod 755 bin/haproxy-build/fairlead-haproxy
+	tar -C bin/haproxy-build -cf - fairlead-haproxy | bin/image -o bin/fairlead-haproxy.tar -tag $(HAPROXY_IMAGE) -arch $(ARCH) \
+		-entrypoint /fairlead-haproxy -user 65532:65532 -push=$(or $(PUSH),false)
+
 cluster-images: build plugin image envoy helm
 	@test/cluster/build.sh
 
@@ -147,5 +156,6 @@ components: ## Write the manifests for "clusterctl init --addon fairlead" to bin
 .PHONY: release
 release: IMAGE = fairlead:$(VERSION)
 release: AWS_IMAGE = fairlead-aws:$(VERSION)
-release: components helm ## Write binaries, images, charts and checksums to bin/release; accepts VERSION, IMAGE, AWS_IMAGE and CA_BUNDLE
-	$(BIG) hack/release.sh $(VERSION) $(IMAGE) $(AWS_IMAGE) $(CA_BUNDLE)
+release: HAPROXY_IMAGE = fairlead-haproxy:$(VERSION)
+release: components helm ## Write binaries, images, charts and checksums to bin/release; accepts VERSION, IMAGE, AWS_IMAGE, HAPROXY_IMAGE and CA_BUNDLE
+	$(BIG) hack/release.sh $(VERSION) $(IMAGE) $(AWS_IMAGE) $(CA_BUNDLE) $(HAPROXY_IMAGE)
