@@ -27,6 +27,7 @@ e2e() {
   part dashboard "build kube chromium" test/dashboard
   part outage "build kube nft" test/survival
   part capi "build kube capi nft" test/capi
+  part haproxy "build kube haproxy" providers/haproxy/test
   race internal/{lb,dataplane/health,dataplane/builtin} test/framework/traffic
 }
 
