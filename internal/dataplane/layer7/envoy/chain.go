@@ -81,6 +81,10 @@ func networkFilter(name string, config proto.Message) *listenerv3.Filter {
 	return &listenerv3.Filter{Name: name, ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: pack(config)}}
 }
 
+// passthroughIdleTimeout exceeds one hour, which is both the keepalive interval of konnectivity's
+// tunnels and the longest default duration of a Kubernetes watch.
+const passthroughIdleTimeout = 2 * time.Hour
+
 func passthroughFilters(shares []lb.Share, sources []netip.Prefix) (filters []*listenerv3.Filter) {
 	if len(sources) > 0 {
 		filters = append(filters, networkFilter("sources", &networkrbacv3.RBAC{StatPrefix: "sources", Rules: allowOnly(sources)}))
@@ -97,7 +101,7 @@ func passthroughFilters(shares []lb.Share, sources []netip.Prefix) (filters []*l
 		StatPrefix:         "passthrough",
 		ClusterSpecifier:   &tcpproxyv3.TcpProxy_WeightedClusters{WeightedClusters: weighted},
 		MaxConnectAttempts: wrapperspb.UInt32(maxAttempts),
-		IdleTimeout:        durationpb.New(lb.DefaultRequestIdleTimeout),
+		IdleTimeout:        durationpb.New(passthroughIdleTimeout),
 	}))
 }
 
