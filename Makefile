@@ -47,7 +47,7 @@ check: plugins ## Run linters, and verify that go.mod and generated files are up
 	$(BIG) go -C hack/kube vet ./...
 	go -C hack/image vet .
 
-.PHONY: plugin plugins helm
+.PHONY: plugin plugins helm kubectl
 plugin: ## Build bin/kubectl-fairlead
 	$(BIG) go build -ldflags=-s -o bin/ ./cmd/kubectl-fairlead
 
@@ -129,6 +129,9 @@ moto: ## Install moto, an AWS emulator, for tests
 
 helm: ## Install Helm for tests and releases
 	@hack/helm.sh bin/helm
+
+kubectl: ## Install kubectl for tests
+	@hack/kubectl.sh bin/tools/kubectl
 
 envoy: ## Install Envoy for tests
 	@hack/envoy.sh bin/envoy

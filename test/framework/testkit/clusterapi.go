@@ -23,20 +23,29 @@ func ClusterAPICRD(ctx context.Context, resource string) (*unstructured.Unstruct
 	return u, err
 }
 
-// ModuleManifest reads a YAML object from a Go module, which is given as PATH@VERSION. It downloads
-// the module if it is not in the module cache.
-func ModuleManifest(ctx context.Context, module, path string) (*unstructured.Unstructured, error) {
+// ModuleDir returns the directory of a Go module, which is given as PATH@VERSION. It downloads the
+// module if it is not in the module cache.
+func ModuleDir(ctx context.Context, module string) (string, error) {
 	cmd := exec.CommandContext(ctx, "go", "mod", "download", "-json", module)
 	cmd.Dir, cmd.Stderr = os.TempDir(), os.Stderr // Run outside this module, which does not depend on that one.
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("downloading %s: %w", module, err)
+		return "", fmt.Errorf("downloading %s: %w", module, err)
 	}
 	var downloaded struct{ Dir string }
 	if err := json.Unmarshal(out, &downloaded); err != nil {
-		return nil, fmt.Errorf("downloading %s: %w", module, err)
+		return "", fmt.Errorf("downloading %s: %w", module, err)
 	}
-	b, err := os.ReadFile(filepath.Join(downloaded.Dir, path))
+	return downloaded.Dir, nil
+}
+
+// ModuleManifest reads a YAML object from a Go module. See ModuleDir.
+func ModuleManifest(ctx context.Context, module, path string) (*unstructured.Unstructured, error) {
+	dir, err := ModuleDir(ctx, module)
+	if err != nil {
+		return nil, err
+	}
+	b, err := os.ReadFile(filepath.Join(dir, path))
 	if err != nil {
 		return nil, err
 	}
