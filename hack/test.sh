@@ -39,13 +39,13 @@ long() {
   part limits "build kube" test/limits
   part upgrade "build kube nft" test/upgrade
   part capi "build kube capi clusterctl nft" test/capi
-  part demo "build kube nft" test/e2e
+  part demo "build kube nft envoy" test/e2e
   part install "build kube metallb contour envoy nft conntrack" test/{install,differential}
   part bootstrap "cluster-images bootstrap named conntrack" test/bootstrap
   part conformance "cluster-images conformance-suite" test/cluster
   part providers "build kube" test/providers
   part aws "build kube moto helm" providers/aws/test
-  part schema kube test/api
+  part schema "kube kubectl" test/api
   part simulation "" test/simulation
   # Not in CI: Go's race detector crashes in the synctest bubbles of resolve once in 500 runs.
   race internal/dataplane/{resolve,nftables}

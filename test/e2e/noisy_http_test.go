@@ -9,16 +9,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/noisy"
@@ -102,7 +98,7 @@ func startNoisyHTTP(t *testing.T) *noisyHTTP {
 	n.must(err)
 	n.fleet = f
 	n.proxy = f.Proxies[0]
-	n.startEnvoy()
+	n.envoy = startEnvoy(t, f, envoyMemory)
 
 	ingresses := make([]fleet.Ingress, len(f.Tenants))
 	errs := make([]error, len(f.Tenants))
@@ -126,25 +122,6 @@ func startNoisyHTTP(t *testing.T) *noisyHTTP {
 		n.must(unix.Prlimit(process.PID(), unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: envoyFiles, Max: envoyFiles}, nil))
 	}
 	return n
-}
-
-func (n *noisyHTTP) startEnvoy() {
-	root, err := testkit.ModuleRoot()
-	n.must(err)
-	bootstrap := filepath.Join(n.fleet.Dir, "envoy.json")
-	n.must(os.WriteFile(bootstrap, envoy.Bootstrap(filepath.Join(n.fleet.RuntimeDir(n.proxy.Name), "envoy")), 0o600))
-
-	n.envoy, err = testkit.StartProcess(testkit.Command{
-		Name: "envoy",
-		Path: filepath.Join(root, "bin", "envoy"),
-		Args: []string{
-			"--config-path", bootstrap, "--config-yaml", envoy.MemoryLimitOption(strconv.Itoa(envoyMemory)),
-			"--disable-hot-restart", "--concurrency", "2", "--log-level", "warn",
-		},
-		Log: filepath.Join(n.fleet.Dir, "envoy.log"),
-	})
-	n.must(err)
-	n.Cleanup(func() { _ = n.envoy.Kill() })
 }
 
 func (n *noisyHTTP) must(err error) {
