@@ -219,3 +219,59 @@ func TestPoolAddressCountsOnceTowardTenantQuota(t *testing.T) {
 		t.Errorf("the provider object was not created: %+v", status.Allocated)
 	}
 }
+
+func TestTamperingWithLoadBalancerDoesNotReleaseAddress(t *testing.T) {
+	for name, tamper := range map[string]func(poolTest, *backend.Request){
+		"removed annotation": func(_ poolTest, req *backend.Request) { req.LoadBalancer.Annotations = nil },
+		"forged annotation":  func(_ poolTest, req *backend.Request) { forgeReference(req) },
+		"orphaned object": func(p poolTest, req *backend.Request) {
+			o := p.objectOf(req)
+			o.SetOwnerReferences(nil)
+			p.must(p.Client.Update(p.t.Context(), o))
+		},
+	} {
+		for _, cause := range []string{"deletion", "change of backend"} {
+			t.Run(name+"/"+cause, func(t *testing.T) {
+				p := newPoolTest(t)
+				cleanUp := p.Delete
+				if cause != "deletion" {
+					cleanUp = p.Release
+				}
+				req := p.newRequest("web", 80)
+				p.reconcile(req)
+				p.setFinalizers(req, "example.com/provider")
+
+				tamper(p, req)
+				p.must(p.Client.Update(t.Context(), req.LoadBalancer))
+				req.Class = &v1alpha1.LoadBalancerClass{}
+				wait, err := cleanUp(t.Context(), req)
+				p.must(err)
+				if wait.Reason == "" {
+					t.Error("the cleanup does not wait for the provider")
+				}
+				p.checkPhase(v1alpha1.AddressAllocated)
+
+				p.setFinalizers(req)
+				_, err = cleanUp(t.Context(), req)
+				p.must(err)
+				p.checkPhase(v1alpha1.AddressReleasing)
+			})
+		}
+	}
+}
+
+func forgeReference(req *backend.Request) {
+	req.LoadBalancer.Annotations[v1alpha1.AnnotationImplementedBy] = reference{foo.GroupKind, "other"}.String()
+}
+
+func TestForgedAnnotationKeepsAddressOfCurrentObject(t *testing.T) {
+	p := newPoolTest(t)
+	req := p.newRequest("web", 80)
+	p.reconcile(req)
+
+	forgeReference(req)
+	req.Class.Spec.AddressPools = nil // With pools, the next step would reclaim a released address.
+	p.must(p.Client.Update(t.Context(), req.LoadBalancer))
+	p.reconcile(req)
+	p.checkPhase(v1alpha1.AddressAllocated)
+}

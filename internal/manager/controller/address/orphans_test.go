@@ -46,7 +46,8 @@ func newFixture(t *testing.T, tenant *v1alpha1.Tenant, address *v1alpha1.Address
 		Holders: []v1alpha1.Holder{{Namespace: tenant.NamespaceName(), Name: "web", Ports: []string{"TCP/80"}}},
 	}
 	byNamespace := func(o client.Object) []string { return []string{o.(*v1alpha1.Tenant).NamespaceName()} }
-	hub := fake.NewClientBuilder().WithScheme(scheme).WithStatusSubresource(tenant, &v1alpha1.AddressPool{}).WithIndex(tenant, kube.TenantByNamespace, byNamespace).WithObjects(tenant, address).Build()
+	hub := fake.NewClientBuilder().WithScheme(scheme).WithRESTMapper(providerMapper()).
+		WithStatusSubresource(tenant, &v1alpha1.AddressPool{}).WithIndex(tenant, kube.TenantByNamespace, byNamespace).WithObjects(tenant, address).Build()
 	s := &fixture{T: t, hub: hub, outOfSync: &ack.Blockers{}}
 	log := slog.New(slog.DiscardHandler)
 	alloc := allocator.New(allocator.Options{
