@@ -43,6 +43,9 @@ type Options struct {
 	// FallbackAddresses, if valid, serves the load balancers that have no address. They share an
 	// address if their ports differ.
 	FallbackAddresses netip.Prefix
+	// AllowedTargets lists the ranges that can be targets although they are on this machine, are
+	// link-local or belong to a cloud's metadata service.
+	AllowedTargets []netip.Prefix
 }
 
 // Host manages the load balancers of one HAProxy. It is safe for concurrent use.
@@ -148,6 +151,9 @@ func (h *Host) ensure(ctx context.Context, desired provider.Desired) (*balancer,
 	if previous != nil {
 		next.Targets = previous.Targets
 	}
+	if len(next.Settings.Ports)*len(next.Targets) > maxServers {
+		return nil, tooManyServers()
+	}
 
 	_, running, err := h.observe(ctx, id)
 	if err != nil {
@@ -238,21 +244,28 @@ func firstAlert(output string) string {
 }
 
 // SetTargets implements provider.Provider. It closes the connections to removed targets, and never
-// reloads HAProxy.
+// reloads HAProxy. If it refuses some targets, it applies the others and returns a terminal error.
 func (h *Host) SetTargets(ctx context.Context, ref provider.Ref, targets []provider.Target) error {
 	return h.exclusively(ctx, func(ctx context.Context) error {
 		b, err := h.read(idOf(ref))
 		if err != nil {
 			return err
 		}
-		b.Targets, err = targetsOf(targets)
+		requested, err := targetsOf(targets)
 		if err != nil {
 			return err
 		}
+		own, err := interfaceAddresses()
+		if err != nil {
+			return err
+		}
+
+		admitted, refusal := h.admit(b, requested, own)
+		b.Targets = admitted
 		if err := h.write(b); err != nil {
 			return err
 		}
-		return h.syncServers(ctx, b)
+		return cmp.Or(h.syncServers(ctx, b), refusal)
 	})
 }
 

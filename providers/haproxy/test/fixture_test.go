@@ -92,6 +92,7 @@ func startAppliance(t *testing.T, hub *kubetest.Cluster, binary string) *applian
 			"--dir", a.dir,
 			"--master-socket", a.socket,
 			"--addresses", hub.Subnet().String(),
+			"--allow-targets", hub.Subnet().String(),
 			"--fallback-addresses", netip.PrefixFrom(hub.Address(200), 29).String(),
 		},
 	})

@@ -81,13 +81,14 @@ func runController(ctx context.Context, o ctrl.Options, options provider.Options
 func hostCommand(tlsDir *string) *cobra.Command {
 	var o host.Options
 	var listen, fallback string
-	var addresses []string
+	var addresses, allowedTargets []string
 
 	cmd := &cobra.Command{Use: "host", Short: "Let the controller configure the local HAProxy", Args: cobra.NoArgs}
 	flags := cmd.Flags()
 	flags.StringVar(&listen, "listen", ":5557", "address to serve the controller on")
 	flags.StringSliceVar(&addresses, "addresses", nil, "CIDRs that load balancers may listen on")
 	flags.StringVar(&fallback, "fallback-addresses", "", "CIDR for load balancers that have no address; it must not overlap an AddressPool")
+	flags.StringSliceVar(&allowedTargets, "allow-targets", nil, "CIDRs that can be targets although they are on this host or link-local")
 	flags.StringVar(&o.Binary, "haproxy", "/usr/sbin/haproxy", "the haproxy program")
 	flags.StringSliceVar(&o.Configs, "config", []string{"/etc/haproxy/haproxy.cfg"}, "files and directories that HAProxy loads before --dir")
 	flags.StringVar(&o.Dir, "dir", "/etc/haproxy/fairlead.d", "directory for the load balancers' files, which HAProxy must load last")
@@ -103,6 +104,13 @@ func hostCommand(tlsDir *string) *cobra.Command {
 				return fmt.Errorf("--addresses: %w; use a CIDR such as 192.0.2.64/27", err)
 			}
 			o.Addresses = append(o.Addresses, prefix)
+		}
+		for _, text := range allowedTargets {
+			prefix, err := netip.ParsePrefix(text)
+			if err != nil {
+				return fmt.Errorf("--allow-targets: %w; use a CIDR such as 192.0.2.10/32", err)
+			}
+			o.AllowedTargets = append(o.AllowedTargets, prefix)
 		}
 		if err := o.FallbackAddresses.UnmarshalText([]byte(fallback)); err != nil {
 			return fmt.Errorf("--fallback-addresses: %w; use a CIDR such as 192.0.2.10/32", err)
