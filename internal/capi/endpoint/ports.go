@@ -26,10 +26,17 @@ func RejectsAnonymousRequests(controlPlaneKind string) bool {
 	return slices.Contains([]string{"K0sControlPlane", "KThreesControlPlane", "RKE2ControlPlane", "TalosControlPlane"}, controlPlaneKind)
 }
 
-// ParsePorts parses a comma-separated list of ports, such as "8132,9443". An empty string has none.
+// maxAdditionalPorts limits the work for one annotation, which could list tens of thousands.
+const maxAdditionalPorts = 32
+
+// ParsePorts parses a comma-separated list of up to 32 ports, such as "8132,9443". An empty string
+// has none.
 func ParsePorts(list string) ([]int32, error) {
 	if strings.TrimSpace(list) == "" {
 		return nil, nil
+	}
+	if strings.Count(list, ",") >= maxAdditionalPorts {
+		return nil, fmt.Errorf("there are more than %d ports", maxAdditionalPorts)
 	}
 
 	var ports []int32
