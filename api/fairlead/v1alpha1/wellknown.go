@@ -67,7 +67,8 @@ const (
 	// not invalidate the LoadBalancer's conditions.
 	AnnotationReadyTargets = "fairlead.dev/ready-targets"
 	// AnnotationImplementedBy on a LoadBalancer identifies the provider object that the manager
-	// created or adopted for it, as KIND.GROUP/NAME.
+	// created or adopted for it, as KIND.GROUP/NAME. On an Address, it identifies the provider object
+	// that uses the address.
 	AnnotationImplementedBy = "fairlead.dev/implemented-by"
 	// AnnotationClonedFromTemplate on a provider object names the template from which the manager
 	// created the object. Provider objects that users create do not have this annotation.

@@ -2,8 +2,16 @@ package allocator
 
 import (
 	"context"
+	"fmt"
+	"strings"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ipam"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // server says who serves an address. Only its backend knows when the address is safe to release.
@@ -65,6 +73,81 @@ func (k *Allocator) releaseFor(ctx context.Context, ref ipam.Ref, by server) err
 		if err := k.RemoveHolder(ctx, name, ref); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// RecordProviderObject notes on an Address which provider object uses it, as KIND.GROUP/NAME. The
+// LoadBalancer has the same annotation, but a tenant can edit that one or remove the LoadBalancer.
+// If the result is nil, the record is persisted.
+func (k *Allocator) RecordProviderObject(ctx context.Context, name, object string) error {
+	a, found := k.Get(name)
+	if found && a.Object.Annotations[v1alpha1.AnnotationImplementedBy] != object {
+		if _, err := k.annotate(ctx, a.Object, map[string]string{v1alpha1.AnnotationImplementedBy: object}); err != nil {
+			return err
+		}
+	}
+
+	if k.RecordedProviderObject(name) != object {
+		return fmt.Errorf("recording the provider object of address %s: the Address was modified concurrently", name)
+	}
+	return nil
+}
+
+// RecordedProviderObject returns what RecordProviderObject noted on an Address, or "".
+func (k *Allocator) RecordedProviderObject(name string) string {
+	a, found := k.Get(name)
+	if !found {
+		return ""
+	}
+	return a.Object.Annotations[v1alpha1.AnnotationImplementedBy]
+}
+
+// ProviderObject reads the provider object that is recorded on an Address from the API server. It
+// returns nil if there is none. Otherwise, the provider may still serve the address.
+func (k *Allocator) ProviderObject(
+	ctx context.Context, kinds meta.RESTMapper, live client.Reader, name string,
+) (*unstructured.Unstructured, error) {
+	a, found := k.Get(name)
+	if !found || len(a.Object.Spec.Holders) == 0 {
+		return nil, nil
+	}
+	kind, objectName, recorded := strings.Cut(a.Object.Annotations[v1alpha1.AnnotationImplementedBy], "/")
+	if !recorded {
+		return nil, nil
+	}
+
+	mapping, err := kinds.RESTMapping(schema.ParseGroupKind(kind))
+	if meta.IsNoMatchError(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("discovering kind %s: %w", kind, err)
+	}
+
+	object := &unstructured.Unstructured{}
+	object.SetGroupVersionKind(mapping.GroupVersionKind)
+	key := client.ObjectKey{Namespace: a.Object.Spec.Holders[0].Namespace, Name: objectName}
+	err = live.Get(ctx, key, object)
+	if apierrors.IsNotFound(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("reading %s %s, which uses address %s: %w", kind, key, name, err)
+	}
+	return object, nil
+}
+
+// DeleteProviderObject starts the deletion of a result of ProviderObject, unless a user created it.
+func DeleteProviderObject(ctx context.Context, c client.Writer, object *unstructured.Unstructured) error {
+	_, cloned := object.GetAnnotations()[v1alpha1.AnnotationClonedFromTemplate]
+	if !cloned || object.GetDeletionTimestamp() != nil {
+		return nil
+	}
+
+	err := c.Delete(ctx, object, client.Preconditions{UID: new(object.GetUID())})
+	if client.IgnoreNotFound(err) != nil {
+		return fmt.Errorf("deleting %s %s: %w", object.GetKind(), client.ObjectKeyFromObject(object), err)
 	}
 	return nil
 }

@@ -52,6 +52,7 @@ func clearHolderAnnotations(a *v1alpha1.Address) {
 	delete(a.Annotations, annotationMissing)
 	delete(a.Annotations, v1alpha1.AnnotationRetainUntil)
 	delete(a.Annotations, annotationAdopted)
+	delete(a.Annotations, v1alpha1.AnnotationImplementedBy)
 }
 
 // annotate updates annotations of an Address and reports whether they changed. An empty value

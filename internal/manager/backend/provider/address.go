@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -22,6 +23,49 @@ func (k *Backend) heldAddress(ref ipam.Ref) (ipam.Entry, bool) {
 		}
 	}
 	return ipam.Entry{}, false
+}
+
+// recordUser notes on the LoadBalancer's Address, if it has one, that a provider object uses it.
+func (k *Backend) recordUser(ctx context.Context, req *backend.Request, user reference) error {
+	held, holds := k.heldAddress(req.Ref())
+	if !holds {
+		return nil
+	}
+	return k.Allocator.RecordProviderObject(ctx, held.Name, user.String())
+}
+
+// hasOtherUser reports whether the LoadBalancer's Address was given to an object other than want.
+func (k *Backend) hasOtherUser(req *backend.Request, want reference) bool {
+	held, holds := k.heldAddress(req.Ref())
+	if !holds {
+		return false
+	}
+	user := k.Allocator.RecordedProviderObject(held.Name)
+	return user != "" && user != want.String()
+}
+
+// releaseAddress deletes the provider object that uses the LoadBalancer's address, and releases the
+// address once the object is gone. Until then, it returns a progress message. It trusts neither the
+// LoadBalancer's annotation nor the object's owner reference, because a tenant can remove both.
+func (k *Backend) releaseAddress(ctx context.Context, req *backend.Request) (progress string, err error) {
+	var user *unstructured.Unstructured
+	if held, holds := k.heldAddress(req.Ref()); holds {
+		user, err = k.Allocator.ProviderObject(ctx, k.RESTMapper, k.Reader, held.Name)
+		if err != nil {
+			return "", err
+		}
+	}
+	if user == nil {
+		return "", k.Allocator.ReleaseExternal(ctx, req.Ref())
+	}
+
+	if by := OwnerOf(user); by == "" || by == req.LoadBalancer.Name {
+		if err := allocator.DeleteProviderObject(ctx, k.Client, user); err != nil {
+			return "", err
+		}
+	}
+	return fmt.Sprintf("%s %s/%s still uses the address; check that it is being deleted, and that its provider is running",
+		user.GetKind(), user.GetNamespace(), user.GetName()), nil
 }
 
 // addressRequest asks for one address that is not shared.
@@ -86,6 +130,9 @@ func (k *Backend) keepAddress(ctx context.Context, req *backend.Request, o *unst
 	n.PoolsRequested = false
 	result, err := k.Allocator.Allocate(ctx, n)
 	if err != nil {
+		return State{}, err
+	}
+	if err := k.recordUser(ctx, req, reference{o.GroupVersionKind().GroupKind(), o.GetName()}); err != nil {
 		return State{}, err
 	}
 

@@ -63,11 +63,11 @@ func (k *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 // backend can start before the cleanup finishes, unless the object has an address from a pool.
 func (k *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	progress, err := k.detach(ctx, req.LoadBalancer)
-	if err != nil {
-		return backend.Wait{}, err
+	if err == nil && progress == "" {
+		progress, err = k.releaseAddress(ctx, req)
 	}
-	if progress == "" {
-		return backend.Wait{}, k.Allocator.ReleaseExternal(ctx, req.Ref())
+	if err != nil || progress == "" {
+		return backend.Wait{}, err
 	}
 
 	wait := backend.Wait{RequeueAfter: releasePollInterval}
@@ -98,6 +98,14 @@ func (k *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wai
 		if progress != "" {
 			return backend.Deleting(progressFor(req, progress), releasePollInterval), nil
 		}
+	}
+
+	progress, err := k.releaseAddress(ctx, req)
+	if err != nil {
+		return backend.Wait{}, err
+	}
+	if progress != "" {
+		return backend.Deleting(progressFor(req, progress), releasePollInterval), nil
 	}
 	return backend.Wait{}, k.Allocator.Release(ctx, req.Ref())
 }

@@ -71,13 +71,17 @@ func (k *Backend) ensure(ctx context.Context, req *backend.Request) (State, erro
 		case t != nil:
 			return k.observeBlocked(ctx, l, have, has, t)
 		}
-		if has { // The previous provider object is gone.
-			if err := k.Allocator.ReleaseExternal(ctx, req.Ref()); err != nil {
-				return State{}, err
-			}
-		}
 		if err := k.recordReference(ctx, l, want.String()); err != nil {
 			return State{}, err
+		}
+	}
+	if k.hasOtherUser(req, want) {
+		progress, err := k.releaseAddress(ctx, req)
+		if err != nil {
+			return State{}, err
+		}
+		if progress != "" {
+			return blockedState(newBlocker(clusterv1.ReasonWaitingForProvider, "%s", progress)), nil
 		}
 	}
 	l = translate.ForProvider(l, req.Tenant)
@@ -260,6 +264,9 @@ func (k *Backend) create(ctx context.Context, l *clusterv1.LoadBalancer, req *ba
 	from, t, err := k.getTemplate(ctx, template)
 	if err != nil || t != nil {
 		return nil, t, err
+	}
+	if err := k.recordUser(ctx, req, ref); err != nil {
+		return nil, nil, err
 	}
 	o := cloneTemplate(l, ref, kind, from)
 	if held, holds := k.heldAddress(req.Ref()); holds {

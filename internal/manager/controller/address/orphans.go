@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -28,8 +29,11 @@ const orphanCheckInterval = time.Hour
 // hub restore, so that unused Addresses can be released.
 const agentCheckInterval = time.Minute
 
+// providerCheckInterval is how often to check whether the provider object of an Address is gone.
+const providerCheckInterval = 10 * time.Second
+
 // reconcileOrphan keeps an Address allocated to LoadBalancers that no longer exist, until they are
-// recreated or the retention period ends.
+// recreated or the retention period ends. It never releases an address that a provider object uses.
 func (r *Reconciler) reconcileOrphan(ctx context.Context, a *v1alpha1.Address) (reconcile.Result, error) {
 	var holders []string
 	var refs []ipam.Ref
@@ -57,6 +61,15 @@ func (r *Reconciler) reconcileOrphan(ctx context.Context, a *v1alpha1.Address) (
 			}
 			releaseNow = !paused
 		}
+		if releaseNow {
+			user, err := r.providerObject(ctx, a)
+			if err != nil {
+				return reconcile.Result{}, err
+			}
+			if user != nil { // Garbage collection misses an object whose owner reference was removed.
+				return reconcile.Result{RequeueAfter: providerCheckInterval}, allocator.DeleteProviderObject(ctx, r.Client, user)
+			}
+		}
 		if ref := (ipam.Ref{Namespace: h.Namespace, Name: h.Name}); releaseNow {
 			if err := r.removeHolder(ctx, a.Name, ref); err != nil {
 				return reconcile.Result{}, err
@@ -77,6 +90,9 @@ func (r *Reconciler) reconcileOrphan(ctx context.Context, a *v1alpha1.Address) (
 		}
 		if pending, err := r.isAgentResyncPending(ctx, refs); err != nil || pending {
 			return reconcile.Result{RequeueAfter: agentCheckInterval}, err
+		}
+		if user, err := r.providerObject(ctx, a); err != nil || user != nil {
+			return reconcile.Result{RequeueAfter: providerCheckInterval}, err
 		}
 		for _, ref := range refs {
 			if err := r.removeHolder(ctx, a.Name, ref); err != nil {
@@ -101,6 +117,14 @@ func (r *Reconciler) reconcileOrphan(ctx context.Context, a *v1alpha1.Address) (
 		}
 	}
 	return reconcile.Result{RequeueAfter: min(orphanCheckInterval, max(next.Until.Sub(r.Now()), time.Second))}, nil
+}
+
+// providerObject returns the provider object that still uses an Address, or nil.
+func (r *Reconciler) providerObject(ctx context.Context, a *v1alpha1.Address) (*unstructured.Unstructured, error) {
+	if a.Annotations[v1alpha1.AnnotationImplementedBy] == "" {
+		return nil, nil
+	}
+	return r.Allocator.ProviderObject(ctx, r.Client.RESTMapper(), r.Reader, a.Name)
 }
 
 // exists reports whether a LoadBalancer exists. It confirms a cache miss with the API server.
