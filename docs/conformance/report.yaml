@@ -1,5 +1,5 @@
 apiVersion: gateway.networking.k8s.io/v1
-date: "2026-12-26T21:35:54Z"
+date: "2026-12-27T05:18:44Z"
 gatewayAPIChannel: standard
 gatewayAPIVersion: v1.6.3
 implementation:

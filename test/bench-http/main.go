@@ -74,6 +74,7 @@ func main() {
 	parts := flag.String("parts", "throughput,changes,scale,gateway,"+isolationParts, "comma-separated parts to run")
 	isolation := flag.Bool("isolation", false, "run only the parts that measure the isolation of tenants: "+isolationParts)
 	quick := flag.Bool("quick", false, "use a tenth of the routes and requests, and fewer rounds; the results prove no goal")
+	flag.IntVar(&b.rounds, "rounds", b.rounds, "number of interleaved rounds for each ratio")
 	output := flag.String("o", "table", "output format: table or json")
 	flag.StringVar(&b.dir, "dir", "", "new directory in which to keep the logs")
 	flag.Parse()
