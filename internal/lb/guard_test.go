@@ -166,7 +166,7 @@ func TestDecodeAlphanumericsKeepsOtherEscapes(t *testing.T) {
 }
 
 func TestHeaderAliasesMixHyphensAndUnderscores(t *testing.T) {
-	got := lb.ProxyHeader{Name: "x-real-ip"}.Aliases()
+	got := lb.ProxyHeader{Name: "x-real-ip"}.Aliases("_")
 	if want := []string{"x-real_ip", "x_real-ip", "x_real_ip"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -86,15 +86,20 @@ func ProxyHeaders() []ProxyHeader {
 	}
 }
 
-// Aliases returns the names with underscores in place of some hyphens, which CGI and many frameworks do
-// not tell from h.Name.
-func (h ProxyHeader) Aliases() []string {
+// HyphenSubstitutes holds the characters that CGI, PHP and many frameworks do not tell from a hyphen in a
+// header's name.
+const HyphenSubstitutes = "_."
+
+// Aliases returns the names that have characters of substitutes in place of some hyphens of h.Name.
+func (h ProxyHeader) Aliases(substitutes string) []string {
 	words := strings.Split(h.Name, "-")
 	names := []string{words[0]}
 	for _, word := range words[1:] {
 		var longer []string
 		for _, name := range names {
-			longer = append(longer, name+"-"+word, name+"_"+word)
+			for _, separator := range "-" + substitutes {
+				longer = append(longer, name+string(separator)+word)
+			}
 		}
 		names = longer
 	}

@@ -22,7 +22,7 @@ type proxyHeaders struct {
 func newProxyHeaders() proxyHeaders {
 	headers := proxyHeaders{removed: map[string]bool{}}
 	for _, h := range lb.ProxyHeaders() {
-		for _, name := range append(h.Aliases(), h.Name) {
+		for _, name := range append(h.Aliases(lb.HyphenSubstitutes), h.Name) {
 			headers.removed[http.CanonicalHeaderKey(name)] = true
 		}
 		if h.Value != lb.ValueNone {
@@ -48,7 +48,10 @@ func (p proxyHeaders) apply(l *layer7.Listener, r *httputil.ProxyRequest) {
 
 func isEnvoyHeader(name string) bool {
 	start := name[:min(len(name), len(lb.EnvoyHeaderPrefix))]
-	return strings.EqualFold(strings.ReplaceAll(start, "_", "-"), lb.EnvoyHeaderPrefix)
+	for _, substitute := range lb.HyphenSubstitutes {
+		start = strings.ReplaceAll(start, string(substitute), "-")
+	}
+	return strings.EqualFold(start, lb.EnvoyHeaderPrefix)
 }
 
 func headerValue(h lb.ProxyHeader, l *layer7.Listener, r *http.Request) string {

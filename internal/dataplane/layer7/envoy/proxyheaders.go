@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,12 +17,14 @@ import (
 // removeForgedHeaders returns the extension that removes a client's lb.ProxyHeaders before routing. One
 // expression is faster than a search for each spelling.
 func removeForgedHeaders() []*corev3.TypedExtensionConfig {
-	anySpelling := func(name string) string { return strings.ReplaceAll(name, "-", "[-_]") }
+	anySpelling := func(name string) string { return strings.ReplaceAll(name, "-", "[-"+lb.HyphenSubstitutes+"]") }
 	names := []string{anySpelling(lb.EnvoyHeaderPrefix) + ".*"}
 	for _, h := range lb.ProxyHeaders() {
 		switch {
 		case h.Name == "x-forwarded-for" || h.Value == lb.ValueRequestID: // The client's value is still needed.
-			names = append(names, h.Aliases()...)
+			for _, alias := range h.Aliases(lb.HyphenSubstitutes) {
+				names = append(names, regexp.QuoteMeta(alias))
+			}
 		case !strings.HasPrefix(h.Name, lb.EnvoyHeaderPrefix):
 			names = append(names, anySpelling(h.Name))
 		}

@@ -130,6 +130,8 @@ func testForgedHeaders(e *env) {
 		"X-Scheme":                 "http",
 		"X-Original-Forwarded-For": "",
 		"X_Forwarded_For":          "",
+		"X.Forwarded-For":          "",
+		"X.Real.IP":                "",
 		"X-Real_IP":                "",
 		"Proxy":                    "",
 		"X-Forwarded-Client-Cert":  "",

@@ -35,7 +35,7 @@ func headerDirectives() string {
 	for _, h := range lb.ProxyHeaders() {
 		// An empty value removes the header.
 		fmt.Fprintf(&text, "proxy_set_header %s %q;\n", h.Name, values[h.Value])
-		for _, alias := range h.Aliases() {
+		for _, alias := range h.Aliases("_") { // nginx itself drops names with dots.
 			fmt.Fprintf(&text, "proxy_set_header %s \"\";\n", alias)
 		}
 	}
