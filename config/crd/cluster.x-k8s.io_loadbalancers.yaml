@@ -211,8 +211,8 @@ spec:
               healthCheck:
                 description: |-
                   healthCheck configures how targets are probed. Defaults to the TargetGroup's check, then the
-                  class's. Without either, control plane Machines are probed at /readyz over HTTPS, other TCP
-                  ports with a TCP connection, and UDP and SCTP ports not at all.
+                  class's. Without either, control plane Machines are probed at /readyz on the API server's
+                  port, other TCP targets with a TCP connection, and UDP and SCTP ports not at all.
                 properties:
                   additionalStatusCodes:
                     description: additionalStatusCodes lists HTTP status codes that
@@ -1120,8 +1120,8 @@ spec:
               healthCheck:
                 description: |-
                   healthCheck configures how targets are probed. Defaults to the TargetGroup's check, then the
-                  class's. Without either, control plane Machines are probed at /readyz over HTTPS, other TCP
-                  ports with a TCP connection, and UDP and SCTP ports not at all.
+                  class's. Without either, control plane Machines are probed at /readyz on the API server's
+                  port, other TCP targets with a TCP connection, and UDP and SCTP ports not at all.
                 properties:
                   additionalStatusCodes:
                     description: additionalStatusCodes lists HTTP status codes that

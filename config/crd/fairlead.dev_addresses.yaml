@@ -153,6 +153,7 @@ spec:
                 type: string
               proxyPool:
                 description: proxyPool is the pool of proxies that can serve the address.
+                  It is empty if a provider serves it.
                 maxLength: 63
                 type: string
               releasingSince:

@@ -263,6 +263,79 @@ spec:
                 - Address
                 - Port
                 type: string
+              ipam:
+                description: |-
+                  IPAMSource gets addresses from a Cluster API IPAM provider. The manager creates an IPAddressClaim
+                  when a LoadBalancer needs an address, and deletes it after the address is released.
+                properties:
+                  ipv4PoolRef:
+                    description: |-
+                      ipv4PoolRef is the provider's pool of IPv4 addresses. Changing it does not affect allocated
+                      addresses.
+                    properties:
+                      apiGroup:
+                        description: apiGroup is the API group of the pool, such as
+                          ipam.cluster.x-k8s.io.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      kind:
+                        description: kind is the kind of the pool, such as InClusterIPPool.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                      name:
+                        description: name is the name of the pool.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - apiGroup
+                    - kind
+                    - name
+                    type: object
+                  ipv6PoolRef:
+                    description: |-
+                      ipv6PoolRef is the provider's pool of IPv6 addresses. Changing it does not affect allocated
+                      addresses.
+                    properties:
+                      apiGroup:
+                        description: apiGroup is the API group of the pool, such as
+                          ipam.cluster.x-k8s.io.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      kind:
+                        description: kind is the kind of the pool, such as InClusterIPPool.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                      name:
+                        description: name is the name of the pool.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - apiGroup
+                    - kind
+                    - name
+                    type: object
+                  namespace:
+                    description: |-
+                      namespace is where the manager creates the claims. If the provider's pools are namespaced, it
+                      must be their namespace. It is immutable.
+                    maxLength: 63
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'namespace is immutable: create another pool'
+                      rule: self == oldSelf
+                required:
+                - namespace
+                type: object
+                x-kubernetes-validations:
+                - message: set ipv4PoolRef, ipv6PoolRef or both
+                  rule: has(self.ipv4PoolRef) || has(self.ipv6PoolRef)
               maxPerTenant:
                 description: |-
                   maxPerTenant limits the addresses (or ports, with Port granularity) allocated to each Tenant.
@@ -359,14 +432,18 @@ spec:
                 type: string
             type: object
             x-kubernetes-validations:
-            - message: set exactly one of ranges, proxyHosts and dhcp
-              rule: '[has(self.ranges), has(self.proxyHosts), has(self.dhcp)].filter(x,
+            - message: set exactly one of ranges, proxyHosts, dhcp and ipam
+              rule: '[has(self.ranges), has(self.proxyHosts), has(self.dhcp), has(self.ipam)].filter(x,
                 x).size() == 1'
-            - message: 'cannot switch between ranges, proxyHosts and dhcp: create
+            - message: 'cannot switch between ranges, proxyHosts, dhcp and ipam: create
                 another pool'
               rule: has(self.ranges) == has(oldSelf.ranges) && has(self.dhcp) == has(oldSelf.dhcp)
+                && has(self.ipam) == has(oldSelf.ipam)
             - message: granularity must be Address or unset when dhcp is set
               rule: '!has(self.dhcp) || !has(self.granularity) || self.granularity
+                == ''Address'''
+            - message: granularity must be Address or unset when ipam is set
+              rule: '!has(self.ipam) || !has(self.granularity) || self.granularity
                 == ''Address'''
             - message: granularity must be Port or unset when proxyHosts is set
               rule: '!has(self.proxyHosts) || !has(self.granularity) || self.granularity
@@ -460,7 +537,9 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               free:
-                description: free is the number of addresses or ports that are available.
+                description: |-
+                  free is the number of addresses or ports that are available. With spec.ipam, it counts only
+                  addresses that are already claimed, so it is usually 0.
                 format: int64
                 maximum: 9007199254740991
                 minimum: 0
@@ -550,6 +629,10 @@ spec:
         required:
         - spec
         type: object
+        x-kubernetes-validations:
+        - message: the name of a pool with spec.ipam must have at most 63 characters,
+            because it is used as a label value
+          rule: '!has(self.spec.ipam) || self.metadata.name.size() <= 63'
     selectableFields:
     - jsonPath: .spec.dhcp.proxyPool
     served: true

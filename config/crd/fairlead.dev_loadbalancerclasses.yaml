@@ -63,8 +63,9 @@ spec:
               infrastructureTemplate and hooksOnly must be set.
             properties:
               addressPools:
-                description: addressPools lists the AddressPools to allocate from,
-                  in order of preference.
+                description: |-
+                  addressPools lists the AddressPools to allocate from, in order of preference. With
+                  infrastructureTemplate it is optional, and the provider must support allocated addresses.
                 items:
                   maxLength: 253
                   type: string

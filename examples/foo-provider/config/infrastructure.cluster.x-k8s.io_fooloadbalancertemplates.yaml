@@ -78,6 +78,12 @@ spec:
                     description: FooLoadBalancerSpec extends the spec that all providers
                       share with Foo-specific settings.
                     properties:
+                      address:
+                        description: |-
+                          address is the IP address that the load balancer must listen on. The manager sets it at creation
+                          if the class has addressPools, and releases it when this object is gone. Do not change it.
+                        maxLength: 45
+                        type: string
                       credentialRef:
                         description: |-
                           credentialRef refers to the credentials for managing the load balancer. It defaults to the

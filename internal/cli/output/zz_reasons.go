@@ -97,6 +97,12 @@ func reasonText(reason string) string {
 		return "The hub was restored from a backup, so the proxy serves its last known configuration; no action is needed unless the message lists missing objects."
 	case "HubUnreachable":
 		return "The agent cannot reach the hub and keeps retrying; contact the hub administrator if this persists."
+	case "IPAMAddressConflict":
+		return "An IPAM provider assigned an address that has another use in the hub; exclude the address from the provider's pool and delete the IPAddressClaim, or end the other use."
+	case "IPAMClaimLost":
+		return "An address is in use, but its IPAddressClaim or IPAddress is gone; restore them, or recreate the load balancer."
+	case "IPAMFailed":
+		return "The address pool cannot get an address from its IPAM provider; the hub administrator finds the cause in the AddressPool's conditions. Allocation resumes automatically."
 	case "InUse":
 		return "Deletion is blocked because the object is in use; see the message for the objects that use it."
 	case "IngressRejected":
@@ -109,6 +115,8 @@ func reasonText(reason string) string {
 		return "A backend Service or port of the Ingress is missing or cannot be used; create the Service or correct the Ingress."
 	case "InvalidCertificate":
 		return "A TLS Secret of the Ingress is missing or invalid; create or correct it."
+	case "LoadBalancerBypassed":
+		return "The Cluster got its endpoint from its InfraCluster or control plane object, and that endpoint does not lead to the LoadBalancer; follow the fix in the message."
 	case "LoadBalancersMissing":
 		return "LoadBalancers disappeared from a management cluster, but the agent did not see them being deleted; recreate the ones you need. The hub stops serving those that are still missing after 24 hours."
 	case "MachineClusterMismatch":
@@ -158,7 +166,7 @@ func reasonText(reason string) string {
 	case "NotAnnounced":
 		return "No proxy announces the address, so clients cannot reach it; see the Announcing condition of the Proxies."
 	case "NotInstalled":
-		return "The Machine, Cluster or ClusterEndpoint API is missing or not readable; install Cluster API and Fairlead's CRDs, and grant the permissions that the message names."
+		return "The Machine, Cluster, ClusterEndpoint or IPAM API is missing or not readable; install Cluster API and Fairlead's CRDs, and grant the permissions that the message names."
 	case "NotResolvable":
 		return "The endpoint's host does not resolve; create its DNS record, or see the message for why Fairlead has not published it."
 	case "NotServed":
