@@ -36,7 +36,7 @@ long() {
   part announce "build kube nft ip bird" test/announce
   part limits "build kube" test/limits
   part upgrade "build kube nft" test/upgrade
-  part capi "build kube capi clusterctl nft" test/capi
+  part capi "cluster-images kube capi clusterctl conntrack haproxy openssl" test/capi
   part demo "build kube nft envoy" test/e2e
   part install "build kube metallb contour envoy nft conntrack" test/{install,differential}
   part bootstrap "cluster-images bootstrap named conntrack" test/bootstrap

@@ -3,6 +3,7 @@
 package capi_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -189,10 +190,15 @@ func sendRequest(ctx context.Context, client *tls.Config, target string) (machin
 	}
 	defer res.Body.Close()
 	if _, err := io.Copy(io.Discard, res.Body); err != nil {
-		return "", fmt.Errorf("reading the response from %s: %w", res.Header.Get(machineHeader), err)
+		return "", fmt.Errorf("reading the response from %s: %w", responder(res), err)
 	}
 	if res.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("%s returned %s", res.Header.Get(machineHeader), res.Status)
+		return "", fmt.Errorf("%s returned %s", responder(res), res.Status)
 	}
-	return res.Header.Get(machineHeader), nil
+	return responder(res), nil
+}
+
+// responder returns the Machine that sent a response. Real API servers do not name it.
+func responder(res *http.Response) string {
+	return cmp.Or(res.Header.Get(machineHeader), "an API server")
 }

@@ -15,6 +15,9 @@
 // most one. The rollout also runs without deletion hooks, to confirm that it then loses requests.
 // The -all flag (make bench-capi) runs every supported combination.
 //
+// TestKubeadmClusterFromClusterAPI simulates no Machines. Its infrastructure provider runs the real
+// bootstrap data on the hosts of package cluster, so it also needs make cluster-images and HAProxy.
+//
 // Cluster API listens on all interfaces, on ports that are not all configurable, so the test binary
 // re-executes itself in an isolated network namespace. The tests require root, bin/kube, bin/capi
 // and bin/clusterctl. Run them with make test-long PART=capi.

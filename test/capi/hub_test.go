@@ -95,8 +95,14 @@ func (h *hub) startProxy(p dataPlane) {
 // startHub starts an empty cluster. Its proxies keep their files in the directory state.
 func startHub(t testing.TB, name, state string) *hub {
 	t.Helper()
+	return startHubWith(t, testkit.Options{Name: name}, state)
+}
+
+// startHubWith is like startHub with more options.
+func startHubWith(t testing.TB, o testkit.Options, state string) *hub {
+	t.Helper()
 	h := &hub{
-		t: t, owner: t, Cluster: kubetest.StartCluster(t, testkit.Options{Name: name}),
+		t: t, owner: t, Cluster: kubetest.StartCluster(t, o),
 		state: state, program: kubetest.Build(t, "cmd/fairlead"), proxies: map[string]*testkit.Process{},
 	}
 	scheme := h.API.Scheme()

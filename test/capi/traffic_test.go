@@ -70,11 +70,16 @@ type failure struct {
 	reason string
 }
 
-// startTrafficClient sends traffic to url until stop is called or the test ends.
+// startTrafficClient sends traffic to a fake API server at url until stop is called or the test ends.
 func startTrafficClient(t testing.TB, url string, client *tls.Config) *trafficClient {
+	return startTrafficClientFor(t, url, client, "/readyz", "/api")
+}
+
+// startTrafficClientFor is like startTrafficClient, and requests the given paths in turn.
+func startTrafficClientFor(t testing.TB, url string, client *tls.Config, paths ...string) *trafficClient {
 	ctx, cancel := context.WithCancel(context.Background())
 	v := &trafficClient{t: t, url: url, client: client, cancel: cancel, responses: map[string]int{}, watched: map[string]int{}, ends: map[string]int{}}
-	v.all.Go(func() { v.requestLoop(ctx) })
+	v.all.Go(func() { v.requestLoop(ctx, paths) })
 	for range numWatches {
 		v.all.Go(func() { v.watchLoop(ctx) })
 	}
@@ -90,8 +95,7 @@ func (v *trafficClient) stop() {
 
 // requestLoop starts requests on a fixed schedule. Slow responses do not delay it, and it catches
 // up if it falls behind.
-func (v *trafficClient) requestLoop(ctx context.Context) {
-	paths := []string{"/readyz", "/api"}
+func (v *trafficClient) requestLoop(ctx context.Context, paths []string) {
 	next := time.Now()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -111,7 +115,7 @@ func (v *trafficClient) request(ctx context.Context, path string) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	start := time.Now()
-	responder, err := sendRequest(ctx, v.client, v.url+path)
+	machine, err := sendRequest(ctx, v.client, v.url+path)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.sent++
@@ -120,7 +124,7 @@ func (v *trafficClient) request(ctx context.Context, path string) {
 		return
 	}
 	v.answered = append(v.answered, start)
-	v.responses[responder]++
+	v.responses[machine]++
 }
 
 // watchLoop keeps a watch on Nodes open until ctx is done.
@@ -167,7 +171,7 @@ func (v *trafficClient) watch(ctx context.Context) (machine, end string) {
 	if res.StatusCode != http.StatusOK {
 		return "", res.Status
 	}
-	machine = res.Header.Get(machineHeader)
+	machine = responder(res)
 	v.addWatches(machine, 1)
 	defer v.addWatches(machine, -1)
 	if _, err := io.Copy(io.Discard, res.Body); err != nil {

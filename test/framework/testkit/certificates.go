@@ -46,10 +46,13 @@ func newAuthority() (*authority, error) {
 	return &authority{cert: cert, key: key, pem: encode("CERTIFICATE", der)}, nil
 }
 
-func (a *authority) server(address netip.Addr) (keyPair, error) {
+func (a *authority) server(address, external netip.Addr) (keyPair, error) {
 	t := template(pkix.Name{CommonName: "kube-apiserver"})
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 	t.IPAddresses = []net.IP{address.AsSlice(), net.IPv4(127, 0, 0, 1)}
+	if external.IsValid() {
+		t.IPAddresses = append(t.IPAddresses, external.AsSlice())
+	}
 	t.DNSNames = []string{"localhost", "kubernetes.default.svc"}
 	return a.issue(t)
 }

@@ -22,7 +22,7 @@ func (c *ControlPlane) writeKeys() error {
 	if c.ca, err = newAuthority(); err != nil {
 		return err
 	}
-	server, err := c.ca.server(c.subnet.host(1))
+	server, err := c.ca.server(c.subnet.host(1), c.options.ExternalAddress)
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,9 @@ type Options struct {
 	Dir string
 	// Subnet is a /24 within 127.0.0.0/8. It defaults to a random free one. See ControlPlane.Subnet.
 	Subnet netip.Prefix
+	// ExternalAddress, if set, is added to the API server's certificate, for clients that connect
+	// through a relay at that address.
+	ExternalAddress netip.Addr
 	// KubeBinary is the path of the program that runs the Kubernetes components. It defaults to
 	// $FAIRLEAD_KUBE, and then to bin/kube.
 	KubeBinary string

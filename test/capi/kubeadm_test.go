@@ -1,0 +1,332 @@
+//go:build long
+
+package capi_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	testcluster "fairlead.dev/fairlead/test/cluster"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
+	"k8s.io/utils/ptr"
+	kcpv1 "sigs.k8s.io/cluster-api/api/controlplane/kubeadm/v1beta2"
+	capiv1 "sigs.k8s.io/cluster-api/api/core/v1beta2"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const (
+	endpointGuide = "guides/control-plane-endpoint.md"
+	// controlPlaneTimeout bounds the creation or replacement of three real control plane nodes.
+	controlPlaneTimeout = 15 * time.Minute
+	// minRolloutRequests is the least number of requests through each load balancer.
+	minRolloutRequests = 5000
+)
+
+// These LoadBalancers all lead to the control plane. See testdata/kubeadm/loadbalancers.yaml.
+const (
+	viaProxies = "my-cluster-api"
+	viaHAProxy = "haproxy"
+	viaControl = "without-hooks"
+)
+
+// TestKubeadmClusterFromClusterAPI follows the guides through the life of a real cluster, whose
+// Machines get their addresses only after the endpoint works.
+func TestKubeadmClusterFromClusterAPI(t *testing.T) {
+	l := startLab(t)
+	l.installFairlead()
+	l.dumpOnFailure()
+
+	l.createCluster()
+	l.serveService()
+	l.measureRollout()
+	l.deleteCluster()
+}
+
+func (l *lab) installFairlead() {
+	l.sh(`helm install fairlead charts/fairlead --set image=fairlead:latest --set "addresses={` + serviceRange + `}" \
+		--set proxy.enabled=false --set agent.enabled=false`)
+	l.follow("guides/management-cluster.md", "Option 1: Use an existing hub")
+	enableJoins, _ := l.joinCommands()
+	l.sh(enableJoins)
+
+	l.startManager()
+	l.startProxies()
+	l.startHAProxy()
+	l.logf("Fairlead is installed")
+}
+
+// joinCommands returns the guide's commands that configure the manager, and that label the Cluster.
+func (l *lab) joinCommands() (enable, label string) {
+	enable, label, _ = strings.Cut(l.block("guides/join.md", "With Cluster API", "sh"), "\nkubectl")
+	return enable, "kubectl" + label
+}
+
+func (l *lab) createCluster() {
+	l.apply(l.block(endpointGuide, "1. Create an address pool and a class", "yaml"))
+	l.follow(endpointGuide, "2. Create the Cluster and its load balancer")
+	l.follow(endpointGuide, "3. Verify the endpoint")
+	l.follow(endpointGuide, "Choose the Machines' network")
+	l.follow(endpointGuide, "Shorten rollouts")
+
+	host := l.sh("kubectl get cluster my-cluster -o jsonpath='{.spec.controlPlaneEndpoint.host}'")
+	if want := l.addressOf(viaProxies).Addr(); host != want.String() {
+		l.t.Fatalf("the Cluster's endpoint is %s, want the load balancer at %s", host, want)
+	}
+
+	// The label comes before the first Node, as it does if it is part of the manifest.
+	_, label := l.joinCommands()
+	l.sh(label)
+	l.waitForControlPlane()
+
+	l.sh(`kubectl get secret my-cluster-kubeconfig -o jsonpath='{.data.value}' | base64 -d |
+		sed 's/my-cluster-admin@//' >"$HOME/my-cluster.kubeconfig"`)
+}
+
+func (l *lab) addressOf(loadBalancer string) netip.AddrPort {
+	l.t.Helper()
+	return l.waitForProgrammed(&clusterv1.LoadBalancer{ObjectMeta: inDefault(loadBalancer)})
+}
+
+func inDefault(name string) metav1.ObjectMeta {
+	return metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, Name: name}
+}
+
+func (l *lab) controlPlaneMachines(ctx context.Context) ([]capiv1.Machine, error) {
+	list := &capiv1.MachineList{}
+	err := l.API.List(ctx, list, client.HasLabels{capiv1.MachineControlPlaneLabel})
+	return list.Items, err
+}
+
+// waitForControlPlane waits until the control plane has three current, available Machines and no others.
+func (l *lab) waitForControlPlane() {
+	l.t.Helper()
+	l.await(controlPlaneTimeout, "three current control plane Machines", func(ctx context.Context) error {
+		p := &kcpv1.KubeadmControlPlane{ObjectMeta: inDefault("my-cluster-control-plane")}
+		machines, err := l.controlPlaneMachines(ctx)
+		if err := errors.Join(err, l.API.Get(ctx, client.ObjectKeyFromObject(p), p)); err != nil {
+			return err
+		}
+
+		s := p.Status
+		current := s.ObservedGeneration == p.Generation && ptr.Deref(s.UpToDateReplicas, 0) == 3
+		if !current || ptr.Deref(s.AvailableReplicas, 0) != 3 || len(machines) != 3 {
+			return fmt.Errorf("got %d Machines: %v", len(machines), conditionMessages(s.Conditions))
+		}
+		for _, m := range machines {
+			if err := checkTrue(m.Status.Conditions, capiv1.MachineUpToDateCondition); err != nil {
+				return fmt.Errorf("Machine %s: %w", m.Name, err)
+			}
+		}
+		return nil
+	})
+}
+
+// serveService checks that the cluster has joined, and that its Service answers through the proxies.
+func (l *lab) serveService() {
+	l.await(machineTimeout, "the agent to connect", func(ctx context.Context) error {
+		tenant := &v1alpha1.Tenant{}
+		if err := l.API.Get(ctx, client.ObjectKey{Name: "default-my-cluster"}, tenant); err != nil {
+			return err
+		}
+		return checkTrue(tenant.Status.Conditions, v1alpha1.ConditionAgentConnected)
+	})
+
+	l.sh(`kubectl --context my-cluster apply -f examples/hello.yaml
+		kubectl --context my-cluster rollout status deployment/hello
+		kubectl --context my-cluster wait service/hello --for=condition=fairlead.dev/Programmed --timeout=2m`)
+	l.waitForService()
+}
+
+func (l *lab) waitForService() {
+	l.t.Helper()
+	address := l.sh("kubectl --context my-cluster get service hello -o jsonpath='{.status.loadBalancer.ingress[0].ip}'")
+	l.await(waitTimeout, "the Service to answer at "+address, func(ctx context.Context) error {
+		return checkHTTP(ctx, "http://"+address)
+	})
+}
+
+// measureRollout replaces all control plane Machines while clients send requests through each load balancer.
+func (l *lab) measureRollout() {
+	l.sh("kubectl apply -f test/capi/testdata/kubeadm/loadbalancers.yaml")
+	stopControl := kubetest.Run(l.t, "updating the control's targets", l.updateControlTargets)
+	defer stopControl()
+
+	names := []string{viaProxies, viaHAProxy, viaControl}
+	clients := map[string]*trafficClient{}
+	l.waitForThreeTargets(viaProxies)
+	l.waitForThreeTargets(viaHAProxy)
+	for _, name := range names {
+		clients[name] = l.startClient(name)
+	}
+	for _, name := range names {
+		clients[name].waitForRequests(requestBatch)
+		if clients[name].failed() > 0 {
+			l.t.Fatalf("requests through %s failed before the rollout: %s", name, clients[name])
+		}
+	}
+
+	old, err := l.controlPlaneMachines(l.t.Context())
+	kubetest.Must(l.t, err)
+	l.sh(`kubectl patch kubeadmcontrolplane my-cluster-control-plane --type=merge -p \
+		'{"spec":{"machineTemplate":{"spec":{"infrastructureRef":{"name":"waits-for-bootstrap"}}}}}'`)
+	l.await(controlPlaneTimeout, "the old Machines to be deleted", func(ctx context.Context) error {
+		return l.checkDeleted(ctx, old)
+	})
+	l.waitForControlPlane()
+	l.waitForThreeTargets(viaProxies)
+	l.waitForThreeTargets(viaHAProxy)
+
+	for _, name := range names {
+		v := clients[name]
+		v.waitForRequests(max(requestBatch, minRolloutRequests-v.stats().sent))
+	}
+	for _, name := range names {
+		clients[name].stop()
+		l.logf("%s: %s", name, clients[name])
+	}
+
+	for _, name := range []string{viaProxies, viaHAProxy} {
+		if s := clients[name].stats(); s.failed > 0 {
+			l.t.Errorf("%d of %d requests through %s failed", s.failed, s.sent, name)
+		}
+	}
+	if clients[viaControl].failed() == 0 {
+		l.t.Error("no requests were lost without hooks, so the rollout cannot show that hooks prevent loss")
+	}
+	l.waitForService()
+}
+
+func (l *lab) checkDeleted(ctx context.Context, old []capiv1.Machine) error {
+	machines, err := l.controlPlaneMachines(ctx)
+	for _, m := range machines {
+		if slices.ContainsFunc(old, func(o capiv1.Machine) bool { return o.UID == m.UID }) {
+			return fmt.Errorf("Machine %s still exists: %v", m.Name, conditionMessages(m.Status.Conditions))
+		}
+	}
+	return err
+}
+
+// waitForThreeTargets waits until a LoadBalancer has three targets, which are all active.
+func (l *lab) waitForThreeTargets(loadBalancer string) {
+	l.t.Helper()
+	o := &clusterv1.LoadBalancer{ObjectMeta: inDefault(loadBalancer)}
+	kubetest.WaitSlow(l.t, l.API, o, waitTimeout, "three active targets", func(o *clusterv1.LoadBalancer) error {
+		if len(o.Status.Targets) != 3 || len(o.Status.ActiveTargets) != 3 {
+			return fmt.Errorf("got targets %+v: %v", o.Status.Targets, conditionMessages(o.Status.Conditions))
+		}
+		return nil
+	})
+}
+
+// startClient reads an object from etcd through a LoadBalancer, each time on a new connection.
+func (l *lab) startClient(loadBalancer string) *trafficClient {
+	l.t.Helper()
+	config, err := workloadConfig(l.t.Context(), l.API, metav1.NamespaceDefault, "my-cluster")
+	kubetest.Must(l.t, err)
+	if loadBalancer != viaProxies {
+		config.Host = "https://" + l.addressOf(loadBalancer).String()
+		config.ServerName = "kubernetes" // The certificates have only the address of the Cluster's endpoint.
+	}
+
+	credentials, err := rest.TLSConfigFor(config)
+	kubetest.Must(l.t, err)
+
+	const path = "/api/v1/namespaces/kube-system"
+	l.await(waitTimeout, "a response through "+loadBalancer, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		_, err := sendRequest(ctx, credentials, config.Host+path)
+		return err
+	})
+	return startTrafficClientFor(l.t, config.Host, credentials, path)
+}
+
+// updateControlTargets acts like a load balancer integration without deletion hooks, until ctx ends:
+// a Machine is a target from the time it has a Node until it is gone.
+func (l *lab) updateControlTargets(ctx context.Context) error {
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+
+	for {
+		if err := l.writeControlTargets(ctx); err != nil && ctx.Err() == nil {
+			l.logf("updating the control's targets: %v", err)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticker.C:
+		}
+	}
+}
+
+func (l *lab) writeControlTargets(ctx context.Context) error {
+	group := &v1alpha1.TargetGroup{ObjectMeta: inDefault(viaControl)}
+	machines, err := l.controlPlaneMachines(ctx)
+	if err := errors.Join(err, l.API.Get(ctx, client.ObjectKeyFromObject(group), group)); err != nil {
+		return err
+	}
+
+	patch := client.MergeFrom(group.DeepCopy())
+	group.Spec.Targets = nil
+	hosts := l.provider.running()
+	for _, m := range machines {
+		host := hosts[m.Spec.InfrastructureRef.Name]
+		if host != nil && m.Status.NodeRef.IsDefined() {
+			target := v1alpha1.Target{Name: m.Name, UID: string(m.UID), Addresses: []string{host.IP().String()}}
+			group.Spec.Targets = append(group.Spec.Targets, target)
+		}
+	}
+	return l.API.Patch(ctx, group, patch)
+}
+
+// deleteCluster deletes the Cluster while it has a Service, and checks that nothing remains of it.
+func (l *lab) deleteCluster() {
+	l.sh(`kubectl delete cluster my-cluster
+		kubectl delete --ignore-not-found -f test/capi/testdata/kubeadm/loadbalancers.yaml`)
+	l.logf("the Cluster is deleted")
+
+	l.await(machineTimeout, "all objects to be deleted", func(context.Context) error {
+		left, err := l.try(`kubectl get -A -o name \
+				lb,targetgroups,clusterendpoints,addresses.fairlead.dev,tenants,haproxyloadbalancers,machines,namespacemachines
+			kubectl get secrets -l cluster.x-k8s.io/cluster-name -o name
+			kubectl get namespace default-my-cluster --ignore-not-found -o name`)
+		if err == nil && left != "" {
+			return fmt.Errorf("these remain:\n%s", left)
+		}
+		return err
+	})
+
+	if hosts := l.provider.running(); len(hosts) > 0 {
+		l.t.Errorf("%d hosts are still running", len(hosts))
+	}
+	if files, _ := filepath.Glob(filepath.Join(l.dir, "fairlead.d", "*.cfg")); len(files) > 0 {
+		l.t.Errorf("HAProxy still has the files %v", files)
+	}
+	l.await(waitTimeout, "the proxies to remove all addresses", l.checkProxiesAreEmpty)
+}
+
+// checkProxiesAreEmpty returns an error if a proxy host has the address of a load balancer or a Machine.
+func (l *lab) checkProxiesAreEmpty(ctx context.Context) error {
+	const script = `{ nft list ruleset; ip -brief address; } | grep -E '10\.77\.0\.(1[1-7]|19[2-9]|2[0-3][0-9])\b' || true`
+	for _, host := range l.proxyHosts {
+		left, err := testcluster.Run(ctx, host, "", "sh", "-c", script)
+		if err != nil {
+			return err
+		}
+		if left != "" {
+			return fmt.Errorf("%s still has:\n%s", host.Name(), left)
+		}
+	}
+	return nil
+}
