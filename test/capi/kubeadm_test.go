@@ -4,6 +4,7 @@ package capi_test
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -17,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	testcluster "fairlead.dev/fairlead/test/cluster"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/utils/ptr"
@@ -29,7 +31,7 @@ const (
 	endpointGuide = "guides/control-plane-endpoint.md"
 	// controlPlaneTimeout bounds the creation or replacement of three real control plane nodes.
 	controlPlaneTimeout = 15 * time.Minute
-	// minRolloutRequests is the least number of requests through each load balancer.
+	// minRolloutRequests is the least number of requests through each load balancer with hooks.
 	minRolloutRequests = 5000
 )
 
@@ -43,6 +45,7 @@ const (
 // TestKubeadmClusterFromClusterAPI follows the guides through the life of a real cluster, whose
 // Machines get their addresses only after the endpoint works.
 func TestKubeadmClusterFromClusterAPI(t *testing.T) {
+	t.Setenv("GOGC", "400") // Trade memory for CPU time in the management cluster.
 	l := startLab(t)
 	l.installFairlead()
 	l.dumpOnFailure()
@@ -180,14 +183,20 @@ func (l *lab) measureRollout() {
 	kubetest.Must(l.t, err)
 	l.sh(`kubectl patch kubeadmcontrolplane my-cluster-control-plane --type=merge -p \
 		'{"spec":{"machineTemplate":{"spec":{"infrastructureRef":{"name":"waits-for-bootstrap"}}}}}'`)
-	l.await(controlPlaneTimeout, "the old Machines to be deleted", func(ctx context.Context) error {
-		return l.checkDeleted(ctx, old)
-	})
+	for remaining := len(old) - 1; remaining >= 0; remaining-- {
+		l.await(controlPlaneTimeout, "an old Machine to be deleted", func(ctx context.Context) error {
+			return l.checkRemaining(ctx, old, remaining)
+		})
+		for _, name := range names {
+			l.logf("so far, %s: %s", name, clients[name])
+		}
+	}
 	l.waitForControlPlane()
 	l.waitForThreeTargets(viaProxies)
 	l.waitForThreeTargets(viaHAProxy)
 
-	for _, name := range names {
+	l.logf("the rollout ended after %d requests through the proxies", clients[viaProxies].stats().sent)
+	for _, name := range []string{viaProxies, viaHAProxy} {
 		v := clients[name]
 		v.waitForRequests(max(requestBatch, minRolloutRequests-v.stats().sent))
 	}
@@ -207,12 +216,14 @@ func (l *lab) measureRollout() {
 	l.waitForService()
 }
 
-func (l *lab) checkDeleted(ctx context.Context, old []capiv1.Machine) error {
+// checkRemaining returns an error if more than limit of the old Machines exist.
+func (l *lab) checkRemaining(ctx context.Context, old []capiv1.Machine, limit int) error {
 	machines, err := l.controlPlaneMachines(ctx)
-	for _, m := range machines {
-		if slices.ContainsFunc(old, func(o capiv1.Machine) bool { return o.UID == m.UID }) {
-			return fmt.Errorf("Machine %s still exists: %v", m.Name, conditionMessages(m.Status.Conditions))
-		}
+	remaining := slices.DeleteFunc(machines, func(m capiv1.Machine) bool {
+		return !slices.ContainsFunc(old, func(o capiv1.Machine) bool { return o.UID == m.UID })
+	})
+	if len(remaining) > limit {
+		return fmt.Errorf("%d old Machines exist", len(remaining))
 	}
 	return err
 }
@@ -229,7 +240,8 @@ func (l *lab) waitForThreeTargets(loadBalancer string) {
 	})
 }
 
-// startClient reads an object from etcd through a LoadBalancer, each time on a new connection.
+// startClient sends requests through a LoadBalancer, each on a new connection. Every other one needs etcd.
+// The rates are low, because real API servers share the cores with everything else.
 func (l *lab) startClient(loadBalancer string) *trafficClient {
 	l.t.Helper()
 	config, err := workloadConfig(l.t.Context(), l.API, metav1.NamespaceDefault, "my-cluster")
@@ -241,21 +253,29 @@ func (l *lab) startClient(loadBalancer string) *trafficClient {
 
 	credentials, err := rest.TLSConfigFor(config)
 	kubetest.Must(l.t, err)
+	credentials.CurvePreferences = []tls.CurveID{tls.X25519} // The default takes more CPU time.
 
-	const path = "/api/v1/namespaces/kube-system"
+	plan := requestPlan{
+		paths:    []string{"/api/v1/namespaces/kube-system", "/version"},
+		interval: 60 * time.Millisecond,
+		timeout:  30 * time.Second,
+	}
+	if loadBalancer == viaControl {
+		plan.interval = 200 * time.Millisecond
+	}
 	l.await(waitTimeout, "a response through "+loadBalancer, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		_, err := sendRequest(ctx, credentials, config.Host+path)
+		_, err := sendRequest(ctx, credentials, config.Host+plan.paths[0])
 		return err
 	})
-	return startTrafficClientFor(l.t, config.Host, credentials, path)
+	return startTrafficClientWith(l.t, config.Host, credentials, plan)
 }
 
 // updateControlTargets acts like a load balancer integration without deletion hooks, until ctx ends:
 // a Machine is a target from the time it has a Node until it is gone.
 func (l *lab) updateControlTargets(ctx context.Context) error {
-	ticker := time.NewTicker(time.Second)
+	ticker := time.NewTicker(labPollInterval)
 	defer ticker.Stop()
 
 	for {
@@ -277,7 +297,7 @@ func (l *lab) writeControlTargets(ctx context.Context) error {
 		return err
 	}
 
-	patch := client.MergeFrom(group.DeepCopy())
+	before := group.DeepCopy()
 	group.Spec.Targets = nil
 	hosts := l.provider.running()
 	for _, m := range machines {
@@ -287,7 +307,10 @@ func (l *lab) writeControlTargets(ctx context.Context) error {
 			group.Spec.Targets = append(group.Spec.Targets, target)
 		}
 	}
-	return l.API.Patch(ctx, group, patch)
+	if equality.Semantic.DeepEqual(before.Spec, group.Spec) {
+		return nil
+	}
+	return l.API.Patch(ctx, group, client.MergeFrom(before))
 }
 
 // deleteCluster deletes the Cluster while it has a Service, and checks that nothing remains of it.

@@ -38,6 +38,8 @@ const (
 // labHosts is enough for a worker and two generations of three control plane Machines.
 const labHosts = 7
 
+const labPollInterval = 2 * time.Second
+
 // lab is a management cluster with the hosts for a real workload cluster. All share one subnet:
 //
 //	.3        the test, the management cluster and all controllers
@@ -263,7 +265,7 @@ func (l *lab) await(timeout time.Duration, what string, check func(context.Conte
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(l.failed, timeout)
 	defer cancel()
-	kubetest.Must(l.t, poll.Until(ctx, time.Second, what, check))
+	kubetest.Must(l.t, poll.Until(ctx, labPollInterval, what, check))
 	l.logf("done waiting for %s", what)
 }
 

@@ -66,10 +66,10 @@ type instance struct {
 
 func (i *instance) providerID() string { return "namespace://" + i.Name() }
 
-// run reconciles all objects every second until ctx ends.
+// run reconciles all objects periodically until ctx ends.
 func (p *machineProvider) run(ctx context.Context) error {
 	defer p.bootstraps.Wait()
-	ticker := time.NewTicker(time.Second)
+	ticker := time.NewTicker(labPollInterval)
 	defer ticker.Stop()
 
 	for {

@@ -51,6 +51,7 @@ type trafficClient struct {
 	t      testing.TB
 	url    string
 	client *tls.Config
+	plan   requestPlan
 	cancel context.CancelFunc
 	all    sync.WaitGroup
 
@@ -72,14 +73,24 @@ type failure struct {
 
 // startTrafficClient sends traffic to a fake API server at url until stop is called or the test ends.
 func startTrafficClient(t testing.TB, url string, client *tls.Config) *trafficClient {
-	return startTrafficClientFor(t, url, client, "/readyz", "/api")
+	return startTrafficClientWith(t, url, client, requestPlan{
+		paths:    []string{"/readyz", "/api"},
+		interval: *requestInterval,
+		timeout:  requestTimeout,
+	})
 }
 
-// startTrafficClientFor is like startTrafficClient, and requests the given paths in turn.
-func startTrafficClientFor(t testing.TB, url string, client *tls.Config, paths ...string) *trafficClient {
+// requestPlan describes a client's requests. It requests the paths in turn.
+type requestPlan struct {
+	paths             []string
+	interval, timeout time.Duration
+}
+
+// startTrafficClientWith is like startTrafficClient with other requests.
+func startTrafficClientWith(t testing.TB, url string, client *tls.Config, plan requestPlan) *trafficClient {
 	ctx, cancel := context.WithCancel(context.Background())
-	v := &trafficClient{t: t, url: url, client: client, cancel: cancel, responses: map[string]int{}, watched: map[string]int{}, ends: map[string]int{}}
-	v.all.Go(func() { v.requestLoop(ctx, paths) })
+	v := &trafficClient{t: t, url: url, client: client, plan: plan, cancel: cancel, responses: map[string]int{}, watched: map[string]int{}, ends: map[string]int{}}
+	v.all.Go(func() { v.requestLoop(ctx) })
 	for range numWatches {
 		v.all.Go(func() { v.watchLoop(ctx) })
 	}
@@ -95,7 +106,8 @@ func (v *trafficClient) stop() {
 
 // requestLoop starts requests on a fixed schedule. Slow responses do not delay it, and it catches
 // up if it falls behind.
-func (v *trafficClient) requestLoop(ctx context.Context, paths []string) {
+func (v *trafficClient) requestLoop(ctx context.Context) {
+	paths := v.plan.paths
 	next := time.Now()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -106,13 +118,13 @@ func (v *trafficClient) requestLoop(ctx context.Context, paths []string) {
 		case <-timer.C:
 		}
 		v.all.Go(func() { v.request(context.WithoutCancel(ctx), paths[n%len(paths)]) })
-		next = next.Add(*requestInterval)
+		next = next.Add(v.plan.interval)
 		timer.Reset(time.Until(next))
 	}
 }
 
 func (v *trafficClient) request(ctx context.Context, path string) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, v.plan.timeout)
 	defer cancel()
 	start := time.Now()
 	machine, err := sendRequest(ctx, v.client, v.url+path)
@@ -147,7 +159,7 @@ func (v *trafficClient) watchLoop(ctx context.Context) {
 		}
 		select { // Back off after a failure.
 		case <-ctx.Done():
-		case <-time.After(*requestInterval):
+		case <-time.After(v.plan.interval):
 		}
 	}
 }
@@ -157,7 +169,7 @@ func (v *trafficClient) watchLoop(ctx context.Context) {
 func (v *trafficClient) watch(ctx context.Context) (machine, end string) {
 	transport := &http.Transport{
 		DialContext: dialFromRandomAddress, TLSClientConfig: v.client, DisableKeepAlives: true,
-		ResponseHeaderTimeout: requestTimeout, TLSHandshakeTimeout: requestTimeout,
+		ResponseHeaderTimeout: v.plan.timeout, TLSHandshakeTimeout: v.plan.timeout,
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, v.url+"/api/v1/nodes?watch=true", nil)
 	if err != nil {
@@ -237,7 +249,7 @@ func (v *trafficClient) failed() int { return v.stats().failed }
 func (v *trafficClient) waitForRequests(requests int) {
 	v.t.Helper()
 	until := v.stats().sent + requests
-	poll.Eventually(v.t, time.Duration(requests)**requestInterval+waitTimeout, fmt.Sprintf("%d more requests", requests), func(context.Context) error {
+	poll.Eventually(v.t, time.Duration(requests)*v.plan.interval+waitTimeout, fmt.Sprintf("%d more requests", requests), func(context.Context) error {
 		if sent := v.stats().sent; sent < until {
 			return fmt.Errorf("got %d", sent-until+requests)
 		}

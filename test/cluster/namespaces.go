@@ -84,9 +84,17 @@ func (p *Namespaces) Boot(ctx context.Context, name string, size, controlPlanes 
 		return nil, "", err
 	}
 	for i, h := range nodes {
-		if err := h.boot(filepath.Join(p.root, "test/cluster/node.sh"), c.PodCIDR); err != nil {
+		var imagesFrom string
+		if i > 0 && i < controlPlanes {
+			imagesFrom = nodes[0].pid
+		}
+		if err := h.boot(filepath.Join(p.root, "test/cluster/node.sh"), c.PodCIDR, imagesFrom); err != nil {
 			return nil, "", err
 		}
+		if imagesFrom != "" {
+			continue
+		}
+
 		images := "fairlead.tar cluster/node/*"
 		if i < controlPlanes {
 			images += " cluster/control-plane/*"
@@ -212,9 +220,11 @@ func (h *host) Command(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
-func (h *host) boot(script string, clusterCIDR netip.Prefix) error {
+// boot starts a node. imagesFrom is empty, or the pid of a node whose container images it copies.
+func (h *host) boot(script string, clusterCIDR netip.Prefix, imagesFrom string) error {
 	cmd := h.Command(context.Background(), script)
 	cmd.Env = append(cmd.Env, "NAME="+h.name, "IP="+h.ip.String(), "POD_CIDR="+h.podCIDR, "CLUSTER_CIDR="+clusterCIDR.String())
+	cmd.Env = append(cmd.Env, "IMAGES_FROM="+imagesFrom)
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C must not interrupt the cleanup.
 	stdin, err := cmd.StdinPipe()

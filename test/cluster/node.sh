@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs containerd and a kubelet in new mount, PID, UTS, IPC and cgroup namespaces, within the
 # caller's network namespace. Environment: NAME, IP, POD_CIDR (the node's) and CLUSTER_CIDR.
+# IMAGES_FROM is optional: the init PID of an idle node whose container images this node starts with.
 #
 # It prints the PID of the node's init process once containerd is ready. When standard input closes,
 # it stops the node and removes its files and cgroups, so a killed test leaves nothing behind. A line
@@ -19,6 +20,15 @@ hierarchies() {
   done </proc/self/cgroup
 }
 
+# Hard links are much faster than an import. Only containerd's databases ever change.
+copy_images() {
+  local from
+  from=$(tr '\0' '\n' <"/proc/$IMAGES_FROM/environ" | sed -n 's/^dir=//p')
+  mkdir "$dir/lib"
+  cp -al "$from/lib/containerd" "$dir/lib"
+  (cd "$from" && find lib/containerd -maxdepth 2 -name '*.db' -exec cp --remove-destination {} "$dir/{}" \;)
+}
+
 supervise() {
   local groups=() g
   dir=$(mktemp -d "/tmp/fairlead-$NAME.XXXXXX")
@@ -33,6 +43,7 @@ supervise() {
   else
     while read -r controllers path; do groups+=("/sys/fs/cgroup/${controllers#name=}$path/${dir##*/}"); done < <(hierarchies)
   fi
+  [ -z "${IMAGES_FROM:-}" ] || copy_images
   while dir=$dir unshare --mount --uts --ipc --pid --fork "$0" enter_cgroups "${groups[@]}"; do
     # The network namespace outlives the node, so remove what a reboot would.
     nft flush ruleset

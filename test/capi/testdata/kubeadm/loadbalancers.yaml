@@ -9,7 +9,7 @@ spec:
   selector:
     matchLabels: {cluster.x-k8s.io/control-plane: ""}
   ports: [{port: 6443}]
-  healthCheck: {type: HTTPS, path: /readyz, interval: 1500ms, timeout: 1500ms}
+  healthCheck: {type: HTTPS, path: /readyz, interval: 3s, timeout: 3s}
   drainTimeout: 15s
   machineHooks: {type: PreDrain}
 ---
@@ -22,7 +22,7 @@ spec:
   selector:
     matchLabels: {app: without-hooks}
   ports: [{port: 6443}]
-  healthCheck: {type: HTTPS, path: /readyz, interval: 1500ms, timeout: 1500ms}
+  healthCheck: {type: HTTPS, path: /readyz, interval: 3s, timeout: 3s}
   drainTimeout: 15s
 ---
 apiVersion: fairlead.dev/v1alpha1

@@ -43,23 +43,28 @@ spec:
     spec:
       infrastructureRef: {apiGroup: infrastructure.cluster.x-k8s.io, kind: NamespaceMachineTemplate, name: waits-for-node}
   kubeadmConfigSpec:
-    # The timeouts allow for four control plane nodes on two cores.
+    # The timeouts and the Go settings allow for four control plane nodes on two cores.
     clusterConfiguration:
       imageRepository: test.invalid
       encryptionAlgorithm: ECDSA-P256
+      apiServer:
+        extraEnvs: &frugal [{name: GOGC, value: "400"}, {name: GOMAXPROCS, value: "1"}]
       etcd:
         local:
+          extraEnvs: *frugal
           imageTag: 3.7.0
           extraArgs:
           - {name: unsafe-no-fsync, value: "true"}
           - {name: heartbeat-interval, value: "250"}
           - {name: election-timeout, value: "5000"}
       controllerManager:
+        extraEnvs: *frugal
         extraArgs:
         - {name: allocate-node-cidrs, value: "false"}
         - {name: leader-elect-lease-duration, value: 40s}
         - {name: leader-elect-renew-deadline, value: 30s}
       scheduler:
+        extraEnvs: *frugal
         extraArgs:
         - {name: leader-elect-lease-duration, value: 40s}
         - {name: leader-elect-renew-deadline, value: 30s}
