@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -120,7 +121,7 @@ func (b *withProxies) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entr
 		case s.Drained:
 			return proxies
 		}
-		s.WaitReason += "; also waiting for proxies: " + ack.FormatWaiting(proxies.PendingProxies)
+		s.WaitReason = strings.TrimSuffix(s.WaitReason, ".") + "; also waiting for proxies: " + ack.FormatWaiting(proxies.PendingProxies)
 		return s
 	}, nil
 }
