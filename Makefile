@@ -35,7 +35,7 @@ conformance: ## Run the Gateway API conformance suite and write its report (need
 bench-aws: kube moto helm ## Measure the AWS calls and memory of 200 idle load balancers; takes 10 minutes
 	go -C providers/aws/test test -tags long -count=1 -timeout 45m -run '^$$' -bench Idle -benchtime 1x .
 
-bench-capi: build kube capi ## Measure failed requests during control plane changes, and scaling to 100 Clusters (needs root)
+bench-capi: build kube capi ## Measure failed requests during control plane changes, the time to an endpoint, and scaling to 100 Clusters (needs root)
 	@hack/deps.sh nft
 	go -C test/capi test -tags long -count=1 -parallel 2 -timeout 90m -v -run TestScenarios -bench . -benchtime 1x . -all -every 20ms
 
