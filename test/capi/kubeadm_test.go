@@ -261,7 +261,9 @@ func (l *lab) startClient(loadBalancer string) *trafficClient {
 		timeout:  30 * time.Second,
 	}
 	if loadBalancer == viaControl {
-		plan.interval = 200 * time.Millisecond
+		// Requests that need etcd fail first. The other clients send more of them than this one.
+		plan.paths = plan.paths[:1]
+		plan.interval = 150 * time.Millisecond
 	}
 	l.await(waitTimeout, "a response through "+loadBalancer, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
