@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
@@ -15,10 +16,15 @@ func (l *loop) servedObjectChanged(p *lb.Config) bool {
 		if c.Resource == watch.Routes {
 			return true
 		}
+
+		t := p.Tenants[lb.TenantID(c.Key.Namespace)]
+		// A new control plane has an empty TargetGroup, and gets no Machines until it is programmed.
+		if g, ok := c.Object.(*v1alpha1.TargetGroup); ok && len(g.Spec.Targets) == 0 && t != nil && len(t.Frontends) > 0 {
+			return true
+		}
 		if c.Resource != watch.LoadBalancers {
 			continue
 		}
-		t := p.Tenants[lb.TenantID(c.Key.Namespace)]
 		if t != nil && (len(frontendsOf(t, c.Key.Name)) > 0 || slices.ContainsFunc(t.HTTPFrontends, func(f *lb.Frontend) bool { return f.ID.LoadBalancer == c.Key.Name })) {
 			return true
 		}
