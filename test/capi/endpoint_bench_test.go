@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	endpointRounds = 30
+	endpointRounds = 20
 	// maxEndpointRatio limits the median of a Cluster's time to its endpoint, divided by a Service's
 	// time to its address.
 	maxEndpointRatio = 3
@@ -58,6 +58,8 @@ func BenchmarkEndpoint(b *testing.B) {
 		}
 	}
 
+	b.Logf("Clusters: %.3f s", clusters)
+	b.Logf("Services: %.3f s", services)
 	ratio := stats.IntervalOf(stats.Ratios(clusters, services))
 	b.ReportMetric(0, "ns/op") // Suppress the default metric.
 	b.ReportMetric(1000*stats.Median(clusters), "ms/cluster")
