@@ -257,6 +257,9 @@ func invalidNames() map[string]string {
 		"apiVersion: fairlead.dev/v1alpha1\nkind: Tenant\nmetadata: {name: " + long + "}\nspec: {namespace: ns}": "metadata.name must be at most 63 characters",
 		"apiVersion: fairlead.dev/v1alpha1\nkind: Tenant\nmetadata: {name: prod.eu}\nspec: {}":                   "metadata.name must not contain dots unless spec.namespace is set",
 		"apiVersion: fairlead.dev/v1alpha1\nkind: Tenant\nmetadata: {name: prod.eu}":                             "metadata.name must not contain dots",
+
+		"apiVersion: fairlead.dev/v1alpha1\nkind: AddressPool\nmetadata: {name: " + long + "}\n" +
+			"spec: {ipam: {namespace: a, ipv4PoolRef: {apiGroup: a, kind: A, name: a}}}": "the name of a pool with spec.ipam must have at most 63 characters",
 	}
 }
 
