@@ -108,6 +108,17 @@ func (o *Deletions[K]) Has(k K) bool {
 	return ok
 }
 
+// cacheWait returns how much longer the deletion of k may take to reach the cache, or 0.
+func (o *Deletions[K]) cacheWait(k K) time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	at, ok := o.at[k]
+	if !ok {
+		return 0
+	}
+	return max(CacheTimeout-time.Since(at), 0)
+}
+
 // Forget records that k exists again.
 func (o *Deletions[K]) Forget(k K) {
 	o.mu.Lock()

@@ -88,6 +88,7 @@ func idOf(obj client.Object) objectID { return objectID{kindOf(obj), obj.GetName
 type Writer struct {
 	env     *Env
 	written Expectations[objectID, client.Object]
+	deleted Deletions[objectID]
 }
 
 // NewWriter returns a Writer for the tenant's hub namespace.
@@ -99,6 +100,15 @@ func Pending[T Object](w *Writer, name string, current T) (T, time.Duration) {
 	last, wait, _ := w.written.Pending(objectID{kindOf(current), name}, current)
 	obj, _ := last.(T)
 	return obj, wait
+}
+
+// PendingDeletion returns how long to wait for the cache to show that w has deleted the cached object. It
+// returns 0 if w has not deleted it.
+func (w *Writer) PendingDeletion(cached client.Object) time.Duration {
+	if cached.GetDeletionTimestamp() != nil {
+		return 0
+	}
+	return w.deleted.cacheWait(idOf(cached))
 }
 
 // Apply makes the changes in set, and skips objects that are already up to date in the hub.
@@ -189,6 +199,7 @@ func (w *Writer) apply(ctx context.Context, c Change) (wrote bool, wait time.Dur
 		return false, 0, err
 	}
 	w.written.Expect(id, c.Desired, stored.GetResourceVersion())
+	w.deleted.Forget(id)
 	if c.AfterWrite != nil {
 		c.AfterWrite()
 	}
@@ -243,6 +254,7 @@ func (w *Writer) delete(ctx context.Context, objects ...client.Object) error {
 		err := client.IgnoreNotFound(w.record("deleting", idOf(obj), w.env.Hub.Delete(ctx, clone(obj), client.Preconditions{UID: &uid})))
 		if err == nil {
 			w.written.Forget(idOf(obj))
+			w.deleted.Add(idOf(obj))
 		}
 		errs = append(errs, err)
 	}

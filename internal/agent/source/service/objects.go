@@ -266,7 +266,7 @@ func PodGroups(w *syncer.Writer, origin, set string, pods []v1alpha1.Target, hav
 			changes = append(changes, syncer.Change{Current: g, Frequent: true})
 		}
 		_, pending := syncer.Pending(w, g.Name, g)
-		wait = max(wait, pending)
+		wait = max(wait, pending, w.PendingDeletion(g))
 	}
 	// The agent may have just created a TargetGroup that is not cached yet, so wait for that write
 	// too. Its name would end in the lowest unused index.

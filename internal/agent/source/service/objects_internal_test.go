@@ -158,3 +158,33 @@ func serviceWithAddress(version, address string) *v1.Service {
 	}
 	return s
 }
+
+// A Service that returns to Pod targets must not switch to the groups that the agent has just deleted,
+// although the cache still shows them as accepted.
+func TestPodGroupsWaitUntilCacheShowsDeletion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, hub := newAdapter(t)
+		r.Hub = hub
+		pods := []v1alpha1.Target{{Name: "web", UID: "web", Addresses: []string{"10.244.0.1"}}}
+		cached := syncer.TargetGroup("web-pods-0", nil, nil, v1alpha1.TargetGroupSpec{Targets: pods})
+		wait := func() time.Duration {
+			_, wait := PodGroups(r.writer, OriginOf(key), "web-pods", pods, map[int]*v1alpha1.TargetGroup{0: cached})
+			return wait
+		}
+		if got := wait(); got != 0 {
+			t.Errorf("before the deletion: got a wait of %v, want none", got)
+		}
+
+		if _, err := r.writer.Apply(t.Context(), syncer.Objects{Obsolete: []client.Object{cached}}); err != nil {
+			t.Fatal(err)
+		}
+		if wait() == 0 {
+			t.Error("the deleted TargetGroup is used")
+		}
+
+		time.Sleep(syncer.CacheTimeout)
+		if got := wait(); got != 0 {
+			t.Errorf("for a TargetGroup that a restore has brought back: got a wait of %v, want none", got)
+		}
+	})
+}
