@@ -20,7 +20,7 @@ unit() {
 # prerequisites (make targets, or commands that hack/deps.sh installs) and the packages.
 e2e() {
   part cluster "cluster-images conformance-suite pebble dehydrated" test/cluster
-  part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,hostports,nl} test/framework/netns
+  part dataplane "nft ip conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,hostports,nl} test/framework/netns
   part http "envoy nginx nft ip" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
   part demo "build kube nft envoy" test/e2e
@@ -95,7 +95,7 @@ part() {
 # race DIR... runs all tests of these packages under the race detector. RUN alone does not select it.
 race() {
   selected race && [[ -z $RUN || $PART ]] || return
-  prepare gcc nft conntrack ethtool
+  prepare gcc nft ip conntrack ethtool
   CGO_ENABLED=1 gotest . -v -race -tags e2e -run "$RUN" "${@/#/./}"
 }
 

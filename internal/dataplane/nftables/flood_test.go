@@ -10,6 +10,8 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,6 +26,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/framework/netns"
 )
 
 const (
@@ -204,10 +207,17 @@ func TestSYNFlood(t *testing.T) {
 			t.Errorf("a connection from before the flood broke: %v", err)
 		}
 
+		// The start of a flood can fill the target's SYN queue. The target then sends cookies as well.
+		w.targets.Sysctl("ipv4/tcp_syncookies", "2")
 		during := w.mustDial("", vip)
 		if err := during.echoLarge(); err != nil {
 			t.Errorf("a connection through the SYN proxy: %v", err)
 		}
+		client, target := w.windowScales(w.client, "$1/$2"), w.windowScales(w.targets, "$2/$1")
+		if !slices.Equal(client, target) {
+			t.Errorf("the client uses the window scales %v, but the target %v", client, target)
+		}
+
 		if err := w.dp.Purge(); err != nil {
 			t.Fatal(err)
 		}
@@ -254,6 +264,18 @@ func TestSYNFlood(t *testing.T) {
 			t.Error("a client outside the source ranges reached the target")
 		}
 	})
+}
+
+// windowScales returns the distinct window scales of a namespace's connections. In format, $1 is the scale
+// of the remote end, and $2 that of the local one.
+func (w *testEnv) windowScales(ns *netns.Namespace, format string) []string {
+	field := regexp.MustCompile(`wscale:(\d+),(\d+)`)
+	var scales []string
+	for _, text := range field.FindAllString(w.run(ns, "ss", "-tni", "state", "established"), -1) {
+		scales = append(scales, field.ReplaceAllString(text, format))
+	}
+	slices.Sort(scales)
+	return slices.Compact(scales)
 }
 
 // echoLarge sends more data than fits in an unscaled TCP window, and checks the reply.

@@ -27,10 +27,10 @@ const (
 	// synProxyMark is the packet mark of an ACK that the SYN proxy is about to check.
 	synProxyMark = 0x1bfa1000
 
-	// The SYN proxy answers before it knows the target's TCP options. Every IPv6 path supports this
-	// segment size, and the window scale is the smallest that Linux uses by default.
-	synProxyMSS         = 1220
-	synProxyWindowScale = 7
+	// synProxyMSS is the only TCP option that the SYN proxy offers, because it answers before it knows the
+	// target's. Every IPv6 path supports this segment size. Window scaling would need timestamps, which
+	// the kernel rewrites. A target that sends SYN cookies itself would read a random scale from them.
+	synProxyMSS = 1220
 
 	// afterRelay is a hook priority between the relay's chain and prerouting_filter.
 	afterRelay = -140
@@ -116,7 +116,7 @@ func (p *synProxy) chains() []chain {
 		&expr.Immediate{Register: 1, Data: u32le(synProxyMark)},
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true},
 	}
-	proxy := []expr.Any{&expr.SynProxy{Mss: synProxyMSS, Wscale: synProxyWindowScale, Timestamp: true, SackPerm: true}}
+	proxy := []expr.Any{&expr.SynProxy{Mss: synProxyMSS}}
 
 	for _, f := range p.d.layout.families() {
 		sets := p.sets[f]
