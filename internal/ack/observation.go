@@ -73,6 +73,11 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 		}
 	}
 	if a := p.Status.Announcement; a != nil {
+		for _, text := range a.YieldedAddresses {
+			if address, err := netip.ParseAddr(text); err == nil {
+				v.Yielded = append(v.Yielded, address)
+			}
+		}
 		for _, s := range a.Subnets {
 			if prefix, err := netip.ParsePrefix(s.Address); err == nil {
 				v.Subnets = append(v.Subnets, Subnet{prefix.Masked(), s.Fallback, s.Announcers})

@@ -15,6 +15,8 @@ type Proxy struct {
 	Addresses []netip.Addr
 	// Subnets lists where the proxy announces addresses.
 	Subnets []Subnet
+	// Yielded lists the addresses that the proxy leaves to the others.
+	Yielded []netip.Addr
 	// InstanceID identifies the process that wrote the status.
 	InstanceID string
 	// Live is true if a Lease renewal was observed within LeaseTimeout.

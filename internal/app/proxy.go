@@ -132,7 +132,16 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 	var announcements proxy.Announcer
 	if o.Announce {
 		announcements = announcer.New(announcer.Options{
-			Name: o.Name, Pool: o.Pool, Zone: o.Zone, StateDir: o.StateDir, Hub: hub, Dataplane: dp, HTTP: routes, Logger: log, Metrics: announce.NewMetrics(registry),
+			Name:      o.Name,
+			Pool:      o.Pool,
+			Zone:      o.Zone,
+			StateDir:  o.StateDir,
+			Hub:       hub,
+			Dataplane: dp,
+			HTTP:      routes,
+			Probe:     health.CheckOnce,
+			Logger:    log,
+			Metrics:   announce.NewMetrics(registry),
 		})
 	}
 	p := proxy.New(proxy.Options{

@@ -111,6 +111,9 @@ const (
 	// ReasonHeartbeatsMissing: another proxy's host is up but its heartbeats do not arrive; start that
 	// proxy, or allow the heartbeat UDP port between the hosts.
 	ReasonHeartbeatsMissing = "HeartbeatsMissing"
+	// ReasonAddressesYielded: other proxies serve some addresses because this one cannot, so these have
+	// less redundancy; repair the route, firewall or setting of the host that the message names.
+	ReasonAddressesYielded = "AddressesYielded"
 	// ReasonYieldedToPeer: another proxy says that this one is fenced or outdated, and this proxy
 	// cannot check that with the hub; restore its access to the hub.
 	ReasonYieldedToPeer = "YieldedToPeer"

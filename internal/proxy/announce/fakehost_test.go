@@ -243,7 +243,7 @@ func (s *fakeSocket) Close() {
 
 // relayTable is the kernel's part of a ring. It outlives the process.
 type relayTable struct {
-	hops      []relay.Hop
+	relay.Settings
 	addresses map[netip.Addr]bool
 }
 
@@ -270,7 +270,7 @@ type fakeRing struct {
 
 func (r *fakeRing) Set(a netip.Addr, relayed bool) { r.addresses[a] = relayed }
 
-func (r *fakeRing) Sync(hops []relay.Hop) error {
+func (r *fakeRing) Sync(settings relay.Settings) error {
 	defer r.process.lock()()
 	n := r.process.node
 	if err := n.faults[installRing]; err != nil {
@@ -280,10 +280,18 @@ func (r *fakeRing) Sync(hops []relay.Hop) error {
 	// Like relay.Ring, the fake needs Verify to notice that its table is gone.
 	deleted := r.installed && n.tables[r.subnet] == nil
 	if !deleted && !r.process.killed {
-		n.tables[r.subnet] = &relayTable{hops: hops, addresses: maps.Clone(r.addresses)}
+		n.tables[r.subnet] = &relayTable{Settings: settings, addresses: maps.Clone(r.addresses)}
 		r.installed = true
 	}
 	return nil
+}
+
+func (r *fakeRing) Arrivals() uint64 {
+	defer r.process.lock()()
+	if table := r.process.node.tables[r.subnet]; table == nil || !table.CountArrivals {
+		return 0
+	}
+	return r.process.node.arrivals
 }
 
 func (r *fakeRing) Verify() {

@@ -61,7 +61,8 @@ type speaker interface {
 // ring has the methods of relay.Ring.
 type ring interface {
 	Set(a netip.Addr, relayed bool)
-	Sync([]relay.Hop) error
+	Sync(relay.Settings) error
+	Arrivals() uint64
 	Verify()
 	Close()
 }

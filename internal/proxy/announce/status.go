@@ -86,11 +86,12 @@ func (c *Coordinator) computeStatus() *Status {
 		c.hostProblem(),
 		routeProblem,
 		sessions.problem,
+		c.yieldProblem(),
 		c.claimProblem(membership.Ignored),
 		c.conflictProblem(),
 		c.peerProblem(),
 	)
-	return &Status{
+	status := &Status{
 		ProxyAnnouncement: v1alpha1.ProxyAnnouncement{
 			Addresses:   announced,
 			PublicKey:   base64.StdEncoding.EncodeToString(c.key.PublicKey().Bytes()),
@@ -102,6 +103,11 @@ func (c *Coordinator) computeStatus() *Status {
 		Unreachable: unreachable,
 		Drained:     c.config.Draining && !serving,
 	}
+	c.describeYields(status)
+	if status.Drained {
+		status.IncomingTraffic = c.arrivals.traffic()
+	}
+	return status
 }
 
 // routeProblems describes what is wrong with a route. Either field may be zero.
