@@ -72,8 +72,8 @@ bench-dataplane: ## Compare the data planes with plain nftables and HAProxy (nee
 	@hack/deps.sh nft haproxy
 	go run ./test/bench-dataplane $(ARGS)
 
-bench-failover: build kube ## Measure failover beside keepalived, and the cost of the relay (needs root); takes 20 minutes
-	@hack/deps.sh nft ip bird keepalived
+bench-failover: build kube ## Measure failover beside keepalived, and the cost of the relay (needs root); takes 30 minutes
+	@hack/deps.sh nft ip conntrack bird keepalived
 	go run ./test/bench-failover $(ARGS); one=$$?; go run ./test/bench-dataplane -only relay && exit $$one
 
 bench-http: build kube envoy contour ## Measure Ingresses and Gateways beside plain Envoy and Contour (needs root); takes 18 minutes, or 5 with ARGS=-quick; ARGS=-isolation measures only a noisy tenant and the checks
