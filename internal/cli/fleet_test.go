@@ -332,6 +332,9 @@ func testTrafficFailures(t *testing.T, s *testEnv) {
 			if err := s.other.API.Get(ctx, types.NamespacedName{Namespace: "default", Name: privateService}, got); err != nil {
 				return err
 			}
+			if len(got.Status.Conditions) == 0 {
+				return fmt.Errorf("status is %+v", got.Status)
+			}
 			if c := got.Status.Conditions[0]; c.Status != status || c.Reason != reason || len(got.Status.LoadBalancer.Ingress) == 0 {
 				return fmt.Errorf("status is %+v", got.Status)
 			}

@@ -324,6 +324,11 @@ func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 		return 0, err
 	}
 	requeueAfter = syncer.Soonest(requeueAfter, syncer.Soonest(progressWait, podWait))
+	v, portWait, err := r.checkNodePort(ctx, s, l, v)
+	if err != nil {
+		return 0, err
+	}
+	requeueAfter = syncer.Soonest(requeueAfter, portWait)
 	if message, inStatus := r.Conflicts.Conflict(s); message != "" {
 		// The conflict has its own event. A contested status may show clients the wrong address.
 		requeueAfter = syncer.Soonest(requeueAfter, syncer.ConflictTTL)
