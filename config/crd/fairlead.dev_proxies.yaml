@@ -181,6 +181,14 @@ spec:
                       BGP sessions, such as 1/2.
                     maxLength: 16
                     type: string
+                  incomingTraffic:
+                    description: |-
+                      incomingTraffic says whether neighbors still send new connections to this host. It is set a few
+                      seconds after a draining proxy has handed over its addresses.
+                    enum:
+                    - Arriving
+                    - Stopped
+                    type: string
                   openConnections:
                     description: |-
                       openConnections is the number of connections that still need this host. It is set only while
@@ -233,6 +241,16 @@ spec:
                       - mac
                       type: object
                     maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  yieldedAddresses:
+                    description: |-
+                      yieldedAddresses lists the addresses that this proxy leaves to other proxies that serve them better.
+                      Addresses beyond the limit are omitted.
+                    items:
+                      maxLength: 45
+                      type: string
+                    maxItems: 1000
                     type: array
                     x-kubernetes-list-type: atomic
                 required:

@@ -23,13 +23,18 @@ func TestStaleNeighbor(t *testing.T) {
 	e.must(e.RemoveLastProxy(e.ctx))
 	routes := e.expose(e.Router, "web", "className: layer2, "+lan.DualStack)
 	healthy, troubled := e.Proxies[0], e.Proxies[1]
+	waitForAnnouncers := func(e env, n int) {
+		for _, subnet := range []string{"10.1.0.0/20", "fd01::/64"} {
+			e.waitForMetric(troubled, fmt.Sprintf("fairlead_proxy_announcers{subnet=%q} %d", subnet, n))
+		}
+	}
+	waitForAnnouncers(e, 2)
 
 	e.step("the proxy has not heard from its peer yet", func(e env) {
 		// The intervals are long, so that the delay of the resets outlasts this step on a busy machine.
 		e.must(e.Apply(e.ctx, `{kind: ProxyPool, metadata: {name: edge}, spec: {heartbeat: {interval: 500ms}}}`))
 		e.shell(e.Switch, fmt.Sprintf("bridge link set dev %s isolated on; bridge link set dev %s isolated on", healthy.Port, troubled.Port))
-		e.waitForMetric(troubled, `fairlead_proxy_announcers{subnet="10.1.0.0/20"} 1`)
-		e.waitForMetric(troubled, `fairlead_proxy_announcers{subnet="fd01::/64"} 1`)
+		waitForAnnouncers(e, 1)
 
 		for _, r := range routes {
 			e.pin(r, healthy)
@@ -47,7 +52,8 @@ func TestStaleNeighbor(t *testing.T) {
 			}
 			e.shell(e.Switch, "bridge link set dev "+troubled.Port+" isolated off")
 		})
-		e.must(e.Apply(e.ctx, `{kind: ProxyPool, metadata: {name: edge}, spec: {}}`))
+		e.must(e.Apply(e.ctx, `{kind: ProxyPool, metadata: {name: edge}, spec: {heartbeat: {interval: 100ms}}}`))
+		waitForAnnouncers(e, 2)
 	})
 
 	e.step("the proxy is drained", func(e env) {

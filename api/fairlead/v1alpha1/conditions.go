@@ -111,6 +111,9 @@ const (
 	// ReasonHeartbeatsMissing: another proxy's host is up but its heartbeats do not arrive; start that
 	// proxy, or allow the heartbeat UDP port between the hosts.
 	ReasonHeartbeatsMissing = "HeartbeatsMissing"
+	// ReasonNoDefaultRoute: the proxy's host has lost its default route, or lacks one that other hosts of
+	// its pool have; add the route.
+	ReasonNoDefaultRoute = "NoDefaultRoute"
 	// ReasonAddressesYielded: other proxies serve some addresses because this one cannot, so these have
 	// less redundancy; repair the route, firewall or setting of the host that the message names.
 	ReasonAddressesYielded = "AddressesYielded"

@@ -21,6 +21,8 @@ func reasonText(reason string) string {
 		return "The address pool does not allow requests for specific addresses; remove the requested address."
 	case "AddressNotShared":
 		return "Load balancers with the same sharing key have different addresses; use different ports and the same pool, then request the address or recreate one of them."
+	case "AddressesYielded":
+		return "Other proxies serve some addresses because this one cannot, so these have less redundancy; repair the route, firewall or setting of the host that the message names."
 	case "AgentConnected":
 		return "The agent is renewing its Lease."
 	case "AgentLeaseExpired":
@@ -79,6 +81,8 @@ func reasonText(reason string) string {
 		return "The manager, or a management cluster's agent, lacks an RBAC permission; grant it as the message says."
 	case "ForwardingBlocked":
 		return "The firewall of a proxy host drops forwarded connections; allow these connections in the firewall's forward chain."
+	case "ForwardingDisabled":
+		return "IP forwarding was turned off on a proxy host; set net.ipv4.ip_forward or net.ipv6.conf.all.forwarding to 1."
 	case "HealthChecksSlowed":
 		return "The tenant needs more health checks per second than its quota allows, so they run less often; raise the Tenant's spec.quota.healthChecksPerSecond, or use fewer checks."
 	case "HeartbeatsMissing":

@@ -356,6 +356,7 @@ func (c *Coordinator) maintain() {
 		}
 		s.ring.Verify()
 		c.probePeers(s)
+		c.checkDefaultRoute(s)
 	}
 	if mustReconfigure {
 		c.reconfigure()

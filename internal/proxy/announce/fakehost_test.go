@@ -63,6 +63,11 @@ func (p *process) WatchLinks(changed *atomic.Bool) (stop func(), err error) {
 	return stop, p.node.faults[watchLinks]
 }
 
+func (p *process) HasDefaultRoute(family) bool {
+	defer p.lock()()
+	return p.node.hasDefaultRoute
+}
+
 func (p *process) RestrictARP(l link) error {
 	defer p.lock()()
 	if err := p.node.faults[restrictARP]; err != nil {

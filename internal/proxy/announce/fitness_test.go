@@ -251,3 +251,20 @@ func TestDrainedProxyReportsIncomingTraffic(t *testing.T) {
 		})
 	}
 }
+
+func TestHostWithoutDefaultRouteYieldsToHostWithOne(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, b, _ := l.startPair()
+
+		b.hasDefaultRoute = true
+		l.settle()
+		l.expectSharedBy(b)
+		a.expectProblem(v1alpha1.ReasonNoDefaultRoute, "IPv4")
+
+		b.hasDefaultRoute = false
+		l.settle()
+		l.expectSharedBy(a, b)
+		a.expectHealthy()
+		b.expectProblem(v1alpha1.ReasonNoDefaultRoute, "IPv4")
+	})
+}

@@ -53,6 +53,7 @@ func (c *Coordinator) exchangeHeartbeats(s *subnet, local membership.Local) {
 
 	statusBefore := s.group.Status()
 	announcersBefore := s.group.Announcers()
+	local.HasDefaultRoute = s.defaultRoute == routed
 	local.Assessment = s.assessment
 	result := s.group.Tick(local)
 	for _, packet := range result.Send {

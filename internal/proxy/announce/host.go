@@ -19,6 +19,7 @@ type host interface {
 	Links() ([]link, error)
 	// WatchLinks sets changed whenever the result of Links may have changed.
 	WatchLinks(changed *atomic.Bool) (stop func(), err error)
+	HasDefaultRoute(family) bool
 	// RestrictARP stops the kernel from answering on a link for the addresses on lo.
 	RestrictARP(link) error
 	// OpenResponder calls claimed whenever another host on the link says that it has an address.

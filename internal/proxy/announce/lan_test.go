@@ -85,9 +85,10 @@ type node struct {
 	session              bgp.Session
 
 	// The kernel. restricted lists the interfaces of the calls to RestrictARP.
-	faults     map[operation]error
-	tables     map[netip.Prefix]*relayTable
-	restricted []string
+	faults          map[operation]error
+	tables          map[netip.Prefix]*relayTable
+	restricted      []string
+	hasDefaultRoute bool
 	// speaker is the last one that was started.
 	speaker *fakeSpeaker
 

@@ -86,6 +86,7 @@ func (c *Coordinator) computeStatus() *Status {
 		c.hostProblem(),
 		routeProblem,
 		sessions.problem,
+		c.defaultRouteProblem(),
 		c.yieldProblem(),
 		c.claimProblem(membership.Ignored),
 		c.conflictProblem(),

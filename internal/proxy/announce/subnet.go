@@ -22,7 +22,8 @@ type subnet struct {
 	// peerHosts holds the addresses that the peers report, by name.
 	peerHosts map[string]relay.Hop
 	// conflict describes two proxies that report the same address, or is zero.
-	conflict Problem
+	conflict     Problem
+	defaultRoute defaultRoute
 	// arpRestricted is true once the kernel no longer answers for the addresses on lo.
 	arpRestricted bool
 	// These are the last errors from opening the responder, restricting ARP and updating the ring.
@@ -115,6 +116,7 @@ func (c *Coordinator) restrictARP(s *subnet) {
 
 // joinGroup starts the subnet's membership afresh.
 func (c *Coordinator) joinGroup(s *subnet) {
+	c.checkDefaultRoute(s)
 	s.group = membership.NewGroup(membership.Options{
 		Name:    c.options.Name,
 		Key:     c.key,

@@ -30,7 +30,7 @@ const (
 	// Starting means that the proxy is still contacting its peers.
 	Starting Status = iota
 	Ready
-	// Degraded means that the proxy cannot apply its configuration.
+	// Degraded means that the proxy cannot apply its configuration, or lacks a default route that a peer has.
 	Degraded
 	// Stale means that a peer has a newer configuration with other addresses.
 	Stale
@@ -82,6 +82,8 @@ type Local struct {
 	Status Status
 	// ForwardsInKernel is true if the host keeps forwarding without the process.
 	ForwardsInKernel bool
+	// HasDefaultRoute refers to the IP family of the subnet.
+	HasDefaultRoute bool
 	// Digest identifies the set of addresses in the configuration.
 	Digest  uint64
 	Version Version
@@ -528,6 +530,7 @@ func (g *Group) peersHaveSameRing() bool {
 // updateSelf sets what this proxy's heartbeats say about it.
 func (g *Group) updateSelf(local Local) {
 	g.self.ForwardsInKernel = local.ForwardsInKernel
+	g.self.HasDefaultRoute = local.HasDefaultRoute
 	g.self.Digest = local.Digest
 	g.self.Version = local.Version
 
@@ -549,6 +552,8 @@ func (g *Group) fitness(local Local) Status {
 		return Stopped
 	case followed:
 		return max(local.Status, Stale)
+	case g.LacksDefaultRoute():
+		return max(local.Status, Degraded)
 	default:
 		return local.Status
 	}
@@ -614,6 +619,12 @@ func (g *Group) Announcers() []string {
 // RingIsIncomplete reports whether a peer that is in service is missing from the ring.
 func (g *Group) RingIsIncomplete() bool {
 	return slices.ContainsFunc(g.peers, func(p *peer) bool { return !p.Fenced && !p.relays })
+}
+
+// LacksDefaultRoute reports whether a peer has a default route and this proxy does not.
+func (g *Group) LacksDefaultRoute() bool {
+	hasRoute := func(p *peer) bool { return p.isMember() && p.last.HasDefaultRoute }
+	return g.age > 0 && !g.self.HasDefaultRoute && slices.ContainsFunc(g.peers, hasRoute)
 }
 
 // HasPeer reports whether the named proxy is on the subnet.

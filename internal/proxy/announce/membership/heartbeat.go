@@ -43,6 +43,7 @@ type header struct {
 	Session, Seq, Ack, AckSeq uint64
 	Status                    Status
 	ForwardsInKernel          bool
+	HasDefaultRoute           bool
 	// Fenced is true if the hub has taken the recipient out of service.
 	Fenced bool
 	// Ring and View are digests of the sender's relay ring and announcers. Ring is 0 if the sender
