@@ -41,16 +41,13 @@ func (l *layout) pathChains() []chain {
 	isReply := []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equal(1)}
 	ours := markBits(markMask, markBase, expr.CmpOpEq)
 	preservesSource := markBits(markMask|markPreserveSource, markBase|markPreserveSource, expr.CmpOpEq)
-	record := func(s *set) []expr.Any {
-		return []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, &expr.Dynset{SrcRegKey: 1, SetName: s.name, Operation: unix.NFT_DYNSET_OP_UPDATE}}
-	}
 	return []chain{
 		{name: "forward_first", kind: "filter", hook: unix.NF_INET_FORWARD, priority: math.MinInt16, rules: [][]expr.Any{
-			join(isNew, ours, record(l.forward.attempted)),
+			join(isNew, ours, recordMark(l.forward.attempted)),
 		}},
 		{name: "forward_last", kind: "filter", hook: unix.NF_INET_FORWARD, priority: math.MaxInt16, rules: [][]expr.Any{
-			join(isNew, ours, record(l.forward.succeeded), preservesSource, isInitialSYN(), record(l.reply.attempted)),
-			join(preservesSource, isReply, tcpFlags(flagSyn|flagRst, 0, expr.CmpOpNeq), record(l.reply.succeeded)),
+			join(isNew, ours, recordMark(l.forward.succeeded), preservesSource, isInitialSYN(), recordMark(l.reply.attempted)),
+			join(preservesSource, isReply, tcpFlags(flagSyn|flagRst, 0, expr.CmpOpNeq), recordMark(l.reply.succeeded)),
 		}},
 	}
 }
