@@ -20,7 +20,8 @@ unit() {
 # prerequisites (make targets, or commands that hack/deps.sh installs) and the packages.
 e2e() {
   part cluster "cluster-images conformance-suite pebble dehydrated" test/cluster
-  part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,hostports,nl} test/framework/netns
+  part dataplane "nft conntrack ethtool ip" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,hostports,nl,returnpath} \
+    test/framework/netns
   part http "envoy nginx nft ip" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
   part demo "build kube nft envoy" test/e2e
