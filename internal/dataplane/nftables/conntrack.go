@@ -34,7 +34,13 @@ const (
 	ctaFilterProtoNum  = 1 << 3
 	ctaProtoNum        = 1
 
-	ctaProtoInfoTCP = 1
+	ctaProtoInfoTCP     = 1
+	ctaTCPState         = 1
+	ctaTCPOriginalFlags = 4
+	ctaTCPReplyFlags    = 5
+
+	tcpCloseInitiated = 0x04
+	tcpUnacknowledged = 0x10
 
 	ctaTupleIP    = 1
 	ctaTupleProto = 2
@@ -63,7 +69,7 @@ type flow struct {
 	// replyDestination is the client's address, or this host's address if the connection is
 	// masqueraded.
 	replyDestination netip.AddrPort
-	// id distinguishes the entry from earlier and later ones with the same addresses and ports.
+	// id identifies the entry. A later one with the same addresses and ports can get the same ID.
 	id uint32
 	// timeout is the time until the entry expires.
 	timeout time.Duration
@@ -169,14 +175,12 @@ func (f *flow) decode(a nl.Attrs) {
 }
 
 func (f *flow) decodeTCP(a nl.Attrs) {
-	const state, originalFlags, replyFlags = 1, 4, 5 // CTA_PROTOINFO_TCP_*
-	const dataUnacknowledged = 0x10
 	for t, v := range a.All() {
 		switch {
 		case len(v) == 0:
-		case t == state:
+		case t == ctaTCPState:
 			f.state = v[0]
-		case (t == originalFlags || t == replyFlags) && v[0]&dataUnacknowledged != 0:
+		case (t == ctaTCPOriginalFlags || t == ctaTCPReplyFlags) && v[0]&tcpUnacknowledged != 0:
 			f.unacknowledged = true
 		}
 	}
@@ -242,11 +246,11 @@ func (f *flow) delete(c *nl.Conn) error {
 }
 
 // terminate sets markTerminated on the conntrack entry, which makes the rules reset the connection.
-func (f *flow) terminate(c *nl.Conn) error { return f.setMark(c, markTerminated, markTerminated) }
+func (f *flow) terminate(c *nl.Conn) error { return f.setMark(c, markTerminated, markTerminated, nil) }
 
-// setMark writes value to the entry's mark, changing only the bits in mask.
-func (f *flow) setMark(c *nl.Conn, mask, value mark) error {
-	a := f.key()
+// setMark writes value to the entry's mark, changing only the bits in mask. more holds other changes to the entry.
+func (f *flow) setMark(c *nl.Conn, mask, value mark, more nl.Attrs) error {
+	a := append(f.key(), more...)
 	a.U32(ctaMark, uint32(value))
 	a.U32(ctaMarkMask, uint32(mask))
 	err := c.Do(nl.Conntrack<<8|ctNew, 0, nl.Header(f.family, 0), a)
@@ -254,6 +258,16 @@ func (f *flow) setMark(c *nl.Conn, mask, value mark) error {
 		return nil
 	}
 	return err
+}
+
+// replaceWhenClosed returns the change that makes a SYN replace a TCP entry once it is closed. If the target
+// has reset the connection, the kernel would otherwise revive the entry with the same target.
+func replaceWhenClosed() nl.Attrs {
+	var tcp, info, a nl.Attrs
+	tcp.Bytes(ctaTCPOriginalFlags, []byte{tcpCloseInitiated, tcpCloseInitiated}) // The value and its mask.
+	info.Bytes(ctaProtoInfoTCP|unix.NLA_F_NESTED, tcp)
+	a.Bytes(ctaProtoInfo|unix.NLA_F_NESTED, info)
+	return a
 }
 
 // clone returns a copy of f that stays valid after the dumpFlows callback returns.

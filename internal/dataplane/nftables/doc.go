@@ -65,8 +65,9 @@
 // # Failed targets
 //
 // A new connection follows the conntrack entry of an earlier one from the same address and port. When
-// a target fails, the scan therefore deletes its entries, except those of TCP connections that may be
-// open. It marks these, and deletes one when a SYN shows that its client has started over.
+// a target fails, the scan therefore deletes its UDP flows and unanswered handshakes, and marks its other
+// TCP entries. A SYN replaces a marked entry that is closed. If the entry looks open, the rules drop the
+// SYN, and the scan deletes the entry before the client retransmits.
 //
 // # SYN floods
 //

@@ -74,8 +74,9 @@ func (s *scan) avoidFailedTarget(f *flow, sp *slotTable) (deleted bool) {
 	case f.mark.isReused():
 	case !s.hasFailedTarget(f, sp):
 		return false
-	case f.protocol == unix.IPPROTO_TCP && f.state > tcpSynSent && !f.isClosed():
-		// A target that fails its health check may still serve its open connections.
+	case f.protocol == unix.IPPROTO_TCP && f.state > tcpSynSent:
+		// A target that fails its health check may still serve its open connections. Deleting the entry of
+		// a closed one could hit a new connection that has reused the port since the dump.
 		if f.mark&markTargetFailed == 0 {
 			s.toMark = append(s.toMark, f.clone())
 		}
@@ -93,7 +94,7 @@ func (s *scan) writeFailureMarks(flows []flow, value mark, end time.Time) {
 			return
 		}
 		mask := markTargetFailed | f.mark&markClientReset
-		if err := f.setMark(s.d.flows, mask, value); err != nil {
+		if err := f.setMark(s.d.flows, mask, value, replaceWhenClosed()); err != nil {
 			s.d.log.Warn("failed to mark conntrack entry", "client", f.client.String(), "err", err)
 		}
 	}

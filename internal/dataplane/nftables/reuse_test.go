@@ -78,8 +78,8 @@ func TestReusedSourcePortAvoidsFailedTarget(t *testing.T) {
 			w.run(w.targets, "nft", "delete table inet crash")
 
 			w.apply(checkedWeb(at, lb.HealthStatuses{failed.Address: lb.Unhealthy}, failed, healthy))
-			w.eventually("the established entries are marked", func() bool {
-				return strings.Count(w.run(w.host, "conntrack", "-L", "--mark", "0x40000/0x40000"), "ESTABLISHED") == 3
+			w.eventually("the entries are marked", func() bool {
+				return strings.Count(w.run(w.host, "conntrack", "-L", "--mark", "0x40000/0x40000"), "mark=") == 4
 			})
 			for old, ns := range map[*session]*netns.Namespace{reset: w.client, vanished: w.client, local: w.host} {
 				if got := w.redial(ns, old); got != healthy.Address.String() {
