@@ -199,3 +199,23 @@ func TestBGPWithdrawsOnlyUnservedAddresses(t *testing.T) {
 		e.must(e.WaitForPaths(e.ctx, 9))
 	})
 }
+
+// Proxies without a common subnet cannot compare their faults, so the router has to choose.
+func TestRouterAvoidsFaultyProxyOnOtherSubnet(t *testing.T) {
+	e := start(t, "nftables")
+	faulty := e.Proxies[0]
+	e.shell(faulty.Host, "ip address add 10.1.0.11/24 dev lan0; ip address delete 10.1.0.11/20 dev lan0")
+	e.must(e.StartBIRD(e.ctx, lan.BGPPassword, false))
+	routes := e.expose(e.Remote, "web", "className: bgp")
+	e.must(e.WaitForPaths(e.ctx, 3))
+
+	repair := onHost(lan.UnreachableTarget())(e, faulty)
+	e.must(e.WaitForPaths(e.ctx, 2))
+	e.must(lan.WaitForResponses(e.ctx, routes))
+	if out, err := e.BIRD("show route all"); err != nil || !strings.Contains(out, "Incomplete") {
+		t.Errorf("want a route with the origin Incomplete: %v\n%s", err, out)
+	}
+
+	repair()
+	e.must(e.WaitForPaths(e.ctx, 3))
+}

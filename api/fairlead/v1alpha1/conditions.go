@@ -108,8 +108,8 @@ const (
 	// addresses from the host's subnet, set the ProxyPool's spec.interfaces, or change the class's
 	// spec.proxy.announce.
 	ReasonNoInterface = "NoInterface"
-	// ReasonHeartbeatsMissing: another proxy's host is up but its heartbeats do not arrive; start that
-	// proxy, or allow the heartbeat UDP port between the hosts.
+	// ReasonHeartbeatsMissing: another proxy's heartbeats do not arrive; start that proxy, repair the
+	// network, or allow the heartbeat UDP port between the hosts.
 	ReasonHeartbeatsMissing = "HeartbeatsMissing"
 	// ReasonNoDefaultRoute: the proxy's host has lost its default route, or lacks one that other hosts of
 	// its pool have; add the route.

@@ -86,7 +86,7 @@ func reasonText(reason string) string {
 	case "HealthChecksSlowed":
 		return "The tenant needs more health checks per second than its quota allows, so they run less often; raise the Tenant's spec.quota.healthChecksPerSecond, or use fewer checks."
 	case "HeartbeatsMissing":
-		return "Another proxy's host is up but its heartbeats do not arrive; start that proxy, or allow the heartbeat UDP port between the hosts."
+		return "Another proxy's heartbeats do not arrive; start that proxy, repair the network, or allow the heartbeat UDP port between the hosts."
 	case "HolderMissing":
 		return "An Address is allocated to a missing LoadBalancer and is retained for a day; recreate the LoadBalancer, or set the Address's fairlead.dev/retain-until annotation to an earlier time."
 	case "HostnameConflict":
@@ -145,6 +145,8 @@ func reasonText(reason string) string {
 		return "No class is specified and there is no default class; specify one, or mark one as the default."
 	case "NoConsent":
 		return "The owner of a member has not allowed the MultiClusterService to use it; ask them to add its name to the annotation fairlead.dev/multi-cluster."
+	case "NoDefaultRoute":
+		return "The proxy's host has lost its default route, or lacks one that other hosts of its pool have; add the route."
 	case "NoHealthyTargets":
 		return "Every target fails a proxy's health check; check the targets, and firewalls between them and the proxy."
 	case "NoInterface":

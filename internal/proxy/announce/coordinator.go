@@ -332,6 +332,7 @@ func (c *Coordinator) reconfigure() {
 
 	c.announceErr = nil
 	c.ringsPruned = false
+	c.assessmentsOutdated = true
 	c.statusOutdated = true
 	for _, r := range c.routes {
 		c.place(r)

@@ -323,6 +323,7 @@ type fakeSpeaker struct {
 	global      bgp.Global
 	peers       []bgp.Peer
 	communities []uint32
+	lastResort  map[netip.Addr]bool
 	// routes are those that the routers have once a session is established.
 	routes map[netip.Addr]bool
 	// connected is the time of the first call to SetPeers, and initialRoutes counts the routes then.
@@ -362,6 +363,12 @@ func (s *fakeSpeaker) SetPeers(peers []bgp.Peer) error {
 func (s *fakeSpeaker) SetCommunities(communities []uint32) error {
 	defer s.node.lan.lock()()
 	s.communities = communities
+	return nil
+}
+
+func (s *fakeSpeaker) SetLastResort(addresses map[netip.Addr]bool) error {
+	defer s.node.lan.lock()()
+	s.lastResort = addresses
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/proxy/fitness"
 )
@@ -28,6 +29,7 @@ func (c *Coordinator) assess() {
 	}
 	c.findings = findings
 	c.assessmentsOutdated = false
+	c.demoteUnusableRoutes()
 
 	for _, s := range c.subnets {
 		s.assessment = &membership.Assessment{Impaired: map[netip.Addr]membership.Impairment{}, Rejected: c.failed}
@@ -36,6 +38,25 @@ func (c *Coordinator) assess() {
 				s.assessment.Impaired[a] = finding.Impairment
 			}
 		}
+	}
+}
+
+// demoteUnusableRoutes lets the routers choose among proxies that exchange no heartbeats. Such proxies cannot
+// relay connections either, so this applies only to addresses that have no working backend on this one.
+func (c *Coordinator) demoteUnusableRoutes() {
+	if c.bgp.speaker == nil {
+		return
+	}
+
+	demoted := map[netip.Addr]bool{}
+	for a, finding := range c.findings {
+		r := c.routes[Route{Address: a, Mode: lb.AnnounceBGP}]
+		if r != nil && finding.Unusable && c.unmonitoredPeerAdvertises(r.subnet) {
+			demoted[a] = true
+		}
+	}
+	if err := c.bgp.speaker.SetLastResort(demoted); err != nil {
+		c.bgp.err = err
 	}
 }
 

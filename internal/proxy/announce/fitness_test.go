@@ -268,3 +268,22 @@ func TestHostWithoutDefaultRouteYieldsToHostWithOne(t *testing.T) {
 		b.expectProblem(v1alpha1.ReasonNoDefaultRoute, "IPv4")
 	})
 }
+
+func TestUnusableRouteIsWithdrawnOrDemoted(t *testing.T) {
+	for router, advertising := range map[string]string{localRouter: "b c", remoteRouter: "a b c"} {
+		simulate(t, func(t *testing.T, l *lan) {
+			a, _, _ := l.addThree()
+			l.pool.BGP = peerWith(router)
+			l.start(viaBGP(remoteAddress))
+
+			finding := faults(1, 1)
+			finding.Unusable = true
+			a.findings[remoteAddress] = finding
+			l.settle()
+			l.expectAdvertising(advertising, remoteAddress)
+			if demoted := a.speaker.lastResort[remoteAddress]; demoted != (router == remoteRouter) {
+				t.Errorf("with router %s, demoted is %t", router, demoted)
+			}
+		})
+	}
+}

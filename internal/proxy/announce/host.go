@@ -55,6 +55,7 @@ type speaker interface {
 	Global() bgp.Global
 	SetPeers([]bgp.Peer) error
 	SetCommunities([]uint32) error
+	SetLastResort(map[netip.Addr]bool) error
 	Session(router netip.Addr) bgp.Session
 	Stop(keepRoutes bool)
 }

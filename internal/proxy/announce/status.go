@@ -91,6 +91,7 @@ func (c *Coordinator) computeStatus() *Status {
 		c.claimProblem(membership.Ignored),
 		c.conflictProblem(),
 		c.peerProblem(),
+		c.partitionProblem(),
 	)
 	status := &Status{
 		ProxyAnnouncement: v1alpha1.ProxyAnnouncement{
@@ -268,6 +269,28 @@ func (c *Coordinator) peerProblem() Problem {
 			missing[0].Name, c.heartbeatPort(), missing[0].Address, s.address.Addr())
 	}
 	return Problem{}
+}
+
+// partitionProblem describes the first peer whose host is silent although the hub says that it announces.
+func (c *Coordinator) partitionProblem() Problem {
+	for _, s := range c.subnets {
+		for _, silent := range s.group.Unreachable() {
+			announces := func(p Peer) bool { return p.Name == silent.Name && p.announcesOn(s.prefix()) }
+			if slices.ContainsFunc(c.config.Peers, announces) {
+				return problemf(v1alpha1.ReasonHeartbeatsMissing,
+					"the host of proxy %s does not answer on %s; if it is running, check the switch ports and VLANs of %s and %s",
+					silent.Name, s.name, silent.Address, s.address.Addr())
+			}
+		}
+	}
+	return Problem{}
+}
+
+func (p Peer) announcesOn(prefix netip.Prefix) bool {
+	return slices.ContainsFunc(p.Subnets, func(s v1alpha1.AnnouncementSubnet) bool {
+		address, _ := netip.ParsePrefix(s.Address) // An invalid prefix matches nothing.
+		return address.Masked() == prefix && len(s.Announcers) > 0
+	})
 }
 
 // describeSubnets returns the subnets on which the peers should expect this proxy, in order.

@@ -32,6 +32,8 @@ type Finding struct {
 	membership.Impairment
 	// Cause describes one of the faults and its fix, for the hub administrator. It is empty if there are none.
 	Cause string
+	// Unusable is true if every backend of the address has a fault.
+	Unusable bool
 }
 
 func (f *Finding) add(other Finding) {
@@ -187,6 +189,12 @@ func (m *Monitor) assessAddresses() map[netip.Addr]Finding {
 			}
 			add(a, f)
 		}
+	}
+
+	for a, f := range findings {
+		hasWorkingBackend := func(t *tenant) bool { return t.findings[a].Faults < len(t.backends[a]) }
+		f.Unusable = !slices.ContainsFunc(m.users[a], hasWorkingBackend)
+		findings[a] = f
 	}
 
 	for _, p := range m.rejected {

@@ -132,6 +132,9 @@ func TestEachTenantAddsOneFaultToSharedAddress(t *testing.T) {
 	run(t, func(e *env) {
 		e.setHealth(lb.Unhealthy, lb.Healthy)
 		e.expect(ingressAddress, membership.Impairment{Faults: 1, Margin: 2}, "")
+		if e.findings[ingressAddress].Unusable || !e.findings[serviceAddress].Unusable {
+			e.t.Errorf("want only the address of the Service to be unusable: %+v", e.findings)
+		}
 		e.setHealth(lb.Unhealthy, lb.Unhealthy)
 		e.expect(ingressAddress, membership.Impairment{Faults: 2, Margin: 2}, "")
 

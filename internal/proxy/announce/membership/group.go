@@ -645,6 +645,16 @@ func (g *Group) Missing() (out []Peer) {
 	return out
 }
 
+// Unreachable returns the peers whose hosts have long been silent.
+func (g *Group) Unreachable() (out []Peer) {
+	for _, p := range g.peers {
+		if !p.Fenced && p.hostSilentTicks > g.ticks(missingAfter) {
+			out = append(out, p.Peer)
+		}
+	}
+	return out
+}
+
 func digest(names []string) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(strings.Join(names, "/")))
