@@ -26,6 +26,7 @@ func (b *bench) faults() {
 
 	b.addFailback(p, b.ownedBy(p, 1))
 	b.addRecovery("one load balancer's target unreachable", p, lan.UnreachableTarget())
+	b.addRecovery("all targets of the tenant unreachable", p, lan.Firewall("postrouting", "ip daddr 10.2.0.0/20 drop"))
 	b.addRecovery("firewall drops forwarded packets", p, lan.Firewall("forward", "drop"))
 	b.addRecovery("IP forwarding turned off", p, lan.Sysctls("ipv4/ip_forward"))
 }

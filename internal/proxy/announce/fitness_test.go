@@ -125,6 +125,11 @@ func TestSharedAddressMovesOnlyByItsMargin(t *testing.T) {
 
 		a.findings[address] = faults(1, 2)
 		l.expectOwnerFor(20*time.Second, address, a)
+		a.kill()
+		a.start()
+		l.settle()
+		l.expectOwner(address, "a")
+
 		a.findings[address] = faults(2, 2)
 		l.run(afterFailover)
 		l.expectOwnerFor(time.Second, address, b)
@@ -181,6 +186,8 @@ func TestDrainingProxyKeepsAddressThatOnlyItServes(t *testing.T) {
 
 		a.draining = true
 		l.expectOwnerFor(settleTime, address, a)
+		b.findings[b.owned()[0]] = faults(1, 1)
+		l.settle()
 		if a.status().Drained || len(a.owned()) != 1 {
 			t.Errorf("a announces %v, and Drained is %t", a.owned(), a.status().Drained)
 		}

@@ -117,7 +117,10 @@ func (linuxHost) HasDefaultRoute(f family) bool {
 	if err == nil {
 		conn.Close()
 	}
-	return !errors.Is(err, unix.ENETUNREACH)
+
+	// These stand for no route, and for routes of the types unreachable, blackhole and prohibit.
+	noRoute := []error{unix.ENETUNREACH, unix.EHOSTUNREACH, unix.EINVAL, unix.EACCES}
+	return !slices.ContainsFunc(noRoute, func(target error) bool { return errors.Is(err, target) })
 }
 
 func (linuxHost) RestrictARP(l link) error { return layer2.RestrictARP(l.netInterface()) }

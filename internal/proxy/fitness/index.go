@@ -20,6 +20,8 @@ type tenant struct {
 	pools map[lb.PoolID]*pool
 	// findings is nil if it must be recomputed.
 	findings map[netip.Addr]Finding
+	// counts is a cache for one computation of findings. Thousands of pools can share a large group.
+	counts map[checkedGroup]targetCount
 
 	tests        map[lb.PoolID]*test
 	runningTests int
@@ -42,8 +44,22 @@ type pool struct {
 	proxyProtocol int
 }
 
-// countTargets counts the targets that get new connections, and those among them without a health check result.
-func (p *pool) countTargets(health lb.Health) (usable, unchecked int) {
+// checkedGroup identifies the pools whose targets have the same health.
+type checkedGroup struct {
+	group lb.GroupID
+	check lb.Check
+}
+
+// targetCount counts the targets that get new connections, and those among them without a health check result.
+type targetCount struct{ usable, unchecked int }
+
+func (t *tenant) countTargets(p *pool, health lb.Health) targetCount {
+	key := checkedGroup{group: p.Group, check: p.Check}
+	count, cached := t.counts[key]
+	if cached {
+		return count
+	}
+
 	statuses := health[p.Check]
 	for i := range p.group.Targets {
 		target := &p.group.Targets[i]
@@ -52,12 +68,13 @@ func (p *pool) countTargets(health lb.Health) (usable, unchecked int) {
 			continue
 		}
 
-		usable++
+		count.usable++
 		if status == lb.Unchecked && p.isChecked() {
-			unchecked++
+			count.unchecked++
 		}
 	}
-	return usable, unchecked
+	t.counts[key] = count
+	return count
 }
 
 func (p *pool) isChecked() bool { return p.Check.Kind != lb.CheckNone && p.Check.Kind != "" }

@@ -224,6 +224,7 @@ func asOneVote(f Finding, backends int) Finding {
 }
 
 func (m *Monitor) assessTenant(t *tenant) map[netip.Addr]Finding {
+	t.counts = map[checkedGroup]targetCount{}
 	findings := map[netip.Addr]Finding{}
 	for a, backends := range t.backends {
 		var sum Finding
@@ -251,8 +252,8 @@ func (m *Monitor) assessBackend(t *tenant, b backend) Finding {
 
 func (m *Monitor) assessPool(t *tenant, id lb.PoolID) Finding {
 	p := t.pools[id]
-	usable, unchecked := p.countTargets(m.indexed.Health)
-	if usable == 0 {
+	targets := t.countTargets(p, m.indexed.Health)
+	if targets.usable == 0 {
 		return fault("every target of %s fails the health check %s on this host, for example %s; "+
 			"check the host's routes and firewall", p.user, p.Check, p.group.Targets[0].Address)
 	}
@@ -265,5 +266,5 @@ func (m *Monitor) assessPool(t *tenant, id lb.PoolID) Finding {
 		f.WantsProbes = path == dataplane.ForwardDropped
 		return f
 	}
-	return Finding{Impairment: membership.Impairment{Unchecked: min(unchecked, 1)}}
+	return Finding{Impairment: membership.Impairment{Unchecked: min(targets.unchecked, 1)}}
 }

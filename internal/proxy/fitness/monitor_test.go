@@ -106,6 +106,7 @@ func (e *env) advance(d time.Duration) {
 		time.Sleep(tick)
 		synctest.Wait()
 		e.Assess()
+		synctest.Wait()
 	}
 }
 
@@ -199,6 +200,25 @@ func TestPeerGetsProbesOnlyForLoadBalancerPorts(t *testing.T) {
 		e.ProbePeer(netip.Addr{}, netip.Addr{}, []netip.Addr{serviceAddress, ingressAddress, shopNode})
 		if want := []netip.AddrPort{netip.AddrPortFrom(serviceAddress, 80)}; !slices.Equal(e.probed, want) {
 			e.t.Errorf("probed %v, want %v", e.probed, want)
+		}
+	})
+}
+
+func TestSlowTenantDoesNotDelayConfirmationOfSharedAddress(t *testing.T) {
+	run(t, func(e *env) {
+		e.options.Probe = func(p lb.Probe) error {
+			if p.Address == blogNode {
+				<-e.t.Context().Done()
+			}
+			return nil
+		}
+
+		for _, want := range []bool{false, false, true} {
+			if got := e.Confirm(ingressAddress); got != want {
+				e.t.Fatalf("Confirm() = %t, want %t", got, want)
+			}
+			e.Assess()
+			synctest.Wait()
 		}
 	})
 }

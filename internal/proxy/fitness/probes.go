@@ -70,22 +70,29 @@ func (m *Monitor) Confirm(a netip.Addr) bool {
 
 	isNew := m.confirmations[a] == nil
 	m.confirmations[a] = &confirmation{awaited: true}
-	complete := true
+	pending := 0
 	for _, t := range m.users[a] {
-		for _, id := range t.poolsBehind(a) {
-			if isNew {
+		pools := t.poolsBehind(a)
+		if isNew {
+			for _, id := range pools {
 				t.scheduleTest(id)
 			}
-			if test := t.tests[id]; test != nil && test.failure == "" {
-				complete = false
-			}
+		}
+		if slices.ContainsFunc(pools, t.awaitsTest) {
+			pending++
 		}
 	}
 
+	// One tenant's result cannot move a shared address, so its slow targets must not delay the others.
+	complete := pending == 0 || m.isShared(a) && pending < sharedMargin
 	if complete {
 		delete(m.confirmations, a)
 	}
 	return complete
+}
+
+func (t *tenant) awaitsTest(id lb.PoolID) bool {
+	return t.tests[id] != nil && t.tests[id].failure == ""
 }
 
 func (t *tenant) poolsBehind(a netip.Addr) []lb.PoolID {

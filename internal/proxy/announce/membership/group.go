@@ -395,6 +395,7 @@ func (g *Group) heartbeatFor(p *peer, ack header) heartbeat {
 	h.Ack = ack.Session
 	h.AckSeq = ack.Seq
 	h.Fenced = p.Fenced
+	h.RecipientIsMember = p.isMember()
 	h.ReportsAck = p.reports.digest
 	return h
 }

@@ -46,6 +46,8 @@ type header struct {
 	HasDefaultRoute           bool
 	// Fenced is true if the hub has taken the recipient out of service.
 	Fenced bool
+	// RecipientIsMember is true if the sender counts the recipient among the proxies that can announce.
+	RecipientIsMember bool
 	// Ring and View are digests of the sender's relay ring and announcers. Ring is 0 if the sender
 	// does not relay.
 	Ring, View uint64

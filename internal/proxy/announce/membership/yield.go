@@ -8,7 +8,7 @@ package membership
 //  3. The proxy yields. Only this step changes the owner.
 //  4. It stops yielding once it has been as fit as its peers for some time, or if they become worse.
 //
-// A starting proxy has no traffic yet, so it yields without an offer.
+// A starting proxy has yet to show that it works, so it yields without an offer.
 
 import (
 	"maps"
@@ -204,10 +204,14 @@ func (g *Group) review(a netip.Addr, h *history) report {
 
 	rivals := g.rivalsFor(a, own)
 	unproven := own.Faults + own.Unchecked
+	startMargin := 1
+	if g.isRestarting() {
+		startMargin = rivals.margin
+	}
 	switch {
 	case h.yields:
 		g.considerReturn(h, unproven, rivals)
-	case !g.assessed && rivals.fewestFaults < unproven:
+	case !g.assessed && rivals.fewestFaults <= unproven-startMargin:
 		g.yield(h, unproven)
 	case rivals.bestOffer <= own.Faults-rivals.margin:
 		g.yield(h, own.Faults)
@@ -227,6 +231,11 @@ func (g *Group) review(a netip.Addr, h *history) report {
 		r.Stance = offering
 	}
 	return r
+}
+
+// isRestarting reports whether the peers have kept this proxy's addresses for it while it starts.
+func (g *Group) isRestarting() bool {
+	return !g.assessed && slices.ContainsFunc(g.peers, func(p *peer) bool { return p.isHeard() && p.last.RecipientIsMember })
 }
 
 func (g *Group) yield(h *history, faults int) {
@@ -257,7 +266,7 @@ func (g *Group) considerReturn(h *history, faults int, rivals rivals) {
 
 func (g *Group) considerOffer(a netip.Addr, h *history, rivals rivals) {
 	switch {
-	case h.yields || g.age < h.offerAfter:
+	case h.yields || g.age < h.offerAfter || g.self.Status == Draining:
 		h.offeredAgainst = 0
 	case rivals.mostFaults <= h.offeredAgainst:
 		h.offeredAgainst = rivals.mostFaults
