@@ -75,11 +75,12 @@ func (r *route) isYielded() bool {
 	return r.frontends > 0 && r.subnet.isUsable() && r.subnet.group.Yields(r.Address)
 }
 
-// trackFaults records since when this proxy has yielded each route because of a fault.
+// trackFaults records since when this proxy has yielded each route because of a fault that its peers lack.
 func (c *Coordinator) trackFaults() {
+	hasOwnFault := func(r *route) bool { return r.isYielded() && r.subnet.group.HasFitterPeer(r.Address) }
 	since := map[netip.Addr]time.Time{}
-	for a, finding := range c.findings {
-		if finding.Faults == 0 || !slices.ContainsFunc(c.routesOf(a), (*route).isYielded) {
+	for a := range c.findings {
+		if !slices.ContainsFunc(c.routesOf(a), hasOwnFault) {
 			continue
 		}
 

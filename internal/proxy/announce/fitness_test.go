@@ -109,6 +109,7 @@ func TestYieldedAddressReturnsOnlyIfPeerBecomesWorseOrDies(t *testing.T) {
 
 		b.findings[address] = faults(1, 1)
 		l.expectOwnerFor(20*time.Second, address, b)
+		a.expectHealthy()
 		b.findings[address] = faults(2, 1)
 		l.run(afterFailover)
 		l.expectOwnerFor(20*time.Second, address, a)

@@ -281,6 +281,11 @@ func (g *Group) considerOffer(a netip.Addr, h *history, rivals rivals) {
 // Yields reports whether this proxy leaves an address to its peers.
 func (g *Group) Yields(a netip.Addr) bool { return g.reports.of(a).Stance == yielding }
 
+// HasFitterPeer reports whether a peer has fewer faults with an address than this proxy.
+func (g *Group) HasFitterPeer(a netip.Addr) bool {
+	return g.rivalsFor(a, Impairment{}).fewestFaults < int(g.reports.of(a).Faults)
+}
+
 // ProbeRequests returns the addresses to which each peer wants test connections, by the peer's own address.
 func (g *Group) ProbeRequests() map[netip.Addr][]netip.Addr {
 	requests := map[netip.Addr][]netip.Addr{}
