@@ -43,6 +43,9 @@ const (
 	// ReasonAgentLeaseExpired: the agent has stopped renewing its Lease; check the agent's logs.
 	// Existing load balancers keep working.
 	ReasonAgentLeaseExpired = "AgentLeaseExpired"
+	// ReasonLeaseExpired: the proxy has stopped renewing its Lease; check that it is running and can
+	// reach the hub.
+	ReasonLeaseExpired = "LeaseExpired"
 	// ReasonAgentConnected: the agent is renewing its Lease.
 	ReasonAgentConnected = "AgentConnected"
 	// ReasonClusterUIDMismatch: an agent in another cluster uses this Tenant's credentials; create a

@@ -188,7 +188,9 @@ type BGPSession struct {
 
 // ProxyAnnouncement reports how a proxy attracts traffic.
 type ProxyAnnouncement struct {
-	// addresses is the number of addresses that this proxy announces.
+	// addresses is the number of addresses that this proxy announces. The manager removes it while
+	// the proxy is unreachable.
+	// +optional
 	Addresses int32 `json:"addresses"`
 	// publicKey is the X25519 key from which other proxies derive the keys that authenticate
 	// heartbeats, in base64.

@@ -29,4 +29,4 @@ status:
     bgpSessions: [{peer: 192.0.2.1, established: true}]
     bgpSummary: 1/1
     openConnections: 3
-  conditions: [{type: Ready, status: "True", reason: Ready, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
+  conditions: [{type: Ready, status: "True", reason: Serving, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
