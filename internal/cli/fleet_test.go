@@ -206,6 +206,7 @@ func testExplainHealthy(t *testing.T, s *testEnv) {
 		wantText []string
 	}{
 		{s.tenantArgs("explain", "service", "web"), "Service", []string{"Served."}},
+		{s.hubArgs("explain", "service", "web", "--tenant-kubeconfig", s.tenant.Kubeconfig()), "Service", []string{"Served."}},
 		{s.tenantArgs("explain", "node", node), "Node", []string{"addresses " + s.tenant.Nodes()[0].Address.String(), "Service default/web", "Receiving new connections."}},
 		{s.hubArgs("explain", "address", address), "Address", []string{"allocated to " + s.tenant.Name() + "/web-", "edge-2: live", "Served."}},
 		{s.hubArgs("explain", "proxy", "edge-1"), "Proxy", []string{"data plane builtin", "the proxy is synced with this hub", "Serving the current configuration."}},

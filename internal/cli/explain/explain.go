@@ -112,7 +112,7 @@ func serviceStage(o *inspect.Objects, key types.NamespacedName) output.Stage {
 	s := findService(o, key)
 	switch {
 	case o.Services == nil:
-		r.State, r.Message = output.Skipped, "the Service was not inspected; pass --tenant-kubeconfig to read it from the tenant cluster"
+		r.State, r.Message = output.Skipped, "the Service was not inspected; pass --tenant-context to read it from the tenant cluster"
 	case s == nil:
 		r.Message, r.Fix = "the tenant cluster has no Service "+key.String(), "Create the Service, or check its name with: kubectl get services -A"
 	case s.DeletionTimestamp != nil:
