@@ -22,8 +22,8 @@ spec:
     - jsonPath: .spec.pool
       name: Pool
       type: string
-    - jsonPath: .status.phase
-      name: Phase
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Status
       type: string
     - jsonPath: .status.dataplane
       name: Dataplane
@@ -39,6 +39,10 @@ spec:
       type: string
     - jsonPath: .status.conditions[?(@.type=="Announcing")].reason
       name: Announcement
+      type: string
+    - jsonPath: .spec.fenced.by
+      name: Fenced-By
+      priority: 1
       type: string
     - jsonPath: .status.version
       name: Version
@@ -150,8 +154,9 @@ spec:
                 description: ProxyAnnouncement reports how a proxy attracts traffic.
                 properties:
                   addresses:
-                    description: addresses is the number of addresses that this proxy
-                      announces.
+                    description: |-
+                      addresses is the number of addresses that this proxy announces. The manager removes it while
+                      the proxy is unreachable.
                     format: int32
                     maximum: 2147483647
                     minimum: 0
@@ -254,7 +259,6 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                 required:
-                - addresses
                 - publicKey
                 type: object
               appliedResourceVersions:

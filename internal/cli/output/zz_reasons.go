@@ -119,6 +119,8 @@ func reasonText(reason string) string {
 		return "A backend Service or port of the Ingress is missing or cannot be used; create the Service or correct the Ingress."
 	case "InvalidCertificate":
 		return "A TLS Secret of the Ingress is missing or invalid; create or correct it."
+	case "LeaseExpired":
+		return "The proxy has stopped renewing its Lease; check that it is running and can reach the hub."
 	case "LoadBalancerBypassed":
 		return "The Cluster got its endpoint from its InfraCluster or control plane object, and that endpoint does not lead to the LoadBalancer; follow the fix in the message."
 	case "LoadBalancersMissing":
