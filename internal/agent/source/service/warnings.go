@@ -21,6 +21,7 @@ const maxListedAnnotations = 5
 // other load balancers only record their state.
 var knownAnnotations = slices.Concat(foreignAddressAnnotations, poolAnnotations, sharingKeyAnnotations, sharingNamespacesAnnotations, []string{
 	v1alpha1.AnnotationAddresses,
+	v1alpha1.AnnotationAdoptedAddresses,
 	v1alpha1.AnnotationClass,
 	v1alpha1.AnnotationDrainTimeout,
 	v1alpha1.AnnotationExposeLoadBalancer,
@@ -33,7 +34,7 @@ var knownAnnotations = slices.Concat(foreignAddressAnnotations, poolAnnotations,
 	v1alpha1.AnnotationPublishedAddresses,
 	v1alpha1.AnnotationTargetType,
 	v1.AnnotationLoadBalancerSourceRangesKey,
-	"metallb.io/ip-allocated-from-pool", "metallb.universe.tf/ip-allocated-from-pool", "kube-vip.io/vipHost",
+	metalLBPoolAnnotation, "metallb.universe.tf/ip-allocated-from-pool", "kube-vip.io/vipHost",
 	"cloud.google.com/neg", "cloud.google.com/neg-status", // GKE adds these by default.
 })
 
