@@ -114,7 +114,13 @@ haproxy-image: ## Build the HAProxy provider in bin/haproxy-build and its image 
 	tar -C bin/haproxy-build -cf - fairlead-haproxy | bin/image -o bin/fairlead-haproxy.tar -tag $(HAPROXY_IMAGE) -arch $(ARCH) \
 		-entrypoint /fairlead-haproxy -user 65532:65532 -push=$(or $(PUSH),false)
 
-cluster-images: build plugin image envoy helm
+.PHONY: charts
+charts: ## Copy the Helm charts to bin/charts, without the symbolic links that Helm warns about
+	@rm -rf bin/charts
+	@mkdir -p bin
+	@cp -RL charts bin/charts
+
+cluster-images: build plugin image charts envoy helm
 	@test/cluster/build.sh
 
 CLUSTERS ?= hub=1 prod-eu=2
