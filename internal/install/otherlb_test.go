@@ -51,7 +51,7 @@ func TestLeaveReleasesServiceThatWasNeverServed(t *testing.T) {
 			return []metav1.Condition{{Type: conditionType, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAddressNotInPool}}
 		}
 		l := loadBalancerFor("prod", "Service/shop/legacy")
-		l.Status.Conditions = refusal(clusterv1.ConditionProgrammed)
+		l.Status.Conditions = refusal(clusterv1.ConditionAddressAllocated)
 		f.hubAPI.add(l)
 		s := legacyService()
 		s.Annotations = map[string]string{v1alpha1.AnnotationLoadBalancer: l.Name}

@@ -129,9 +129,11 @@ func isRefused(o client.Object) bool {
 		addresses, conditions = len(o.Status.Addresses), o.Status.Conditions
 	}
 
-	programmed := meta.FindStatusCondition(conditions, clusterv1.ConditionProgrammed)
-	failed := programmed != nil && programmed.Status == metav1.ConditionFalse && !clusterv1.IsTransient(programmed.Reason)
-	return failed && addresses == 0
+	steps := []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed}
+	failed := func(c metav1.Condition) bool {
+		return slices.Contains(steps, c.Type) && c.Status == metav1.ConditionFalse && !clusterv1.IsTransient(c.Reason)
+	}
+	return addresses == 0 && slices.ContainsFunc(conditions, failed)
 }
 
 // CheckAgentUnused returns an InUseError if the agent serves Services, Ingresses or Gateways of the cluster.

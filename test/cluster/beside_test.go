@@ -27,7 +27,7 @@ func (e env) startMetalLB() {
 	})
 
 	var log strings.Builder
-	controller := client.Command(e.t.Context(), "env", "METALLB_POD_NAME=controller", "bin/metallb/controller",
+	controller := client.Command(e.t.Context(), "env", "METALLB_POD_NAME=controller", "bin/metallb/controller", "--log-level=warn",
 		"--kubeconfig="+e.Kubeconfig, "--namespace=metallb-system", "--webhook-mode=disabled", "--disable-cert-rotation")
 	controller.Stdout, controller.Stderr = &log, &log
 	if err := controller.Start(); err != nil {
