@@ -126,7 +126,6 @@ func (h twoNodeHub) withoutLoss(held int, action func()) {
 // TestNodeLifecycle maintains, loses and replaces a node of the hub without any Fairlead command.
 func TestNodeLifecycle(t *testing.T) {
 	h := newTwoNodeHub(t)
-	h.waitForAnnouncers(h.Nodes...)
 
 	t.Run("worker", func(t *testing.T) {
 		h := h
@@ -148,6 +147,7 @@ func (h twoNodeHub) exposeOnWorker() traffic.Route {
 	mac := h.on(h.worker, "cat /sys/class/net/eth0/address")
 	for i := range 30 {
 		route := h.expose(fmt.Sprint("web-", i), "")
+		h.waitForAnnouncers(h.Nodes...)
 		if strings.Contains(h.on(client, "ip neighbor show "+route.Address.Addr().String()), mac) {
 			return route
 		}
@@ -219,6 +219,9 @@ func (h twoNodeHub) replaceWorker() {
 		h.t.Errorf("the delay exceeds %s", maxDelay)
 	}
 
+	h.eventually("the lost proxy is shown as such", func() error {
+		return contains("the proxies", h.kubectl("get proxies"), "LeaseExpired")
+	})
 	h.kubectl("delete node %s", h.worker.Name())
 	h.kubectl("wait proxy/%s --for=jsonpath='{.spec.fenced.by}' --timeout=2m", h.worker.Name())
 
@@ -228,4 +231,8 @@ func (h twoNodeHub) replaceWorker() {
 	h.waitForAnnouncers(h.Nodes...)
 	h.waitForResponses(h.route)
 	h.waitForSpreadReplicas()
+	h.eventually("status reports no problem", func() error {
+		_, err := h.fairlead("status")
+		return err
+	})
 }
