@@ -92,17 +92,20 @@ func (b *bench) pauses() {
 	must(b.RemoveLastProxy(b.ctx))
 	paused := b.Proxies[0]
 	routes := b.ownedBy(b.Proxies[1], 1)
+	// After a pause, the returning host may win the race for the client's ARP entry. Here, it always does.
+	misdirect := fmt.Sprintf("ip neighbor replace %s dev lan0 lladdr %s nud reachable", routes[0].Name, paused.MAC)
 	pause := func(times int) func() {
 		return func() {
 			for i := range times {
 				// The squares make short pauses more frequent, because they end while the proxies still react.
-				fraction := float64(i) / float64(pauses-1)
+				fraction := float64(i) / float64(times-1)
 				d := shortestPause + time.Duration(fraction*fraction*float64(longestPause-shortestPause))
 				if i%3 == 2 {
 					must(b.Pause(paused, d))
 				} else {
 					must(b.CutOff(paused, d))
 				}
+				value(lan.Shell(b.Router, misdirect))
 				time.Sleep(2 * time.Second)
 			}
 		}
@@ -113,5 +116,5 @@ func (b *bench) pauses() {
 
 	must(b.Apply(b.ctx, `{kind: ProxyPool, metadata: {name: edge}, spec: {}}`))
 	b.disableRelay()
-	b.addLosses("control: the same pauses without the relay", true, routes, pause(pauses))
+	b.addLosses("control: 6 such pauses without the relay", true, routes, pause(6))
 }
