@@ -24,7 +24,7 @@ type SupplyStatus struct {
 	Unavailable diag.Problem
 	// IPv4 and IPv6 say why a claim of that family yields no usable address.
 	IPv4, IPv6 diag.Problem
-	// Unprotected describes allocated addresses that somebody else may get too.
+	// Unprotected describes allocated addresses that their source may assign again.
 	Unprotected diag.Problem
 	// Returned is true if the pool is being deleted and has no claims left.
 	Returned bool
