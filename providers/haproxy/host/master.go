@@ -116,7 +116,11 @@ func parseProcesses(answer string) (processes, error) {
 			heading = strings.TrimSpace(line)
 		case len(fields) < 3:
 		case fields[1] == "master":
-			out.reloads, _ = strconv.Atoi(fields[2])
+			reloads, err := strconv.Atoi(fields[2])
+			if err != nil {
+				return processes{}, fmt.Errorf("reading HAProxy's reload count: %w", err)
+			}
+			out.reloads = reloads
 		case heading == "# workers":
 			out.current = fields[0]
 		case heading == "# old workers":
@@ -187,7 +191,12 @@ func parseRows(answer, prefix string) ([]row, error) {
 			status:      record[columns["status"]],
 			checkStatus: strings.TrimPrefix(record[columns["check_status"]], "* "), // The star marks a running check.
 		}
-		r.weight, _ = strconv.Atoi(record[columns["uweight"]]) // Frontends have none.
+		if weight := record[columns["uweight"]]; weight != "" { // Frontends have none.
+			r.weight, err = strconv.Atoi(weight)
+			if err != nil {
+				return nil, fmt.Errorf("reading the weight of %s: %w", r.path(), err)
+			}
+		}
 		r.connections, err = strconv.ParseInt(record[columns["scur"]], 10, 64)
 		if err != nil {
 			return nil, fmt.Errorf("reading the connection count of %s: %w", r.path(), err)
