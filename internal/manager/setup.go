@@ -42,7 +42,8 @@ import (
 
 // ControllerNames returns the names of all controllers.
 func ControllerNames() []string {
-	return append([]string{tenant.Name, class.Name, addresspool.Name, loadbalancer.Name, route.Name, targetgroup.Name, multicluster.Name, dns.Name}, capicontroller.Names()...)
+	return append([]string{tenant.Name, class.Name, addresspool.Name, loadbalancer.Name, route.Name,
+		targetgroup.Name, multicluster.Name, dns.Name}, capicontroller.Names()...)
 }
 
 // Intervals overrides production intervals, so that tests need not wait for them. A zero field
@@ -90,7 +91,8 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	}); err != nil {
 		return fmt.Errorf("indexing tenants: %w", err)
 	}
-	if err := mgr.GetFieldIndexer().IndexField(ctx, &discoveryv1.EndpointSlice{}, service.SlicesByService, service.ServiceOf); err != nil {
+	if err := mgr.GetFieldIndexer().IndexField(ctx, &discoveryv1.EndpointSlice{},
+		service.SlicesByService, service.ServiceOf); err != nil {
 		return fmt.Errorf("indexing endpoint slices: %w", err)
 	}
 	m := &setup.Manager{
@@ -120,20 +122,36 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	if err := autojoin.Setup(m, autojoin.Options{Server: o.AutoJoinServer, AllowLocal: o.AllowLocalControlPlanes}); err != nil {
 		return err
 	}
-	return capicontroller.Setup(m, capicontroller.Options{Controllers: o.Controllers, Metrics: o.Metrics, Versions: s.versions, ProxyTracker: s.tracker, Backends: backends, AllowLocalControlPlanes: o.AllowLocalControlPlanes})
+	return capicontroller.Setup(m, capicontroller.Options{
+		Controllers:             o.Controllers,
+		Metrics:                 o.Metrics,
+		Versions:                s.versions,
+		ProxyTracker:            s.tracker,
+		Backends:                backends,
+		AllowLocalControlPlanes: o.AllowLocalControlPlanes,
+	})
 }
 
 // backends registers one backend for each translate.BackendType.
 func (s *state) backends() backend.Registry {
 	m := s.mgr
 	proxies := proxy.New(proxy.Options{
-		Logger: s.logger(loadbalancer.Name), Client: m.Client, Allocator: s.allocator, Tracker: s.tracker, Versions: s.versions, Metrics: proxy.NewMetrics(s.Metrics),
-		Queue: s.loadBalancers, Addresses: s.addresses.Queue, QuotaUsed: s.services.Count, ProxiesFor: s.groups.Proxies, Now: time.Now,
+		Logger:    s.logger(loadbalancer.Name),
+		Client:    m.Client,
+		Allocator: s.allocator,
+		Tracker:   s.tracker,
+		Versions:  s.versions,
+		Metrics:   proxy.NewMetrics(s.Metrics),
+		Queue:     s.loadBalancers, Addresses: s.addresses.Queue, QuotaUsed: s.services.Count, ProxiesFor: s.groups.Proxies, Now: time.Now,
 	})
 	return backend.Registry{
 		proxies,
 		provider.New(provider.Options{
-			Logger: s.Logger.With("part", "provider"), Client: m.Client, Cache: m.GetCache(), Reader: m.GetAPIReader(), RESTMapper: m.GetRESTMapper(),
+			Logger:        s.Logger.With("part", "provider"),
+			Client:        m.Client,
+			Cache:         m.GetCache(),
+			Reader:        m.GetAPIReader(),
+			RESTMapper:    m.GetRESTMapper(),
 			StartInformer: m.StartInformer, Now: time.Now,
 			Allocator: s.allocator, AllocationRequest: proxies.AllocationRequest,
 			QuotaUsed: func(namespace string) int {
@@ -162,7 +180,13 @@ func (s *state) controllers(backends backend.Registry) map[string][]controller {
 		multicluster.Name: {&multicluster.Reconciler{Client: m.Client}},
 		tenant.Name: {
 			s.tenants,
-			epoch.New(epoch.Options{Logger: s.logger("epoch"), Client: m.Client, Tracker: s.tracker, Events: setup.Recorder[*v1alpha1.Tenant](m, "Wait"), Now: time.Now}),
+			epoch.New(epoch.Options{
+				Logger:  s.logger("epoch"),
+				Client:  m.Client,
+				Tracker: s.tracker,
+				Events:  setup.Recorder[*v1alpha1.Tenant](m, "Wait"),
+				Now:     time.Now,
+			}),
 		},
 		loadbalancer.Name: {
 			loadbalancer.New(loadbalancer.Options{
@@ -170,7 +194,13 @@ func (s *state) controllers(backends backend.Registry) map[string][]controller {
 				Metrics: loadbalancer.NewMetrics(s.Metrics), Events: setup.Recorder[*clusterv1.LoadBalancer](m, "Reconcile"), Now: time.Now,
 			}),
 			s.addresses,
-			adoption.New(adoption.Options{Logger: s.logger("adoption"), Client: m.Client, Allocator: s.allocator, Tracker: s.tracker, Events: fencing}),
+			adoption.New(adoption.Options{
+				Logger:    s.logger("adoption"),
+				Client:    m.Client,
+				Allocator: s.allocator,
+				Tracker:   s.tracker,
+				Events:    fencing,
+			}),
 			leaserefresh.New(leaserefresh.Options{Logger: s.logger("leaserefresh"), Client: m.Client, Tracker: s.tracker}),
 			proxyfencing.New(proxyfencing.Options{
 				Logger: s.logger("proxyfencing"), Client: m.Client, Reader: m.GetAPIReader(), RESTMapper: m.GetRESTMapper(), Tracker: s.tracker,

@@ -60,13 +60,15 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 	out.uses = usedSelections{in.selected: {}}
 	f := &validator{object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: l.Namespace, Name: l.Name}}
 	if in.selected.empty && NeedsTargets(l) {
-		f.degrade("spec.selector", clusterv1.ReasonNoTargets, "no TargetGroup matches the selector, so connections are refused; label a TargetGroup, or correct the selector")
+		f.degrade("spec.selector", clusterv1.ReasonNoTargets,
+			"no TargetGroup matches the selector, so connections are refused; label a TargetGroup, or correct the selector")
 	}
 	out.problems = append(slices.Clip(problems), f.problems...)
 
 	if l.Spec.TrafficDistribution == clusterv1.PreferSameZone && in.proxy.Zone == "" {
 		own := &validator{object: f.object}
-		own.degrade("spec.trafficDistribution", clusterv1.ReasonNotSupported, "a proxy has no zone configured, so it sends traffic to all zones; ask the hub administrator to start the proxy with --zone")
+		own.degrade("spec.trafficDistribution", clusterv1.ReasonNotSupported,
+			"a proxy has no zone configured, so it sends traffic to all zones; ask the hub administrator to start the proxy with --zone")
 		out.rejected = own.problems
 	}
 
@@ -82,10 +84,12 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 			}
 			switch {
 			case g.socket.Address.IsUnspecified():
-				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonAddressNotLocal, "a proxy has no host address configured; ask the hub administrator to start the proxy with --address")
+				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonAddressNotLocal,
+					"a proxy has no host address configured; ask the hub administrator to start the proxy with --address")
 				continue
 			case !g.won:
-				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonPortInUse, "%s is in use by another load balancer; use a different port or address", g.socket)
+				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonPortInUse,
+					"%s is in use by another load balancer; use a different port or address", g.socket)
 				continue
 			}
 			frontend := in.frontend(p, g, sources.forAddress(g.socket.Address))
@@ -123,7 +127,11 @@ func (o *outputs) addPools(in *inputs, p clusterv1.Port, frontend *lb.Frontend) 
 		// The ID does not depend on the backend's position, so that reordering keeps its connections.
 		pool.ID += lb.PoolID(fmt.Sprintf("/%s/%d", c.key, pool.Port))
 		pool.FailOpen = pool.FailOpen && b.Priority == 0
-		frontend.Split = append(frontend.Split, lb.Share{Backend: lb.BackendID{Tenant: frontend.ID.Tenant, Pool: add(c, pool)}, Weight: int(b.Weight), Priority: int(b.Priority)})
+		frontend.Split = append(frontend.Split, lb.Share{
+			Backend:  lb.BackendID{Tenant: frontend.ID.Tenant, Pool: add(c, pool)},
+			Weight:   int(b.Weight),
+			Priority: int(b.Priority),
+		})
 	}
 }
 
@@ -135,7 +143,8 @@ func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, sources []netip.
 	}
 	// Neighbors confirm an IPv6 address with unicast solicitations, which the host delivers only if
 	// it has the address.
-	needsAddress := announce != "" && (in.proxy.BindsSockets || httpMode(p) != "") || announce == lb.AnnounceLayer2 && g.socket.Address.Is6()
+	needsAddress := announce != "" && (in.proxy.BindsSockets || httpMode(p) != "") ||
+		announce == lb.AnnounceLayer2 && g.socket.Address.Is6()
 	return &lb.Frontend{
 		ID: lb.FrontendID{
 			Tenant: lb.TenantID(l.Namespace), LoadBalancer: l.Name,
@@ -190,7 +199,8 @@ func (in *inputs) pool(p clusterv1.Port, f family, c *targetSelection, targetPor
 	if l.Spec.TrafficDistribution == clusterv1.PreferSameZone {
 		out.Zone = in.proxy.Zone
 	}
-	out.Check = effectiveCheck(protocol(p), out.Port, apiServerPort(l), validOrNil(l.Spec.HealthCheck), c.check, validOrNil(defaultsOf(in.class).HealthCheck))
+	out.Check = effectiveCheck(protocol(p), out.Port, apiServerPort(l),
+		validOrNil(l.Spec.HealthCheck), c.check, validOrNil(defaultsOf(in.class).HealthCheck))
 	if out.Check.Kind != lb.CheckNone {
 		out.Check.ProxyProtocol = checkProxyProtocol(l, out.Check.Port)
 	}

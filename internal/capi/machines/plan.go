@@ -224,7 +224,8 @@ func NewPlan(f Input) Plan {
 			// An external load balancer controller learns of a drain from one Machine annotation and
 			// confirms it in another. The two are removed together, so keep requesting Draining until the
 			// target has left the TargetGroup. Otherwise the confirmation would be lost.
-			if x.DesiredExternalState = x.DesiredGroupState; x.DesiredGroupState == lifecycle.Absent && x.Observed.GroupState == v1alpha1.TargetDraining {
+			x.DesiredExternalState = x.DesiredGroupState
+			if x.DesiredGroupState == lifecycle.Absent && x.Observed.GroupState == v1alpha1.TargetDraining {
 				x.DesiredExternalState = x.Observed.GroupState
 			}
 		}
@@ -241,7 +242,9 @@ func NewPlan(f Input) Plan {
 			r.Ready = x.Machine.ready(places[x.Machine.UID])
 		}
 		if x.DesiredGroupState == v1alpha1.TargetServing && x.Machine.PauseReason() == "" {
-			r.Addresses = choices[x.Machine.UID].addresses // Update only serving targets. A draining target keeps its old address, because proxies report drain progress for that address.
+			// Update only serving targets.
+			// A draining target keeps its old address, because proxies report drain progress for that address.
+			r.Addresses = choices[x.Machine.UID].addresses
 		}
 		targets = append(targets, r)
 	}
@@ -276,10 +279,17 @@ func (p *Plan) decide(shared lifecycle.LoadBalancer) {
 	for i, d := range lifecycle.Decide(shared, in) {
 		x := &p.Targets[i]
 		if why := x.Machine.PauseReason(); why != "" {
-			d = lifecycle.Decision{State: x.Observed.PreviousState, Reason: lifecycle.ReasonFrozen, Message: why, DesiredGroupState: x.Observed.GroupState, Hook: x.Observed.HasHook}
+			d = lifecycle.Decision{
+				State:             x.Observed.PreviousState,
+				Reason:            lifecycle.ReasonFrozen,
+				Message:           why,
+				DesiredGroupState: x.Observed.GroupState,
+				Hook:              x.Observed.HasHook,
+			}
 		}
 		x.Decision = d
-		x.Detached = d.State == lifecycle.Removed && !x.Observed.Selected && !x.Observed.Deleting && x.Observed.GroupState == lifecycle.Absent && !x.Observed.HasHook && !d.Hook
+		x.Detached = d.State == lifecycle.Removed && !x.Observed.Selected && !x.Observed.Deleting &&
+			x.Observed.GroupState == lifecycle.Absent && !x.Observed.HasHook && !d.Hook
 	}
 }
 
@@ -292,7 +302,11 @@ func (p *Plan) HasChanges(f Input) bool {
 		return true
 	}
 	for i := range f.Groups {
-		if o := f.Groups[i].Object; o == nil || f.Cluster != "" && o.Labels[v1alpha1.LabelCluster] != f.Cluster || f.Kind != "" && o.Labels[v1alpha1.LabelGeneratedFrom] != string(f.Kind) || !SameTargets(o.Spec.Targets, p.Groups[i]) {
+		o := f.Groups[i].Object
+		if o == nil ||
+			f.Cluster != "" && o.Labels[v1alpha1.LabelCluster] != f.Cluster ||
+			f.Kind != "" && o.Labels[v1alpha1.LabelGeneratedFrom] != string(f.Kind) ||
+			!SameTargets(o.Spec.Targets, p.Groups[i]) {
 			return true
 		}
 	}
@@ -304,7 +318,8 @@ func (p *Plan) HasChanges(f Input) bool {
 // SameTargets reports whether a and b are equal in the fields that a Plan sets.
 func SameTargets(a, b []v1alpha1.Target) bool {
 	return slices.EqualFunc(a, b, func(x, y v1alpha1.Target) bool {
-		return x.Name == y.Name && x.UID == y.UID && x.Zone == y.Zone && x.State == y.State && (x.Ready == nil) == (y.Ready == nil) && (x.Ready == nil || *x.Ready == *y.Ready) && slices.Equal(x.Addresses, y.Addresses)
+		return x.Name == y.Name && x.UID == y.UID && x.Zone == y.Zone && x.State == y.State &&
+			(x.Ready == nil) == (y.Ready == nil) && (x.Ready == nil || *x.Ready == *y.Ready) && slices.Equal(x.Addresses, y.Addresses)
 	})
 }
 
@@ -330,7 +345,9 @@ func ParseGroupName(name string) (loadBalancer string, number int, ok bool) {
 // then the name recorded on the TargetGroups, then the Cluster of the selected Machines. foreign
 // lists selected Machines that belong to other Clusters. problem is set if the Cluster is
 // ambiguous.
-func ResolveCluster(l *clusterv1.LoadBalancer, selector labels.Selector, all []Machine, recorded string) (cluster string, foreign []string, problem string) {
+func ResolveCluster(
+	l *clusterv1.LoadBalancer, selector labels.Selector, all []Machine, recorded string,
+) (cluster string, foreign []string, problem string) {
 	cluster = cmp.Or(lifecycle.ClusterName(l), recorded)
 	clusters := map[string]bool{}
 	for i := range all {

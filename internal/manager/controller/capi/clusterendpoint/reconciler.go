@@ -68,7 +68,13 @@ type Reconciler struct {
 // New returns a reconciler.
 func New(o Options) *Reconciler {
 	o.Component = cmp.Or(o.Component, contract.Manager())
-	return &Reconciler{Options: o, lbByCluster: map[types.NamespacedName]string{}, clustersByLB: map[types.NamespacedName]map[string]bool{}, lastEvent: map[types.NamespacedName]map[string]string{}, lastResolved: map[types.NamespacedName]serviceEndpoints{}}
+	return &Reconciler{
+		Options:      o,
+		lbByCluster:  map[types.NamespacedName]string{},
+		clustersByLB: map[types.NamespacedName]map[string]bool{},
+		lastEvent:    map[types.NamespacedName]map[string]string{},
+		lastResolved: map[types.NamespacedName]serviceEndpoints{},
+	}
 }
 
 // Reconcile syncs a Cluster's endpoint with its ClusterEndpoints and LoadBalancers.
@@ -88,7 +94,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		}
 		text := fmt.Sprintf("Cluster %s not found in this namespace: create it, or delete the ClusterEndpoint.", req.Name)
 		return reconcile.Result{}, r.updateEndpointStatus(ctx, all, nil, func(*clusterv1.ClusterEndpoint) []metav1.Condition {
-			return []metav1.Condition{{Type: clusterv1.ConditionSurfaced, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonClusterNotFound, Message: text}}
+			return []metav1.Condition{{
+				Type:    clusterv1.ConditionSurfaced,
+				Status:  metav1.ConditionFalse,
+				Reason:  clusterv1.ReasonClusterNotFound,
+				Message: text,
+			}}
 		})
 	}
 	infra, err := contract.Resolve(ctx, r.Reader, r.Mapper, c, "infrastructureRef")
@@ -190,16 +201,19 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		r.reportBlocked(c, control, lbs, plan)
 	}
 	current := contract.Endpoint(c)
-	if err := r.updateLoadBalancerStatus(ctx, lbs, func(l *clusterv1.LoadBalancer) metav1.Condition { return lbs.publishedCondition(l, current, plan) }); err != nil {
+	if err := r.updateLoadBalancerStatus(ctx, lbs, func(l *clusterv1.LoadBalancer) metav1.Condition {
+		return lbs.publishedCondition(l, current, plan)
+	}); err != nil {
 		return reconcile.Result{}, err
 	}
-	return reconcile.Result{RequeueAfter: resolved.requeueAfter(requeue)}, r.updateEndpointStatus(ctx, all, resolved, func(e *clusterv1.ClusterEndpoint) []metav1.Condition {
-		out := []metav1.Condition{surfacedCondition(e, resolved, current, plan)}
-		if infraCondition != nil && (e.Name == plan.Primary || endpointInput(e).Generated) {
-			out = append(out, *infraCondition)
-		}
-		return out
-	})
+	return reconcile.Result{RequeueAfter: resolved.requeueAfter(requeue)},
+		r.updateEndpointStatus(ctx, all, resolved, func(e *clusterv1.ClusterEndpoint) []metav1.Condition {
+			out := []metav1.Condition{surfacedCondition(e, resolved, current, plan)}
+			if infraCondition != nil && (e.Name == plan.Primary || endpointInput(e).Generated) {
+				out = append(out, *infraCondition)
+			}
+			return out
+		})
 }
 
 // reportClusterNotFound sets the ClusterNotFound reason on the control plane LoadBalancers of a
@@ -219,7 +233,9 @@ func (r *Reconciler) reportClusterNotFound(ctx context.Context, cluster types.Na
 
 // hasConflict reports whether a ClusterEndpoint conflicts with the Cluster's existing endpoint.
 func hasConflict(p rules.Plan) bool {
-	return slices.ContainsFunc(p.Problems, func(x rules.Problem) bool { return x.Reason == rules.ReasonEndpointConflict && x.Source == "" })
+	return slices.ContainsFunc(p.Problems, func(x rules.Problem) bool {
+		return x.Reason == rules.ReasonEndpointConflict && x.Source == ""
+	})
 }
 
 func generatedFrom(p rules.Plan) rules.Source {
@@ -257,12 +273,15 @@ func isSurfaced(e *clusterv1.ClusterEndpoint) bool {
 
 // surfacedCondition returns the Surfaced condition, which says whether the Cluster uses the host
 // and port of e as its endpoint.
-func surfacedCondition(e *clusterv1.ClusterEndpoint, resolved serviceEndpoints, current rules.HostPort, p rules.Plan) metav1.Condition {
+func surfacedCondition(
+	e *clusterv1.ClusterEndpoint, resolved serviceEndpoints, current rules.HostPort, p rules.Plan,
+) metav1.Condition {
 	input := resolved.endpointInput(e)
 	out := metav1.Condition{Type: clusterv1.ConditionSurfaced, Status: metav1.ConditionFalse}
 	legacy := slices.IndexFunc(p.Problems, func(x rules.Problem) bool { return x.Reason == rules.ReasonLegacyEndpoint })
 	relevant := slices.DeleteFunc(slices.Clone(p.Problems), func(x rules.Problem) bool {
-		return x.Source != "" || x.Reason != rules.ReasonEndpointConflict && x.Reason != rules.ReasonNoPrimary && x.Reason != rules.ReasonEndpointIncomplete
+		return x.Source != "" ||
+			x.Reason != rules.ReasonEndpointConflict && x.Reason != rules.ReasonNoPrimary && x.Reason != rules.ReasonEndpointIncomplete
 	})
 	switch {
 	case input.Equivalent(current) && input.Generated && legacy >= 0:
@@ -270,7 +289,8 @@ func surfacedCondition(e *clusterv1.ClusterEndpoint, resolved serviceEndpoints, 
 	case input.Equivalent(current) && input.ServiceProblem == nil:
 		out.Status, out.Reason, out.Message = metav1.ConditionTrue, clusterv1.ReasonSurfaced, resolved[e.Name].note
 	case !input.Generated && p.Primary != "" && p.Primary != e.Name:
-		out.Reason, out.Message = clusterv1.ReasonNotPrimary, fmt.Sprintf("The Cluster uses the primary ClusterEndpoint %s instead.", p.Primary)
+		out.Reason, out.Message = clusterv1.ReasonNotPrimary,
+			fmt.Sprintf("The Cluster uses the primary ClusterEndpoint %s instead.", p.Primary)
 	case len(relevant) > 0:
 		out.Reason, out.Message = relevant[0].Reason, diag.Sentence(relevant[0].Message)
 	case input.ServiceProblem != nil && p.Primary == e.Name:
@@ -288,7 +308,10 @@ func surfacedCondition(e *clusterv1.ClusterEndpoint, resolved serviceEndpoints, 
 
 // updateEndpointStatus writes the resolved Service address and the conditions of each
 // ClusterEndpoint. It removes conditions that no longer apply.
-func (r *Reconciler) updateEndpointStatus(ctx context.Context, all []clusterv1.ClusterEndpoint, at serviceEndpoints, conditionsFor func(*clusterv1.ClusterEndpoint) []metav1.Condition) error {
+func (r *Reconciler) updateEndpointStatus(
+	ctx context.Context, all []clusterv1.ClusterEndpoint, at serviceEndpoints,
+	conditionsFor func(*clusterv1.ClusterEndpoint) []metav1.Condition,
+) error {
 	for i := range all {
 		e := &all[i]
 		cond, next := conditionsFor(e), e.DeepCopy()
