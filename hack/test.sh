@@ -45,6 +45,7 @@ long() {
   part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns
   part conformance "cluster-images conformance-suite" test/cluster
   part providers "build kube" test/providers
+  part haproxy "build kube haproxy" providers/haproxy/test
   part aws "build kube moto helm" providers/aws/test
   part schema "kube kubectl" test/api
   part simulation "" test/simulation

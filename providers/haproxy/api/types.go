@@ -20,10 +20,10 @@ func AddToScheme(s *runtime.Scheme) error {
 	return nil
 }
 
-// HAProxyLoadBalancerSpec selects the HAProxy host. A Secret in credentialRef needs the keys ca.crt,
+// HAProxyLoadBalancerSpec selects the HAProxy hosts. A Secret in credentialRef needs the keys ca.crt,
 // tls.crt and tls.key.
 //
-// +kubebuilder:validation:XValidation:rule="!has(oldSelf.id) || self.url == oldSelf.url",message="url cannot change once the load balancer exists, because the previous host would keep serving it"
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.id) || self.url == oldSelf.url || has(oldSelf.additionalURLs) && self.url in oldSelf.additionalURLs",message="url cannot change once the load balancer exists, except to one of additionalURLs, because the previous host would keep serving it"
 type HAProxyLoadBalancerSpec struct {
 	contract.Spec `json:",inline"`
 	// url is where "fairlead-haproxy host" listens on the HAProxy host, such as
@@ -31,6 +31,14 @@ type HAProxyLoadBalancerSpec struct {
 	// +kubebuilder:validation:MaxLength=512
 	// +kubebuilder:validation:Pattern=`^https://[^/\s]+$`
 	URL string `json:"url"`
+	// additionalURLs lists more hosts that run the same load balancer. Use keepalived or routing to
+	// move its address between them. A host that is removed from the list keeps its configuration.
+	// +optional
+	// +listType=set
+	// +kubebuilder:validation:MaxItems=7
+	// +kubebuilder:validation:items:MaxLength=512
+	// +kubebuilder:validation:items:Pattern=`^https://[^/\s]+$`
+	AdditionalURLs []string `json:"additionalURLs,omitempty"`
 }
 
 // HAProxyLoadBalancerStatus is the observed state of a HAProxyLoadBalancer.
@@ -38,7 +46,7 @@ type HAProxyLoadBalancerStatus struct {
 	contract.Status `json:",inline"`
 }
 
-// HAProxyLoadBalancer is a load balancer on an HAProxy host.
+// HAProxyLoadBalancer is a load balancer on one or more HAProxy hosts.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status

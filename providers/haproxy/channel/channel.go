@@ -13,6 +13,8 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"time"
 
 	"fairlead.dev/fairlead/provider"
@@ -102,7 +104,7 @@ func Serve(ctx context.Context, address, dir string, host provider.Provider) err
 func Options(dir string) provider.Options {
 	return provider.Options{
 		Kind:     &api.HAProxyLoadBalancer{},
-		Provider: client{dir},
+		Provider: client{dir: dir, backlogs: &sync.Map{}},
 		Supports: provider.Supports{
 			Address:        true,
 			HealthCheck:    true,
@@ -115,8 +117,12 @@ func Options(dir string) provider.Options {
 	}
 }
 
-// client forwards each call to the host in the object's spec.url.
-type client struct{ dir string }
+// client forwards each call to the hosts in the object's spec.
+type client struct {
+	dir string
+	// backlogs maps the Ref.Owner of each load balancer with several hosts to its *backlog.
+	backlogs *sync.Map
+}
 
 func (c client) Describe(ctx context.Context, ref provider.Ref) (provider.State, error) {
 	host, err := c.hostOf(ref)
@@ -149,10 +155,15 @@ func (c client) Delete(ctx context.Context, ref provider.Ref) error {
 	if err != nil {
 		return err
 	}
-	return explain(host.Delete(ctx, ref))
+	err = host.Delete(ctx, ref)
+	if errors.Is(err, provider.ErrNotFound) {
+		c.backlogs.Delete(ref.Owner)
+	}
+	return explain(err)
 }
 
-func (c client) hostOf(ref provider.Ref) (*webhook.Client, error) {
+// hostOf returns the object's host, or a group if it has several.
+func (c client) hostOf(ref provider.Ref) (provider.Provider, error) {
 	object, ok := ref.Object.(*api.HAProxyLoadBalancer)
 	if !ok {
 		return nil, provider.Terminal("got %T instead of an HAProxyLoadBalancer", ref.Object)
@@ -176,7 +187,20 @@ func (c client) hostOf(ref provider.Ref) (*webhook.Client, error) {
 		TLSHandshakeTimeout: connectTimeout,
 		DisableKeepAlives:   true, // The transport serves one call.
 	}
-	return webhook.New(webhook.Options{URL: object.Spec.URL, HTTP: &http.Client{Transport: transport}})
+	var members []member
+	for _, address := range slices.Concat([]string{object.Spec.URL}, object.Spec.AdditionalURLs) {
+		host, err := webhook.New(webhook.Options{URL: address, HTTP: &http.Client{Transport: transport}})
+		if err != nil {
+			return nil, provider.Terminal("spec.additionalURLs: %q is invalid; use a URL such as https://haproxy.example.com:5557", address)
+		}
+		members = append(members, member{Provider: host, url: address})
+	}
+	if len(members) == 1 {
+		return members[0].Provider, nil
+	}
+
+	stored, _ := c.backlogs.LoadOrStore(ref.Owner, &backlog{})
+	return group{members: members, backlog: stored.(*backlog)}, nil
 }
 
 func (c client) credentialsOf(ref provider.Ref) (provider.Secret, error) {

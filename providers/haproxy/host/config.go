@@ -88,6 +88,9 @@ func idOf(ref provider.Ref) string {
 	if ref.ID != "" {
 		return ref.ID
 	}
+	if isValidID(ref.Owner) { // The controller copies a load balancer from another host. No UID has this form.
+		return ref.Owner
+	}
 	sum := sha256.Sum256([]byte(ref.Owner))
 	return fmt.Sprintf("%x", sum[:8])
 }

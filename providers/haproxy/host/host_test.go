@@ -203,3 +203,10 @@ func TestAnswersOfMasterAreParsed(t *testing.T) {
 		t.Errorf("sessionsOf() = %q, want only 0x1", sessions)
 	}
 }
+
+func TestCopyFromAnotherHostKeepsItsID(t *testing.T) {
+	id := idOf(provider.Ref{Owner: "uid"})
+	if got := idOf(provider.Ref{Owner: id}); got != id {
+		t.Errorf("idOf() = %s, want %s", got, id)
+	}
+}

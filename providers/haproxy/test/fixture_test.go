@@ -1,4 +1,4 @@
-//go:build e2e
+//go:build e2e || long
 
 package test
 
@@ -168,6 +168,11 @@ func startTarget(t *testing.T, address netip.Addr) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", netip.AddrPortFrom(address, targetPort).String())
 	kubetest.Must(t, err)
+	serveTarget(t, listener, address)
+	return address.String()
+}
+
+func serveTarget(t *testing.T, listener net.Listener, address netip.Addr) {
 	t.Cleanup(func() { listener.Close() })
 
 	go func() {
@@ -184,7 +189,6 @@ func startTarget(t *testing.T, address netip.Addr) string {
 			}()
 		}
 	}()
-	return address.String()
 }
 
 // checkTarget returns an error unless conn leads to the target with the given address.
@@ -209,10 +213,15 @@ func checkTarget(conn net.Conn, want string) error {
 // waitForTarget returns an open connection through at to the given target.
 func waitForTarget(t *testing.T, at netip.AddrPort, target string) net.Conn {
 	t.Helper()
+	return waitForTargetVia(t, net.Dial, at, target)
+}
+
+func waitForTargetVia(t *testing.T, dial func(network, address string) (net.Conn, error), at netip.AddrPort, target string) net.Conn {
+	t.Helper()
 	var conn net.Conn
 	poll.Eventually(t, kubetest.Timeout, fmt.Sprintf("%s to lead to %s", at, target), func(context.Context) error {
 		var err error
-		conn, err = net.Dial("tcp", at.String())
+		conn, err = dial("tcp", at.String())
 		if err != nil {
 			return err
 		}

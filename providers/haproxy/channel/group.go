@@ -1,0 +1,237 @@
+package channel
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"fairlead.dev/fairlead/provider"
+)
+
+// memberTimeout is shorter than provider.DefaultTimeout, so that a host that hangs does not fail the whole call.
+const memberTimeout = 15 * time.Second
+
+// group runs one load balancer on several hosts. A change succeeds if one host applies it. The other
+// hosts appear in State.Drift, which sets the Degraded condition and makes the controller retry.
+type group struct {
+	members []member
+	backlog *backlog
+}
+
+type member struct {
+	provider.Provider
+	url string
+}
+
+// backlog holds, by host URL, the errors of a load balancer's last Ensure and SetTargets. A host's
+// state does not reveal outdated settings or weights. Losing the backlog is harmless, because a
+// restarted controller repeats both calls. It needs no lock, because calls for one object are serial.
+type backlog struct {
+	settings, targets map[string]error
+}
+
+// reply is the result of a call to one host.
+type reply struct {
+	url   string
+	state provider.State
+	err   error
+}
+
+func (r reply) succeeded() bool { return r.err == nil }
+
+func (r reply) notFound() bool { return errors.Is(r.err, provider.ErrNotFound) }
+
+func (r reply) serves() bool { return r.err == nil && r.state.Pending == "" }
+
+// callAll calls the hosts concurrently, and returns their replies in the order of g.members.
+func (g group) callAll(ctx context.Context, call func(context.Context, member) (provider.State, error)) []reply {
+	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	defer cancel()
+
+	replies := make([]reply, len(g.members))
+	var running sync.WaitGroup
+	for i, m := range g.members {
+		running.Go(func() {
+			state, err := call(ctx, m)
+			replies[i] = reply{url: m.url, state: state, err: err}
+		})
+	}
+	running.Wait()
+	return replies
+}
+
+// commonError returns nil if any host succeeded, and ErrNotFound only if all hosts returned it.
+func commonError(replies []reply) error {
+	if slices.ContainsFunc(replies, reply.succeeded) {
+		return nil
+	}
+	for _, r := range replies {
+		if !r.notFound() {
+			return fmt.Errorf("host %s: %w", r.url, r.err)
+		}
+	}
+	return provider.ErrNotFound
+}
+
+func errorsByURL(replies []reply) map[string]error {
+	out := map[string]error{}
+	for _, r := range replies {
+		out[r.url] = r.err
+	}
+	return out
+}
+
+func (g group) Describe(ctx context.Context, ref provider.Ref) (provider.State, error) {
+	replies := g.callAll(ctx, func(ctx context.Context, m member) (provider.State, error) {
+		return m.Describe(ctx, ref)
+	})
+
+	err := commonError(replies)
+	switch {
+	case err == nil:
+		return g.merge(replies), nil
+	case ref.ID == "" && slices.ContainsFunc(replies, reply.notFound):
+		// All hosts derive the same ID from the owner, so an unreachable one cannot hide a duplicate.
+		return provider.State{}, provider.ErrNotFound
+	}
+	return provider.State{}, err
+}
+
+func (g group) Ensure(ctx context.Context, desired provider.Desired) (provider.State, error) {
+	if _, err := netip.ParseAddr(cmp.Or(desired.Address, desired.Endpoint.Host)); err != nil {
+		return provider.State{}, provider.Terminal("a load balancer with spec.additionalURLs needs the same address on all hosts; " +
+			"add addressPools to its class, or set an IP address in the LoadBalancer's spec.endpoint")
+	}
+
+	// A host that lacks the load balancer creates it only if ID is empty, and takes the ID from Owner.
+	desired.Owner = cmp.Or(desired.ID, desired.Owner)
+	desired.ID = ""
+	replies := g.callAll(ctx, func(ctx context.Context, m member) (provider.State, error) {
+		return m.Ensure(ctx, desired)
+	})
+	g.backlog.settings = errorsByURL(replies)
+	if err := commonError(replies); err != nil {
+		return provider.State{}, err
+	}
+
+	// A host that rejects a change keeps serving, so its targets and connections still count.
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	for i, r := range replies {
+		var unreachable *url.Error
+		if r.err != nil && !errors.As(r.err, &unreachable) {
+			replies[i].state, replies[i].err = g.members[i].Describe(ctx, desired.Ref)
+		}
+	}
+	return g.merge(replies), nil
+}
+
+func (g group) SetTargets(ctx context.Context, ref provider.Ref, targets []provider.Target) error {
+	replies := g.callAll(ctx, func(ctx context.Context, m member) (provider.State, error) {
+		return provider.State{}, m.SetTargets(ctx, ref, targets)
+	})
+	g.backlog.targets = errorsByURL(replies)
+	return commonError(replies)
+}
+
+// Delete waits for every host, because one that is unreachable may still listen on the address.
+func (g group) Delete(ctx context.Context, ref provider.Ref) error {
+	return commonError(g.callAll(ctx, func(ctx context.Context, m member) (provider.State, error) {
+		return provider.State{}, m.Delete(ctx, ref)
+	}))
+}
+
+// merge combines the states of the hosts, of which at least one must have succeeded.
+func (g group) merge(replies []reply) provider.State {
+	first := slices.IndexFunc(replies, reply.serves)
+	if first < 0 {
+		return replies[slices.IndexFunc(replies, reply.succeeded)].state
+	}
+
+	out := replies[first].state
+	out.Targets = g.mergeTargets(replies)
+	out.Drift = nil
+	for _, r := range replies {
+		err := cmp.Or(g.backlog.settings[r.url], r.err)
+		if err == nil && len(out.Targets) > 0 { // Without targets, none can be outdated.
+			err = g.backlog.targets[r.url]
+		}
+		if err != nil {
+			out.Drift = append(out.Drift, fmt.Sprintf("Host %s: %v.", r.url, explain(err)))
+		}
+		for _, drift := range r.state.Drift {
+			out.Drift = append(out.Drift, fmt.Sprintf("Host %s: %s", r.url, drift))
+		}
+	}
+	if len(out.Drift) > 1 { // Conditions show only the first entry.
+		out.Drift = []string{strings.Join(out.Drift, " ")}
+	}
+	return out
+}
+
+func (g group) mergeTargets(replies []reply) []provider.TargetState {
+	byAddress := map[string][]provider.TargetState{}
+	var serving int
+	var outdated, uncounted bool
+	for _, r := range replies {
+		if !r.serves() {
+			uncounted = uncounted || !r.notFound()
+			continue
+		}
+		serving++
+		outdated = outdated || g.backlog.targets[r.url] != nil
+		for _, t := range r.state.Targets {
+			byAddress[t.Address] = append(byAddress[t.Address], t)
+		}
+	}
+
+	var out []provider.TargetState
+	for _, address := range slices.Sorted(maps.Keys(byAddress)) {
+		t := mergeTarget(byAddress[address], serving)
+		t.Partial = t.Partial || outdated
+		if uncounted && t.Connections != nil && *t.Connections == 0 {
+			t.Connections = nil // An unreachable host may have connections, so the drain lasts until its timeout.
+		}
+		out = append(out, t)
+	}
+	return out
+}
+
+// mergeTarget combines the states of a target that should be on the given number of hosts. Any host
+// may hold the address, so the target is active, or draining, only if the hosts agree.
+func mergeTarget(states []provider.TargetState, hosts int) provider.TargetState {
+	out := provider.TargetState{Address: states[0].Address, Partial: len(states) < hosts}
+	count := map[provider.TargetHealth]int{}
+	var connections int64
+	for _, t := range states {
+		count[t.Health]++
+		out.Partial = out.Partial || t.Partial
+		if t.Connections != nil {
+			connections += *t.Connections
+		}
+	}
+
+	switch {
+	case count[provider.TargetDraining] == len(states):
+		out.Health = provider.TargetDraining
+		out.Connections = &connections
+	case count[provider.TargetDraining] > 0:
+		out.Health = provider.TargetAdding
+		out.Partial = true
+	case count[provider.TargetActive] == hosts:
+		out.Health = provider.TargetActive
+	case count[provider.TargetUnhealthy] > 0:
+		out.Health = provider.TargetUnhealthy
+	default:
+		out.Health = provider.TargetAdding
+	}
+	return out
+}
