@@ -46,7 +46,8 @@ spec:
     name: v1beta1
     schema:
       openAPIV3Schema:
-        description: HAProxyLoadBalancer is a load balancer on an HAProxy host.
+        description: HAProxyLoadBalancer is a load balancer on one or more HAProxy
+          hosts.
         properties:
           apiVersion:
             description: |-
@@ -67,9 +68,20 @@ spec:
             type: object
           spec:
             description: |-
-              HAProxyLoadBalancerSpec selects the HAProxy host. A Secret in credentialRef needs the keys ca.crt,
+              HAProxyLoadBalancerSpec selects the HAProxy hosts. A Secret in credentialRef needs the keys ca.crt,
               tls.crt and tls.key.
             properties:
+              additionalURLs:
+                description: |-
+                  additionalURLs lists more hosts that run the same load balancer. Use keepalived or routing to
+                  move its address between them. A host that is removed from the list keeps its configuration.
+                items:
+                  maxLength: 512
+                  pattern: ^https://[^/\s]+$
+                  type: string
+                maxItems: 7
+                type: array
+                x-kubernetes-list-type: set
               address:
                 description: |-
                   address is the IP address that the load balancer must listen on. The manager sets it at creation
@@ -145,9 +157,11 @@ spec:
             - url
             type: object
             x-kubernetes-validations:
-            - message: url cannot change once the load balancer exists, because the
-                previous host would keep serving it
-              rule: '!has(oldSelf.id) || self.url == oldSelf.url'
+            - message: url cannot change once the load balancer exists, except to
+                one of additionalURLs, because the previous host would keep serving
+                it
+              rule: '!has(oldSelf.id) || self.url == oldSelf.url || has(oldSelf.additionalURLs)
+                && self.url in oldSelf.additionalURLs'
           status:
             description: HAProxyLoadBalancerStatus is the observed state of a HAProxyLoadBalancer.
             properties:
@@ -370,7 +384,8 @@ spec:
     name: v1alpha4
     schema:
       openAPIV3Schema:
-        description: HAProxyLoadBalancer is a load balancer on an HAProxy host.
+        description: HAProxyLoadBalancer is a load balancer on one or more HAProxy
+          hosts.
         properties:
           apiVersion:
             description: |-
@@ -391,9 +406,20 @@ spec:
             type: object
           spec:
             description: |-
-              HAProxyLoadBalancerSpec selects the HAProxy host. A Secret in credentialRef needs the keys ca.crt,
+              HAProxyLoadBalancerSpec selects the HAProxy hosts. A Secret in credentialRef needs the keys ca.crt,
               tls.crt and tls.key.
             properties:
+              additionalURLs:
+                description: |-
+                  additionalURLs lists more hosts that run the same load balancer. Use keepalived or routing to
+                  move its address between them. A host that is removed from the list keeps its configuration.
+                items:
+                  maxLength: 512
+                  pattern: ^https://[^/\s]+$
+                  type: string
+                maxItems: 7
+                type: array
+                x-kubernetes-list-type: set
               address:
                 description: |-
                   address is the IP address that the load balancer must listen on. The manager sets it at creation
@@ -469,9 +495,11 @@ spec:
             - url
             type: object
             x-kubernetes-validations:
-            - message: url cannot change once the load balancer exists, because the
-                previous host would keep serving it
-              rule: '!has(oldSelf.id) || self.url == oldSelf.url'
+            - message: url cannot change once the load balancer exists, except to
+                one of additionalURLs, because the previous host would keep serving
+                it
+              rule: '!has(oldSelf.id) || self.url == oldSelf.url || has(oldSelf.additionalURLs)
+                && self.url in oldSelf.additionalURLs'
           status:
             description: HAProxyLoadBalancerStatus is the observed state of a HAProxyLoadBalancer.
             properties:

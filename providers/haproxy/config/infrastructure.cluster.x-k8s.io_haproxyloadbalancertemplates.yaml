@@ -76,9 +76,20 @@ spec:
                     type: object
                   spec:
                     description: |-
-                      HAProxyLoadBalancerSpec selects the HAProxy host. A Secret in credentialRef needs the keys ca.crt,
+                      HAProxyLoadBalancerSpec selects the HAProxy hosts. A Secret in credentialRef needs the keys ca.crt,
                       tls.crt and tls.key.
                     properties:
+                      additionalURLs:
+                        description: |-
+                          additionalURLs lists more hosts that run the same load balancer. Use keepalived or routing to
+                          move its address between them. A host that is removed from the list keeps its configuration.
+                        items:
+                          maxLength: 512
+                          pattern: ^https://[^/\s]+$
+                          type: string
+                        maxItems: 7
+                        type: array
+                        x-kubernetes-list-type: set
                       address:
                         description: |-
                           address is the IP address that the load balancer must listen on. The manager sets it at creation
@@ -155,9 +166,11 @@ spec:
                     - url
                     type: object
                     x-kubernetes-validations:
-                    - message: url cannot change once the load balancer exists, because
-                        the previous host would keep serving it
-                      rule: '!has(oldSelf.id) || self.url == oldSelf.url'
+                    - message: url cannot change once the load balancer exists, except
+                        to one of additionalURLs, because the previous host would
+                        keep serving it
+                      rule: '!has(oldSelf.id) || self.url == oldSelf.url || has(oldSelf.additionalURLs)
+                        && self.url in oldSelf.additionalURLs'
                 required:
                 - spec
                 type: object
