@@ -56,7 +56,11 @@ spec:
     metadata: {labels: {app: web}}
     spec:
       nodeName: %s
-      containers: [{name: web, image: %s, ports: [{name: http, containerPort: 8080}]}]
+      containers:
+      - name: web
+        image: %s
+        ports: [{name: http, containerPort: 8080}]
+        resources: {requests: {cpu: 200m}} # Other Pods would starve it while they start.
 END`, h.controlPlane.Name(), cluster.EchoImage)
 	h.helm("install", "--set image=fairlead:latest --set 'addresses={"+addressRange+"}' --wait")
 	return h
