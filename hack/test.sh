@@ -34,7 +34,7 @@ e2e() {
 
 long() {
   part faults "build kube nft" test/survival
-  part announce "build kube nft conntrack ip bird" test/announce
+  part announce "build kube nft conntrack ip bird vtysh" test/announce
   part limits "build kube" test/limits
   part upgrade "build kube nft" test/upgrade
   part capi "cluster-images kube capi clusterctl conntrack haproxy openssl" test/capi
