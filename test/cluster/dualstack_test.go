@@ -56,6 +56,12 @@ func TestDualStack(t *testing.T) {
 		hub.kubectl("delete --wait=false %s", dualStackClass)
 	})
 
+	// Pools with spec.proxyHosts take their addresses from this field.
+	hostAddresses := hub.kubectl("get proxy %s -o jsonpath='{.spec.addresses}'", hub.Nodes[0].Name())
+	if err := contains("the Proxy's addresses", hostAddresses, "fd00:77::"); err != nil {
+		t.Error(err)
+	}
+
 	services := []struct {
 		in           env
 		name, policy string

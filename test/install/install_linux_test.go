@@ -73,6 +73,7 @@ func TestInstall(t *testing.T) {
 	}
 	// Use the builtin data plane on loopback, because nftables would need a network namespace.
 	proxy := runContainer(t, proxyName, proxyPod, address(hub, 203), nil,
+		"$(HOST_IPS)", address(hub, 203).String(),
 		"$(NODE_NAME)", proxyName, "$(HOST_IP)", address(hub, 203).String(), "$(ZONE)", "", "--dataplane=nftables", "--dataplane=builtin",
 		"/etc/fairlead/hub.kubeconfig", hub.account(t, "fairlead-proxies", proxyName), "/var/lib/fairlead", t.TempDir(), "=720h", "=0")
 	all := append(append([]*localContainer{proxy}, managers...), agents...)
