@@ -124,6 +124,10 @@ clusters: cluster-images ## Start local kubeadm clusters and open a shell (needs
 kube: ## Build bin/kube, a Kubernetes control plane with simulated nodes for the demo and tests
 	@hack/kube/build.sh bin/kube
 
+.PHONY: kernel
+kernel: ## Prepare Debian's Linux 6.1 and QEMU for tests (needs root)
+	@test/kernel/build.sh
+
 metallb: ## Build MetalLB's controller for tests
 	@hack/metallb/build.sh bin/metallb
 
