@@ -43,7 +43,7 @@ long() {
   part bootstrap "cluster-images bootstrap named conntrack" test/bootstrap
   part clouds "kube moto" bootstrap/test
   part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns
-  part conformance "cluster-images conformance-suite" test/cluster
+  part conformance "cluster-images conformance-suite conntrack" test/cluster
   part kernel "build kube kernel" test/kernel
   part providers "build kube" test/providers
   part haproxy "build kube haproxy" providers/haproxy/test
