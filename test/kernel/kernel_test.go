@@ -20,7 +20,7 @@ import (
 const (
 	// settingsEnv is set only in the guest. It holds the path of a file with the settings.
 	settingsEnv  = "FAIRLEAD_GUEST_SETTINGS"
-	guestTimeout = 20 * time.Minute
+	guestTimeout = 30 * time.Minute
 )
 
 // TestOldestKernel boots a guest for each subtest. The next level of -run selects tests in the guest,

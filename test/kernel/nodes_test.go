@@ -270,5 +270,5 @@ func waitForOutput(t *testing.T, host *netns.Namespace, script, want string) {
 // eventually polls rarely, because each attempt competes with the proxies for the emulated CPU.
 func eventually(t *testing.T, what string, check func(context.Context) error) {
 	t.Helper()
-	poll.Every(t, 2*time.Second, 3*time.Minute, what, check)
+	poll.Every(t, 2*time.Second, 8*time.Minute, what, check)
 }
