@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
@@ -31,11 +30,8 @@ type Announcer interface {
 	Apply(changes []lb.FrontendChange, s *report.State, versions watch.Versions)
 	// Changed is signaled when the result of Failures or Describe may have changed.
 	Changed() <-chan struct{}
-	// Suspect reports the pools to which a test connection has failed.
-	Suspect([]dataplane.PoolRef)
-	// Failures returns the LoadBalancers that clients cannot reach, given those that do not work on this
-	// proxy. It does not modify diagnosed.
-	Failures(c *lb.Config, diagnosed map[lb.ObjectRef]lb.Problem) map[lb.ObjectRef]lb.Problem
+	// Failures returns a new map of the LoadBalancers that clients cannot reach.
+	Failures(*lb.Config) map[lb.ObjectRef]lb.Problem
 	// Describe sets the announcement field and the Announcing condition.
 	Describe(*v1alpha1.ProxyStatus)
 }
@@ -109,9 +105,10 @@ func (l *loop) reportFailures(urgent bool) {
 	if l.state == nil {
 		return
 	}
-	failures := l.diagnosed
+	failures := map[lb.ObjectRef]lb.Problem{}
+	maps.Copy(failures, l.diagnosed)
 	if l.o.Announcer != nil {
-		failures = l.o.Announcer.Failures(l.applied, l.diagnosed)
+		maps.Copy(failures, l.o.Announcer.Failures(l.applied))
 	}
 	if urgent || !maps.Equal(failures, l.state.Failures) {
 		next := *l.state

@@ -44,11 +44,7 @@ func (c *Checker) runHeartbeats(ctx context.Context, start func(netip.AddrPort) 
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			dead, unreachable := findSilent(c.heartbeatHosts(), start)
-			c.markSilent(dead)
-			for _, h := range unreachable {
-				c.Suspect(h.probes[0].Address)
-			}
+			c.markSilent(findSilent(c.heartbeatHosts(), start))
 		}
 	}
 }
@@ -78,9 +74,9 @@ func (c *Checker) heartbeatHosts() []*host {
 	return hosts
 }
 
-// findSilent returns the hosts that do not respond. They are dead if another host of their tenant
-// responds. Otherwise, the fault is probably closer to this proxy, and the health checks decide.
-func findSilent(hosts []*host, start func(netip.AddrPort) handshake) (dead, unreachable []*host) {
+// findSilent returns the hosts that do not respond although another host of their tenant does. If
+// none does, the fault is probably closer to this proxy.
+func findSilent(hosts []*host, start func(netip.AddrPort) handshake) []*host {
 	const ms = time.Millisecond
 	reachable := map[lb.TenantID]bool{}
 	for i, wait := range []time.Duration{100 * ms, 200 * ms, 200 * ms, 250 * ms} {
@@ -103,13 +99,8 @@ func findSilent(hosts []*host, start func(netip.AddrPort) handshake) (dead, unre
 	}
 	for _, h := range hosts {
 		h.close()
-		if reachable[h.tenant] {
-			dead = append(dead, h)
-		} else {
-			unreachable = append(unreachable, h)
-		}
 	}
-	return dead, unreachable
+	return slices.DeleteFunc(hosts, func(h *host) bool { return !reachable[h.tenant] })
 }
 
 func (h *host) close() {

@@ -40,6 +40,9 @@ const (
 	shopHost  = "shop.example.com"
 	address   = "192.0.2.1"
 	nginx     = "nginx.ingress.kubernetes.io/"
+
+	// nodePortDelay is how long the agent assumes that kube-proxy needs to open a node port.
+	nodePortDelay = 3 * time.Second
 )
 
 var newScheme = sync.OnceValues(kubeclient.Scheme)
@@ -50,7 +53,6 @@ type fixture struct {
 	*testing.T
 	tenant, hub *syncertest.Cluster
 	settings    *hubSettings
-	nodePorts   syncertest.NodePorts
 	// stop stops the source, if it runs.
 	stop func()
 	// unreadable is the type of the objects or lists that the source fails to read.
@@ -102,7 +104,6 @@ func (f *fixture) newSource() syncer.Source {
 		HubLive:    f.hub,
 		Namespace:  golden.Tenant,
 		Defaults:   f.settings,
-		NodePorts:  &f.nodePorts,
 		Emit:       f.emit,
 		Log:        slog.New(slog.DiscardHandler),
 		Metrics:    syncer.NewMetrics(golden.Tenant),
@@ -139,10 +140,10 @@ func (c flakyCache) List(ctx context.Context, list client.ObjectList, opts ...cl
 	return c.Client.List(ctx, list, opts...)
 }
 
-// start starts a new source, as after a restart of the agent. The restart takes three seconds.
+// start starts a new source, as after a restart of the agent. The existing node ports are open by then.
 func (f *fixture) start() {
 	f.stop()
-	f.advance(3 * time.Second)
+	f.advance(nodePortDelay)
 	f.stop = sync.OnceFunc(syncertest.Start(f.T, f.newSource(), f.tenant, f.hub))
 }
 
