@@ -72,8 +72,8 @@ bench-dataplane: ## Compare the data planes with plain nftables and HAProxy (nee
 	@hack/deps.sh nft haproxy
 	go run ./test/bench-dataplane $(ARGS)
 
-bench-failover: build kube ## Measure failover beside keepalived, and the cost of the relay (needs root); takes 20 minutes
-	@hack/deps.sh nft ip bird keepalived
+bench-failover: build kube ## Measure failover beside keepalived, and the cost of the relay (needs root); takes 30 minutes
+	@hack/deps.sh nft ip conntrack bird keepalived
 	go run ./test/bench-failover $(ARGS); one=$$?; go run ./test/bench-dataplane -only relay && exit $$one
 
 bench-http: build kube envoy contour ## Measure Ingresses and Gateways beside plain Envoy and Contour (needs root); takes 18 minutes, or 5 with ARGS=-quick; ARGS=-isolation measures only a noisy tenant and the checks
@@ -114,7 +114,13 @@ haproxy-image: ## Build the HAProxy provider in bin/haproxy-build and its image 
 	tar -C bin/haproxy-build -cf - fairlead-haproxy | bin/image -o bin/fairlead-haproxy.tar -tag $(HAPROXY_IMAGE) -arch $(ARCH) \
 		-entrypoint /fairlead-haproxy -user 65532:65532 -push=$(or $(PUSH),false)
 
-cluster-images: build plugin image envoy helm
+.PHONY: charts
+charts: ## Copy the Helm charts to bin/charts, without the symbolic links that Helm warns about
+	@rm -rf bin/charts
+	@mkdir -p bin
+	@cp -RL charts bin/charts
+
+cluster-images: build plugin image charts envoy helm
 	@test/cluster/build.sh
 
 CLUSTERS ?= hub=1 prod-eu=2
@@ -123,6 +129,10 @@ clusters: cluster-images ## Start local kubeadm clusters and open a shell (needs
 
 kube: ## Build bin/kube, a Kubernetes control plane with simulated nodes for the demo and tests
 	@hack/kube/build.sh bin/kube
+
+.PHONY: kernel
+kernel: ## Prepare Debian's Linux 6.1 and QEMU for tests (needs root)
+	@test/kernel/build.sh
 
 metallb: ## Build MetalLB's controller for tests
 	@hack/metallb/build.sh bin/metallb

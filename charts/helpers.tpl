@@ -33,6 +33,7 @@ The charts have no copies of the manifests. They read the files in config/ and c
 {{- with $.values.replicas }}{{ $_ = set $object.spec "replicas" . }}{{ end -}}
 {{- with $.values.tolerations }}{{ $_ = set $pod "tolerations" (concat ($pod.tolerations | default list) .) }}{{ end -}}
 {{- with $.root.Values.imagePullSecrets }}{{ $_ = set $pod "imagePullSecrets" . }}{{ end -}}
+{{- with $.affinity }}{{ $_ = set $pod "affinity" . }}{{ end -}}
 {{- with $.annotations }}{{ $_ = set $object.spec.template.metadata "annotations" . }}{{ end -}}
 {{- $_ = set $pod "nodeSelector" (merge (dict "kubernetes.io/os" "linux") ($.values.nodeSelector | default dict)) -}}
 {{- if $.without }}{{ $_ = unset $pod "volumes" }}{{ $_ = unset $container "volumeMounts" }}{{ end }}
@@ -46,7 +47,7 @@ The charts have no copies of the manifests. They read the files in config/ and c
 {{ required "set the value image to your Fairlead image; see docs/getting-started.md" .Values.image }}
 {{- end -}}
 
-{{/* fairlead.hook prints a Job that runs "fairlead hook .name" as .account at the Helm event .event. */}}
+{{/* fairlead.hook prints a Job that runs "fairlead hook .name .args" as .account at the Helm event .event. */}}
 {{- define "fairlead.hook" }}
 ---
 apiVersion: batch/v1
@@ -75,8 +76,11 @@ spec:
         args:
         - hook
         - {{ .name }}
-        {{- /* Helm marks the release as uninstalling before it runs the hook. */}}
-        - "--hint=To keep the release instead, run: helm rollback --namespace {{ .root.Release.Namespace }} {{ .root.Release.Name }} {{ .root.Release.Revision }}"
+        - --release={{ .root.Release.Name }}
+        - --release-namespace={{ .root.Release.Namespace }}
+        {{- range .args }}
+        - {{ . }}
+        {{- end }}
         securityContext:
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true
@@ -85,4 +89,60 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         seccompProfile: {type: RuntimeDefault}
+{{- end -}}
+
+{{/* fairlead.hookAnnotations prints the annotations of an object that exists only while the hooks of these events run. */}}
+{{- define "fairlead.hookAnnotations" -}}
+{{ dict "helm.sh/hook" . "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" | toJson }}
+{{- end -}}
+
+{{/* fairlead.agentRemovalRules prints the RBAC rules with which a hook stops the agent and cleans up after it. */}}
+{{- define "fairlead.agentRemovalRules" -}}
+- {apiGroups: [""], resources: [namespaces], resourceNames: [kube-system], verbs: [get]}
+- {apiGroups: [apps], resources: [deployments], resourceNames: [fairlead-agent], verbs: [get, delete]}
+- {apiGroups: [""], resources: [services, services/status], verbs: [list, patch, delete]}
+- {apiGroups: [networking.k8s.io], resources: [ingresses, ingresses/status], verbs: [list, patch]}
+{{- end -}}
+
+{{/* fairlead.releaseAccess lets .account restore the status of the release after it has refused to uninstall it. */}}
+{{- define "fairlead.releaseAccess" }}
+{{- $annotations := include "fairlead.hookAnnotations" "pre-delete" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: {{ .account }}, namespace: {{ quote .root.Release.Namespace }}, annotations: {{ $annotations }}}
+rules:
+# The Secret's name is unknown here, because a rollback reuses this manifest for a new revision.
+- {apiGroups: [""], resources: [secrets], verbs: [list, update]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: {{ .account }}, namespace: {{ quote .root.Release.Namespace }}, annotations: {{ $annotations }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .account }}}
+subjects: [{kind: ServiceAccount, name: {{ .account }}, namespace: fairlead-system}]
+{{- end -}}
+
+{{/*
+fairlead.defaultController prints whether the agent serves Services without a class. Unless the values say so,
+an installed agent keeps its setting, and a new one leaves them to another load balancer, as with "fairlead join".
+*/}}
+{{- define "fairlead.defaultController" -}}
+{{- $installed := lookup "apps/v1" "Deployment" "fairlead-system" "fairlead-agent" -}}
+{{- if kindIs "bool" .Values.agent.defaultController -}}
+{{ .Values.agent.defaultController }}
+{{- else if $installed -}}
+{{ not (has "--default-controller=false" (first $installed.spec.template.spec.containers).args) }}
+{{- else -}}
+{{- $other := .Capabilities.APIVersions.Has "metallb.io/v1beta1" -}}
+{{- range (lookup "v1" "Service" "" "").items -}}
+{{- $claimed := dig "annotations" "fairlead.dev/loadbalancer" "" .metadata -}}
+{{- $ours := and $claimed (not (has "fairlead.dev/loadbalancer" .metadata.finalizers)) -}}
+{{- if and (not .spec.loadBalancerClass) (dig "status" "loadBalancer" "ingress" list .) (not $ours) }}{{ $other = true }}{{ end -}}
+{{- end -}}
+{{ not $other }}
+{{- end -}}
+{{- end -}}
+
+{{- define "fairlead.otherLoadBalancerNote" -}}
+Fairlead leaves Services without a class to the other load balancer. To use Fairlead for a Service, see docs/guides/trial.md.
 {{- end -}}

@@ -19,8 +19,9 @@ unit() {
 # Parts run one after the other, each with the machine to itself. The columns are the name, the
 # prerequisites (make targets, or commands that hack/deps.sh installs) and the packages.
 e2e() {
-  part cluster "cluster-images conformance-suite pebble dehydrated" test/cluster
-  part dataplane "nft ip conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,hostports,nl} test/framework/netns
+  part cluster "cluster-images conformance-suite metallb pebble dehydrated" test/cluster
+  part dataplane "nft conntrack ethtool ip" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,hostports,nl,returnpath} \
+    test/framework/netns
   part http "envoy nginx nft ip" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
   part demo "build kube nft envoy" test/e2e
@@ -33,7 +34,7 @@ e2e() {
 
 long() {
   part faults "build kube nft" test/survival
-  part announce "build kube nft ip bird" test/announce
+  part announce "build kube nft conntrack ip bird vtysh" test/announce
   part limits "build kube" test/limits
   part upgrade "build kube nft" test/upgrade
   part capi "cluster-images kube capi clusterctl conntrack haproxy openssl" test/capi
@@ -42,7 +43,8 @@ long() {
   part bootstrap "cluster-images bootstrap named conntrack" test/bootstrap
   part clouds "kube moto" bootstrap/test
   part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns
-  part conformance "cluster-images conformance-suite" test/cluster
+  part conformance "cluster-images conformance-suite conntrack" test/cluster
+  part kernel "build kube kernel" test/kernel
   part providers "build kube" test/providers
   part haproxy "build kube haproxy" providers/haproxy/test
   part aws "build kube moto helm" providers/aws/test

@@ -13,6 +13,9 @@ ingress:
   enabled: false
 
 agent:
+  # Serve Services without spec.loadBalancerClass: true, false or auto. With auto, the first installation
+  # chooses false if the cluster has another load balancer. Tools that use "helm template" need true or false.
+  defaultController: auto
   replicas: 2
   # Empty resources keep the defaults, and tolerations add to them.
   resources: {}

@@ -30,7 +30,11 @@ proxy:
   # The layer 4 data plane: nftables, or builtin. Restarting a builtin proxy closes its connections.
   # So does changing this value: each proxy then removes the rules of its previous data plane.
   dataplane: nftables
-  # By default, every node runs a proxy. In a large cluster, select a few nodes.
+  # Run no proxy on nodes with the label node.kubernetes.io/exclude-from-external-load-balancers, such as
+  # control plane nodes: true, false or auto. With auto and no nodeSelector, the first installation chooses
+  # true if at least two other nodes can run a proxy.
+  skipExcludedNodes: auto
+  # By default, every other node runs a proxy. In a large cluster, select a few nodes.
   nodeSelector: {}
   resources: {}
   tolerations: []
@@ -39,6 +43,9 @@ proxy:
 agent:
   # Serve the Services of this cluster, as the Tenant "local".
   enabled: true
+  # Serve Services without spec.loadBalancerClass: true, false or auto. With auto, the first installation
+  # chooses false if the cluster has another load balancer. Tools that use "helm template" need true or false.
+  defaultController: auto
   # Pod, or NodePort. Node port targets exclude the nodes that have the label
   # node.kubernetes.io/exclude-from-external-load-balancers.
   targetType: Pod

@@ -26,6 +26,8 @@ The agent handles these Services:
   - Services of another load balancer controller with the annotation
     fairlead.dev/expose-loadbalancer set to "true" or PREFIX/CLASS. Traffic goes to that load
     balancer instead of the Nodes. Use --default-controller=false in such a cluster.
+  - Services of another load balancer controller with the label fairlead.dev/take-over=true.
+    Fairlead serves the addresses that the other controller has assigned.
 
 With --ingress, the agent also serves Ingresses whose IngressClass has the controller
 fairlead.dev/ingress, and Gateways whose GatewayClass has the controller fairlead.dev/gateway. It

@@ -10,14 +10,18 @@ import (
 	"fairlead.dev/fairlead/internal/install"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 func newHookCommand() *cobra.Command {
-	var kubeconfig, name, hint string
+	var kubeconfig, name string
+	var release client.ObjectKey
 	c := &cobra.Command{Use: "hook", Short: "Run the steps that the Helm charts run before an upgrade or a removal"}
 	c.PersistentFlags().StringVar(&kubeconfig, "kubeconfig", "", "path to the cluster's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
 	c.PersistentFlags().StringVar(&name, "context", "", "name of the kubeconfig context to use")
-	c.PersistentFlags().StringVar(&hint, "hint", "", "text to print if load balancers are in use")
+	c.PersistentFlags().StringVar(&release.Name, "release", "", "Helm release to keep installed if load balancers are in use")
+	c.PersistentFlags().StringVar(&release.Namespace, "release-namespace", "default", "namespace of that release")
+	withAgent := c.PersistentFlags().Bool("with-agent", false, "make uninstall-hub also remove the agent in the hub")
 	add := func(use, short string, run func(context.Context, *install.Hub) error) {
 		c.AddCommand(&cobra.Command{Use: use, Short: short, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), 4*time.Minute) // Helm waits for 5 minutes.
@@ -30,21 +34,32 @@ func newHookCommand() *cobra.Command {
 			if hub.Cluster, err = install.Connect(ctx, cfg); err != nil {
 				return err
 			}
-			if err = run(ctx, hub); errors.As(err, &install.InUseError{}) && hint != "" {
-				err = fmt.Errorf("%w. %s", err, hint)
+
+			err = run(ctx, hub)
+			if !errors.As(err, &install.InUseError{}) || release.Name == "" {
+				return err
 			}
-			return err
+			if keepErr := hub.KeepRelease(ctx, release); keepErr != nil {
+				return fmt.Errorf("%w. To keep the release instead, run helm rollback with its current revision (%w)", err, keepErr)
+			}
+			return fmt.Errorf("%w. The release stays installed", err)
 		}})
 	}
 	add("update-crds", "Apply the CRDs of this version", func(ctx context.Context, h *install.Hub) error { return crd.Install(ctx, h.Config) })
 	add("uninstall-hub", "Fail if load balancers are in use; otherwise, delete all Tenants, classes, pools and proxies", func(ctx context.Context, h *install.Hub) error {
-		return h.PrepareUninstall(ctx)
+		if err := h.PrepareUninstall(ctx); err != nil || !*withAgent {
+			return err
+		}
+		return h.StopAgent(ctx, h.Cluster)
 	})
-	add("uninstall-agent", "Fail if the agent serves Services, Ingresses or Gateways in this cluster; otherwise, delete its companion Services", func(ctx context.Context, h *install.Hub) error {
+	add("remove-proxies", "Delete the proxies' DaemonSet, and wait for its Pods", func(ctx context.Context, h *install.Hub) error {
+		return h.RemoveProxyPods(ctx)
+	})
+	add("uninstall-agent", "Fail if the agent serves Services, Ingresses or Gateways in this cluster; otherwise, stop it and clean up", func(ctx context.Context, h *install.Hub) error {
 		if err := h.CheckAgentUnused(ctx); err != nil {
 			return err
 		}
-		return h.RemoveCompanions(ctx)
+		return h.StopAgent(ctx, h.Cluster)
 	})
 	return c
 }

@@ -48,6 +48,8 @@ connections, so run "kubectl fairlead drain proxy" first.`,
 	f.BoolVar(&o.HTTP.AccessLog, "access-log", false, "write one line of JSON per HTTP request to standard output; Envoy writes to its own standard output")
 	f.StringVar(&o.HTTP.RuntimeDir, "runtime-dir", app.DefaultRuntimeDir, "directory for private keys and the files shared with Envoy or nginx; it should be on tmpfs")
 	f.BoolVar(&o.Announce, "announce", true, "announce addresses by ARP, NDP or BGP, as their class specifies; turn it off if the network routes all addresses to this host")
+	f.BoolVar(&o.RouteReplies, "route-replies", true,
+		"on a host with several NICs, send replies through the interface that received the connection")
 	f.StringSliceVar(&o.BindAs, "bind-as", nil, "FROM=TO pairs of CIDRs for hosts behind NAT: serve each address in FROM on the matching address in TO (only with --dataplane=builtin)")
 	f.StringVar(&o.PrivatePorts, "private-ports", app.DefaultPrivatePorts(), "range of ports that HTTP listeners and the builtin data plane bind instead of the ports of load balancers; the host's firewall must accept it")
 	f.IntVar(&o.ConnectAttempts, "connect-attempts", 0, "maximum number of targets to try per connection; 0 means 3 (only with --dataplane=builtin)")

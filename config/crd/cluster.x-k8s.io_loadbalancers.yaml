@@ -875,8 +875,9 @@ spec:
                 type: string
               targetSummary:
                 description: |-
-                  targetSummary is the number of active and total targets, such as 2/3. It is set only for
-                  Machine and Node targets.
+                  targetSummary is the number of active and total targets, such as 2/3, if the LoadBalancer
+                  selects Machines or Nodes itself. Otherwise it is Nodes, Pods, TargetGroups, Routes or None,
+                  and each TargetGroup has its own numbers.
                 maxLength: 32
                 type: string
               targets:
@@ -1784,8 +1785,9 @@ spec:
                 type: string
               targetSummary:
                 description: |-
-                  targetSummary is the number of active and total targets, such as 2/3. It is set only for
-                  Machine and Node targets.
+                  targetSummary is the number of active and total targets, such as 2/3, if the LoadBalancer
+                  selects Machines or Nodes itself. Otherwise it is Nodes, Pods, TargetGroups, Routes or None,
+                  and each TargetGroup has its own numbers.
                 maxLength: 32
                 type: string
               targets:

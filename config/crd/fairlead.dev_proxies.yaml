@@ -22,8 +22,8 @@ spec:
     - jsonPath: .spec.pool
       name: Pool
       type: string
-    - jsonPath: .status.phase
-      name: Phase
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Status
       type: string
     - jsonPath: .status.dataplane
       name: Dataplane
@@ -39,6 +39,10 @@ spec:
       type: string
     - jsonPath: .status.conditions[?(@.type=="Announcing")].reason
       name: Announcement
+      type: string
+    - jsonPath: .spec.fenced.by
+      name: Fenced-By
+      priority: 1
       type: string
     - jsonPath: .status.version
       name: Version
@@ -150,8 +154,9 @@ spec:
                 description: ProxyAnnouncement reports how a proxy attracts traffic.
                 properties:
                   addresses:
-                    description: addresses is the number of addresses that this proxy
-                      announces.
+                    description: |-
+                      addresses is the number of addresses that this proxy announces. The manager removes it while
+                      the proxy is unreachable.
                     format: int32
                     maximum: 2147483647
                     minimum: 0
@@ -180,6 +185,14 @@ spec:
                     description: bgpSummary is the number of established and configured
                       BGP sessions, such as 1/2.
                     maxLength: 16
+                    type: string
+                  incomingTraffic:
+                    description: |-
+                      incomingTraffic says whether neighbors still send new connections to this host. It is set a few
+                      seconds after a draining proxy has handed over its addresses.
+                    enum:
+                    - Arriving
+                    - Stopped
                     type: string
                   openConnections:
                     description: |-
@@ -235,8 +248,17 @@ spec:
                     maxItems: 256
                     type: array
                     x-kubernetes-list-type: atomic
+                  yieldedAddresses:
+                    description: |-
+                      yieldedAddresses lists the addresses that this proxy leaves to other proxies that serve them better.
+                      Addresses beyond the limit are omitted.
+                    items:
+                      maxLength: 45
+                      type: string
+                    maxItems: 1000
+                    type: array
+                    x-kubernetes-list-type: atomic
                 required:
-                - addresses
                 - publicKey
                 type: object
               appliedResourceVersions:

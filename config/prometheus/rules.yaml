@@ -10,6 +10,22 @@ groups:
     annotations:
       summary: No Fairlead manager is the leader
       description: Existing load balancers keep working, but new ones get no address. Check the Pods and logs of the fairlead-manager Deployment.
+  - alert: FairleadManagersOnOneNode
+    # The last clause excludes hubs in which Fairlead has only one node.
+    expr: >-
+      count by (node) (up{job="fairlead-manager", node!=""}) > 1
+      and on () count(count by (node) (up{job="fairlead-manager"})) == 1
+      and on () count(count by (node) (up{job=~"fairlead-.*", node!=""} == 1)) > 1
+    for: 15m
+    annotations:
+      summary: All Fairlead managers run on node {{ $labels.node }}
+      description: A failure of this node would delay new addresses. Restart the fairlead-manager Deployment to spread its Pods.
+  - alert: FairleadProxyFault
+    expr: max by (pool, proxy, reason) (fairlead_proxy_fault) == 1
+    for: 5m
+    annotations:
+      summary: "Proxy {{ $labels.proxy }} of pool {{ $labels.pool }} has a fault: {{ $labels.reason }}"
+      description: The pool has lost redundancy, or some connections fail. Run "fairlead status" for the cause and the fix.
   - alert: FairleadAddressPoolAlmostFull
     expr: sum by (pool) (fairlead_pool_addresses{state="free"}) / sum by (pool) (fairlead_pool_addresses) < 0.1
     for: 15m

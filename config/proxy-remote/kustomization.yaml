@@ -15,3 +15,5 @@ patches:
 - patch: '{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: fairlead-proxy-nodes}, $patch: delete}'
 - patch: '{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: fairlead-proxy-nodes}, $patch: delete}'
 - patch: '{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: fairlead-proxy-metrics-review}, $patch: delete}'
+- patch: '{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: fairlead-proxy-pods, namespace: fairlead-hosts}, $patch: delete}'
+- patch: '{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: fairlead-proxy-pods, namespace: fairlead-hosts}, $patch: delete}'

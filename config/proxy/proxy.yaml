@@ -53,7 +53,7 @@ spec:
         - --name=$(NODE_NAME)
         - --pool=edge
         - --zone=$(ZONE)
-        - --address=$(HOST_IP)
+        - --address=$(HOST_IPS)
         - --dataplane=nftables
         - --daemonset=fairlead-proxy
         - --state-dir=/var/lib/fairlead
@@ -65,6 +65,8 @@ spec:
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
         - name: HOST_IP
           valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+        - name: HOST_IPS
+          valueFrom: {fieldRef: {fieldPath: status.hostIPs}}
         # Kubernetes 1.35 and later copy the Node's zone label to Pods. On older versions, ZONE is empty
         # and the proxy ignores zones.
         - name: ZONE

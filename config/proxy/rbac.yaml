@@ -6,7 +6,7 @@ metadata:
   name: fairlead-proxy
   namespace: fairlead-hosts
 ---
-# Proxies and managers check whether a proxy has been removed from its Node.
+# Proxies and managers check whether a proxy has been removed from its Node, or the Node is cordoned.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -14,6 +14,10 @@ metadata:
 rules:
 - apiGroups: [""]
   resources: [nodes]
+  verbs: [get, watch]
+- apiGroups: [""]
+  resources: [namespaces]
+  resourceNames: [fairlead-hosts]
   verbs: [get]
 - apiGroups: [apps]
   resources: [daemonsets]
@@ -44,6 +48,31 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: fairlead-metrics-review
+subjects:
+- kind: ServiceAccount
+  name: fairlead-proxy
+  namespace: fairlead-hosts
+---
+# A proxy that stops checks whether its Pod is being deleted.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: fairlead-proxy-pods
+  namespace: fairlead-hosts
+rules:
+- apiGroups: [""]
+  resources: [pods]
+  verbs: [list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: fairlead-proxy-pods
+  namespace: fairlead-hosts
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: fairlead-proxy-pods
 subjects:
 - kind: ServiceAccount
   name: fairlead-proxy

@@ -49,3 +49,39 @@ func Announcers(subnets []Subnet, a netip.Addr) (names []string) {
 	}
 	return names
 }
+
+// Yields holds the sorted names of the proxies that leave each address to the others.
+type Yields map[netip.Addr][]string
+
+// YieldsOf merges what a pool's proxies report.
+func YieldsOf(pool []*Proxy) Yields {
+	yields := Yields{}
+	for _, p := range pool {
+		for _, a := range p.Yielded {
+			yields[a] = append(yields[a], p.Name)
+			slices.Sort(yields[a])
+		}
+	}
+	return yields
+}
+
+// Candidates returns the announcers that do not yield an address.
+func (y Yields) Candidates(a netip.Addr, announcers []string) []string {
+	return slices.DeleteFunc(slices.Clone(announcers), func(name string) bool { return slices.Contains(y[a], name) })
+}
+
+// Changed returns the addresses for which y differs from previous.
+func (y Yields) Changed(previous Yields) []netip.Addr {
+	var changed []netip.Addr
+	for a := range y {
+		if !slices.Equal(y[a], previous[a]) {
+			changed = append(changed, a)
+		}
+	}
+	for a := range previous {
+		if y[a] == nil {
+			changed = append(changed, a)
+		}
+	}
+	return changed
+}

@@ -61,6 +61,7 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 		Name: p.Name, Pool: p.Spec.Pool, InstanceID: p.Status.InstanceID,
 		Live: o.Live, Renewed: o.Renewed, ReportsCurrent: o.ReportsCurrent,
 		OutOfService:          p.Spec.Fenced != nil || p.Status.Phase == v1alpha1.ProxyDecommissioned,
+		Fenced:                p.Spec.Fenced != nil && p.Status.Phase != v1alpha1.ProxyDecommissioned,
 		Reported:              p.Status.InstanceID != "" && p.Status.Phase == v1alpha1.ProxyServing,
 		UnconfirmedNamespaces: p.Status.UnconfirmedNamespaces,
 		Epoch:                 p.Status.Epoch, ResyncedEpoch: p.Status.ResyncedEpoch, HasHostObject: p.Spec.MachineRef != nil || p.Annotations[v1alpha1.AnnotationNode] != "",
@@ -73,6 +74,11 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 		}
 	}
 	if a := p.Status.Announcement; a != nil {
+		for _, text := range a.YieldedAddresses {
+			if address, err := netip.ParseAddr(text); err == nil {
+				v.Yielded = append(v.Yielded, address)
+			}
+		}
 		for _, s := range a.Subnets {
 			if prefix, err := netip.ParsePrefix(s.Address); err == nil {
 				v.Subnets = append(v.Subnets, Subnet{prefix.Masked(), s.Fallback, s.Announcers})
@@ -81,6 +87,9 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 	}
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionHubChanged); c != nil && c.Status == metav1.ConditionTrue {
 		v.HubChanged = c.Reason
+	}
+	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); c != nil && c.Status == metav1.ConditionFalse {
+		v.NotReady = c.Reason
 	}
 	switch l := o.Lease; l.instanceID {
 	case "":

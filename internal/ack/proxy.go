@@ -15,6 +15,8 @@ type Proxy struct {
 	Addresses []netip.Addr
 	// Subnets lists where the proxy announces addresses.
 	Subnets []Subnet
+	// Yielded lists the addresses that the proxy leaves to the others.
+	Yielded []netip.Addr
 	// InstanceID identifies the process that wrote the status.
 	InstanceID string
 	// Live is true if a Lease renewal was observed within LeaseTimeout.
@@ -25,6 +27,10 @@ type Proxy struct {
 	// OutOfService is true if the proxy is known to serve no traffic: it has spec.fenced set or is
 	// decommissioned.
 	OutOfService bool
+	// Fenced is true if the proxy has spec.fenced set and is not decommissioned.
+	Fenced bool
+	// NotReady is the reason of the Proxy's Ready condition if that is false.
+	NotReady string
 	// HasHostObject is true if the Proxy refers to the Machine or Node of its host.
 	HasHostObject bool
 	// Reported is true if the currently running proxy process has applied its first full

@@ -86,3 +86,39 @@ func TestCleanupKeepsCloudFields(t *testing.T) {
 		w.patch(name, `{"metadata":{"finalizers":null}}`)
 	}
 }
+
+func TestAdoptedAddressOutlivesAgent(t *testing.T) {
+	for name, release := range map[string]func(*testEnv){
+		"cleanup": func(w *testEnv) {
+			_, err := service.Cleanup(w.Context(), w.tenant.api, w.filter, w.log)
+			w.must(err)
+		},
+		"restart": func(w *testEnv) {
+			w.filter.Unclassed = false
+			w.start()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newTestEnv(t)
+			w.stop()
+			w.create("legacy")
+			w.setCloudIngress("legacy", `[{"ip":"192.0.2.99"}]`)
+			w.start()
+			w.waitForReason("legacy", clusterv1.ReasonProgrammed)
+			w.stop()
+
+			release(w)
+
+			s := w.waitForService("legacy", "is released", func(s *v1.Service) error {
+				if len(s.Finalizers) > 0 || s.Annotations[v1alpha1.AnnotationAdoptedAddresses] != "" || service.HasCondition(s) {
+					return errors.New("it has the agent's fields")
+				}
+				return nil
+			})
+			shown := s.Status.LoadBalancer.Ingress
+			if len(shown) != 1 || shown[0].IP != "192.0.2.99" || *shown[0].IPMode != v1.LoadBalancerIPModeVIP {
+				t.Errorf("got status %+v, want the original address with ipMode VIP", shown)
+			}
+		})
+	}
+}

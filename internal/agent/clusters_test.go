@@ -16,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/test/framework/kubetest"
@@ -87,6 +88,7 @@ type testEnv struct {
 	manager                 *fakeManager
 	agentHub, agentTenant   *rest.Config
 	filter                  service.Filter
+	nodePorts               syncertest.NodePorts
 	nodeAddressType         v1.NodeAddressType
 	ingress                 bool // takes effect when the agent next starts
 	log                     *slog.Logger
@@ -200,6 +202,7 @@ func (w *testEnv) start() {
 		ended <- app.RunAgentWith(ctx, w.agentTenant, w.agentHub, app.AgentOptions{
 			HubNamespace: w.hubNamespace, Tenant: w.hubNamespace, Filter: w.filter, LeaderElection: app.DefaultLeaderElection(),
 			Logger: w.log, HealthAddress: w.healthAddress, NodeAddressType: w.nodeAddressType, Ingress: w.ingress,
+			NodePorts: &w.nodePorts,
 		})
 	}()
 	w.stop = func() {

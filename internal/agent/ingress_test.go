@@ -134,6 +134,31 @@ func TestUnusableBackendAffectsOnlyItsIngress(t *testing.T) {
 	w.waitForGone(w.tenant, append(created, second)...)
 }
 
+func TestIngressKeepsAddressOfOtherController(t *testing.T) {
+	w, ctx := newIngressEnv(t), t.Context()
+	moved, _ := w.createIngress("moved", "web")
+	cleaned, cleanedRoute := w.createIngress("cleaned", "web")
+	status := client.RawPatch(types.MergePatchType, []byte(`{"status":{"loadBalancer":{"ingress":[{"ip":"10.9.0.1"}]}}}`))
+	for _, ing := range []*networkingv1.Ingress{moved, cleaned} {
+		w.must(w.tenant.api.Status().Patch(ctx, ing, status, client.FieldOwner("other")))
+		w.waitFor(w.tenant, ing, "the finalizer", func() bool { return len(ing.Finalizers) == 1 })
+	}
+	w.waitFor(w.hub, cleanedRoute, "a Route", func() bool { return true })
+
+	w.must(w.tenant.api.Patch(ctx, moved, client.RawPatch(types.MergePatchType, []byte(`{"spec":{"ingressClassName":"other"}}`))))
+	w.waitFor(w.tenant, moved, "the release", func() bool { return len(moved.Finalizers) == 0 })
+	w.stop()
+	w.must(ingress.Cleanup(ctx, w.tenant.api, w.log))
+	w.waitFor(w.tenant, cleaned, "the cleanup", func() bool { return len(cleaned.Finalizers) == 0 })
+
+	for _, ing := range []*networkingv1.Ingress{moved, cleaned} {
+		if len(ing.Status.LoadBalancer.Ingress) != 1 {
+			t.Errorf("Ingress %s lost the other controller's address", ing.Name)
+		}
+		w.must(w.tenant.api.Delete(ctx, ing))
+	}
+}
+
 func TestIngressLifecycle(t *testing.T) {
 	w, ctx := newIngressEnv(t), t.Context()
 	const address = "192.0.2.80"

@@ -51,6 +51,8 @@ type Options struct {
 	SetupMachines machine.SetupFunc
 	// Ingress enables the sources for Ingresses and Gateway API.
 	Ingress bool
+	// NodePorts replaces the probes of node ports in tests.
+	NodePorts syncer.NodePorts
 	// Metrics is the registry for the agent's metrics.
 	Metrics prometheus.Registerer
 }
@@ -113,6 +115,10 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 		Pods:      mgr.GetCache(),
 		Namespace: o.HubNamespace, ClusterUID: b.clusterUID, HubUID: b.hubUID,
 		NodeAddressType: o.NodeAddressType, Defaults: d, Emit: events.emit, Log: o.Logger, Metrics: m,
+	}
+	env.NodePorts = o.NodePorts
+	if env.NodePorts == nil {
+		env.NodePorts = node.NewPortProber(env)
 	}
 	env.Conflicts = syncer.NewConflictGuard(env)
 	env.Tenant = env.Conflicts

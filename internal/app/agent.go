@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/machine"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/kube/setup"
@@ -54,6 +55,8 @@ type AgentOptions struct {
 	Management bool
 	// Ingress also serves Ingresses, which needs the permissions in config/rbac/ingress.
 	Ingress bool
+	// NodePorts replaces the probes of node ports in tests.
+	NodePorts syncer.NodePorts
 	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
 	AllowLocalControlPlanes bool
 	// PollInterval shortens the polling of the Cluster API controllers in tests. Zero keeps the defaults.
@@ -130,7 +133,7 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 	options := agent.Options{
 		Tenant: tenant, Hub: hub, HubNamespace: o.HubNamespace, TenantName: o.Tenant,
 		Instance: host + "_" + string(uuid.NewUUID()), Filter: o.Filter, NodeAddressType: o.NodeAddressType,
-		Ingress: o.Ingress, Scheme: scheme, Logger: o.Logger,
+		Ingress: o.Ingress, NodePorts: o.NodePorts, Scheme: scheme, Logger: o.Logger,
 	}
 	lock, err := leaderLock(tenant, v1alpha1.AgentLease)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/dataplane/returnpath"
 	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 )
 
@@ -45,6 +46,9 @@ func CleanupDataplane(name string, log *slog.Logger) error {
 func cleanupHost(log *slog.Logger) {
 	if err := relay.Prune(); err != nil {
 		log.Warn("failed to remove the relay rules", "err", err)
+	}
+	if err := returnpath.Purge(); err != nil {
+		log.Warn("failed to remove the routes for replies", "err", err)
 	}
 	if err := layer7.Purge(); err != nil {
 		log.Warn("failed to remove the addresses of HTTP listeners", "err", err)

@@ -10,12 +10,13 @@ import (
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
+	"fairlead.dev/fairlead/internal/wake"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/util/retry"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -25,18 +26,20 @@ const (
 	nodePollInterval = 15 * time.Second
 	// removalDrainTimeout must fit in the DaemonSet's terminationGracePeriodSeconds.
 	removalDrainTimeout = 30 * time.Second
-	// annotationRemoved on a Proxy means that the proxy set spec.draining itself. Its next Pod clears both.
-	annotationRemoved = "fairlead.dev/removed-from-node"
+	// podRequestTimeout limits each request to the hub, except watches.
+	podRequestTimeout = 3 * time.Second
 )
 
 // proxyPod is a proxy that a DaemonSet runs on a node of the hub.
 type proxyPod struct {
 	ProxyOptions
 	hub client.Client
+	// watcher has no request timeout.
+	watcher client.WithWatch
 }
 
 // runProxyPod runs a proxy, and decommissions it when its Pod is deleted for good. A Pod that is
-// only being replaced leaves its rules in place.
+// only being replaced leaves its rules in place. While its Node is cordoned, the proxy is drained.
 func runProxyPod(ctx context.Context, o ProxyOptions) error {
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "proxy")
 	if err != nil {
@@ -46,8 +49,11 @@ func runProxyPod(ctx context.Context, o ProxyOptions) error {
 	if err != nil {
 		return err
 	}
-	cfg.Timeout = 3 * time.Second
 	p := &proxyPod{ProxyOptions: o}
+	if p.watcher, err = client.NewWithWatch(cfg, client.Options{Scheme: scheme}); err != nil {
+		return err
+	}
+	cfg.Timeout = podRequestTimeout
 	if p.hub, err = client.New(cfg, client.Options{Scheme: scheme}); err != nil {
 		return err
 	}
@@ -79,53 +85,107 @@ func runProxyPod(ctx context.Context, o ProxyOptions) error {
 	return err
 }
 
-func (p *proxyPod) node(ctx context.Context) (*metav1.PartialObjectMetadata, error) {
-	node := &metav1.PartialObjectMetadata{}
-	node.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Node"))
+func (p *proxyPod) node(ctx context.Context) (*corev1.Node, error) {
+	node := &corev1.Node{}
 	return node, p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, node)
 }
 
-// register records the Node on the Proxy, and ends the drain of an earlier removal.
-func (p *proxyPod) register(ctx context.Context) error {
-	proxy := &v1alpha1.Proxy{}
-	if err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy); err != nil {
-		return err
+// watchNode signals each change of the Node until ctx is done.
+func (p *proxyPod) watchNode(ctx context.Context, changed chan struct{}) {
+	for ctx.Err() == nil {
+		w, err := p.watcher.Watch(ctx, &corev1.NodeList{}, client.MatchingFields{"metadata.name": p.Name})
+		if err != nil {
+			p.Logger.Debug("failed to watch the Node", "err", err)
+			backoff.Sleep(ctx, nodePollInterval)
+			continue
+		}
+		for range w.ResultChan() {
+			wake.Signal(changed)
+		}
+		w.Stop()
+		backoff.Sleep(ctx, time.Second)
 	}
-	old := proxy.DeepCopy()
-	metav1.SetMetaDataAnnotation(&proxy.ObjectMeta, v1alpha1.AnnotationNode, p.Name)
-	if metav1.HasAnnotation(proxy.ObjectMeta, annotationRemoved) {
-		delete(proxy.Annotations, annotationRemoved)
-		proxy.Spec.Draining = false
-	}
-	return p.hub.Patch(ctx, proxy, client.MergeFrom(old))
 }
 
-// waitForRemoval returns true when the Node is deleted. Otherwise, it waits until ctx is done and
-// reports whether the DaemonSet has stopped selecting the Node. In doubt, it returns false.
+// updateProxy records the Node on the Proxy, and starts or ends the proxy's own drain.
+func (p *proxyPod) updateProxy(ctx context.Context, cause drainCause) error {
+	return retry.RetryOnConflict(retry.DefaultRetry, func() error {
+		proxy := &v1alpha1.Proxy{}
+		if err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy); err != nil {
+			return err
+		}
+
+		old := proxy.DeepCopy()
+		metav1.SetMetaDataAnnotation(&proxy.ObjectMeta, v1alpha1.AnnotationNode, p.Name)
+		setDrainCause(proxy, cause)
+		if equality.Semantic.DeepEqual(old, proxy) {
+			return nil
+		}
+		return p.hub.Patch(ctx, proxy, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}))
+	})
+}
+
+// waitForRemoval keeps the Proxy in step with the Node, and returns true when the Node is deleted.
+// Otherwise, it waits until ctx is done and reports whether the Pod is removed for good.
 func (p *proxyPod) waitForRemoval(ctx context.Context) bool {
-	var node *metav1.PartialObjectMetadata
-	var err error
-	background := context.WithoutCancel(ctx)
-	for registered, stopping := false, false; !stopping; {
-		interval := nodePollInterval
-		if !registered {
-			interval = time.Second
-		}
-		if stopping = !backoff.Sleep(ctx, interval); !registered && !stopping {
-			registered = p.register(ctx) == nil
-		}
-		if node, err = p.node(background); apierrors.IsNotFound(err) {
+	changed := make(chan struct{}, 1)
+	go p.watchNode(ctx, changed)
+
+	for ctx.Err() == nil {
+		node, err := p.node(ctx)
+		if apierrors.IsNotFound(err) {
 			return true
 		}
+		if err == nil {
+			err = p.updateProxy(ctx, drainCauseOf(node))
+		}
+
+		interval := nodePollInterval
+		if err != nil {
+			p.Logger.Debug("failed to update the Proxy from its Node", "err", err)
+			interval = time.Second
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-time.After(interval):
+		}
 	}
+	return p.isRemoved(context.WithoutCancel(ctx))
+}
+
+// isRemoved reports whether no other process will replace this one on its Node. In doubt, it returns false.
+func (p *proxyPod) isRemoved(ctx context.Context) bool {
+	node, err := p.node(ctx)
 	if err != nil {
-		return false
-	}
-	set := &appsv1.DaemonSet{}
-	if err := p.hub.Get(background, client.ObjectKey{Namespace: v1alpha1.ProxyPodNamespace, Name: p.DaemonSet}, set); err != nil {
 		return apierrors.IsNotFound(err)
 	}
-	return set.DeletionTimestamp != nil || !labels.SelectorFromSet(set.Spec.Template.Spec.NodeSelector).Matches(labels.Set(node.Labels))
+	set := &appsv1.DaemonSet{}
+	if err := p.hub.Get(ctx, client.ObjectKey{Namespace: v1alpha1.ProxyPodNamespace, Name: p.DaemonSet}, set); err != nil {
+		return apierrors.IsNotFound(err)
+	}
+
+	switch placementOf(set, node) {
+	case podEvicted:
+		return true
+	case podNotReplaced:
+		return p.isPodDeleted(ctx, set)
+	}
+
+	// Kubernetes deletes the Pods of a namespace before its DaemonSets.
+	namespace := &corev1.Namespace{}
+	err = p.hub.Get(ctx, client.ObjectKey{Name: set.Namespace}, namespace)
+	return err == nil && namespace.DeletionTimestamp != nil
+}
+
+// isPodDeleted distinguishes the deletion of this Pod from a restart of its container.
+func (p *proxyPod) isPodDeleted(ctx context.Context, set *appsv1.DaemonSet) bool {
+	pods := &corev1.PodList{}
+	if err := p.hub.List(ctx, pods, client.InNamespace(set.Namespace), client.MatchingFields{"spec.nodeName": p.Name}); err != nil {
+		return false
+	}
+	remains := func(pod corev1.Pod) bool { return metav1.IsControlledBy(&pod, set) && pod.DeletionTimestamp == nil }
+	return !slices.ContainsFunc(pods.Items, remains)
 }
 
 // drain hands the addresses to other proxies, and waits for the open connections to close.
@@ -133,10 +193,16 @@ func (p *proxyPod) drain(ctx context.Context) {
 	p.Logger.Info("this node no longer runs a proxy; draining and decommissioning it", "timeout", removalDrainTimeout.String())
 	ctx, cancel := context.WithTimeout(ctx, removalDrainTimeout)
 	defer cancel()
-	proxy := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: p.Name}}
-	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:""}},"spec":{"draining":true}}`, annotationRemoved)
-	for err := p.hub.Patch(ctx, proxy, client.RawPatch(types.MergePatchType, patch)); err == nil && backoff.Sleep(ctx, 250*time.Millisecond); {
-		err = p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy)
+	if err := p.updateProxy(ctx, drainForRemoval); err != nil {
+		p.Logger.Warn("failed to drain the proxy", "err", err)
+		return
+	}
+
+	for backoff.Sleep(ctx, 250*time.Millisecond) {
+		proxy := &v1alpha1.Proxy{}
+		if err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy); err != nil {
+			return
+		}
 		if a := proxy.Status.Announcement; a == nil || a.OpenConnections != nil && *a.OpenConnections == 0 || isLastAnnouncer(a, p.Name) {
 			return
 		}

@@ -17,6 +17,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
 	"fairlead.dev/fairlead/internal/dataplane/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/resolve"
+	"fairlead.dev/fairlead/internal/dataplane/returnpath"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/lb"
@@ -46,6 +47,7 @@ type ProxyOptions struct {
 	BindAs              []string
 	ConnectAttempts     int
 	Announce            bool
+	RouteReplies        bool
 	StateDir            string
 	// PrivatePorts is the range of ports that listeners bind, as FIRST-LAST. Empty selects the default.
 	PrivatePorts string
@@ -132,9 +134,19 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 	var announcements proxy.Announcer
 	if o.Announce {
 		announcements = announcer.New(announcer.Options{
-			Name: o.Name, Pool: o.Pool, Zone: o.Zone, StateDir: o.StateDir, Hub: hub, Dataplane: dp, HTTP: routes, Logger: log, Metrics: announce.NewMetrics(registry),
+			Name:      o.Name,
+			Pool:      o.Pool,
+			Zone:      o.Zone,
+			StateDir:  o.StateDir,
+			Hub:       hub,
+			Dataplane: dp,
+			HTTP:      routes,
+			Probe:     health.CheckOnce,
+			Logger:    log,
+			Metrics:   announce.NewMetrics(registry),
 		})
 	}
+	var replies returnpath.Router
 	p := proxy.New(proxy.Options{
 		Name: o.Name, Pool: o.Pool, Zone: o.Zone, Addresses: hostAddrs, Version: version.String(),
 		Hub: hub, Source: hub, LocalAddresses: hostaddr.Local,
@@ -150,6 +162,7 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 		Probe:     health.CheckOnce,
 		Names:     names,
 		Announcer: announcements,
+		Applied:   replies.SetConfig,
 		Explain: func(probe lb.Probe) string {
 			d, ok := checker.Detail(probe)
 			switch {
@@ -171,6 +184,9 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 	}, log)
 	defer stopMetrics()
 
+	if o.RouteReplies {
+		go replies.Run(ctx, log)
+	}
 	go keys.Run(ctx, p.HubTrusted)
 	return p.Run(ctx)
 }

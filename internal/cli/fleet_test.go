@@ -206,6 +206,7 @@ func testExplainHealthy(t *testing.T, s *testEnv) {
 		wantText []string
 	}{
 		{s.tenantArgs("explain", "service", "web"), "Service", []string{"Served."}},
+		{s.hubArgs("explain", "service", "web", "--tenant-kubeconfig", s.tenant.Kubeconfig()), "Service", []string{"Served."}},
 		{s.tenantArgs("explain", "node", node), "Node", []string{"addresses " + s.tenant.Nodes()[0].Address.String(), "Service default/web", "Receiving new connections."}},
 		{s.hubArgs("explain", "address", address), "Address", []string{"allocated to " + s.tenant.Name() + "/web-", "edge-2: live", "Served."}},
 		{s.hubArgs("explain", "proxy", "edge-1"), "Proxy", []string{"data plane builtin", "the proxy is synced with this hub", "Serving the current configuration."}},
@@ -331,6 +332,9 @@ func testTrafficFailures(t *testing.T, s *testEnv) {
 			got := &corev1.Service{}
 			if err := s.other.API.Get(ctx, types.NamespacedName{Namespace: "default", Name: privateService}, got); err != nil {
 				return err
+			}
+			if len(got.Status.Conditions) == 0 {
+				return fmt.Errorf("status is %+v", got.Status)
 			}
 			if c := got.Status.Conditions[0]; c.Status != status || c.Reason != reason || len(got.Status.LoadBalancer.Ingress) == 0 {
 				return fmt.Errorf("status is %+v", got.Status)

@@ -2,6 +2,7 @@ package dataplane
 
 import (
 	"context"
+	"net/netip"
 
 	"fairlead.dev/fairlead/internal/lb"
 )
@@ -149,8 +150,11 @@ type ConnectionCounter interface {
 // the client traffic itself.
 type PathMonitor interface {
 	// PathFaults returns the target pools whose most recent client connections were dropped or got no
-	// reply. One goroutine calls it, concurrently with the other methods.
+	// reply. It is safe for concurrent use.
 	PathFaults() (map[PoolRef]PathFault, error)
+	// ProbePath starts and aborts a TCP connection from the address local to a load balancer port. It sends
+	// the packets to the host peer, a neighbor, whose PathFaults then counts them like a client's.
+	ProbePath(local, peer netip.Addr, port netip.AddrPort) error
 }
 
 // PoolRef identifies a target pool by its tenant and ID.
@@ -165,6 +169,8 @@ type PathFault string
 const (
 	// ForwardDropped means that this host's firewall drops forwarded packets.
 	ForwardDropped PathFault = "ForwardDropped"
+	// ForwardingDisabled means that IP forwarding was turned off on this host.
+	ForwardingDisabled PathFault = "ForwardingDisabled"
 	// NoReplies means that packets are forwarded with the client's source IP, but no replies return
 	// through this host.
 	NoReplies PathFault = "NoReplies"
@@ -172,3 +178,19 @@ const (
 	// toward one target port.
 	SourcePortsExhausted PathFault = "SourcePortsExhausted"
 )
+
+// Description returns a phrase that follows the name of the proxy in a message.
+func (f PathFault) Description() string {
+	switch f {
+	case ForwardDropped:
+		return "cannot forward connections: the forward chain of its host's firewall drops them"
+	case ForwardingDisabled:
+		return "cannot forward connections: IP forwarding is disabled on its host"
+	case NoReplies:
+		return "forwards connections to the targets but receives no replies"
+	case SourcePortsExhausted:
+		return "drops new connections because it has used up its source ports toward a target"
+	default:
+		return string(f)
+	}
+}

@@ -42,6 +42,9 @@ type JoinOptions struct {
 	Image string
 	// Ingress makes the agent serve Ingresses. An agent that already does so continues.
 	Ingress bool
+	// DefaultController makes the agent serve Services without a class. If it is nil, an installed agent
+	// keeps its setting, and a new one serves them unless the cluster has another load balancer.
+	DefaultController *bool
 }
 
 // Joined describes a joined cluster.
@@ -49,6 +52,10 @@ type Joined struct {
 	Tenant      string   `json:"tenant"`
 	TargetCIDRs []string `json:"targetCIDRs"`
 	Image       string   `json:"image"`
+	// PreviousImage is empty if the cluster had no agent.
+	PreviousImage string `json:"previousImage,omitempty"`
+	// DefaultController is true if the agent serves Services without a class.
+	DefaultController bool `json:"defaultController"`
 }
 
 // Join creates a Tenant for a cluster, and installs or upgrades its agent. It does not wait for the
@@ -84,6 +91,13 @@ func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	if installed != nil && slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, ingressFlag) {
 		o.Ingress = true
 	}
+	if o.DefaultController == nil {
+		isDefault, err := h.chooseDefaultController(ctx, cluster, installed)
+		if err != nil {
+			return nil, err
+		}
+		o.DefaultController = &isDefault
+	}
 	// Automatic joins leave h.UID empty, so a cluster cannot get the hub's Nodes by reporting the hub's UID.
 	o.allowHubNodes = h.UID != "" && cluster.UID == h.UID
 
@@ -99,7 +113,12 @@ func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 		return nil, fmt.Errorf("installing the agent: %w", err)
 	}
 	h.progress("Installed the agent with the image %s", o.Image)
-	return &Joined{Tenant: t.Name, TargetCIDRs: t.Spec.TargetCIDRs, Image: o.Image}, nil
+
+	joined := &Joined{Tenant: t.Name, TargetCIDRs: t.Spec.TargetCIDRs, Image: o.Image, DefaultController: *o.DefaultController}
+	if installed != nil {
+		joined.PreviousImage = installed.Spec.Template.Spec.Containers[0].Image
+	}
+	return joined, nil
 }
 
 func (h *Hub) managerImage(ctx context.Context) (string, error) {
@@ -234,6 +253,9 @@ func (h *Hub) agentDeployment(o JoinOptions) (*unstructured.Unstructured, error)
 	container.Args = append(container.Args, "--tenant="+o.Name)
 	if o.Ingress {
 		container.Args = append(container.Args, ingressFlag)
+	}
+	if !*o.DefaultController {
+		container.Args = append(container.Args, ownClassOnlyFlag)
 	}
 
 	// The agent reloads its token, but must restart for another address or CA.

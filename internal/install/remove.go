@@ -5,13 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/source/ingress"
+	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/credential"
 	"fairlead.dev/fairlead/internal/policy"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
@@ -24,6 +26,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -59,11 +62,12 @@ func (c *Cluster) each(ctx context.Context, list client.ObjectList, namespace st
 }
 
 // checkUnused returns an InUseError if a hub namespace has load balancers. "" means all namespaces.
-// It first waits for those that are being deleted.
-func (h *Hub) checkUnused(ctx context.Context, namespace string) error {
+// It first waits for those that are being deleted. Requests that the hub has refused do not count, and
+// refused holds their namespaces.
+func (h *Hub) checkUnused(ctx context.Context, namespace string) (refused sets.Set[string], err error) {
 	var tenants v1alpha1.TenantList
 	if err := h.List(ctx, &tenants); err != nil {
-		return err
+		return nil, err
 	}
 	tenantNames := map[string]string{}
 	for owned, tenant := range policy.TenantsByNamespace(policy.Items(tenants.Items)) {
@@ -71,11 +75,13 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) error {
 	}
 
 	var used InUseError
-	err := h.wait(ctx, "deleted load balancers", func() error {
+	err = h.wait(ctx, "deleted load balancers", func() error {
 		var deleting []string
 		used = nil
-		for kind, list := range map[string]client.ObjectList{"LoadBalancer": &clusterv1.LoadBalancerList{}, "Route": &v1alpha1.RouteList{}} {
-			if err := h.each(ctx, list, namespace, func(o client.Object) error {
+		refused = sets.New[string]()
+		lists := map[string]client.ObjectList{"LoadBalancer": &clusterv1.LoadBalancerList{}, "Route": &v1alpha1.RouteList{}}
+		for _, kind := range []string{"Route", "LoadBalancer"} {
+			if err := h.each(ctx, lists[kind], namespace, func(o client.Object) error {
 				name := fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName())
 				origin := v1alpha1.OriginOf(o)
 				if origin.Kind.RequestsLoadBalancing() {
@@ -86,10 +92,17 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) error {
 				} else if o.GetAnnotations()[v1alpha1.AnnotationRetainUntil] != "" {
 					name = fmt.Sprintf("%s %s/%s in the hub (kept for the missing %s %s)", kind, o.GetNamespace(), o.GetName(), origin.Kind, origin.Key())
 				}
-				// The agent deletes the LoadBalancer of Ingresses after the last Ingress.
-				if o.GetDeletionTimestamp() != nil || origin.Kind == v1alpha1.OriginIngresses {
+				switch {
+				case o.GetDeletionTimestamp() != nil:
 					deleting = append(deleting, name)
-				} else {
+				case origin.Kind == v1alpha1.OriginIngresses:
+					// The agent deletes this LoadBalancer after the last Ingress, which a refused Route prevents.
+					if !refused.Has(o.GetNamespace()) {
+						deleting = append(deleting, name)
+					}
+				case origin.Kind.RequestsLoadBalancing() && isRefused(o):
+					refused.Insert(o.GetNamespace())
+				default:
 					used = append(used, name)
 				}
 				return nil
@@ -102,7 +115,25 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) error {
 		}
 		return nil
 	})
-	return cmp.Or(err, used.orNil())
+	return refused, cmp.Or(err, used.orNil())
+}
+
+// isRefused reports whether a LoadBalancer or Route has no address, for a reason that waiting does not fix.
+func isRefused(o client.Object) bool {
+	var addresses int
+	var conditions []metav1.Condition
+	switch o := o.(type) {
+	case *clusterv1.LoadBalancer:
+		addresses, conditions = len(o.Status.Addresses), o.Status.Conditions
+	case *v1alpha1.Route:
+		addresses, conditions = len(o.Status.Addresses), o.Status.Conditions
+	}
+
+	steps := []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed}
+	failed := func(c metav1.Condition) bool {
+		return slices.Contains(steps, c.Type) && c.Status == metav1.ConditionFalse && !clusterv1.IsTransient(c.Reason)
+	}
+	return addresses == 0 && slices.ContainsFunc(conditions, failed)
 }
 
 // CheckAgentUnused returns an InUseError if the agent serves Services, Ingresses or Gateways of the cluster.
@@ -125,18 +156,33 @@ func (c *Cluster) CheckAgentUnused(ctx context.Context) error {
 	return InUseError(slices.Concat(services, ingresses, gateways)).orNil()
 }
 
-// servedObjects describes the objects of a kind that have the agent's annotation or finalizer.
+// servedObjects describes the objects of a kind that the agent serves.
 func (c *Cluster) servedObjects(ctx context.Context, kind string, list client.ObjectList) ([]string, error) {
-	isOurs := func(finalizer string) bool { return strings.HasPrefix(finalizer, "fairlead.dev/") }
-
 	var served []string
 	err := c.each(ctx, list, "", func(o client.Object) error {
-		if o.GetAnnotations()[v1alpha1.AnnotationLoadBalancer] != "" || slices.ContainsFunc(o.GetFinalizers(), isOurs) {
-			served = append(served, fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName()))
+		if !isServed(o) {
+			return nil
 		}
+		name := fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName())
+		if o.GetLabels()[v1alpha1.LabelTakeOver] == "true" {
+			name = "the label " + v1alpha1.LabelTakeOver + " of " + name
+		}
+		served = append(served, name)
 		return nil
 	})
 	return served, err
+}
+
+// isServed reports whether clients may depend on Fairlead to reach a Service or Ingress.
+func isServed(o client.Object) bool {
+	isOurs := func(finalizer string) bool { return strings.HasPrefix(finalizer, "fairlead.dev/") }
+	if o.GetAnnotations()[v1alpha1.AnnotationLoadBalancer] == "" && !slices.ContainsFunc(o.GetFinalizers(), isOurs) {
+		return false
+	}
+	if ing, ok := o.(*networkingv1.Ingress); ok {
+		return ingress.ShowsOwnAddresses(ing)
+	}
+	return !service.IsUnserved(o.(*corev1.Service))
 }
 
 // servedGateways describes the Gateways of the agent's GatewayClasses that have an address.
@@ -163,15 +209,19 @@ func (c *Cluster) servedGateways(ctx context.Context) ([]string, error) {
 	return served, nil
 }
 
-// RemoveCompanions deletes the NodePort Services that the agent created for backends. The agent itself
-// keeps them for a while after their last use.
-func (c *Cluster) RemoveCompanions(ctx context.Context) error {
-	return c.each(ctx, &corev1.ServiceList{}, "", func(o client.Object) error {
-		if o.GetLabels()[routing.LabelBackend] == "" || len(o.GetOwnerReferences()) == 0 {
-			return nil
-		}
-		return client.IgnoreNotFound(c.Delete(ctx, o))
-	})
+// StopAgent deletes the agent's Deployment, and then what the agent has left in the cluster: its companion
+// Services, and its finalizers and status on Services and Ingresses.
+func (h *Hub) StopAgent(ctx context.Context, cluster *Cluster) error {
+	deployment := &appsv1.Deployment{ObjectMeta: inSystemNamespace(agentName)}
+	if err := h.remove(ctx, cluster, deployment, client.PropagationPolicy(metav1.DeletePropagationForeground)); err != nil {
+		return err
+	}
+
+	log := slog.New(slog.DiscardHandler)
+	if _, err := service.Cleanup(ctx, cluster, service.Filter{}, log); err != nil {
+		return err
+	}
+	return ingress.Cleanup(ctx, cluster, log)
 }
 
 // remove deletes an object and waits until it is gone.
@@ -233,21 +283,27 @@ func (h *Hub) Leave(ctx context.Context, name string, cluster *Cluster, force bo
 			return err
 		}
 	}
+	if cluster != nil && !force {
+		if err := cluster.CheckAgentUnused(ctx); err != nil {
+			return err
+		}
+	}
 
+	var refused sets.Set[string]
 	switch {
 	case t == nil:
 		h.progress("There is no Tenant %s", name)
 	case force:
 		err = h.Abandon(ctx, t)
 	default:
-		err = h.checkUnused(ctx, t.NamespaceName())
+		refused, err = h.checkUnused(ctx, t.NamespaceName())
 	}
 	if err != nil {
 		return err
 	}
 
 	if t != nil {
-		if err := h.remove(ctx, h.Cluster, t); err != nil {
+		if err := h.removeTenant(ctx, t, refused); err != nil {
 			return err
 		}
 	}
@@ -257,15 +313,22 @@ func (h *Hub) Leave(ctx context.Context, name string, cluster *Cluster, force bo
 	return h.removeAgent(ctx, cluster)
 }
 
-// checkAgentRemovable fails if a cluster's agent belongs to Helm or another Tenant, or is in use.
+// removeTenant deletes a Tenant and waits until it is gone. refused is the result of checkUnused.
+func (h *Hub) removeTenant(ctx context.Context, t *v1alpha1.Tenant, refused sets.Set[string]) error {
+	if refused.Has(t.NamespaceName()) {
+		if err := h.Abandon(ctx, t); err != nil {
+			return err
+		}
+	}
+	return h.remove(ctx, h.Cluster, t)
+}
+
+// checkAgentRemovable fails if a cluster's agent belongs to Helm or another Tenant.
 func (h *Hub) checkAgentRemovable(ctx context.Context, tenant string, cluster *Cluster) error {
 	if _, err := cluster.agent(ctx); err != nil {
 		return err
 	}
-	if err := h.checkBinding(ctx, tenant, cluster); err != nil {
-		return err
-	}
-	return cluster.CheckAgentUnused(ctx)
+	return h.checkBinding(ctx, tenant, cluster)
 }
 
 func inSystemNamespace(name string) metav1.ObjectMeta {
@@ -274,11 +337,7 @@ func inSystemNamespace(name string) metav1.ObjectMeta {
 
 // removeAgent deletes the agent, and then its companion Services, credentials and permissions.
 func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
-	deployment := &appsv1.Deployment{ObjectMeta: inSystemNamespace(agentName)}
-	if err := h.remove(ctx, cluster, deployment, client.PropagationPolicy(metav1.DeletePropagationForeground)); err != nil {
-		return err
-	}
-	if err := cluster.RemoveCompanions(ctx); err != nil {
+	if err := h.StopAgent(ctx, cluster); err != nil {
 		return err
 	}
 
@@ -329,21 +388,23 @@ func (c *Cluster) agentManifests(ctx context.Context) ([]*unstructured.Unstructu
 // PrepareUninstall removes everything in the hub that needs running managers and proxies to be
 // deleted. It returns an InUseError, and changes nothing, if there are load balancers.
 func (h *Hub) PrepareUninstall(ctx context.Context) error {
-	if err := h.checkUnused(ctx, ""); err != nil {
+	refused, err := h.checkUnused(ctx, "")
+	if err != nil {
 		return err
 	}
 	if err := h.waitForDNSRecords(ctx); err != nil {
 		return err
 	}
 
+	removeTenant := func(o client.Object) error { return h.removeTenant(ctx, o.(*v1alpha1.Tenant), refused) }
+	if err := h.each(ctx, &v1alpha1.TenantList{}, "", removeTenant); err != nil {
+		return err
+	}
 	remove := func(o client.Object) error { return h.remove(ctx, h.Cluster, o) }
-	for _, list := range []client.ObjectList{&v1alpha1.TenantList{}, &v1alpha1.LoadBalancerClassList{}, &v1alpha1.AddressPoolList{}} {
+	for _, list := range []client.ObjectList{&v1alpha1.LoadBalancerClassList{}, &v1alpha1.AddressPoolList{}} {
 		if err := h.each(ctx, list, "", remove); err != nil {
 			return err
 		}
-	}
-	if err := h.RemoveCompanions(ctx); err != nil { // The hub can run an agent too.
-		return err
 	}
 	if err := h.removeProxies(ctx); err != nil {
 		return err
@@ -368,11 +429,16 @@ func (h *Hub) waitForDNSRecords(ctx context.Context) error {
 	})
 }
 
-// removeProxies deletes the proxies' DaemonSet and all Proxies. A proxy cleans up its node when its
+// RemoveProxyPods deletes the proxies' DaemonSet and waits for its Pods. A proxy cleans up its node when its
 // DaemonSet is deleted, and needs its permissions until then.
-func (h *Hub) removeProxies(ctx context.Context) error {
+func (h *Hub) RemoveProxyPods(ctx context.Context) error {
 	daemonSet := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyPodNamespace, Name: "fairlead-proxy"}}
-	if err := h.remove(ctx, h.Cluster, daemonSet, client.PropagationPolicy(metav1.DeletePropagationForeground)); err != nil {
+	return h.remove(ctx, h.Cluster, daemonSet, client.PropagationPolicy(metav1.DeletePropagationForeground))
+}
+
+// removeProxies deletes the proxies' DaemonSet and all Proxies.
+func (h *Hub) removeProxies(ctx context.Context) error {
+	if err := h.RemoveProxyPods(ctx); err != nil {
 		return err
 	}
 

@@ -125,7 +125,9 @@ func TestLeaveRefusesWithoutChangingAnything(t *testing.T) {
 			f.clusterAPI.add(service)
 		},
 		"first delete Ingress shop/web": func(f *fixture) {
-			f.clusterAPI.add(&networkingv1.Ingress{ObjectMeta: annotated("shop", "web", v1alpha1.AnnotationLoadBalancer, "web")})
+			ingress := &networkingv1.Ingress{ObjectMeta: annotated("shop", "web", v1alpha1.AnnotationLoadBalancer, "web")}
+			ingress.Status.LoadBalancer.Ingress = []networkingv1.IngressLoadBalancerIngress{{IP: "192.0.2.1"}}
+			f.clusterAPI.add(ingress)
 		},
 		"first delete Gateway shop/edge": func(f *fixture) { f.addGateway(v1alpha1.GatewayController) },
 		"belongs to the Helm release":    func(f *fixture) { f.addHelmAgent() },

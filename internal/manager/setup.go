@@ -27,6 +27,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/controller/loadbalancer"
 	"fairlead.dev/fairlead/internal/manager/controller/multicluster"
 	"fairlead.dev/fairlead/internal/manager/controller/proxyfencing"
+	"fairlead.dev/fairlead/internal/manager/controller/proxyhealth"
 	"fairlead.dev/fairlead/internal/manager/controller/route"
 	"fairlead.dev/fairlead/internal/manager/controller/targetgroup"
 	"fairlead.dev/fairlead/internal/manager/controller/tenant"
@@ -107,7 +108,7 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	if err := errors.Join(mgr.Add(s.runner), s.addEventHandlers(ctx)); err != nil {
 		return err
 	}
-	o.Metrics.MustRegister(addresspool.NewCollector(s.pools), tenant.NewCollector(s.tenants))
+	o.Metrics.MustRegister(addresspool.NewCollector(s.pools), tenant.NewCollector(s.tenants), proxyhealth.NewCollector(s.tracker))
 	backends := s.backends()
 	for name, controllers := range s.controllers(backends) {
 		if !slices.Contains(o.Controllers, name) {
@@ -194,6 +195,7 @@ func (s *state) controllers(backends backend.Registry) map[string][]controller {
 				Metrics: loadbalancer.NewMetrics(s.Metrics), Events: setup.Recorder[*clusterv1.LoadBalancer](m, "Reconcile"), Now: time.Now,
 			}),
 			s.addresses,
+			proxyhealth.New(m.Client, s.tracker),
 			adoption.New(adoption.Options{
 				Logger:    s.logger("adoption"),
 				Client:    m.Client,

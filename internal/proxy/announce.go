@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
@@ -30,8 +31,11 @@ type Announcer interface {
 	Apply(changes []lb.FrontendChange, s *report.State, versions watch.Versions)
 	// Changed is signaled when the result of Failures or Describe may have changed.
 	Changed() <-chan struct{}
-	// Failures returns a new map of the LoadBalancers that clients cannot reach.
-	Failures(*lb.Config) map[lb.ObjectRef]lb.Problem
+	// Suspect reports the pools to which a test connection has failed.
+	Suspect([]dataplane.PoolRef)
+	// Failures returns the LoadBalancers that clients cannot reach, given those that do not work on this
+	// proxy. It does not modify diagnosed.
+	Failures(c *lb.Config, diagnosed map[lb.ObjectRef]lb.Problem) map[lb.ObjectRef]lb.Problem
 	// Describe sets the announcement field and the Announcing condition.
 	Describe(*v1alpha1.ProxyStatus)
 }
@@ -105,10 +109,9 @@ func (l *loop) reportFailures(urgent bool) {
 	if l.state == nil {
 		return
 	}
-	failures := map[lb.ObjectRef]lb.Problem{}
-	maps.Copy(failures, l.diagnosed)
+	failures := l.diagnosed
 	if l.o.Announcer != nil {
-		maps.Copy(failures, l.o.Announcer.Failures(l.applied))
+		failures = l.o.Announcer.Failures(l.applied, l.diagnosed)
 	}
 	if urgent || !maps.Equal(failures, l.state.Failures) {
 		next := *l.state

@@ -93,6 +93,9 @@ func (l *loop) apply(ctx context.Context, base *lb.Config, update *report.Update
 	update.Health = update.Health || len(changes.Health) > 0
 
 	l.base, l.applied = base, &next
+	if l.o.Applied != nil {
+		l.o.Applied(&next)
+	}
 	l.updateProbes(&next)
 	l.o.Metrics.recordConfig(&next)
 	return changes, nil

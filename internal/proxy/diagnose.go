@@ -37,7 +37,7 @@ const (
 )
 
 // diagnoser finds LoadBalancers that the data plane has applied but that cannot carry traffic. Its
-// results are only reported: they never change where traffic goes.
+// results never change which target gets a connection.
 type diagnoser struct {
 	o     Options
 	round int
@@ -105,6 +105,9 @@ func (l *loop) diagnose(ctx context.Context) {
 		}
 		failures := d.run(config, time.Now())
 		failures = addSlowedChecks(failures, config, l.o.Checker.Slowed())
+		if l.o.Announcer != nil {
+			l.o.Announcer.Suspect(d.unreachablePools())
+		}
 		l.do(ctx, func() {
 			l.diagnosed = failures
 			l.reportFailures(false)
@@ -151,17 +154,30 @@ func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Pr
 	return out
 }
 
+// unreachablePools returns the pools whose last test connection failed.
+func (d *diagnoser) unreachablePools() []dataplane.PoolRef {
+	var pools []dataplane.PoolRef
+	for ref, p := range d.pools {
+		if p.reason == clusterv1.ReasonTargetsUnreachable {
+			pools = append(pools, ref)
+		}
+	}
+	return pools
+}
+
 // failure returns why a pool cannot carry traffic, or empty strings.
 func (d *diagnoser) failure(ref dataplane.PoolRef) (reason, message string) {
 	switch p := d.pools[ref]; {
 	case d.faults[ref] == dataplane.ForwardDropped:
-		return clusterv1.ReasonForwardingBlocked, "cannot forward connections: the forward chain of its host's firewall drops them"
+		return clusterv1.ReasonForwardingBlocked, d.faults[ref].Description()
+	case d.faults[ref] == dataplane.ForwardingDisabled:
+		return clusterv1.ReasonForwardingDisabled, d.faults[ref].Description()
 	case d.faults[ref] == dataplane.SourcePortsExhausted:
-		return clusterv1.ReasonSourcePortsExhausted, "drops new connections because it has used up its source ports toward a target"
+		return clusterv1.ReasonSourcePortsExhausted, d.faults[ref].Description()
 	case p != nil && p.reason != "" && p.last.Sub(p.first) >= failureGrace:
 		return p.reason, p.message
 	case d.faults[ref] == dataplane.NoReplies:
-		return clusterv1.ReasonNoReturnPath, "forwards connections to the targets but receives no replies"
+		return clusterv1.ReasonNoReturnPath, d.faults[ref].Description()
 	case !d.layer4Refusals.limited[ref.Tenant].IsZero():
 		return clusterv1.ReasonConnectionLimitReached, limitMessage
 	}

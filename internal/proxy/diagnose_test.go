@@ -28,6 +28,8 @@ func (d *fakeDataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault,
 	return out, nil
 }
 
+func (*fakeDataplane) ProbePath(_, _ netip.Addr, _ netip.AddrPort) error { return nil }
+
 func TestTrafficFailureIsReportedOnlyWhileItPersists(t *testing.T) {
 	for reason, c := range map[string]struct {
 		verdict   lb.HealthStatus
@@ -38,6 +40,7 @@ func TestTrafficFailureIsReportedOnlyWhileItPersists(t *testing.T) {
 		clusterv1.ReasonNoHealthyTargets:     {verdict: lb.Unhealthy, tolerated: failureGrace},
 		clusterv1.ReasonTargetsUnreachable:   {verdict: lb.Healthy, reject: true, tolerated: failureGrace},
 		clusterv1.ReasonForwardingBlocked:    {verdict: lb.Healthy, fault: dataplane.ForwardDropped, tolerated: diagnoseInterval},
+		clusterv1.ReasonForwardingDisabled:   {verdict: lb.Healthy, fault: dataplane.ForwardingDisabled, tolerated: diagnoseInterval},
 		clusterv1.ReasonSourcePortsExhausted: {verdict: lb.Healthy, fault: dataplane.SourcePortsExhausted, tolerated: diagnoseInterval},
 		clusterv1.ReasonNoReturnPath:         {verdict: lb.Healthy, fault: dataplane.NoReplies, tolerated: diagnoseInterval},
 	} {

@@ -85,10 +85,14 @@ type fakeAnnouncer struct {
 	withdrawn sets.Set[string]
 }
 
-func (*fakeAnnouncer) Start(func() bool) func(Exit)                    { return func(Exit) {} }
-func (*fakeAnnouncer) Changed() <-chan struct{}                        { return nil }
-func (*fakeAnnouncer) Failures(*lb.Config) map[lb.ObjectRef]lb.Problem { return nil }
-func (*fakeAnnouncer) Describe(*v1alpha1.ProxyStatus)                  {}
+func (*fakeAnnouncer) Start(func() bool) func(Exit)   { return func(Exit) {} }
+func (*fakeAnnouncer) Changed() <-chan struct{}       { return nil }
+func (*fakeAnnouncer) Suspect([]dataplane.PoolRef)    {}
+func (*fakeAnnouncer) Describe(*v1alpha1.ProxyStatus) {}
+
+func (*fakeAnnouncer) Failures(_ *lb.Config, diagnosed map[lb.ObjectRef]lb.Problem) map[lb.ObjectRef]lb.Problem {
+	return diagnosed
+}
 
 func (a *fakeAnnouncer) Apply(changes []lb.FrontendChange, s *report.State, _ watch.Versions) {
 	a.mu.Lock()

@@ -69,6 +69,8 @@ func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 	case reason == clusterv1.ReasonForwardingBlocked:
 		return "The hub administrator must allow forwarded connections in the proxy host's firewall, for example with `iptables -I FORWARD -m connmark --mark 0x1b000000/0xff000000 -j ACCEPT`, " +
 			"or with `ct mark and 0xff000000 == 0x1b000000 accept` in the nftables forward chain."
+	case reason == clusterv1.ReasonForwardingDisabled:
+		return "The hub administrator must set the sysctl net.ipv4.ip_forward or net.ipv6.conf.all.forwarding to 1 on the proxy host."
 	case reason == clusterv1.ReasonNotAnnounced:
 		return "The hub administrator finds the fix with `kubectl fairlead explain proxy`."
 	case reason == clusterv1.ReasonDuplicateAddress:

@@ -43,9 +43,6 @@ func TestLayer2(t *testing.T) {
 			e.owner(r, isNot(owner))
 			e.must(lan.WaitForResponses(e.ctx, routes))
 			e.keepsConnections(routes, func() {
-				// Until the proxies hear each other, both sides answer. See "Remaining risks" in
-				// docs/concepts/announcement.md.
-				awaitPings()
 				e.shell(e.Switch, "ip link set "+owner.Port+" master lan0")
 				e.waitForMetric(owner, `fairlead_proxy_announcers{subnet="10.1.0.0/20"} 3`)
 				e.waitForMetric(owner, `fairlead_proxy_announcers{subnet="fd01::/64"} 3`)

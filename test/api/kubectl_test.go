@@ -63,7 +63,7 @@ func testTables(t *testing.T, h *hub) {
 			NAME READY AGENT LOADBALANCERS ADDRESSES
 			full True  -     1             1`,
 		"fairlead.dev/v1alpha1/proxies": `
-			NAME   POOL PHASE   DATAPLANE FRONTENDS ANNOUNCED BGP ANNOUNCEMENT
+			NAME   POOL STATUS  DATAPLANE FRONTENDS ANNOUNCED BGP ANNOUNCEMENT
 			edge-1 edge Serving builtin   312       7         1/1 -`,
 		"fairlead.dev/v1alpha1/namespaces/%s/proxyreports": `
 			NAME   REJECTED          TARGETS

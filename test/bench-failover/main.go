@@ -51,6 +51,8 @@ type bench struct {
 	rounds   int
 	saturate time.Duration
 	rows     []row
+	// exposed is the number in the name of the next LoadBalancer.
+	exposed int
 }
 
 // failure carries an error from must to run.
@@ -74,7 +76,7 @@ func main() {
 	b := &bench{ctx: ctx}
 	flag.IntVar(&b.rounds, "rounds", 5, "number of failovers per row")
 	flag.DurationVar(&b.saturate, "saturate", 10*time.Minute, "duration of the part cpu")
-	parts := flag.String("parts", "gaps,planned,bgp,cpu", "comma-separated parts to run")
+	parts := flag.String("parts", "gaps,faults,pauses,planned,bgp,cpu", "comma-separated parts to run")
 	output := flag.String("o", "table", "output format: table or json")
 	flag.Parse()
 	if err := errors.Join(b.run(strings.Split(*parts, ",")), b.print(*output)); err != nil {
@@ -94,7 +96,14 @@ func (b *bench) run(parts []string) (err error) {
 		}
 	}()
 	for _, name := range parts {
-		part := map[string]func(){"gaps": b.gaps, "planned": b.planned, "bgp": b.bgp, "cpu": b.cpu}[name]
+		part := map[string]func(){
+			"gaps":    b.gaps,
+			"faults":  b.faults,
+			"pauses":  b.pauses,
+			"planned": b.planned,
+			"bgp":     b.bgp,
+			"cpu":     b.cpu,
+		}[name]
 		if part == nil {
 			return fmt.Errorf("unknown part %q", name)
 		}
@@ -156,11 +165,17 @@ func (b *bench) unplug(p *lan.Proxy, routes []traffic.Route) (gaps []time.Durati
 	return gaps
 }
 
+func describeGaps(gaps []time.Duration) string {
+	median := slices.Sorted(slices.Values(gaps))[len(gaps)/2]
+	return fmt.Sprintf("gap %.2f s (%.2f to %.2f in %d rounds)",
+		median.Seconds(), slices.Min(gaps).Seconds(), slices.Max(gaps).Seconds(), len(gaps))
+}
+
 // addGaps adds a row and returns the median. A factor of 0 means that there is no goal.
 func (b *bench) addGaps(event string, gaps []time.Duration, factor float64, baseline time.Duration) time.Duration {
 	slices.Sort(gaps)
 	median := gaps[len(gaps)/2]
-	r := row{Event: event, Result: fmt.Sprintf("gap %.2f s (%.2f to %.2f in %d rounds)", median.Seconds(), gaps[0].Seconds(), gaps[len(gaps)-1].Seconds(), len(gaps))}
+	r := row{Event: event, Result: describeGaps(gaps)}
 	if factor > 0 {
 		ratio := float64(median) / float64(baseline)
 		r.Goal, r.Missed = fmt.Sprintf("%.2f times %.2f s; at most %g", ratio, baseline.Seconds(), factor), ratio > factor
@@ -169,11 +184,17 @@ func (b *bench) addGaps(event string, gaps []time.Duration, factor float64, base
 	return median
 }
 
-// ownedBy exposes LoadBalancers, numbered from first, until n have addresses that belong to p.
-func (b *bench) ownedBy(p *lan.Proxy, first, n int) (routes []traffic.Route) {
-	for i := first; len(routes) < n; i++ {
-		r := value(b.Expose(b.ctx, b.Router, fmt.Sprint("web-", i), "className: layer2"))[0]
-		if lb.Owner(r.Address.Addr(), []string{"edge-1", "edge-2", "edge-3"}) == p.Name() {
+// ownedBy exposes further LoadBalancers until n have addresses that belong to p.
+func (b *bench) ownedBy(p *lan.Proxy, n int) (routes []traffic.Route) {
+	var names []string
+	for _, proxy := range b.Proxies {
+		names = append(names, proxy.Name())
+	}
+
+	for len(routes) < n {
+		r := value(b.Expose(b.ctx, b.Router, fmt.Sprint("web-", b.exposed), "className: layer2"))[0]
+		b.exposed++
+		if lb.Owner(r.Address.Addr(), names) == p.Name() {
 			routes = append(routes, r)
 		}
 	}
@@ -202,7 +223,7 @@ func (b *bench) keepalived(id int, advert string) traffic.Route {
 // gaps unplugs a host that has Fairlead's and keepalived's addresses, so each round measures all.
 func (b *bench) gaps() {
 	p := b.Proxies[0]
-	routes := append(b.ownedBy(p, 0, 1), b.keepalived(1, "1"), b.keepalived(2, "0.1"))
+	routes := append(b.ownedBy(p, 1), b.keepalived(1, "1"), b.keepalived(2, "0.1"))
 	var own, standard, fast, hubDown, many []time.Duration
 	for range b.rounds {
 		for _, r := range routes {
@@ -230,7 +251,8 @@ func (b *bench) gaps() {
 	}
 	must(g.Wait())
 	must(lan.WaitForResponses(b.ctx, value(b.Routes(b.ctx, b.Router, fmt.Sprint("web-", addresses-1)))))
-	routes = b.ownedBy(p, addresses/2, 4)
+	b.exposed = addresses / 2
+	routes = b.ownedBy(p, 4)
 	for range b.rounds {
 		b.waitForOwner(routes[0], p)
 		many = append(many, slices.Max(b.unplug(p, routes)))
@@ -279,7 +301,7 @@ func (b *bench) disableRelay() {
 
 func (b *bench) planned() {
 	p := b.Proxies[0]
-	routes := b.ownedBy(p, 0, 1)
+	routes := b.ownedBy(p, 1)
 	b.addLosses("drain and return", false, routes, b.drainAndReturn(p))
 	b.addLosses("process killed, back after 1 s", false, routes, restart(p.Process, time.Second))
 	b.addLosses("process killed, back after 5 s", false, routes, restart(p.Process, 5*time.Second))

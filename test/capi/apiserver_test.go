@@ -179,7 +179,7 @@ func (c *gatedConn) Close() error {
 
 // sendRequest sends one request on a new connection and returns the Machine that responded.
 func sendRequest(ctx context.Context, client *tls.Config, target string) (machine string, err error) {
-	transport := &http.Transport{DialContext: dialFromRandomAddress, TLSClientConfig: client, DisableKeepAlives: true}
+	transport := &http.Transport{TLSClientConfig: client, DisableKeepAlives: true}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
 	if err != nil {
 		return "", err

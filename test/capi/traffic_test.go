@@ -10,8 +10,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math/rand/v2"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -33,17 +31,6 @@ const (
 )
 
 var requestInterval = flag.Duration("every", 40*time.Millisecond, "`time` between two requests to a control plane")
-
-// dialFromRandomAddress connects to a loopback address from a random one in 127.76.0.0/16.
-// Conntrack keeps some closed connections as established, and sends a new connection from the same
-// address and port to the same target, even if it has crashed. See docs/known-limitations.md.
-func dialFromRandomAddress(ctx context.Context, network, address string) (net.Conn, error) {
-	var d net.Dialer
-	if strings.HasPrefix(address, "127.") {
-		d.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 76, rand.N[byte](255), rand.N[byte](255))}
-	}
-	return d.DialContext(ctx, network, address)
-}
 
 // trafficClient sends requests to an API server at a fixed rate, each on a new connection and
 // without retries. It also keeps watches open, and reopens them when they end.
@@ -168,7 +155,7 @@ func (v *trafficClient) watchLoop(ctx context.Context) {
 // be opened, it returns "" and the error text.
 func (v *trafficClient) watch(ctx context.Context) (machine, end string) {
 	transport := &http.Transport{
-		DialContext: dialFromRandomAddress, TLSClientConfig: v.client, DisableKeepAlives: true,
+		TLSClientConfig: v.client, DisableKeepAlives: true,
 		ResponseHeaderTimeout: v.plan.timeout, TLSHandshakeTimeout: v.plan.timeout,
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, v.url+"/api/v1/nodes?watch=true", nil)

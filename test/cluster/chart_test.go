@@ -69,7 +69,7 @@ func (e env) checkHostIsClean() error {
 	return nil
 }
 
-// TestQuickStart runs docs/getting-started.md. It needs empty clusters, so it must be the first test.
+// TestQuickStart runs docs/getting-started.md. It needs empty clusters, so it must precede the tests that call setup.
 func TestQuickStart(t *testing.T) {
 	hub, tenant := setupWith(t, created)
 	text, err := os.ReadFile("docs/getting-started.md")
@@ -123,7 +123,6 @@ func TestQuickStart(t *testing.T) {
 	g.fails("kubectl fairlead leave prod-eu --tenant-context prod-eu", "Service default/hello")
 	out = g.fails("helm uninstall fairlead", "Service default/hello in tenant prod-eu", "Service default/hello in tenant local")
 	t.Log(out)
-	hub.on(client, g.variables+regexp.MustCompile(`helm rollback [-\w ]+`).FindString(out))
 	_, err = route.Request(t.Context(), "/")
 	if err := errors.Join(contains("the release", hub.on(client, g.variables+"helm status fairlead"), "STATUS: deployed"), err); err != nil {
 		t.Error(err)
@@ -139,7 +138,9 @@ func TestQuickStart(t *testing.T) {
 			"ownerReferences": [{"apiVersion": "v1", "kind": "Service", "name": "kubernetes", "uid": %q}]}}'`,
 			routing.LabelBackend, e.kubectl("get service kubernetes -o jsonpath='{.metadata.uid}'"))
 	}
-	g.run("Uninstall")
+	if strings.Contains(g.run("Uninstall"), "were kept") {
+		t.Error("Helm reports that it kept resources")
+	}
 	if err := hub.checkHostIsClean(); err != nil {
 		t.Error(err)
 	}
@@ -168,6 +169,9 @@ func TestProxyRemoval(t *testing.T) {
 
 	// The agent chart cannot be removed while it serves a Service.
 	g := guide{env: tenant, variables: "export KUBECONFIG=" + tenant.Kubeconfig + "\n"}
-	out := g.fails("helm uninstall -n fairlead-system fairlead-agent", "Service default/removal")
-	tenant.on(client, g.variables+regexp.MustCompile(`helm rollback [-\w ]+`).FindString(out))
+	g.fails("helm uninstall -n fairlead-system fairlead-agent", "Service default/removal")
+	status := tenant.on(client, g.variables+"helm status -n fairlead-system fairlead-agent")
+	if err := contains("the release", status, "STATUS: deployed"); err != nil {
+		t.Error(err)
+	}
 }

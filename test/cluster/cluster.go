@@ -17,9 +17,13 @@ import (
 // EchoImage is the image of the test server, `testpod serve`. It is preloaded on every node.
 const EchoImage = "test.invalid/echo:1"
 
+// Subnet6 is the IPv6 subnet of the client and of the nodes of dual-stack clusters.
+const Subnet6 = "fd00:77::/64"
+
 // Provider creates test clusters whose nodes all share one subnet.
 type Provider interface {
-	// Create starts a cluster with kubeadm's default taints and labels. It may be called concurrently.
+	// Create starts a dual-stack cluster with kubeadm's default taints and labels. IPv4 is its primary
+	// family. Create may be called concurrently.
 	Create(ctx context.Context, name string, nodes int) (*Cluster, error)
 	// Client returns the host from which tests send traffic and run kubectl. It is not a node.
 	Client() Host
@@ -31,7 +35,7 @@ type Provider interface {
 type Host interface {
 	// Name returns the host name, which is also the name of its Node.
 	Name() string
-	// IP returns the host's address in the subnet that all hosts share.
+	// IP returns the host's IPv4 address in the subnet that all hosts share.
 	IP() netip.Addr
 	// Command returns a command that runs on the host as root.
 	Command(ctx context.Context, args ...string) *exec.Cmd
@@ -47,8 +51,10 @@ type Cluster struct {
 	Kubeconfig string
 	// Nodes lists the control plane node first.
 	Nodes []Host
-	// PodCIDR contains all Pod addresses. They are routable from the nodes of every cluster.
+	// PodCIDR contains all IPv4 Pod addresses. They are routable from the nodes of every cluster.
 	PodCIDR netip.Prefix
+	// PodCIDR6 is like PodCIDR for IPv6. It is set only in dual-stack clusters.
+	PodCIDR6 netip.Prefix
 }
 
 // Run runs a command on a host and returns its standard output without surrounding white space.

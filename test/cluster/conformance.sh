@@ -20,7 +20,8 @@ hub() { kubectl --context hub "$@"; }
 tenant() { kubectl --context tenant "$@"; }
 
 install() {
-  RANGE=$range TARGET_CIDRS=10.77.0.0/24,10.200.0.0/14 ECHO_IMAGE=test.invalid/echo:1 bash test/cluster/testdata/install.sh
+  RANGE=$range TARGET_CIDRS=10.77.0.0/24,10.200.0.0/14,fd00:77::/64,fd00:200::/30 \
+    ECHO_IMAGE=test.invalid/echo:1 bash test/cluster/testdata/install.sh
 }
 
 prepare() {

@@ -8,7 +8,7 @@ clusterName: $NAME
 kubernetesVersion: $VERSION
 imageRepository: test.invalid
 encryptionAlgorithm: ECDSA-P256
-networking: {podSubnet: $POD_CIDR}
+networking: {podSubnet: "$POD_CIDRS", serviceSubnet: "$SERVICE_CIDRS"}
 etcd: {local: {imageTag: 3.7.0, extraArgs: [{name: unsafe-no-fsync, value: "true"}]}}
 controllerManager: {extraArgs: [{name: leader-elect, value: "false"}, {name: allocate-node-cidrs, value: "false"}]}
 scheduler: {extraArgs: [{name: leader-elect, value: "false"}]}

@@ -77,8 +77,9 @@ func install() ([2]*cluster.Cluster, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
+	targets := fmt.Sprintf("%s,%s,%s,%s", netip.PrefixFrom(client.IP(), 24).Masked(), c[1].PodCIDR, cluster.Subnet6, c[1].PodCIDR6)
 	_, err = cluster.Run(ctx, client, "", "env", "KUBECONFIG="+c[0].Kubeconfig+":"+c[1].Kubeconfig, "RANGE="+addressRange, "ECHO_IMAGE="+cluster.EchoImage,
-		fmt.Sprintf("TARGET_CIDRS=%s,%s", netip.PrefixFrom(client.IP(), 24).Masked(), c[1].PodCIDR), "bash", "test/cluster/testdata/install.sh")
+		"TARGET_CIDRS="+targets, "bash", "test/cluster/testdata/install.sh")
 	return c, err
 }
 

@@ -26,7 +26,7 @@ var kubeadmConfig string
 //
 // All hosts share the isolated subnet 10.77.0.0/24, where the client is 10.77.0.2. Clusters and
 // nodes are numbered from 1 to 9. For example, node 3 of cluster 1 has the address 10.77.0.13 and
-// the Pod CIDR 10.201.3.0/24.
+// the Pod CIDR 10.201.3.0/24. In a dual-stack cluster, it also has fd00:77::13 and fd00:201:0:3::/64.
 type Namespaces struct {
 	root, dir, version string
 	client             *host
@@ -51,9 +51,11 @@ func NewNamespaces(root string) (*Namespaces, error) {
 	}
 	p.router = p.network.Namespace("router")
 	p.router.Bridge("br0")
-	p.router.Address("br0", "10.77.0.1/24")
+	p.router.Address("br0", "10.77.0.1/24", "fd00:77::1/64")
 	p.router.Sysctl("bridge/bridge-nf-call-iptables", "0")
+	p.router.Sysctl("bridge/bridge-nf-call-ip6tables", "0")
 	p.client = p.addHost("client", 2)
+	p.client.addIPv6()
 	if err := p.network.Err(); err != nil {
 		return nil, errors.Join(fmt.Errorf("creating the network (needs root and the br_netfilter module): %w", err), p.Close())
 	}
@@ -75,11 +77,23 @@ func (p *Namespaces) Close() error {
 	return errors.Join(append(errs, os.RemoveAll(p.dir))...)
 }
 
-// Boot starts the machines of a cluster without running kubeadm. The first controlPlanes of them get
-// the images of the control plane. It also returns a kubeadm configuration that works on them.
+// Boot starts the machines of an IPv4 cluster without running kubeadm. The first controlPlanes of them
+// get the images of the control plane. It also returns a kubeadm configuration that works on them.
 func (p *Namespaces) Boot(ctx context.Context, name string, size, controlPlanes int) (_ *Cluster, config string, _ error) {
+	return p.boot(ctx, name, size, controlPlanes, ipv4Only)
+}
+
+// ipFamilies selects the IP families of a cluster.
+type ipFamilies int
+
+const (
+	ipv4Only ipFamilies = iota
+	dualStack
+)
+
+func (p *Namespaces) boot(ctx context.Context, name string, size, controlPlanes int, families ipFamilies) (*Cluster, string, error) {
 	c := &Cluster{Name: name, Kubeconfig: filepath.Join(p.dir, name+".kubeconfig")}
-	nodes, err := p.addNodes(c, size)
+	nodes, err := p.addNodes(c, size, families)
 	if err != nil {
 		return nil, "", err
 	}
@@ -88,7 +102,7 @@ func (p *Namespaces) Boot(ctx context.Context, name string, size, controlPlanes 
 		if i > 0 && i < controlPlanes {
 			imagesFrom = nodes[0].pid
 		}
-		if err := h.boot(filepath.Join(p.root, "test/cluster/node.sh"), c.PodCIDR, imagesFrom); err != nil {
+		if err := h.boot(filepath.Join(p.root, "test/cluster/node.sh"), c, imagesFrom); err != nil {
 			return nil, "", err
 		}
 		if imagesFrom != "" {
@@ -110,7 +124,14 @@ func (p *Namespaces) Boot(ctx context.Context, name string, size, controlPlanes 
 			return nil, "", err
 		}
 	}
-	return c, strings.NewReplacer("$NAME", name, "$VERSION", p.version, "$POD_CIDR", c.PodCIDR.String()).Replace(kubeadmConfig), nil
+
+	pods, services := c.PodCIDR.String(), "10.96.0.0/12"
+	if families == dualStack {
+		pods += "," + c.PodCIDR6.String()
+		services += ",fd00:96::/112"
+	}
+	variables := strings.NewReplacer("$NAME", name, "$VERSION", p.version, "$POD_CIDRS", pods, "$SERVICE_CIDRS", services)
+	return c, variables.Replace(kubeadmConfig), nil
 }
 
 // PowerOff kills all processes of a node and disconnects it. Its disk is kept.
@@ -129,7 +150,7 @@ func (p *Namespaces) PowerOn(node Host) error {
 
 // Create implements Provider.
 func (p *Namespaces) Create(ctx context.Context, name string, size int) (*Cluster, error) {
-	c, config, err := p.Boot(ctx, name, size, 1)
+	c, config, err := p.boot(ctx, name, size, 1, dualStack)
 	if err != nil {
 		return nil, err
 	}
@@ -155,21 +176,32 @@ func (p *Namespaces) Create(ctx context.Context, name string, size int) (*Cluste
 }
 
 // addNodes sets up the network of a cluster, with routes between the Pods of all nodes.
-func (p *Namespaces) addNodes(c *Cluster, size int) ([]*host, error) {
+func (p *Namespaces) addNodes(c *Cluster, size int, families ipFamilies) ([]*host, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.clusters++; p.clusters > 9 || size < 1 || size > 9 {
 		return nil, fmt.Errorf("cluster %s: the segment holds 9 clusters of 1 to 9 nodes", c.Name)
 	}
 	c.PodCIDR = netip.MustParsePrefix(fmt.Sprintf("10.20%d.0.0/16", p.clusters))
+	if families == dualStack {
+		c.PodCIDR6 = netip.MustParsePrefix(fmt.Sprintf("fd00:20%d::/48", p.clusters))
+	}
+
 	for i := 1; i <= size; i++ {
 		h := p.addHost(fmt.Sprintf("%s-%d", c.Name, i), 10*p.clusters+i)
 		h.podCIDR = fmt.Sprintf("10.20%d.%d.0/24", p.clusters, i)
 		h.ns.Sysctl("ipv4/ip_forward", "1")
 		h.ns.Sysctl("bridge/bridge-nf-call-iptables", "1")
+		if families == dualStack {
+			h.addIPv6()
+			h.podCIDR6 = fmt.Sprintf("fd00:20%d:0:%d::/64", p.clusters, i)
+			h.ns.Sysctl("ipv6/conf/all/forwarding", "1")
+			h.ns.Sysctl("bridge/bridge-nf-call-ip6tables", "1")
+		}
+
 		for _, other := range p.nodes {
-			h.ns.Route(other.podCIDR, other.ip.String())
-			other.ns.Route(h.podCIDR, h.ip.String())
+			h.routeToPods(other)
+			other.routeToPods(h)
 		}
 		p.nodes, c.Nodes = append(p.nodes, h), append(c.Nodes, h)
 	}
@@ -192,6 +224,8 @@ func (p *Namespaces) addHost(name string, octet int) *host {
 
 type host struct {
 	name, podCIDR string
+	// ip6 and podCIDR6 are empty on a host without IPv6.
+	ip6, podCIDR6 string
 	// port is the host's port on the bridge.
 	port string
 	ip   netip.Addr
@@ -200,6 +234,19 @@ type host struct {
 	// pid is the PID of the node's init process. It and the functions are set when the node starts.
 	pid               string
 	stop, togglePower func() error
+}
+
+func (h *host) addIPv6() {
+	h.ip6 = fmt.Sprintf("fd00:77::%d", h.ip.As4()[3])
+	h.ns.Address("eth0", h.ip6+"/64")
+	h.ns.Route("::/0", "fd00:77::1")
+}
+
+func (h *host) routeToPods(node *host) {
+	h.ns.Route(node.podCIDR, node.ip.String())
+	if h.ip6 != "" && node.ip6 != "" {
+		h.ns.Route(node.podCIDR6, node.ip6)
+	}
 }
 
 func (h *host) Name() string { return h.name }
@@ -221,9 +268,12 @@ func (h *host) Command(ctx context.Context, args ...string) *exec.Cmd {
 }
 
 // boot starts a node. imagesFrom is empty, or the pid of a node whose container images it copies.
-func (h *host) boot(script string, clusterCIDR netip.Prefix, imagesFrom string) error {
+func (h *host) boot(script string, c *Cluster, imagesFrom string) error {
 	cmd := h.Command(context.Background(), script)
-	cmd.Env = append(cmd.Env, "NAME="+h.name, "IP="+h.ip.String(), "POD_CIDR="+h.podCIDR, "CLUSTER_CIDR="+clusterCIDR.String())
+	cmd.Env = append(cmd.Env, "NAME="+h.name, "IP="+h.ip.String(), "POD_CIDR="+h.podCIDR, "CLUSTER_CIDR="+c.PodCIDR.String())
+	if h.ip6 != "" {
+		cmd.Env = append(cmd.Env, "IP6="+h.ip6, "POD_CIDR6="+h.podCIDR6, "CLUSTER_CIDR6="+c.PodCIDR6.String())
+	}
 	cmd.Env = append(cmd.Env, "IMAGES_FROM="+imagesFrom)
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C must not interrupt the cleanup.

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs containerd and a kubelet in new mount, PID, UTS, IPC and cgroup namespaces, within the
 # caller's network namespace. Environment: NAME, IP, POD_CIDR (the node's) and CLUSTER_CIDR.
+# A dual-stack node also has IP6, POD_CIDR6 and CLUSTER_CIDR6.
 # IMAGES_FROM is optional: the init PID of an idle node whose container images this node starts with.
 #
 # It prints the PID of the node's init process once containerd is ready. When standard input closes,
@@ -109,8 +110,13 @@ mount_files() {
 
 # configure changes the node's overlays of /etc and /usr, not the machine's files.
 configure() {
+  local ranges="[{\"subnet\": \"$POD_CIDR\"}]"
   hostname "$NAME"
   iptables -t nat -A POSTROUTING -s "$POD_CIDR" ! -d "$CLUSTER_CIDR" -j MASQUERADE
+  if [ -n "${IP6:-}" ]; then
+    ranges+=", [{\"subnet\": \"$POD_CIDR6\"}]"
+    ip6tables -t nat -A POSTROUTING -s "$POD_CIDR6" ! -d "$CLUSTER_CIDR6" -j MASQUERADE
+  fi
   if [ -e "$dir/configured" ]; then
     touch /run/kubelet.enabled
     return
@@ -123,7 +129,7 @@ configure() {
   mkdir -p /etc/cni/net.d /etc/containerd /etc/kubernetes/manifests
   cat >/etc/cni/net.d/bridge.conflist <<END
 {"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "bridge", "isDefaultGateway": true,
-  "hairpinMode": true, "ipam": {"type": "host-local", "subnet": "$POD_CIDR"}}]}
+  "hairpinMode": true, "ipam": {"type": "host-local", "ranges": [$ranges]}}]}
 END
   cat >/etc/containerd/config.toml <<END
 version = 2
@@ -152,7 +158,7 @@ init() {
   while sleep .3; do
     [ -e /run/kubelet.enabled ] || continue
     kubelet --config=/var/lib/kubelet/config.yaml --kubeconfig=/etc/kubernetes/kubelet.conf \
-      --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf &
+      --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf ${IP6:+"--node-ip=$IP,$IP6"} &
     echo $! >/run/kubelet.pid
     wait $! || true
   done &>>/var/log/kubelet.log &

@@ -38,6 +38,7 @@ func TestCredentialRenewal(t *testing.T) {
 	hub.Install(t, crd.Install, rbac.InstallHub)
 	tenant.Install(t, rbac.InstallTenant)
 	kubetest.StartNodes(t, tenant.ControlPlane, "node-1")
+	tenant.create(t, webDeployment)
 	run := func(name string, args ...string) *testkit.Process {
 		return kubetest.StartProcess(t, testkit.Command{Name: name, Path: fairlead, Args: append([]string{name}, args...)})
 	}

@@ -61,6 +61,7 @@ func TestInstall(t *testing.T) {
 	if _, err := tenant.StartNodes(t.Context(), []testkit.NodeSpec{{Name: "node-1"}}); err != nil {
 		t.Fatal(err)
 	}
+	tenant.create(t, webDeployment)
 	served := address(hub, 100)
 	hub.create(t, `{apiVersion: fairlead.dev/v1alpha1, kind: AddressPool, metadata: {name: public}, spec: {ranges: [`+served.String()+`/32]}}`)
 	hub.create(t, `{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: edge}, spec: {proxy: {pool: edge, announce: None}, addressPools: [public]}}`)
@@ -72,6 +73,7 @@ func TestInstall(t *testing.T) {
 	}
 	// Use the builtin data plane on loopback, because nftables would need a network namespace.
 	proxy := runContainer(t, proxyName, proxyPod, address(hub, 203), nil,
+		"$(HOST_IPS)", address(hub, 203).String(),
 		"$(NODE_NAME)", proxyName, "$(HOST_IP)", address(hub, 203).String(), "$(ZONE)", "", "--dataplane=nftables", "--dataplane=builtin",
 		"/etc/fairlead/hub.kubeconfig", hub.account(t, "fairlead-proxies", proxyName), "/var/lib/fairlead", t.TempDir(), "=720h", "=0")
 	all := append(append([]*localContainer{proxy}, managers...), agents...)
@@ -129,6 +131,11 @@ func checkHasConditions(s *corev1.Service) error {
 	return nil
 }
 
+// webDeployment provides the ready Pod without which a Service is not programmed.
+const webDeployment = `{apiVersion: apps/v1, kind: Deployment, metadata: {name: web, namespace: default},
+  spec: {selector: {matchLabels: {app: web}},
+    template: {metadata: {labels: {app: web}}, spec: {containers: [{name: web, image: any}]}}}}`
+
 func service(name string) string {
 	return `{apiVersion: v1, kind: Service, metadata: {name: ` + name + `, namespace: default}, spec: {type: LoadBalancer, selector: {app: web}, ports: [{name: http, port: 8080}]}}`
 }
@@ -154,7 +161,7 @@ func (c *cluster) waitForServicePort(t *testing.T, name string, port int32) *cor
 	return c.waitForService(t, name, func(s *corev1.Service) error {
 		for _, i := range s.Status.LoadBalancer.Ingress {
 			for _, p := range i.Ports {
-				if p.Port == port && p.Error == nil && s.Status.Conditions[0].Status == metav1.ConditionTrue {
+				if p.Port == port && p.Error == nil && len(s.Status.Conditions) > 0 && s.Status.Conditions[0].Status == metav1.ConditionTrue {
 					return nil
 				}
 			}

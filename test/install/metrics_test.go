@@ -18,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/dataplane/resolve"
 	"fairlead.dev/fairlead/internal/manager/controller/loadbalancer"
+	"fairlead.dev/fairlead/internal/manager/controller/proxyhealth"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/proxy/announce"
 	"fairlead.dev/fairlead/internal/proxy/certificates"
@@ -111,6 +112,7 @@ func registeredMetrics(t *testing.T) map[string]metric {
 	t.Helper()
 	log, all := slog.New(slog.DiscardHandler), map[string]metric{}
 	loadbalancer.NewMetrics(registrar{"manager", all})
+	registrar{"manager", all}.MustRegister(proxyhealth.NewCollector(nil))
 	proxy.NewMetrics(registrar{"proxy", all})
 	announce.NewMetrics(registrar{"proxy", all})
 	certificates.NewExpiryMetric(registrar{"proxy", all})

@@ -85,7 +85,8 @@ func testProxyFencing(h *hub) {
 	// A proxy Pod is fenced when its Node does not exist.
 	manifests, err := os.ReadFile("../../config/proxy/rbac.yaml")
 	kubetest.Must(h.t, err)
-	for _, text := range strings.Split(string(manifests), "\n---\n")[1:] {
+	h.Ensure(h.t, kubetest.Namespace(v1alpha1.ProxyPodNamespace))
+	for _, text := range strings.Split(string(manifests), "\n---\n") {
 		h.Ensure(h.t, kubetest.Parse(h.t, text))
 	}
 	pod := h.startFakeProxy("pod")

@@ -133,6 +133,9 @@ const (
 	// ReasonForwardingBlocked: the firewall of a proxy host drops forwarded connections; allow these
 	// connections in the firewall's forward chain.
 	ReasonForwardingBlocked = "ForwardingBlocked"
+	// ReasonForwardingDisabled: IP forwarding was turned off on a proxy host; set net.ipv4.ip_forward or
+	// net.ipv6.conf.all.forwarding to 1.
+	ReasonForwardingDisabled = "ForwardingDisabled"
 	// ReasonNoReturnPath: a proxy preserves client addresses and receives no replies from the
 	// targets; route the targets' replies through the proxy, or set the class's sourceIP to
 	// Masquerade.
@@ -261,7 +264,8 @@ func IsTransient(reason string) bool {
 // although the LoadBalancer is programmed.
 func IsTrafficFailure(reason string) bool {
 	switch reason {
-	case ReasonNoTargets, ReasonNoHealthyTargets, ReasonTargetsUnreachable, ReasonForwardingBlocked, ReasonNoReturnPath, ReasonConnectionLimitReached, ReasonAllClientsBlocked,
+	case ReasonNoTargets, ReasonNoHealthyTargets, ReasonTargetsUnreachable, ReasonForwardingBlocked, ReasonForwardingDisabled,
+		ReasonNoReturnPath, ReasonConnectionLimitReached, ReasonAllClientsBlocked,
 		ReasonNotAnnounced, ReasonDuplicateAddress, ReasonSourcePortsExhausted:
 		return true
 	}

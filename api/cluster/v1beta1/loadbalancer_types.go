@@ -592,8 +592,9 @@ type LoadBalancerStatus struct {
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=atomic
 	ActiveTargets []string `json:"activeTargets,omitempty"`
-	// targetSummary is the number of active and total targets, such as 2/3. It is set only for
-	// Machine and Node targets.
+	// targetSummary is the number of active and total targets, such as 2/3, if the LoadBalancer
+	// selects Machines or Nodes itself. Otherwise it is Nodes, Pods, TargetGroups, Routes or None,
+	// and each TargetGroup has its own numbers.
 	// +optional
 	// +kubebuilder:validation:MaxLength=32
 	TargetSummary string `json:"targetSummary,omitempty"`

@@ -43,6 +43,9 @@ const (
 	// ReasonAgentLeaseExpired: the agent has stopped renewing its Lease; check the agent's logs.
 	// Existing load balancers keep working.
 	ReasonAgentLeaseExpired = "AgentLeaseExpired"
+	// ReasonLeaseExpired: the proxy has stopped renewing its Lease; check that it is running and can
+	// reach the hub.
+	ReasonLeaseExpired = "LeaseExpired"
 	// ReasonAgentConnected: the agent is renewing its Lease.
 	ReasonAgentConnected = "AgentConnected"
 	// ReasonClusterUIDMismatch: an agent in another cluster uses this Tenant's credentials; create a
@@ -108,9 +111,15 @@ const (
 	// addresses from the host's subnet, set the ProxyPool's spec.interfaces, or change the class's
 	// spec.proxy.announce.
 	ReasonNoInterface = "NoInterface"
-	// ReasonHeartbeatsMissing: another proxy's host is up but its heartbeats do not arrive; start that
-	// proxy, or allow the heartbeat UDP port between the hosts.
+	// ReasonHeartbeatsMissing: another proxy's heartbeats do not arrive; start that proxy, repair the
+	// network, or allow the heartbeat UDP port between the hosts.
 	ReasonHeartbeatsMissing = "HeartbeatsMissing"
+	// ReasonNoDefaultRoute: the proxy's host has lost its default route, or lacks one that other hosts of
+	// its pool have; add the route.
+	ReasonNoDefaultRoute = "NoDefaultRoute"
+	// ReasonAddressesYielded: other proxies serve some addresses because this one cannot, so these have
+	// less redundancy; repair the route, firewall or setting of the host that the message names.
+	ReasonAddressesYielded = "AddressesYielded"
 	// ReasonYieldedToPeer: another proxy says that this one is fenced or outdated, and this proxy
 	// cannot check that with the hub; restore its access to the hub.
 	ReasonYieldedToPeer = "YieldedToPeer"

@@ -152,12 +152,13 @@ type ProxyStatus struct {
 // +kubebuilder:resource:path=proxies,scope=Cluster,shortName=px,categories=fairlead
 // +kubebuilder:selectablefield:JSONPath=`.spec.pool`
 // +kubebuilder:printcolumn:name="Pool",type=string,JSONPath=`.spec.pool`
-// +kubebuilder:printcolumn:name="Phase",type=string,JSONPath=`.status.phase`
+// +kubebuilder:printcolumn:name="Status",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`
 // +kubebuilder:printcolumn:name="Dataplane",type=string,JSONPath=`.status.dataplane`
 // +kubebuilder:printcolumn:name="Frontends",type=integer,JSONPath=`.status.frontends`
 // +kubebuilder:printcolumn:name="Announced",type=integer,JSONPath=`.status.announcement.addresses`
 // +kubebuilder:printcolumn:name="BGP",type=string,JSONPath=`.status.announcement.bgpSummary`
 // +kubebuilder:printcolumn:name="Announcement",type=string,JSONPath=`.status.conditions[?(@.type=="Announcing")].reason`
+// +kubebuilder:printcolumn:name="Fenced-By",type=string,JSONPath=`.spec.fenced.by`,priority=1
 // +kubebuilder:printcolumn:name="Version",type=string,JSONPath=`.status.version`,priority=1
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must be at most 63 characters"

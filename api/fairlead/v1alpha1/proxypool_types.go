@@ -188,7 +188,9 @@ type BGPSession struct {
 
 // ProxyAnnouncement reports how a proxy attracts traffic.
 type ProxyAnnouncement struct {
-	// addresses is the number of addresses that this proxy announces.
+	// addresses is the number of addresses that this proxy announces. The manager removes it while
+	// the proxy is unreachable.
+	// +optional
 	Addresses int32 `json:"addresses"`
 	// publicKey is the X25519 key from which other proxies derive the keys that authenticate
 	// heartbeats, in base64.
@@ -212,4 +214,30 @@ type ProxyAnnouncement struct {
 	// spec.draining is true.
 	// +optional
 	OpenConnections *int64 `json:"openConnections,omitempty"`
+	// incomingTraffic says whether neighbors still send new connections to this host. It is set a few
+	// seconds after a draining proxy has handed over its addresses.
+	// +optional
+	IncomingTraffic IncomingTraffic `json:"incomingTraffic,omitempty"`
+	// yieldedAddresses lists the addresses that this proxy leaves to other proxies that serve them better.
+	// Addresses beyond the limit are omitted.
+	// +optional
+	// +kubebuilder:validation:MaxItems=1000
+	// +kubebuilder:validation:items:MaxLength=45
+	// +listType=atomic
+	YieldedAddresses []string `json:"yieldedAddresses,omitempty"`
 }
+
+// MaxYieldedAddresses is the length limit of ProxyAnnouncement.YieldedAddresses.
+const MaxYieldedAddresses = 1000
+
+// IncomingTraffic says whether a drained proxy still gets new connections.
+//
+// +kubebuilder:validation:Enum=Arriving;Stopped
+type IncomingTraffic string
+
+const (
+	// TrafficArriving means that a neighbor still sends connections or UDP packets to the host.
+	TrafficArriving IncomingTraffic = "Arriving"
+	// TrafficStopped means that none has arrived for five seconds.
+	TrafficStopped IncomingTraffic = "Stopped"
+)

@@ -38,6 +38,9 @@ const (
 	LabelJoin = "fairlead.dev/join"
 	// LabelJoinIngress, if "true" on such a Cluster, makes its agent serve Ingresses.
 	LabelJoinIngress = "fairlead.dev/join-ingress"
+	// LabelTakeOver, if "true" on a Service of another load balancer, makes Fairlead serve the addresses in
+	// its status. It is a label, so that the other load balancer can use it to stop announcing them.
+	LabelTakeOver = "fairlead.dev/take-over"
 	// LabelTenant names the Tenant that the manager created an object for.
 	LabelTenant = "fairlead.dev/tenant"
 	// LabelMultiClusterService names the MultiClusterService that the manager created an object for.
@@ -120,6 +123,9 @@ const (
 	// a Service. The agent sets it if the Service cannot have status.loadBalancer or another
 	// controller owns that field.
 	AnnotationPublishedAddresses = "fairlead.dev/published-addresses"
+	// AnnotationAdoptedAddresses is a comma-separated list of the addresses that were in a Service's
+	// status before the agent managed it. The agent leaves them there when it stops managing the Service.
+	AnnotationAdoptedAddresses = "fairlead.dev/adopted-addresses"
 	// AnnotationAppliedResourceVersions on a proxy's Lease repeats Proxy.status.appliedResourceVersions, as JSON, at each renewal.
 	AnnotationAppliedResourceVersions = "fairlead.dev/applied-resource-versions"
 	// AnnotationSequence on a proxy's Lease is the Proxy's status.sequence when the Lease was

@@ -15,5 +15,5 @@ metadata: {name: fairlead-hub, namespace: fairlead-system}
 data: {kubeconfig: {{ quote . }}}
 {{- end }}
 {{- $args := ternary (list "--ingress") list .Values.ingress.enabled }}
+{{- if eq (include "fairlead.defaultController" .) "false" }}{{ $args = append $args "--default-controller=false" }}{{ end }}
 {{ include "fairlead.workload" (dict "root" . "file" "config/agent/agent.yaml" "values" .Values.agent "args" $args "annotations" $annotations) }}
-{{ include "fairlead.hook" (dict "root" . "name" "uninstall-agent" "event" "pre-delete" "account" "fairlead-agent" "values" .Values.agent) }}

@@ -6,6 +6,7 @@
 {{- $args = append $args "--ingress" }}
 {{ include "fairlead.files" (dict "root" . "glob" "config/rbac/ingress/*.yaml" "skip" list) }}
 {{- end }}
+{{- if eq (include "fairlead.defaultController" .) "false" }}{{ $args = append $args "--default-controller=false" }}{{ end }}
 {{ include "fairlead.workload" (dict "root" . "file" "config/agent/agent.yaml" "values" .Values.agent "args" $args "without" "--hub-kubeconfig=/etc/fairlead/hub/kubeconfig") }}
 ---
 apiVersion: fairlead.dev/v1alpha1
@@ -30,18 +31,22 @@ spec:
   {{- end }}
 ---
 # The agent uses its Pod's own token. The manager deletes this namespace with the Tenant.
+# The resource policy keeps an upgrade from deleting the namespace. In a List, it does not make
+# "helm uninstall" report that the namespace was kept.
 apiVersion: v1
-kind: Namespace
-metadata:
-  name: fairlead-local
-  labels: {fairlead.dev/tenant: local}
-  annotations: {fairlead.dev/created-by: helm, helm.sh/resource-policy: keep}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata: {name: fairlead-local-agent, namespace: fairlead-local}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: fairlead-agent}
-subjects: [{kind: ServiceAccount, name: fairlead-agent, namespace: fairlead-system}]
+kind: List
+items:
+- apiVersion: v1
+  kind: Namespace
+  metadata:
+    name: fairlead-local
+    labels: {fairlead.dev/tenant: local}
+    annotations: {fairlead.dev/created-by: helm, helm.sh/resource-policy: keep}
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: RoleBinding
+  metadata: {name: fairlead-local-agent, namespace: fairlead-local}
+  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: fairlead-agent}
+  subjects: [{kind: ServiceAccount, name: fairlead-agent, namespace: fairlead-system}]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -1,5 +1,5 @@
 {{- /* The hooks' permissions exist only while the hooks run. */ -}}
-{{- $annotations := dict "helm.sh/hook" "pre-upgrade,pre-delete" "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" | toJson -}}
+{{- $annotations := include "fairlead.hookAnnotations" "pre-upgrade,pre-delete" -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: fairlead-hook, namespace: fairlead-system, annotations: {{ $annotations }}}
@@ -8,8 +8,8 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: fairlead-hook, annotations: {{ $annotations }}}
 rules:
-- {apiGroups: [""], resources: [namespaces], resourceNames: [kube-system], verbs: [get]}
-- {apiGroups: [""], resources: [services], verbs: [list, delete]} # the companions of the hub's own agent
+{{ include "fairlead.agentRemovalRules" . }}
+- {apiGroups: [fairlead.dev], resources: [tenants], verbs: [patch]}
 - {apiGroups: [apiextensions.k8s.io], resources: [customresourcedefinitions], verbs: [get, create, patch]}
 - {apiGroups: [fairlead.dev], resources: ["*"], verbs: [get, list, delete]}
 - {apiGroups: [cluster.x-k8s.io], resources: [loadbalancers, clusterendpoints], verbs: [list]}
@@ -28,4 +28,11 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: fairlead
 subjects: [{kind: ServiceAccount, name: fairlead-hook, namespace: fairlead-system}]
 {{- /* Helm installs the files in crds/, but does not upgrade them. */}}
 {{ include "fairlead.hook" (dict "root" . "name" "update-crds" "event" "pre-upgrade" "account" "fairlead-hook" "values" .Values.manager) }}
-{{ include "fairlead.hook" (dict "root" . "name" "uninstall-hub" "event" "pre-delete" "account" "fairlead-hook" "values" .Values.manager) }}
+{{- /* Helm would delete the proxies' permissions before they have cleaned up their nodes. */}}
+{{- $proxies := lookup "apps/v1" "DaemonSet" "fairlead-hosts" "fairlead-proxy" }}
+{{- if and (not .Values.proxy.enabled) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $proxies) .Release.Name) }}
+{{ include "fairlead.hook" (dict "root" . "name" "remove-proxies" "event" "pre-upgrade" "account" "fairlead-hook" "values" .Values.manager) }}
+{{- end }}
+{{ include "fairlead.releaseAccess" (dict "root" . "account" "fairlead-hook") }}
+{{- $args := ternary (list "--with-agent") list .Values.agent.enabled }}
+{{ include "fairlead.hook" (dict "root" . "name" "uninstall-hub" "args" $args "event" "pre-delete" "account" "fairlead-hook" "values" .Values.manager) }}

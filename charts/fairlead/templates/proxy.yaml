@@ -1,17 +1,18 @@
 {{- if .Values.proxy.enabled -}}
 {{ include "fairlead.files" (dict "root" . "glob" "config/proxy/*.yaml" "skip" (list "DaemonSet")) }}
+{{- $affinity := include "fairlead.proxyAffinity" . | fromYaml }}
 {{- $args := ternary (list "--http-dataplane=envoy") list .Values.ingress.enabled }}
 {{- /* The last --dataplane overrides the one in the manifest. */}}
 {{- $dataplane := .Values.proxy.dataplane | default "nftables" }}
 {{- if ne $dataplane "nftables" }}{{ $args = append $args (printf "--dataplane=%s" $dataplane) }}{{ end }}
-{{ include "fairlead.workload" (dict "root" . "file" "config/proxy/proxy.yaml" "values" .Values.proxy "args" $args) }}
+{{ include "fairlead.workload" (dict "root" . "file" "config/proxy/proxy.yaml" "values" .Values.proxy "args" $args "affinity" $affinity) }}
 {{- if .Values.ingress.enabled }}
 {{- $file := "config/proxy-envoy/envoy.yaml" }}
 {{- $envoy := first (.Files.Get $file | fromYaml).spec.template.spec.containers }}
 {{- $image := .Values.ingress.envoyImage | default $envoy.image }}
 {{- /* Merging keeps the memory limit if the values set only requests. */}}
 {{- $resources := mergeOverwrite $envoy.resources (.Values.ingress.envoyResources | default dict) }}
-{{ include "fairlead.workload" (dict "root" . "file" $file "values" (set (pick .Values.proxy "nodeSelector" "tolerations") "resources" $resources) "image" $image) }}
+{{ include "fairlead.workload" (dict "root" . "file" $file "values" (set (pick .Values.proxy "nodeSelector" "tolerations") "resources" $resources) "image" $image "affinity" $affinity) }}
 ---
 apiVersion: v1
 kind: ConfigMap

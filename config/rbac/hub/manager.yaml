@@ -37,6 +37,10 @@ rules:
 - apiGroups: [fairlead.dev]
   resources: [proxies]
   verbs: [get, list, watch, patch]
+# Mark the status of an unreachable proxy as unknown.
+- apiGroups: [fairlead.dev]
+  resources: [proxies/status]
+  verbs: [patch]
 # Check whether the Machine of an unreachable proxy still exists.
 - apiGroups: [cluster.x-k8s.io]
   resources: [machines]

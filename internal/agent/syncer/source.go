@@ -64,6 +64,8 @@ type Env struct {
 	// Pods reads the cached addresses of the tenant cluster's Pods. If it is nil, endpoints are not
 	// verified.
 	Pods client.Reader
+	// NodePorts is nil if nothing waits for node ports.
+	NodePorts NodePorts
 	// Namespace is the tenant's namespace in the hub.
 	Namespace string
 	// ClusterUID and HubUID identify the tenant cluster and the hub. HubUID is empty if the agent

@@ -51,6 +51,9 @@ func Diagnose(f *Facts) Report {
 	r.checkPermissions(f.Permissions)
 	r.checkVersions(f)
 	r.checkManager(f)
+	if s, shared := inspect.ManagerPlacement(f.Objects); shared {
+		r.add(Result{Area: areaManager, Object: "replicas", State: s.State, Message: s.Message, Fix: s.Fix})
+	}
 	r.checkProxies(f)
 	r.checkAgents(f)
 	r.checkTokens(f)
@@ -146,16 +149,25 @@ func (r *Report) checkInstalled(all []Installed) {
 	}
 }
 
+// checkPermissions reports each identity that lacks permissions, and a count of the others. All
+// identities belong to one area.
 func (r *Report) checkPermissions(all []Permissions) {
+	good := 0
 	for _, x := range all {
-		c := Result{Area: x.Area, Object: x.Identity, State: output.OK, Message: fmt.Sprintf("has all %d required permissions", x.Required)}
+		c := Result{Area: x.Area, Object: x.Identity}
 		switch {
 		case x.Forbidden:
 			c.State, c.Message, c.Fix = output.Skipped, "no permission to create SubjectAccessReviews", "Use a cluster administrator's kubeconfig."
 		case len(x.Missing) > 0:
-			c.State, c.Message, c.Fix = output.Broken, fmt.Sprintf("lacks permission to %s", diag.List(x.Missing, output.MaxListedNames)), x.Fix
+			c.State, c.Message, c.Fix = output.Broken, "lacks permission to "+diag.List(x.Missing, output.MaxListedNames), x.Fix
+		default:
+			good++
+			continue
 		}
 		r.add(c)
+	}
+	if good > 0 {
+		r.add(Result{Area: all[0].Area, Object: output.Count(good, "identity"), State: output.OK, Message: "all required permissions granted"})
 	}
 }
 
@@ -223,8 +235,8 @@ func (r *Report) checkProxies(f *Facts) {
 	}
 	live := map[string]int{}
 	for _, v := range inspect.ProxyViews(f.Objects, "") {
-		c := r.checkProxy(f, v)
-		if c.State == output.OK || c.State == output.Warning {
+		r.checkProxy(f, v)
+		if v.Serving() {
 			live[v.Pool]++
 		}
 	}
@@ -237,26 +249,25 @@ func (r *Report) checkProxies(f *Facts) {
 	}
 }
 
-func (r *Report) checkProxy(f *Facts, v *ack.Proxy) Result {
-	i := slices.IndexFunc(f.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == v.Name })
-	p := f.Proxies[i]
+func (r *Report) checkProxy(f *Facts, v *ack.Proxy) {
+	p := f.Proxy(v.Name)
 	stage := inspect.ProxyProcessStage(f.Objects, p, v)
 	c := Result{Area: areaProxies, Object: "Proxy " + v.Name, State: stage.State, Message: stage.Message, Since: stage.Since, Fix: stage.Fix}
-	if v.OutOfService {
-		// An operator took the proxy out of service, so this is not a failure.
+	if v.OutOfService && !v.Fenced {
+		// The proxy was decommissioned, so this is not a failure.
 		c.State, c.Fix = output.Skipped, ""
 	}
 	if c.State.IsFailing() && c.Fix == "" {
 		c.Fix = output.Fix(stage.Reason)
 	}
 	lease := f.Lease(v1alpha1.SystemNamespace, v.Name)
-	announcing := inspect.CurrentCondition(p.Status.Conditions, v1alpha1.ConditionAnnouncing, 0)
+	health := inspect.HealthOf(f.Objects, v)
 	switch hub := inspect.ProxyHubStage(f.Objects, p); {
 	case c.State != output.OK:
 	case hub.State != output.OK:
 		c.State, c.Message, c.Since, c.Fix = hub.State, hub.Message, hub.Since, "fairlead explain proxy "+v.Name
-	case announcing != nil && announcing.Status != metav1.ConditionTrue:
-		c.State, c.Message, c.Fix = inspect.AnnouncementSeverity(announcing), announcing.Reason+": "+announcing.Message, "fairlead explain proxy "+v.Name
+	case health.State != output.OK:
+		c.State, c.Message, c.Since, c.Fix = health.State, health.Text(), health.Since, health.Fix
 	case len(p.Status.UnconfirmedNamespaces) > 0:
 		c.State, c.Message = output.Warning, fmt.Sprintf("problems on this proxy may go unreported, because it failed to write ProxyReports in these namespaces: %s", diag.List(p.Status.UnconfirmedNamespaces, output.MaxListedNames))
 		c.Fix = "Check the proxy's logs. To restore the ClusterRole fairlead-proxy, run: " + installCommand(areaRoles)
@@ -266,7 +277,6 @@ func (r *Report) checkProxy(f *Facts, v *ack.Proxy) Result {
 		c.Fix = "Synchronize the clocks with NTP. Until then, the Lease ages shown by the CLI are wrong."
 	}
 	r.add(c)
-	return c
 }
 
 // checkAgents checks that each Tenant's agent is connected to the hub.

@@ -101,7 +101,6 @@ const (
 type Permissions struct {
 	Area     string
 	Identity string
-	Required int
 	// Missing lists the denied permissions, such as "get namespaces".
 	Missing []string
 	// Fix explains how to grant the permissions.

@@ -12,12 +12,12 @@ func TestCheckManagementCluster(t *testing.T) {
 		management ManagementFacts
 		want       string
 	}{
-		"no problems":         {ManagementFacts{HubUID: "hub", Permissions: []Permissions{{Area: areaManagement, Identity: "x", Required: 3}}}, ""},
+		"no problems":         {ManagementFacts{HubUID: "hub", Permissions: []Permissions{{Area: areaManagement, Identity: "x"}}}, ""},
 		"cluster is the hub":  {ManagementFacts{HubUID: "here"}, "broken cluster: this cluster is the hub"},
 		"conflicting manager": {ManagementFacts{HubUID: "hub", Manager: "manager m is the leader"}, "broken manager: manager m is the leader"},
 		"no Cluster API":      {ManagementFacts{HubUID: "hub", MissingKinds: []string{"Machine"}}, "warning Machine: "},
 		"missing CRD":         {ManagementFacts{HubUID: "hub", Installed: []Installed{{Area: areaManagement, Kind: "CustomResourceDefinition", Name: "y", State: InstalledMissing}}}, "broken CustomResourceDefinition y: not found"},
-		"missing permission":  {ManagementFacts{HubUID: "hub", Permissions: []Permissions{{Area: areaManagement, Identity: "x", Required: 3, Missing: []string{"patch machines"}, Fix: installCommand(areaManagement)}}}, "broken x: lacks permission to patch machines"},
+		"missing permission":  {ManagementFacts{HubUID: "hub", Permissions: []Permissions{{Area: areaManagement, Identity: "x", Missing: []string{"patch machines"}, Fix: installCommand(areaManagement)}}}, "broken x: lacks permission to patch machines"},
 	} {
 		r := Report{}
 		r.checkManagement(&ClusterFacts{UID: "here", Management: &c.management})

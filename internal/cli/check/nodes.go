@@ -6,10 +6,13 @@ import (
 	"maps"
 	"slices"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/diag"
+	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 // checkNodes uses the proxies' health check results to report unreachable targets.
@@ -56,7 +59,7 @@ func (b checkScope) compare(o checkScope) int {
 
 // checkReachability reports the targets that fail health checks on a pool's live proxies.
 func (r *Report) checkReachability(f *Facts, object string, by checkScope, targets map[inspect.TargetID]string) {
-	proxies := slices.DeleteFunc(inspect.ProxyViews(f.Objects, by.pool), func(v *ack.Proxy) bool { return !v.Live || v.OutOfService || !v.Reported })
+	proxies := slices.DeleteFunc(inspect.ProxyViews(f.Objects, by.pool), func(v *ack.Proxy) bool { return !v.Serving() })
 	if len(proxies) == 0 {
 		return
 	}
@@ -68,29 +71,56 @@ func (r *Report) checkReachability(f *Facts, object string, by checkScope, targe
 			}
 		}
 		slices.Sort(unhealthy[v.Name])
+		unhealthy[v.Name] = slices.Compact(unhealthy[v.Name])
 	}
+	total := len(slices.Compact(slices.Sorted(maps.Values(targets)))) // A Pod can be in several groups.
 	bad := slices.DeleteFunc(slices.Clone(proxies), func(v *ack.Proxy) bool { return len(unhealthy[v.Name]) == 0 })
 	if len(bad) == 0 {
-		r.add(Result{Area: areaNodes, Object: object, State: output.OK, Message: fmt.Sprintf("no failed health checks (%s, %s)", output.Count(len(proxies), "live proxy"), output.Count(len(targets), "target"))})
+		r.add(Result{Area: areaNodes, Object: object, State: output.OK, Message: fmt.Sprintf("no failed health checks (%s, %s)", output.Count(len(proxies), "live proxy"), output.Count(total, "target"))})
 		return
 	}
 	if len(bad) == len(proxies) && !slices.ContainsFunc(bad, func(v *ack.Proxy) bool { return !slices.Equal(unhealthy[v.Name], unhealthy[bad[0].Name]) }) {
 		names := unhealthy[bad[0].Name]
-		c := Result{Area: areaNodes, Object: object, State: output.Warning, Message: fmt.Sprintf("all live proxies check %s and report these as unhealthy: %s", output.Count(len(targets), "target"), diag.List(names, output.MaxListedNames))}
-		c.Fix = "fairlead explain node " + names[0] + " --hub-namespace " + by.namespace
-		if len(names) == len(targets) {
+		c := Result{Area: areaNodes, Object: object, State: output.Warning, Message: fmt.Sprintf("all live proxies check %s and report these as unhealthy: %s", output.Count(total, "target"), diag.List(names, output.MaxListedNames))}
+		c.Fix = explainCommand(f, by.namespace, names[0])
+		if len(names) == total {
 			c.State = output.Broken
-			c.Fix = "Check the routes from the proxy hosts to the Nodes, and that firewalls allow node ports and health checks. For details, run: " + c.Fix
+			c.Fix = "Check the routes from the proxy hosts to the targets, and that firewalls allow their ports and health checks. For details, run: " + c.Fix
 		}
 		r.add(c)
 		return
 	}
 	for _, v := range bad {
-		c := Result{Area: areaNodes, Object: object, State: output.Warning, Message: fmt.Sprintf("proxies disagree on target health; proxy %s checks %s and reports these as unhealthy: %s", v.Name, output.Count(len(targets), "target"), diag.List(unhealthy[v.Name], output.MaxListedNames))}
-		if len(unhealthy[v.Name]) == len(targets) {
+		cutOff := inspect.HealthOf(f.Objects, v).CutOff
+		if slices.ContainsFunc(cutOff, func(g *v1alpha1.TargetGroup) bool { return g.Namespace == by.namespace }) {
+			continue // checkProxy has reported this.
+		}
+		c := Result{Area: areaNodes, Object: object, State: output.Warning, Message: fmt.Sprintf("proxies disagree on target health; proxy %s checks %s and reports these as unhealthy: %s", v.Name, output.Count(total, "target"), diag.List(unhealthy[v.Name], output.MaxListedNames))}
+		if len(unhealthy[v.Name]) == total {
 			c.State = output.Broken
 		}
-		c.Fix = "Check the routes and firewalls between proxy " + v.Name + " and these targets. For details, run: fairlead explain node " + unhealthy[v.Name][0] + " --hub-namespace " + by.namespace
+		c.Fix = "Check the routes and firewalls between proxy " + v.Name + " and these targets. For details, run: " +
+			explainCommand(f, by.namespace, unhealthy[v.Name][0])
 		r.add(c)
 	}
 }
+
+// explainCommand returns the command that shows the health checks of an existing target.
+func explainCommand(f *Facts, namespace, target string) string {
+	g, _ := inspect.FindTarget(f.Objects, namespace, target)
+	if inspect.IsAgentNodeGroup(g) {
+		return "fairlead explain node " + target + " --hub-namespace " + namespace
+	}
+
+	users := inspect.SelectingLoadBalancers(f.Objects, g)
+	if len(users) == 0 {
+		return "kubectl describe targetgroup " + g.Name + " -n " + namespace
+	}
+	// A tenant writes the origin, and an administrator pastes this command into a shell.
+	if origin, ok := service.Origin(users[0]); ok && isLabel(origin.Namespace) && isLabel(origin.Name) {
+		return fmt.Sprintf("fairlead explain service %s -n %s --hub-namespace %s", origin.Name, origin.Namespace, namespace)
+	}
+	return "fairlead explain loadbalancer " + users[0].Name + " -n " + namespace
+}
+
+func isLabel(s string) bool { return len(validation.IsDNS1123Label(s)) == 0 }

@@ -148,7 +148,6 @@ func (a *inspector) reviewAccess(ctx context.Context, requirements []requirement
 	out := make([]Permissions, len(requirements))
 	for i, n := range requirements {
 		out[i] = n.permissions
-		out[i].Required = len(n.attributes)
 	}
 	for i, q := range reviews {
 		x := &out[q.need]

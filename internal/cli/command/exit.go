@@ -37,5 +37,5 @@ func withUsageExitCode(c *cobra.Command) *cobra.Command {
 const exitCodes = `
 Exit codes:
   0  healthy, possibly with warnings
-  1  something is broken or not ready yet
+  1  something is broken, has lost redundancy or is not ready yet
   2  usage, connection or permission error`

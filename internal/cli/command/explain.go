@@ -15,6 +15,8 @@ const symbolLegend = `
   ✓ ok    ! warning    … waiting    ✗ broken    – skipped
 `
 
+const tenantDefault = " (default: the Tenant of --tenant-context, or else of the hub's own cluster)"
+
 func newExplainCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "explain",
@@ -38,13 +40,16 @@ func newExplainServiceCommand() *cobra.Command {
 		Aliases: []string{"svc"},
 		Short:   "Diagnose a Service in a tenant cluster",
 		Long: `Check a Service's address allocation, proxies and targets, then try to connect to it.
-With --tenant-kubeconfig, also inspect the Service and its events in the tenant cluster.
+With --tenant-context or --tenant-kubeconfig, also inspect the Service and its events in that cluster.
 ` + symbolLegend + exitCodes,
-		Example: `  # Diagnose the Service default/web from the hub
+		Example: `  # Diagnose a Service of the hub's own cluster
+  fairlead explain service web
+
+  # Diagnose the Service default/web from the hub
   fairlead explain service web -n default --tenant prod-eu
 
   # Also inspect the tenant cluster, and print JSON
-  fairlead explain service web --tenant prod-eu --tenant-kubeconfig prod-eu.kubeconfig -o json`,
+  fairlead explain service web --tenant-context prod-eu -o json`,
 		Args: cobra.ExactArgs(1),
 		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
 			key := types.NamespacedName{Namespace: namespace, Name: name}
@@ -62,7 +67,7 @@ With --tenant-kubeconfig, also inspect the Service and its events in the tenant 
 			return e, nil
 		}),
 	}
-	o.add(c, "name of the Tenant that owns the Service")
+	o.add(c, "name of the Tenant that owns the Service"+tenantDefault)
 	c.Flags().BoolVar(&connect, "connect", connect, "also connect from this host to each address and TCP port of the Service")
 	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the Service in the tenant cluster")
 	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string {
@@ -124,10 +129,10 @@ func newExplainNodeCommand() *cobra.Command {
 		Use:   "node NAME",
 		Short: "Show whether a tenant cluster's Node receives connections",
 		Long: `Show whether a Node is a target, its drain progress and health check results, and the Services that
-use it. With --tenant-kubeconfig, also inspect the Node in the tenant cluster.
+use it. With --tenant-context, also inspect the Node in the tenant cluster.
 ` + symbolLegend + exitCodes,
 		Example: `  fairlead explain node node-2 --tenant prod-eu
-  fairlead explain node node-2 --tenant prod-eu --tenant-kubeconfig prod-eu.kubeconfig`,
+  fairlead explain node node-2 --tenant-context prod-eu`,
 		Args: cobra.ExactArgs(1),
 		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
 			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error { return t.ReadNode(ctx, name, objects) })
@@ -137,7 +142,7 @@ use it. With --tenant-kubeconfig, also inspect the Node in the tenant cluster.
 			return explain.Node(objects, hubNamespace, name), nil
 		}),
 	}
-	o.add(c, "name of the Tenant that owns the Node")
+	o.add(c, "name of the Tenant that owns the Node"+tenantDefault)
 	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.names(cmd, inspect.NamesOfNodes) })
 	return withUsageExitCode(c)
 }
@@ -223,6 +228,6 @@ func runExplain(o *hubFlags, diagnose func(context.Context, *inspect.Hub, string
 		if err != nil {
 			return ExitError{2, err}
 		}
-		return exitStatus(e.Served, o.print(cmd, e, e.WriteText))
+		return exitStatus(e.Served && !e.Degraded, o.print(cmd, e, e.WriteText))
 	}
 }

@@ -26,7 +26,7 @@ func newExplainIngressCommand() *cobra.Command {
 		Aliases: []string{"ing"},
 		Short:   "Diagnose an Ingress in a tenant cluster",
 		Long: `Show the conditions, hosts, paths, backends and targets of an Ingress's Route. With
---tenant-kubeconfig, also show the Ingress's events, which report missing Services and Secrets.
+--tenant-context, also show the Ingress's events, which report missing Services and Secrets.
 ` + symbolLegend + exitCodes,
 		Example:           "  fairlead explain ingress shop -n default --tenant prod-eu",
 		Args:              cobra.ExactArgs(1),
@@ -40,7 +40,7 @@ func newExplainIngressCommand() *cobra.Command {
 			return explain.Ingress(objects, hubNamespace, key), nil
 		}),
 	}
-	o.add(c, "name of the Tenant that owns the Ingress")
+	o.add(c, "name of the Tenant that owns the Ingress"+tenantDefault)
 	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the Ingress in the tenant cluster")
 	return withUsageExitCode(c)
 }

@@ -90,10 +90,10 @@ hub's version, or after a failure. It needs administrator access to both cluster
 				return nil, "", errors.New("select the tenant cluster with --tenant-context or --tenant-kubeconfig")
 			}
 			joined, err := hub.Join(ctx, cluster, join)
-			if err == nil {
-				err = hub.WaitForAgent(ctx, cluster, name)
+			if err != nil {
+				return nil, "", err
 			}
-			return joined, fmt.Sprintf("✓ Tenant %s has joined. Its Services of type LoadBalancer now get addresses.", name), err
+			return joined, describeJoin(joined), hub.WaitForAgent(ctx, cluster, name)
 		}),
 	}
 	o.add(c)
@@ -102,7 +102,30 @@ hub's version, or after a failure. It needs administrator access to both cluster
 	addTenantOptions(c, &join.TenantOptions, " (default: the /24 and /64 subnets of its nodes)")
 	c.Flags().StringVar(&join.Image, "image", "", "the agent's image (default: the image of the hub's manager)")
 	c.Flags().BoolVar(&join.Ingress, "ingress", false, "also serve Ingresses, which lets the agent read the cluster's Secrets")
+	defaultController := c.Flags().Bool("default-controller", false,
+		"serve Services without spec.loadBalancerClass (default: as before, or at first only if the cluster has no other load balancer)")
+	c.PreRun = func(*cobra.Command, []string) {
+		if c.Flags().Changed("default-controller") {
+			join.DefaultController = defaultController
+		}
+	}
 	return c
+}
+
+func describeJoin(j *install.Joined) string {
+	var result string
+	switch j.PreviousImage {
+	case "", j.Image:
+		result = fmt.Sprintf("✓ Tenant %s has joined.", j.Tenant)
+	default:
+		result = fmt.Sprintf("✓ Upgraded the agent of Tenant %s from %s to %s.", j.Tenant, j.PreviousImage, j.Image)
+	}
+
+	if j.DefaultController {
+		return result + "\nServices of type LoadBalancer get addresses from Fairlead."
+	}
+	return result + "\nFairlead leaves Services without a class to the other load balancer. " +
+		"To use Fairlead for a Service, see docs/guides/trial.md."
 }
 
 func newLeaveCommand() *cobra.Command {
@@ -111,8 +134,8 @@ func newLeaveCommand() *cobra.Command {
 		Use:   "leave NAME",
 		Short: "Remove a tenant cluster from the hub",
 		Long: `Delete the Tenant NAME, which revokes its credentials. With --tenant-context or --tenant-kubeconfig,
-also remove the agent that "fairlead join" installed. If the tenant has load balancers, the command
-lists them and changes nothing.`,
+also remove the agent that "fairlead join" installed. If the tenant has load balancers in use, the
+command lists them and changes nothing, unless you use --force.`,
 		Example: "  fairlead leave prod-eu --context hub --tenant-context prod-eu",
 		Args:    cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, hub *install.Hub, cluster *install.Cluster, name string) (any, string, error) {
@@ -121,9 +144,7 @@ lists them and changes nothing.`,
 	}
 	o.add(c)
 	o.addCluster(c)
-	c.Flags().BoolVar(&force, "force", false, "also delete the tenant's load balancers; for a cluster that no longer exists")
-	c.MarkFlagsMutuallyExclusive("force", "tenant-context")
-	c.MarkFlagsMutuallyExclusive("force", "tenant-kubeconfig")
+	c.Flags().BoolVar(&force, "force", false, "also delete the tenant's load balancers, which stops their traffic")
 	return c
 }
 

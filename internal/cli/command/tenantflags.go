@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
 // tenantFlags extends hubFlags with the flags that select a tenant and its cluster.
@@ -36,7 +38,7 @@ func (o *tenantFlags) add(c *cobra.Command, tenantUsage string) {
 func (o *tenantFlags) addCluster(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&o.tenantKubeconfig, "tenant-kubeconfig", "", "path to the tenant cluster's kubeconfig")
-	f.StringVar(&o.tenantContext, "tenant-context", "", "name of the context to use in --tenant-kubeconfig")
+	f.StringVar(&o.tenantContext, "tenant-context", "", "name of the tenant cluster's kubeconfig context")
 }
 
 // namespace returns the Tenant's namespace in the hub.
@@ -71,23 +73,44 @@ func (o *tenantFlags) connectCluster() (*inspect.Tenant, error) {
 	return inspect.NewTenant(cfg, scheme)
 }
 
-// read returns the objects in the Tenant's hub namespace and the name of that namespace. If a
-// tenant cluster was specified, it also calls readTenant.
+// locate returns the Tenant's hub namespace, and its cluster if that is known. If no flag names the
+// Tenant, it is the one that is bound to the tenant cluster, which defaults to the hub's own cluster.
+func (o *tenantFlags) locate(ctx context.Context, hub *inspect.Hub) (string, *inspect.Tenant, error) {
+	cluster, err := o.cluster()
+	if err != nil {
+		return "", nil, err
+	}
+	if o.tenant != "" || o.hubNamespace != "" {
+		namespace, err := o.namespace(ctx, hub)
+		return namespace, cluster, err
+	}
+
+	if cluster == nil {
+		cluster = &inspect.Tenant{Client: hub.Client, Config: hub.Config}
+	}
+	namespace, err := hub.NamespaceOfCluster(ctx, cluster.Client)
+	if err != nil {
+		return "", nil, fmt.Errorf("%w; select the Tenant with --tenant or --hub-namespace", err)
+	}
+	return namespace, cluster, nil
+}
+
+// read returns the objects in the Tenant's hub namespace and the name of that namespace. If the
+// tenant cluster is known, it also calls readTenant.
 func (o *tenantFlags) read(ctx context.Context, hub *inspect.Hub, readTenant func(*inspect.Tenant, *inspect.Objects) error) (*inspect.Objects, string, error) {
-	namespace, err := o.namespace(ctx, hub)
+	namespace, cluster, err := o.locate(ctx, hub)
 	if err != nil {
 		return nil, "", err
 	}
 	objects, err := hub.ReadNamespace(ctx, namespace)
-	if err != nil {
-		return nil, "", err
+	if err != nil || cluster == nil {
+		return objects, namespace, err
 	}
-	tenant, err := o.cluster()
-	if err != nil {
-		return nil, "", err
-	}
-	if tenant != nil {
-		err = readTenant(tenant, objects)
+
+	hubOnly := *objects
+	err = readTenant(cluster, objects)
+	if apierrors.IsForbidden(err) && o.tenantKubeconfig == "" && o.tenantContext == "" {
+		return &hubOnly, namespace, nil // The role fairlead-operator does not cover the hub's workloads.
 	}
 	return objects, namespace, err
 }
@@ -100,7 +123,7 @@ func (o *tenantFlags) names(cmd *cobra.Command, resource string) []string {
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
-	namespace, err := o.namespace(ctx, hub)
+	namespace, _, err := o.locate(ctx, hub)
 	if err != nil {
 		return nil
 	}

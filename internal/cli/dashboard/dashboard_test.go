@@ -14,6 +14,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/cli/clitest"
 	"fairlead.dev/fairlead/internal/cli/explain"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
@@ -74,6 +75,29 @@ func TestPagesAreBoundedOnLargeHub(t *testing.T) {
 		} {
 			if body := request(h, "GET", "http://localhost"+path).Body.String(); !strings.Contains(body, want) || len(body) > 50_000 {
 				t.Errorf("%s: got %d bytes, want at most 50000 that contain %q:\n%.3000s", path, len(body), want, body)
+			}
+		}
+	})
+}
+
+func TestOverviewShowsAnnouncementsAndLostRedundancy(t *testing.T) {
+	o := clitest.BaseObjects(t)
+	o.Proxy("edge-1").Status.Announcement = &v1alpha1.ProxyAnnouncement{Addresses: 3}
+	o.Proxy("edge-2").Status.Announcement = &v1alpha1.ProxyAnnouncement{Addresses: 6}
+	o.Proxy("edge-2").Spec.Fenced = &v1alpha1.Fence{By: "admin"}
+
+	synctest.Test(t, func(t *testing.T) {
+		h := newHandler("hub", func() (*inspect.Objects, error) { return o, nil })
+		body := request(h, "GET", "http://localhost/").Body.String()
+		for text, want := range map[string]bool{
+			"announces 3 addresses": true,
+			"Remove spec.fenced":    true,
+			"1 <small>of 2 healthy": true,
+			"announces 6 addresses": false,
+			"of 0 ready":            false,
+		} {
+			if strings.Contains(body, text) != want {
+				t.Errorf("want the presence of %q to be %t in:\n%s", text, want, body)
 			}
 		}
 	})

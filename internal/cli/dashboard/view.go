@@ -73,17 +73,21 @@ func (s *snapshot) search(list, query string) []*row {
 	})
 }
 
-// Describe replaces a generated name with the Service or Ingress that it stands for.
-func (s *snapshot) Describe(object string) string {
-	if r := s.byLink[link(object)]; r != nil && r.Origin != "" {
-		return r.Title + " in " + r.Namespace
-	}
-	return object
+// HealthyProxies counts the proxies that have no problem.
+func (s *snapshot) HealthyProxies() int {
+	return len(slices.DeleteFunc(slices.Clone(s.Proxies), func(p status.ProxyLine) bool { return p.State != output.OK }))
 }
 
-// LiveProxies counts the proxies that serve the current configuration.
-func (s *snapshot) LiveProxies() int {
-	return len(slices.DeleteFunc(slices.Clone(s.Proxies), func(p status.ProxyLine) bool { return p.State != output.OK }))
+// Load describes how many addresses a proxy announces and how many ports it serves.
+func (*snapshot) Load(p status.ProxyLine) string {
+	var parts []string
+	if p.Announced != nil {
+		parts = append(parts, "announces "+output.CountAddresses(*p.Announced))
+	}
+	if p.Frontends != nil {
+		parts = append(parts, output.Count(int(*p.Frontends), "port"))
+	}
+	return strings.Join(parts, " · ")
 }
 
 // link returns the path of the page for "Kind name" or "Kind namespace/name", or "" if it has none.

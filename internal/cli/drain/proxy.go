@@ -46,8 +46,13 @@ func PlanProxy(o *inspect.Objects, name string, force bool) (*ProxyResult, error
 		d.Message = "counting the open connections"
 	case a.OpenConnections == nil:
 		d.Message = "handing over " + output.CountAddresses(a.Addresses)
+	case a.IncomingTraffic == v1alpha1.TrafficArriving:
+		d.Message = "the addresses have moved, but a router or client still sends new connections to this host; " +
+			"clear its ARP or neighbor cache, and remove static entries and routes"
 	case *a.OpenConnections > 0:
 		d.Message = "the addresses have moved; waiting for " + output.Count(int(*a.OpenConnections), "open connection")
+	case a.IncomingTraffic != v1alpha1.TrafficStopped:
+		d.Message = "checking that no new connections arrive"
 	default:
 		d.State, d.Message = Drained, "the proxy announces no addresses and has no open connections"
 	}

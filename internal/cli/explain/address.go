@@ -259,6 +259,14 @@ func holdersStage(o *inspect.Objects, entry *v1alpha1.Address) output.Stage {
 	return r
 }
 
+// affectsHolder reports whether a proxy's fault concerns a LoadBalancer that holds the address.
+func affectsHolder(o *inspect.Objects, health *inspect.ProxyHealth, entry *v1alpha1.Address) bool {
+	return slices.ContainsFunc(entry.Spec.Holders, func(h v1alpha1.Holder) bool {
+		l := o.LoadBalancer(h.Namespace, h.Name)
+		return l != nil && health.Affects(l)
+	})
+}
+
 // servingStage reports the state of each proxy that should serve the address.
 func servingStage(o *inspect.Objects, a netip.Addr, entry *v1alpha1.Address) output.Stage {
 	r := output.Stage{Name: "proxies", State: output.OK}
@@ -270,6 +278,10 @@ func servingStage(o *inspect.Objects, a netip.Addr, entry *v1alpha1.Address) out
 		state, text, since := inspect.ProxyState(o, v)
 		if state == output.OK || state == output.Warning {
 			serving++
+		}
+		if h := inspect.HealthOf(o, v); affectsHolder(o, h, entry) {
+			r.Reason = reasonProxyFault
+			state, text, since = h.State, h.Text(), h.Since
 		}
 		r.Evidence = append(r.Evidence, output.Evidence{State: state, Text: v.Name + ": " + text, Since: since})
 		r.Evidence = append(r.Evidence, conflictEvidence(v, a, entry)...)

@@ -112,7 +112,7 @@ func serviceStage(o *inspect.Objects, key types.NamespacedName) output.Stage {
 	s := findService(o, key)
 	switch {
 	case o.Services == nil:
-		r.State, r.Message = output.Skipped, "the Service was not inspected; pass --tenant-kubeconfig to read it from the tenant cluster"
+		r.State, r.Message = output.Skipped, "the Service was not inspected; pass --tenant-context to read it from the tenant cluster"
 	case s == nil:
 		r.Message, r.Fix = "the tenant cluster has no Service "+key.String(), "Create the Service, or check its name with: kubectl get services -A"
 	case s.DeletionTimestamp != nil:
@@ -193,6 +193,8 @@ func noLoadBalancerStage(o *inspect.Objects, namespace string, key types.Namespa
 		if c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); c != nil {
 			r.Reason, r.Fix = c.Reason, cmp.Or(output.Fix(c.Reason), r.Fix)
 			r.Evidence = append(r.Evidence, output.Evidence{State: output.Broken, Text: "Service condition: " + c.Message, Since: &c.LastTransitionTime})
+		} else if len(s.Status.LoadBalancer.Ingress) > 0 && r.Reason == "" {
+			r.Fix = "Another load balancer has assigned the Service's address. To move it to Fairlead, see docs/guides/trial.md."
 		}
 	}
 	return r

@@ -53,7 +53,7 @@ func nodeStage(o *inspect.Objects, name string, n *corev1.Node) output.Stage {
 	r := output.Stage{Name: "node", State: output.Broken}
 	switch {
 	case o.Nodes == nil:
-		r.State, r.Message = output.Skipped, "the Node was not inspected; pass --tenant-kubeconfig to read it from the tenant cluster"
+		r.State, r.Message = output.Skipped, "the Node was not inspected; pass --tenant-context to read it from the tenant cluster"
 		return r
 	case n == nil:
 		r.Message, r.Fix = "the tenant cluster has no Node "+name, "List Nodes with: kubectl get nodes"

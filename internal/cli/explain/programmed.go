@@ -43,14 +43,14 @@ func programmedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage
 	if class == nil || class.Spec.Proxy == nil {
 		return r
 	}
-	serving, unreachable := 0, 0
+	serving, faulty := 0, 0
 	for _, v := range inspect.ProxyViews(o, class.Spec.Proxy.Pool) {
 		e := proxyEvidence(o, l, v, r.State == output.OK || c != nil && c.Status == metav1.ConditionTrue)
-		switch {
-		case e.State == output.OK, e.State == output.Warning:
+		if e.State == output.OK || e.State == output.Warning {
 			serving++
-		case !v.Live && !v.OutOfService:
-			unreachable++
+		}
+		if inspect.HealthOf(o, v).Affects(l) {
+			faulty++
 		}
 		r.Evidence = append(r.Evidence, e)
 	}
@@ -58,9 +58,9 @@ func programmedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage
 	case r.State == output.OK && serving == 0:
 		// The Programmed condition stays true even if all proxies go down later.
 		r.State, r.Reason, r.Message, r.Since = output.Broken, clusterv1.ReasonNoProxies, "the LoadBalancer was programmed, but no live proxy serves it now", nil
-	case r.State == output.OK && unreachable > 0:
-		r.State, r.Reason, r.Since = output.Warning, "", nil
-		r.Message = fmt.Sprintf("%s; unreachable proxies: %d", onProxies(serving), unreachable)
+	case r.State == output.OK && faulty > 0:
+		r.State, r.Reason, r.Since = output.Warning, reasonProxyFault, nil
+		r.Message = fmt.Sprintf("%s; proxies with a fault: %d", onProxies(serving), faulty)
 	case r.State == output.OK:
 		r.Message = onProxies(serving)
 	}
@@ -100,6 +100,9 @@ func proxyEvidence(o *inspect.Objects, l *clusterv1.LoadBalancer, v *ack.Proxy, 
 				return output.Evidence{State: output.Broken, Text: fmt.Sprintf("%s: rejected %s: %s: %s", v.Name, portName(&f), f.Problem.Reason, f.Problem.Message)}
 			}
 		}
+	}
+	if h := inspect.HealthOf(o, v); h.Affects(l) {
+		return output.Evidence{State: output.Warning, Text: v.Name + ": " + h.Text(), Since: h.Since}
 	}
 	if programmed {
 		return output.Evidence{State: output.OK, Text: v.Name + ": serving, " + text}

@@ -37,6 +37,10 @@ func Proxy(o *inspect.Objects, name string) Explanation {
 		e.Stages = append(e.Stages, appliedStage(o, p, v), portsStage(v), proxyTargetsStage(o, v))
 		e.Stages = append(e.Stages, announcementStages(p)...)
 	}
+	if h := inspect.HealthOf(o, v); h.State == output.Broken && e.FirstFailure() == nil {
+		h.Name = "traffic"
+		e.Stages = append(e.Stages, h.Stage)
+	}
 	e.Stages = append(e.Stages, releasesStage(o, v))
 	e.conclude()
 	return e

@@ -16,8 +16,10 @@ type Explanation struct {
 	Kind    string `json:"kind"`
 	Subject string `json:"subject"`
 	// Served is true if none of the Stages has the state Broken or Waiting.
-	Served bool           `json:"served"`
-	Stages []output.Stage `json:"stages"`
+	Served bool `json:"served"`
+	// Degraded is true if a proxy that should serve the object has a fault, even if others serve it.
+	Degraded bool           `json:"degraded,omitempty"`
+	Stages   []output.Stage `json:"stages"`
 	// Connections holds the results of the TCP connections that `fairlead explain service` opens to
 	// test the Service.
 	Connections []Connection `json:"connections,omitempty"`
@@ -59,6 +61,7 @@ type EventLine struct {
 // only the first one keeps its suggested fix.
 func (e *Explanation) conclude() {
 	e.Served = true
+	e.Degraded = e.proxyFault() != nil
 	for i := range e.Stages {
 		r := &e.Stages[i]
 		if !r.State.IsFailing() {
@@ -79,6 +82,18 @@ func (e *Explanation) conclude() {
 func (e *Explanation) FirstFailure() *output.Stage {
 	for i := range e.Stages {
 		if e.Stages[i].State.IsFailing() {
+			return &e.Stages[i]
+		}
+	}
+	return nil
+}
+
+// reasonProxyFault marks a stage that works with fewer proxies than it should.
+const reasonProxyFault = "ProxyFault"
+
+func (e *Explanation) proxyFault() *output.Stage {
+	for i := range e.Stages {
+		if e.Stages[i].Reason == reasonProxyFault {
 			return &e.Stages[i]
 		}
 	}

@@ -35,7 +35,7 @@ func Ingress(o *inspect.Objects, namespace string, key types.NamespacedName) Exp
 	s := output.Stage{Name: "ingress", State: output.OK, Message: "the Ingress exists"}
 	switch {
 	case o.Ingresses == nil:
-		s.State, s.Message = output.Skipped, "the Ingress was not inspected; pass --tenant-kubeconfig to read its events from the tenant cluster"
+		s.State, s.Message = output.Skipped, "the Ingress was not inspected; pass --tenant-context to read its events from the tenant cluster"
 	case len(o.Ingresses) == 0:
 		s.State, s.Message, s.Fix = output.Broken, "the tenant cluster has no Ingress "+key.String(), "Create the Ingress, or check its name with: kubectl get ingress -A"
 	default:
@@ -195,7 +195,36 @@ func routeStages(o *inspect.Objects, r *v1alpha1.Route, hosts []v1alpha1.Virtual
 			backends.Fix = "Check that the Pods are ready. For a Node, run: fairlead explain node NAME"
 		}
 	}
-	return []output.Stage{{Name: "route", State: output.OK, Message: inspect.DescribeRoute(r) + on + ", class " + r.Spec.ClassName}, inspect.RouteCondition(r), rules, backends}
+	route := output.Stage{Name: "route", State: output.OK, Message: inspect.DescribeRoute(r) + on + ", class " + r.Spec.ClassName}
+	return append([]output.Stage{route, inspect.RouteCondition(r), rules, backends}, routeProxyStages(o, r)...)
+}
+
+// routeProxyStages lists the proxies that have a fault which concerns r. It returns nil if there are none.
+func routeProxyStages(o *inspect.Objects, r *v1alpha1.Route) []output.Stage {
+	class := o.RouteClass(r)
+	if class == nil || class.Spec.Proxy == nil || o.AnyForbidden("proxies", "leases") {
+		return nil
+	}
+
+	s := output.Stage{Name: "proxies", State: output.Warning, Reason: reasonProxyFault}
+	serving := 0
+	for _, v := range inspect.ProxyViews(o, class.Spec.Proxy.Pool) {
+		if v.Serving() {
+			serving++
+		}
+		if h := inspect.HealthOf(o, v); h.AffectsRoute(o, r) {
+			s.Evidence = append(s.Evidence, output.Evidence{State: h.State, Text: v.Name + ": " + h.Text(), Since: h.Since})
+		}
+	}
+	if len(s.Evidence) == 0 {
+		return nil
+	}
+
+	s.Message = fmt.Sprintf("%s; proxies with a fault: %d", onProxies(serving), len(s.Evidence))
+	if serving == 0 {
+		s.State, s.Reason = output.Broken, clusterv1.ReasonNoProxies
+	}
+	return []output.Stage{s}
 }
 
 // rulesStage lists the rules of hosts. It also returns the names of the backends that they use.

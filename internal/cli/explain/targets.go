@@ -72,6 +72,9 @@ func targetsStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 	}
 	excuseNodesWithoutPods(l, evaluated)
 	switch {
+	case usable == 0 && anyProxyHasTarget(o, l, evaluated):
+		r.State, r.Reason = output.Warning, v1alpha1.ReasonTargetsUnhealthy
+		r.Message = "no target passes its health check on every proxy"
 	case usable == 0 && anyDraining(evaluated):
 		r.State, r.Reason = output.Broken, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = "all targets are unhealthy or draining"
@@ -94,6 +97,18 @@ func targetsStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 		}
 	}
 	return r
+}
+
+// anyProxyHasTarget reports whether a target that is unhealthy on some proxies is healthy on another.
+func anyProxyHasTarget(o *inspect.Objects, l *clusterv1.LoadBalancer, targets []inspect.EvaluatedTarget) bool {
+	_, class := o.ClassOf(l)
+	for _, v := range inspect.ProxyViews(o, class.Spec.Proxy.Pool) {
+		isHealthy := func(t inspect.EvaluatedTarget) bool { return t.OnlyUnhealthy && !slices.Contains(t.FailsOn, v.Name) }
+		if v.ReportsFully(l.Namespace) && slices.ContainsFunc(targets, isHealthy) {
+			return true
+		}
+	}
+	return false
 }
 
 // splitEvidence describes each weighted backend of each frontend.

@@ -56,6 +56,8 @@ func (e *Explanation) WriteText(w io.Writer) error {
 	e.writeEvents(p)
 	words := conclusionFor(e.Kind)
 	switch first := e.FirstFailure(); {
+	case first == nil && e.Degraded:
+		p.Line("%s, but a proxy has a fault; see the %q line above.", words.ok, e.proxyFault().Name)
 	case first == nil:
 		p.Line("%s.", words.ok)
 	case first.Name == connectStage:

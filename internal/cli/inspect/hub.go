@@ -157,6 +157,9 @@ func (h *Hub) ReadAll(ctx context.Context) (*Objects, error) {
 	if err := h.readNamespaced(ctx, o, metav1.NamespaceAll); err != nil {
 		return nil, err
 	}
+	if err := h.readManagerPlacement(ctx, o); err != nil {
+		return nil, err
+	}
 	kube := &corev1.Namespace{}
 	switch err := h.Client.Get(ctx, types.NamespacedName{Name: metav1.NamespaceSystem}, kube); {
 	case err == nil:
@@ -241,6 +244,25 @@ func (h *Hub) TenantNamespace(ctx context.Context, name string) (string, error) 
 	default:
 		return "", fmt.Errorf("reading Tenant %s: %w", name, err)
 	}
+}
+
+// NamespaceOfCluster returns the hub namespace of the Tenant that is bound to a cluster.
+func (h *Hub) NamespaceOfCluster(ctx context.Context, cluster client.Reader) (string, error) {
+	kube := &corev1.Namespace{}
+	if err := cluster.Get(ctx, types.NamespacedName{Name: metav1.NamespaceSystem}, kube); err != nil {
+		return "", fmt.Errorf("identifying the cluster: %w", err)
+	}
+	tenants := &v1alpha1.TenantList{}
+	if err := h.Client.List(ctx, tenants); err != nil {
+		return "", fmt.Errorf("listing Tenants: %w", err)
+	}
+
+	// An agent reports its own cluster's UID, so never choose between two Tenants that claim it.
+	bound := slices.DeleteFunc(tenants.Items, func(t v1alpha1.Tenant) bool { return t.Status.ClusterUID != string(kube.UID) })
+	if len(bound) != 1 {
+		return "", fmt.Errorf("%d Tenants are bound to this cluster", len(bound))
+	}
+	return bound[0].NamespaceName(), nil
 }
 
 // PauseReason returns a reason if a Machine or its Cluster is paused or in a clusterctl move, and

@@ -3,7 +3,9 @@
 package inspect
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -50,6 +52,8 @@ type Objects struct {
 	EventsForbidden []string
 	// HubUID is the UID of the hub's kube-system namespace, or empty if it was not read.
 	HubUID string
+	// SharedManagerNode names the Node that runs all managers although another Node could run one.
+	SharedManagerNode string
 	// Forbidden lists the resources that the user cannot list, such as "proxies".
 	Forbidden []string
 }
@@ -86,6 +90,53 @@ func (o *Objects) ClassOf(l *clusterv1.LoadBalancer) (string, *v1alpha1.LoadBala
 		}
 	}
 	return name, nil
+}
+
+// Proxy returns the named Proxy, or nil.
+func (o *Objects) Proxy(name string) *v1alpha1.Proxy {
+	for _, p := range o.Proxies {
+		if p.Name == name {
+			return p
+		}
+	}
+	return nil
+}
+
+// LoadBalancer returns the named LoadBalancer, or nil.
+func (o *Objects) LoadBalancer(namespace, name string) *clusterv1.LoadBalancer {
+	for _, l := range o.LoadBalancers {
+		if l.Namespace == namespace && l.Name == name {
+			return l
+		}
+	}
+	return nil
+}
+
+// DescribeOrigin names the tenant's object from which an agent generated a hub object, such as
+// "Service default/web in prod-eu". It returns "" for other objects.
+func DescribeOrigin(object metav1.Object) string {
+	origin := object.GetAnnotations()[v1alpha1.AnnotationOrigin]
+	if origin == "" {
+		return ""
+	}
+	return strings.Replace(origin, "/", " ", 1) + " in " + object.GetNamespace()
+}
+
+// DescribeGroup names a group of Pods after a Service, Ingress or Gateway that uses it, and any other group by its own name.
+func (o *Objects) DescribeGroup(g *v1alpha1.TargetGroup) string {
+	name := "TargetGroup " + g.Namespace + "/" + g.Name
+	if g.Labels[v1alpha1.LabelPods] == "" {
+		return name
+	}
+	if users := SelectingLoadBalancers(o, g); len(users) > 0 {
+		return cmp.Or(DescribeOrigin(users[0]), name)
+	}
+	for _, r := range o.Routes {
+		if RouteUses(r, g) {
+			return cmp.Or(DescribeOrigin(r), name)
+		}
+	}
+	return name
 }
 
 // Lease returns the named Lease, or nil.

@@ -46,12 +46,11 @@ func ProxyView(o *Objects, p *v1alpha1.Proxy) *ack.Proxy {
 
 // ProxyState returns a proxy's state, a description and, if known, the time of the last transition.
 func ProxyState(o *Objects, v *ack.Proxy) (output.State, string, *metav1.Time) {
-	i := slices.IndexFunc(o.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == v.Name })
-	p, lease := o.Proxies[i], o.Lease(v1alpha1.SystemNamespace, v.Name)
+	p, lease := o.Proxy(v.Name), o.Lease(v1alpha1.SystemNamespace, v.Name)
 	ago, renewed := o.LeaseAge(lease)
 	switch {
-	case p.Spec.Fenced != nil:
-		return output.Skipped, fmt.Sprintf("taken out of service (spec.fenced) by %s: %s", p.Spec.Fenced.By, p.Spec.Fenced.Reason), nil
+	case v.Fenced:
+		return output.Broken, fmt.Sprintf("taken out of service (spec.fenced) by %s: %s", p.Spec.Fenced.By, p.Spec.Fenced.Reason), nil
 	case p.Status.Phase == v1alpha1.ProxyDecommissioned:
 		return output.Skipped, "decommissioned", nil
 	case !renewed:
@@ -66,7 +65,8 @@ func ProxyState(o *Objects, v *ack.Proxy) (output.State, string, *metav1.Time) {
 	case !v.Reported:
 		return output.Waiting, "starting: no configuration applied yet", nil
 	}
-	if c := CurrentCondition(p.Status.Conditions, v1alpha1.ConditionReady, 0); c != nil && c.Status != metav1.ConditionTrue {
+	// Unknown is the manager's mark for an expired Lease, which the proxy has renewed since.
+	if c := CurrentCondition(p.Status.Conditions, v1alpha1.ConditionReady, 0); c != nil && c.Status == metav1.ConditionFalse {
 		return output.Broken, c.Reason + ": " + c.Message, &c.LastTransitionTime
 	}
 	return output.OK, fmt.Sprintf("live (Lease renewed %s ago)", output.FormatDuration(ago)), nil
@@ -126,6 +126,7 @@ func ProxyProcessStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) output.Stage
 	switch {
 	case p.Spec.Fenced != nil:
 		r.State, r.Reason = output.Broken, "Fenced"
+		r.Fix = "Remove spec.fenced to return the proxy to service. If its host is permanently gone, delete the Proxy."
 	case p.Status.Phase == v1alpha1.ProxyDecommissioned:
 		r.State, r.Reason = output.Broken, "Decommissioned"
 	case !v.Live:
@@ -161,7 +162,7 @@ func ProxyHubStage(o *Objects, p *v1alpha1.Proxy) output.Stage {
 // AnnouncementSeverity returns the state for an Announcing condition that is not true.
 func AnnouncementSeverity(c *metav1.Condition) output.State {
 	switch c.Reason {
-	case v1alpha1.ReasonProxyDraining, v1alpha1.ReasonHeartbeatsMissing, v1alpha1.ReasonPeerClaimIgnored, v1alpha1.ReasonPeerConflict:
+	case v1alpha1.ReasonProxyDraining, v1alpha1.ReasonPeerClaimIgnored, v1alpha1.ReasonPeerConflict:
 		return output.Warning
 	default:
 		return output.Broken

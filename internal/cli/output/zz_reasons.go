@@ -21,6 +21,8 @@ func reasonText(reason string) string {
 		return "The address pool does not allow requests for specific addresses; remove the requested address."
 	case "AddressNotShared":
 		return "Load balancers with the same sharing key have different addresses; use different ports and the same pool, then request the address or recreate one of them."
+	case "AddressesYielded":
+		return "Other proxies serve some addresses because this one cannot, so these have less redundancy; repair the route, firewall or setting of the host that the message names."
 	case "AgentConnected":
 		return "The agent is renewing its Lease."
 	case "AgentLeaseExpired":
@@ -79,10 +81,12 @@ func reasonText(reason string) string {
 		return "The manager, or a management cluster's agent, lacks an RBAC permission; grant it as the message says."
 	case "ForwardingBlocked":
 		return "The firewall of a proxy host drops forwarded connections; allow these connections in the firewall's forward chain."
+	case "ForwardingDisabled":
+		return "IP forwarding was turned off on a proxy host; set net.ipv4.ip_forward or net.ipv6.conf.all.forwarding to 1."
 	case "HealthChecksSlowed":
 		return "The tenant needs more health checks per second than its quota allows, so they run less often; raise the Tenant's spec.quota.healthChecksPerSecond, or use fewer checks."
 	case "HeartbeatsMissing":
-		return "Another proxy's host is up but its heartbeats do not arrive; start that proxy, or allow the heartbeat UDP port between the hosts."
+		return "Another proxy's heartbeats do not arrive; start that proxy, repair the network, or allow the heartbeat UDP port between the hosts."
 	case "HolderMissing":
 		return "An Address is allocated to a missing LoadBalancer and is retained for a day; recreate the LoadBalancer, or set the Address's fairlead.dev/retain-until annotation to an earlier time."
 	case "HostnameConflict":
@@ -115,6 +119,8 @@ func reasonText(reason string) string {
 		return "A backend Service or port of the Ingress is missing or cannot be used; create the Service or correct the Ingress."
 	case "InvalidCertificate":
 		return "A TLS Secret of the Ingress is missing or invalid; create or correct it."
+	case "LeaseExpired":
+		return "The proxy has stopped renewing its Lease; check that it is running and can reach the hub."
 	case "LoadBalancerBypassed":
 		return "The Cluster got its endpoint from its InfraCluster or control plane object, and that endpoint does not lead to the LoadBalancer; follow the fix in the message."
 	case "LoadBalancersMissing":
@@ -141,6 +147,8 @@ func reasonText(reason string) string {
 		return "No class is specified and there is no default class; specify one, or mark one as the default."
 	case "NoConsent":
 		return "The owner of a member has not allowed the MultiClusterService to use it; ask them to add its name to the annotation fairlead.dev/multi-cluster."
+	case "NoDefaultRoute":
+		return "The proxy's host has lost its default route, or lacks one that other hosts of its pool have; add the route."
 	case "NoHealthyTargets":
 		return "Every target fails a proxy's health check; check the targets, and firewalls between them and the proxy."
 	case "NoInterface":

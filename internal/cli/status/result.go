@@ -1,7 +1,10 @@
 package status
 
 import (
+	"cmp"
+
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/diag"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -18,7 +21,7 @@ type Overview struct {
 	Totals   Totals       `json:"loadBalancers"`
 	// Routes counts a programmed Route as ready.
 	Routes Totals `json:"routes"`
-	// Lines lists the LoadBalancers for -o wide.
+	// Lines lists the LoadBalancers for the text output and the dashboard.
 	Lines []LoadBalancerLine `json:"-"`
 	// RouteLines lists the Routes for the dashboard.
 	RouteLines []RouteLine `json:"-"`
@@ -35,7 +38,19 @@ type Problem struct {
 	Reason  string       `json:"reason,omitempty"`
 	Message string       `json:"message"`
 	Since   *metav1.Time `json:"since,omitempty"`
+	// Title names the Service, Ingress or Gateway from which Object was generated.
+	Title string `json:"title,omitempty"`
+	// Affected names the other objects that have this problem. They have no entry of their own for it.
+	Affected []string `json:"affected,omitempty"`
+	// Fix is the suggested remedy, unless Message includes it.
+	Fix string `json:"fix,omitempty"`
 }
+
+// Name returns the name by which users know the object.
+func (p Problem) Name() string { return cmp.Or(p.Title, p.Object) }
+
+// AffectedNames returns the first names in Affected, and counts the rest.
+func (p Problem) AffectedNames() string { return diag.List(p.Affected, output.MaxListedNames) }
 
 // Totals counts LoadBalancers or Routes by state.
 type Totals struct {
@@ -58,11 +73,12 @@ type TenantLine struct {
 	Targets       string `json:"targets"`
 }
 
-// LoadBalancerLine summarizes a LoadBalancer for -o wide.
+// LoadBalancerLine summarizes a LoadBalancer.
 type LoadBalancerLine struct {
 	Namespace, Name, Origin string
 	State                   output.State
 	Address, Class, Reason  string
+	AnnouncedBy             string
 }
 
 // RouteLine summarizes a Route.
@@ -86,6 +102,9 @@ type ProxyLine struct {
 	State                  output.State `json:"state"`
 	Text                   string       `json:"text"`
 	Dataplane              string       `json:"dataplane"`
-	Frontends              int32        `json:"frontends"`
 	AppliedResourceVersion string       `json:"appliedResourceVersion"`
+	// Frontends counts the ports that the proxy serves, and Announced the addresses that it announces.
+	// They are omitted if the proxy does not currently report them.
+	Frontends *int32 `json:"frontends,omitempty"`
+	Announced *int32 `json:"announced,omitempty"`
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -12,7 +13,6 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -23,14 +23,26 @@ func Summarize(o *inspect.Objects) Overview {
 	if ev, dead := inspect.ManagerEvidence(o); dead {
 		v.add(Problem{State: output.Broken, Object: "manager", Message: ev.Text + "; check that the manager is running"})
 	}
-	v.addProxies(o)
+	if s, shared := inspect.ManagerPlacement(o); shared {
+		v.add(Problem{State: s.State, Object: "manager", Message: s.Message, Fix: s.Fix})
+	}
+
+	titles := titlesOf(o)
+	faults := v.addProxies(o, titles)
+	ownProblems := len(v.Problems)
 	v.addPools(o)
 	v.addClasses(o)
 	v.addLoadBalancers(o)
-	v.addRoutes(o)
+	v.addRoutes(o, faults)
 	v.addTenants(o)
-	v.addTargetGroups(o)
+	v.addTargetGroups(o, faults)
 	v.addAddresses(o)
+
+	for i := range v.Problems {
+		p := &v.Problems[i]
+		p.Title = cmp.Or(p.Title, titles[p.Object])
+	}
+	v.Problems = append(v.Problems[:ownProblems], withoutRepetitions(v.Problems[ownProblems:], faults)...)
 	slices.SortStableFunc(v.Problems, func(a, b Problem) int { return a.State.Compare(b.State) })
 	v.Healthy = len(v.Problems) == 0 || !v.Problems[0].State.IsFailing()
 	return v
@@ -42,34 +54,6 @@ func (v *Overview) add(p Problem) { v.Problems = append(v.Problems, p) }
 func (v *Overview) addCondition(object string, c *metav1.Condition, want metav1.ConditionStatus, s output.State) {
 	if c != nil && c.Status != want {
 		v.add(Problem{State: s, Object: object, Reason: c.Reason, Message: c.Message, Since: &c.LastTransitionTime})
-	}
-}
-
-func (v *Overview) addProxies(o *inspect.Objects) {
-	if o.IsForbidden("proxies") || o.IsForbidden("leases") {
-		return
-	}
-	live := 0
-	for _, x := range inspect.ProxyViews(o, "") {
-		i := slices.IndexFunc(o.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == x.Name })
-		p := o.Proxies[i]
-		state, text, since := inspect.ProxyState(o, x)
-		if state == output.OK {
-			live++
-		}
-		if state == output.Broken || state == output.Waiting {
-			v.add(Problem{State: state, Object: "Proxy " + x.Name, Message: text, Since: since})
-		}
-		if c := inspect.CurrentCondition(p.Status.Conditions, v1alpha1.ConditionAnnouncing, 0); state == output.OK && c != nil && c.Status != metav1.ConditionTrue {
-			v.add(Problem{State: inspect.AnnouncementSeverity(c), Object: "Proxy " + x.Name, Reason: c.Reason, Message: c.Message, Since: &c.LastTransitionTime})
-		}
-		v.Proxies = append(v.Proxies, ProxyLine{
-			Name: x.Name, Pool: x.Pool, State: state, Text: text, Dataplane: p.Status.Dataplane, Frontends: p.Status.Frontends,
-			AppliedResourceVersion: p.Status.AppliedResourceVersions[ack.LoadBalancers],
-		})
-	}
-	if live == 0 {
-		v.add(Problem{State: output.Broken, Object: "proxies", Reason: clusterv1.ReasonNoProxies, Message: "no proxy is live; check that the proxies are running and can reach the hub"})
 	}
 }
 
@@ -115,12 +99,15 @@ func (v *Overview) addClasses(o *inspect.Objects) {
 func (v *Overview) addLoadBalancers(o *inspect.Objects) {
 	for _, l := range o.LoadBalancers {
 		v.Totals.Total++
-		object := fmt.Sprintf("LoadBalancer %s/%s", l.Namespace, l.Name)
+		object := loadBalancerObject(l.Namespace, l.Name)
 		line := LoadBalancerLine{Namespace: l.Namespace, Name: l.Name, Origin: l.Annotations[v1alpha1.AnnotationOrigin], Class: l.Spec.ClassName}
+		var addresses []string
 		for _, a := range l.Status.Addresses {
-			line.Address = a.Value
-			break
+			addresses = append(addresses, a.Value)
 		}
+		line.Address = strings.Join(addresses, ",")
+		line.AnnouncedBy = l.Status.AnnouncedBy
+
 		ready := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionReady, l.Generation)
 		switch degraded := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation); {
 		case l.DeletionTimestamp != nil:
@@ -170,7 +157,7 @@ func (v *Overview) addLoadBalancers(o *inspect.Objects) {
 	})
 }
 
-func (v *Overview) addRoutes(o *inspect.Objects) {
+func (v *Overview) addRoutes(o *inspect.Objects, faults proxyFaults) {
 	for _, r := range o.Routes {
 		v.Routes.Total++
 		c := inspect.RouteCondition(r)
@@ -180,6 +167,9 @@ func (v *Overview) addRoutes(o *inspect.Objects) {
 		}
 		if c.State != output.OK {
 			line.Reason = c.Reason
+		}
+		if clusterv1.IsTrafficFailure(c.Reason) {
+			line.State = output.Broken
 		}
 		v.RouteLines = append(v.RouteLines, RouteLine{line, inspect.HostnamesOf(r)})
 		switch c.State {
@@ -194,18 +184,19 @@ func (v *Overview) addRoutes(o *inspect.Objects) {
 			v.Routes.Ready++
 			continue
 		}
-		v.add(Problem{State: c.State, Object: inspect.DescribeRoute(r), Reason: c.Reason, Message: c.Message, Since: c.Since})
+
+		if parent := o.ParentOf(r); faults.symptoms[symptom{loadBalancerObject(parent.Namespace, parent.Name), c.Reason}] {
+			continue
+		}
+		v.add(Problem{State: line.State, Object: inspect.DescribeRoute(r), Reason: c.Reason, Message: c.Message, Since: c.Since})
 	}
 }
 
 func (v *Overview) addTenants(o *inspect.Objects) {
-	lbs, targets, active, addresses := map[string]int{}, map[string]int{}, map[string]int{}, map[string]int{}
+	active, targets := countTargets(o)
+	lbs, addresses := map[string]int{}, map[string]int{}
 	for _, l := range o.LoadBalancers {
 		lbs[l.Namespace]++
-	}
-	for _, g := range o.TargetGroups {
-		targets[g.Namespace] += len(g.Spec.Targets)
-		active[g.Namespace] += len(g.Spec.Targets) - len(g.Status.Targets)
 	}
 	for _, a := range o.Addresses {
 		namespaces := map[string]bool{}
@@ -244,24 +235,6 @@ func statusOf(conditions []metav1.Condition, kind string) string {
 		return string(c.Status)
 	}
 	return string(metav1.ConditionUnknown)
-}
-
-func (v *Overview) addTargetGroups(o *inspect.Objects) {
-	admitted := map[string]translate.Admission{} // Keyed by namespace.
-	for _, g := range o.TargetGroups {
-		admission, evaluated := admitted[g.Namespace]
-		if !evaluated {
-			admission = o.Admission(g.Namespace)
-			admitted[g.Namespace] = admission
-		}
-		object := fmt.Sprintf("TargetGroup %s/%s", g.Namespace, g.Name)
-		for _, p := range translate.ValidateTargetGroup(g, o.TenantOf(g.Namespace), admission) {
-			v.add(Problem{State: output.Warning, Object: object, Reason: p.Reason, Message: p.Field + ": " + p.Message})
-			break
-		}
-		unhealthy := inspect.CurrentCondition(g.Status.Conditions, v1alpha1.ConditionHealthy, g.Generation)
-		v.addCondition(object, unhealthy, metav1.ConditionTrue, output.Warning)
-	}
 }
 
 // slowReleaseThreshold is how long an address release may take before `fairlead status` warns about

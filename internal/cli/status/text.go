@@ -1,8 +1,10 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,13 +14,16 @@ import (
 // maxListedProblems is the maximum number of problems in the text output.
 const maxListedProblems = 30
 
+// maxListedLoadBalancers is the maximum number of LoadBalancers in the Narrow output.
+const maxListedLoadBalancers = 20
+
 // Width selects the level of detail in an Overview's text output.
 type Width int
 
 const (
-	// Narrow prints only the LoadBalancer totals.
+	// Narrow lists the first LoadBalancers by the names that tenants know.
 	Narrow Width = iota
-	// Wide also lists each LoadBalancer.
+	// Wide lists all LoadBalancers, with their names in the hub.
 	Wide
 )
 
@@ -37,7 +42,13 @@ func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 		if x.Reason != "" {
 			text = x.Reason + ": " + x.Message
 		}
-		p.Line("%s %s: %s%s", x.State.Symbol(), x.Object, text, output.FormatSince(now, x.State, x.Since))
+		p.Line("%s %s: %s%s", x.State.Symbol(), x.Name(), text, output.FormatSince(now, x.State, x.Since))
+		if len(x.Affected) > 0 {
+			p.Line("  This affects %s.", x.AffectedNames())
+		}
+		if x.Fix != "" {
+			p.Line("  → %s", x.Fix)
+		}
 	}
 	p.Line("")
 	t := v.Totals
@@ -53,20 +64,46 @@ func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 		pools = append(pools, []string{x.Name, fmt.Sprint(x.Free), fmt.Sprint(x.Allocated), fmt.Sprint(x.Releasing)})
 	}
 	for _, x := range v.Proxies {
-		proxies = append(proxies, []string{x.Name, x.Pool, x.State.Symbol() + " " + x.Text, x.Dataplane, fmt.Sprint(x.Frontends), x.AppliedResourceVersion})
+		state := x.State.Symbol() + " " + x.Text
+		proxies = append(proxies, []string{x.Name, x.Pool, state, x.Dataplane, formatCount(x.Frontends), formatCount(x.Announced)})
 	}
 	p.Table("TENANT NAMESPACE READY AGENT LOADBALANCERS ADDRESSES TARGETS", tenants)
 	p.Table("POOL FREE ALLOCATED RELEASING", pools)
-	p.Table("PROXY POOL STATE DATAPLANE FRONTENDS APPLIED", proxies)
+	p.Table("PROXY POOL STATE DATAPLANE FRONTENDS ANNOUNCED", proxies)
 	if width == Wide {
 		for _, x := range v.Lines {
 			lbs = append(lbs, []string{x.Namespace, x.Name, x.State.Symbol(), x.Address, x.Class, x.Origin, x.Reason})
 		}
 		p.Table("NAMESPACE LOADBALANCER STATE ADDRESS CLASS ORIGIN REASON", lbs)
+	} else {
+		v.writeAddresses(p)
 	}
 	if len(v.Forbidden) > 0 {
 		p.Line("")
 		p.Line("No permission to list: %s", strings.Join(v.Forbidden, ", "))
 	}
 	return p.Err()
+}
+
+// writeAddresses lists the first LoadBalancers, starting with those that have problems.
+func (v *Overview) writeAddresses(p *output.Printer) {
+	lines := slices.Clone(v.Lines)
+	slices.SortStableFunc(lines, func(a, b LoadBalancerLine) int { return a.State.Compare(b.State) })
+
+	var rows [][]string
+	for _, x := range lines[:min(len(lines), maxListedLoadBalancers)] {
+		state := x.State.Symbol() + " " + cmp.Or(x.Reason, "Ready")
+		rows = append(rows, []string{x.Namespace, cmp.Or(x.Origin, "LoadBalancer/"+x.Name), x.Address, x.AnnouncedBy, state})
+	}
+	p.Table("NAMESPACE NAME ADDRESS ANNOUNCED-BY STATE", rows)
+	if len(rows) < len(lines) {
+		p.Line("and %d more; use -o wide to list all", len(lines)-len(rows))
+	}
+}
+
+func formatCount(n *int32) string {
+	if n == nil {
+		return ""
+	}
+	return fmt.Sprint(*n)
 }

@@ -44,7 +44,11 @@ func (c *Checker) runHeartbeats(ctx context.Context, start func(netip.AddrPort) 
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			c.markSilent(findSilent(c.heartbeatHosts(), start))
+			dead, unreachable := findSilent(c.heartbeatHosts(), start)
+			c.markSilent(dead)
+			for _, h := range unreachable {
+				c.Suspect(h.probes[0].Address)
+			}
 		}
 	}
 }
@@ -74,9 +78,9 @@ func (c *Checker) heartbeatHosts() []*host {
 	return hosts
 }
 
-// findSilent returns the hosts that do not respond although another host of their tenant does. If
-// none does, the fault is probably closer to this proxy.
-func findSilent(hosts []*host, start func(netip.AddrPort) handshake) []*host {
+// findSilent returns the hosts that do not respond. They are dead if another host of their tenant
+// responds. Otherwise, the fault is probably closer to this proxy, and the health checks decide.
+func findSilent(hosts []*host, start func(netip.AddrPort) handshake) (dead, unreachable []*host) {
 	const ms = time.Millisecond
 	reachable := map[lb.TenantID]bool{}
 	for i, wait := range []time.Duration{100 * ms, 200 * ms, 200 * ms, 250 * ms} {
@@ -99,8 +103,13 @@ func findSilent(hosts []*host, start func(netip.AddrPort) handshake) []*host {
 	}
 	for _, h := range hosts {
 		h.close()
+		if reachable[h.tenant] {
+			dead = append(dead, h)
+		} else {
+			unreachable = append(unreachable, h)
+		}
 	}
-	return slices.DeleteFunc(hosts, func(h *host) bool { return !reachable[h.tenant] })
+	return dead, unreachable
 }
 
 func (h *host) close() {

@@ -9,10 +9,10 @@ import (
 	"strings"
 
 	"github.com/google/nftables"
-	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -20,7 +20,6 @@ const (
 	tablePrefix = "fairlead_ports_"
 	// elementsPerMessage keeps a list of set elements within the size limit of a netlink attribute.
 	elementsPerMessage = 500
-	socketBuffer       = 32 << 20
 )
 
 // contents is the variable part of a table.
@@ -54,22 +53,9 @@ func (k *kernel) familyOf(a netip.Addr) *family {
 // connect opens a socket that stays open, because closing one waits for an RCU grace period.
 func (k *kernel) connect() (err error) {
 	if k.conn == nil {
-		k.conn, err = nftables.New(nftables.AsLasting(), nftables.WithSockOptions(growBuffers))
+		k.conn, err = nftables.New(nftables.AsLasting(), nftables.WithSockOptions(nl.GrowBuffers))
 	}
 	return err
-}
-
-// growBuffers makes room for a transaction with the whole table, and for its acknowledgments.
-func growBuffers(c *netlink.Conn) error {
-	raw, err := c.SyscallConn()
-	if err != nil {
-		return err
-	}
-	return raw.Control(func(fd uintptr) {
-		// This is not permitted in a user namespace, where small tables still work.
-		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, socketBuffer)
-		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, socketBuffer)
-	})
 }
 
 func (k *kernel) disconnect() {

@@ -84,6 +84,7 @@ func (d *Dataplane) ensureStarted() error {
 	d.watchOnce.Do(func() {
 		d.watching.Go(d.watch)
 		d.watching.Go(d.enforceLimits)
+		d.watching.Go(d.watchSentinels)
 	})
 	return nil
 }

@@ -39,6 +39,7 @@ func (l *layout) regularChains(w *ruleWriter) []chain {
 			join([]expr.Any{count(counterUnknownConnection)}, isTCP(), []expr.Any{reset()}),
 		}},
 		{name: chainTerminate, rules: terminateRules()},
+		l.reusedPortChain(),
 		// Masquerade Fairlead's connections, so that targets see this host's address as the source.
 		{name: chainSourceNAT, rules: [][]expr.Any{
 			join(markBits(markMask|markPreserveSource, markBase, expr.CmpOpEq), []expr.Any{&expr.Masq{}}),
@@ -171,10 +172,14 @@ func terminateRules() [][]expr.Any {
 // first packet of a connection.
 func (l *layout) baseChains(w *ruleWriter) []chain {
 	filter := chain{name: "prerouting_filter", kind: "filter", hook: unix.NF_INET_PRE_ROUTING, priority: -110, rules: [][]expr.Any{
-		// Accept packets of tracked connections early, unless the connection is being terminated.
-		join(markBits(markTerminated, 0, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}),
+		// Accept packets of tracked connections early, unless a scan has marked the connection.
+		join(markBits(markTerminated|markTargetFailed, 0, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}),
 		join(hasState(expr.CtStateBitINVALID), []expr.Any{goTo(chainInvalid)}),
 		join(markBits(markMask|markTerminated, markBase|markTerminated, expr.CmpOpEq), []expr.Any{goTo(chainTerminate)}),
+		reusedPortRule(),
+	}}
+	outputFilter := chain{name: "output_filter", kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: -110, rules: [][]expr.Any{
+		reusedPortRule(),
 	}}
 	prerouting := chain{name: "prerouting", kind: "nat", hook: unix.NF_INET_PRE_ROUTING, priority: beforeKubeProxy}
 	output := chain{name: "output", kind: "nat", hook: unix.NF_INET_LOCAL_OUT, priority: beforeKubeProxy, rules: [][]expr.Any{
@@ -216,6 +221,6 @@ func (l *layout) baseChains(w *ruleWriter) []chain {
 	probe := chain{name: "probe", kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: beforeConntrack, rules: [][]expr.Any{
 		join(hasPacketMark(probeMark), []expr.Any{&expr.Notrack{}}),
 	}}
-	return []chain{filter, prerouting, output, postrouting, probe,
+	return []chain{filter, outputFilter, prerouting, output, postrouting, probe,
 		l.localChain(w, "prerouting_local", unix.NF_INET_PRE_ROUTING), l.localChain(w, "output_local", unix.NF_INET_LOCAL_OUT)}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"net/netip"
+	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
@@ -15,7 +16,9 @@ const (
 	ctaTupleOrig  = 1
 	ctaTupleReply = 2
 	ctaProtoInfo  = 4
+	ctaTimeout    = 7
 	ctaMark       = 8
+	ctaID         = 12
 	ctaZone       = 18
 	ctaMarkMask   = 21
 	ctaFilter     = 25
@@ -24,10 +27,20 @@ const (
 
 	// statusAssured is set on the entry of a TCP connection when its handshake completes.
 	statusAssured = 1 << 2
+	// statusConfirmed is set on every entry in the table.
+	statusConfirmed = 1 << 3
 
 	ctaFilterOrigFlags = 1
 	ctaFilterProtoNum  = 1 << 3
 	ctaProtoNum        = 1
+
+	ctaProtoInfoTCP     = 1
+	ctaTCPState         = 1
+	ctaTCPOriginalFlags = 4
+	ctaTCPReplyFlags    = 5
+
+	tcpCloseInitiated = 0x04
+	tcpUnacknowledged = 0x10
 
 	ctaTupleIP    = 1
 	ctaTupleProto = 2
@@ -56,6 +69,12 @@ type flow struct {
 	// replyDestination is the client's address, or this host's address if the connection is
 	// masqueraded.
 	replyDestination netip.AddrPort
+	// id identifies the entry. A later one with the same addresses and ports can get the same ID.
+	id uint32
+	// timeout is the time until the entry expires.
+	timeout time.Duration
+	// unacknowledged is true if one end of a TCP connection has sent data that the other has not acknowledged.
+	unacknowledged bool
 	// original and zone are the raw netlink attributes that identify the entry.
 	original, zone []byte
 }
@@ -137,12 +156,14 @@ func (f *flow) decode(a nl.Attrs) {
 			f.target = f.replySource
 		case ctaProtoInfo:
 			for t, tcp := range nl.Attrs(v).All() {
-				for u, state := range nl.Attrs(tcp).All() {
-					if t == 1 && u == 1 && len(state) > 0 {
-						f.state = state[0]
-					}
+				if t == ctaProtoInfoTCP {
+					f.decodeTCP(tcp)
 				}
 			}
+		case ctaID:
+			f.id = binary.BigEndian.Uint32(v)
+		case ctaTimeout:
+			f.timeout = time.Duration(binary.BigEndian.Uint32(v)) * time.Second
 		case ctaMark:
 			if len(v) == 4 {
 				f.mark = mark(binary.BigEndian.Uint32(v))
@@ -151,6 +172,36 @@ func (f *flow) decode(a nl.Attrs) {
 			f.zone = v
 		}
 	}
+}
+
+func (f *flow) decodeTCP(a nl.Attrs) {
+	for t, v := range a.All() {
+		switch {
+		case len(v) == 0:
+		case t == ctaTCPState:
+			f.state = v[0]
+		case (t == ctaTCPOriginalFlags || t == ctaTCPReplyFlags) && v[0]&tcpUnacknowledged != 0:
+			f.unacknowledged = true
+		}
+	}
+}
+
+func encodeUDPTuple(source, destination netip.AddrPort) nl.Attrs {
+	const sourceIPv4, sourceIPv6, sourcePort, destinationPort = 1, 3, 2, 3 // CTA_IP_* and CTA_PROTO_*
+	sourceIP := uint16(sourceIPv6)
+	if source.Addr().Is4() {
+		sourceIP = sourceIPv4
+	}
+
+	var addresses, ports, a nl.Attrs
+	addresses.Bytes(sourceIP, source.Addr().AsSlice())
+	addresses.Bytes(sourceIP+1, destination.Addr().AsSlice())
+	ports.U8(ctaProtoNum, unix.IPPROTO_UDP)
+	ports.Bytes(sourcePort, binary.BigEndian.AppendUint16(nil, source.Port()))
+	ports.Bytes(destinationPort, binary.BigEndian.AppendUint16(nil, destination.Port()))
+	a.Bytes(ctaTupleIP|unix.NLA_F_NESTED, addresses)
+	a.Bytes(ctaTupleProto|unix.NLA_F_NESTED, ports)
+	return a
 }
 
 func tuple(v []byte) (source, destination netip.AddrPort, protocol byte) {
@@ -185,7 +236,9 @@ func (f *flow) key() (a nl.Attrs) {
 
 // delete removes the flow's conntrack entry. It returns nil if the entry does not exist.
 func (f *flow) delete(c *nl.Conn) error {
-	err := c.Do(nl.Conntrack<<8|ctDelete, 0, nl.Header(f.family, 0), f.key())
+	a := f.key()
+	a.U32(ctaID, f.id)
+	err := c.Do(nl.Conntrack<<8|ctDelete, 0, nl.Header(f.family, 0), a)
 	if errors.Is(err, unix.ENOENT) {
 		return nil
 	}
@@ -193,15 +246,28 @@ func (f *flow) delete(c *nl.Conn) error {
 }
 
 // terminate sets markTerminated on the conntrack entry, which makes the rules reset the connection.
-func (f *flow) terminate(c *nl.Conn) error {
-	a := f.key()
-	a.U32(ctaMark, uint32(markTerminated))
-	a.U32(ctaMarkMask, uint32(markTerminated))
+func (f *flow) terminate(c *nl.Conn) error { return f.setMark(c, markTerminated, markTerminated, nil) }
+
+// setMark writes value to the entry's mark, changing only the bits in mask. more holds other changes to the entry.
+func (f *flow) setMark(c *nl.Conn, mask, value mark, more nl.Attrs) error {
+	a := append(f.key(), more...)
+	a.U32(ctaMark, uint32(value))
+	a.U32(ctaMarkMask, uint32(mask))
 	err := c.Do(nl.Conntrack<<8|ctNew, 0, nl.Header(f.family, 0), a)
 	if errors.Is(err, unix.ENOENT) {
 		return nil
 	}
 	return err
+}
+
+// replaceWhenClosed returns the change that makes a SYN replace a TCP entry once it is closed. If the target
+// has reset the connection, the kernel would otherwise revive the entry with the same target.
+func replaceWhenClosed() nl.Attrs {
+	var tcp, info, a nl.Attrs
+	tcp.Bytes(ctaTCPOriginalFlags, []byte{tcpCloseInitiated, tcpCloseInitiated}) // The value and its mask.
+	info.Bytes(ctaProtoInfoTCP|unix.NLA_F_NESTED, tcp)
+	a.Bytes(ctaProtoInfo|unix.NLA_F_NESTED, info)
+	return a
 }
 
 // clone returns a copy of f that stays valid after the dumpFlows callback returns.

@@ -46,7 +46,7 @@
 // kube-proxy. The rules therefore first write the target into the headers of the first packet. If
 // the target is remote, DNAT follows at once. If it is local, the packet continues to kube-proxy's
 // chains, whose DNAT binds the original destination directly to a Pod. If they do not match, a
-// later chain applies the DNAT to the local port.
+// later chain applies the DNAT to the local port. See sentinel for how UDP flows leave a deleted Pod.
 //
 // # Draining
 //
@@ -61,6 +61,13 @@
 //
 // A mid-stream TCP packet without a conntrack entry also gets a reset, unless the frontend
 // preserves source IPs.
+//
+// # Failed targets
+//
+// A new connection follows the conntrack entry of an earlier one from the same address and port. When
+// a target fails, the scan therefore deletes its UDP flows and unanswered handshakes, and marks its other
+// TCP entries. A SYN replaces a marked entry that is closed. If the entry looks open, the rules drop the
+// SYN, and the scan deletes the entry before the client retransmits.
 //
 // # SYN floods
 //

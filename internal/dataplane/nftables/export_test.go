@@ -30,4 +30,4 @@ func (d *Dataplane) TerminateAfterClose(n int) int {
 }
 
 // BuildSYN returns an IP packet with a TCP SYN.
-func BuildSYN(from, to netip.AddrPort) []byte { return buildSegment(from, to, flagSyn) }
+func BuildSYN(from, to netip.AddrPort) []byte { return buildSegment(from, to, flagSyn, 0) }

@@ -104,6 +104,8 @@ type layout struct {
 	version     string
 
 	forward, reply pathCheck
+	// reused holds the marks of the entries for which reusedPortChain has just dropped a SYN.
+	reused *set
 
 	// limited holds the marks of tenants that are at their connection limit.
 	limited       *set
@@ -125,6 +127,7 @@ func newLayout(table string) *layout {
 	l.targetPorts = l.add(&set{name: "target_ports", keyType: concat(typeProto, typeService), keyLen: 8})
 	l.marks = l.add(&set{name: "marks", keyType: typeMark, keyLen: 4, userdata: userdataHost})
 	l.limited = l.add(&set{name: "limited", keyType: typeMark, keyLen: 4, timeout: limitTimeout, counter: true, userdata: userdataHost})
+	l.reused = l.add(&set{name: "reused", keyType: typeMark, keyLen: 4, timeout: reuseTimeout, userdata: userdataHost})
 	l.forward, l.reply = l.newPathCheck("forward", dataplane.ForwardDropped), l.newPathCheck("reply", dataplane.NoReplies)
 	b := &nl.Batch{}
 	l.addTo(b, "")

@@ -59,7 +59,8 @@ func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
 }
 
 // CountConnections implements dataplane.ConnectionCounter. It omits UDP flows, which continue on
-// another proxy, the host's own connections, which always use this proxy, and incomplete handshakes.
+// another proxy, the host's own connections, which always use this proxy, incomplete handshakes,
+// and dead connections.
 func (d *Dataplane) CountConnections() (n int64, err error) {
 	var local lb.LocalAddresses
 	if err := d.ns.do(func() (err error) {
@@ -69,7 +70,10 @@ func (d *Dataplane) CountConnections() (n int64, err error) {
 		return 0, err
 	}
 	err = dumpFlows(d.counts, markBase, markMask, func(f *flow) {
-		if f.protocol != unix.IPPROTO_UDP && !f.isClosed() && !f.isHandshake() && !local.Contains(f.client.Addr()) {
+		if f.protocol == unix.IPPROTO_UDP || f.isClosed() || f.isHandshake() || local.Contains(f.client.Addr()) {
+			return
+		}
+		if !f.mark.isTerminated() && !d.silence.isDead(f, time.Now()) {
 			n++
 		}
 	})

@@ -9,7 +9,8 @@ package nftables
 //	bit  21     markPreserveSource
 //	bit  20     markHashClientIP
 //	bit  19     markDelegated
-//	bits 18-0   slot table ID
+//	bit  18     markTargetFailed
+//	bits 17-0   slot table ID
 //
 // Marks stored in nftables maps omit the per-connection bits in markState.
 type mark uint32
@@ -20,7 +21,8 @@ const (
 	// markTerminated makes the nftables rules answer the next packet from the client or the target
 	// with a reset.
 	markTerminated mark = 1 << 23
-	// markClientReset means that a reset has been sent to the client.
+	// markClientReset means that a reset has been sent to the client, or that the client has
+	// started a new connection from the same port.
 	markClientReset mark = 1 << 22
 	// markPreserveSource disables masquerading, so that the target sees the client's address.
 	markPreserveSource mark = 1 << 21
@@ -29,11 +31,14 @@ const (
 	// markDelegated means that the target is a node port on this host, so kube-proxy performs the
 	// DNAT.
 	markDelegated mark = 1 << 19
+	// markTargetFailed means that the target became unhealthy or was removed. The connection continues,
+	// but a new one from the same port must not use its entry.
+	markTargetFailed mark = 1 << 18
 	// markState covers the flags that are set on individual connections.
-	markState = markTerminated | markClientReset | markDelegated
+	markState = markTerminated | markClientReset | markDelegated | markTargetFailed
 	// markIDs is the exclusive upper bound of the ID in the low bits of a mark. The ID identifies the
 	// hash table that chose the connection's target.
-	markIDs mark = 1 << 19
+	markIDs mark = 1 << 18
 )
 
 // withoutState returns m without the flags that are set on individual connections.
@@ -42,6 +47,9 @@ func (m mark) withoutState() mark { return m &^ markState }
 func (m mark) isFairlead() bool { return m&markMask == markBase }
 
 func (m mark) isTerminated() bool { return m&markTerminated != 0 }
+
+// isReused reports whether reusedPortChain has dropped a SYN for this entry.
+func (m mark) isReused() bool { return m&markTargetFailed != 0 && m&markClientReset != 0 }
 
 // markAllocator allocates conntrack marks. It cycles through all IDs before reusing one, because
 // old connections may still carry a freed mark.

@@ -35,6 +35,7 @@ type Dataplane struct {
 	usage             atomic.Pointer[map[lb.TenantID]dataplane.Usage]
 	// sourcePorts is the limiter's last count of masqueraded connections. It is never nil.
 	sourcePorts atomic.Pointer[sourcePortUsage]
+	silence     silenceTracker
 	// hasTimeouts is true if the kernel supports conntrack timeouts per connection.
 	hasTimeouts bool
 

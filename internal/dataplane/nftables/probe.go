@@ -60,18 +60,23 @@ func (p *prober) probe(from, to netip.AddrPort) error {
 	if from.Addr().Is4() != to.Addr().Is4() || !from.IsValid() || !to.IsValid() {
 		return errors.New("source and destination must be valid addresses of the same IP family")
 	}
-	b := buildSegment(from, to, flagAck)
-	if to.Addr().Is4() {
-		return unix.Sendto(p.fd4, b, 0, &unix.SockaddrInet4{Addr: to.Addr().As4()})
-	}
-	return unix.Sendto(p.fd6, b, 0, &unix.SockaddrInet6{Addr: to.Addr().As16()})
+	return p.send(buildSegment(from, to, flagAck, 0), to.Addr())
 }
 
-// buildSegment returns an IP packet with an empty TCP segment whose sequence numbers are zero.
-func buildSegment(from, to netip.AddrPort, flags byte) []byte {
+// send routes an IP packet as if its destination were via.
+func (p *prober) send(packet []byte, via netip.Addr) error {
+	if via.Is4() {
+		return unix.Sendto(p.fd4, packet, 0, &unix.SockaddrInet4{Addr: via.As4()})
+	}
+	return unix.Sendto(p.fd6, packet, 0, &unix.SockaddrInet6{Addr: via.As16()})
+}
+
+// buildSegment returns an IP packet with an empty TCP segment whose acknowledgment number is zero.
+func buildSegment(from, to netip.AddrPort, flags byte, sequence uint32) []byte {
 	tcp := make([]byte, 20)
 	binary.BigEndian.PutUint16(tcp, from.Port())
 	binary.BigEndian.PutUint16(tcp[2:], to.Port())
+	binary.BigEndian.PutUint32(tcp[4:], sequence)
 	tcp[12], tcp[13] = 5<<4, flags
 	src, dst := from.Addr().AsSlice(), to.Addr().AsSlice()
 	sum := addChecksum(addChecksum(addChecksum(uint32(unix.IPPROTO_TCP)+uint32(len(tcp)), src), dst), tcp)

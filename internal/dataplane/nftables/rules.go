@@ -294,6 +294,14 @@ func setMarkBits(mask, value mark) []expr.Any {
 	}
 }
 
+// recordMark adds the conntrack mark to s, or renews its timeout.
+func recordMark(s *set) []expr.Any {
+	return []expr.Any{
+		&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
+		&expr.Dynset{SrcRegKey: 1, SetName: s.name, Operation: unix.NFT_DYNSET_OP_UPDATE},
+	}
+}
+
 func verdict(kind expr.VerdictKind) []expr.Any { return []expr.Any{&expr.Verdict{Kind: kind}} }
 
 // markBits matches packets by comparing the masked conntrack mark with value, using the operator

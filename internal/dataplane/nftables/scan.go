@@ -59,6 +59,8 @@ func (d *Dataplane) watch() {
 	defer timer.Stop()
 	driftTicker := time.NewTicker(driftCheckInterval)
 	defer driftTicker.Stop()
+	reuseTicker := time.NewTicker(reuseInterval)
+	defer reuseTicker.Stop()
 	pause, took := minScanInterval, time.Duration(0)
 	var next, ended time.Time // next is zero while no scan is scheduled.
 	for {
@@ -67,6 +69,9 @@ func (d *Dataplane) watch() {
 			return
 		case now := <-driftTicker.C:
 			d.checkDrift(now)
+			continue
+		case <-reuseTicker.C:
+			d.flushReusedPorts()
 			continue
 		case <-d.scanRequests:
 			pause = minScanInterval
@@ -166,6 +171,8 @@ type scan struct {
 	flushes         map[flush]bool
 	toTerminate     []flow
 	toDelete        []flow
+	// toMark and toUnmark hold the flows in which to set and clear markTargetFailed.
+	toMark, toUnmark []flow
 	// local finds the target of a connection that was forwarded to a node port on this host. It is
 	// nil until the scan finds such a connection.
 	local *localTargets
@@ -253,26 +260,21 @@ func (s *scan) visit(f *flow) {
 	if sp == nil && udp { // The nftables table was deleted while no proxy ran.
 		s.toDelete = append(s.toDelete, f.clone())
 	}
-	if sp == nil || f.isClosed() {
+	if sp == nil || f.state == tcpTimeWait { // The kernel replaces such an entry when its port is reused.
 		return
 	}
-	s.perMark[m]++
+	if !f.isClosed() {
+		s.perMark[m]++
+	}
 	if f.mark&markDelegated != 0 {
 		f.target = s.delegatedTarget(f, sp)
+	}
+	if s.avoidFailedTarget(f, sp) || f.isClosed() {
+		return
 	}
 	if udp && !d.stale && d.isMisrouted(f, sp) {
 		s.toDelete = append(s.toDelete, f.clone())
 		return
-	}
-	if f.protocol != unix.IPPROTO_TCP || f.state <= tcpSynSent {
-		// This is not an established TCP connection, so deleting its conntrack entry sends the next
-		// packet to another target.
-		a := f.target.Addr()
-		flushed := s.flushes[flush{tag: sp.tag, address: a}] || s.flushes[flush{mark: m, tag: sp.tag, address: a}]
-		if flushed && !slices.Contains(sp.have, a) { // Keep the flows of a target that has recovered.
-			s.toDelete = append(s.toDelete, f.clone())
-			return
-		}
 	}
 	at := f.socket()
 	c, l := s.drainingRouteOf(at, sp, f), s.drainingTargetOf(at, sp, f)
@@ -281,7 +283,8 @@ func (s *scan) visit(f *flow) {
 		s.toDelete = append(s.toDelete, f.clone()) // Otherwise the handshake could complete after the drain.
 		return
 	}
-	if !d.stale && d.isForbidden(f, sp, c, l) {
+	dead := (c != nil || l != nil) && d.silence.isDead(f, time.Now())
+	if dead || !d.stale && d.isForbidden(f, sp, c, l) {
 		s.toTerminate = append(s.toTerminate, f.clone())
 	}
 	if c != nil {
@@ -398,6 +401,8 @@ func (s *scan) terminateQueued() {
 		}
 	}
 	s.expireTerminated(end)
+	s.writeFailureMarks(s.toUnmark, 0, end)
+	s.writeFailureMarks(s.toMark, markTargetFailed, end)
 }
 
 // shouldStop reports whether the scan must stop terminating connections, because the time end has

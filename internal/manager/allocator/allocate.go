@@ -56,6 +56,9 @@ func (k *Allocator) Allocate(ctx context.Context, n ipam.Request) (Result, error
 		k.retryWaiters() // Queued requests take priority.
 		k.updateFrozen()
 		d := k.decide(n)
+		if d.Reason != "" && k.swap(n) {
+			d = k.decide(n)
+		}
 		delete(k.partial, n.Ref)
 		if d.IsPending() {
 			k.waiters[n.Ref] = waiter{n, d.Reason, d.Message}
@@ -132,6 +135,22 @@ func (k *Allocator) decide(n ipam.Request) ipam.Decision {
 		}
 	}
 	return d
+}
+
+// swap exchanges the addresses of LoadBalancers that wait for each other, if n is one of them, and
+// reports whether it did. If only some of the writes succeed, one LoadBalancer has two addresses and
+// releases the one that another waits for. The caller must hold k.mu.
+func (k *Allocator) swap(n ipam.Request) bool {
+	entries := k.allocations.Swap(n, func(r ipam.Ref) (ipam.Request, bool) {
+		w, ok := k.partial[r]
+		return w.Request, ok
+	})
+	for _, e := range entries {
+		k.put(e)
+		k.markUnwritten(e.Name, n.Ref)
+		k.toEnqueue = append(k.toEnqueue, e.Holders[0].Ref)
+	}
+	return len(entries) > 0
 }
 
 // Release releases all addresses of a LoadBalancer. If it returns nil, the release is persisted.

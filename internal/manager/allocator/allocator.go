@@ -261,6 +261,14 @@ func (k *Allocator) HoldersIn(proxyPool string) []ipam.Ref {
 	return k.allocations.HoldersIn(proxyPool)
 }
 
+// HoldersOf returns the holders of an address. The caller must not modify the result.
+func (k *Allocator) HoldersOf(a netip.Addr) []ipam.Holder {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	entry, _ := k.allocations.At(a) // A free address has no holders.
+	return entry.Holders
+}
+
 // ProxiesChanged retries the queued requests if any of them is waiting for proxies. Call it when a
 // proxy's status changes.
 func (k *Allocator) ProxiesChanged() {

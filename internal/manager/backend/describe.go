@@ -50,7 +50,7 @@ func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
 	rejection, rejected := rejectionOfAllPorts(req.Problems, ports)
 	s.Addresses, s.TargetKind, s.TargetSelector = b.Addresses, req.TargetKind, diag.Truncate(req.Selector, maxSelector)
 	if req.Resolved == "" {
-		s.Targets, s.ActiveTargets, s.TargetSummary = nil, nil, ""
+		s.Targets, s.ActiveTargets, s.TargetSummary = nil, nil, targetSummary(req)
 		for i := range req.Groups[:min(len(req.Groups), maxTargets)] {
 			s.Targets = append(s.Targets, clusterv1.TargetStatus{Name: req.Groups[i].Name})
 		}
@@ -109,6 +109,33 @@ func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
 	}
 	copyProviderConditions(&s, b.Conditions, req.LoadBalancer.Generation)
 	return s
+}
+
+// targetSummary names the kind of targets in a LoadBalancer's TargetGroups. It has no numbers, because
+// one unhealthy Node would then cost a write for each LoadBalancer of its tenant.
+func targetSummary(req *Request) string {
+	nodes, pods := 0, 0
+	for i := range req.Groups {
+		groupLabels := req.Groups[i].Labels
+		if groupLabels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes {
+			nodes++
+		} else if groupLabels[v1alpha1.LabelPods] != "" {
+			pods++
+		}
+	}
+
+	switch len(req.Groups) {
+	case 0:
+		if translate.HasHTTPPorts(req.LoadBalancer) {
+			return "Routes"
+		}
+		return "None"
+	case nodes:
+		return "Nodes"
+	case pods:
+		return "Pods"
+	}
+	return "TargetGroups"
 }
 
 // degraded returns the reason and message of the Degraded condition of a programmed LoadBalancer.

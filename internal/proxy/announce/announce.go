@@ -49,7 +49,7 @@ type Peer struct {
 type Dataplane struct {
 	Version membership.Version
 	// Stopped is true if the proxy is fenced. Failing is true if the data plane cannot apply its
-	// configuration or reach any target.
+	// configuration.
 	Stopped, Failing bool
 	// Rejected lists the frontends that the data plane does not serve.
 	Rejected []lb.Problem
@@ -73,6 +73,9 @@ type Status struct {
 	Problem Problem
 	// Unreachable lists the routes that clients cannot use through any proxy.
 	Unreachable map[Route]Problem
+	// Yielded is true for the addresses that this proxy leaves to its peers. It is false for those that it
+	// keeps despite a fault, and has no entry for the others.
+	Yielded map[netip.Addr]bool
 	// Drained is true if the proxy is draining and announces no address that has frontends.
 	Drained bool
 }

@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"fairlead.dev/fairlead/internal/proxy/fitness"
 )
 
 const (
@@ -32,6 +33,7 @@ type Options struct {
 	Name string
 	// ForwardsInKernel is true if the data plane keeps forwarding while no process runs.
 	ForwardsInKernel bool
+	Fitness          Fitness
 	Logger           *slog.Logger
 	Metrics          *Metrics
 }
@@ -88,6 +90,12 @@ type Coordinator struct {
 	digest uint64
 	// failed lists the addresses without a working frontend, in order.
 	failed []netip.Addr
+	// findings describes the addresses with other faults. yieldedSince holds those that this proxy yields.
+	findings     map[netip.Addr]fitness.Finding
+	yieldedSince map[netip.Addr]time.Time
+	// assessmentsOutdated is true if the next tick must rebuild the assessments of the subnets.
+	assessmentsOutdated bool
+	arrivals            arrivals
 
 	// links are all subnets of the host, and layer2Links are those that the ProxyPool allows.
 	links, layer2Links []link
@@ -145,11 +153,17 @@ func (c *Coordinator) Apply(changes []lb.FrontendChange, d Dataplane) {
 
 	fenceChanged := c.dataplane == nil || c.dataplane.Stopped != d.Stopped
 	c.dataplane = &d
+	if fenceChanged && !d.Stopped {
+		for _, s := range c.subnets {
+			c.joinGroup(s) // Like a starting proxy, this one has yet to show that it reaches its targets.
+		}
+	}
 	touched := c.countFrontends(changes)
 
 	failed := c.failedAddresses()
 	failedChanged := !slices.Equal(failed, c.failed)
 	c.failed = failed
+	c.assessmentsOutdated = c.assessmentsOutdated || failedChanged
 
 	c.dropRetired()
 	for _, r := range touched {
@@ -260,6 +274,7 @@ func (c *Coordinator) tick() time.Duration {
 	}
 
 	c.ensureSocket()
+	c.assess()
 	local := c.localState()
 	for _, s := range c.subnets {
 		c.exchangeHeartbeats(s, local)
@@ -317,16 +332,20 @@ func (c *Coordinator) reconfigure() {
 
 	c.announceErr = nil
 	c.ringsPruned = false
+	c.assessmentsOutdated = true
 	c.statusOutdated = true
 	for _, r := range c.routes {
 		c.place(r)
 	}
 }
 
-// maintain repeats the operations that failed, and restores relay tables that were deleted.
+// maintain repeats the operations that failed, restores relay tables that were deleted, and takes the
+// periodic measurements.
 func (c *Coordinator) maintain() {
 	c.lastMaintenance = time.Now()
 	c.statusOutdated = true
+	c.trackFaults()
+	c.countArrivals()
 
 	mustReconfigure := c.announceErr != nil || c.bgp.err != nil
 	for _, s := range c.subnets {
@@ -337,6 +356,8 @@ func (c *Coordinator) maintain() {
 			mustReconfigure = true
 		}
 		s.ring.Verify()
+		c.probePeers(s)
+		c.checkDefaultRoute(s)
 	}
 	if mustReconfigure {
 		c.reconfigure()
@@ -350,7 +371,6 @@ func (c *Coordinator) localState() membership.Local {
 		ForwardsInKernel: c.options.ForwardsInKernel,
 		Digest:           c.digest,
 		Version:          c.dataplane.Version,
-		Failed:           c.failed,
 		HubReachable:     time.Since(c.hubAnswered) < hubAnswerValidity,
 	}
 }

@@ -187,6 +187,9 @@ func TestBothSidesOfPartitionAnnounceUntilItHeals(t *testing.T) {
 			l.expectAnswering("a "+lb.Owner(f.ID.Address, []string{"b", "c"}), f.ID.Address)
 		}
 
+		l.run(10 * time.Second)
+		b.expectProblem(v1alpha1.ReasonHeartbeatsMissing, "check the switch ports")
+
 		// Proxy a never withdrew its addresses, but it has to tell the clients about them again.
 		a.isolated = false
 		l.settle()

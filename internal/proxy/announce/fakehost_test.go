@@ -63,6 +63,11 @@ func (p *process) WatchLinks(changed *atomic.Bool) (stop func(), err error) {
 	return stop, p.node.faults[watchLinks]
 }
 
+func (p *process) HasDefaultRoute(family) bool {
+	defer p.lock()()
+	return p.node.hasDefaultRoute
+}
+
 func (p *process) RestrictARP(l link) error {
 	defer p.lock()()
 	if err := p.node.faults[restrictARP]; err != nil {
@@ -243,7 +248,7 @@ func (s *fakeSocket) Close() {
 
 // relayTable is the kernel's part of a ring. It outlives the process.
 type relayTable struct {
-	hops      []relay.Hop
+	relay.Settings
 	addresses map[netip.Addr]bool
 }
 
@@ -270,7 +275,7 @@ type fakeRing struct {
 
 func (r *fakeRing) Set(a netip.Addr, relayed bool) { r.addresses[a] = relayed }
 
-func (r *fakeRing) Sync(hops []relay.Hop) error {
+func (r *fakeRing) Sync(settings relay.Settings) error {
 	defer r.process.lock()()
 	n := r.process.node
 	if err := n.faults[installRing]; err != nil {
@@ -280,10 +285,18 @@ func (r *fakeRing) Sync(hops []relay.Hop) error {
 	// Like relay.Ring, the fake needs Verify to notice that its table is gone.
 	deleted := r.installed && n.tables[r.subnet] == nil
 	if !deleted && !r.process.killed {
-		n.tables[r.subnet] = &relayTable{hops: hops, addresses: maps.Clone(r.addresses)}
+		n.tables[r.subnet] = &relayTable{Settings: settings, addresses: maps.Clone(r.addresses)}
 		r.installed = true
 	}
 	return nil
+}
+
+func (r *fakeRing) Arrivals() uint64 {
+	defer r.process.lock()()
+	if table := r.process.node.tables[r.subnet]; table == nil || !table.CountArrivals {
+		return 0
+	}
+	return r.process.node.arrivals
 }
 
 func (r *fakeRing) Verify() {
@@ -310,6 +323,7 @@ type fakeSpeaker struct {
 	global      bgp.Global
 	peers       []bgp.Peer
 	communities []uint32
+	lastResort  map[netip.Addr]bool
 	// routes are those that the routers have once a session is established.
 	routes map[netip.Addr]bool
 	// connected is the time of the first call to SetPeers, and initialRoutes counts the routes then.
@@ -349,6 +363,12 @@ func (s *fakeSpeaker) SetPeers(peers []bgp.Peer) error {
 func (s *fakeSpeaker) SetCommunities(communities []uint32) error {
 	defer s.node.lan.lock()()
 	s.communities = communities
+	return nil
+}
+
+func (s *fakeSpeaker) SetLastResort(addresses map[netip.Addr]bool) error {
+	defer s.node.lan.lock()()
+	s.lastResort = addresses
 	return nil
 }
 

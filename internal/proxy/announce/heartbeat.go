@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
@@ -51,6 +52,9 @@ func (c *Coordinator) exchangeHeartbeats(s *subnet, local membership.Local) {
 	}
 
 	statusBefore := s.group.Status()
+	announcersBefore := s.group.Announcers()
+	local.HasDefaultRoute = s.defaultRoute == routed
+	local.Assessment = s.assessment
 	result := s.group.Tick(local)
 	for _, packet := range result.Send {
 		c.sendHeartbeat(packet)
@@ -59,9 +63,12 @@ func (c *Coordinator) exchangeHeartbeats(s *subnet, local membership.Local) {
 		s.responder.Probe(silentPeer)
 	}
 
-	if result.OwnersChanged || s.group.Status() != statusBefore {
+	statusChanged := s.group.Status() != statusBefore
+	if statusChanged || !slices.Equal(s.group.Announcers(), announcersBefore) {
 		c.log.Info("announcing proxies changed",
 			"subnet", s.prefix().String(), "announcers", s.group.Announcers(), "status", s.group.Status().String())
+	}
+	if statusChanged || result.OwnersChanged {
 		c.decideAll()
 	}
 	if result.Repeat {

@@ -19,6 +19,7 @@ type host interface {
 	Links() ([]link, error)
 	// WatchLinks sets changed whenever the result of Links may have changed.
 	WatchLinks(changed *atomic.Bool) (stop func(), err error)
+	HasDefaultRoute(family) bool
 	// RestrictARP stops the kernel from answering on a link for the addresses on lo.
 	RestrictARP(link) error
 	// OpenResponder calls claimed whenever another host on the link says that it has an address.
@@ -54,6 +55,7 @@ type speaker interface {
 	Global() bgp.Global
 	SetPeers([]bgp.Peer) error
 	SetCommunities([]uint32) error
+	SetLastResort(map[netip.Addr]bool) error
 	Session(router netip.Addr) bgp.Session
 	Stop(keepRoutes bool)
 }
@@ -61,7 +63,8 @@ type speaker interface {
 // ring has the methods of relay.Ring.
 type ring interface {
 	Set(a netip.Addr, relayed bool)
-	Sync([]relay.Hop) error
+	Sync(relay.Settings) error
+	Arrivals() uint64
 	Verify()
 	Close()
 }

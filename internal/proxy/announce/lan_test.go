@@ -19,6 +19,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
+	"fairlead.dev/fairlead/internal/proxy/fitness"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -84,9 +85,10 @@ type node struct {
 	session              bgp.Session
 
 	// The kernel. restricted lists the interfaces of the calls to RestrictARP.
-	faults     map[operation]error
-	tables     map[netip.Prefix]*relayTable
-	restricted []string
+	faults          map[operation]error
+	tables          map[netip.Prefix]*relayTable
+	restricted      []string
+	hasDefaultRoute bool
 	// speaker is the last one that was started.
 	speaker *fakeSpeaker
 
@@ -94,6 +96,10 @@ type node struct {
 	forwardsInKernel bool
 	frontends        []*lb.Frontend
 	dataplane        Dataplane
+	// findings are the faults that the node knows. It learns of the unnoticed ones when it tests an address.
+	findings, unnoticed map[netip.Addr]fitness.Finding
+	// arrivals counts the new connections from neighbors.
+	arrivals uint64
 
 	// The Proxy object in the hub, and the last configuration that the node received.
 	draining, fenced bool
@@ -139,12 +145,14 @@ func (l *lan) add(name string) *node {
 	}
 
 	n := &node{
-		lan:     l,
-		name:    name,
-		key:     key,
-		session: bgp.Session{Established: true, IPv4: true, IPv6: true},
-		faults:  map[operation]error{},
-		tables:  map[netip.Prefix]*relayTable{},
+		lan:       l,
+		name:      name,
+		key:       key,
+		session:   bgp.Session{Established: true, IPv4: true, IPv6: true},
+		findings:  map[netip.Addr]fitness.Finding{},
+		unnoticed: map[netip.Addr]fitness.Finding{},
+		faults:    map[operation]error{},
+		tables:    map[netip.Prefix]*relayTable{},
 	}
 	l.nodes = append(l.nodes, n)
 	id := 10 + len(l.nodes)
@@ -303,6 +311,7 @@ func (n *node) newProcess() *process {
 	p.coordinator = newCoordinator(Options{
 		Name:             n.name,
 		ForwardsInKernel: n.forwardsInKernel,
+		Fitness:          &fakeFitness{node: n},
 		Logger:           slog.New(slog.DiscardHandler),
 		Metrics:          p.metrics,
 	}, p)
@@ -507,13 +516,13 @@ func (n *node) expectRing(others ...*node) {
 	if table == nil {
 		t.Fatalf("%s has no relay table", n.name)
 	}
-	if len(table.hops) != len(others) {
-		t.Fatalf("%s relays to %v, want %d hosts", n.name, table.hops, len(others))
+	if len(table.Hops) != len(others) {
+		t.Fatalf("%s relays to %v, want %d hosts", n.name, table.Hops, len(others))
 	}
 
 	for i, other := range others {
 		want := other.linkOn(subnet4)
-		if hop := table.hops[i]; hop.Address != want.address.Addr() || hop.MAC != want.mac {
+		if hop := table.Hops[i]; hop.Address != want.address.Addr() || hop.MAC != want.mac {
 			t.Fatalf("hop %d of %s is %v, want %s", i, n.name, hop, other.name)
 		}
 	}

@@ -105,6 +105,24 @@ func mayAffectLinks(m netlink.Message) bool {
 	return len(m.Data) < 8 || binary.NativeEndian.Uint32(m.Data[4:]) != loopbackIndex
 }
 
+// HasDefaultRoute looks up an address that is reserved for benchmarks (RFC 2544, RFC 5180). Connecting a UDP
+// socket sends no packet.
+func (linuxHost) HasDefaultRoute(f family) bool {
+	remote := "198.19.255.254:9"
+	if f == ipv6 {
+		remote = "[2001:2::1]:9"
+	}
+
+	conn, err := net.Dial("udp", remote)
+	if err == nil {
+		conn.Close()
+	}
+
+	// These stand for no route, and for routes of the types unreachable, blackhole and prohibit.
+	noRoute := []error{unix.ENETUNREACH, unix.EHOSTUNREACH, unix.EINVAL, unix.EACCES}
+	return !slices.ContainsFunc(noRoute, func(target error) bool { return errors.Is(err, target) })
+}
+
 func (linuxHost) RestrictARP(l link) error { return layer2.RestrictARP(l.netInterface()) }
 
 func (h linuxHost) OpenResponder(l link, claimed func(netip.Addr, net.HardwareAddr)) (responder, error) {

@@ -173,6 +173,7 @@ func (c *Coordinator) move(r *route, to *subnet) {
 	r.probe = probe{}
 	delete(c.probing, r)
 	c.statusOutdated = true
+	c.assessmentsOutdated = true
 
 	// A proxy that is being decommissioned stays in the ring, so it must keep relaying.
 	if from != nil && !c.dataplane.Stopped && !c.hasRouteOn(from, r.Address) {

@@ -86,11 +86,14 @@ func (c *Coordinator) computeStatus() *Status {
 		c.hostProblem(),
 		routeProblem,
 		sessions.problem,
+		c.defaultRouteProblem(),
+		c.yieldProblem(),
 		c.claimProblem(membership.Ignored),
 		c.conflictProblem(),
 		c.peerProblem(),
+		c.partitionProblem(),
 	)
-	return &Status{
+	status := &Status{
 		ProxyAnnouncement: v1alpha1.ProxyAnnouncement{
 			Addresses:   announced,
 			PublicKey:   base64.StdEncoding.EncodeToString(c.key.PublicKey().Bytes()),
@@ -102,6 +105,11 @@ func (c *Coordinator) computeStatus() *Status {
 		Unreachable: unreachable,
 		Drained:     c.config.Draining && !serving,
 	}
+	c.describeYields(status)
+	if status.Drained {
+		status.IncomingTraffic = c.arrivals.traffic()
+	}
+	return status
 }
 
 // routeProblems describes what is wrong with a route. Either field may be zero.
@@ -261,6 +269,28 @@ func (c *Coordinator) peerProblem() Problem {
 			missing[0].Name, c.heartbeatPort(), missing[0].Address, s.address.Addr())
 	}
 	return Problem{}
+}
+
+// partitionProblem describes the first peer whose host is silent although the hub says that it announces.
+func (c *Coordinator) partitionProblem() Problem {
+	for _, s := range c.subnets {
+		for _, silent := range s.group.Unreachable() {
+			announces := func(p Peer) bool { return p.Name == silent.Name && p.announcesOn(s.prefix()) }
+			if slices.ContainsFunc(c.config.Peers, announces) {
+				return problemf(v1alpha1.ReasonHeartbeatsMissing,
+					"the host of proxy %s does not answer on %s; if it is running, check the switch ports and VLANs of %s and %s",
+					silent.Name, s.name, silent.Address, s.address.Addr())
+			}
+		}
+	}
+	return Problem{}
+}
+
+func (p Peer) announcesOn(prefix netip.Prefix) bool {
+	return slices.ContainsFunc(p.Subnets, func(s v1alpha1.AnnouncementSubnet) bool {
+		address, _ := netip.ParsePrefix(s.Address) // An invalid prefix matches nothing.
+		return address.Masked() == prefix && len(s.Announcers) > 0
+	})
 }
 
 // describeSubnets returns the subnets on which the peers should expect this proxy, in order.

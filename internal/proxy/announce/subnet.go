@@ -15,12 +15,15 @@ type subnet struct {
 	link
 	group *membership.Group
 	ring  ring
+	// assessment describes the faults of the subnet's addresses.
+	assessment *membership.Assessment
 	// responder is nil if it could not be opened.
 	responder responder
 	// peerHosts holds the addresses that the peers report, by name.
 	peerHosts map[string]relay.Hop
 	// conflict describes two proxies that report the same address, or is zero.
-	conflict Problem
+	conflict     Problem
+	defaultRoute defaultRoute
 	// arpRestricted is true once the kernel no longer answers for the addresses on lo.
 	arpRestricted bool
 	// These are the last errors from opening the responder, restricting ARP and updating the ring.
@@ -50,7 +53,7 @@ func (c *Coordinator) ensureSubnet(l link) *subnet {
 		}
 	}
 
-	s := &subnet{link: l, ring: c.host.NewRing(l)}
+	s := &subnet{link: l, ring: c.host.NewRing(l), assessment: &membership.Assessment{}}
 	c.subnets = append(c.subnets, s)
 	c.openResponder(s)
 	c.joinGroup(s)
@@ -113,11 +116,13 @@ func (c *Coordinator) restrictARP(s *subnet) {
 
 // joinGroup starts the subnet's membership afresh.
 func (c *Coordinator) joinGroup(s *subnet) {
+	c.checkDefaultRoute(s)
 	s.group = membership.NewGroup(membership.Options{
-		Name:   c.options.Name,
-		Key:    c.key,
-		Subnet: s.prefix(),
-		Relay:  func(others []membership.Peer) bool { return c.syncRing(s, others) },
+		Name:    c.options.Name,
+		Key:     c.key,
+		Subnet:  s.prefix(),
+		Relay:   func(others []membership.Peer) bool { return c.syncRing(s, others) },
+		Confirm: c.options.Fitness.Confirm,
 	})
 	c.configurePeers(s)
 }
@@ -166,19 +171,30 @@ func (p Peer) addressesOn(prefix netip.Prefix) (address netip.Addr, mac string, 
 
 func (c *Coordinator) relayEnabled() bool { return ptr.Deref(c.config.Pool.Relay, true) }
 
+// needsRelayTables is also true during a drain, because the tables count the traffic that still arrives.
+func (c *Coordinator) needsRelayTables() bool { return c.relayEnabled() || c.config.Draining }
+
 // syncRing implements membership.Options.Relay.
 func (c *Coordinator) syncRing(s *subnet, others []membership.Peer) (relaying bool) {
-	if !c.relayEnabled() || c.departure == leavingPool {
+	if !c.needsRelayTables() || c.departure == leavingPool {
 		s.ringErr = nil
 		s.ring.Close()
 		return false
 	}
 
-	var hops []relay.Hop
-	for _, p := range others {
-		hops = append(hops, s.peerHosts[p.Name])
+	settings := relay.Settings{CountArrivals: c.config.Draining}
+	if !c.relayEnabled() {
+		s.ringErr = s.ring.Sync(settings)
+		return false
 	}
-	s.ringErr = s.ring.Sync(hops)
+
+	for _, p := range others {
+		settings.Hops = append(settings.Hops, s.peerHosts[p.Name])
+	}
+	if s.group.RingIsIncomplete() {
+		settings.ResetDelay = membership.RejoinTicks * c.heartbeatInterval()
+	}
+	s.ringErr = s.ring.Sync(settings)
 	return s.ringErr == nil
 }
 
@@ -191,7 +207,7 @@ func (c *Coordinator) pruneRings() {
 
 	// A proxy that leaves the pool needs its tables until the peers have taken it out of their rings.
 	var keep []netip.Prefix
-	if c.relayEnabled() || c.departure == leavingPool {
+	if c.needsRelayTables() || c.departure == leavingPool {
 		for _, s := range c.subnets {
 			keep = append(keep, s.prefix())
 		}

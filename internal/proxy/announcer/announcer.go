@@ -12,6 +12,8 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"maps"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -31,6 +33,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/announce"
 	"fairlead.dev/fairlead/internal/proxy/announce/dhcp"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
+	"fairlead.dev/fairlead/internal/proxy/fitness"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/wake"
@@ -59,8 +62,10 @@ type Options struct {
 	Hub       *watch.Client
 	Dataplane dataplane.Dataplane
 	HTTP      dataplane.ConnectionCounter
-	Logger    *slog.Logger
-	Metrics   *announce.Metrics
+	// Probe runs one health check.
+	Probe   func(lb.Probe) error
+	Logger  *slog.Logger
+	Metrics *announce.Metrics
 }
 
 // saved is the content of the state file.
@@ -75,6 +80,7 @@ type saved struct {
 type Announcer struct {
 	o           Options
 	coordinator *announce.Coordinator
+	fitness     *fitness.Monitor
 	proxies     *watch.Mirror
 	pools       *watch.Mirror
 	dhcpPools   *watch.Mirror
@@ -91,13 +97,17 @@ type Announcer struct {
 
 // New returns an Announcer. Call it before the hub client starts watching.
 func New(o Options) *Announcer {
+	paths, _ := o.Dataplane.(dataplane.PathMonitor)
+	monitor := fitness.New(fitness.Options{Probe: o.Probe, Paths: paths, Logger: o.Logger})
 	a := &Announcer{
+		fitness:    monitor,
 		o:          o,
 		hubChanged: make(chan struct{}, 1),
 		changed:    make(chan struct{}, 1),
 		coordinator: announce.New(announce.Options{
 			Name:             o.Name,
 			ForwardsInKernel: o.Dataplane.Capabilities().ForwardsInKernel,
+			Fitness:          monitor,
 			Logger:           o.Logger,
 			Metrics:          o.Metrics,
 		}),
@@ -134,6 +144,7 @@ func (a *Announcer) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 	wg.Go(func() { settings.run(ctx) })
 	wg.Go(func() { a.watchStatus(ctx) })
 	wg.Go(func() { claims.run(ctx) })
+	wg.Go(func() { a.fitness.Run(ctx) })
 	wg.Go(func() {
 		if err := a.coordinator.Run(ctx, key); err != nil {
 			a.fail(err.Error())
@@ -427,10 +438,11 @@ func (a *Announcer) Changed() <-chan struct{} { return a.changed }
 // Apply implements proxy.Announcer.
 func (a *Announcer) Apply(changes []lb.FrontendChange, s *report.State, versions watch.Versions) {
 	a.synced.Store(s.FromHub)
+	a.fitness.Update(s.Config, s.Rejected)
 
 	d := announce.Dataplane{
 		Stopped:  s.Fence != nil,
-		Failing:  s.ApplyError != nil || reachesNoTarget(s.Config),
+		Failing:  s.ApplyError != nil,
 		Rejected: s.Rejected,
 		Closing:  s.Observation.Closing,
 	}
@@ -442,33 +454,41 @@ func (a *Announcer) Apply(changes []lb.FrontendChange, s *report.State, versions
 	a.coordinator.Apply(changes, d)
 }
 
-// reachesNoTarget reports whether there are targets and all of them fail their health checks. That
-// suggests a fault of this host's network.
-func reachesNoTarget(c *lb.Config) bool {
-	hasTargets := false
-	for _, tenant := range c.Tenants {
-		for _, pool := range tenant.Pools {
-			group := tenant.Groups[pool.Group]
-			if group == nil || pool.Check.Kind == lb.CheckNone {
-				continue
-			}
-			for _, target := range group.Targets {
-				if c.Health.Status(pool.Check, target.Address) != lb.Unhealthy {
-					return false
-				}
-				hasTargets = true
-			}
-		}
+// Suspect implements proxy.Announcer.
+func (a *Announcer) Suspect(pools []dataplane.PoolRef) { a.fitness.Suspect(pools) }
+
+// servedByPeers reports whether this proxy yields every address of a LoadBalancer with which it has a fault.
+// yielded is announce.Status.Yielded.
+func servedByPeers(c *lb.Config, loadBalancer lb.ObjectRef, yielded map[netip.Addr]bool) bool {
+	t := c.Tenants[lb.TenantID(loadBalancer.Namespace)]
+	if t == nil {
+		return false
 	}
-	return hasTargets
+
+	served := false
+	for _, f := range t.Frontends {
+		if f.ID.LoadBalancer != loadBalancer.Name {
+			continue
+		}
+		yields, hasFault := yielded[f.ID.Address]
+		if hasFault && !yields {
+			return false
+		}
+		served = served || yields
+	}
+	return served
 }
 
 // Failures implements proxy.Announcer.
-func (a *Announcer) Failures(c *lb.Config) map[lb.ObjectRef]lb.Problem {
-	out, s := map[lb.ObjectRef]lb.Problem{}, a.coordinator.Status()
-	if s == nil || len(s.Unreachable) == 0 {
-		return out
+func (a *Announcer) Failures(c *lb.Config, diagnosed map[lb.ObjectRef]lb.Problem) map[lb.ObjectRef]lb.Problem {
+	s := a.coordinator.Status()
+	if s == nil || len(s.Unreachable)+len(s.YieldedAddresses) == 0 {
+		return diagnosed
 	}
+
+	out := map[lb.ObjectRef]lb.Problem{}
+	maps.Copy(out, diagnosed)
+	maps.DeleteFunc(out, func(object lb.ObjectRef, _ lb.Problem) bool { return servedByPeers(c, object, s.Yielded) })
 	for id, t := range c.Tenants {
 		for _, f := range slices.Concat(t.Frontends, t.HTTPFrontends) {
 			if p, ok := s.Unreachable[announce.Route{Address: f.ID.Address, Mode: f.Announce}]; ok {

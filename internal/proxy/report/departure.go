@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -90,6 +91,10 @@ func (w Departure) TryPublish(ctx context.Context) error {
 		st := &px.Status
 		st.Sequence++
 		st.Phase, st.AppliedResourceVersions, st.ReportResourceVersion, st.UnconfirmedNamespaces, st.Frontends = v1alpha1.ProxyDecommissioned, nil, "", nil, 0
+		if a := st.Announcement; a != nil {
+			a.Addresses, a.BGPSummary = 0, ""
+		}
+		meta.RemoveStatusCondition(&st.Conditions, v1alpha1.ConditionAnnouncing)
 		setReady(st, metav1.ConditionFalse, ReasonDecommissioned, "the proxy is decommissioned and serves no traffic; start it again or delete this Proxy")
 		if _, err := w.Hub.UpdateProxyStatus(ctx, px); err != nil {
 			return fmt.Errorf("writing the status of Proxy %s: %w", w.Name, err)

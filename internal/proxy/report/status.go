@@ -330,6 +330,9 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 	if r.o.Announcer != nil {
 		r.o.Announcer.Describe(&st)
 	}
+	if r.state.Fence != nil {
+		meta.RemoveStatusCondition(&st.Conditions, v1alpha1.ConditionAnnouncing) // A fenced proxy announces nothing.
+	}
 	if r.state.Generation != r.generation {
 		st.AppliedResourceVersions = nil // The versions are from before the hub was restored or replaced.
 	}

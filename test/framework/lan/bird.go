@@ -31,19 +31,29 @@ protocol bgp edge3 from proxy { neighbor 10.1.0.13 as 65001; }
 // StartBIRD runs BIRD on the Router, with kernel ECMP over the proxies, and configures the proxies
 // to connect to it. They use the given password.
 func (l *Lab) StartBIRD(ctx context.Context, password string, bfd bool) error {
-	for _, family := range []string{"ipv4", "ipv6"} { // Hash the addresses, protocol and ports.
-		l.Router.Sysctl(family+"/fib_multipath_hash_fields", "55")
-		l.Router.Sysctl(family+"/fib_multipath_hash_policy", "3")
-	}
-	config, mode, fields := filepath.Join(l.Dir, "bird.conf"), "off", ""
+	config, mode := filepath.Join(l.Dir, "bird.conf"), "off"
 	if bfd {
-		mode, fields = "on", ", bfd: {interval: 100ms}"
+		mode = "on"
 	}
 	if err := os.WriteFile(config, fmt.Appendf(nil, birdConfig, BGPPassword, mode), 0o600); err != nil {
 		return err
 	}
 	if _, err := l.Run(l.Router, "bird", "/usr/sbin/bird", "-f", "-c", config, "-s", filepath.Join(l.Dir, "bird.ctl")); err != nil {
 		return err
+	}
+	return l.peerWithRouter(ctx, password, bfd)
+}
+
+// peerWithRouter enables ECMP on the Router, and configures the proxies to connect to it.
+func (l *Lab) peerWithRouter(ctx context.Context, password string, bfd bool) error {
+	for _, family := range []string{"ipv4", "ipv6"} { // Hash the addresses, protocol and ports.
+		l.Router.Sysctl(family+"/fib_multipath_hash_fields", "55")
+		l.Router.Sysctl(family+"/fib_multipath_hash_policy", "3")
+	}
+
+	var fields string
+	if bfd {
+		fields = ", bfd: {interval: 100ms}"
 	}
 	if err := l.SetBGPPassword(ctx, password); err != nil {
 		return err
@@ -65,7 +75,7 @@ func (l *Lab) BIRD(command string) (string, error) {
 // WaitForPaths waits until the Router's kernel has n paths in total to the addresses of class bgp.
 func (l *Lab) WaitForPaths(ctx context.Context, n int) error {
 	return Wait(ctx, fmt.Sprintf("the router has %d paths", n), func() error {
-		out, err := Shell(l.Router, "ip route show proto bird; ip -6 route show proto bird")
+		out, err := Shell(l.Router, "for p in bird bgp; do ip route show proto $p; ip -6 route show proto $p; done")
 		if err == nil && strings.Count(out, "via") != n {
 			err = fmt.Errorf("routes:\n%s", out)
 		}

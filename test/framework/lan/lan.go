@@ -39,7 +39,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// objects defines the classes layer2, bgp and manual, and the target.
+// objects defines the classes layer2, bgp and manual, and the targets.
 const objects = `
 {kind: AddressPool, metadata: {name: layer2}, spec: {allowedConsumers: {namespaceSelector: {}}, ranges: [10.1.1.1-10.1.14.254, "fd01::1:1-fd01::1:ffff"], requestable: true}}
 {kind: AddressPool, metadata: {name: bgp}, spec: {allowedConsumers: {namespaceSelector: {}}, ranges: [10.9.0.0/24, "fd09::/64"]}}
@@ -47,7 +47,8 @@ const objects = `
 {kind: LoadBalancerClass, metadata: {name: layer2}, spec: {proxy: {pool: edge}, addressPools: [layer2]}}
 {kind: LoadBalancerClass, metadata: {name: bgp}, spec: {proxy: {pool: edge, announce: BGP}, addressPools: [bgp]}}
 {kind: LoadBalancerClass, metadata: {name: manual}, spec: {proxy: {pool: edge, announce: None}, addressPools: [manual]}}
-{kind: TargetGroup, metadata: {name: web, namespace: default, labels: {app: web}}, spec: {targets: [{name: web, uid: web, addresses: [10.2.0.50, "fd02::50"]}]}}`
+{kind: TargetGroup, metadata: {name: web, namespace: default, labels: {app: web}}, spec: {targets: [{name: web, uid: web, addresses: [10.2.0.50, "fd02::50"]}]}}
+{kind: TargetGroup, metadata: {name: other, namespace: default, labels: {app: other}}, spec: {targets: [{name: other, uid: other, addresses: [10.2.0.51]}]}}`
 
 // Lab is a running network.
 type Lab struct {
@@ -69,7 +70,8 @@ type Proxy struct {
 	// Port is the name of the host's port on the Switch. Hub is its connection to the hub.
 	Port string
 	Hub  *fleet.Relay
-	mac  string
+	// MAC is the hardware address of lan0.
+	MAC string
 }
 
 // Start starts a Lab whose proxies use the named data plane.
@@ -93,6 +95,7 @@ func Start(ctx context.Context, dir, dataplane string) (_ *Lab, err error) {
 	}
 	target := l.network.Namespace("target")
 	l.plug(target, "back0", 50)
+	target.Address("back0", "10.2.0.51/20")
 	l.plug(l.Router, "lan0", 1)
 	l.plug(l.Router, "wan0", 1)
 	l.plug(l.Remote, "wan0", 10)
@@ -172,7 +175,7 @@ func (l *Lab) startProxy(ctx context.Context, i int, dataplane string) error {
 	if err != nil {
 		return err
 	}
-	p.Hub, p.mac = fleet.NewRelay(listener, l.Hub.APIServerAddress()), ifi.HardwareAddr.String()
+	p.Hub, p.MAC = fleet.NewRelay(listener, l.Hub.APIServerAddress()), ifi.HardwareAddr.String()
 	l.stops = append(l.stops, p.Hub.Close)
 	kubeconfig, err := l.Hub.UserKubeconfig(v1alpha1.ProxyUserPrefix+name, v1alpha1.ProxyGroup)
 	if err != nil {
@@ -250,7 +253,11 @@ const DualStack = "ipFamilies: [IPv4, IPv6], ipFamilyPolicy: RequireDualStack"
 // Expose creates a LoadBalancer, and returns a route from a client to each of its addresses once
 // they answer.
 func (l *Lab) Expose(ctx context.Context, from *netns.Namespace, name, fields string) ([]traffic.Route, error) {
-	if err := l.Apply(ctx, LoadBalancer(name, fields)); err != nil {
+	return l.expose(ctx, from, name, LoadBalancer(name, fields))
+}
+
+func (l *Lab) expose(ctx context.Context, from *netns.Namespace, name, manifest string) ([]traffic.Route, error) {
+	if err := l.Apply(ctx, manifest); err != nil {
 		return nil, err
 	}
 	routes, err := l.Routes(ctx, from, name)
@@ -341,7 +348,7 @@ func (l *Lab) Answering(a netip.Addr) (out []*Proxy, err error) {
 	r.Probe(a)
 	time.Sleep(300 * time.Millisecond)
 	for _, p := range l.Proxies {
-		if _, ok := macs.Load(p.mac); ok {
+		if _, ok := macs.Load(p.MAC); ok {
 			out = append(out, p)
 		}
 	}

@@ -78,11 +78,15 @@ func (c *conditionList) addProgrammed(conditionType string, problem, warning *di
 		return
 	}
 
-	old := meta.FindStatusCondition(c.old, conditionType)
-	wasProgrammed := old != nil && old.Status == metav1.ConditionTrue && old.ObservedGeneration == c.generation
-	if wasProgrammed && *problem == *waitingForHub() {
-		c.list = append(c.list, *old)
+	if c.wasTrue(conditionType) && *problem == *waitingForHub() {
+		c.list = append(c.list, *meta.FindStatusCondition(c.old, conditionType))
 		return
 	}
 	c.add(conditionType, metav1.ConditionFalse, problem.Reason, problem.Message)
+}
+
+// wasTrue reports whether the old list has a condition that is true for the current generation.
+func (c *conditionList) wasTrue(conditionType string) bool {
+	old := meta.FindStatusCondition(c.old, conditionType)
+	return old != nil && old.Status == metav1.ConditionTrue && old.ObservedGeneration == c.generation
 }

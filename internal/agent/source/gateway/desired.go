@@ -25,11 +25,14 @@ type desired struct {
 	// the shortest such wait.
 	postponed    map[client.Object]bool
 	requeueAfter time.Duration
+	// nodePortWait returns when to check a closed node port again, or 0.
+	nodePortWait func(*syncer.NodePort) time.Duration
 }
 
 // desired returns the hub objects. The Service ports must have been resolved.
-func (m *model) desired() *desired {
+func (m *model) desired(nodePortWait func(*syncer.NodePort) time.Duration) *desired {
 	d := &desired{
+		nodePortWait:  nodePortWait,
 		loadBalancers: map[string]*clusterv1.LoadBalancer{},
 		routes:        map[string]*v1alpha1.Route{},
 		postponed:     map[client.Object]bool{},
@@ -181,10 +184,13 @@ func (d *desired) addRoute(name, kind string, origin client.Object, g *gateway) 
 // postponeUntilReady postpones the write of o while port is unresolved, or is a new node port that may
 // still be closed. portsInUse holds the target ports of o in the hub, for which waiting gains nothing.
 func (d *desired) postponeUntilReady(o client.Object, port *servicePort, portsInUse []int32) {
-	mayBeClosed := port.NodePortWait > 0 && !slices.Contains(portsInUse, port.routeBackend().Port)
-	if !port.resolved || mayBeClosed {
+	var wait time.Duration
+	if !slices.Contains(portsInUse, port.routeBackend().Port) {
+		wait = d.nodePortWait(port.NodePort)
+	}
+	if !port.resolved || wait > 0 {
 		d.postponed[o] = true
-		d.requeueAfter = syncer.Soonest(d.requeueAfter, port.NodePortWait)
+		d.requeueAfter = syncer.Soonest(d.requeueAfter, wait)
 	}
 }
 

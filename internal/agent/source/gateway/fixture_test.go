@@ -47,6 +47,13 @@ import (
 // settleTime exceeds the waits for new node ports and between status writes.
 const settleTime = 5 * time.Second
 
+// slowKubeProxy opens node ports three seconds after the creation of their Service.
+type slowKubeProxy struct{}
+
+func (slowKubeProxy) Wait(port syncer.NodePort) time.Duration {
+	return max(time.Until(port.Service.CreationTimestamp.Add(3*time.Second)), 0) //wallclock: the clock is fake
+}
+
 var newScheme = sync.OnceValues(kubeclient.Scheme)
 
 // fixture runs the source against two fake clusters, on a fake clock. Only watch events and requeue
@@ -107,6 +114,7 @@ func (f *fixture) start() {
 		HubLive:    f.hub,
 		Namespace:  golden.Tenant,
 		Defaults:   f.settings,
+		NodePorts:  slowKubeProxy{},
 		Emit:       f.emit,
 		Log:        slog.New(slog.DiscardHandler),
 		Metrics:    syncer.NewMetrics(golden.Tenant),

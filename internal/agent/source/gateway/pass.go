@@ -48,7 +48,7 @@ func (s *source) newPass(ctx context.Context, hubReader client.Reader) (*pass, e
 
 	p := &pass{source: s, model: m}
 	p.resolvePorts(ctx)
-	p.desired = m.desired()
+	p.desired = m.desired(s.KubeProxyWait)
 	if len(p.desired.postponed) > 0 {
 		p.outcome.markIncomplete()
 		p.outcome.requeue(p.desired.requeueAfter)

@@ -50,6 +50,9 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 	}
 
 	problem, hubWarning := p.attachmentProblem(a)
+	if problem == nil && !conditions.wasTrue(ConditionProgrammed) {
+		problem = p.nodePortProblem(b)
+	}
 	conditions.addProgrammed(ConditionProgrammed, problem, firstProblem(b.warning, b.targetProblem(), hubWarning))
 	if len(b.dropped) > 0 {
 		message := "Dropped Rule " + diag.Clauses(b.dropped, maxListedRules) // The specification prescribes the prefix.
@@ -76,6 +79,17 @@ func (p *pass) attachmentProblem(a attachment) (problem, warning *diag.Problem) 
 		return p.hubRouteProblem(b.hubName())
 	}
 	return p.loadBalancerProblem(b.gateway)
+}
+
+// nodePortProblem returns a problem while the agent waits for the node port of a backend.
+func (p *pass) nodePortProblem(b *binding) (problem *diag.Problem) {
+	for _, used := range b.backends {
+		if wait := p.NodePortWait(used.port.NodePort); wait > 0 {
+			p.outcome.requeue(wait)
+			problem = &diag.Problem{Reason: reasonPending, Message: "waiting for the Pods and node ports of the backends"}
+		}
+	}
+	return problem
 }
 
 // checkSuperseded returns a problem if another route gets all traffic of a TCP or UDP listener.

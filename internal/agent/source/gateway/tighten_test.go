@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	v1 "k8s.io/api/core/v1"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -36,6 +37,19 @@ func TestRouteThatTightensAccessDoesNotWaitForNodePort(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRouteIsProgrammedOnceNodePortIsOpen(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.create(&v1.Service{}, "other", serviceWithoutNodePort)
+		s.patchNow(s.route, `spec: {hostnames: [a.example.com], rules: [{`+otherBackend+`}]}`)
+		s.advance(1500 * time.Millisecond)
+		s.expectRoute(gateway.ConditionProgrammed, "False/Pending", "node ports")
+
+		s.advance(settleTime)
+		s.expectRoute(gateway.ConditionProgrammed, "True/Programmed")
+	})
 }
 
 func TestNewSourceRangesDoNotWaitForNodePort(t *testing.T) {

@@ -117,7 +117,11 @@ func (b *builder) useTargets(targets routing.Targets) {
 	b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, targets.RequeueAfter)
 
 	if gainsNodePort(b.route, targets.Backend.Port) {
-		b.nodePortWait = max(b.nodePortWait, targets.NodePortWait)
+		b.nodePortWait = max(b.nodePortWait, b.KubeProxyWait(targets.NodePort))
+	}
+	if len(shownAddresses(b.ingress)) == 0 {
+		b.addressWait = max(b.addressWait, b.KubeProxyWait(targets.NodePort))
+		b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, b.addressWait)
 	}
 }
 

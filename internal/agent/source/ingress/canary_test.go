@@ -58,7 +58,6 @@ func TestCanaryInMergedNamespaceFollowsItsMainIngress(t *testing.T) {
 		f.create(newService("web", 80), namesake)
 		f.createInOrder(canary, site)
 		f.start()
-		f.advance(2 * nodePortDelay)
 
 		route := f.route(canary)
 		ports := map[string]int32{}

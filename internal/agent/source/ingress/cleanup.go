@@ -60,8 +60,10 @@ func deleteCompanions(ctx context.Context, tenant client.Client) error {
 
 // cleanUpIngress removes the finalizer last, so that a retry finds the Ingress again.
 func cleanUpIngress(ctx context.Context, tenant client.Client, ing *networkingv1.Ingress) error {
-	if _, err := patchAddresses(ctx, tenant, ing, nil); err != nil {
-		return err
+	if ShowsOwnAddresses(ing) {
+		if _, err := patchAddresses(ctx, tenant, ing, nil); err != nil {
+			return err
+		}
 	}
 	_, err := patchFinalizer(ctx, tenant, ing, removeFinalizer)
 	return err

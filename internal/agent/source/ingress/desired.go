@@ -40,8 +40,11 @@ type builder struct {
 	served bool
 	// refusesRequests is true if the Route refuses requests because a restriction cannot be enforced.
 	refusesRequests bool
-	// nodePortWait is the time until the node ports that the Route gains are open.
+	// nodePortWait is when to check again whether the node ports that the Route gains are open, or 0.
 	nodePortWait time.Duration
+	// addressWait is the same for all node ports of an Ingress that shows no address yet. Ingresses have
+	// no conditions, so users wait for the address.
+	addressWait time.Duration
 	// settled is true if no proxy uses a backend that the desired Route lacks.
 	settled bool
 }

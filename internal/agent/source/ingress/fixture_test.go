@@ -40,9 +40,6 @@ const (
 	shopHost  = "shop.example.com"
 	address   = "192.0.2.1"
 	nginx     = "nginx.ingress.kubernetes.io/"
-
-	// nodePortDelay is how long the agent assumes that kube-proxy needs to open a node port.
-	nodePortDelay = 3 * time.Second
 )
 
 var newScheme = sync.OnceValues(kubeclient.Scheme)
@@ -53,6 +50,7 @@ type fixture struct {
 	*testing.T
 	tenant, hub *syncertest.Cluster
 	settings    *hubSettings
+	nodePorts   syncertest.NodePorts
 	// stop stops the source, if it runs.
 	stop func()
 	// unreadable is the type of the objects or lists that the source fails to read.
@@ -104,6 +102,7 @@ func (f *fixture) newSource() syncer.Source {
 		HubLive:    f.hub,
 		Namespace:  golden.Tenant,
 		Defaults:   f.settings,
+		NodePorts:  &f.nodePorts,
 		Emit:       f.emit,
 		Log:        slog.New(slog.DiscardHandler),
 		Metrics:    syncer.NewMetrics(golden.Tenant),
@@ -140,10 +139,10 @@ func (c flakyCache) List(ctx context.Context, list client.ObjectList, opts ...cl
 	return c.Client.List(ctx, list, opts...)
 }
 
-// start starts a new source, as after a restart of the agent. The existing node ports are open by then.
+// start starts a new source, as after a restart of the agent. The restart takes three seconds.
 func (f *fixture) start() {
 	f.stop()
-	f.advance(nodePortDelay)
+	f.advance(3 * time.Second)
 	f.stop = sync.OnceFunc(syncertest.Start(f.T, f.newSource(), f.tenant, f.hub))
 }
 

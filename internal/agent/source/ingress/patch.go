@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -36,10 +37,32 @@ func shownAddresses(ing *networkingv1.Ingress) []string {
 	return addresses
 }
 
-// publish writes addresses to the status of ing, unless it has them.
+// ShowsOwnAddresses reports whether ing has addresses that no other controller wrote. ing must include
+// its managed fields.
+func ShowsOwnAddresses(ing *networkingv1.Ingress) bool {
+	for _, entry := range ing.ManagedFields {
+		if entry.Manager == syncer.FieldManager || entry.Subresource != "status" || entry.FieldsV1 == nil {
+			continue
+		}
+		if bytes.Contains(entry.FieldsV1.GetRawBytes(), []byte(`"f:ingress"`)) {
+			return false
+		}
+	}
+	return len(shownAddresses(ing)) > 0
+}
+
+// publish writes addresses to the status of ing, unless it has them. It can replace the addresses of
+// another controller, but does not erase them.
 func (r *adapter) publish(ctx context.Context, ing *networkingv1.Ingress, addresses []string) error {
 	if slices.Equal(shownAddresses(ing), addresses) {
 		return nil
+	}
+	if len(addresses) == 0 {
+		// The cache has no field managers.
+		live, err := syncer.Get[*networkingv1.Ingress](ctx, r.TenantLive, client.ObjectKeyFromObject(ing))
+		if err != nil || live == nil || !ShowsOwnAddresses(live) {
+			return err
+		}
 	}
 	return r.recordPatch(patchAddresses(ctx, r.Tenant, ing, addresses))
 }

@@ -328,17 +328,39 @@ func TestRouteFollowsItsService(t *testing.T) {
 	})
 }
 
+func TestFirstAddressWaitsForNodePort(t *testing.T) {
+	run(t, func(f *fixture) {
+		ing := newIngress("cart", "/")
+		f.create(newService("web", 80), ing)
+		f.nodePorts.Closed.Store(true)
+		f.start()
+		f.wantReasons(ing)
+		if got := f.addresses(ing); len(got) != 0 {
+			f.Errorf("got the addresses %q while the node port is closed", got)
+		}
+
+		f.nodePorts.Closed.Store(false)
+		f.advance(time.Second)
+		f.wantReasons(ing, clusterv1.ReasonProgrammed)
+		if got := f.addresses(ing); len(got) != 1 {
+			f.Errorf("got the addresses %q, want one", got)
+		}
+	})
+}
+
 func TestUpdateWaitsForNewNodePort(t *testing.T) {
 	run(t, func(f *fixture) {
 		ing := newIngress("cart", "/")
 		f.create(newService("web", 80), newService("next", 81), ing)
 		f.start()
+		f.nodePorts.Closed.Store(true)
 
 		f.edit(ing, func() { ing.Spec.Rules[0] = newRule(shopHost, "next", "/") })
-		f.advance(nodePortDelay - time.Second)
+		f.advance(10 * time.Second)
 		f.wantPorts(ing, 30080)
 		wantCount[*v1.Service](f, f.tenant, 4)
 
+		f.nodePorts.Closed.Store(false)
 		f.advance(time.Second)
 		f.wantPorts(ing, 30081)
 		wantCount[*v1.Service](f, f.tenant, 3)
@@ -350,6 +372,7 @@ func TestNewAllowListDoesNotWaitForNodePort(t *testing.T) {
 		ing := newIngress("cart", "/")
 		f.create(newService("web", 80), newService("next", 81), ing)
 		f.start()
+		f.nodePorts.Closed.Store(true)
 
 		f.edit(ing, func() {
 			ing.Spec.Rules[0] = newRule(shopHost, "next", "/")

@@ -24,10 +24,12 @@ type observation struct {
 	route *v1alpha1.Route
 	// refusesRequests is true if the Route refuses requests because a restriction cannot be enforced.
 	refusesRequests bool
+	// awaitsNodePorts is true if the address is withheld until node ports are open.
+	awaitsNodePorts bool
 }
 
 func (o observation) isReady() bool {
-	return o.route != nil && isProgrammed(o.route) && len(o.route.Status.Addresses) > 0 && !o.refusesRequests
+	return o.route != nil && isProgrammed(o.route) && len(o.route.Status.Addresses) > 0 && !o.refusesRequests && !o.awaitsNodePorts
 }
 
 // outcome is what the owner of an Ingress has been told. Ingresses have no conditions, so only the
@@ -74,7 +76,7 @@ func (b *builder) addresses() []string {
 	if !b.served && hasFinalizer(b.ingress) {
 		return nil
 	}
-	if b.route != nil && len(b.route.Status.Addresses) > 0 {
+	if b.route != nil && len(b.route.Status.Addresses) > 0 && b.addressWait == 0 {
 		return b.route.Status.Addresses
 	}
 	// A Route that was recreated after a hub restore has no addresses yet. Keep the published ones,
@@ -83,7 +85,7 @@ func (b *builder) addresses() []string {
 }
 
 func (b *builder) observe(result syncer.Result) observation {
-	now := observation{problems: b.problems, refusesRequests: b.refusesRequests}
+	now := observation{problems: b.problems, refusesRequests: b.refusesRequests, awaitsNodePorts: b.addressWait > 0}
 	if result.InSync {
 		now.route = b.route
 	}

@@ -26,10 +26,6 @@ import (
 // route; free a node port, raise the quota, or use Pod targets.
 const ReasonCompanionFailed = "CompanionFailed"
 
-// nodePortDelay is the age of a Service at which its node ports are assumed to be open. kube-proxy
-// syncs at most once a second by default, and creation timestamps are rounded down to a second.
-const nodePortDelay = 3 * time.Second
-
 // Resolver finds the targets of Service ports. It needs the EndpointSlice index of the source for
 // Services, and is safe for concurrent use.
 type Resolver struct {
@@ -66,10 +62,9 @@ type Targets struct {
 	// Changes updates the TargetGroups.
 	Changes      []syncer.Change
 	RequeueAfter time.Duration
-	// NodePortWait is the time until the node port of a new Service is open. The agent may be unable
-	// to reach node ports, so it waits instead of probing.
-	NodePortWait time.Duration
-	Problems     []diag.Problem
+	// NodePort is nil unless Backend uses a node port.
+	NodePort *syncer.NodePort
+	Problems []diag.Problem
 }
 
 func (t *Targets) problemf(reason, format string, args ...any) {
@@ -93,10 +88,11 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	for _, p := range invalid {
 		targets.problemf(p.Reason, "The annotation %s of Service %s is invalid: %s", v1alpha1.AnnotationTargetType, s.Name, p.Message)
 	}
+	toVerify := endpoints
 	if targetType != v1alpha1.TargetTypePod {
-		endpoints = service.CustomSlices(s, endpoints)
+		toVerify = service.CustomSlices(s, endpoints)
 	}
-	verified, err := service.VerifyEndpoints(ctx, r.Env, s, endpoints)
+	verified, err := service.VerifyEndpoints(ctx, r.Env, s, toVerify)
 	if err != nil {
 		return targets, err
 	}
@@ -116,12 +112,18 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	// refused endpoints.
 	isLocal := s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal
 	if request.Port.NodePort == 0 || isLocal || len(verified.Refused) > 0 {
-		r.useCompanion(ctx, &targets, request, verified.Slices)
+		companion := r.useCompanion(ctx, &targets, request, verified.Slices)
+		if len(s.Spec.Selector) == 0 {
+			endpoints = verified.Slices // The companion has no others.
+		}
+		if targets.Backend.Port != 0 {
+			targets.NodePort = service.NewNodePort(companion, companion.Spec.Ports[0], endpoints)
+		}
 		err := r.verifyCompanion(ctx, &targets, request)
 		return targets, err
 	}
 	targets.Backend.Port = request.Port.NodePort
-	targets.NodePortWait = nodePortWait(s)
+	targets.NodePort = service.NewNodePort(s, request.Port, endpoints)
 	return targets, nil
 }
 
@@ -136,17 +138,11 @@ func protocolOf(port v1.ServicePort) v1alpha1.BackendProtocol {
 	return ""
 }
 
-func nodePortWait(s *v1.Service) time.Duration {
-	wait := time.Until(s.CreationTimestamp.Add(nodePortDelay)) //wallclock: skew only shortens the wait
-	if wait > nodePortDelay {
-		return 0 // The agent's clock is behind the API server's.
-	}
-	return max(wait, 0)
-}
-
 // useCompanion points targets at the node port of a companion Service. If that cannot be updated, its
-// existing node port stays in use.
-func (r *Resolver) useCompanion(ctx context.Context, targets *Targets, request Request, endpoints []discoveryv1.EndpointSlice) {
+// existing node port stays in use. It returns the companion, which may be nil.
+func (r *Resolver) useCompanion(
+	ctx context.Context, targets *Targets, request Request, endpoints []discoveryv1.EndpointSlice,
+) *v1.Service {
 	want := companionFor(request.Service, request.Port, request.Suffix)
 	companion, err := r.applyCompanion(ctx, want, request.Owner)
 	if err == nil {
@@ -155,11 +151,8 @@ func (r *Resolver) useCompanion(ctx context.Context, targets *Targets, request R
 
 	targets.Companion = want.Name
 	targets.Backend.Port = nodePort(companion)
-	if targets.Backend.Port != 0 {
-		targets.NodePortWait = nodePortWait(companion)
-	}
 	if err == nil {
-		return
+		return companion
 	}
 
 	targets.RequeueAfter = syncer.ErrorRetry
@@ -169,6 +162,7 @@ func (r *Resolver) useCompanion(ctx context.Context, targets *Targets, request R
 	targets.problemf(ReasonCompanionFailed, "Service %s needs the NodePort Service %s, which cannot be written (%v); "+
 		"if node ports are exhausted, free some, or set the annotation %s to Pod",
 		request.Service.Name, want.Name, err, v1alpha1.AnnotationTargetType)
+	return companion
 }
 
 // verifyCompanion makes the backend unusable if someone has given its companion Service an endpoint that
@@ -190,7 +184,7 @@ func (r *Resolver) verifyCompanion(ctx context.Context, targets *Targets, reques
 	}
 
 	targets.Backend.Port = 0
-	targets.NodePortWait = 0
+	targets.NodePort = nil
 	targets.problemf(service.ReasonEndpointNotAllowed, "Service %s gets no requests through the NodePort Service %s because %s",
 		request.Service.Name, companion.Name, verified.Explain(companion))
 	return nil

@@ -178,7 +178,11 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 
 func (r *adapter) AddFinalizer(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer) error {
 	at := r.filter.PublishMode(s)
-	if l != nil && !CreatedFrom(l, s) || IsClaimed(s, at) || r.burst.ShouldDefer(Key(s)) {
+	if l != nil && !CreatedFrom(l, s) || IsClaimed(s, at) {
+		return nil
+	}
+	// Adopted addresses must be recorded before the first change of the status.
+	if !adoptsAddresses(s, at) && r.burst.ShouldDefer(Key(s)) {
 		return nil
 	}
 	return r.patch(ctx, s, "finalizer", claimPatch(s, at))
@@ -275,6 +279,9 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 			want.Annotations[v1alpha1.AnnotationReadyTargets] = readyNodes(from)
 		}
 	}
+	if r.filter.TakesOver(s) {
+		want.takeOver(s)
+	}
 	want.Problems = append(want.Problems, problems...)
 	selection := r.selectClass(s, l)
 	if selection.request.NeedsTenant() && !r.Defaults.Synced() {
@@ -324,6 +331,11 @@ func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 		return 0, err
 	}
 	requeueAfter = syncer.Soonest(requeueAfter, syncer.Soonest(progressWait, podWait))
+	v, portWait, err := r.checkNodePort(ctx, s, l, v)
+	if err != nil {
+		return 0, err
+	}
+	requeueAfter = syncer.Soonest(requeueAfter, portWait)
 	if message, inStatus := r.Conflicts.Conflict(s); message != "" {
 		// The conflict has its own event. A contested status may show clients the wrong address.
 		requeueAfter = syncer.Soonest(requeueAfter, syncer.ConflictTTL)

@@ -74,6 +74,9 @@ func (r *adapter) unadopted(ctx context.Context, key syncer.Key) ([]string, erro
 	if err != nil || l != nil && len(l.Status.Addresses) > 0 {
 		return nil, err
 	}
+	if r.filter.TakesOver(s) {
+		return publishedIPs(s, InStatus), nil
+	}
 	return publishedIPs(s, r.filter.PublishMode(s)), nil
 }
 

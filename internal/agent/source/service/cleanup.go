@@ -57,7 +57,7 @@ func finalizerToRemove(s *v1.Service, f Filter) string {
 // clears the metadata first. Otherwise a retry could find the agent's annotation without its
 // status, and mistake another controller's finalizer for the agent's.
 func cleanupService(ctx context.Context, tenant client.Client, s *v1.Service, finalizer string) error {
-	status, err := rawPatch(clearStatusPatch(s, OwnsIngress(s, finalizer)))
+	status, err := rawPatch(clearStatusPatch(s, finalizer, foreignIngress(s)))
 	if err != nil {
 		return err
 	}

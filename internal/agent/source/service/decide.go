@@ -42,6 +42,9 @@ func (f Filter) Class(s *v1.Service) (class string, ours bool) {
 		if class, ours = f.primaryClass(s); ours {
 			return class, true
 		}
+		if f.TakesOver(s) {
+			return classAnnotation(s), true
+		}
 		text, set := s.Annotations[v1alpha1.AnnotationExposeLoadBalancer]
 		if !set && f.ExposeLoadBalancers {
 			text = "true"
@@ -63,7 +66,7 @@ func (f Filter) primaryClass(s *v1.Service) (class string, ours bool) {
 
 // Fronts reports whether Fairlead forwards the Service's traffic to another load balancer.
 func (f Filter) Fronts(s *v1.Service) bool {
-	if s.Spec.Type != v1.ServiceTypeLoadBalancer {
+	if s.Spec.Type != v1.ServiceTypeLoadBalancer || f.TakesOver(s) {
 		return false
 	}
 	if _, ours := f.primaryClass(s); ours {
@@ -157,7 +160,7 @@ const (
 
 // PublishMode returns where the addresses of a managed Service are published.
 func (f Filter) PublishMode(s *v1.Service) PublishMode {
-	if s.Spec.Type == v1.ServiceTypeNodePort || f.Fronts(s) {
+	if s.Spec.Type == v1.ServiceTypeNodePort || f.Fronts(s) || f.TakesOver(s) {
 		return InAnnotation
 	}
 	return InStatus

@@ -19,10 +19,12 @@ import (
 // claimPatch marks s as managed by the agent, with a finalizer and an annotation. It also removes a
 // finalizer that the agent no longer needs.
 func claimPatch(s *v1.Service, at PublishMode) map[string]any {
-	meta := map[string]any{
-		"uid":         s.UID,
-		"annotations": map[string]any{v1alpha1.AnnotationLoadBalancer: Name(Key(s))},
+	annotations := map[string]any{v1alpha1.AnnotationLoadBalancer: Name(Key(s))}
+	if adoptsAddresses(s, at) {
+		annotations[v1alpha1.AnnotationAdoptedAddresses] = FormatAddresses(s.Status.LoadBalancer.Ingress)
 	}
+
+	meta := map[string]any{"uid": s.UID, "annotations": annotations}
 	add, remove := FinalizerChanges(s, at)
 	if add != "" {
 		meta["finalizers"] = []string{add}
@@ -33,9 +35,10 @@ func claimPatch(s *v1.Service, at PublishMode) map[string]any {
 	return map[string]any{"metadata": meta}
 }
 
-// releasePatch removes the agent's annotation and the given finalizer, which may be empty.
+// releasePatch removes the agent's annotations and the given finalizer, which may be empty.
 func releasePatch(s *v1.Service, finalizer string) map[string]any {
-	meta := map[string]any{"uid": s.UID, "annotations": map[string]any{v1alpha1.AnnotationLoadBalancer: nil}}
+	annotations := map[string]any{v1alpha1.AnnotationLoadBalancer: nil, v1alpha1.AnnotationAdoptedAddresses: nil}
+	meta := map[string]any{"uid": s.UID, "annotations": annotations}
 	if finalizer != "" {
 		meta["$deleteFromPrimitiveList/finalizers"] = []string{finalizer}
 	}
@@ -65,12 +68,12 @@ func publishPatch(s *v1.Service, at PublishMode, ingress []v1.LoadBalancerIngres
 	return map[string]any{"metadata": meta, "status": status}
 }
 
-// clearStatusPatch reverts publishPatch. It clears status.loadBalancer only if addresses is true,
-// because another controller may own that field.
-func clearStatusPatch(s *v1.Service, addresses bool) map[string]any {
+// clearStatusPatch reverts publishPatch. If the agent owns status.loadBalancer, only the entries
+// in keep remain there. finalizer is the result of OwnedFinalizer.
+func clearStatusPatch(s *v1.Service, finalizer string, keep []v1.LoadBalancerIngress) map[string]any {
 	status := map[string]any{"conditions": []any{map[string]any{"$patch": "delete", "type": ConditionProgrammed}}}
-	if addresses {
-		status["loadBalancer"] = map[string]any{"ingress": nil}
+	if OwnsIngress(s, finalizer) {
+		status["loadBalancer"] = map[string]any{"ingress": keep}
 	}
 	return map[string]any{
 		"metadata": map[string]any{"uid": s.UID, "annotations": map[string]any{v1alpha1.AnnotationPublishedAddresses: nil}},
@@ -122,10 +125,16 @@ func (r *adapter) recordPatch(s *v1.Service, what string, response *v1.Service, 
 
 // removeStatus removes the agent's condition and published addresses from s.
 func (r *adapter) removeStatus(ctx context.Context, s *v1.Service, finalizer string) error {
+	// A Service that only changes its class must not carry its addresses over to the new one.
+	var keep []v1.LoadBalancerIngress
+	if _, ours := r.filter.Class(s); !ours {
+		keep = foreignIngress(s)
+	}
+
 	_, annotated := s.Annotations[v1alpha1.AnnotationPublishedAddresses]
-	ours := OwnsIngress(s, finalizer)
-	if !HasCondition(s) && !annotated && !(ours && len(s.Status.LoadBalancer.Ingress) > 0) {
+	showsOwn := OwnsIngress(s, finalizer) && len(s.Status.LoadBalancer.Ingress) > len(keep)
+	if !HasCondition(s) && !annotated && !showsOwn {
 		return nil
 	}
-	return r.patchStatus(ctx, s, clearStatusPatch(s, ours))
+	return r.patchStatus(ctx, s, clearStatusPatch(s, finalizer, keep))
 }

@@ -10,6 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/lbclass"
 	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+	utilnet "k8s.io/utils/net"
 )
 
 // maxListedAnnotations limits a list of annotations, so that several warnings fit in one event.
@@ -19,6 +21,7 @@ const maxListedAnnotations = 5
 // other load balancers only record their state.
 var knownAnnotations = slices.Concat(foreignAddressAnnotations, poolAnnotations, sharingKeyAnnotations, sharingNamespacesAnnotations, []string{
 	v1alpha1.AnnotationAddresses,
+	v1alpha1.AnnotationAdoptedAddresses,
 	v1alpha1.AnnotationClass,
 	v1alpha1.AnnotationDrainTimeout,
 	v1alpha1.AnnotationExposeLoadBalancer,
@@ -31,7 +34,7 @@ var knownAnnotations = slices.Concat(foreignAddressAnnotations, poolAnnotations,
 	v1alpha1.AnnotationPublishedAddresses,
 	v1alpha1.AnnotationTargetType,
 	v1.AnnotationLoadBalancerSourceRangesKey,
-	"metallb.io/ip-allocated-from-pool", "metallb.universe.tf/ip-allocated-from-pool", "kube-vip.io/vipHost",
+	metalLBPoolAnnotation, "metallb.universe.tf/ip-allocated-from-pool", "kube-vip.io/vipHost",
 	"cloud.google.com/neg", "cloud.google.com/neg-status", // GKE adds these by default.
 })
 
@@ -66,6 +69,7 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 	if len(unknown) > 0 {
 		w.addWarning("", ReasonSettingIgnored, "Unknown annotations are ignored; check the spelling of "+diag.List(unknown, maxListedAnnotations))
 	}
+	w.warnSurplusAddresses(s)
 	if w.Fronts {
 		return
 	}
@@ -93,6 +97,25 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 	}
 	if len(s.Spec.LoadBalancerSourceRanges) > 0 && s.Annotations[v1.AnnotationLoadBalancerSourceRangesKey] != "" {
 		w.addWarning("", ReasonSettingIgnored, "The annotation "+v1.AnnotationLoadBalancerSourceRangesKey+" is ignored because spec.loadBalancerSourceRanges is set; move its ranges to that field")
+	}
+}
+
+// warnSurplusAddresses warns if s requests several addresses of one IP family.
+func (w *Desired) warnSurplusAddresses(s *v1.Service) {
+	// A Service on the proxy hosts' own addresses can have all that it requests.
+	published := sets.New(slices.Concat(publishedIPs(s, InStatus), publishedIPs(s, InAnnotation))...)
+
+	for _, family := range []utilnet.IPFamily{utilnet.IPv4, utilnet.IPv6} {
+		requested := sets.New[string]()
+		for _, address := range w.Spec.Addresses {
+			if utilnet.IPFamilyOfString(address) == family {
+				requested.Insert(address)
+			}
+		}
+		if requested.Len() > 1 && !published.IsSuperset(requested) {
+			w.addWarning("", ReasonSettingIgnored, "Only one of the requested addresses "+diag.List(sets.List(requested), 3)+
+				" is used because a Service has one address per IP family; remove the others, or create a Service for each")
+		}
 	}
 }
 

@@ -32,3 +32,19 @@ func TestInternalAnnotationFailsClosed(t *testing.T) {
 		}
 	}
 }
+
+func TestSecondAddressOfOneFamilyCausesWarning(t *testing.T) {
+	for requested, want := range map[string]int{
+		"192.0.2.1, 2001:db8::1":              0,
+		"192.0.2.1, 192.0.2.1":                0,
+		"192.0.2.1, 192.0.2.2":                1,
+		"2001:db8::1, 192.0.2.1, 2001:db8::2": 1,
+	} {
+		w := &Desired{}
+		w.Spec.Addresses = SplitList(requested)
+		w.warnIgnored(&v1.Service{})
+		if len(w.Problems) != want {
+			t.Errorf("%s: got the warnings %+v, want %d", requested, w.Problems, want)
+		}
+	}
+}

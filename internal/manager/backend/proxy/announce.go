@@ -11,10 +11,15 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// announcements caches the subnets of each proxy pool.
+// announcements caches the subnets and the yielded addresses of each proxy pool.
 type announcements struct {
 	mu     sync.Mutex
 	byPool map[string][]ack.Subnet
+	yields map[string]ack.Yields
+}
+
+func newAnnouncements() *announcements {
+	return &announcements{byPool: map[string][]ack.Subnet{}, yields: map[string]ack.Yields{}}
 }
 
 // syncAnnouncers enqueues the LoadBalancers of a pool if its announcing proxies changed.
@@ -23,6 +28,15 @@ func (b *Backend) syncAnnouncers(pool string) {
 	subnets := ack.Subnets(proxies)
 	b.announcements.mu.Lock()
 	defer b.announcements.mu.Unlock()
+
+	yields := ack.YieldsOf(proxies)
+	for _, a := range yields.Changed(b.announcements.yields[pool]) {
+		for _, holder := range b.Allocator.HoldersOf(a) {
+			b.enqueue(holder.Ref)
+		}
+	}
+	b.announcements.yields[pool] = yields
+
 	// A restart of the only proxy moves nothing, so it should not rewrite every status twice.
 	restarting := len(subnets) == 0 && slices.ContainsFunc(proxies, func(p *ack.Proxy) bool { return p.Live && !p.OutOfService && len(p.Subnets) > 0 })
 	if restarting || slices.EqualFunc(subnets, b.announcements.byPool[pool], ack.Subnet.Equal) {
@@ -45,7 +59,8 @@ func (b *Backend) announcedBy(f *evaluation) string {
 	defer b.announcements.mu.Unlock()
 	var names []string
 	for _, e := range f.allocation.Entries {
-		name := lb.Owner(e.Address, ack.Announcers(b.announcements.byPool[f.pool], e.Address))
+		announcers := ack.Announcers(b.announcements.byPool[f.pool], e.Address)
+		name := lb.Owner(e.Address, b.announcements.yields[f.pool].Candidates(e.Address, announcers))
 		if name != "" && !e.IsHostPort() && !slices.Contains(names, name) {
 			names = append(names, name)
 		}

@@ -60,7 +60,7 @@ type Options struct {
 type Backend struct {
 	Options
 	hosts         hosts
-	announcements announcements
+	announcements *announcements
 	// pending tracks LoadBalancers that are not Programmed yet. joining tracks Programmed
 	// LoadBalancers that use the proxy hosts' own addresses and cannot publish a new host's address
 	// until its proxy serves them.
@@ -76,7 +76,7 @@ var (
 
 // New returns a Backend that is subscribed to proxy changes.
 func New(o Options) *Backend {
-	b := &Backend{Options: o, pending: newPending(), joining: newPending(), announcements: announcements{byPool: map[string][]ack.Subnet{}}}
+	b := &Backend{Options: o, pending: newPending(), joining: newPending(), announcements: newAnnouncements()}
 	b.deferrer = throttle.NewDeferrer(func(ref ipam.Ref) string { return ref.Namespace }, b.enqueue)
 	o.Tracker.Subscribe(b.proxiesChanged)
 	return b

@@ -8,4 +8,6 @@
 //   - Another proxy in its pool is live and has not detected a hub restore.
 //   - No proxy in its pool still serves a configuration from before a hub restore.
 //   - No AddressPool that its pool serves has spec.restoring set.
+//
+// It removes its own fence when the proxy runs on a Node with the same name again.
 package proxyfencing

@@ -25,6 +25,9 @@ import (
 // FencedBy identifies this controller in spec.fenced.by when it marks a Proxy as out of service.
 const FencedBy = "fairlead-manager"
 
+// fencedForNode replaces FencedBy if the host was a Node. Only these fences are lifted automatically.
+const fencedForNode = FencedBy + "/node"
+
 // machineKinds returns the supported versions of the Machine kind. Cluster API may be installed
 // after the manager starts, and the RESTMapper discovers such a new kind only if the lookup names a
 // version.
@@ -66,7 +69,8 @@ func New(o Options) *Reconciler {
 	o.Tracker.Subscribe(func(c proxytracker.Change) {
 		for pool := range c.Pools {
 			for _, p := range r.Tracker.Pool(pool) {
-				if p.HasHostObject && !p.Live && !p.OutOfService {
+				lost := !p.Live && !p.OutOfService
+				if p.HasHostObject && (lost || hasReturned(p)) {
 					r.Queue.Add("", p.Name)
 				}
 			}
@@ -82,6 +86,10 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err := r.Client.Get(ctx, req.NamespacedName, p); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
+	if p.Spec.Fenced != nil && p.Spec.Fenced.By == fencedForNode {
+		return r.liftFence(ctx, p)
+	}
+
 	node := p.Annotations[v1alpha1.AnnotationNode]
 	if p.Spec.MachineRef == nil && node == "" || r.Tracker.LastSeen(p.Name).IsZero() || !mayFence(p.Name, r.Tracker.Pool(p.Spec.Pool)) {
 		return reconcile.Result{}, nil // The tracker enqueues the Proxy again when the state of its pool changes.
@@ -95,13 +103,51 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return requeue, err
 	}
 	reason := fmt.Sprintf("The proxy is unreachable and its %s no longer exists.", host)
-	wrote, err := kube.Fence(ctx, r.Client, p, v1alpha1.Fence{By: FencedBy, Reason: reason})
+	fence := v1alpha1.Fence{By: FencedBy, Reason: reason}
+	if p.Spec.MachineRef == nil {
+		fence.By = fencedForNode
+	}
+	wrote, err := kube.Fence(ctx, r.Client, p, fence)
 	if err != nil || !wrote {
 		return reconcile.Result{}, err
 	}
 	r.Logger.Warn("marked an unreachable Proxy as out of service (spec.fenced) because its host no longer exists", "proxy", p.Name, "host", host)
 	if r.Events != nil {
 		r.Events.Event(p, "Warning", kube.EventFenced, reason)
+	}
+	return reconcile.Result{}, nil
+}
+
+// hasReturned reports whether a proxy that is out of service runs and follows the hub again.
+func hasReturned(p *ack.Proxy) bool {
+	return p.OutOfService && p.Live && p.Renewed && p.Reported && p.HubChanged == ""
+}
+
+// liftFence returns a proxy to service once it runs on a Node with its name again.
+func (r *Reconciler) liftFence(ctx context.Context, p *v1alpha1.Proxy) (reconcile.Result, error) {
+	returned := func(v *ack.Proxy) bool { return v.Name == p.Name && hasReturned(v) }
+	// A proxy may serve reallocated addresses until it has seen the fence. It then withdraws its acknowledgements.
+	confirmed := len(p.Status.AppliedResourceVersions) == 0
+	if !confirmed || !slices.ContainsFunc(r.Tracker.Pool(p.Spec.Pool), returned) {
+		return reconcile.Result{}, nil
+	}
+
+	host, gone, err := r.isHostDeleted(ctx, nil, p.Name)
+	if err != nil {
+		return reconcile.Result{}, err
+	}
+	if gone {
+		return reconcile.Result{RequeueAfter: pollInterval}, nil
+	}
+
+	patch := client.MergeFromWithOptions(p.DeepCopy(), client.MergeFromWithOptimisticLock{})
+	p.Spec.Fenced = nil
+	if err := r.Client.Patch(ctx, p, patch, client.FieldOwner(kube.FieldManager)); err != nil {
+		return reconcile.Result{}, fmt.Errorf("returning proxy %s to service: %w", p.Name, err)
+	}
+	r.Logger.Info("removed spec.fenced from a Proxy because its host exists again", "proxy", p.Name, "host", host)
+	if r.Events != nil {
+		r.Events.Event(p, corev1.EventTypeNormal, "Unfenced", fmt.Sprintf("The proxy is running and its %s exists again.", host))
 	}
 	return reconcile.Result{}, nil
 }

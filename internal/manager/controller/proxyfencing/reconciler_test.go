@@ -8,8 +8,10 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -120,6 +122,56 @@ func TestMissingMachineAloneDoesNotFenceProxy(t *testing.T) {
 			p := &v1alpha1.Proxy{}
 			if err := hub.Get(t.Context(), key, p); err != nil || (p.Spec.Fenced != nil) != c.fenced {
 				t.Errorf("got spec.fenced %+v, error %v, want fenced = %v", p.Spec.Fenced, err, c.fenced)
+			}
+		})
+	}
+}
+
+func TestOwnFenceIsLiftedWhenNodeAndProxyReturn(t *testing.T) {
+	scheme, err := kubeclient.Scheme()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		by                               string
+		noNode, stopped, unaware, lifted bool
+	}{
+		"both have returned":           {by: fencedForNode, lifted: true},
+		"Node is missing":              {by: fencedForNode, noNode: true},
+		"proxy is not running":         {by: fencedForNode, stopped: true},
+		"proxy has not seen the fence": {by: fencedForNode, unaware: true},
+		"fenced for another reason":    {by: FencedBy},
+		"fenced by an administrator":   {by: "admin"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := proxy("hub-2", nil)
+			p.Annotations = map[string]string{v1alpha1.AnnotationNode: p.Name}
+			p.Spec.Fenced = &v1alpha1.Fence{By: c.by}
+			if !c.unaware {
+				p.Status.AppliedResourceVersions = nil
+			}
+			objects := []client.Object{p}
+			if !c.noNode {
+				objects = append(objects, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: p.Name}})
+			}
+			hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(objects...).Build()
+
+			log := slog.New(slog.DiscardHandler)
+			tracker := proxytracker.New(proxytracker.Options{Logger: log, Now: time.Now})
+			r := New(Options{Logger: log, Client: hub, Reader: hub, Tracker: tracker})
+			tracker.SetProxy(p)
+			tracker.AddInitialLease(lease(p.Name, 1))
+			if !c.stopped {
+				tracker.SetLease(lease(p.Name, 2))
+			}
+
+			key := client.ObjectKeyFromObject(p)
+			if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); err != nil {
+				t.Fatal(err)
+			}
+			got := &v1alpha1.Proxy{}
+			if err := hub.Get(t.Context(), key, got); err != nil || (got.Spec.Fenced == nil) != c.lifted {
+				t.Errorf("got spec.fenced %+v, error %v, want lifted = %t", got.Spec.Fenced, err, c.lifted)
 			}
 		})
 	}

@@ -59,6 +59,7 @@ type Speaker struct {
 	peers       []Peer
 	communities []uint32
 	routes      map[netip.Addr]bool
+	lastResort  map[netip.Addr]bool
 
 	mu       sync.Mutex
 	sessions map[netip.Addr]Session
@@ -305,7 +306,7 @@ func (s *Speaker) route(a netip.Addr) ([]*apiutil.Path, error) {
 	if err != nil {
 		return nil, err
 	}
-	attrs := []bgp.PathAttributeInterface{bgp.NewPathAttributeOrigin(bgp.BGP_ORIGIN_ATTR_TYPE_IGP), reach}
+	attrs := []bgp.PathAttributeInterface{bgp.NewPathAttributeOrigin(s.origin(a)), reach}
 	if len(s.communities) > 0 {
 		attrs = append(attrs, bgp.NewPathAttributeCommunities(s.communities))
 	}
@@ -320,4 +321,29 @@ func (s *Speaker) Stop(keepRoutes bool) {
 	} else {
 		s.server.Stop()
 	}
+}
+
+// SetLastResort replaces the set of addresses for which routers should prefer any other proxy.
+func (s *Speaker) SetLastResort(addresses map[netip.Addr]bool) error {
+	previous := s.lastResort
+	s.lastResort = addresses
+
+	var errs []error
+	for _, set := range []map[netip.Addr]bool{previous, addresses} {
+		for a := range set {
+			if s.routes[a] && previous[a] != addresses[a] {
+				errs = append(errs, s.Announce(a))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// origin returns the ORIGIN attribute. Routers prefer IGP (RFC 4271, section 9.1.2.2). Unlike MED and the local
+// preference, the origin also reaches routers in other autonomous systems.
+func (s *Speaker) origin(a netip.Addr) uint8 {
+	if s.lastResort[a] {
+		return bgp.BGP_ORIGIN_ATTR_TYPE_INCOMPLETE
+	}
+	return bgp.BGP_ORIGIN_ATTR_TYPE_IGP
 }

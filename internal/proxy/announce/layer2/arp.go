@@ -1,7 +1,6 @@
 package layer2
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -11,7 +10,6 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"github.com/mdlayher/arp"
 	"github.com/mdlayher/ethernet"
-	"golang.org/x/sys/unix"
 )
 
 type arpProtocol struct {
@@ -67,28 +65,9 @@ func (p arpProtocol) close() { p.client.Close() }
 
 // RestrictARP sets arp_ignore=1 and arp_announce=2 on an interface.
 // Otherwise, the kernel of every proxy host would claim the addresses on its loopback interface.
-// It uses netlink because /proc/sys is read-only in containers.
 func RestrictARP(ifi *net.Interface) error {
-	const inetConf, arpAnnounce, arpIgnore = 1, 18, 19 // IFLA_INET_CONF and IPV4_DEVCONF_*
-	c, err := nl.Dial(unix.NETLINK_ROUTE)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-
-	var attrs nl.Attrs
-	spec := attrs.Begin(unix.IFLA_AF_SPEC)
-	family := attrs.Begin(unix.AF_INET)
-	conf := attrs.Begin(inetConf)
-	attrs.Bytes(arpAnnounce, binary.NativeEndian.AppendUint32(nil, 2))
-	attrs.Bytes(arpIgnore, binary.NativeEndian.AppendUint32(nil, 1))
-	attrs.End(conf)
-	attrs.End(family)
-	attrs.End(spec)
-
-	head := make([]byte, unix.SizeofIfInfomsg)
-	binary.NativeEndian.PutUint32(head[4:], uint32(ifi.Index))
-	if err := c.Do(unix.RTM_SETLINK, 0, head, attrs); err != nil {
+	const arpAnnounce, arpIgnore = 18, 19 // IPV4_DEVCONF_*
+	if err := nl.ConfigureIPv4(ifi.Index, map[uint16]uint32{arpAnnounce: 2, arpIgnore: 1}); err != nil {
 		return fmt.Errorf("setting arp_ignore and arp_announce (requires CAP_NET_ADMIN): %w", err)
 	}
 	return nil

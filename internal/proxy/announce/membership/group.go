@@ -30,7 +30,7 @@ const (
 	// Starting means that the proxy is still contacting its peers.
 	Starting Status = iota
 	Ready
-	// Degraded means that the proxy cannot apply its configuration or reach any target.
+	// Degraded means that the proxy cannot apply its configuration, or lacks a default route that a peer has.
 	Degraded
 	// Stale means that a peer has a newer configuration with other addresses.
 	Stale
@@ -39,6 +39,8 @@ const (
 	Stopped
 )
 
+func (s Status) announces() bool { return s != Starting && s != Stopped }
+
 func (s Status) String() string {
 	return [...]string{"Starting", "Ready", "Degraded", "Stale", "Draining", "Stopped"}[s]
 }
@@ -46,8 +48,10 @@ func (s Status) String() string {
 const (
 	// deadTicks is the number of intervals after which a silent host is dead.
 	deadTicks = 3
-	// slowTicks is the number of intervals between packets to a dead host.
+	// slowTicks is the number of intervals between packets to a host that has long been dead.
 	slowTicks = 5
+	// RejoinTicks is the number of intervals within which a host rejoins the ring once it is reachable.
+	RejoinTicks = 2 * slowTicks
 	// settleTicks limits the wait for peers to install the same ring.
 	settleTicks = 10
 	// maxSettleTicks limits consecutive waits, which a peer could cause by leaving and joining the ring.
@@ -78,11 +82,13 @@ type Local struct {
 	Status Status
 	// ForwardsInKernel is true if the host keeps forwarding without the process.
 	ForwardsInKernel bool
+	// HasDefaultRoute refers to the IP family of the subnet.
+	HasDefaultRoute bool
 	// Digest identifies the set of addresses in the configuration.
 	Digest  uint64
 	Version Version
-	// Failed lists the addresses that the data plane could not apply.
-	Failed []netip.Addr
+	// Assessment must not be nil. Replace it when it changes.
+	Assessment *Assessment
 	// HubReachable is true if the hub has recently confirmed that this proxy is in service.
 	HubReachable bool
 }
@@ -113,6 +119,10 @@ type peer struct {
 	relays bool
 	// fencedUsAt is the peer's version if it says that this proxy is fenced, and nil otherwise.
 	fencedUsAt *Version
+	// reports outlast a restart of the peer, like its status.
+	reports reportList
+	// cursor is the key after which the next page of this proxy's reports starts.
+	cursor addressKey
 
 	// silentTicks counts the ticks since the last heartbeat.
 	silentTicks int
@@ -129,12 +139,16 @@ func (p *peer) isSilent() bool { return p.silentTicks > deadTicks }
 // isHeard reports whether the peer's last heartbeat is recent, and whether its content counts.
 func (p *peer) isHeard() bool { return p.last.Session != 0 && !p.isSilent() && !p.Fenced }
 
+// isMember reports whether the peer can announce.
+func (p *peer) isMember() bool { return !p.Fenced && p.status.announces() }
+
 // record updates the peer from an accepted heartbeat.
 func (p *peer) record(h heartbeat) {
 	p.last = h
 	p.silentTicks = 0
 	p.hostSilentTicks = 0
 	p.recordFence(h)
+	p.reports = p.reports.withPage(h.Page, h.reports)
 
 	if h.Status == Starting {
 		// A restarting peer keeps its status, and its relay table is still in the kernel.
@@ -177,17 +191,20 @@ type Options struct {
 	// relays packets. The first peer is the next hop. It is called on every Tick once the peers are
 	// known.
 	Relay func(others []Peer) bool
+	// Confirm tests how well this proxy serves an address, and reports whether the current Assessment
+	// includes the result. It is called on every Tick until then.
+	Confirm func(netip.Addr) bool
 }
 
 // member is a proxy that can announce.
 type member struct {
-	name   string
-	status Status
-	failed []netip.Addr
+	name    string
+	status  Status
+	reports reportList
 }
 
 func (m member) equal(other member) bool {
-	return m.name == other.name && m.status == other.status && slices.Equal(m.failed, other.failed)
+	return m.name == other.name && m.status == other.status && m.reports.ownership == other.reports.ownership
 }
 
 // Group is this proxy's view of one subnet. It is not safe for concurrent use.
@@ -220,6 +237,15 @@ type Group struct {
 	fenceTicks int
 	claim      Claim
 
+	// assessed is true once this proxy has compared itself with its peers, which it did at age assessedAt.
+	assessed   bool
+	assessedAt int
+	// reports derive from assessment, histories and the peers' reports. reviewDue is true if they may be outdated.
+	reports    reportList
+	assessment *Assessment
+	histories  map[netip.Addr]*history
+	reviewDue  bool
+
 	members    []member
 	announcers []string
 	// mustRepeat is true if a peer may have announced this proxy's addresses.
@@ -228,7 +254,7 @@ type Group struct {
 
 // NewGroup returns a Group in status Starting.
 func NewGroup(o Options) *Group {
-	g := &Group{options: o}
+	g := &Group{options: o, histories: map[netip.Addr]*history{}}
 	g.self.Session = rand.Uint64() | 1 // 0 stands for no session.
 	return g
 }
@@ -334,7 +360,9 @@ func (g *Group) Receive(packet []byte) (reply *Packet, err error) {
 	if h.View != p.last.View || p.isSilent() {
 		g.mustRepeat = true
 	}
+	known := p.reports.digest
 	p.record(h)
+	g.reviewDue = g.reviewDue || p.reports.digest != known
 	return reply, nil
 }
 
@@ -358,12 +386,18 @@ func (g *Group) authenticate(packet []byte) (*peer, heartbeat, error) {
 
 // packetFor returns the next heartbeat for a peer. It acknowledges the peer's heartbeat ack.
 func (g *Group) packetFor(p *peer, ack header) *Packet {
+	return &Packet{To: p.Address, Data: p.sendKey.seal(g.heartbeatFor(p, ack))}
+}
+
+func (g *Group) heartbeatFor(p *peer, ack header) heartbeat {
 	g.self.Seq++
 	h := g.self
 	h.Ack = ack.Session
 	h.AckSeq = ack.Seq
 	h.Fenced = p.Fenced
-	return &Packet{To: p.Address, Data: p.sendKey.seal(h)}
+	h.RecipientIsMember = p.isMember()
+	h.ReportsAck = p.reports.digest
+	return h
 }
 
 // HostAnswered records an ARP or NDP packet from the host with address a.
@@ -403,6 +437,7 @@ func (g *Group) Tick(local Local) Result {
 	if g.discovered {
 		g.updateRing()
 	}
+	g.updateReports(local.Assessment)
 	g.updateSelf(local)
 
 	var result Result
@@ -418,12 +453,12 @@ func (g *Group) Tick(local Local) Result {
 // contactPeers returns the heartbeats that are due, and the hosts whose heartbeat is late.
 func (g *Group) contactPeers() (send []Packet, probe []netip.Addr) {
 	for _, p := range g.peers {
-		if p.hostIsDead() && p.hostSilentTicks%slowTicks != 0 {
+		longDead := p.hostSilentTicks > g.ticks(missingAfter)
+		if longDead && p.hostSilentTicks%slowTicks != 0 {
 			continue
 		}
 
-		packet := g.packetFor(p, p.last.header)
-		send = append(send, *packet)
+		send = append(send, g.packetsFor(p)...)
 		if p.silentTicks > 1 && !p.Fenced {
 			probe = append(probe, p.Address)
 		}
@@ -496,14 +531,14 @@ func (g *Group) peersHaveSameRing() bool {
 // updateSelf sets what this proxy's heartbeats say about it.
 func (g *Group) updateSelf(local Local) {
 	g.self.ForwardsInKernel = local.ForwardsInKernel
+	g.self.HasDefaultRoute = local.HasDefaultRoute
 	g.self.Digest = local.Digest
 	g.self.Version = local.Version
-	g.self.failed = local.Failed[:min(len(local.Failed), maxFailed)]
 
 	g.updateClaim(local)
 
 	status := g.fitness(local)
-	joined := g.discovered && g.settling == 0
+	joined := g.discovered && g.settling == 0 && g.peersKnowReports()
 	stillStarting := g.self.Status == Starting && !joined
 	if status == Stopped || !stillStarting {
 		g.self.Status = status
@@ -518,7 +553,7 @@ func (g *Group) fitness(local Local) Status {
 		return Stopped
 	case followed:
 		return max(local.Status, Stale)
-	case len(local.Failed) > maxFailed:
+	case g.LacksDefaultRoute():
 		return max(local.Status, Degraded)
 	default:
 		return local.Status
@@ -526,19 +561,20 @@ func (g *Group) fitness(local Local) Status {
 }
 
 func (g *Group) updateMembers() (changed bool) {
-	members := []member{{name: g.options.Name, status: g.self.Status, failed: g.self.failed}}
+	members := []member{{name: g.options.Name, status: g.self.Status, reports: g.reports}}
 	for _, p := range g.peers {
 		if !p.Fenced {
-			members = append(members, member{name: p.Name, status: p.status, failed: p.last.failed})
+			members = append(members, member{name: p.Name, status: p.status, reports: p.reports})
 		}
 	}
-	members = slices.DeleteFunc(members, func(m member) bool { return m.status == Starting || m.status == Stopped })
+	members = slices.DeleteFunc(members, func(m member) bool { return !m.status.announces() })
 	if slices.EqualFunc(members, g.members, member.equal) {
 		return false
 	}
 
 	g.members = members
-	g.announcers = g.Candidates(netip.Addr{}) // No member lists the zero address as failed.
+	g.reviewDue = true
+	g.announcers = g.Candidates(netip.Addr{}) // No member reports the zero address.
 	slices.Sort(g.announcers)
 	g.self.View = digest(g.announcers)
 	return true
@@ -546,10 +582,18 @@ func (g *Group) updateMembers() (changed bool) {
 
 // Candidates returns the proxies that are best fit to announce an address.
 func (g *Group) Candidates(a netip.Addr) []string {
+	if names := g.fittest(a, offering); len(names) > 0 {
+		return names
+	}
+	return g.fittest(a, yielding)
+}
+
+// fittest returns the members with the best status among those whose stance is no worse than limit.
+func (g *Group) fittest(a netip.Addr, limit stance) []string {
 	var names []string
 	best := Stopped
 	for _, m := range g.members {
-		if m.status > best || slices.Contains(m.failed, a) {
+		if m.status > best || m.reports.of(a).Stance > limit {
 			continue
 		}
 		if m.status < best {
@@ -573,6 +617,17 @@ func (g *Group) Announcers() []string {
 	return g.announcers
 }
 
+// RingIsIncomplete reports whether a peer that is in service is missing from the ring.
+func (g *Group) RingIsIncomplete() bool {
+	return slices.ContainsFunc(g.peers, func(p *peer) bool { return !p.Fenced && !p.relays })
+}
+
+// LacksDefaultRoute reports whether a peer has a default route and this proxy does not.
+func (g *Group) LacksDefaultRoute() bool {
+	hasRoute := func(p *peer) bool { return p.isMember() && p.last.HasDefaultRoute }
+	return g.age > 0 && !g.self.HasDefaultRoute && slices.ContainsFunc(g.peers, hasRoute)
+}
+
 // HasPeer reports whether the named proxy is on the subnet.
 func (g *Group) HasPeer(name string) bool {
 	return slices.ContainsFunc(g.peers, func(p *peer) bool { return p.Name == name })
@@ -585,6 +640,16 @@ func (g *Group) Status() Status { return g.self.Status }
 func (g *Group) Missing() (out []Peer) {
 	for _, p := range g.peers {
 		if !p.Fenced && !p.hostIsDead() && p.silentTicks > g.ticks(missingAfter) {
+			out = append(out, p.Peer)
+		}
+	}
+	return out
+}
+
+// Unreachable returns the peers whose hosts have long been silent.
+func (g *Group) Unreachable() (out []Peer) {
+	for _, p := range g.peers {
+		if !p.Fenced && p.hostSilentTicks > g.ticks(missingAfter) {
 			out = append(out, p.Peer)
 		}
 	}

@@ -34,7 +34,7 @@ func newNetwork(t testing.TB, names ...string) (w network) {
 		}
 		w = append(w, &node{
 			Peer: Peer{Name: name, PublicKey: key.PublicKey().Bytes(), Address: netip.AddrFrom4([4]byte{192, 0, 2, byte(i)})},
-			key:  key, local: Local{Status: Ready, ForwardsInKernel: true},
+			key:  key, local: Local{Status: Ready, ForwardsInKernel: true, Assessment: &Assessment{}},
 		})
 	}
 	for _, n := range w {
@@ -163,7 +163,7 @@ func TestFittestProxiesAnnounce(t *testing.T) {
 func TestFailedAddressMovesAlone(t *testing.T) {
 	w := newNetwork(t, "a", "b")
 	failed := netip.MustParseAddr("192.0.2.100")
-	w[0].local.Failed = []netip.Addr{failed}
+	w[0].local.Assessment = &Assessment{Rejected: []netip.Addr{failed}}
 	w.tick(2)
 	for _, n := range w {
 		if got := n.Candidates(failed); !slices.Equal(got, []string{"b"}) || len(n.Candidates(failed.Next())) != 2 {
@@ -233,7 +233,7 @@ func TestReceiveDropsForgedAndReplayedPackets(t *testing.T) {
 
 func FuzzReceive(f *testing.F) {
 	w := newNetwork(f, "a", "b")
-	w[0].local.Failed = []netip.Addr{subnet.Addr()}
+	w[0].local.Assessment = &Assessment{Rejected: []netip.Addr{subnet.Addr()}}
 	f.Add(w[0].Tick(w[0].local).Send[0].Data)
 	w.tick(1)
 	f.Fuzz(func(t *testing.T, packet []byte) {

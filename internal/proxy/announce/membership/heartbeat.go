@@ -8,7 +8,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"net/netip"
-	"slices"
 )
 
 // Reasons for which Group.Receive drops a packet.
@@ -24,18 +23,16 @@ var (
 )
 
 const (
-	formatVersion = 1
-	// maxFailed is the number of failed addresses that fit in a heartbeat.
-	maxFailed = 32
-	// MaxPacketSize is the size limit of a heartbeat in bytes.
-	MaxPacketSize = 1024
+	formatVersion = 2
+	// MaxPacketSize is the size limit of a heartbeat in bytes. It fits the minimum MTU of IPv6.
+	MaxPacketSize = 1200
 )
 
-// A heartbeat packet is a header, the 16-byte addresses that the sender cannot serve, and an
-// HMAC-SHA256 of both. Integers are big-endian.
+// A heartbeat packet is a header, a page of the sender's reports, and an HMAC-SHA256 of both. Integers
+// are big-endian.
 type heartbeat struct {
 	header
-	failed []netip.Addr
+	reports []report
 }
 
 type header struct {
@@ -46,13 +43,21 @@ type header struct {
 	Session, Seq, Ack, AckSeq uint64
 	Status                    Status
 	ForwardsInKernel          bool
+	HasDefaultRoute           bool
 	// Fenced is true if the hub has taken the recipient out of service.
 	Fenced bool
+	// RecipientIsMember is true if the sender counts the recipient among the proxies that can announce.
+	RecipientIsMember bool
 	// Ring and View are digests of the sender's relay ring and announcers. Ring is 0 if the sender
 	// does not relay.
 	Ring, View uint64
 	Digest     uint64
 	Version    Version
+	// Reports is the digest of all of the sender's reports. ReportsAck is that of the recipient's reports,
+	// as far as the sender has them.
+	Reports, ReportsAck uint64
+	// Page is the range that the reports in this packet cover.
+	Page keyRange
 }
 
 // key authenticates the heartbeats of one sender to one recipient on one subnet.
@@ -89,10 +94,7 @@ func (k key) sum(body []byte) []byte {
 func (k key) seal(h heartbeat) []byte {
 	h.Format, h.KeyID = formatVersion, k.id
 	b, _ := binary.Append(nil, binary.BigEndian, h.header) // Fixed-size values always encode.
-	for _, a := range h.failed {
-		raw := a.As16()
-		b = append(b, raw[:]...)
-	}
+	b, _ = binary.Append(b, binary.BigEndian, h.reports)
 	return append(b, k.sum(b)...)
 }
 
@@ -110,13 +112,11 @@ func parse(packet []byte) (heartbeat, error) {
 		return heartbeat{}, ErrMalformed
 	}
 
-	const addressSize = 16
-	addresses := body[headerSize:]
-	if len(addresses)%addressSize != 0 || len(addresses) > addressSize*maxFailed {
+	page := body[headerSize:]
+	h.reports = make([]report, len(page)/binary.Size(report{}))
+	pageSize, err := binary.Decode(page, binary.BigEndian, h.reports)
+	if err != nil || pageSize != len(page) || !isValidPage(h.Page, h.reports) {
 		return heartbeat{}, ErrMalformed
-	}
-	for raw := range slices.Chunk(addresses, addressSize) {
-		h.failed = append(h.failed, netip.AddrFrom16([addressSize]byte(raw)).Unmap())
 	}
 	return h, nil
 }

@@ -26,6 +26,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
@@ -40,12 +41,29 @@ const (
 	priority = -150
 	// elementsPerMessage keeps a list of set elements within the size limit of a netlink attribute.
 	elementsPerMessage = 1000
+
+	flagSYN, flagRST, flagACK = 0x02, 0x04, 0x10
 )
 
 // Hop is another host in the ring.
 type Hop struct {
 	Address netip.Addr
 	MAC     string
+}
+
+// Settings describes the rules of a Ring.
+type Settings struct {
+	// Hops lists the other hosts, starting with the next one.
+	Hops []Hop
+	// ResetDelay is how long a missing host may take to rejoin the ring once it is reachable. It is 0 if
+	// no host is missing. See resets.go.
+	ResetDelay time.Duration
+	// CountArrivals enables Ring.Arrivals.
+	CountArrivals bool
+}
+
+func (s Settings) equal(other Settings) bool {
+	return slices.Equal(s.Hops, other.Hops) && s.ResetDelay == other.ResetDelay && s.CountArrivals == other.CountArrivals
 }
 
 // Ring manages the table of one subnet. It is not safe for concurrent use. Its methods require
@@ -55,9 +73,9 @@ type Ring struct {
 	table     *nftables.Table
 	set       *nftables.Set
 	addresses map[netip.Addr]bool
-	// hops and installed describe the rules in the kernel. pending holds the addresses that were added
+	// settings and installed describe the rules in the kernel. pending holds the addresses that were added
 	// (true) or removed since the last Sync.
-	hops      []Hop
+	settings  Settings
 	installed bool
 	pending   map[netip.Addr]bool
 	conn      *nftables.Conn
@@ -101,11 +119,10 @@ func (r *Ring) Set(a netip.Addr, relayed bool) {
 	}
 }
 
-// Sync updates the kernel in one transaction. hops lists the other hosts, starting with the next
-// one.
-func (r *Ring) Sync(hops []Hop) error {
-	hopsChanged := !slices.Equal(hops, r.hops)
-	if r.installed && !hopsChanged && len(r.pending) == 0 {
+// Sync updates the kernel in one transaction.
+func (r *Ring) Sync(settings Settings) error {
+	settingsChanged := !settings.equal(r.settings)
+	if r.installed && !settingsChanged && len(r.pending) == 0 {
 		return nil
 	}
 	if err := r.connect(); err != nil {
@@ -119,8 +136,9 @@ func (r *Ring) Sync(hops []Hop) error {
 		errs = append(errs, r.replaceTable())
 		errs = append(errs, r.updateAddresses(r.addresses))
 	}
-	if !r.installed || hopsChanged {
-		errs = append(errs, r.replaceHops(hops))
+	if !r.installed || settingsChanged {
+		errs = append(errs, r.replaceHops(settings.Hops))
+		r.replaceOptionalChains(settings)
 	}
 	clear(r.pending)
 	errs = append(errs, r.conn.Flush())
@@ -129,7 +147,7 @@ func (r *Ring) Sync(hops []Hop) error {
 		r.Close()
 		return fmt.Errorf("installing nftables table %s: %w", r.table.Name, err)
 	}
-	r.hops = hops
+	r.settings = settings
 	r.installed = true
 	return nil
 }
@@ -201,15 +219,15 @@ func (r *Ring) Close() {
 
 // offsets holds the positions of fields in an IP header, and the number of its ICMP protocol.
 type offsets struct {
-	ttl, destination, addressLen uint32
-	icmp                         byte
+	ttl, source, destination, addressLen uint32
+	icmp                                 byte
 }
 
 func (r *Ring) offsets() offsets {
 	if r.table.Family == nftables.TableFamilyIPv6 {
-		return offsets{ttl: 7, destination: 24, addressLen: 16, icmp: unix.IPPROTO_ICMPV6}
+		return offsets{ttl: 7, source: 8, destination: 24, addressLen: 16, icmp: unix.IPPROTO_ICMPV6}
 	}
-	return offsets{ttl: 8, destination: 16, addressLen: 4, icmp: unix.IPPROTO_ICMP}
+	return offsets{ttl: 8, source: 12, destination: 16, addressLen: 4, icmp: unix.IPPROTO_ICMP}
 }
 
 func (r *Ring) replaceTable() error {
@@ -225,26 +243,62 @@ func (r *Ring) replaceTable() error {
 		Hooknum:  nftables.ChainHookPrerouting,
 		Priority: nftables.ChainPriorityRef(priority),
 	})
-	if err := c.AddSet(r.set, nil); err != nil {
+	if err := errors.Join(c.AddSet(r.set, nil), r.addResetSets()); err != nil {
 		return err
 	}
 
-	const flagsOffset, syn = 13, 0x02
-	pass := []expr.Any{
-		load(expr.PayloadBaseNetworkHeader, o.destination, o.addressLen),
-		&expr.Lookup{SourceRegister: 1, SetName: r.set.Name, SetID: r.set.ID},
-		&expr.Verdict{Kind: expr.VerdictGoto, Chain: "pass"},
-	}
-	noSYN := []expr.Any{load(expr.PayloadBaseTransportHeader, flagsOffset, 1), mask([]byte{syn}), compare(expr.CmpOpEq, 0)}
+	pass := append(r.isRelayed(o.destination), &expr.Verdict{Kind: expr.VerdictGoto, Chain: "pass"})
 	for _, rule := range [][]expr.Any{
 		append(state(expr.CtStateBitNEW|expr.CtStateBitINVALID, expr.CmpOpEq), &expr.Verdict{Kind: expr.VerdictAccept}),
-		slices.Concat(protocol(unix.IPPROTO_TCP), noSYN, pass),
+		slices.Concat(tcpFlags(flagSYN, 0), pass),
 		// Path MTU discovery needs the ICMP errors of relayed connections.
 		slices.Concat(protocol(o.icmp), state(expr.CtStateBitINVALID, expr.CmpOpNeq), pass),
 	} {
 		c.AddRule(&nftables.Rule{Table: r.table, Chain: hook, Exprs: rule})
 	}
 	return nil
+}
+
+// replaceOptionalChains installs the chains that the settings need, and deletes the others so that they
+// cost nothing.
+func (r *Ring) replaceOptionalChains(settings Settings) {
+	var resets, arrivals [][]expr.Any
+	if settings.ResetDelay > 0 {
+		resets = r.resetRules(settings.ResetDelay)
+	} else {
+		r.conn.FlushSet(&nftables.Set{Table: r.table, Name: beforeSet})
+	}
+	if settings.CountArrivals {
+		arrivals = r.arrivalRules()
+	}
+
+	r.replaceChain(resetsChain, nftables.ChainHookPostrouting, afterSourceNAT, resets)
+	r.replaceChain(arrivalsChain, nftables.ChainHookPrerouting, priority, arrivals)
+}
+
+func (r *Ring) replaceChain(name string, hook *nftables.ChainHook, priority nftables.ChainPriority, rules [][]expr.Any) {
+	chain := r.conn.AddChain(&nftables.Chain{
+		Table:    r.table,
+		Name:     name,
+		Type:     nftables.ChainTypeFilter,
+		Hooknum:  hook,
+		Priority: &priority,
+	})
+	r.conn.FlushChain(chain)
+	if len(rules) == 0 {
+		r.conn.DelChain(chain)
+	}
+	for _, rule := range rules {
+		r.conn.AddRule(&nftables.Rule{Table: r.table, Chain: chain, Exprs: rule})
+	}
+}
+
+// isRelayed matches the packets that have one of the ring's addresses at an offset of the IP header.
+func (r *Ring) isRelayed(offset uint32) []expr.Any {
+	return []expr.Any{
+		load(expr.PayloadBaseNetworkHeader, offset, r.offsets().addressLen),
+		&expr.Lookup{SourceRegister: 1, SetName: r.set.Name, SetID: r.set.ID},
+	}
 }
 
 func (r *Ring) replaceHops(hops []Hop) error {
@@ -331,6 +385,13 @@ func compare(op expr.CmpOp, data ...byte) expr.Any { return &expr.Cmp{Op: op, Re
 
 func protocol(number byte) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, compare(expr.CmpOpEq, number)}
+}
+
+// tcpFlags matches the TCP segments that have the wanted flags among the given ones.
+func tcpFlags(among, want byte) []expr.Any {
+	const offset = 13
+	flags := []expr.Any{load(expr.PayloadBaseTransportHeader, offset, 1), mask([]byte{among}), compare(expr.CmpOpEq, want)}
+	return slices.Concat(protocol(unix.IPPROTO_TCP), flags)
 }
 
 // state compares the given bits of the conntrack state with zero.

@@ -28,5 +28,7 @@ status:
     subnets: [{address: 192.0.2.20/24, interface: eth0, mac: "02:00:00:00:00:01", fallback: true, announcers: [edge-1]}]
     bgpSessions: [{peer: 192.0.2.1, established: true}]
     bgpSummary: 1/1
+    incomingTraffic: Arriving
+    yieldedAddresses: [192.0.2.7]
     openConnections: 3
-  conditions: [{type: Ready, status: "True", reason: Ready, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
+  conditions: [{type: Ready, status: "True", reason: Serving, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]

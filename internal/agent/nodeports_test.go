@@ -1,0 +1,21 @@
+package agent_test
+
+import (
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"k8s.io/apimachinery/pkg/api/meta"
+)
+
+func TestServiceIsProgrammedOnceNodePortIsOpen(t *testing.T) {
+	w := newTestEnv(t)
+	w.nodePorts.Closed.Store(true)
+	w.create("web")
+	if s := w.waitForPublished("web"); meta.IsStatusConditionTrue(s.Status.Conditions, service.ConditionProgrammed) {
+		t.Errorf("got the conditions %+v while the node port is closed", s.Status.Conditions)
+	}
+
+	w.nodePorts.Closed.Store(false)
+	w.waitForCondition("web", clusterv1.ReasonProgrammed)
+}

@@ -1,0 +1,236 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const (
+	// portTimeout limits the wait for a port, which may work for the proxies although it refuses the agent.
+	portTimeout = 15 * time.Second
+	// silenceTimeout limits the wait for a Node that does not answer, and for a first EndpointSlice.
+	silenceTimeout = 2 * time.Second
+	// udpTimeout is how long to wait for the ICMP error of a closed UDP port.
+	udpTimeout = 250 * time.Millisecond
+	// portRetention is how long a result is kept after its last use.
+	portRetention = 10 * time.Minute
+
+	// maxPortAddresses is the number of Node addresses on which a port is probed.
+	maxPortAddresses = 16
+	// maxPortRounds is the number of ports that are probed at the same time.
+	maxPortRounds = 32
+)
+
+// portProber implements syncer.NodePorts by connecting to a sample of the Nodes.
+type portProber struct {
+	env     *syncer.Env
+	connect func(context.Context, v1.Protocol, netip.AddrPort) error
+	rounds  chan struct{}
+
+	mu     sync.Mutex
+	waits  map[portID]*portWait
+	pruned time.Time
+}
+
+type portID struct {
+	service  types.UID
+	protocol v1.Protocol
+	number   int32
+}
+
+// portWait is the wait for one port while its Pods stay in one state.
+type portWait struct {
+	pods          syncer.PodState
+	started, used time.Time
+	// done is closed when the wait is over. stop ends it early.
+	done <-chan struct{}
+	stop context.CancelFunc
+}
+
+// NewPortProber returns a syncer.NodePorts that probes the Nodes in the hub's TargetGroups.
+func NewPortProber(env *syncer.Env) syncer.NodePorts {
+	return &portProber{
+		env:     env,
+		connect: connectToPort,
+		rounds:  make(chan struct{}, maxPortRounds),
+		waits:   map[portID]*portWait{},
+	}
+}
+
+func (p *portProber) Wait(port syncer.NodePort) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	id := portID{service: port.Service.UID, protocol: port.Port.Protocol, number: port.Port.NodePort}
+	w := p.waits[id]
+	if w != nil && w.pods != port.Pods {
+		w.stop()
+		w = nil
+	}
+	if w == nil {
+		w = p.start(port)
+		p.waits[id] = w
+	}
+	w.used = time.Now()
+
+	if time.Since(p.pruned) > portRetention {
+		p.pruned = time.Now()
+		maps.DeleteFunc(p.waits, func(_ portID, w *portWait) bool { return time.Since(w.used) > portRetention })
+	}
+
+	select {
+	case <-w.done:
+		return 0
+	default:
+		return min(time.Since(w.started)/4+50*time.Millisecond, time.Second)
+	}
+}
+
+func (p *portProber) start(port syncer.NodePort) *portWait {
+	timeout := portTimeout
+	if port.Pods == syncer.PodsUnknown {
+		timeout = silenceTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+
+	if port.Pods == syncer.PodsReady {
+		port.Service = port.Service.DeepCopy() // The probe outlives the reconcile.
+		go func() {
+			defer cancel()
+			p.probe(ctx, port)
+		}()
+	}
+	return &portWait{pods: port.Pods, started: time.Now(), done: ctx.Done(), stop: cancel}
+}
+
+// probe returns when no Node of the sample is worth waiting for, or when ctx is done.
+func (p *portProber) probe(ctx context.Context, port syncer.NodePort) {
+	started := time.Now()
+	settled := sets.New[netip.AddrPort]()
+
+	// The delays stay within Linux's rate limit for ICMP errors: six at once, then one per second.
+	for delay := 100 * time.Millisecond; ; delay = min(2*delay, time.Second) {
+		groups := &v1alpha1.TargetGroupList{}
+		if err := p.env.Hub.List(ctx, groups, client.InNamespace(p.env.Namespace), client.MatchingLabels(Labels())); err != nil {
+			p.env.Log.Debug("failed to list the Nodes for a node port probe", "err", err)
+			return
+		}
+
+		pending := slices.DeleteFunc(portAddresses(groupsOf(groups), port), settled.Has)
+		for i, err := range p.connectToAll(ctx, port.Port.Protocol, pending) {
+			unreachable := !errors.Is(err, syscall.ECONNREFUSED) && time.Since(started) >= silenceTimeout
+			if err == nil || unreachable {
+				settled.Insert(pending[i])
+			}
+		}
+		if settled.HasAll(pending...) {
+			return
+		}
+
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// connectToAll returns the result for each address, or nil if ctx is done before it can start.
+func (p *portProber) connectToAll(ctx context.Context, protocol v1.Protocol, addresses []netip.AddrPort) []error {
+	select {
+	case p.rounds <- struct{}{}:
+		defer func() { <-p.rounds }()
+	case <-ctx.Done():
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	results := make([]error, len(addresses))
+	var all sync.WaitGroup
+	for i, address := range addresses {
+		all.Go(func() { results[i] = p.connect(ctx, protocol, address) })
+	}
+	all.Wait()
+	return results
+}
+
+// portAddresses returns a stable sample of the addresses at which proxies use a port. It sorts groups.
+func portAddresses(groups []*v1alpha1.TargetGroup, port syncer.NodePort) []netip.AddrPort {
+	slices.SortFunc(groups, func(a, b *v1alpha1.TargetGroup) int { return strings.Compare(a.Name, b.Name) })
+
+	var addresses []netip.AddrPort
+	for _, g := range groups {
+		for i := range g.Spec.Targets {
+			t := &g.Spec.Targets[i]
+			if !getsConnections(g, i) || port.Nodes != nil && !port.Nodes.Has(t.Name) {
+				continue
+			}
+
+			v4, v6 := t.IPs()
+			for _, family := range port.Service.Spec.IPFamilies {
+				ip := v4
+				if family == v1.IPv6Protocol {
+					ip = v6
+				}
+				if ip.IsValid() {
+					addresses = append(addresses, netip.AddrPortFrom(ip, uint16(port.Port.NodePort)))
+				}
+			}
+			if len(addresses) >= maxPortAddresses {
+				return addresses[:maxPortAddresses]
+			}
+		}
+	}
+	return addresses
+}
+
+// getsConnections reports whether target i of g is ready, healthy and not draining.
+func getsConnections(g *v1alpha1.TargetGroup, i int) bool {
+	t := &g.Spec.Targets[i]
+	if g.IsDraining(i) || t.Ready != nil && !*t.Ready {
+		return false
+	}
+	return !slices.ContainsFunc(g.Status.Targets, func(s v1alpha1.TargetStatus) bool {
+		return s.Name == t.Name && s.State == unhealthy
+	})
+}
+
+// connectToPort returns nil if a TCP port accepts a connection, or if a UDP port does not refuse an
+// empty datagram.
+func connectToPort(ctx context.Context, protocol v1.Protocol, address netip.AddrPort) error {
+	conn, err := (&net.Dialer{}).DialContext(ctx, strings.ToLower(string(protocol)), address.String())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if protocol == v1.ProtocolTCP {
+		return nil
+	}
+
+	if err := conn.SetDeadline(time.Now().Add(udpTimeout)); err != nil {
+		return err
+	}
+	if _, err := conn.Write(nil); err != nil {
+		return err
+	}
+	if _, err := conn.Read(make([]byte, 1)); errors.Is(err, syscall.ECONNREFUSED) {
+		return err
+	}
+	return nil
+}

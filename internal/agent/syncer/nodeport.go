@@ -1,0 +1,50 @@
+package syncer
+
+import (
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// PodState says whether a Service has Pods to forward to.
+type PodState int
+
+const (
+	// PodsUnknown means that Kubernetes has not written the Service's first EndpointSlice yet.
+	PodsUnknown PodState = iota
+	PodsMissing
+	PodsReady
+)
+
+// NodePort is a node port that proxies are about to use.
+type NodePort struct {
+	Service *v1.Service
+	Port    v1.ServicePort
+	Pods    PodState
+	// Nodes names the Nodes that open the port. It is nil if all do.
+	Nodes sets.Set[string]
+}
+
+// NodePorts finds out when kube-proxy has opened node ports. It is safe for concurrent use.
+type NodePorts interface {
+	// Wait returns when to ask again, or 0 if the port is open or has been awaited long enough. It
+	// does not block. A call can start a probe, so do not ask about ports that are already in use.
+	Wait(NodePort) time.Duration
+}
+
+// NodePortWait calls e.NodePorts.Wait. It returns 0 if that field or port is nil.
+func (e *Env) NodePortWait(port *NodePort) time.Duration {
+	if e.NodePorts == nil || port == nil {
+		return 0
+	}
+	return e.NodePorts.Wait(*port)
+}
+
+// KubeProxyWait is like NodePortWait, but does not wait for missing Pods.
+func (e *Env) KubeProxyWait(port *NodePort) time.Duration {
+	if port != nil && port.Pods == PodsMissing {
+		return 0
+	}
+	return e.NodePortWait(port)
+}

@@ -1,0 +1,85 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/cli/output"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/labels"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// ManagerPlacement returns a finding and true if all managers needlessly share a Node.
+func ManagerPlacement(o *Objects) (output.Stage, bool) {
+	if o.SharedManagerNode == "" {
+		return output.Stage{}, false
+	}
+	return output.Stage{
+		State:   output.Broken,
+		Message: fmt.Sprintf("all managers run on Node %s, so its failure would delay new addresses", o.SharedManagerNode),
+		Fix:     "kubectl -n " + v1alpha1.SystemNamespace + " rollout restart deployment/fairlead-manager",
+	}, true
+}
+
+// readManagerPlacement sets o.SharedManagerNode, if the user can list Pods and Nodes.
+func (h *Hub) readManagerPlacement(ctx context.Context, o *Objects) error {
+	pods := &corev1.PodList{}
+	managers := client.MatchingLabels{"app.kubernetes.io/name": "fairlead", "app.kubernetes.io/component": "manager"}
+	err := h.Client.List(ctx, pods, client.InNamespace(v1alpha1.SystemNamespace), managers)
+	if err != nil && !apierrors.IsForbidden(err) {
+		return fmt.Errorf("listing the managers' Pods: %w", err)
+	}
+	pod := colocatedReplica(pods.Items)
+	if pod == nil {
+		return nil
+	}
+
+	nodes := &corev1.NodeList{}
+	if err := h.Client.List(ctx, nodes); err != nil && !apierrors.IsForbidden(err) {
+		return fmt.Errorf("listing the hub's Nodes: %w", err)
+	}
+	if slices.ContainsFunc(nodes.Items, func(n corev1.Node) bool { return canMoveTo(pod, &n) }) {
+		o.SharedManagerNode = pod.Spec.NodeName
+	}
+	return nil
+}
+
+// colocatedReplica returns one of the running Pods if there are several and all share a Node.
+func colocatedReplica(pods []corev1.Pod) *corev1.Pod {
+	running := slices.DeleteFunc(slices.Clone(pods), func(p corev1.Pod) bool {
+		return p.DeletionTimestamp != nil || p.Status.Phase != corev1.PodRunning
+	})
+	if len(running) < 2 || slices.ContainsFunc(running, func(p corev1.Pod) bool { return p.Spec.NodeName != running[0].Spec.NodeName }) {
+		return nil
+	}
+	return &running[0]
+}
+
+// canMoveTo reports whether node is another Node that accepts pod. A Node that is not ready has a
+// taint. A required node affinity counts as a deliberate placement.
+func canMoveTo(pod *corev1.Pod, node *corev1.Node) bool {
+	if a := pod.Spec.Affinity; a != nil && a.NodeAffinity != nil && a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution != nil {
+		return false
+	}
+	if node.Name == pod.Spec.NodeName || node.Spec.Unschedulable {
+		return false
+	}
+	for _, taint := range node.Spec.Taints {
+		if taint.Effect != corev1.TaintEffectPreferNoSchedule && !tolerates(pod, taint) {
+			return false
+		}
+	}
+	return labels.SelectorFromSet(pod.Spec.NodeSelector).Matches(labels.Set(node.Labels))
+}
+
+func tolerates(pod *corev1.Pod, taint corev1.Taint) bool {
+	return slices.ContainsFunc(pod.Spec.Tolerations, func(t corev1.Toleration) bool {
+		return (t.Key == "" || t.Key == taint.Key) &&
+			(t.Effect == "" || t.Effect == taint.Effect) &&
+			(t.Operator == corev1.TolerationOpExists || t.Value == taint.Value)
+	})
+}

@@ -1,0 +1,133 @@
+package status
+
+import (
+	"cmp"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+)
+
+// proxyFaults records what the problems of the proxies already explain.
+type proxyFaults struct {
+	symptoms map[symptom]bool
+	// cutOff names the proxies that reach no target of a group.
+	cutOff map[*v1alpha1.TargetGroup][]string
+}
+
+// symptom identifies a Problem of a LoadBalancer.
+type symptom struct{ object, reason string }
+
+func loadBalancerObject(namespace, name string) string {
+	return "LoadBalancer " + namespace + "/" + name
+}
+
+// addProxies adds at most one problem for each proxy. titles is the result of titlesOf.
+func (v *Overview) addProxies(o *inspect.Objects, titles map[string]string) proxyFaults {
+	faults := proxyFaults{symptoms: map[symptom]bool{}, cutOff: map[*v1alpha1.TargetGroup][]string{}}
+	if o.AnyForbidden("proxies", "leases") {
+		return faults
+	}
+
+	live := 0
+	for _, view := range inspect.ProxyViews(o, "") {
+		if state, _, _ := inspect.ProxyState(o, view); state == output.OK {
+			live++
+		}
+		h := inspect.HealthOf(o, view)
+		v.Proxies = append(v.Proxies, proxyLine(o.Proxy(view.Name), view, h))
+		if h.State == output.OK || h.State == output.Skipped {
+			continue
+		}
+
+		problem := Problem{State: h.State, Object: "Proxy " + view.Name, Reason: h.Reason, Message: h.Message, Fix: h.Fix, Since: h.Since}
+		for _, f := range h.Failures {
+			object := loadBalancerObject(f.Namespace, f.LoadBalancer)
+			faults.symptoms[symptom{object, f.Reason}] = true
+			problem.Affected = append(problem.Affected, cmp.Or(titles[object], object))
+		}
+		for _, g := range h.CutOff {
+			faults.cutOff[g] = append(faults.cutOff[g], view.Name)
+		}
+		v.add(problem)
+	}
+
+	if live == 0 {
+		const message = "no proxy is live; check that the proxies are running and can reach the hub"
+		v.add(Problem{State: output.Broken, Object: "proxies", Reason: clusterv1.ReasonNoProxies, Message: message})
+	}
+	return faults
+}
+
+func proxyLine(p *v1alpha1.Proxy, view *ack.Proxy, h *inspect.ProxyHealth) ProxyLine {
+	line := ProxyLine{
+		Name:                   p.Name,
+		Pool:                   p.Spec.Pool,
+		State:                  h.State,
+		Text:                   cmp.Or(h.Reason, h.Message),
+		Dataplane:              p.Status.Dataplane,
+		AppliedResourceVersion: p.Status.AppliedResourceVersions[ack.LoadBalancers],
+	}
+	if view.Fenced {
+		line.Text = "fenced"
+	} else if view.Serving() && view.NotReady != "" {
+		line.Text = view.NotReady
+	}
+	if !view.Serving() {
+		return line // The counts in the status are out of date.
+	}
+
+	line.Frontends = &p.Status.Frontends
+	if a := p.Status.Announcement; a != nil {
+		line.Announced = &a.Addresses
+	}
+	return line
+}
+
+// titlesOf maps the Problem.Object of each generated LoadBalancer and Route to its Problem.Title.
+func titlesOf(o *inspect.Objects) map[string]string {
+	titles := map[string]string{}
+	for _, l := range o.LoadBalancers {
+		titles[loadBalancerObject(l.Namespace, l.Name)] = inspect.DescribeOrigin(l)
+	}
+	for _, r := range o.Routes {
+		titles[inspect.DescribeRoute(r)] = inspect.DescribeOrigin(r)
+	}
+	return titles
+}
+
+// withoutRepetitions drops the problems that a proxy's problem explains. It also merges the identical
+// problems that a whole pool causes, or that cannot be attributed to a proxy because it has no peer.
+func withoutRepetitions(problems []Problem, faults proxyFaults) []Problem {
+	type cause struct {
+		state           output.State
+		reason, message string
+	}
+	var out []Problem
+	listedAt := map[cause]int{}
+	for _, p := range problems {
+		if faults.symptoms[symptom{p.Object, p.Reason}] {
+			continue
+		}
+		key := cause{p.State, p.Reason, p.Message}
+		if i, listed := listedAt[key]; listed && comesFromProxies(p.Reason) {
+			out[i].Affected = append(out[i].Affected, p.Name())
+			continue
+		}
+		listedAt[key] = len(out)
+		out = append(out, p)
+	}
+	return out
+}
+
+func comesFromProxies(reason string) bool {
+	switch reason {
+	case clusterv1.ReasonNoProxies, clusterv1.ReasonWaitingForProxies, clusterv1.ReasonNotServed, clusterv1.ReasonPartiallyServed:
+		return true
+	case clusterv1.ReasonNoTargets, clusterv1.ReasonAllClientsBlocked:
+		return false
+	}
+	return clusterv1.IsTrafficFailure(reason)
+}

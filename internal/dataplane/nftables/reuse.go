@@ -1,0 +1,101 @@
+package nftables
+
+import (
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/wake"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	chainReusedPort = "reused_port"
+	// reuseInterval leaves time for a scan before a client retransmits its SYN, which is after a second.
+	reuseInterval = 250 * time.Millisecond
+	// reuseTimeout is how long the kernel remembers that it has dropped a SYN.
+	reuseTimeout = time.Second
+)
+
+// reusedPortRule matches a new connection that would follow the conntrack entry of an earlier one to a
+// failed target.
+func reusedPortRule() []expr.Any {
+	targetFailed := markBits(markMask|markTargetFailed, markBase|markTargetFailed, expr.CmpOpEq)
+	return join(targetFailed, isInitialSYN(), []expr.Any{goTo(chainReusedPort)})
+}
+
+// reusedPortChain drops the SYN and requests a scan, because a rule cannot delete a conntrack entry.
+func (l *layout) reusedPortChain() chain {
+	return chain{name: chainReusedPort, rules: [][]expr.Any{
+		setMarkBits(markClientReset, markClientReset),
+		recordMark(l.reused),
+		verdict(expr.VerdictDrop),
+	}}
+}
+
+// flushReusedPorts schedules a scan for the entries whose SYN reusedPortChain has dropped.
+func (d *Dataplane) flushReusedPorts() {
+	var marks []mark
+	// checkDrift reports and repairs a table that cannot be read.
+	_ = d.layout.elements(d.reads, d.layout.reused, func(e dumpedElement) { marks = append(marks, markOf(e.key)) })
+	if len(marks) == 0 {
+		return
+	}
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, m := range marks {
+		if sp := d.byMark[m.withoutState()]; sp != nil {
+			d.drains.flushes[flush{tag: sp.tag}] = 0
+		}
+	}
+	wake.Signal(d.scanRequests)
+}
+
+// hasFailedTarget reports whether the target of f is unhealthy or was removed, and gets no new connections.
+func (s *scan) hasFailedTarget(f *flow, sp *slotTable) bool {
+	a := f.target.Addr()
+	failed := s.flushes[flush{tag: sp.tag, address: a}] || s.flushes[flush{mark: sp.mark, tag: sp.tag, address: a}]
+	if s.fullScan && sp.group != nil { // The target may have failed while no proxy ran.
+		_, configured := sp.group.addresses[a]
+		failed = failed || !configured || s.d.health.Status(sp.key.Check, a) == lb.Unhealthy
+	}
+	return failed && !slices.Contains(sp.have, a)
+}
+
+// avoidFailedTarget keeps the entry of f from leading new traffic to a failed target. It reports whether it
+// has queued the entry for deletion.
+func (s *scan) avoidFailedTarget(f *flow, sp *slotTable) (deleted bool) {
+	switch {
+	case f.mark.isReused() && slices.Contains(sp.have, f.target.Addr()):
+		s.toUnmark = append(s.toUnmark, f.clone()) // The target has recovered.
+		return false
+	case f.mark.isReused():
+	case !s.hasFailedTarget(f, sp):
+		return false
+	case f.protocol == unix.IPPROTO_TCP && f.state > tcpSynSent:
+		// A target that fails its health check may still serve its open connections. Deleting the entry of
+		// a closed one could hit a new connection that has reused the port since the dump.
+		if f.mark&markTargetFailed == 0 {
+			s.toMark = append(s.toMark, f.clone())
+		}
+		return false
+	}
+
+	s.toDelete = append(s.toDelete, f.clone())
+	return true
+}
+
+// writeFailureMarks sets markTargetFailed to value in the entries of flows. It stops at the time end.
+func (s *scan) writeFailureMarks(flows []flow, value mark, end time.Time) {
+	for _, f := range flows {
+		if s.shouldStop(end) {
+			return
+		}
+		mask := markTargetFailed | f.mark&markClientReset
+		if err := f.setMark(s.d.flows, mask, value, replaceWhenClosed()); err != nil {
+			s.d.log.Warn("failed to mark conntrack entry", "client", f.client.String(), "err", err)
+		}
+	}
+}

@@ -1,0 +1,130 @@
+package returnpath
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/time/rate"
+
+	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const (
+	// pollInterval is short enough to add a new address or router before a client retransmits its SYN.
+	pollInterval = 200 * time.Millisecond
+	// The pause after reading the host's routes is syncPauseFactor times as long as that took, within these limits.
+	minSyncPause, maxSyncPause = time.Second, 10 * time.Second
+	syncPauseFactor            = 200
+)
+
+// Router maintains the return paths of one host. The zero value is ready for use.
+type Router struct {
+	config atomic.Pointer[lb.Config]
+}
+
+// SetConfig replaces the load balancers whose replies are routed. It does not block.
+func (r *Router) SetConfig(c *lb.Config) { r.config.Store(c) }
+
+// Run follows the configuration and the host's routes until ctx is done. It does nothing without CAP_NET_ADMIN.
+func (r *Router) Run(ctx context.Context, log *slog.Logger) {
+	var pollers []*poller
+	for _, f := range families() {
+		t := newTable(f)
+		defer t.disconnect()
+		pollers = append(pollers, &poller{table: t})
+	}
+
+	errorLog := rate.Sometimes{Interval: time.Minute}
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+
+		for _, p := range pollers {
+			err := p.poll(r.config.Load())
+			if hostaddr.IsPermission(err) {
+				return
+			}
+			if err == nil {
+				continue
+			}
+			p.table.disconnect()
+			if !errors.Is(err, netlink.ErrDumpInterrupted) {
+				errorLog.Do(func() { log.Warn("failed to route replies through the receiving interface; retrying", "err", err) })
+			}
+		}
+	}
+}
+
+// poller decides when to update a table.
+type poller struct {
+	table     *table
+	config    *lb.Config
+	addresses map[netip.Addr]bool
+	nextSync  time.Time
+}
+
+func (p *poller) poll(config *lb.Config) error {
+	t := p.table
+	if config != p.config {
+		p.config, p.addresses = config, t.addressesOf(config)
+		if t.installed != nil {
+			if err := t.commitAddresses(p.addresses); err != nil {
+				return err
+			}
+		}
+	}
+	if len(p.addresses) == 0 {
+		return nil // Draining connections still need their paths.
+	}
+
+	routersChanged := t.installed != nil && t.readRouters()
+	began := time.Now()
+	if !routersChanged && began.Before(p.nextSync) {
+		return nil
+	}
+	err := t.sync(p.addresses)
+	pause := max(syncPauseFactor*time.Since(began), minSyncPause)
+	p.nextSync = time.Now().Add(min(pause, maxSyncPause))
+	return err
+}
+
+func (f family) addressesOf(c *lb.Config) map[netip.Addr]bool {
+	addresses := map[netip.Addr]bool{}
+	for _, tenant := range c.Tenants {
+		for _, frontend := range slices.Concat(tenant.Frontends, tenant.HTTPFrontends) {
+			if a := frontend.ID.Address; a.BitLen() == f.addressBits() && !a.IsLoopback() {
+				addresses[a] = true
+			}
+		}
+	}
+	return addresses
+}
+
+// Purge undoes all changes that a Router has made to the host. It does nothing without CAP_NET_ADMIN.
+func Purge() error {
+	var errs []error
+	for _, f := range families() {
+		t := newTable(f)
+		err := t.connect()
+		if err == nil {
+			err = t.purge()
+		}
+		t.disconnect()
+		if !hostaddr.IsPermission(err) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}

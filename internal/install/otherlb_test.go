@@ -1,0 +1,69 @@
+package install
+
+import (
+	"slices"
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// legacyService returns a Service that has its address from another load balancer.
+func legacyService() *corev1.Service {
+	s := &corev1.Service{ObjectMeta: named("shop", "legacy")}
+	s.Spec.Type = corev1.ServiceTypeLoadBalancer
+	s.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "192.0.2.1", IPMode: new(corev1.LoadBalancerIPModeVIP)}}
+	return s
+}
+
+func TestJoinLeavesServicesToOtherLoadBalancer(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		expect := func(option *bool, want bool) {
+			f.Helper()
+			o := prodOptions()
+			o.DefaultController = option
+			joined := f.join(o)
+			args := f.agentDeployment().Spec.Template.Spec.Containers[0].Args
+			if joined.DefaultController != want || slices.Contains(args, ownClassOnlyFlag) == want {
+				f.Errorf("got %+v and arguments %q, want default controller %t", joined, args, want)
+			}
+		}
+
+		f.clusterAPI.add(legacyService())
+		expect(nil, false)
+
+		// An upgrade keeps the setting, whichever Services exist.
+		expect(new(true), true)
+		expect(nil, true)
+		f.must(f.clusterAPI.store.Delete(f.ctx, legacyService()))
+		expect(new(false), false)
+		expect(nil, false)
+	})
+}
+
+func TestLeaveReleasesServiceThatWasNeverServed(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.join(prodOptions())
+		refusal := func(conditionType string) []metav1.Condition {
+			return []metav1.Condition{{Type: conditionType, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAddressNotInPool}}
+		}
+		l := loadBalancerFor("prod", "Service/shop/legacy")
+		l.Status.Conditions = refusal(clusterv1.ConditionAddressAllocated)
+		f.hubAPI.add(l)
+		s := legacyService()
+		s.Annotations = map[string]string{v1alpha1.AnnotationLoadBalancer: l.Name}
+		s.Finalizers = []string{service.Finalizer}
+		s.Status.Conditions = refusal(service.ConditionProgrammed)
+		f.clusterAPI.add(s)
+
+		f.must(f.hub.Leave(f.ctx, "prod", f.cluster, withoutForce))
+
+		f.clusterAPI.load(s)
+		if len(s.Finalizers) > 0 || service.HasCondition(s) || len(s.Status.LoadBalancer.Ingress) != 1 {
+			f.Errorf("got finalizers %q and status %+v, want only the address", s.Finalizers, s.Status)
+		}
+	})
+}

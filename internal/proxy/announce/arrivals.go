@@ -1,0 +1,57 @@
+package announce
+
+import (
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+)
+
+const (
+	// neighborDelay is how long neighbors normally take to learn the new owners after a drain.
+	neighborDelay = 2 * time.Second
+	// quietPeriod is how long no new connection must arrive before traffic counts as stopped.
+	quietPeriod = 5 * time.Second
+)
+
+// arrivals tracks the new connections that reach a drained proxy. A neighbor that ignores gratuitous ARP
+// keeps sending them.
+type arrivals struct {
+	// drained is when the proxy gave up its last address, or zero if it is not drained.
+	drained time.Time
+	// packets is the sum of the rings' counters, and changed is when that last changed.
+	packets uint64
+	changed time.Time
+}
+
+func (c *Coordinator) countArrivals() {
+	if status := c.status.Load(); status == nil || !status.Drained {
+		c.arrivals = arrivals{}
+		return
+	}
+	if c.arrivals.drained.IsZero() {
+		c.arrivals = arrivals{drained: time.Now(), changed: time.Now()}
+	}
+
+	var packets uint64
+	for _, s := range c.subnets {
+		packets += s.ring.Arrivals()
+	}
+	if packets != c.arrivals.packets {
+		c.arrivals.packets = packets
+		c.arrivals.changed = time.Now()
+	}
+}
+
+// traffic returns the value of status.announcement.incomingTraffic.
+func (a arrivals) traffic() v1alpha1.IncomingTraffic {
+	switch {
+	case a.drained.IsZero():
+		return ""
+	case time.Since(a.changed) >= quietPeriod:
+		return v1alpha1.TrafficStopped
+	case a.changed.Sub(a.drained) > neighborDelay:
+		return v1alpha1.TrafficArriving
+	default:
+		return ""
+	}
+}

@@ -1,0 +1,36 @@
+package announce
+
+import "fairlead.dev/fairlead/api/fairlead/v1alpha1"
+
+// defaultRoute is the state of the host's default route in one IP family. A host without one cannot
+// answer clients in other networks, although its heartbeats and health checks work.
+type defaultRoute int
+
+const (
+	// neverRouted is normal for a host whose clients are all on known subnets.
+	neverRouted defaultRoute = iota
+	routed
+	routeLost
+)
+
+func (c *Coordinator) checkDefaultRoute(s *subnet) {
+	switch {
+	case c.host.HasDefaultRoute(s.family()):
+		s.defaultRoute = routed
+	case s.defaultRoute == routed:
+		s.defaultRoute = routeLost
+	}
+}
+
+// defaultRouteProblem reports a default route that this host has lost, or that only its peers have.
+func (c *Coordinator) defaultRouteProblem() Problem {
+	for _, s := range c.subnets {
+		if s.defaultRoute == routeLost || s.group.LacksDefaultRoute() {
+			return problemf(v1alpha1.ReasonNoDefaultRoute,
+				"the host has no IPv%d default route, so it cannot answer clients in other networks; "+
+					"add the route, or restart the proxy if no host of the pool needs one",
+				s.family())
+		}
+	}
+	return Problem{}
+}

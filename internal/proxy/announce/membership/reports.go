@@ -1,0 +1,160 @@
+package membership
+
+import (
+	"bytes"
+	"net/netip"
+	"slices"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const (
+	// reportsPerPage is the number of reports that fit in a heartbeat.
+	reportsPerPage = 48
+	// pagesPerTick limits the heartbeats that go to one peer in one interval.
+	pagesPerTick = 8
+	// maxReports limits the memory that one peer's reports can take.
+	maxReports = 1 << 17
+)
+
+// stance is what a proxy does about an address. See yield.go.
+type stance uint8
+
+const (
+	// serving means that the proxy is a candidate for the address.
+	serving stance = iota
+	// offering means that it has also confirmed that it serves the address better than a peer.
+	offering
+	// yielding means that it leaves the address to the others.
+	yielding
+	// rejecting means that its data plane serves no port of the address.
+	rejecting
+)
+
+// addressKey is an address in its 16-byte form.
+type addressKey [16]byte
+
+func (k addressKey) address() netip.Addr { return netip.AddrFrom16(k).Unmap() }
+
+func (k addressKey) compare(other addressKey) int { return bytes.Compare(k[:], other[:]) }
+
+// lastKey sorts after every load balancer address. The zero key sorts before them.
+func lastKey() addressKey { return addressKey(bytes.Repeat([]byte{0xff}, len(addressKey{}))) }
+
+// report is what a proxy tells its peers about one address. An address that it serves without a fault
+// needs none. The last three fields are those of Impairment.
+type report struct {
+	Key         addressKey
+	Stance      stance
+	Faults      uint16
+	Margin      uint8
+	WantsProbes bool
+}
+
+func (r report) isCandidate() bool { return r.Stance == serving || r.Stance == offering }
+
+func (r report) hash() uint64 {
+	fields := uint64(r.Stance)<<32 | uint64(r.Faults)<<16 | uint64(r.Margin)<<8
+	if r.WantsProbes {
+		fields |= 2
+	}
+	return lb.ClientHash(r.Key.address()) * (fields | 1)
+}
+
+// reportList is an immutable list of reports, sorted by key.
+type reportList struct {
+	reports []report
+	// digest identifies the list. ownership identifies the part of it that affects the owners.
+	digest, ownership uint64
+}
+
+func newReportList(sorted []report) reportList {
+	list := reportList{reports: sorted}
+	for _, r := range sorted {
+		list.digest += r.hash()
+		if !r.isCandidate() {
+			list.ownership += report{Key: r.Key, Stance: r.Stance}.hash()
+		}
+	}
+	return list
+}
+
+func (l reportList) search(k addressKey) (index int, found bool) {
+	return slices.BinarySearchFunc(l.reports, k, func(r report, k addressKey) int { return r.Key.compare(k) })
+}
+
+// of returns the report of an address, or the zero value.
+func (l reportList) of(a netip.Addr) report {
+	if i, found := l.search(a.As16()); found {
+		return l.reports[i]
+	}
+	return report{}
+}
+
+// indexAfter returns the position of the first report whose key is greater than k.
+func (l reportList) indexAfter(k addressKey) int {
+	i, found := l.search(k)
+	if found {
+		return i + 1
+	}
+	return i
+}
+
+// keyRange holds the keys that are greater than After, and not greater than Through. The zero value is
+// empty.
+type keyRange struct{ After, Through addressKey }
+
+// page returns the next reports after a key, and the range of keys in which there are no others. Each
+// page applies by itself, so addresses that change all the time do not hold up the others.
+func (l reportList) page(after addressKey) (keyRange, []report) {
+	rest := l.reports[l.indexAfter(after):]
+	if len(rest) <= reportsPerPage {
+		return keyRange{After: after, Through: lastKey()}, rest
+	}
+	return keyRange{After: after, Through: rest[reportsPerPage-1].Key}, rest[:reportsPerPage]
+}
+
+// withPage returns the list in which a valid page replaces the reports of its range.
+func (l reportList) withPage(keys keyRange, page []report) reportList {
+	start := l.indexAfter(keys.After)
+	end := l.indexAfter(keys.Through)
+	size := len(l.reports) - (end - start) + len(page)
+	if slices.Equal(l.reports[start:end], page) || size > maxReports {
+		return l
+	}
+	return newReportList(slices.Concat(l.reports[:start], page, l.reports[end:]))
+}
+
+func isValidPage(keys keyRange, page []report) bool {
+	previous := keys.After
+	for _, r := range page {
+		if r.Key.compare(previous) <= 0 || r.Stance > rejecting {
+			return false
+		}
+		previous = r.Key
+	}
+	return previous.compare(keys.Through) <= 0
+}
+
+// packetsFor returns a peer's heartbeats for this interval. They carry this proxy's reports until the
+// peer has acknowledged them.
+func (g *Group) packetsFor(p *peer) []Packet {
+	if !g.assessed || !p.isHeard() || p.last.ReportsAck == g.reports.digest {
+		p.cursor = addressKey{}
+		return []Packet{*g.packetFor(p, p.last.header)}
+	}
+
+	var packets []Packet
+	for range pagesPerTick {
+		h := g.heartbeatFor(p, p.last.header)
+		h.Page, h.reports = g.reports.page(p.cursor)
+		packets = append(packets, Packet{To: p.Address, Data: p.sendKey.seal(h)})
+
+		p.cursor = h.Page.Through
+		if p.cursor == lastKey() {
+			p.cursor = addressKey{}
+			break
+		}
+	}
+	return packets
+}

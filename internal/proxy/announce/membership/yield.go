@@ -1,0 +1,303 @@
+package membership
+
+// A proxy leaves an address to a peer that serves it better:
+//
+//  1. The proxy reports how many faults it has with the address.
+//  2. A peer with fewer faults tests its own path to the targets, and then offers to take over. Without
+//     that test, a target that fails for everyone would move the address to the last proxy to notice.
+//  3. The proxy yields. Only this step changes the owner.
+//  4. It stops yielding once it has been as fit as its peers for some time, or if they become worse.
+//
+// A starting proxy has yet to show that it works, so it yields without an offer.
+
+import (
+	"maps"
+	"math"
+	"net/netip"
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/internal/backoff"
+)
+
+const (
+	// A proxy takes an address back after it has been fit for minReturnDelay. The delay doubles, up to
+	// maxReturnDelay, if the proxy has to yield again within relapseWindow.
+	minReturnDelay = 5 * time.Second
+	maxReturnDelay = 5 * time.Minute
+	relapseWindow  = 10 * time.Minute
+	// offerDelay is how long a proxy makes no offer after one of its faults has ended. A peer with the
+	// same fault may need that long to notice.
+	offerDelay = 7 * time.Second
+	// assessmentWait is how long a starting proxy waits for its first health checks and its peers'
+	// reports. It then waits as long again for the peers to acknowledge its own.
+	assessmentWait = time.Second
+	// reviewTicks is the number of intervals between decisions while nothing changes.
+	reviewTicks = 10
+)
+
+// Impairment says how far a proxy falls short of serving an address. The zero value means not at all.
+type Impairment struct {
+	// Faults counts the parts of the address that do not work on this proxy. Unchecked counts the other
+	// parts whose first health checks have not finished.
+	Faults, Unchecked int
+	// Margin is how many fewer faults a peer must have for the address to move. It is at least 1 if there
+	// are faults.
+	Margin uint8
+	// WantsProbes is true if only incoming connections can show that the fault has ended.
+	WantsProbes bool
+}
+
+// Assessment is an immutable description of the addresses that a proxy does not fully serve.
+type Assessment struct {
+	Impaired map[netip.Addr]Impairment
+	// Rejected lists the addresses of which the data plane serves no port.
+	Rejected []netip.Addr
+}
+
+func (a *Assessment) isComplete() bool {
+	for _, impairment := range a.Impaired {
+		if impairment.Unchecked > 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// history is what this proxy remembers about an address. Its times are values of Group.age.
+type history struct {
+	faults int
+	// offerAfter is the earliest time for an offer. offeredAgainst is the number of a peer's faults for
+	// which this proxy has confirmed its offer, or 0.
+	offerAfter, offeredAgainst int
+
+	yields bool
+	// worstFaults is the highest number of faults since the proxy began to yield.
+	worstFaults int
+	// returnAt is when the proxy stops yielding if it stays fit, or 0 if it is not fit.
+	returnAt int
+	// returns counts how often the proxy has taken the address back. It is reset at forgetAt.
+	returns, forgetAt int
+}
+
+// rivals summarizes the reports of the peers that are candidates for an address.
+type rivals struct {
+	// fewestFaults is the lowest number of faults among those that could take over, and bestOffer the
+	// same among those that offer to. Each is noRival if there is no such peer.
+	fewestFaults, bestOffer int
+	// mostFaults is the highest number of faults among those that would accept this proxy's offer, or 0.
+	mostFaults int
+	margin     int
+}
+
+const noRival = math.MaxInt32
+
+func (g *Group) rivalsFor(a netip.Addr, own Impairment) rivals {
+	out := rivals{fewestFaults: noRival, bestOffer: noRival, margin: max(int(own.Margin), 1)}
+	for _, p := range g.peers {
+		r := p.reports.of(a)
+		if !p.isMember() || !r.isCandidate() {
+			continue
+		}
+
+		faults := int(r.Faults)
+		out.margin = max(out.margin, int(r.Margin))
+		if faults >= own.Faults+max(int(r.Margin), 1) {
+			out.mostFaults = max(out.mostFaults, faults)
+		}
+
+		// An outdated peer may forward the address to its previous tenant.
+		if p.status != Ready && p.status != Draining {
+			continue
+		}
+		out.fewestFaults = min(out.fewestFaults, faults)
+		if r.Stance == offering {
+			out.bestOffer = min(out.bestOffer, faults)
+		}
+	}
+	return out
+}
+
+// updateReports decides what this proxy does about each address that it or a peer does not fully serve.
+func (g *Group) updateReports(assessment *Assessment) {
+	if !g.assessed && !g.mayAssess(assessment) {
+		return
+	}
+	if g.assessed && assessment == g.assessment && !g.reviewDue && g.age%reviewTicks != 0 {
+		return
+	}
+	g.assessment = assessment
+	g.reviewDue = false
+
+	g.trackAddresses()
+	reports := map[netip.Addr]report{}
+	for a, h := range g.histories {
+		r := g.review(a, h)
+		if r.Stance != serving || r.Faults > 0 {
+			reports[a] = r
+		} else if g.age >= max(h.offerAfter, h.forgetAt) {
+			delete(g.histories, a)
+		}
+	}
+	for _, a := range assessment.Rejected {
+		reports[a] = report{Key: a.As16(), Stance: rejecting}
+	}
+
+	sorted := slices.SortedFunc(maps.Values(reports), func(a, b report) int { return a.Key.compare(b.Key) })
+	g.reports = newReportList(sorted)
+	g.self.Reports = g.reports.digest
+	if !g.assessed {
+		g.assessed = true
+		g.assessedAt = g.age
+	}
+}
+
+// mayAssess reports whether a starting proxy knows enough to compare itself with its peers.
+func (g *Group) mayAssess(assessment *Assessment) bool {
+	if !g.discovered {
+		return false
+	}
+	if g.age > g.ticks(assessmentWait) || !slices.ContainsFunc(g.peers, (*peer).isMember) {
+		return true
+	}
+
+	reportsMissing := func(p *peer) bool { return p.isMember() && p.reports.digest != p.last.Reports }
+	return assessment.isComplete() && !slices.ContainsFunc(g.peers, reportsMissing)
+}
+
+// peersKnowReports reports whether a starting proxy can join without being given addresses that it yields.
+func (g *Group) peersKnowReports() bool {
+	if !g.assessed {
+		return false
+	}
+	unaware := func(p *peer) bool { return p.isHeard() && p.last.ReportsAck != g.reports.digest }
+	return g.age > g.assessedAt+g.ticks(assessmentWait) || !slices.ContainsFunc(g.peers, unaware)
+}
+
+// trackAddresses adds a history for each address that needs a decision.
+func (g *Group) trackAddresses() {
+	track := func(a netip.Addr) {
+		if g.histories[a] == nil {
+			g.histories[a] = &history{}
+		}
+	}
+
+	for a := range g.assessment.Impaired {
+		track(a)
+	}
+	for _, p := range g.peers {
+		for _, r := range p.reports.reports {
+			if p.isMember() && r.isCandidate() {
+				track(r.Key.address())
+			}
+		}
+	}
+}
+
+// review updates the history of an address, and returns this proxy's report.
+func (g *Group) review(a netip.Addr, h *history) report {
+	own := g.assessment.Impaired[a]
+	if own.Faults < h.faults {
+		h.offerAfter = g.age + g.ticks(offerDelay)
+	}
+	h.faults = own.Faults
+
+	rivals := g.rivalsFor(a, own)
+	unproven := own.Faults + own.Unchecked
+	startMargin := 1
+	if g.isRestarting() {
+		startMargin = rivals.margin
+	}
+	switch {
+	case h.yields:
+		g.considerReturn(h, unproven, rivals)
+	case !g.assessed && rivals.fewestFaults <= unproven-startMargin:
+		g.yield(h, unproven)
+	case rivals.bestOffer <= own.Faults-rivals.margin:
+		g.yield(h, own.Faults)
+	}
+	g.considerOffer(a, h, rivals)
+
+	r := report{
+		Key:         a.As16(),
+		Faults:      uint16(min(own.Faults, math.MaxUint16)),
+		Margin:      own.Margin,
+		WantsProbes: own.WantsProbes,
+	}
+	switch {
+	case h.yields:
+		r.Stance = yielding
+	case h.offeredAgainst > 0:
+		r.Stance = offering
+	}
+	return r
+}
+
+// isRestarting reports whether the peers have kept this proxy's addresses for it while it starts.
+func (g *Group) isRestarting() bool {
+	return !g.assessed && slices.ContainsFunc(g.peers, func(p *peer) bool { return p.isHeard() && p.last.RecipientIsMember })
+}
+
+func (g *Group) yield(h *history, faults int) {
+	if g.age >= h.forgetAt {
+		h.returns = 0
+	}
+	h.yields = true
+	h.worstFaults = faults
+	h.returnAt = 0
+}
+
+func (g *Group) considerReturn(h *history, faults int, rivals rivals) {
+	h.worstFaults = max(h.worstFaults, faults)
+	recovered := faults < h.worstFaults && faults <= rivals.fewestFaults
+	switch {
+	case rivals.fewestFaults >= faults+rivals.margin:
+		h.yields = false
+	case !recovered:
+		h.returnAt = 0
+	case h.returnAt == 0:
+		h.returnAt = g.age + g.ticks(backoff.Exponential(minReturnDelay, maxReturnDelay, h.returns))
+	case g.age >= h.returnAt:
+		h.yields = false
+		h.returns++
+		h.forgetAt = g.age + g.ticks(relapseWindow)
+	}
+}
+
+func (g *Group) considerOffer(a netip.Addr, h *history, rivals rivals) {
+	switch {
+	case h.yields || g.age < h.offerAfter || g.self.Status == Draining:
+		h.offeredAgainst = 0
+	case rivals.mostFaults <= h.offeredAgainst:
+		h.offeredAgainst = rivals.mostFaults
+	case g.options.Confirm(a):
+		h.offeredAgainst = rivals.mostFaults
+	default:
+		h.offeredAgainst = 0
+		g.reviewDue = true
+	}
+}
+
+// Yields reports whether this proxy leaves an address to its peers.
+func (g *Group) Yields(a netip.Addr) bool { return g.reports.of(a).Stance == yielding }
+
+// HasFitterPeer reports whether a peer has fewer faults with an address than this proxy.
+func (g *Group) HasFitterPeer(a netip.Addr) bool {
+	return g.rivalsFor(a, Impairment{}).fewestFaults < int(g.reports.of(a).Faults)
+}
+
+// ProbeRequests returns the addresses to which each peer wants test connections, by the peer's own address.
+func (g *Group) ProbeRequests() map[netip.Addr][]netip.Addr {
+	requests := map[netip.Addr][]netip.Addr{}
+	for _, p := range g.peers {
+		if !p.isMember() || p.status == Draining {
+			continue
+		}
+		for _, r := range p.reports.reports {
+			if r.WantsProbes {
+				requests[p.Address] = append(requests[p.Address], r.Key.address())
+			}
+		}
+	}
+	return requests
+}

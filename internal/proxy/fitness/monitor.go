@@ -1,0 +1,270 @@
+// Package fitness finds the announced addresses that a proxy does not fully serve. It combines health
+// checks, test connections, rejected ports and the faults that the data plane sees in client traffic.
+// Package membership compares the result with that of the other proxies.
+package fitness
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+)
+
+const (
+	// pathInterval is the time between reads of the data plane's faults.
+	pathInterval = time.Second
+	// sharedMargin is the Margin of an address that tenants share. Each tenant adds at most one fault to
+	// such an address, so none of them can move it alone.
+	sharedMargin = 2
+)
+
+// Finding describes an address that the proxy does not fully serve.
+type Finding struct {
+	membership.Impairment
+	// Cause describes one of the faults and its fix, for the hub administrator. It is empty if there are none.
+	Cause string
+	// Unusable is true if every backend of the address has a fault.
+	Unusable bool
+}
+
+func (f *Finding) add(other Finding) {
+	f.Faults += other.Faults
+	f.Unchecked += other.Unchecked
+	f.WantsProbes = f.WantsProbes || other.WantsProbes
+	f.Cause = max(f.Cause, other.Cause) // The result must not depend on the order.
+}
+
+func fault(format string, args ...any) Finding {
+	return Finding{Impairment: membership.Impairment{Faults: 1}, Cause: fmt.Sprintf(format, args...)}
+}
+
+// Options configures a Monitor.
+type Options struct {
+	// Probe runs one health check.
+	Probe func(lb.Probe) error
+	// Paths is nil if the data plane does not forward in the kernel.
+	Paths  dataplane.PathMonitor
+	Logger *slog.Logger
+}
+
+// Monitor tracks how well this proxy serves its addresses. It is safe for concurrent use.
+type Monitor struct {
+	options Options
+
+	mu       sync.Mutex
+	config   *lb.Config
+	rejected []lb.Problem
+	// indexed is the Config that tenants and users describe.
+	indexed *lb.Config
+	tenants map[lb.TenantID]*tenant
+	// users holds the tenants that have backends behind each address.
+	users map[netip.Addr][]*tenant
+
+	// lastPathFaults is the data plane's last result, and pathFaults the part that it has reported twice
+	// in a row. A single report may be a handshake in progress.
+	lastPathFaults, pathFaults map[dataplane.PoolRef]dataplane.PathFault
+	// confirmations holds the calls to Confirm that wait for their tests.
+	confirmations map[netip.Addr]*confirmation
+
+	findings map[netip.Addr]Finding
+	// outdated is true if findings must be recomputed.
+	outdated bool
+}
+
+// New returns a Monitor without a configuration.
+func New(o Options) *Monitor {
+	return &Monitor{
+		options:       o,
+		indexed:       &lb.Config{},
+		tenants:       map[lb.TenantID]*tenant{},
+		users:         map[netip.Addr][]*tenant{},
+		confirmations: map[netip.Addr]*confirmation{},
+	}
+}
+
+// Update records the configuration that the data planes have applied, and the ports that they rejected.
+func (m *Monitor) Update(config *lb.Config, rejected []lb.Problem) {
+	m.mu.Lock()
+	isFirst := m.config == nil
+	m.outdated = m.outdated || config != m.config || !slices.Equal(rejected, m.rejected)
+	m.config = config
+	m.rejected = rejected
+	m.mu.Unlock()
+
+	// The kernel remembers the faults from before a restart. They must count before the proxy announces.
+	if isFirst && m.options.Paths != nil {
+		m.readPathFaults()
+		m.readPathFaults()
+	}
+}
+
+// Run reads the data plane's faults until ctx is done.
+func (m *Monitor) Run(ctx context.Context) {
+	for m.options.Paths != nil && backoff.Sleep(ctx, pathInterval) {
+		m.mu.Lock()
+		hasAddresses := len(m.users) > 0
+		m.mu.Unlock()
+
+		if hasAddresses {
+			m.readPathFaults()
+		}
+	}
+}
+
+func (m *Monitor) readPathFaults() {
+	current, err := m.options.Paths.PathFaults()
+	if err != nil {
+		m.options.Logger.Debug("failed to check the data plane for dropped or unanswered connections", "err", err)
+		return
+	}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	repeated := m.lastPathFaults
+	maps.DeleteFunc(repeated, func(ref dataplane.PoolRef, f dataplane.PathFault) bool { return current[ref] != f })
+	if !maps.Equal(repeated, m.pathFaults) {
+		m.invalidateAll()
+	}
+	m.pathFaults = repeated
+	m.lastPathFaults = current
+}
+
+func (m *Monitor) invalidateAll() {
+	m.outdated = true
+	for _, t := range m.tenants {
+		t.findings = nil
+	}
+}
+
+// Assess returns the addresses that the proxy does not fully serve, and whether they differ from the last
+// result. The caller must not modify the map. Assess also starts the test connections that are due, so it
+// must be called regularly. It does not block.
+func (m *Monitor) Assess() (findings map[netip.Addr]Finding, changed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.config == nil {
+		return nil, false
+	}
+
+	m.index()
+	m.advanceTests()
+	if !m.outdated {
+		return m.findings, false
+	}
+
+	previous := m.findings
+	m.findings = m.assessAddresses()
+	m.outdated = false
+	return m.findings, !maps.Equal(previous, m.findings)
+}
+
+func (m *Monitor) assessAddresses() map[netip.Addr]Finding {
+	findings := map[netip.Addr]Finding{}
+	add := func(a netip.Addr, f Finding) {
+		sum := findings[a]
+		sum.add(f)
+		sum.Margin = 1
+		if m.isShared(a) {
+			sum.Margin = sharedMargin
+		}
+		findings[a] = sum
+	}
+
+	for _, t := range m.tenants {
+		if t.findings == nil {
+			t.findings = m.assessTenant(t)
+		}
+		for a, f := range t.findings {
+			if m.isShared(a) {
+				f = asOneVote(f, len(t.backends[a]))
+			}
+			add(a, f)
+		}
+	}
+
+	for a, f := range findings {
+		hasWorkingBackend := func(t *tenant) bool { return t.findings[a].Faults < len(t.backends[a]) }
+		f.Unusable = !slices.ContainsFunc(m.users[a], hasWorkingBackend)
+		findings[a] = f
+	}
+
+	for _, p := range m.rejected {
+		a := p.Object.Address
+		f := fault("it cannot open port %d: %s", p.Object.Port, p.Message)
+		switch {
+		case len(m.users[a]) == 1:
+			add(a, f)
+		case m.isShared(a) && !slices.Contains(m.users[a], m.tenants[lb.TenantID(p.Object.Namespace)]):
+			f.Faults = sharedMargin // The port belongs to the hub and serves all of the tenants.
+			add(a, f)
+		}
+	}
+	return findings
+}
+
+func (m *Monitor) isShared(a netip.Addr) bool { return len(m.users[a]) > 1 }
+
+// asOneVote reduces a tenant's finding to a single fault if at least half of its backends fail.
+func asOneVote(f Finding, backends int) Finding {
+	if 2*f.Faults < backends {
+		return Finding{Impairment: membership.Impairment{Unchecked: min(f.Unchecked, 1)}}
+	}
+	f.Faults = 1
+	f.Unchecked = 0
+	return f
+}
+
+func (m *Monitor) assessTenant(t *tenant) map[netip.Addr]Finding {
+	t.counts = map[checkedGroup]targetCount{}
+	findings := map[netip.Addr]Finding{}
+	for a, backends := range t.backends {
+		var sum Finding
+		for _, b := range backends {
+			sum.add(m.assessBackend(t, b))
+		}
+		if sum != (Finding{}) {
+			findings[a] = sum
+		}
+	}
+	return findings
+}
+
+// assessBackend returns a fault only if every pool of the backend has one.
+func (m *Monitor) assessBackend(t *tenant, b backend) Finding {
+	var f Finding
+	for _, id := range b.pools {
+		f = m.assessPool(t, id)
+		if f.Faults == 0 {
+			break
+		}
+	}
+	return f
+}
+
+func (m *Monitor) assessPool(t *tenant, id lb.PoolID) Finding {
+	p := t.pools[id]
+	targets := t.countTargets(p, m.indexed.Health)
+	if targets.usable == 0 {
+		return fault("every target of %s fails the health check %s on this host, for example %s; "+
+			"check the host's routes and firewall", p.user, p.Check, p.group.Targets[0].Address)
+	}
+	if test := t.tests[id]; test != nil && test.failure != "" {
+		return fault("it cannot connect to the targets of %s (%s); check the host's routes and firewall", p.user, test.failure)
+	}
+
+	if path := m.pathFaults[dataplane.PoolRef{Tenant: t.id, Pool: id}]; path != "" {
+		f := fault("for %s, it %s", p.user, path.Description())
+		f.WantsProbes = path == dataplane.ForwardDropped
+		return f
+	}
+	return Finding{Impairment: membership.Impairment{Unchecked: min(targets.unchecked, 1)}}
+}

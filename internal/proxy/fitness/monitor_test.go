@@ -1,0 +1,224 @@
+package fitness
+
+import (
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+)
+
+const nodePort = 30080
+
+var (
+	check          = lb.Check{Kind: lb.CheckHTTP, Port: 10256, Timeout: time.Second}
+	serviceAddress = netip.MustParseAddr("192.0.2.1")
+	ingressAddress = netip.MustParseAddr("192.0.2.2")
+	shopNode       = netip.MustParseAddr("10.0.0.1")
+	blogNode       = netip.MustParseAddr("10.0.1.1")
+	shopPool       = dataplane.PoolRef{Tenant: "shop", Pool: "web"}
+)
+
+// env has the tenants shop and blog, which share ingressAddress. Only shop uses serviceAddress.
+type env struct {
+	*Monitor
+	t       *testing.T
+	tenants map[lb.TenantID]*lb.Snapshot
+
+	mu          sync.Mutex
+	refusedPort uint16
+	faults      map[dataplane.PoolRef]dataplane.PathFault
+	probed      []netip.AddrPort
+}
+
+func run(t *testing.T, test func(*env)) {
+	synctest.Test(t, func(t *testing.T) {
+		shop := tenantWithRoutes(shopNode)
+		shop.Frontends = []*lb.Frontend{frontend("web", serviceAddress)}
+		hub := &lb.Snapshot{HTTPFrontends: []*lb.Frontend{frontend("ingress", ingressAddress)}}
+
+		e := &env{t: t, tenants: map[lb.TenantID]*lb.Snapshot{"shop": shop, "blog": tenantWithRoutes(blogNode), "hub": hub}}
+		e.Monitor = New(Options{Probe: e.probe, Paths: e, Logger: slog.New(slog.DiscardHandler)})
+		go e.Run(t.Context())
+		e.setHealth(lb.Healthy, lb.Healthy)
+		test(e)
+	})
+}
+
+func frontend(name string, a netip.Addr) *lb.Frontend {
+	id := lb.FrontendID{LoadBalancer: name, Address: a, Protocol: lb.TCP, Port: 80}
+	return &lb.Frontend{ID: id, Pool: "web", Announce: lb.AnnounceLayer2}
+}
+
+func tenantWithRoutes(node netip.Addr) *lb.Snapshot {
+	route := &lb.Route{Name: "site", Parent: "hub", LoadBalancer: "ingress", Backends: map[lb.PoolID]lb.Backend{"web": {}}}
+	return &lb.Snapshot{
+		Routes: []*lb.Route{route, route, route},
+		Pools:  map[lb.PoolID]*lb.Pool{"web": {ID: "web", Group: "nodes", Port: nodePort, Check: check}},
+		Groups: map[lb.GroupID]*lb.Group{"nodes": {Targets: []lb.Target{{Address: node}}}},
+	}
+}
+
+func (e *env) change(f func()) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	f()
+}
+
+func (e *env) probe(p lb.Probe) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if p.Check.Port == e.refusedPort {
+		return syscall.ECONNREFUSED
+	}
+	return nil
+}
+
+func (e *env) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return maps.Clone(e.faults), nil
+}
+
+func (e *env) ProbePath(_, _ netip.Addr, port netip.AddrPort) error {
+	e.probed = append(e.probed, port)
+	return nil
+}
+
+func (e *env) setHealth(shop, blog lb.HealthStatus, rejected ...lb.Problem) {
+	health := lb.Health{check: {shopNode: shop, blogNode: blog}}
+	e.Update(&lb.Config{Tenants: maps.Clone(e.tenants), Health: health}, rejected)
+	e.Assess()
+}
+
+func (e *env) advance(d time.Duration) {
+	const tick = 100 * time.Millisecond
+	for range d / tick {
+		time.Sleep(tick)
+		synctest.Wait()
+		e.Assess()
+		synctest.Wait()
+	}
+}
+
+func (e *env) expect(a netip.Addr, want membership.Impairment, cause string) {
+	e.t.Helper()
+	if got := e.findings[a]; got.Impairment != want || !strings.Contains(got.Cause, cause) {
+		e.t.Fatalf("%s has %+v, want %+v and the cause %q", a, got, want, cause)
+	}
+}
+
+func TestHealthChecksImpairAddress(t *testing.T) {
+	run(t, func(e *env) {
+		e.expect(serviceAddress, membership.Impairment{}, "")
+		e.setHealth(lb.Unchecked, lb.Healthy)
+		e.expect(serviceAddress, membership.Impairment{Unchecked: 1, Margin: 1}, "")
+		e.setHealth(lb.Unhealthy, lb.Healthy)
+		e.expect(serviceAddress, membership.Impairment{Faults: 1, Margin: 1}, "LoadBalancer shop/web")
+		e.setHealth(lb.Healthy, lb.Unhealthy)
+		e.expect(serviceAddress, membership.Impairment{}, "")
+	})
+}
+
+func TestEachTenantAddsOneFaultToSharedAddress(t *testing.T) {
+	run(t, func(e *env) {
+		e.setHealth(lb.Unhealthy, lb.Healthy)
+		e.expect(ingressAddress, membership.Impairment{Faults: 1, Margin: 2}, "")
+		if e.findings[ingressAddress].Unusable || !e.findings[serviceAddress].Unusable {
+			e.t.Errorf("want only the address of the Service to be unusable: %+v", e.findings)
+		}
+		e.setHealth(lb.Unhealthy, lb.Unhealthy)
+		e.expect(ingressAddress, membership.Impairment{Faults: 2, Margin: 2}, "")
+
+		delete(e.tenants, "blog")
+		e.setHealth(lb.Unhealthy, lb.Healthy)
+		e.expect(ingressAddress, membership.Impairment{Faults: 3, Margin: 1}, "")
+	})
+}
+
+func TestOnlyRejectedPortOfHubMovesSharedAddress(t *testing.T) {
+	run(t, func(e *env) {
+		port := lb.Problem{Object: lb.ObjectRef{Namespace: "hub", Address: ingressAddress, Port: 443}}
+		e.setHealth(lb.Healthy, lb.Healthy, port)
+		e.expect(ingressAddress, membership.Impairment{Faults: 2, Margin: 2}, "port 443")
+
+		port.Object.Namespace = "shop"
+		e.setHealth(lb.Healthy, lb.Healthy, port)
+		e.expect(ingressAddress, membership.Impairment{}, "")
+	})
+}
+
+func TestConfirmFindsFaultBeforeHealthChecks(t *testing.T) {
+	for _, port := range []uint16{check.Port, nodePort} {
+		run(t, func(e *env) {
+			e.change(func() { e.refusedPort = port })
+			for ticks := 0; !e.Confirm(serviceAddress); ticks++ {
+				if ticks == 2 {
+					e.t.Fatal("the test has not finished")
+				}
+				e.advance(100 * time.Millisecond)
+			}
+			e.expect(serviceAddress, membership.Impairment{Faults: 1, Margin: 1}, "connection refused")
+		})
+	}
+}
+
+func TestSuspectedPoolIsTestedUntilItWorks(t *testing.T) {
+	run(t, func(e *env) {
+		e.change(func() { e.refusedPort = nodePort })
+		e.Suspect([]dataplane.PoolRef{shopPool})
+		e.advance(time.Minute)
+		e.expect(serviceAddress, membership.Impairment{Faults: 1, Margin: 1}, "10.0.0.1:30080")
+
+		e.change(func() { e.refusedPort = 0 })
+		e.advance(retestInterval + time.Second)
+		e.expect(serviceAddress, membership.Impairment{}, "")
+	})
+}
+
+func TestDroppedConnectionsCountWhenSeenTwice(t *testing.T) {
+	run(t, func(e *env) {
+		e.change(func() { e.faults = map[dataplane.PoolRef]dataplane.PathFault{shopPool: dataplane.ForwardDropped} })
+		e.advance(pathInterval)
+		e.expect(serviceAddress, membership.Impairment{}, "")
+		e.advance(pathInterval)
+		e.expect(serviceAddress, membership.Impairment{Faults: 1, Margin: 1, WantsProbes: true}, "firewall")
+	})
+}
+
+func TestPeerGetsProbesOnlyForLoadBalancerPorts(t *testing.T) {
+	run(t, func(e *env) {
+		e.ProbePeer(netip.Addr{}, netip.Addr{}, []netip.Addr{serviceAddress, ingressAddress, shopNode})
+		if want := []netip.AddrPort{netip.AddrPortFrom(serviceAddress, 80)}; !slices.Equal(e.probed, want) {
+			e.t.Errorf("probed %v, want %v", e.probed, want)
+		}
+	})
+}
+
+func TestSlowTenantDoesNotDelayConfirmationOfSharedAddress(t *testing.T) {
+	run(t, func(e *env) {
+		e.options.Probe = func(p lb.Probe) error {
+			if p.Address == blogNode {
+				<-e.t.Context().Done()
+			}
+			return nil
+		}
+
+		for _, want := range []bool{false, false, true} {
+			if got := e.Confirm(ingressAddress); got != want {
+				e.t.Fatalf("Confirm() = %t, want %t", got, want)
+			}
+			e.Assess()
+			synctest.Wait()
+		}
+	})
+}

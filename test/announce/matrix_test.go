@@ -1,0 +1,221 @@
+//go:build long
+
+package announce_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/test/framework/lan"
+	"fairlead.dev/fairlead/test/framework/poll"
+	"fairlead.dev/fairlead/test/framework/traffic"
+)
+
+// reportTimeout is how soon status must report a lasting fault.
+const reportTimeout = 45 * time.Second
+
+type matrixFault struct {
+	name string
+	// apply breaks a host, and returns a function that repairs it.
+	apply func(env, *lan.Proxy) (repair func())
+	// cause is the text that status must print. It is empty if the fault does not last.
+	cause string
+	// onAllHosts leaves no proxy that can serve the load balancer.
+	onAllHosts bool
+}
+
+func onHost(f lan.Fault) func(env, *lan.Proxy) func() {
+	return func(e env, p *lan.Proxy) func() {
+		e.shell(p.Host, f.Cause)
+		return func() { e.shell(p.Host, f.Repair) }
+	}
+}
+
+// onSwitch changes the settings of the host's port on a segment.
+func onSwitch(segment, broken, repaired string) func(env, *lan.Proxy) func() {
+	return func(e env, p *lan.Proxy) func() {
+		set := fmt.Sprintf("ip link set %s-%s ", p.Name(), segment)
+		e.shell(e.Switch, set+broken)
+		return func() { e.shell(e.Switch, set+repaired) }
+	}
+}
+
+func killProcess(e env, p *lan.Proxy) func() {
+	e.must(p.Kill())
+	return func() { e.must(p.Start()) }
+}
+
+func suspendProcess(e env, p *lan.Proxy) func() {
+	e.must(p.Signal(syscall.SIGSTOP))
+	return func() { e.must(p.Signal(syscall.SIGCONT)) }
+}
+
+func powerOff(e env, p *lan.Proxy) func() {
+	e.must(e.PowerOff(p))
+	return func() { e.must(e.PowerOn(p)) }
+}
+
+func loseHub(_ env, p *lan.Proxy) func() {
+	p.Hub.PauseTraffic()
+	return p.Hub.ResumeTraffic
+}
+
+func targetFaults() []matrixFault {
+	const failsCheck = "fails the health check"
+	noRoute := lan.Fault{Cause: "ip route add unreachable 10.2.0.50", Repair: "ip route delete 10.2.0.50"}
+	wrongNeighbor := lan.Fault{
+		Cause:  "ip neighbor replace 10.2.0.50 dev back0 lladdr 02:00:00:00:00:01",
+		Repair: "ip neighbor delete 10.2.0.50 dev back0",
+	}
+	return []matrixFault{
+		{name: "packets to the target dropped", apply: onHost(lan.UnreachableTarget()), cause: failsCheck},
+		{name: "replies from the target dropped", apply: onHost(lan.Firewall("prerouting", "ip saddr 10.2.0.50 drop")), cause: failsCheck},
+		{name: "no route to the target", apply: onHost(noRoute), cause: failsCheck},
+		{name: "wrong ARP entry for the target", apply: onHost(wrongNeighbor), cause: failsCheck},
+		{name: "link to the targets down", apply: onSwitch("back0", "down", "up"), cause: failsCheck},
+		{name: "target unreachable for all", apply: onHost(lan.UnreachableTarget()), cause: failsCheck, onAllHosts: true},
+	}
+}
+
+func forwardingFaults() []matrixFault {
+	disabled := onHost(lan.Sysctls("ipv4/ip_forward", "ipv6/conf/all/forwarding"))
+	return []matrixFault{
+		{name: "firewall drops", apply: onHost(lan.Firewall("forward", "drop")), cause: "firewall"},
+		{name: "firewall rejects", apply: onHost(lan.Firewall("forward", "reject")), cause: "firewall"},
+		{name: "forwarding disabled", apply: disabled, cause: "IP forwarding"},
+		{name: "ruleset flushed", apply: onHost(lan.Fault{Cause: "nft flush ruleset"})},
+		{name: "conntrack flushed", apply: onHost(lan.Fault{Cause: "conntrack -F"})},
+		{name: "firewall drops on all", apply: onHost(lan.Firewall("forward", "drop")), cause: "firewall", onAllHosts: true},
+		{name: "forwarding disabled on all", apply: disabled, cause: "IP forwarding", onAllHosts: true},
+	}
+}
+
+func linkFaults() []matrixFault {
+	noDefaultRoute := lan.Fault{
+		Cause:  "ip route delete default; ip -6 route delete default",
+		Repair: "ip route add default via 10.1.0.1; ip -6 route add default via fd01::1",
+	}
+	return []matrixFault{
+		{name: "link to the clients down", apply: onSwitch("lan0", "down", "up"), cause: "interface lan0 is down"},
+		{name: "switch port discards frames", apply: onSwitch("lan0", "nomaster", "master lan0"), cause: "switch"},
+		{name: "heartbeats blocked", apply: onHost(lan.Firewall("input", "udp dport 7980 drop")), cause: "UDP port 7980"},
+		{name: "default route lost", apply: onHost(noDefaultRoute), cause: "route"},
+		{name: "hub unreachable", apply: loseHub, cause: "unreachable"},
+	}
+}
+
+func processFaults() []matrixFault {
+	return []matrixFault{
+		{name: "process killed", apply: killProcess, cause: "unreachable"},
+		{name: "process suspended", apply: suspendProcess, cause: "unreachable"},
+		{name: "host powered off", apply: powerOff, cause: "unreachable"},
+	}
+}
+
+// TestFaultMatrix applies faults in turn to the owner of an address, in a pool of two proxies.
+func TestFaultMatrix(t *testing.T) {
+	groups := map[string][]matrixFault{
+		"targets":    targetFaults(),
+		"forwarding": forwardingFaults(),
+		"links":      linkFaults(),
+		"process":    processFaults(),
+	}
+	for name, faults := range groups {
+		t.Run(name, func(t *testing.T) {
+			e := start(t, "nftables")
+			e.must(e.RemoveLastProxy(e.ctx))
+			other, err := e.ExposeOther(e.ctx, e.Remote, "other", "className: layer2")
+			e.must(err)
+
+			for i, fault := range faults {
+				e.step(fault.name, func(e env) {
+					// Each fault gets new addresses, because repeated faults delay the return of an address.
+					routes := e.expose(e.Remote, fmt.Sprint("web-", i), "className: layer2, "+lan.DualStack)
+					e.survives(fault, slices.Concat(routes, other))
+				})
+			}
+		})
+	}
+}
+
+func (e env) survives(fault matrixFault, routes []traffic.Route) {
+	e.waitForOutput("No problems", "status")
+	owner := e.owner(routes[0], nil)
+	hosts := []*lan.Proxy{owner}
+	if fault.onAllHosts {
+		hosts = e.Proxies
+	}
+
+	clients := traffic.NewGenerator()
+	defer clients.Stop()
+	clients.Add(e.ctx, traffic.Service{Name: "clients", Routes: routes, Rate: 10})
+
+	began := time.Now()
+	var repairs []func()
+	for _, p := range hosts {
+		repairs = append(repairs, fault.apply(e, p))
+	}
+	if !fault.onAllHosts {
+		e.must(lan.WaitForResponses(e.ctx, routes))
+		e.t.Logf("traffic recovered after %s", time.Since(began).Round(100*time.Millisecond))
+	}
+	if fault.cause != "" {
+		poll.Every(e.t, time.Second, reportTimeout-time.Since(began), "status fails and names the cause", func(context.Context) error {
+			out, err := e.fairlead("status")
+			if err == nil || !strings.Contains(out, fault.cause) {
+				return fmt.Errorf("error %v, output:\n%s", err, out)
+			}
+			return nil
+		})
+		e.t.Logf("status reported the fault after %s", time.Since(began).Round(time.Second))
+	}
+
+	for _, repair := range repairs {
+		repair()
+	}
+	e.must(lan.WaitForResponses(e.ctx, routes))
+	e.waitForOutput("No problems", "status")
+	e.owner(routes[0], is(owner))
+}
+
+func TestBGPWithdrawsOnlyUnservedAddresses(t *testing.T) {
+	e := start(t, "nftables")
+	e.must(e.StartBIRD(e.ctx, lan.BGPPassword, false))
+	routes := e.expose(e.Remote, "web", "className: bgp, "+lan.DualStack)
+	_, err := e.ExposeOther(e.ctx, e.Remote, "other", "className: bgp")
+	e.must(err)
+	e.must(e.WaitForPaths(e.ctx, 9))
+
+	repair := onHost(lan.UnreachableTarget())(e, e.Proxies[0])
+	e.must(e.WaitForPaths(e.ctx, 7))
+	e.must(lan.WaitForResponses(e.ctx, routes))
+	e.keepsConnections(routes, func() {
+		repair()
+		e.must(e.WaitForPaths(e.ctx, 9))
+	})
+}
+
+// Proxies without a common subnet cannot compare their faults, so the router has to choose.
+func TestRouterAvoidsFaultyProxyOnOtherSubnet(t *testing.T) {
+	e := start(t, "nftables")
+	faulty := e.Proxies[0]
+	e.shell(faulty.Host, "ip address add 10.1.0.11/24 dev lan0; ip address delete 10.1.0.11/20 dev lan0")
+	e.must(e.StartBIRD(e.ctx, lan.BGPPassword, false))
+	routes := e.expose(e.Remote, "web", "className: bgp")
+	e.must(e.WaitForPaths(e.ctx, 3))
+
+	repair := onHost(lan.UnreachableTarget())(e, faulty)
+	e.must(e.WaitForPaths(e.ctx, 2))
+	e.must(lan.WaitForResponses(e.ctx, routes))
+	if out, err := e.BIRD("show route all"); err != nil || !strings.Contains(out, "Incomplete") {
+		t.Errorf("want a route with the origin Incomplete: %v\n%s", err, out)
+	}
+
+	repair()
+	e.must(e.WaitForPaths(e.ctx, 3))
+}

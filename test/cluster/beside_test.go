@@ -1,0 +1,124 @@
+//go:build e2e
+
+package cluster_test
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"strings"
+	"testing"
+
+	"fairlead.dev/fairlead/test/framework/traffic"
+)
+
+// startMetalLB runs MetalLB's controller on the client host until the test ends.
+func (e env) startMetalLB() {
+	e.t.Helper()
+	e.kubectl("create -f bin/metallb/crd")
+	e.t.Cleanup(func() {
+		e.kubectl("delete namespace metallb-system --ignore-not-found --wait=false")
+		e.kubectl("delete -f bin/metallb/crd")
+	})
+	e.eventually("MetalLB is configured", func() error {
+		_, err := shell(client, "kubectl apply -f test/cluster/testdata/metallb.yaml --kubeconfig "+e.Kubeconfig)
+		return err
+	})
+
+	var log strings.Builder
+	controller := client.Command(e.t.Context(), "env", "METALLB_POD_NAME=controller", "bin/metallb/controller", "--log-level=warn",
+		"--kubeconfig="+e.Kubeconfig, "--namespace=metallb-system", "--webhook-mode=disabled", "--disable-cert-rotation")
+	controller.Stdout, controller.Stderr = &log, &log
+	if err := controller.Start(); err != nil {
+		e.t.Fatal(err)
+	}
+	e.t.Cleanup(func() {
+		err := controller.Wait()
+		if e.t.Failed() {
+			e.t.Logf("MetalLB (%v):\n%s", err, &log)
+		}
+	})
+}
+
+// addressOf waits until a Service has an address, and returns it.
+func (e env) addressOf(service string) string {
+	e.t.Helper()
+	const path = "jsonpath='{.status.loadBalancer.ingress[0].ip}'"
+	return e.kubectl("wait service/%s --for=%s --timeout=2m -o %[2]s", service, path)
+}
+
+// TestBesideMetalLB runs docs/guides/trial.md. It needs an empty hub, so it must precede the tests that call setup.
+func TestBesideMetalLB(t *testing.T) {
+	hub, _ := setupWith(t, created)
+	text, err := os.ReadFile("docs/guides/trial.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	variables := fmt.Sprintf("export KUBECONFIG=%s IMAGE=fairlead:latest ADDRESSES=%s\n", hub.Kubeconfig, addressRange)
+	g := guide{env: hub, text: string(text), variables: variables}
+
+	hub.kubectl("apply -f examples/hello.yaml")
+	hub.startMetalLB()
+	ip := hub.addressOf("hello")
+	route := traffic.Route{Name: "hello", Address: netip.AddrPortFrom(netip.MustParseAddr(ip), 80), Dial: client.Dial}
+	answers := func() error {
+		_, err := route.Request(t.Context(), "/")
+		return err
+	}
+	// A static ARP entry stands in for MetalLB's speaker.
+	announce := fmt.Sprintf("ip neighbor replace %s dev eth0 lladdr %s", ip, hub.on(hub.Nodes[0], "cat /sys/class/net/eth0/address"))
+	withdraw := fmt.Sprintf("ip neighbor delete %s dev eth0", ip)
+	hub.on(client, announce)
+
+	// The managed fields reveal a change of the status even if MetalLB has reverted it.
+	const statusFields = `{.status.loadBalancer} {.metadata.managedFields[?(@.manager=="controller")]}`
+	const allFields = statusFields + " {.metadata.annotations} {.metadata.finalizers} {.status.conditions}"
+	read := func(fields string) string { return hub.kubectl("get service hello -o jsonpath='%s'", fields) }
+	originalStatus, original := read(statusFields), read(allFields)
+	if err := contains("MetalLB's fields", originalStatus, "f:ingress"); err != nil {
+		t.Fatal(err)
+	}
+	untouched := func() error {
+		if now := read(allFields); now != original {
+			return fmt.Errorf("the Service changed from %s to %s", original, now)
+		}
+		return answers()
+	}
+
+	g.run("Install")
+	hub.kubectl("expose deployment hello --name later --type LoadBalancer --port 80")
+	g.run("Create a Service for Fairlead")
+	hub.eventually("MetalLB's Service is untouched", untouched)
+	if err := errors.Join(
+		contains("the address of a new Service without a class", hub.addressOf("later"), "10.77.0.18"),
+		contains("the address of Fairlead's Service", hub.addressOf("trial"), "10.77.0.2"),
+	); err != nil {
+		t.Error(err)
+	}
+	if names := strings.Fields(hub.kubectl("get loadbalancers -A -o name")); len(names) != 1 {
+		t.Errorf("got LoadBalancers %q, want only that of Fairlead's Service", names)
+	}
+
+	hub.on(client, withdraw)
+	g.run("Take over a Service")
+	hub.eventually("Fairlead serves MetalLB's address", answers)
+	if now := read(statusFields); now != originalStatus {
+		t.Errorf("the status changed from %s to %s", originalStatus, now)
+	}
+
+	hub.on(client, announce)
+	g.run("Give the Service back")
+	hub.eventually("the Service is as it was", untouched)
+
+	// A Service that Fairlead could never serve neither blocks the removal nor keeps a finalizer.
+	hub.kubectl("annotate service later fairlead.dev/class=missing")
+	hub.kubectl("label service later fairlead.dev/take-over=true")
+	hub.kubectl("wait service/later --for=condition=fairlead.dev/Programmed=False --timeout=1m")
+	g.run("End the trial")
+	if err := errors.Join(untouched(), hub.checkHostIsClean()); err != nil {
+		t.Error(err)
+	}
+	hub.kubectl("delete service/later service/hello deployment/hello --timeout=1m")
+	hub.on(client, withdraw)
+}

@@ -1,0 +1,91 @@
+//go:build long
+
+package kernel_test
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/testkit"
+)
+
+const (
+	// settingsEnv is set only in the guest. It holds the path of a file with the settings.
+	settingsEnv  = "FAIRLEAD_GUEST_SETTINGS"
+	guestTimeout = 30 * time.Minute
+)
+
+// TestOldestKernel boots a guest for each subtest. The next level of -run selects tests in the guest,
+// as in TestOldestKernel/conformance/SCTP and TestOldestKernel/nodes/VLAN.
+func TestOldestKernel(t *testing.T) {
+	t.Run("conformance", func(t *testing.T) {
+		suite := filepath.Join(t.TempDir(), "dataplanetest")
+		const pkg = "fairlead.dev/fairlead/internal/dataplane/dataplanetest"
+		build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-tags=e2e", "-ldflags=-s", "-o", suite, pkg)
+		if out, err := build.CombinedOutput(); err != nil {
+			t.Fatalf("building the suite: %v\n%s", err, out)
+		}
+		runInGuest(t, suite, "TestDataplanes/nftables")
+	})
+
+	t.Run("nodes", func(t *testing.T) {
+		if path := os.Getenv(settingsEnv); path != "" {
+			testNodes(t, path)
+			return
+		}
+
+		self, err := os.Executable()
+		kubetest.Must(t, err)
+		runInGuest(t, fmt.Sprintf("%s=%q %q", settingsEnv, startHub(t), self), t.Name())
+	})
+}
+
+// runInGuest boots a guest and runs the subtests of a test. command starts the test binary in a shell.
+func runInGuest(t *testing.T, command, test string) {
+	t.Helper()
+	root, err := testkit.ModuleRoot()
+	kubetest.Must(t, err)
+
+	pattern := test
+	if levels := strings.SplitN(flag.Lookup("test.run").Value.String(), "/", 3); len(levels) == 3 {
+		pattern += "/" + levels[2]
+	}
+	dir := t.TempDir()
+	script, console := filepath.Join(dir, "script"), filepath.Join(dir, "console.log")
+	kubetest.Must(t, os.WriteFile(script, fmt.Appendf(nil, "%s -test.v -test.run '%s'\n", command, pattern), 0o600))
+
+	t.Logf("the guest's console is in %s", console)
+	qemu := kubetest.StartProcess(t, testkit.Command{Path: "qemu-system-x86_64", Log: console, Args: []string{
+		"-accel", "tcg", "-cpu", "qemu64,+rdrand", "-smp", "1", "-m", "2G",
+		"-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio",
+		"-kernel", filepath.Join(root, "bin/kernel/vmlinuz"),
+		"-initrd", filepath.Join(root, "bin/kernel/initramfs"),
+		"-append", "console=ttyS0 quiet panic=-1 no_timer_check tsc=reliable mitigations=off init_on_alloc=0 SCRIPT=" + script,
+		"-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap",
+		"-netdev", "user,id=host,ipv6=off",
+		"-device", "virtio-net-pci,netdev=host,romfile=",
+	}})
+	ctx, cancel := context.WithTimeout(t.Context(), guestTimeout)
+	defer cancel()
+	if err := qemu.Wait(ctx); err != nil {
+		t.Error(err)
+	}
+
+	raw, err := os.ReadFile(console)
+	kubetest.Must(t, err)
+	out := strings.ReplaceAll(string(raw), "\r", "")
+	t.Logf("console:\n%s", out)
+	for _, want := range []string{"guest kernel: 6.1.", "--- PASS: " + test + "/", "guest exit status: 0"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the console does not contain %q", want)
+		}
+	}
+}
