@@ -171,10 +171,21 @@ func testRestoringPool(h *hub) {
 		o.GetAnnotations()[v1alpha1.AnnotationRetainUntil] = time.Now().UTC().Format(time.RFC3339)
 	})
 	p.catchUp()
+
+	// The manager has seen the proxy confirm the release once it reports a later change as programmed.
+	later := h.newLoadBalancer("later", 80)
+	later.Spec.Addresses = []string{"192.0.2.190"}
+	h.Create(h.t, later)
+	h.waitFor(later, "AddressAllocated=True")
+	p.catchUp()
+	h.waitFor(later, "Programmed=True")
+	kubetest.Wait(h.t, h.API, address, "still Releasing", checkReleasing)
+
+	// The release and the pending allocation resume together, so the released address may be reused.
 	h.update(h.newPool(), func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Restoring = false })
 	h.waitFor(fresh, "AddressAllocated=True")
-	if addressOf(fresh) == address.Name || addressOf(fresh) == ghost.Name {
-		h.t.Errorf("allocated %s, which was not free", addressOf(fresh))
+	if addressOf(fresh) == ghost.Name {
+		h.t.Errorf("allocated %s, which was retained", addressOf(fresh))
 	}
 	h.WaitDeleted(h.t, address)
 	h.expire(ghost)
