@@ -18,6 +18,7 @@ const yieldGrace = 10 * time.Second
 type Fitness interface {
 	Assess() (findings map[netip.Addr]fitness.Finding, changed bool)
 	Confirm(netip.Addr) bool
+	TestAll()
 	ProbePeer(local, peer netip.Addr, addresses []netip.Addr)
 }
 

@@ -38,6 +38,12 @@ func (f *fakeFitness) Confirm(a netip.Addr) bool {
 	return !found
 }
 
+func (f *fakeFitness) TestAll() {
+	defer f.node.lan.lock()()
+	maps.Copy(f.node.findings, f.node.unnoticed)
+	clear(f.node.unnoticed)
+}
+
 func (*fakeFitness) ProbePeer(_, _ netip.Addr, _ []netip.Addr) {}
 
 func faults(count int, margin uint8) fitness.Finding {
@@ -176,6 +182,61 @@ func TestReturningProxyWaitsUntilItServesAddress(t *testing.T) {
 		clear(a.findings)
 		l.run(returnTime)
 		l.expectSharedBy(a, b)
+	})
+}
+
+func TestReturningProxyTestsItsPathsFirst(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, b, address := l.startPair()
+		a.powerOff()
+		l.settle()
+
+		a.unnoticed[address] = faults(1, 1)
+		a.powerOn()
+		l.expectOwnerFor(20*time.Second, address, b)
+		a.expectProblem(v1alpha1.ReasonAddressesYielded, "a route is missing")
+	})
+}
+
+func TestRestartingProxyKeepsAddressWhoseTestWouldFail(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, _, address := l.startPair()
+		a.unnoticed[address] = faults(1, 1)
+		a.kill()
+		a.start()
+		l.settle()
+		l.expectOwner(address, "a")
+	})
+}
+
+func TestFaultOfTargetsIsNotBlamedOnReturningProxy(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, b, address := l.startPair()
+		a.powerOff()
+		l.settle()
+
+		a.findings[address] = faults(1, 1)
+		b.unnoticed[address] = faults(1, 1)
+		a.powerOn()
+		l.expectOwnerFor(20*time.Second, address, b)
+		a.expectHealthy()
+	})
+}
+
+func TestFaultOfBothProxiesDoesNotBlockDrain(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, b, address := l.startPair()
+		a.findings[address] = faults(1, 1)
+		l.settle()
+		b.findings[address] = faults(1, 1)
+		l.settle()
+
+		b.draining = true
+		l.run(returnTime)
+		l.expectOwnerFor(20*time.Second, address, a)
+		if !b.status().Drained {
+			t.Errorf("b still announces %v", b.owned())
+		}
 	})
 }
 

@@ -123,6 +123,7 @@ func (c *Coordinator) joinGroup(s *subnet) {
 		Subnet:  s.prefix(),
 		Relay:   func(others []membership.Peer) bool { return c.syncRing(s, others) },
 		Confirm: c.options.Fitness.Confirm,
+		TestAll: c.options.Fitness.TestAll,
 	})
 	c.configurePeers(s)
 }

@@ -2,6 +2,7 @@ package fitness
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -23,6 +24,8 @@ type tenant struct {
 	// counts is a cache for one computation of findings. Thousands of pools can share a large group.
 	counts map[checkedGroup]targetCount
 
+	// unproven holds the pools that count as unchecked until a test connection has finished.
+	unproven     map[lb.PoolID]bool
 	tests        map[lb.PoolID]*test
 	runningTests int
 }
@@ -79,6 +82,11 @@ func (t *tenant) countTargets(p *pool, health lb.Health) targetCount {
 
 func (p *pool) isChecked() bool { return p.Check.Kind != lb.CheckNone && p.Check.Kind != "" }
 
+// hasUncheckedPort reports whether the health check can pass while the port for the traffic is unreachable.
+func (p *pool) hasUncheckedPort() bool {
+	return p.isChecked() && p.acceptsTCP && p.Port != p.Check.Port
+}
+
 // index rebuilds the tenants whose configuration has changed.
 func (m *Monitor) index() {
 	if m.config == m.indexed {
@@ -99,7 +107,7 @@ func (m *Monitor) index() {
 	for id := range m.config.Tenants {
 		t := m.tenants[id]
 		if t == nil {
-			t = &tenant{id: id, tests: map[lb.PoolID]*test{}}
+			t = &tenant{id: id, unproven: map[lb.PoolID]bool{}, tests: map[lb.PoolID]*test{}}
 			m.tenants[id] = t
 		} else if t.isBuiltFrom(m.config) {
 			continue
@@ -150,6 +158,7 @@ func (t *tenant) build(config *lb.Config) {
 			t.addRoute(r, a)
 		}
 	}
+	maps.DeleteFunc(t.unproven, func(id lb.PoolID, _ bool) bool { return t.pools[id] == nil })
 }
 
 func (t *tenant) addFrontend(f *lb.Frontend) {
@@ -212,5 +221,6 @@ func announcedAddresses(parent *lb.Snapshot, r *lb.Route) []netip.Addr {
 			addresses = append(addresses, f.ID.Address)
 		}
 	}
+	slices.SortFunc(addresses, netip.Addr.Compare)
 	return slices.Compact(addresses)
 }

@@ -200,10 +200,12 @@ func (m *Monitor) assessAddresses() map[netip.Addr]Finding {
 	for _, p := range m.rejected {
 		a := p.Object.Address
 		f := fault("it cannot open port %d: %s", p.Object.Port, p.Message)
+		owner := lb.TenantID(p.Object.Namespace)
+		hasRoutesOnOwner := func(t *tenant) bool { return t.id != owner && t.sources[owner] != nil }
 		switch {
-		case len(m.users[a]) == 1:
+		case len(m.users[a]) == 1 && m.users[a][0].sources[owner] != nil:
 			add(a, f)
-		case m.isShared(a) && !slices.Contains(m.users[a], m.tenants[lb.TenantID(p.Object.Namespace)]):
+		case slices.ContainsFunc(m.users[a], hasRoutesOnOwner):
 			f.Faults = sharedMargin // The port belongs to the hub and serves all of the tenants.
 			add(a, f)
 		}
@@ -250,10 +252,12 @@ func (m *Monitor) assessBackend(t *tenant, b backend) Finding {
 	return f
 }
 
+// assessPool also schedules the test that a pool needs once its health checks pass again.
 func (m *Monitor) assessPool(t *tenant, id lb.PoolID) Finding {
 	p := t.pools[id]
 	targets := t.countTargets(p, m.indexed.Health)
 	if targets.usable == 0 {
+		t.requireTest(id)
 		return fault("every target of %s fails the health check %s on this host, for example %s; "+
 			"check the host's routes and firewall", p.user, p.Check, p.group.Targets[0].Address)
 	}
@@ -266,5 +270,12 @@ func (m *Monitor) assessPool(t *tenant, id lb.PoolID) Finding {
 		f.WantsProbes = path == dataplane.ForwardDropped
 		return f
 	}
-	return Finding{Impairment: membership.Impairment{Unchecked: min(targets.unchecked, 1)}}
+
+	if targets.unchecked == 0 {
+		if !t.unproven[id] {
+			return Finding{}
+		}
+		t.scheduleTest(id)
+	}
+	return Finding{Impairment: membership.Impairment{Unchecked: 1}}
 }

@@ -125,6 +125,7 @@ func TestHealthChecksImpairAddress(t *testing.T) {
 		e.setHealth(lb.Unhealthy, lb.Healthy)
 		e.expect(serviceAddress, membership.Impairment{Faults: 1, Margin: 1}, "LoadBalancer shop/web")
 		e.setHealth(lb.Healthy, lb.Unhealthy)
+		e.advance(time.Second)
 		e.expect(serviceAddress, membership.Impairment{}, "")
 	})
 }
@@ -155,6 +156,51 @@ func TestOnlyRejectedPortOfHubMovesSharedAddress(t *testing.T) {
 		e.setHealth(lb.Healthy, lb.Healthy, port)
 		e.expect(ingressAddress, membership.Impairment{}, "")
 	})
+}
+
+func TestRejectedHTTPPortOfAnotherTenantDoesNotMoveAddress(t *testing.T) {
+	run(t, func(e *env) {
+		for _, a := range []netip.Addr{serviceAddress, ingressAddress} {
+			e.tenants["intruder"] = &lb.Snapshot{HTTPFrontends: []*lb.Frontend{frontend("own", a)}}
+			e.setHealth(lb.Healthy, lb.Healthy, lb.Problem{Object: lb.ObjectRef{Namespace: "intruder", Address: a, Port: 22}})
+			e.expect(a, membership.Impairment{}, "")
+		}
+	})
+}
+
+func TestRouteCountsOncePerAddress(t *testing.T) {
+	run(t, func(e *env) {
+		ports := []*lb.Frontend{frontend("ingress", ingressAddress), frontend("ingress", netip.MustParseAddr("2001:db8::1"))}
+		e.tenants["hub"] = &lb.Snapshot{HTTPFrontends: slices.Repeat(ports, 10)}
+		delete(e.tenants, "blog")
+		e.setHealth(lb.Unhealthy, lb.Healthy)
+		e.expect(ingressAddress, membership.Impairment{Faults: 3, Margin: 1}, "")
+	})
+}
+
+func TestPoolIsUncheckedUntilItsNodePortIsTested(t *testing.T) {
+	causes := map[string]func(*env){
+		"start": func(e *env) { e.TestAll() },
+		"recovery": func(e *env) {
+			e.setHealth(lb.Unhealthy, lb.Healthy)
+			e.advance(time.Minute)
+			e.setHealth(lb.Healthy, lb.Healthy)
+		},
+	}
+	for name, cause := range causes {
+		for refusedPort, want := range map[uint16]membership.Impairment{0: {}, nodePort: {Faults: 1, Margin: 1}} {
+			t.Run(name, func(t *testing.T) {
+				run(t, func(e *env) {
+					e.change(func() { e.refusedPort = refusedPort })
+					cause(e)
+					e.Assess()
+					e.expect(serviceAddress, membership.Impairment{Unchecked: 1, Margin: 1}, "")
+					e.advance(300 * time.Millisecond)
+					e.expect(serviceAddress, want, "")
+				})
+			})
+		}
+	}
 }
 
 func TestConfirmFindsFaultBeforeHealthChecks(t *testing.T) {

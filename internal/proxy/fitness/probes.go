@@ -59,6 +59,25 @@ func (t *tenant) scheduleTest(id lb.PoolID) {
 	}
 }
 
+// TestAll makes every pool count as unchecked until the port for its traffic has been tested.
+func (m *Monitor) TestAll() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	for _, t := range m.tenants {
+		for id := range t.pools {
+			t.requireTest(id)
+		}
+	}
+	m.invalidateAll()
+}
+
+func (t *tenant) requireTest(id lb.PoolID) {
+	if t.pools[id].hasUncheckedPort() {
+		t.unproven[id] = true
+	}
+}
+
 // Confirm tests the backends of an address, because their health checks may be some seconds old. It returns
 // true once the last result of Assess includes these tests. Until then, call it after each call to Assess.
 func (m *Monitor) Confirm(a netip.Addr) bool {
@@ -142,10 +161,11 @@ func (m *Monitor) startTest(t *tenant, id lb.PoolID) {
 func (m *Monitor) finishTest(t *tenant, id lb.PoolID, err error) {
 	test := t.tests[id]
 	wasFailing := test.failure != ""
-	if wasFailing != (err != nil) {
+	if wasFailing != (err != nil) || t.unproven[id] {
 		t.findings = nil
 		m.outdated = true
 	}
+	delete(t.unproven, id)
 
 	if err == nil {
 		delete(t.tests, id)
@@ -188,7 +208,7 @@ func (m *Monitor) testTarget(p *pool, target netip.Addr) error {
 	if err := m.options.Probe(lb.Probe{Check: check, Address: target}); err != nil {
 		return fmt.Errorf("%s: %w", netip.AddrPortFrom(target, check.Port), err)
 	}
-	if !p.acceptsTCP || p.Port == check.Port {
+	if !p.hasUncheckedPort() {
 		return nil
 	}
 

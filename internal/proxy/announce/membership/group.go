@@ -194,6 +194,9 @@ type Options struct {
 	// Confirm tests how well this proxy serves an address, and reports whether the current Assessment
 	// includes the result. It is called on every Tick until then.
 	Confirm func(netip.Addr) bool
+	// TestAll starts tests of all addresses. From the next Tick on, the Assessment counts their parts as
+	// unchecked until the results are known.
+	TestAll func()
 }
 
 // member is a proxy that can announce.
@@ -240,6 +243,8 @@ type Group struct {
 	// assessed is true once this proxy has compared itself with its peers, which it did at age assessedAt.
 	assessed   bool
 	assessedAt int
+	// assessBy is the age at which a starting proxy stops waiting for its checks. It is 0 until discovered.
+	assessBy int
 	// reports derive from assessment, histories and the peers' reports. reviewDue is true if they may be outdated.
 	reports    reportList
 	assessment *Assessment

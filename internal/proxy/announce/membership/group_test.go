@@ -45,13 +45,15 @@ func newNetwork(t testing.TB, names ...string) (w network) {
 }
 
 func (w network) start(n *node) {
-	n.stopped, n.Group = false, NewGroup(Options{Name: n.Name, Key: n.key, Subnet: subnet, Relay: func(others []Peer) bool {
+	relay := func(others []Peer) bool {
 		n.ring = n.Name
 		for _, p := range others {
 			n.ring += p.Name
 		}
 		return true
-	}})
+	}
+	n.stopped = false
+	n.Group = NewGroup(Options{Name: n.Name, Key: n.key, Subnet: subnet, Relay: relay, TestAll: func() {}})
 	w.configure(n)
 }
 

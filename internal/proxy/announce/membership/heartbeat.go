@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"net/netip"
+	"slices"
 )
 
 // Reasons for which Group.Receive drops a packet.
@@ -28,11 +29,17 @@ const (
 	MaxPacketSize = 1200
 )
 
-// A heartbeat packet is a header, a page of the sender's reports, and an HMAC-SHA256 of both. Integers
-// are big-endian.
+// A heartbeat packet is a header, a page of the sender's reports, an extension, and an HMAC-SHA256 of all
+// three. Integers are big-endian.
+//
+// Proxies that drop each other's heartbeats both announce every address. So that a pool can be upgraded,
+// never change formatVersion, header or report, and add no Status or stance. Append new fields to the
+// extension instead, and lower reportsPerPage to make room.
 type heartbeat struct {
 	header
 	reports []report
+	// extension holds the fields of later versions. This version ignores them.
+	extension []byte
 }
 
 type header struct {
@@ -56,8 +63,9 @@ type header struct {
 	// Reports is the digest of all of the sender's reports. ReportsAck is that of the recipient's reports,
 	// as far as the sender has them.
 	Reports, ReportsAck uint64
-	// Page is the range that the reports in this packet cover.
-	Page keyRange
+	// Page is the range that the reports in this packet cover, and PageLength is their number.
+	Page       keyRange
+	PageLength uint8
 }
 
 // key authenticates the heartbeats of one sender to one recipient on one subnet.
@@ -93,8 +101,10 @@ func (k key) sum(body []byte) []byte {
 
 func (k key) seal(h heartbeat) []byte {
 	h.Format, h.KeyID = formatVersion, k.id
+	h.PageLength = uint8(len(h.reports))
 	b, _ := binary.Append(nil, binary.BigEndian, h.header) // Fixed-size values always encode.
 	b, _ = binary.Append(b, binary.BigEndian, h.reports)
+	b = append(b, h.extension...)
 	return append(b, k.sum(b)...)
 }
 
@@ -112,11 +122,11 @@ func parse(packet []byte) (heartbeat, error) {
 		return heartbeat{}, ErrMalformed
 	}
 
-	page := body[headerSize:]
-	h.reports = make([]report, len(page)/binary.Size(report{}))
-	pageSize, err := binary.Decode(page, binary.BigEndian, h.reports)
-	if err != nil || pageSize != len(page) || !isValidPage(h.Page, h.reports) {
+	h.reports = make([]report, h.PageLength)
+	pageSize, err := binary.Decode(body[headerSize:], binary.BigEndian, h.reports)
+	if err != nil || !isValidPage(h.Page, h.reports) {
 		return heartbeat{}, ErrMalformed
 	}
+	h.extension = slices.Clone(body[headerSize+pageSize:])
 	return h, nil
 }

@@ -8,7 +8,8 @@ package membership
 //  3. The proxy yields. Only this step changes the owner.
 //  4. It stops yielding once it has been as fit as its peers for some time, or if they become worse.
 //
-// A starting proxy has yet to show that it works, so it yields without an offer.
+// A starting proxy has yet to show that it works, so it yields without an offer. Its peers then test their
+// own paths, because the fault may be that of the targets.
 
 import (
 	"maps"
@@ -32,6 +33,8 @@ const (
 	// assessmentWait is how long a starting proxy waits for its first health checks and its peers'
 	// reports. It then waits as long again for the peers to acknowledge its own.
 	assessmentWait = time.Second
+	// retestInterval is the time between the tests of an address that a peer yields because it has more faults.
+	retestInterval = time.Minute
 	// reviewTicks is the number of intervals between decisions while nothing changes.
 	reviewTicks = 10
 )
@@ -39,7 +42,7 @@ const (
 // Impairment says how far a proxy falls short of serving an address. The zero value means not at all.
 type Impairment struct {
 	// Faults counts the parts of the address that do not work on this proxy. Unchecked counts the other
-	// parts whose first health checks have not finished.
+	// parts whose first health checks or test connections have not finished.
 	Faults, Unchecked int
 	// Margin is how many fewer faults a peer must have for the address to move. It is at least 1 if there
 	// are faults.
@@ -70,6 +73,8 @@ type history struct {
 	// offerAfter is the earliest time for an offer. offeredAgainst is the number of a peer's faults for
 	// which this proxy has confirmed its offer, or 0.
 	offerAfter, offeredAgainst int
+	// retestAfter is the earliest time for a test that a yielding peer prompts.
+	retestAfter int
 
 	yields bool
 	// worstFaults is the highest number of faults since the proxy began to yield.
@@ -80,14 +85,18 @@ type history struct {
 	returns, forgetAt int
 }
 
-// rivals summarizes the reports of the peers that are candidates for an address.
+// rivals summarizes the peers' reports of an address.
 type rivals struct {
 	// fewestFaults is the lowest number of faults among those that could take over, and bestOffer the
 	// same among those that offer to. Each is noRival if there is no such peer.
 	fewestFaults, bestOffer int
 	// mostFaults is the highest number of faults among those that would accept this proxy's offer, or 0.
 	mostFaults int
-	margin     int
+	// mostYieldedFaults is the highest number of faults among the peers that yield.
+	mostYieldedFaults int
+	// anyReady is false if all that could take over are draining.
+	anyReady bool
+	margin   int
 }
 
 const noRival = math.MaxInt32
@@ -96,11 +105,14 @@ func (g *Group) rivalsFor(a netip.Addr, own Impairment) rivals {
 	out := rivals{fewestFaults: noRival, bestOffer: noRival, margin: max(int(own.Margin), 1)}
 	for _, p := range g.peers {
 		r := p.reports.of(a)
+		faults := int(r.Faults)
+		if p.isMember() && r.Stance == yielding {
+			out.mostYieldedFaults = max(out.mostYieldedFaults, faults)
+		}
 		if !p.isMember() || !r.isCandidate() {
 			continue
 		}
 
-		faults := int(r.Faults)
 		out.margin = max(out.margin, int(r.Margin))
 		if faults >= own.Faults+max(int(r.Margin), 1) {
 			out.mostFaults = max(out.mostFaults, faults)
@@ -111,6 +123,7 @@ func (g *Group) rivalsFor(a netip.Addr, own Impairment) rivals {
 			continue
 		}
 		out.fewestFaults = min(out.fewestFaults, faults)
+		out.anyReady = out.anyReady || p.status == Ready
 		if r.Stance == offering {
 			out.bestOffer = min(out.bestOffer, faults)
 		}
@@ -135,7 +148,7 @@ func (g *Group) updateReports(assessment *Assessment) {
 		r := g.review(a, h)
 		if r.Stance != serving || r.Faults > 0 {
 			reports[a] = r
-		} else if g.age >= max(h.offerAfter, h.forgetAt) {
+		} else if g.age >= max(h.offerAfter, h.retestAfter, h.forgetAt) {
 			delete(g.histories, a)
 		}
 	}
@@ -157,7 +170,19 @@ func (g *Group) mayAssess(assessment *Assessment) bool {
 	if !g.discovered {
 		return false
 	}
-	if g.age > g.ticks(assessmentWait) || !slices.ContainsFunc(g.peers, (*peer).isMember) {
+	if !slices.ContainsFunc(g.peers, (*peer).isMember) {
+		return true
+	}
+
+	if g.assessBy == 0 {
+		g.assessBy = g.ticks(assessmentWait)
+		if !g.isRestarting() { // The peers serve the addresses, so waiting for tests loses no traffic.
+			g.options.TestAll()
+			g.assessBy += g.age
+			return false
+		}
+	}
+	if g.age > g.assessBy {
 		return true
 	}
 
@@ -187,7 +212,7 @@ func (g *Group) trackAddresses() {
 	}
 	for _, p := range g.peers {
 		for _, r := range p.reports.reports {
-			if p.isMember() && r.isCandidate() {
+			if p.isMember() && r.Stance != rejecting {
 				track(r.Key.address())
 			}
 		}
@@ -217,6 +242,7 @@ func (g *Group) review(a netip.Addr, h *history) report {
 		g.yield(h, own.Faults)
 	}
 	g.considerOffer(a, h, rivals)
+	g.considerRetest(a, h, rivals)
 
 	r := report{
 		Key:         a.As16(),
@@ -249,11 +275,12 @@ func (g *Group) yield(h *history, faults int) {
 
 func (g *Group) considerReturn(h *history, faults int, rivals rivals) {
 	h.worstFaults = max(h.worstFaults, faults)
-	recovered := faults < h.worstFaults && faults <= rivals.fewestFaults
+	// A fault that a draining peer has too must not block its drain.
+	mayReturn := (faults < h.worstFaults || !rivals.anyReady) && faults <= rivals.fewestFaults
 	switch {
 	case rivals.fewestFaults >= faults+rivals.margin:
 		h.yields = false
-	case !recovered:
+	case !mayReturn:
 		h.returnAt = 0
 	case h.returnAt == 0:
 		h.returnAt = g.age + g.ticks(backoff.Exponential(minReturnDelay, maxReturnDelay, h.returns))
@@ -271,10 +298,19 @@ func (g *Group) considerOffer(a netip.Addr, h *history, rivals rivals) {
 	case rivals.mostFaults <= h.offeredAgainst:
 		h.offeredAgainst = rivals.mostFaults
 	case g.options.Confirm(a):
+		h.retestAfter = g.age + g.ticks(retestInterval)
 		h.offeredAgainst = rivals.mostFaults
 	default:
 		h.offeredAgainst = 0
 		g.reviewDue = true
+	}
+}
+
+// considerRetest looks for the faults of a yielding peer on this proxy, which would otherwise count as fitter.
+func (g *Group) considerRetest(a netip.Addr, h *history, rivals rivals) {
+	if rivals.mostYieldedFaults > h.faults && g.age >= h.retestAfter {
+		g.options.Confirm(a) // Only the resulting Assessment matters.
+		h.retestAfter = g.age + g.ticks(retestInterval)
 	}
 }
 
