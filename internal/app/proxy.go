@@ -186,6 +186,8 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 
 	if o.RouteReplies {
 		go replies.Run(ctx, log)
+	} else if err := returnpath.PurgeUnlessRunning(); err != nil {
+		log.Warn("failed to remove the routes for replies", "err", err)
 	}
 	go keys.Run(ctx, p.HubTrusted)
 	return p.Run(ctx)

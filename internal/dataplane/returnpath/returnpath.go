@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"net/netip"
 	"slices"
 	"sync/atomic"
@@ -22,6 +23,9 @@ const (
 	// The pause after reading the host's routes is syncPauseFactor times as long as that took, within these limits.
 	minSyncPause, maxSyncPause = time.Second, 10 * time.Second
 	syncPauseFactor            = 200
+
+	// presenceSocket is an abstract socket that exists while a Router runs in the network namespace.
+	presenceSocket = "@fairlead-return-path"
 )
 
 // Router maintains the return paths of one host. The zero value is ready for use.
@@ -34,6 +38,10 @@ func (r *Router) SetConfig(c *lb.Config) { r.config.Store(c) }
 
 // Run follows the configuration and the host's routes until ctx is done. It does nothing without CAP_NET_ADMIN.
 func (r *Router) Run(ctx context.Context, log *slog.Logger) {
+	if presence, err := net.ListenPacket("unixgram", presenceSocket); err == nil {
+		defer presence.Close()
+	}
+
 	var pollers []*poller
 	for _, f := range families() {
 		t := newTable(f)
@@ -127,4 +135,12 @@ func Purge() error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// PurgeUnlessRunning is like Purge, but does nothing while the Router of another proxy runs on the host.
+func PurgeUnlessRunning() error {
+	if router, err := net.Dial("unixgram", presenceSocket); err == nil {
+		return router.Close()
+	}
+	return Purge()
 }

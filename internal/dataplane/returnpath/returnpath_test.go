@@ -230,6 +230,42 @@ func TestDeletedRulesAreRestored(t *testing.T) {
 	n.connect()
 }
 
+// The neighbor is learned first, and has the lowest Ethernet address.
+func TestNeighborGetsNoUntrackedRepliesOfAnotherRouter(t *testing.T) {
+	n := newNetwork(t)
+	n.syncOnce()
+	for _, family := range []string{"ip", "ip6"} {
+		n.shell("nft add element " + family + " fairlead_return routers '{ eth1 . 00:00:00:00:00:01 }'")
+	}
+	n.syncOnce()
+	stop := n.run()
+	n.connect()
+	stop()
+
+	n.shell(`rules=$(nft list ruleset); printf 'flush ruleset\n%s\n' "$rules" | nft -f -`)
+	n.connect()
+}
+
+func TestOnlyAbandonedRulesArePurged(t *testing.T) {
+	n := newNetwork(t)
+	before := n.shell(showHost)
+	stop := n.run()
+	isInstalled := func() bool { return strings.Count(n.shell("nft list tables"), tableName) == 2 }
+	poll.True(t, testTimeout, "the rules are installed", isInstalled)
+
+	n.must(n.host.Do(PurgeUnlessRunning))
+	if !isInstalled() {
+		t.Error("the rules of a running Router were removed")
+	}
+
+	stop()
+	// The child process of a parallel test holds a copy of the socket until it calls exec.
+	poll.True(t, testTimeout, "the host is restored", func() bool {
+		n.must(n.host.Do(PurgeUnlessRunning))
+		return n.shell(showHost) == before
+	})
+}
+
 func TestHostWithOneNICIsUnchanged(t *testing.T) {
 	n := newNetwork(t)
 	n.shell(`ip link del eth1; ip link add cni0 type bridge; ip link set cni0 addrgenmode none; ip link set cni0 up

@@ -66,6 +66,8 @@ type path struct {
 	entrance
 	id  int
 	nic *nic
+	// hasRival is true for a learned router if its NIC has another one.
+	hasRival bool
 }
 
 func (p path) mark() uint32 { return uint32(firstMark + 2*p.id) }

@@ -58,7 +58,11 @@ func (f family) chains(paths []path) []*chain {
 		label.add(arrives, p.setLabel(), accept())
 		mark.add(p.hasLabel(), goTo(own.Name))
 		// The SYN proxy's handshakes have no conntrack entry.
-		mark.add(hasState(expr.CtStateBitINVALID|expr.CtStateBitUNTRACKED), arrives, goTo(own.Name))
+		hasNoEntry := hasState(expr.CtStateBitINVALID | expr.CtStateBitUNTRACKED)
+		if p.hasRival {
+			mark.add(hasNoEntry, arrives, f.recordClient(p))
+		}
+		mark.add(hasNoEntry, arrives, goTo(own.Name))
 	}
 	return slices.Concat(chains, []*chain{label, mark}, f.outputChains(paths), unmarkChains(paths))
 }
@@ -93,6 +97,7 @@ func (f family) outputChains(paths []path) []*chain {
 	output.Type = nftables.ChainTypeRoute
 	output.add(hasDirection(directionOriginal), accept())
 	// The replies of the SYN proxy have no label, so they leave through the NIC in whose subnet their source is.
+	// Any neighbor can pose as a router, so among several, each gets only the replies to its own clients.
 	bySubnet := regular("mark_by_subnet")
 
 	leavesThrough := func(p path) rule { return append(meta(expr.MetaKeyOIF), equal(u32(uint32(p.index))...)) }
@@ -102,6 +107,10 @@ func (f family) outputChains(paths []path) []*chain {
 	}
 	for _, p := range paths {
 		markIf(output, p.hasLabel(), p)
+		if p.hasRival {
+			markIf(bySubnet, f.isForClientOf(p), p)
+			continue
+		}
 		for _, subnet := range p.nic.subnets {
 			n := ipNet(subnet)
 			markIf(bySubnet, rule{f.loadAddress(f.sourceOffset), mask(n.Mask), equal(n.IP...)}, p)
@@ -154,6 +163,17 @@ func recordRouter() rule {
 	const secondField = unix.NFT_REG32_01
 	update := &expr.Dynset{SrcRegKey: 1, SetName: setRouters, Operation: unix.NFT_DYNSET_OP_UPDATE}
 	return slices.Concat(isEthernet(), meta(expr.MetaKeyIIF), rule{loadSender(secondField), update})
+}
+
+func (p path) clientSetName() string { return fmt.Sprint("clients_", p.id) }
+
+func (f family) recordClient(p path) rule {
+	update := &expr.Dynset{SrcRegKey: 1, SetName: p.clientSetName(), Operation: unix.NFT_DYNSET_OP_UPDATE}
+	return rule{f.loadAddress(f.sourceOffset), update}
+}
+
+func (f family) isForClientOf(p path) rule {
+	return rule{f.loadAddress(f.destinationOffset), &expr.Lookup{SourceRegister: 1, SetName: p.clientSetName()}}
 }
 
 // isEthernet is always true on a NIC, but nft needs it to print an Ethernet address.

@@ -26,6 +26,10 @@ const (
 	maxRouters = 16
 	// routerTimeout is how long a learned router is kept after its last packet.
 	routerTimeout = 24 * time.Hour
+	// clientTimeout is how long a client without a conntrack entry is associated with its router. It covers
+	// a handshake with the SYN proxy. maxClients limits these clients for each router.
+	clientTimeout = 2 * time.Second
+	maxClients    = 1 << 17
 	// elementsPerMessage keeps a list of set elements within the size limit of a netlink attribute.
 	elementsPerMessage = 1000
 )
@@ -166,10 +170,9 @@ func (t *table) assignPaths(nics []*nic) []path {
 	var learned, interfaces []path
 	for _, n := range nics {
 		interfaces = append(interfaces, path{entrance: entrance{index: n.index}, nic: n})
-		for _, e := range t.routers {
-			if e.index == n.index && e.isLearned() {
-				learned = append(learned, path{entrance: e, nic: n})
-			}
+		routers := slices.DeleteFunc(slices.Clone(t.routers), func(e entrance) bool { return e.index != n.index || !e.isLearned() })
+		for _, e := range routers {
+			learned = append(learned, path{entrance: e, nic: n, hasRival: len(routers) > 1})
 		}
 	}
 	paths := slices.Concat(learned, interfaces)
@@ -232,6 +235,11 @@ func (t *table) syncChains(paths []path, addresses map[netip.Addr]bool) error {
 	t.queueDeletion()
 	t.conn.AddTable(t.nft)
 	err := errors.Join(t.conn.AddSet(t.addressSet, nil), t.conn.AddSet(t.routerSet, routers), t.conn.AddSet(t.interfaceSet, interfaces))
+	for _, p := range paths {
+		if p.hasRival {
+			err = errors.Join(err, t.conn.AddSet(t.clientSet(p), nil))
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -245,6 +253,18 @@ func (t *table) syncChains(paths []path, addresses map[netip.Addr]bool) error {
 	}
 	t.installed, t.addresses = chains, nil
 	return t.commitAddresses(addresses)
+}
+
+func (t *table) clientSet(p path) *nftables.Set {
+	return &nftables.Set{
+		Table:      t.nft,
+		Name:       p.clientSetName(),
+		KeyType:    t.addressSet.KeyType,
+		Dynamic:    true,
+		HasTimeout: true,
+		Timeout:    clientTimeout,
+		Size:       maxClients,
+	}
 }
 
 func (t *table) hasRules() bool {
