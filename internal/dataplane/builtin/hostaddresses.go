@@ -91,7 +91,7 @@ func (a *hostAddresses) ensure(addr netip.Addr) error {
 			return nil // Another program added the address, so the proxy never removes or closes it.
 		}
 		// A previous proxy process added the address.
-		if err := a.ports.CloseAddress(addr); err != nil {
+		if err := a.ports.CloseAddress(a.owner, addr); err != nil {
 			return err
 		}
 		a.owned[addr] = true

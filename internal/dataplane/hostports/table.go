@@ -21,7 +21,7 @@ const (
 	DefaultLastPort  = 65535
 )
 
-// repairInterval is the time between checks that the table is still in the kernel.
+// repairInterval is the time between checks that the table and the addresses are still in the kernel.
 const repairInterval = time.Second
 
 // Options configures a Table.
@@ -46,6 +46,8 @@ type Table struct {
 	redirects map[lb.Socket]redirect
 	reserved  map[lb.Socket]bool
 	closed    map[netip.Addr]bool
+	// owners holds the closed addresses that this process uses.
+	owners map[netip.Addr]hostaddr.Owner
 	// changedPorts and changedAddresses hold the keys that were modified since the last commit, each
 	// with the value that it had then.
 	changedPorts     map[lb.Socket]uint16
@@ -84,6 +86,7 @@ func New(o Options) *Table {
 		redirects:        map[lb.Socket]redirect{},
 		reserved:         map[lb.Socket]bool{},
 		closed:           map[netip.Addr]bool{},
+		owners:           map[netip.Addr]hostaddr.Owner{},
 		changedPorts:     map[lb.Socket]uint16{},
 		changedAddresses: map[netip.Addr]bool{},
 	}
@@ -185,6 +188,7 @@ func (t *Table) ReleaseInherited() {
 }
 
 // AddAddress closes the ports of an address that have no load balancer, and then adds it to the host.
+// The Table restores the address if another program removes it.
 func (t *Table) AddAddress(owner hostaddr.Owner, a netip.Addr) error {
 	if !t.manages(a) {
 		return owner.Add(a)
@@ -195,17 +199,25 @@ func (t *Table) AddAddress(owner hostaddr.Owner, a netip.Addr) error {
 	if err := t.closeAddress(a); err != nil {
 		return err
 	}
-	return owner.Add(a)
+	if err := owner.Add(a); err != nil {
+		return err
+	}
+	t.owners[a] = owner
+	return nil
 }
 
-// CloseAddress closes the ports that have no load balancer, on an address that the caller has added.
-func (t *Table) CloseAddress(a netip.Addr) error {
+// CloseAddress is like AddAddress for an address that owner has already added.
+func (t *Table) CloseAddress(owner hostaddr.Owner, a netip.Addr) error {
 	if !t.manages(a) {
 		return nil
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.closeAddress(a)
+	if err := t.closeAddress(a); err != nil {
+		return err
+	}
+	t.owners[a] = owner
+	return nil
 }
 
 func (t *Table) closeAddress(a netip.Addr) error {
@@ -234,6 +246,7 @@ func (t *Table) RemoveAddress(owner hostaddr.Owner, a netip.Addr) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	delete(t.owners, a)
 	if err := owner.Remove(a); err != nil {
 		return err
 	}
@@ -403,6 +416,7 @@ func (t *Table) keepRepairing(ctx context.Context) {
 			return
 		case <-tick.C:
 			t.repair()
+			t.restoreAddresses()
 		}
 	}
 }
@@ -423,4 +437,29 @@ func (t *Table) repair() {
 		return
 	}
 	t.o.Logger.Info("restored the redirects to private ports", "table", t.kernel.table.Name)
+}
+
+// restoreAddresses adds the addresses that another program, such as a network manager, has removed.
+func (t *Table) restoreAddresses() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.owners) == 0 || t.state != installed { // Without the table, an address would expose the host.
+		return
+	}
+
+	host, err := hostaddr.Added()
+	if err != nil {
+		t.o.Logger.Debug("failed to check the host's addresses", "err", err)
+		return
+	}
+	for a, owner := range t.owners {
+		if _, present := host[a]; present {
+			continue
+		}
+		if err := owner.Add(a); err != nil {
+			t.o.Logger.Error("failed to restore an address that another program removed", "address", a.String(), "err", err)
+			continue
+		}
+		t.o.Logger.Warn("restored an address that another program removed", "address", a.String())
+	}
 }

@@ -30,6 +30,7 @@ func TestFullRangeSurvivesRestart(t *testing.T) {
 		t.Helper()
 		err := host.Do(func() error {
 			table := hostports.New(hostports.Options{Proxy: "edge-1"})
+			table.Close() // This stops the repairs, which would run in another network namespace.
 			defer table.Close()
 			return errors.Join(process(table), table.Sync())
 		})

@@ -61,7 +61,7 @@ func (d *Dataplane) ensureAddress(f *lb.Frontend, listHost func() (map[netip.Add
 	case !present:
 		return d.o.Ports.AddAddress(d.owner, address)
 	case owned:
-		return d.o.Ports.CloseAddress(address)
+		return d.o.Ports.CloseAddress(d.owner, address)
 	}
 	return nil
 }
@@ -102,7 +102,7 @@ func (d *Dataplane) syncAddresses() error {
 		switch {
 		case !owned, d.wanted[address], d.mayHaveConnections(address):
 		case d.usedByLayer4(address):
-			errs = append(errs, d.o.Ports.CloseAddress(address))
+			errs = append(errs, d.o.Ports.CloseAddress(d.owner, address))
 			d.synced = false
 		default:
 			errs = append(errs, d.o.Ports.RemoveAddress(d.owner, address))

@@ -76,6 +76,31 @@ func (d *Dataplane) syncHostAddresses() {
 	}
 }
 
+// restoreHostAddresses adds the addresses that another program, such as a network manager, has removed.
+func (d *Dataplane) restoreHostAddresses() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.canCheckDrift() || len(d.assigned.owned) == 0 {
+		return
+	}
+
+	host, err := d.listHostAddresses()
+	if err != nil {
+		d.log.Debug("failed to check the host's addresses", "err", err)
+		return
+	}
+	for a := range d.assigned.owned {
+		if _, present := host[a]; present {
+			continue
+		}
+		if err := d.ns.do(func() error { return d.assigned.owner.Add(a) }); err != nil {
+			d.log.Error("failed to restore an address that another program removed", "address", a.String(), "err", err)
+			continue
+		}
+		d.log.Warn("restored an address that another program removed", "address", a.String())
+	}
+}
+
 // addHostAddresses adds addresses to the host. An address that fails stays pending and is retried.
 // Like removeHostAddresses, it must run in the data plane's network namespace.
 func (d *Dataplane) addHostAddresses(addresses []netip.Addr) {

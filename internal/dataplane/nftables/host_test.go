@@ -64,6 +64,16 @@ func TestHostAddressesAreAddedAndRemoved(t *testing.T) {
 	}
 }
 
+func TestRemovedHostAddressIsRestored(t *testing.T) {
+	const address = "198.18.0.1"
+	w := newTestEnv(t)
+	w.apply(newConfigBuilder().group("acme", "nodes", newTarget(11, false)).pool("acme", "web", "nodes", 8080).
+		frontend("acme", "web", lb.TCP, address+":80", "web", func(f *lb.Frontend) { f.AssignAddress = true }).build())
+
+	w.run(w.host, "ip", "address", "delete", address+"/32", "dev", "lo")
+	w.eventually("the address is restored", func() bool { return w.hasAddress(address) })
+}
+
 // Cleanup must keep the addresses that belong to another table or another data plane on the same
 // host.
 func TestCleanupKeepsForeignAddresses(t *testing.T) {

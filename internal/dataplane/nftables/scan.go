@@ -69,6 +69,7 @@ func (d *Dataplane) watch() {
 			return
 		case now := <-driftTicker.C:
 			d.checkDrift(now)
+			d.restoreHostAddresses()
 			continue
 		case <-reuseTicker.C:
 			d.flushReusedPorts()
