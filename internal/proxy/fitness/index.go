@@ -21,7 +21,8 @@ type tenant struct {
 	pools map[lb.PoolID]*pool
 	// findings is nil if it must be recomputed.
 	findings map[netip.Addr]Finding
-	// counts is a cache for one computation of findings. Thousands of pools can share a large group.
+	// counts is a cache. Thousands of pools can share a large group, and any tenant's health checks cause
+	// a computation of findings, which delays the heartbeats.
 	counts map[checkedGroup]targetCount
 
 	// unproven holds the pools that count as unchecked until a test connection has finished.
@@ -54,16 +55,20 @@ type checkedGroup struct {
 }
 
 // targetCount counts the targets that get new connections, and those among them without a health check result.
-type targetCount struct{ usable, unchecked int }
+type targetCount struct {
+	usable, unchecked int
+	// statuses holds the results that were counted.
+	statuses lb.HealthStatuses
+}
 
 func (t *tenant) countTargets(p *pool, health lb.Health) targetCount {
 	key := checkedGroup{group: p.Group, check: p.Check}
-	count, cached := t.counts[key]
-	if cached {
+	statuses := health[p.Check]
+	if count, cached := t.counts[key]; cached && isSameMap(count.statuses, statuses) {
 		return count
 	}
 
-	statuses := health[p.Check]
+	count := targetCount{statuses: statuses}
 	for i := range p.group.Targets {
 		target := &p.group.Targets[i]
 		status := statuses[target.Address]
@@ -80,6 +85,11 @@ func (t *tenant) countTargets(p *pool, health lb.Health) targetCount {
 	return count
 }
 
+// isSameMap compares by identity. The health checker returns the same map until a status in it changes.
+func isSameMap[M ~map[K]V, K comparable, V any](a, b M) bool {
+	return reflect.ValueOf(a).Pointer() == reflect.ValueOf(b).Pointer()
+}
+
 func (p *pool) isChecked() bool { return p.Check.Kind != lb.CheckNone && p.Check.Kind != "" }
 
 // hasUncheckedPort reports whether the health check can pass while the port for the traffic is unreachable.
@@ -92,8 +102,7 @@ func (m *Monitor) index() {
 	if m.config == m.indexed {
 		return
 	}
-	// The health checker returns the same map until a status changes.
-	if reflect.ValueOf(m.config.Health).Pointer() != reflect.ValueOf(m.indexed.Health).Pointer() {
+	if !isSameMap(m.config.Health, m.indexed.Health) {
 		m.invalidateAll()
 	}
 	m.indexed = m.config
@@ -144,6 +153,7 @@ func (t *tenant) build(config *lb.Config) {
 	t.sources = map[lb.TenantID]*lb.Snapshot{t.id: own}
 	t.backends = map[netip.Addr][]backend{}
 	t.pools = map[lb.PoolID]*pool{}
+	t.counts = map[checkedGroup]targetCount{}
 	t.findings = nil
 
 	for _, f := range own.Frontends {

@@ -226,7 +226,6 @@ func asOneVote(f Finding, backends int) Finding {
 }
 
 func (m *Monitor) assessTenant(t *tenant) map[netip.Addr]Finding {
-	t.counts = map[checkedGroup]targetCount{}
 	findings := map[netip.Addr]Finding{}
 	for a, backends := range t.backends {
 		var sum Finding

@@ -168,6 +168,17 @@ func TestRejectedHTTPPortOfAnotherTenantDoesNotMoveAddress(t *testing.T) {
 	})
 }
 
+func TestChangeOfOneCheckDoesNotRecountOthers(t *testing.T) {
+	run(t, func(e *env) {
+		health := maps.Clone(e.config.Health)
+		health[lb.Check{Kind: lb.CheckTCP}] = lb.HealthStatuses{blogNode: lb.Unhealthy}
+		health[check][shopNode] = lb.Unhealthy // Only a recount would notice a change in place.
+		e.Update(&lb.Config{Tenants: e.tenants, Health: health}, nil)
+		e.Assess()
+		e.expect(serviceAddress, membership.Impairment{}, "")
+	})
+}
+
 func TestRouteCountsOncePerAddress(t *testing.T) {
 	run(t, func(e *env) {
 		ports := []*lb.Frontend{frontend("ingress", ingressAddress), frontend("ingress", netip.MustParseAddr("2001:db8::1"))}
