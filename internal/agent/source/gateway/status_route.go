@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -51,7 +53,7 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 
 	problem, hubWarning := p.attachmentProblem(a)
 	if problem == nil && !conditions.wasTrue(ConditionProgrammed) {
-		problem = p.nodePortProblem(b)
+		problem = firstProblem(p.nodePortProblem(b), b.podProblem())
 	}
 	conditions.addProgrammed(ConditionProgrammed, problem, firstProblem(b.warning, b.targetProblem(), hubWarning))
 	if len(b.dropped) > 0 {
@@ -90,6 +92,22 @@ func (p *pass) nodePortProblem(b *binding) (problem *diag.Problem) {
 		}
 	}
 	return problem
+}
+
+// podProblem returns a problem if the route has backends, and none of them has a ready Pod.
+func (b *binding) podProblem() *diag.Problem {
+	var services []string
+	for _, used := range b.backends {
+		if used.port.Pods != syncer.PodsMissing {
+			return nil
+		}
+		services = append(services, keyOf(used.port.service).String())
+	}
+	if len(services) == 0 {
+		return nil
+	}
+	return problemf(service.ReasonNoReadyPods,
+		"no backend has a ready Pod; check the selector of Service %s and the readiness of its Pods", slices.Min(services))
 }
 
 // checkSuperseded returns a problem if another route gets all traffic of a TCP or UDP listener.

@@ -7,6 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
@@ -50,6 +51,25 @@ func TestRouteIsProgrammedOnceNodePortIsOpen(t *testing.T) {
 		s.advance(settleTime)
 		s.expectRoute(gateway.ConditionProgrammed, "True/Programmed")
 	})
+}
+
+func TestRouteIsNotProgrammedBeforeItHasReadyPod(t *testing.T) {
+	for _, targetType := range []string{"NodePort", "Pod"} {
+		run(t, func(f *fixture) {
+			s := newShop(f)
+			s.create(&v1.Service{}, "other", `{metadata: {annotations: {fairlead.dev/target-type: `+targetType+`}},
+  spec: {selector: {app: other}, ipFamilies: [IPv4], ports: [{port: 81}]}}`)
+			pods := &discoveryv1.EndpointSlice{}
+			s.create(pods, "other", `{metadata: {labels: {kubernetes.io/service-name: other,
+  endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}}, addressType: IPv4, ports: [{port: 8080, protocol: TCP}]}`)
+			s.patch(s.route, `spec: {rules: [{`+otherBackend+`}]}`)
+			s.advance(time.Minute)
+			s.expectRoute(gateway.ConditionProgrammed, "False/NoReadyPods", "shop/other")
+
+			s.patch(pods, `endpoints: [{addresses: [10.244.0.5]}]`)
+			s.expectRoute(gateway.ConditionProgrammed, "True/Programmed")
+		})
+	}
 }
 
 func TestNewSourceRangesDoNotWaitForNodePort(t *testing.T) {

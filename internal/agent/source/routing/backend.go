@@ -64,6 +64,7 @@ type Targets struct {
 	RequeueAfter time.Duration
 	// NodePort is nil unless Backend uses a node port.
 	NodePort *syncer.NodePort
+	Pods     syncer.PodState
 	Problems []diag.Problem
 }
 
@@ -83,6 +84,7 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	if err != nil {
 		return targets, err
 	}
+	targets.Pods = service.PodStateOf(endpoints)
 
 	targetType, invalid := service.TargetType(s, request.TargetType, nil)
 	for _, p := range invalid {

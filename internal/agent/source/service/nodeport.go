@@ -14,15 +14,20 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// NewNodePort describes a node port of s that forwards to the given endpoints.
-func NewNodePort(s *v1.Service, port v1.ServicePort, from []discoveryv1.EndpointSlice) *syncer.NodePort {
-	p := &syncer.NodePort{Service: s, Port: port}
+// PodStateOf returns the state of the Pods in the EndpointSlices of a Service.
+func PodStateOf(from []discoveryv1.EndpointSlice) syncer.PodState {
 	switch {
 	case slices.ContainsFunc(from, hasServingEndpoint):
-		p.Pods = syncer.PodsReady
+		return syncer.PodsReady
 	case len(from) > 0:
-		p.Pods = syncer.PodsMissing
+		return syncer.PodsMissing
 	}
+	return syncer.PodsUnknown
+}
+
+// NewNodePort describes a node port of s that forwards to the given endpoints.
+func NewNodePort(s *v1.Service, port v1.ServicePort, from []discoveryv1.EndpointSlice) *syncer.NodePort {
+	p := &syncer.NodePort{Service: s, Port: port, Pods: PodStateOf(from)}
 	if !isLocal(s) {
 		return p
 	}
