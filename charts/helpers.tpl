@@ -124,7 +124,7 @@ subjects: [{kind: ServiceAccount, name: {{ .account }}, namespace: fairlead-syst
 
 {{/*
 fairlead.defaultController prints whether the agent serves Services without a class. Unless the values say so,
-an installed agent keeps its setting, and a new one leaves them to another load balancer, as with "fairlead join".
+the setting of an installed or previous agent stays, and a first one leaves them to another load balancer, as with "fairlead join".
 */}}
 {{- define "fairlead.defaultController" -}}
 {{- $installed := lookup "apps/v1" "Deployment" "fairlead-system" "fairlead-agent" -}}
@@ -134,12 +134,19 @@ an installed agent keeps its setting, and a new one leaves them to another load 
 {{ not (has "--default-controller=false" (first $installed.spec.template.spec.containers).args) }}
 {{- else -}}
 {{- $other := .Capabilities.APIVersions.Has "metallb.io/v1beta1" -}}
-{{- range (lookup "v1" "Service" "" "").items -}}
-{{- $claimed := dig "annotations" "fairlead.dev/loadbalancer" "" .metadata -}}
-{{- $ours := and $claimed (not (has "fairlead.dev/loadbalancer" .metadata.finalizers)) -}}
-{{- if and (not .spec.loadBalancerClass) (dig "status" "loadBalancer" "ingress" list .) (not $ours) }}{{ $other = true }}{{ end -}}
+{{- $services := (lookup "v1" "Service" "" "").items -}}
+{{- /* Every cluster has a Service, so an empty list means that lookup is unavailable, as in Argo CD. */ -}}
+{{- if and $other (not $services) -}}
+{{- fail "MetalLB's CRDs are installed, and the chart cannot read the cluster's Services; set agent.defaultController to true if Fairlead serves Services without a class, or else to false" -}}
 {{- end -}}
-{{ not $other }}
+{{- $served := false -}}
+{{- range $services -}}
+{{- if and (not .spec.loadBalancerClass) (dig "status" "loadBalancer" "ingress" list .) -}}
+{{- $claimed := dig "annotations" "fairlead.dev/loadbalancer" "" .metadata -}}
+{{- if and $claimed (not (has "fairlead.dev/loadbalancer" .metadata.finalizers)) }}{{ $served = true }}{{ else }}{{ $other = true }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{ or $served (not $other) }}
 {{- end -}}
 {{- end -}}
 

@@ -22,7 +22,18 @@ func (h *Hub) chooseDefaultController(ctx context.Context, cluster *Cluster, ins
 		return !slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, ownClassOnlyFlag), nil
 	}
 
-	evidence, err := cluster.findOtherLoadBalancer(ctx)
+	services := &corev1.ServiceList{}
+	if err := cluster.List(ctx, services); err != nil {
+		return false, fmt.Errorf("listing the cluster's Services: %w", err)
+	}
+	unclassed := slices.DeleteFunc(services.Items, func(s corev1.Service) bool {
+		return s.Spec.LoadBalancerClass != nil || len(s.Status.LoadBalancer.Ingress) == 0
+	})
+	if slices.ContainsFunc(unclassed, hasStatusFromAgent) {
+		return true, nil // A previous agent served them, and the new one would release their addresses.
+	}
+
+	evidence, err := cluster.findOtherLoadBalancer(unclassed)
 	if err != nil {
 		return false, fmt.Errorf("looking for another load balancer: %w", err)
 	}
@@ -32,18 +43,16 @@ func (h *Hub) chooseDefaultController(ctx context.Context, cluster *Cluster, ins
 	return evidence == "", nil
 }
 
+// hasStatusFromAgent reports whether an agent manages the addresses in the status of s.
+func hasStatusFromAgent(s corev1.Service) bool {
+	return service.HasOwnerAnnotation(&s) && !slices.Contains(s.Finalizers, service.OwnFinalizer)
+}
+
 // findOtherLoadBalancer describes a sign that another controller serves Services without a class, or returns "".
-func (c *Cluster) findOtherLoadBalancer(ctx context.Context) (string, error) {
-	services := &corev1.ServiceList{}
-	if err := c.List(ctx, services); err != nil {
-		return "", err
-	}
-	for i := range services.Items {
-		s := &services.Items[i]
-		ours := service.HasOwnerAnnotation(s) && !slices.Contains(s.Finalizers, service.OwnFinalizer)
-		if s.Spec.LoadBalancerClass == nil && len(s.Status.LoadBalancer.Ingress) > 0 && !ours {
-			return fmt.Sprintf("Service %s already has an address", service.Key(s)), nil
-		}
+// unclassed lists those that have an address.
+func (c *Cluster) findOtherLoadBalancer(unclassed []corev1.Service) (string, error) {
+	if len(unclassed) > 0 {
+		return fmt.Sprintf("Service %s already has an address", service.Key(&unclassed[0])), nil
 	}
 
 	_, err := c.RESTMapper().RESTMapping(schema.GroupKind{Group: "metallb.io", Kind: "IPAddressPool"}, "v1beta1")

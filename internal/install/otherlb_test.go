@@ -44,6 +44,21 @@ func TestJoinLeavesServicesToOtherLoadBalancer(t *testing.T) {
 	})
 }
 
+func TestNewAgentKeepsServicesOfPreviousAgent(t *testing.T) {
+	for finalizer, want := range map[string]bool{service.Finalizer: true, service.OwnFinalizer: false} {
+		withFixture(t, func(f *fixture) {
+			served := legacyService()
+			served.ObjectMeta = annotated("shop", "web", v1alpha1.AnnotationLoadBalancer, "web")
+			served.Finalizers = []string{finalizer}
+			f.clusterAPI.add(legacyService(), served)
+
+			if got := f.join(prodOptions()).DefaultController; got != want {
+				f.Errorf("with the finalizer %s, got default controller %t, want %t", finalizer, got, want)
+			}
+		})
+	}
+}
+
 func TestLeaveReleasesServiceThatWasNeverServed(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.join(prodOptions())

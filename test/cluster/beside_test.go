@@ -86,6 +86,9 @@ func TestBesideMetalLB(t *testing.T) {
 		return answers()
 	}
 
+	// Argo CD passes the cluster's API versions, but does not let the chart read its objects.
+	g.fails("helm template charts/fairlead --set image=$IMAGE --api-versions metallb.io/v1beta1", "set agent.defaultController")
+
 	g.run("Install")
 	hub.kubectl("expose deployment hello --name later --type LoadBalancer --port 80")
 	g.run("Create a Service for Fairlead")
