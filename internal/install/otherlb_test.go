@@ -82,3 +82,44 @@ func TestLeaveReleasesServiceThatWasNeverServed(t *testing.T) {
 		}
 	})
 }
+
+func TestRefusalKeepsServicesOfOtherLoadBalancer(t *testing.T) {
+	const (
+		removeLabel   = "first remove the label fairlead.dev/take-over from Service shop/legacy"
+		setAnnotation = "first set the annotation fairlead.dev/expose-loadbalancer=false on Service shop/legacy"
+	)
+	addService := func(f *fixture, finalizer string, labels map[string]string) {
+		s := legacyService()
+		s.Labels = labels
+		s.Annotations = map[string]string{v1alpha1.AnnotationLoadBalancer: "web"}
+		s.Finalizers = []string{finalizer}
+		f.clusterAPI.add(s)
+	}
+	takeOver := map[string]string{v1alpha1.LabelTakeOver: "true"}
+
+	for want, prepare := range map[string]func(*fixture){
+		removeLabel:                        func(f *fixture) { addService(f, service.OwnFinalizer, takeOver) },
+		setAnnotation:                      func(f *fixture) { addService(f, service.OwnFinalizer, nil) },
+		"first delete Service shop/legacy": func(f *fixture) { addService(f, service.Finalizer, takeOver) },
+		removeLabel + " in tenant prod; then delete Route prod/manual": func(f *fixture) {
+			l := loadBalancerFor("prod", "Service/shop/legacy")
+			l.Annotations[v1alpha1.AnnotationTakenOver] = "true"
+			f.hubAPI.add(l, &v1alpha1.Route{ObjectMeta: named("prod", "manual")})
+		},
+		setAnnotation + " in tenant prod": func(f *fixture) {
+			l := loadBalancerFor("prod", "Service/shop/legacy")
+			l.Name = service.Name(service.Key(legacyService()))
+			l.Spec = service.BuildFronting(legacyService(), "", nil).Spec
+			f.hubAPI.add(l)
+		},
+	} {
+		t.Run(want, func(t *testing.T) {
+			withFixture(t, func(f *fixture) {
+				f.addTenant("prod", testUID)
+				prepare(f)
+
+				f.expectRefusal(f.hub.Leave(f.ctx, "prod", f.cluster, withoutForce), want)
+			})
+		})
+	}
+}

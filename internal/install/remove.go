@@ -31,28 +31,6 @@ import (
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
-// maxListed limits the load balancers that an InUseError prints.
-const maxListed = 50
-
-// InUseError lists the load balancers that prevent a removal.
-type InUseError []string
-
-func (e InUseError) Error() string {
-	names := slices.Compact(slices.Sorted(slices.Values(e)))
-	if len(names) > maxListed {
-		names = append(names[:maxListed], fmt.Sprintf("and %d more", len(names)-maxListed))
-	}
-	// Helm prints a hook's output as one quoted line.
-	return "nothing was removed, because load balancers are in use; first delete " + strings.Join(names, ", ")
-}
-
-func (e InUseError) orNil() error {
-	if len(e) == 0 {
-		return nil
-	}
-	return e
-}
-
 // each lists objects and calls do for each one, until it fails.
 func (c *Cluster) each(ctx context.Context, list client.ObjectList, namespace string, do func(client.Object) error) error {
 	if err := c.List(ctx, list, client.InNamespace(namespace)); err != nil {
@@ -103,7 +81,7 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) (refused sets.S
 				case origin.Kind.RequestsLoadBalancing() && isRefused(o):
 					refused.Insert(o.GetNamespace())
 				default:
-					used = append(used, name)
+					used = append(used, use{object: name, remedy: remedyFor(o)})
 				}
 				return nil
 			}); err != nil {
@@ -153,21 +131,18 @@ func (c *Cluster) CheckAgentUnused(ctx context.Context) error {
 		return err
 	}
 
-	return InUseError(slices.Concat(services, ingresses, gateways)).orNil()
+	return slices.Concat(services, ingresses, gateways).orNil()
 }
 
 // servedObjects describes the objects of a kind that the agent serves.
-func (c *Cluster) servedObjects(ctx context.Context, kind string, list client.ObjectList) ([]string, error) {
-	var served []string
+func (c *Cluster) servedObjects(ctx context.Context, kind string, list client.ObjectList) (InUseError, error) {
+	var served InUseError
 	err := c.each(ctx, list, "", func(o client.Object) error {
 		if !isServed(o) {
 			return nil
 		}
 		name := fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName())
-		if o.GetLabels()[v1alpha1.LabelTakeOver] == "true" {
-			name = "the label " + v1alpha1.LabelTakeOver + " of " + name
-		}
-		served = append(served, name)
+		served = append(served, use{object: name, remedy: remedyFor(o)})
 		return nil
 	})
 	return served, err
@@ -186,7 +161,7 @@ func isServed(o client.Object) bool {
 }
 
 // servedGateways describes the Gateways of the agent's GatewayClasses that have an address.
-func (c *Cluster) servedGateways(ctx context.Context) ([]string, error) {
+func (c *Cluster) servedGateways(ctx context.Context) (InUseError, error) {
 	classes := &gatewayv1.GatewayClassList{}
 	if err := c.List(ctx, classes); err != nil {
 		return nil, err
@@ -200,10 +175,10 @@ func (c *Cluster) servedGateways(ctx context.Context) ([]string, error) {
 	if err := c.List(ctx, gateways); err != nil {
 		return nil, err
 	}
-	var served []string
+	var served InUseError
 	for _, g := range gateways.Items {
 		if ours[string(g.Spec.GatewayClassName)] && len(g.Status.Addresses) > 0 {
-			served = append(served, fmt.Sprintf("Gateway %s/%s", g.Namespace, g.Name))
+			served = append(served, use{object: fmt.Sprintf("Gateway %s/%s", g.Namespace, g.Name), remedy: deleteObject})
 		}
 	}
 	return served, nil

@@ -252,7 +252,7 @@ func TestPrepareUninstallRefusesWithoutChangingAnything(t *testing.T) {
 func TestInUseErrorLimitsItsList(t *testing.T) {
 	var used InUseError
 	for i := range maxListed + 2 {
-		used = append(used, fmt.Sprintf("Service shop/web-%02d", i))
+		used = append(used, use{object: fmt.Sprintf("Service shop/web-%02d", i), remedy: deleteObject})
 	}
 	used = append(used, used[0])
 

@@ -64,6 +64,8 @@ const (
 	AnnotationOrigin = "fairlead.dev/origin"
 	// AnnotationOriginUID is the UID of the object in AnnotationOrigin.
 	AnnotationOriginUID = "fairlead.dev/origin-uid"
+	// AnnotationTakenOver is "true" on the LoadBalancer of a Service that is served because of LabelTakeOver.
+	AnnotationTakenOver = "fairlead.dev/taken-over"
 	// AnnotationReadyTargets on a LoadBalancer is a comma-separated list of the targets that are
 	// expected to pass its health check. When it changes, proxies check the affected targets
 	// immediately. An empty value has no effect. It is not part of the spec, so that Pod changes do

@@ -11,6 +11,7 @@ import (
 // object lacks one, the Writer clears it, whoever wrote it. An empty value is the same as none.
 var ownedAnnotations = []string{
 	v1alpha1.AnnotationMultiCluster, // Only the owner of the tenant's object can consent.
+	v1alpha1.AnnotationTakenOver,
 }
 
 // CopyConsent copies the annotation that lets MultiClusterServices use a tenant's object to the

@@ -24,6 +24,8 @@ func (f Filter) TakesOver(s *v1.Service) bool {
 
 // takeOver requests exactly the addresses in the status of s.
 func (w *Desired) takeOver(s *v1.Service) {
+	w.Annotations[v1alpha1.AnnotationTakenOver] = "true"
+
 	addresses := publishedIPs(s, InStatus)
 	w.Spec.Addresses = addresses[:min(len(addresses), maxPublished)]
 	w.Spec.PublishedAddresses = w.Spec.Addresses
