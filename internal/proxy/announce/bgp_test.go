@@ -99,6 +99,24 @@ func TestDrainingProxyWithdrawsRoutesUnlessAllDrain(t *testing.T) {
 	}
 }
 
+func TestDrainingProxyKeepsRoutesUntilPeerHasSession(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, b := l.add("a"), l.add("b")
+		l.pool.BGP = peerWith(localRouter)
+		established := b.session
+		b.session.Established = false
+		l.start(viaBGP(remoteAddress))
+
+		a.draining = true
+		l.settle()
+		l.expectAdvertising("a b", remoteAddress)
+
+		b.session = established
+		l.settle()
+		l.expectAdvertising("b", remoteAddress)
+	})
+}
+
 func TestUnfitProxyWithdrawsRoutes(t *testing.T) {
 	rejected := []lb.Problem{{Object: lb.ObjectRef{Address: remoteAddress}}}
 	cases := []struct {

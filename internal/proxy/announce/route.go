@@ -263,6 +263,9 @@ func (c *Coordinator) shouldAdvertise(r *route) bool {
 	if c.config.Draining && c.unmonitoredPeerAdvertises(r.subnet) {
 		return false
 	}
+	if c.config.Draining && !slices.ContainsFunc(c.config.Peers, Peer.attractsTraffic) {
+		return true // Heartbeats do not show that a peer has no BGP session.
+	}
 	if !r.subnet.isUsable() {
 		// With a link down, the routes may still be usable through a router on another link.
 		return true
