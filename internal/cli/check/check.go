@@ -51,7 +51,7 @@ func Diagnose(f *Facts) Report {
 	r.checkPermissions(f.Permissions)
 	r.checkVersions(f)
 	r.checkManager(f)
-	if s, shared := inspect.ManagerPlacement(f.Objects); shared {
+	if s, found := inspect.ManagerPlacement(f.Objects); found {
 		r.add(Result{Area: areaManager, Object: "replicas", State: s.State, Message: s.Message, Fix: s.Fix})
 	}
 	r.checkProxies(f)

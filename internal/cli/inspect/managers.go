@@ -13,8 +13,15 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// ManagerPlacement returns a finding and true if all managers needlessly share a Node.
+// ManagerPlacement returns a finding and true if a manager has no Node, or all needlessly share one.
 func ManagerPlacement(o *Objects) (output.Stage, bool) {
+	if o.UnschedulableManager != "" && o.SharedManagerNode == "" {
+		return output.Stage{
+			State:   output.Warning,
+			Message: fmt.Sprintf("no Node accepts the Pod %s, so it cannot replace a failed manager", o.UnschedulableManager),
+			Fix:     "kubectl -n " + v1alpha1.SystemNamespace + " describe pod " + o.UnschedulableManager,
+		}, true
+	}
 	if o.SharedManagerNode == "" {
 		return output.Stage{}, false
 	}
@@ -25,7 +32,7 @@ func ManagerPlacement(o *Objects) (output.Stage, bool) {
 	}, true
 }
 
-// readManagerPlacement sets o.SharedManagerNode, if the user can list Pods and Nodes.
+// readManagerPlacement sets o.UnschedulableManager and o.SharedManagerNode, if the user can list Pods and Nodes.
 func (h *Hub) readManagerPlacement(ctx context.Context, o *Objects) error {
 	pods := &corev1.PodList{}
 	managers := client.MatchingLabels{"app.kubernetes.io/name": "fairlead", "app.kubernetes.io/component": "manager"}
@@ -33,6 +40,10 @@ func (h *Hub) readManagerPlacement(ctx context.Context, o *Objects) error {
 	if err != nil && !apierrors.IsForbidden(err) {
 		return fmt.Errorf("listing the managers' Pods: %w", err)
 	}
+	if i := slices.IndexFunc(pods.Items, isUnschedulable); i >= 0 {
+		o.UnschedulableManager = pods.Items[i].Name
+	}
+
 	pod := colocatedReplica(pods.Items)
 	if pod == nil {
 		return nil
@@ -46,6 +57,12 @@ func (h *Hub) readManagerPlacement(ctx context.Context, o *Objects) error {
 		o.SharedManagerNode = pod.Spec.NodeName
 	}
 	return nil
+}
+
+func isUnschedulable(pod corev1.Pod) bool {
+	return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+		return c.Type == corev1.PodScheduled && c.Reason == corev1.PodReasonUnschedulable
+	})
 }
 
 // colocatedReplica returns one of the running Pods if there are several and all share a Node.

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/cli/output"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
@@ -44,5 +45,19 @@ func TestManagersOnOneNodeAreReportedIfAnotherAcceptsThem(t *testing.T) {
 		if err := hub.readManagerPlacement(t.Context(), o); err != nil || o.SharedManagerNode != c.want {
 			t.Errorf("%s: got Node %q and error %v, want %q", name, o.SharedManagerNode, err, c.want)
 		}
+	}
+}
+
+func TestUnschedulableManagerIsWarning(t *testing.T) {
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "standby"}}
+	pod.Labels = map[string]string{"app.kubernetes.io/name": "fairlead", "app.kubernetes.io/component": "manager"}
+	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Reason: corev1.PodReasonUnschedulable}}
+
+	hub, o := &Hub{Client: fake.NewClientBuilder().WithObjects(pod).Build()}, &Objects{}
+	if err := hub.readManagerPlacement(t.Context(), o); err != nil {
+		t.Fatal(err)
+	}
+	if s, found := ManagerPlacement(o); !found || s.State != output.Warning {
+		t.Errorf("got %+v, want a warning", s)
 	}
 }

@@ -54,6 +54,8 @@ type Objects struct {
 	HubUID string
 	// SharedManagerNode names the Node that runs all managers although another Node could run one.
 	SharedManagerNode string
+	// UnschedulableManager names a manager's Pod that no Node accepts.
+	UnschedulableManager string
 	// Forbidden lists the resources that the user cannot list, such as "proxies".
 	Forbidden []string
 }

@@ -23,7 +23,7 @@ func Summarize(o *inspect.Objects) Overview {
 	if ev, dead := inspect.ManagerEvidence(o); dead {
 		v.add(Problem{State: output.Broken, Object: "manager", Message: ev.Text + "; check that the manager is running"})
 	}
-	if s, shared := inspect.ManagerPlacement(o); shared {
+	if s, found := inspect.ManagerPlacement(o); found {
 		v.add(Problem{State: s.State, Object: "manager", Message: s.Message, Fix: s.Fix})
 	}
 
