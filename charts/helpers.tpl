@@ -36,10 +36,39 @@ The charts have no copies of the manifests. They read the files in config/ and c
 {{- with $.affinity }}{{ $_ = set $pod "affinity" . }}{{ end -}}
 {{- with $.annotations }}{{ $_ = set $object.spec.template.metadata "annotations" . }}{{ end -}}
 {{- $_ = set $pod "nodeSelector" (merge (dict "kubernetes.io/os" "linux") ($.values.nodeSelector | default dict)) -}}
+{{- if $pod.topologySpreadConstraints }}{{ include "fairlead.allowSharedNode" $pod }}{{ end -}}
 {{- if $.without }}{{ $_ = unset $pod "volumes" }}{{ $_ = unset $container "volumeMounts" }}{{ end }}
 ---
 {{ toYaml $object }}
 {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+fairlead.allowSharedNode edits a Pod spec so that its replicas can share a node if lasting taints exclude all other nodes,
+as with "fairlead join". Taints with the prefix "node." are temporary.
+*/}}
+{{- define "fairlead.allowSharedNode" -}}
+{{- $pod := . -}}
+{{- $usable := 0 -}}
+{{- $tainted := 0 -}}
+{{- range $node := (lookup "v1" "Node" "" "").items -}}
+{{- $selected := true -}}
+{{- range $key, $value := $pod.nodeSelector -}}
+{{- if ne (dig "labels" $key "" $node.metadata) (toString $value) }}{{ $selected = false }}{{ end -}}
+{{- end -}}
+{{- $excluded := false -}}
+{{- range $taint := $node.spec.taints -}}
+{{- $harmless := or (eq $taint.effect "PreferNoSchedule") (hasPrefix "node." $taint.key) -}}
+{{- range $pod.tolerations -}}
+{{- if and (eq (.key | default $taint.key) $taint.key) (eq (.effect | default $taint.effect) $taint.effect) }}{{ $harmless = true }}{{ end -}}
+{{- end -}}
+{{- if not $harmless }}{{ $excluded = true }}{{ end -}}
+{{- end -}}
+{{- if and $selected $excluded }}{{ $tainted = add1 $tainted }}{{ else if $selected }}{{ $usable = add1 $usable }}{{ end -}}
+{{- end -}}
+{{- if and (eq $usable 1) (gt $tainted 0) -}}
+{{- range $pod.topologySpreadConstraints }}{{ $_ := set . "nodeTaintsPolicy" "Honor" }}{{ end -}}
 {{- end -}}
 {{- end -}}
 

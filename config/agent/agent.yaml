@@ -72,7 +72,8 @@ spec:
         runAsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       # The replicas share a node only if the cluster has no other. While one of two nodes is drained, a replica
-      # waits for it, because Kubernetes would not move that replica back.
+      # waits for it, because Kubernetes would not move that replica back. If taints always exclude all other nodes,
+      # add "nodeTaintsPolicy: Honor".
       topologySpreadConstraints:
       - topologyKey: kubernetes.io/hostname
         maxSkew: 1

@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -221,7 +222,7 @@ func networkAround(address netip.Addr, ipv4Bits, ipv6Bits int) string {
 
 // installAgent applies the agent's permissions, its join token and its Deployment.
 func (h *Hub) installAgent(ctx context.Context, cluster *Cluster, o JoinOptions, token *JoinToken) error {
-	deployment, err := h.agentDeployment(o)
+	deployment, err := h.agentDeployment(ctx, cluster, o)
 	if err != nil {
 		return err
 	}
@@ -243,11 +244,15 @@ func (h *Hub) installAgent(ctx context.Context, cluster *Cluster, o JoinOptions,
 	return cluster.Apply(ctx, client.ApplyConfigurationFromUnstructured(deployment), client.ForceOwnership)
 }
 
-func (h *Hub) agentDeployment(o JoinOptions) (*unstructured.Unstructured, error) {
+func (h *Hub) agentDeployment(ctx context.Context, cluster *Cluster, o JoinOptions) (*unstructured.Unstructured, error) {
 	d, err := agent.Deployment()
 	if err != nil {
 		return nil, err
 	}
+	if err := cluster.allowSharedNode(ctx, &d.Spec.Template.Spec); err != nil {
+		return nil, err
+	}
+
 	container := &d.Spec.Template.Spec.Containers[0]
 	container.Image = o.Image
 	container.Args = append(container.Args, "--tenant="+o.Name)
@@ -274,16 +279,17 @@ func (h *Hub) agentDeployment(o JoinOptions) (*unstructured.Unstructured, error)
 
 // WaitForAgent waits until a cluster's agent is rolled out and connected to the hub.
 func (h *Hub) WaitForAgent(ctx context.Context, cluster *Cluster, tenant string) error {
-	if err := h.wait(ctx, "the agent", func() error { return cluster.checkAgentRolledOut(ctx) }); err != nil {
+	if err := h.wait(ctx, "the agent", func() error { return h.checkAgentRolledOut(ctx, cluster) }); err != nil {
 		return err
 	}
 	t := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: tenant}}
 	return h.waitForCondition(ctx, t, v1alpha1.ConditionAgentConnected, "the agent to connect")
 }
 
-// checkAgentRolledOut returns why the agent's Deployment is not rolled out, or nil.
-func (c *Cluster) checkAgentRolledOut(ctx context.Context) error {
-	d, err := c.agent(ctx)
+// checkAgentRolledOut returns why the agent's Deployment is not rolled out, or nil. It only warns about a
+// standby replica that waits for a Node.
+func (h *Hub) checkAgentRolledOut(ctx context.Context, cluster *Cluster) error {
+	d, err := cluster.agent(ctx)
 	if err != nil {
 		return err
 	}
@@ -295,31 +301,49 @@ func (c *Cluster) checkAgentRolledOut(ctx context.Context) error {
 	if updated && d.Status.AvailableReplicas >= *d.Spec.Replicas {
 		return nil
 	}
-	return errors.New(c.describePods(ctx, d))
+
+	pods := &corev1.PodList{}
+	if err := cluster.List(ctx, pods, client.InNamespace(d.Namespace), client.MatchingLabels(d.Spec.Selector.MatchLabels)); err != nil {
+		return err
+	}
+	if updated && d.Status.AvailableReplicas > 0 {
+		for i := range pods.Items {
+			if problem := schedulingProblem(&pods.Items[i]); problem != "" {
+				h.progress("Warning: the agent has no standby replica until another node can run it: %s", problem)
+				return nil
+			}
+		}
+	}
+	return errors.New(cluster.describePods(ctx, pods.Items))
 }
 
-// describePods returns the most specific reason why a Deployment is not ready.
-func (c *Cluster) describePods(ctx context.Context, d *appsv1.Deployment) string {
-	pods := &corev1.PodList{}
-	if err := c.List(ctx, pods, client.InNamespace(d.Namespace), client.MatchingLabels(d.Spec.Selector.MatchLabels)); err != nil {
-		return err.Error()
-	}
-	for i := range pods.Items {
-		if problem := c.podProblem(ctx, &pods.Items[i]); problem != "" {
+// describePods returns the most specific reason why a Deployment's Pods are not ready.
+func (c *Cluster) describePods(ctx context.Context, pods []corev1.Pod) string {
+	// A standby replica that waits for a Node must not hide why the other one fails.
+	unscheduled := ""
+	for i := range pods {
+		if problem := c.podProblem(ctx, &pods[i]); problem != "" {
 			return problem
 		}
-	}
-	return "its Pods are starting"
-}
-
-// podProblem returns why a Pod is not ready, or "" if it shows no problem.
-func (c *Cluster) podProblem(ctx context.Context, pod *corev1.Pod) string {
-	for _, condition := range pod.Status.Conditions {
-		if condition.Reason == corev1.PodReasonUnschedulable {
-			return "its Pod cannot be scheduled: " + condition.Message
+		if problem := schedulingProblem(&pods[i]); problem != "" {
+			unscheduled = "its Pod cannot be scheduled: " + problem
 		}
 	}
+	return cmp.Or(unscheduled, "its Pods are starting")
+}
 
+// schedulingProblem returns why no Node accepts a Pod, or "".
+func schedulingProblem(pod *corev1.Pod) string {
+	for _, condition := range pod.Status.Conditions {
+		if condition.Reason == corev1.PodReasonUnschedulable {
+			return condition.Message
+		}
+	}
+	return ""
+}
+
+// podProblem returns why a Pod's containers are not ready, or "" if they show no problem.
+func (c *Cluster) podProblem(ctx context.Context, pod *corev1.Pod) string {
 	for _, container := range pod.Status.ContainerStatuses {
 		if waiting := container.State.Waiting; waiting != nil && waiting.Message != "" {
 			return waiting.Reason + ": " + waiting.Message
