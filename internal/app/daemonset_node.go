@@ -12,7 +12,7 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 )
 
-// annotationDrainCause on a Proxy means that the proxy set spec.draining itself, and will clear it.
+// annotationDrainCause on a Proxy records the last drainCause that the proxy has acted on.
 const annotationDrainCause = "fairlead.dev/drain-cause"
 
 // drainCause says why a proxy drains itself.
@@ -32,19 +32,25 @@ func drainCauseOf(node *corev1.Node) drainCause {
 }
 
 // setDrainCause updates spec.draining when the cause changes. An administrator can therefore undo the
-// proxy's drain, and the proxy never ends a drain that an administrator started.
+// proxy's drain. The proxy never ends a drain that an administrator started or confirmed.
 func setDrainCause(proxy *v1alpha1.Proxy, cause drainCause) {
-	previous := drainCause(proxy.Annotations[annotationDrainCause])
-	byAdministrator := previous == noDrain && proxy.Spec.Draining
-	if cause == previous || byAdministrator {
+	if cause == drainCause(proxy.Annotations[annotationDrainCause]) {
 		return
 	}
 
-	proxy.Spec.Draining = cause != noDrain
 	if cause == noDrain {
+		if metav1.HasAnnotation(proxy.ObjectMeta, v1alpha1.AnnotationAutomaticDrain) {
+			proxy.Spec.Draining = false
+		}
 		delete(proxy.Annotations, annotationDrainCause)
-	} else {
-		metav1.SetMetaDataAnnotation(&proxy.ObjectMeta, annotationDrainCause, string(cause))
+		delete(proxy.Annotations, v1alpha1.AnnotationAutomaticDrain)
+		return
+	}
+
+	metav1.SetMetaDataAnnotation(&proxy.ObjectMeta, annotationDrainCause, string(cause))
+	if !proxy.Spec.Draining {
+		proxy.Spec.Draining = true
+		metav1.SetMetaDataAnnotation(&proxy.ObjectMeta, v1alpha1.AnnotationAutomaticDrain, "true")
 	}
 }
 

@@ -4,8 +4,13 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/cli/drain"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/yaml"
 )
 
@@ -44,7 +49,13 @@ func TestPlacementDistinguishesRemovalFromRestart(t *testing.T) {
 }
 
 func TestOwnDrainRespectsAdministrator(t *testing.T) {
+	scheme, err := kubeclient.Scheme()
+	if err != nil {
+		t.Fatal(err)
+	}
 	proxy := &v1alpha1.Proxy{}
+	proxy.Name = "hub-1"
+
 	expect := func(cause drainCause, want bool) {
 		t.Helper()
 		setDrainCause(proxy, cause)
@@ -53,13 +64,32 @@ func TestOwnDrainRespectsAdministrator(t *testing.T) {
 		}
 	}
 
+	drainProxy := func(draining bool) {
+		t.Helper()
+		hub := &inspect.Hub{Client: fake.NewClientBuilder().WithScheme(scheme).WithObjects(proxy).Build()}
+		if err := drain.SetProxyDraining(t.Context(), hub, proxy.Name, draining); err != nil {
+			t.Fatal(err)
+		}
+		if err := hub.Client.Get(t.Context(), client.ObjectKeyFromObject(proxy), proxy); err != nil {
+			t.Fatal(err)
+		}
+	}
+
 	expect(drainForCordon, true)
-	proxy.Spec.Draining = false // drain proxy --undo
+	drainProxy(false)
 	expect(drainForCordon, false)
 	expect(drainForRemoval, true)
 	expect(noDrain, false)
 
-	proxy.Spec.Draining = true // drain proxy
+	// A drain outlasts the cordon, whichever came first.
+	expect(drainForCordon, true)
+	drainProxy(true)
 	expect(drainForCordon, true)
 	expect(noDrain, true)
+	expect(drainForCordon, true)
+	expect(noDrain, true)
+
+	expect(drainForCordon, true)
+	drainProxy(false)
+	expect(drainForCordon, false)
 }

@@ -145,6 +145,9 @@ const (
 	AnnotationLoadBalancer = "fairlead.dev/loadbalancer"
 	// AnnotationNode on a Proxy names the hub's Node on which the proxy runs as a Pod.
 	AnnotationNode = "fairlead.dev/node"
+	// AnnotationAutomaticDrain on a Proxy means that the proxy set spec.draining itself, and will clear it.
+	// Remove the annotation to keep the proxy drained.
+	AnnotationAutomaticDrain = "fairlead.dev/automatic-drain"
 	// AnnotationTokenExpires on a Proxy or an agent's Lease is the time, in RFC 3339 format, at which
 	// the component's token for the hub expires.
 	AnnotationTokenExpires = "fairlead.dev/token-expires"

@@ -74,11 +74,12 @@ func canTakeOver(o *inspect.Objects, p, other *v1alpha1.Proxy) bool {
 	})
 }
 
-// SetProxyDraining sets or clears spec.draining of a Proxy.
+// SetProxyDraining sets or clears spec.draining of a Proxy. The setting then outlasts a cordon of its Node.
 func SetProxyDraining(ctx context.Context, h *inspect.Hub, name string, draining bool) error {
 	p := &v1alpha1.Proxy{}
 	p.Name = name
-	return h.Client.Patch(ctx, p, client.RawPatch(types.MergePatchType, fmt.Appendf(nil, `{"spec":{"draining":%t}}`, draining)))
+	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:null}},"spec":{"draining":%t}}`, v1alpha1.AnnotationAutomaticDrain, draining)
+	return h.Client.Patch(ctx, p, client.RawPatch(types.MergePatchType, patch))
 }
 
 // WriteText prints the plan or result of a drain.
