@@ -422,6 +422,11 @@ spec:
                 - Namespace
                 - Any
                 type: string
+              takeOverOnly:
+                description: |-
+                  takeOverOnly allocates an address only to a Service that already has it. Set it if another load
+                  balancer assigns the addresses in ranges. It overrides requestable.
+                type: boolean
               unreachableProxyPolicy:
                 description: |-
                   unreachableProxyPolicy selects whether a released address stays reserved (Retain) or can be
@@ -457,6 +462,8 @@ spec:
               rule: 'has(self.proxyHosts) || (has(self.granularity) ? self.granularity
                 : ''Address'') == (has(oldSelf.granularity) ? oldSelf.granularity
                 : ''Address'')'
+            - message: takeOverOnly requires ranges
+              rule: has(self.ranges) || !has(self.takeOverOnly) || !self.takeOverOnly
           status:
             description: |-
               AddressPoolStatus counts a pool's addresses, or its ports if spec.granularity is Port. A port is

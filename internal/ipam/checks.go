@@ -2,6 +2,7 @@ package ipam
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -39,7 +40,7 @@ func (c *chooser) checkNewAllocation(pool *poolState) *diag.Problem {
 	if p := c.checkFrozen(pool.Name); p != nil {
 		return p
 	}
-	return checkRestoring(pool)
+	return checkAutomatic(pool)
 }
 
 func (c *chooser) checkFamily(pool *poolState) *diag.Problem {
@@ -53,7 +54,25 @@ func (c *chooser) checkFamily(pool *poolState) *diag.Problem {
 	return nil
 }
 
-func checkRestoring(pool *poolState) *diag.Problem {
+// checkTakeOver returns a problem if another load balancer may have given address a to someone else.
+func (c *chooser) checkTakeOver(pool *poolState, a netip.Addr) *diag.Problem {
+	if pool.TakeOverOnly && !slices.Contains(c.Published, a) {
+		return takeOverOnlyProblem(pool)
+	}
+	return nil
+}
+
+func takeOverOnlyProblem(pool *poolState) *diag.Problem {
+	return diag.Problemf(clusterv1.ReasonPoolNotAllowed,
+		"Another load balancer assigns the addresses of pool %s, so only a Service that already has one can use it. "+
+			"Select another pool, or remove the request for this pool.", pool.Name)
+}
+
+// checkAutomatic returns a problem if the pool's addresses may be in use although they look free.
+func checkAutomatic(pool *poolState) *diag.Problem {
+	if pool.TakeOverOnly {
+		return takeOverOnlyProblem(pool)
+	}
 	if !pool.Restoring {
 		return nil
 	}

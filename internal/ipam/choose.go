@@ -269,6 +269,9 @@ func (c *chooser) tryAllocate(want netip.Addr, implicit bool) ([]Step, *diag.Pro
 	if p := c.checkPool(pool); p != nil {
 		return nil, p
 	}
+	if p := c.checkTakeOver(pool, want); p != nil {
+		return nil, p
+	}
 	if c.Owner.Tenant != "" && !implicit && !pool.Requestable && !pool.Restoring {
 		return nil, diag.Problemf(clusterv1.ReasonAddressNotRequestable, "Address pool %s does not allow requesting a specific address. Remove the request for %s, or ask the hub administrator to set the pool's requestable field to true.", pool.Name, want)
 	}
@@ -306,7 +309,7 @@ func (c *chooser) tryReclaim(e Entry) []Step {
 	if len(e.Holders) != 1 || e.ProxyPool != c.ProxyPool || pool == nil || !slices.Contains(c.Pools, e.Pool) || pool.Unusable != "" || !pool.Allows(c.Owner) || !pool.contains(e) || c.lostHostFamily(e) {
 		return nil
 	}
-	if c.lacksClaim(e) {
+	if c.lacksClaim(e) || c.checkTakeOver(pool, e.Address) != nil {
 		return nil
 	}
 	requested := c.requested()

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"k8s.io/apimachinery/pkg/labels"
 )
 
@@ -26,6 +27,54 @@ func TestPublishedAddressGrantsOnlyFreeAddresses(t *testing.T) {
 		if d := l.Decide(n, nil); d.Reason != want || d.IsPending() != (want != "") {
 			t.Errorf("%s: got %+v, want reason %q", address, d, want)
 		}
+	}
+}
+
+// takenOver returns the request of a Service to which another load balancer has assigned address.
+func takenOver(name, address string) Request {
+	n := newRequest("a", name, 80)
+	n.Addresses = []netip.Addr{netip.MustParseAddr(address)}
+	n.Published = n.Addresses
+	n.OriginKind = v1alpha1.OriginService
+	return n
+}
+
+func TestTakeOverOnlyPoolAssignsNoAddress(t *testing.T) {
+	l, foreign := New(), pool(t, "public", 1, "192.0.2.0/29")
+	foreign.TakeOverOnly = true
+	l.SetPools([]Pool{foreign})
+
+	holder := takenOver("holder", "192.0.2.5")
+	holder.Settings.SharingKey = "k"
+	if got := addressesOf(l.Decide(holder, nil)); got != "192.0.2.5" {
+		t.Fatalf("the Service that has 192.0.2.5 got %q", got)
+	}
+	decideAndApply(l, holder)
+
+	for name, edit := range map[string]func(*Request){
+		"any address":      func(*Request) {},
+		"specific address": func(n *Request) { n.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.6")} },
+		"sharing key":      func(n *Request) { n.Settings.SharingKey = "k" },
+	} {
+		n := newRequest("a", "new", 443)
+		edit(&n)
+		if d := l.Decide(n, nil); !d.IsPending() || d.Reason != clusterv1.ReasonPoolNotAllowed {
+			t.Errorf("%s: got %+v, want reason %s", name, d, clusterv1.ReasonPoolNotAllowed)
+		}
+	}
+}
+
+func TestTakenOverServicesFollowSwapByOtherLoadBalancer(t *testing.T) {
+	l, foreign := New(), pool(t, "public", 1, "192.0.2.0/29")
+	foreign.TakeOverOnly = true
+	foreign.Requestable = false
+	l.SetPools([]Pool{foreign})
+	decideAndApply(l, takenOver("x", "192.0.2.1"))
+	decideAndApply(l, takenOver("y", "192.0.2.2"))
+
+	waiting := func(Ref) (Request, bool) { return takenOver("y", "192.0.2.1"), true }
+	if got := l.Swap(takenOver("x", "192.0.2.2"), waiting); len(got) != 2 {
+		t.Errorf("got entries %+v, want both addresses", got)
 	}
 }
 

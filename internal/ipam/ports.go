@@ -114,7 +114,7 @@ func (c *chooser) allocatePorts(pool *poolState, explicit bool) ([]Step, *diag.P
 	if p := c.checkFamily(pool); p != nil {
 		return nil, p
 	}
-	if p := checkRestoring(pool); p != nil && !explicit {
+	if p := checkAutomatic(pool); p != nil && !explicit {
 		return nil, p
 	}
 	if pool.Hosts != "" {

@@ -64,7 +64,9 @@ func (c *chooser) mayTakeOver(e Entry) bool {
 		return false // Only a release confirms that a provider or other proxies no longer serve it.
 	case e.Phase != Allocated, len(e.Holders) != 1, c.isForeign(e):
 		return false
-	case pool == nil, !slices.Contains(c.Pools, e.Pool), !pool.contains(e), !pool.Requestable, pool.Restoring:
+	case pool == nil, !slices.Contains(c.Pools, e.Pool), !pool.contains(e), pool.Restoring:
+		return false
+	case !pool.Requestable && !slices.Contains(c.Published, e.Address), c.checkTakeOver(pool, e.Address) != nil:
 		return false
 	}
 	return c.checkPool(pool) == nil && c.checkFrozen(e.Pool) == nil && c.checkConsent(pool, e) == nil &&

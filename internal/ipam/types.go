@@ -114,6 +114,8 @@ type Pool struct {
 	MaxPerTenant int
 	// Requestable allows Tenants to request specific addresses.
 	Requestable bool
+	// TakeOverOnly allocates only the addresses in a request's Published.
+	TakeOverOnly bool
 	// Restoring pauses automatic allocation during a hub restore. Specific addresses can be requested
 	// meanwhile, even if Requestable is false.
 	Restoring bool

@@ -174,6 +174,7 @@ func invalidSpecs() []invalidSpec {
 		pool(`{proxyHosts: {pool: edge, ports: 1-2}, granularity: Address}`, "spec", "granularity must be Port or unset when proxyHosts is set"),
 		pool(`{proxyHosts: {pool: edge, ports: 1-2}, sharingPolicy: Namespace}`, "spec", "with Port granularity or proxyHosts, sharingPolicy must be Any or unset"),
 		pool(`{ranges: [192.0.2.0/26], granularity: Port, sharingPolicy: None}`, "spec", "sharingPolicy must be Any or unset"),
+		pool(`{proxyHosts: {pool: edge, ports: 1-2}, takeOverOnly: true}`, "spec", "takeOverOnly requires ranges"),
 		pool(`{ranges: [192.0.2.0/26], granularity: Bit}`, "spec.granularity", `"Address", "Port"`),
 		pool(`{ranges: [192.0.2.0/26], sharingPolicy: Never}`, "spec.sharingPolicy", `"None", "Namespace", "Any"`),
 		pool(`{ranges: [192.0.2.0/26], maxPerTenant: -1}`, "spec.maxPerTenant", "0"),

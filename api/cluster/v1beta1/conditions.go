@@ -68,7 +68,8 @@ const (
 	// the class.
 	ReasonPoolNotFound = "PoolNotFound"
 	// ReasonPoolNotAllowed: the namespace is not allowed to use the address pool; ask the hub
-	// administrator to update the pool's spec.allowedConsumers.
+	// administrator to update the pool's spec.allowedConsumers. If the pool has spec.takeOverOnly,
+	// select another one.
 	ReasonPoolNotAllowed = "PoolNotAllowed"
 	// ReasonPoolExhausted: the address pool has no free address; delete a LoadBalancer, or ask the
 	// hub administrator to extend the pool. Allocation resumes automatically.

@@ -165,6 +165,7 @@ type AllowedConsumers struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.proxyHosts) || !has(self.granularity) || self.granularity == 'Port'",message="granularity must be Port or unset when proxyHosts is set"
 // +kubebuilder:validation:XValidation:rule="!has(self.sharingPolicy) || self.sharingPolicy == 'Any' || !has(self.proxyHosts) && (!has(self.granularity) || self.granularity == 'Address')",message="with Port granularity or proxyHosts, sharingPolicy must be Any or unset"
 // +kubebuilder:validation:XValidation:rule="has(self.proxyHosts) || (has(self.granularity) ? self.granularity : 'Address') == (has(oldSelf.granularity) ? oldSelf.granularity : 'Address')",message="granularity is immutable: create another pool"
+// +kubebuilder:validation:XValidation:rule="has(self.ranges) || !has(self.takeOverOnly) || !self.takeOverOnly",message="takeOverOnly requires ranges"
 type AddressPoolSpec struct {
 	// ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. In a CIDR other than a /32,
 	// addresses that end in .0 or .255 are allocated only on request, as is the first address of an
@@ -200,6 +201,10 @@ type AddressPoolSpec struct {
 	// requestable allows tenants to request specific addresses. Defaults to false.
 	// +optional
 	Requestable bool `json:"requestable,omitempty"`
+	// takeOverOnly allocates an address only to a Service that already has it. Set it if another load
+	// balancer assigns the addresses in ranges. It overrides requestable.
+	// +optional
+	TakeOverOnly bool `json:"takeOverOnly,omitempty"`
 	// quarantine is how long a released address cannot be reused after all proxies have stopped
 	// serving it. Defaults to 0s.
 	// +optional

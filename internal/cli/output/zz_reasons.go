@@ -192,7 +192,7 @@ func reasonText(reason string) string {
 	case "PoolExhausted":
 		return "The address pool has no free address; delete a LoadBalancer, or ask the hub administrator to extend the pool. Allocation resumes automatically."
 	case "PoolNotAllowed":
-		return "The namespace is not allowed to use the address pool; ask the hub administrator to update the pool's spec.allowedConsumers."
+		return "The namespace is not allowed to use the address pool; ask the hub administrator to update the pool's spec.allowedConsumers. If the pool has spec.takeOverOnly, select another one."
 	case "PoolNotFound":
 		return "The address pool does not exist; ask the hub administrator to create it or fix the class."
 	case "PortInUse":

@@ -18,6 +18,7 @@ func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 	out := ipam.Pool{
 		Name: p.Name, Created: p.CreationTimestamp.Time, SharingPolicy: ipam.SharingNamespace, MaxPerTenant: ipam.Unlimited,
 		Requestable: p.Spec.Requestable, Restoring: p.Spec.Restoring, IgnoreUnreachable: p.Spec.UnreachableProxyPolicy == kube.UnreachableProxyRelease, Unusable: unusable(p),
+		TakeOverOnly: p.Spec.TakeOverOnly,
 	}
 	if p.Spec.Granularity == v1alpha1.GranularityPort {
 		out.ByPort, out.SharingPolicy = true, ipam.SharingAny

@@ -10,6 +10,7 @@ spec:
   sharingPolicy: Namespace
   maxPerTenant: 20
   requestable: true
+  takeOverOnly: true
   quarantine: 1m0s
   unreachableProxyPolicy: Retain
   restoring: true
