@@ -36,10 +36,39 @@ The charts have no copies of the manifests. They read the files in config/ and c
 {{- with $.affinity }}{{ $_ = set $pod "affinity" . }}{{ end -}}
 {{- with $.annotations }}{{ $_ = set $object.spec.template.metadata "annotations" . }}{{ end -}}
 {{- $_ = set $pod "nodeSelector" (merge (dict "kubernetes.io/os" "linux") ($.values.nodeSelector | default dict)) -}}
+{{- if $pod.topologySpreadConstraints }}{{ include "fairlead.allowSharedNode" $pod }}{{ end -}}
 {{- if $.without }}{{ $_ = unset $pod "volumes" }}{{ $_ = unset $container "volumeMounts" }}{{ end }}
 ---
 {{ toYaml $object }}
 {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+fairlead.allowSharedNode edits a Pod spec so that its replicas can share a node if lasting taints exclude all other nodes,
+as with "fairlead join". Taints with the prefix "node." are temporary.
+*/}}
+{{- define "fairlead.allowSharedNode" -}}
+{{- $pod := . -}}
+{{- $usable := 0 -}}
+{{- $tainted := 0 -}}
+{{- range $node := (lookup "v1" "Node" "" "").items -}}
+{{- $selected := true -}}
+{{- range $key, $value := $pod.nodeSelector -}}
+{{- if ne (dig "labels" $key "" $node.metadata) (toString $value) }}{{ $selected = false }}{{ end -}}
+{{- end -}}
+{{- $excluded := false -}}
+{{- range $taint := $node.spec.taints -}}
+{{- $harmless := or (eq $taint.effect "PreferNoSchedule") (hasPrefix "node." $taint.key) -}}
+{{- range $pod.tolerations -}}
+{{- if and (eq (.key | default $taint.key) $taint.key) (eq (.effect | default $taint.effect) $taint.effect) }}{{ $harmless = true }}{{ end -}}
+{{- end -}}
+{{- if not $harmless }}{{ $excluded = true }}{{ end -}}
+{{- end -}}
+{{- if and $selected $excluded }}{{ $tainted = add1 $tainted }}{{ else if $selected }}{{ $usable = add1 $usable }}{{ end -}}
+{{- end -}}
+{{- if and (eq $usable 1) (gt $tainted 0) -}}
+{{- range $pod.topologySpreadConstraints }}{{ $_ := set . "nodeTaintsPolicy" "Honor" }}{{ end -}}
 {{- end -}}
 {{- end -}}
 
@@ -124,7 +153,7 @@ subjects: [{kind: ServiceAccount, name: {{ .account }}, namespace: fairlead-syst
 
 {{/*
 fairlead.defaultController prints whether the agent serves Services without a class. Unless the values say so,
-an installed agent keeps its setting, and a new one leaves them to another load balancer, as with "fairlead join".
+the setting of an installed or previous agent stays, and a first one leaves them to another load balancer, as with "fairlead join".
 */}}
 {{- define "fairlead.defaultController" -}}
 {{- $installed := lookup "apps/v1" "Deployment" "fairlead-system" "fairlead-agent" -}}
@@ -134,12 +163,19 @@ an installed agent keeps its setting, and a new one leaves them to another load 
 {{ not (has "--default-controller=false" (first $installed.spec.template.spec.containers).args) }}
 {{- else -}}
 {{- $other := .Capabilities.APIVersions.Has "metallb.io/v1beta1" -}}
-{{- range (lookup "v1" "Service" "" "").items -}}
-{{- $claimed := dig "annotations" "fairlead.dev/loadbalancer" "" .metadata -}}
-{{- $ours := and $claimed (not (has "fairlead.dev/loadbalancer" .metadata.finalizers)) -}}
-{{- if and (not .spec.loadBalancerClass) (dig "status" "loadBalancer" "ingress" list .) (not $ours) }}{{ $other = true }}{{ end -}}
+{{- $services := (lookup "v1" "Service" "" "").items -}}
+{{- /* Every cluster has a Service, so an empty list means that lookup is unavailable, as in Argo CD. */ -}}
+{{- if and $other (not $services) -}}
+{{- fail "MetalLB's CRDs are installed, and the chart cannot read the cluster's Services; set agent.defaultController to true if Fairlead serves Services without a class, or else to false" -}}
 {{- end -}}
-{{ not $other }}
+{{- $served := false -}}
+{{- range $services -}}
+{{- if and (not .spec.loadBalancerClass) (dig "status" "loadBalancer" "ingress" list .) -}}
+{{- $claimed := dig "annotations" "fairlead.dev/loadbalancer" "" .metadata -}}
+{{- if and $claimed (not (has "fairlead.dev/loadbalancer" .metadata.finalizers)) }}{{ $served = true }}{{ else }}{{ $other = true }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{ or $served (not $other) }}
 {{- end -}}
 {{- end -}}
 

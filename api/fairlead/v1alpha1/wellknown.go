@@ -64,6 +64,8 @@ const (
 	AnnotationOrigin = "fairlead.dev/origin"
 	// AnnotationOriginUID is the UID of the object in AnnotationOrigin.
 	AnnotationOriginUID = "fairlead.dev/origin-uid"
+	// AnnotationTakenOver is "true" on the LoadBalancer of a Service that is served because of LabelTakeOver.
+	AnnotationTakenOver = "fairlead.dev/taken-over"
 	// AnnotationReadyTargets on a LoadBalancer is a comma-separated list of the targets that are
 	// expected to pass its health check. When it changes, proxies check the affected targets
 	// immediately. An empty value has no effect. It is not part of the spec, so that Pod changes do
@@ -143,6 +145,9 @@ const (
 	AnnotationLoadBalancer = "fairlead.dev/loadbalancer"
 	// AnnotationNode on a Proxy names the hub's Node on which the proxy runs as a Pod.
 	AnnotationNode = "fairlead.dev/node"
+	// AnnotationAutomaticDrain on a Proxy means that the proxy set spec.draining itself, and will clear it.
+	// Remove the annotation to keep the proxy drained.
+	AnnotationAutomaticDrain = "fairlead.dev/automatic-drain"
 	// AnnotationTokenExpires on a Proxy or an agent's Lease is the time, in RFC 3339 format, at which
 	// the component's token for the hub expires.
 	AnnotationTokenExpires = "fairlead.dev/token-expires"
