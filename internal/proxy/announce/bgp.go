@@ -84,6 +84,17 @@ func (c *Coordinator) connectBGP() {
 	}
 }
 
+// hasSessionFor reports whether an established session carries the routes of a family.
+func (b *bgpState) hasSessionFor(f family) bool {
+	if b.speaker == nil {
+		return false
+	}
+	return slices.ContainsFunc(b.peers, func(peer bgp.Peer) bool {
+		session := b.speaker.Session(peer.Address)
+		return session.Established && slices.Contains(carriedFamilies(peer, session), f)
+	})
+}
+
 func planBGP(proxyName string, config *Config, links []link) bgpPlan {
 	spec := config.Pool.BGP
 	if spec == nil || len(spec.Peers) == 0 {

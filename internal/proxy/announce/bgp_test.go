@@ -99,21 +99,74 @@ func TestDrainingProxyWithdrawsRoutesUnlessAllDrain(t *testing.T) {
 	}
 }
 
-func TestDrainingProxyKeepsRoutesUntilPeerHasSession(t *testing.T) {
+func TestRouteIsLeftOnlyToPeerWithSession(t *testing.T) {
+	causes := map[string]func(*node){
+		"draining": func(n *node) { n.draining = true },
+		"degraded": func(n *node) {
+			n.dataplane.Failing = true
+			n.reportDataplane()
+		},
+		"yielding": func(n *node) { n.findings[remoteAddress] = faults(1, 1) },
+	}
+	for name, impair := range causes {
+		for hub, unreachable := range map[string]bool{"hub up": false, "hub down": true} {
+			t.Run(name+"/"+hub, func(t *testing.T) {
+				simulate(t, func(t *testing.T, l *lan) {
+					a, b := l.add("a"), l.add("b")
+					l.pool.BGP = peerWith(localRouter)
+					established := b.session
+					b.session = bgp.Session{}
+					l.start(viaBGP(remoteAddress))
+
+					impair(a)
+					l.settle()
+					l.expectAdvertising("a b", remoteAddress)
+					if status := a.status(); status.Drained || status.Yielded[remoteAddress] {
+						t.Errorf("a reports that it has left the address to b: %+v", status)
+					}
+
+					a.hubUnreachable = unreachable
+					b.hubUnreachable = unreachable
+					b.session = established
+					l.run(afterFailover)
+					l.expectAdvertising("b", remoteAddress)
+
+					b.session = bgp.Session{}
+					l.run(afterFailover)
+					l.expectAdvertising("a b", remoteAddress)
+				})
+			})
+		}
+	}
+}
+
+func TestRouteIsLeftOnlyToPeerWhoseSessionCarriesItsFamily(t *testing.T) {
 	simulate(t, func(t *testing.T, l *lan) {
 		a, b := l.add("a"), l.add("b")
+		b.session.IPv6 = false
 		l.pool.BGP = peerWith(localRouter)
-		established := b.session
-		b.session.Established = false
-		l.start(viaBGP(remoteAddress))
+		l.start(viaBGP(remoteAddress), viaBGP(address6))
 
 		a.draining = true
 		l.settle()
-		l.expectAdvertising("a b", remoteAddress)
-
-		b.session = established
-		l.settle()
 		l.expectAdvertising("b", remoteAddress)
+		l.expectAdvertising("a b", address6)
+	})
+}
+
+func TestFittestProxyWithSessionAdvertises(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, b, c := l.addThree()
+		c.session = bgp.Session{}
+		l.pool.BGP = peerWith(localRouter)
+		l.start(viaBGP(remoteAddress), viaLayer2(address4))
+
+		a.draining = true
+		b.dataplane.Failing = true
+		b.reportDataplane()
+		l.settle()
+		l.expectAdvertising("b c", remoteAddress)
+		l.expectOwner(address4, "c")
 	})
 }
 

@@ -54,6 +54,7 @@ func (c *Coordinator) exchangeHeartbeats(s *subnet, local membership.Local) {
 	statusBefore := s.group.Status()
 	announcersBefore := s.group.Announcers()
 	local.HasDefaultRoute = s.defaultRoute == routed
+	local.HasBGPSession = c.bgp.hasSessionFor(s.family())
 	local.Assessment = s.assessment
 	result := s.group.Tick(local)
 	for _, packet := range result.Send {

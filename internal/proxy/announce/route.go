@@ -255,7 +255,8 @@ func (c *Coordinator) shouldAnswer(r *route) bool {
 	return r.subnet.group.Owner(r.Address) == c.options.Name
 }
 
-// shouldAdvertise reports whether this proxy is among those that advertise a route with BGP.
+// shouldAdvertise reports whether this proxy is among those that advertise a route with BGP. It leaves
+// the route only to a fitter peer that has a session.
 func (c *Coordinator) shouldAdvertise(r *route) bool {
 	if c.bgp.speaker == nil {
 		return false
@@ -263,14 +264,11 @@ func (c *Coordinator) shouldAdvertise(r *route) bool {
 	if c.config.Draining && c.unmonitoredPeerAdvertises(r.subnet) {
 		return false
 	}
-	if c.config.Draining && !slices.ContainsFunc(c.config.Peers, Peer.attractsTraffic) {
-		return true // Heartbeats do not show that a peer has no BGP session.
-	}
 	if !r.subnet.isUsable() {
 		// With a link down, the routes may still be usable through a router on another link.
 		return true
 	}
-	return slices.Contains(r.subnet.group.Candidates(r.Address), c.options.Name)
+	return r.subnet.group.ShouldAdvertise(r.Address)
 }
 
 // unmonitoredPeerAdvertises reports whether, according to the hub, a proxy advertises routes whose

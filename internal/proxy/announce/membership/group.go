@@ -84,6 +84,8 @@ type Local struct {
 	ForwardsInKernel bool
 	// HasDefaultRoute refers to the IP family of the subnet.
 	HasDefaultRoute bool
+	// HasBGPSession is true if an established session carries the IP family of the subnet.
+	HasBGPSession bool
 	// Digest identifies the set of addresses in the configuration.
 	Digest  uint64
 	Version Version
@@ -115,6 +117,8 @@ type peer struct {
 	// status is the status that counts for ownership. It outlasts a restart of the peer. Starting
 	// means that the peer owns nothing.
 	status Status
+	// hasBGPSession outlasts a restart of the peer, like its status.
+	hasBGPSession bool
 	// relays is true if the peer's host belongs in the ring.
 	relays bool
 	// fencedUsAt is the peer's version if it says that this proxy is fenced, and nil otherwise.
@@ -156,6 +160,7 @@ func (p *peer) record(h heartbeat) {
 		return
 	}
 	p.status = h.Status
+	p.hasBGPSession = h.hasBGPSession()
 	p.statusAge = 0
 	p.relays = h.Ring != 0
 }
@@ -204,10 +209,13 @@ type member struct {
 	name    string
 	status  Status
 	reports reportList
+	// hasBGPSession is set only for peers.
+	hasBGPSession bool
 }
 
 func (m member) equal(other member) bool {
-	return m.name == other.name && m.status == other.status && m.reports.ownership == other.reports.ownership
+	return m.name == other.name && m.status == other.status &&
+		m.reports.ownership == other.reports.ownership && m.hasBGPSession == other.hasBGPSession
 }
 
 // Group is this proxy's view of one subnet. It is not safe for concurrent use.
@@ -419,7 +427,7 @@ type Result struct {
 	Send []Packet
 	// Probe lists the hosts to ask for their hardware address.
 	Probe []netip.Addr
-	// OwnersChanged is true if Owner may return other results than before.
+	// OwnersChanged is true if Owner or ShouldAdvertise may return other results than before.
 	OwnersChanged bool
 	// Repeat is true if this proxy must announce its addresses again.
 	Repeat bool
@@ -539,6 +547,7 @@ func (g *Group) updateSelf(local Local) {
 	g.self.HasDefaultRoute = local.HasDefaultRoute
 	g.self.Digest = local.Digest
 	g.self.Version = local.Version
+	g.self.extension = extensionFor(local)
 
 	g.updateClaim(local)
 
@@ -569,7 +578,7 @@ func (g *Group) updateMembers() (changed bool) {
 	members := []member{{name: g.options.Name, status: g.self.Status, reports: g.reports}}
 	for _, p := range g.peers {
 		if !p.Fenced {
-			members = append(members, member{name: p.Name, status: p.status, reports: p.reports})
+			members = append(members, member{name: p.Name, status: p.status, reports: p.reports, hasBGPSession: p.hasBGPSession})
 		}
 	}
 	members = slices.DeleteFunc(members, func(m member) bool { return !m.status.announces() })
@@ -586,18 +595,28 @@ func (g *Group) updateMembers() (changed bool) {
 }
 
 // Candidates returns the proxies that are best fit to announce an address.
-func (g *Group) Candidates(a netip.Addr) []string {
-	if names := g.fittest(a, offering); len(names) > 0 {
+func (g *Group) Candidates(a netip.Addr) []string { return candidates(g.members, a) }
+
+// ShouldAdvertise reports whether this proxy is a candidate for an address if only the peers with a BGP
+// session count. Its own sessions do not matter, so that its routes are in place when one opens.
+func (g *Group) ShouldAdvertise(a netip.Addr) bool {
+	attractsNoTraffic := func(m member) bool { return m.name != g.options.Name && !m.hasBGPSession }
+	members := slices.DeleteFunc(slices.Clone(g.members), attractsNoTraffic)
+	return slices.Contains(candidates(members, a), g.options.Name)
+}
+
+func candidates(members []member, a netip.Addr) []string {
+	if names := fittest(members, a, offering); len(names) > 0 {
 		return names
 	}
-	return g.fittest(a, yielding)
+	return fittest(members, a, yielding)
 }
 
 // fittest returns the members with the best status among those whose stance is no worse than limit.
-func (g *Group) fittest(a netip.Addr, limit stance) []string {
+func fittest(members []member, a netip.Addr, limit stance) []string {
 	var names []string
 	best := Stopped
-	for _, m := range g.members {
+	for _, m := range members {
 		if m.status > best || m.reports.of(a).Stance > limit {
 			continue
 		}

@@ -38,8 +38,23 @@ const (
 type heartbeat struct {
 	header
 	reports []report
-	// extension holds the fields of later versions. This version ignores them.
+	// extension starts with a byte of flags. This version ignores what follows it.
 	extension []byte
+}
+
+// flagBGPSession is the flag for Local.HasBGPSession.
+const flagBGPSession = 1 << 0
+
+func extensionFor(local Local) []byte {
+	var flags byte
+	if local.HasBGPSession {
+		flags |= flagBGPSession
+	}
+	return []byte{flags}
+}
+
+func (h heartbeat) hasBGPSession() bool {
+	return len(h.extension) > 0 && h.extension[0]&flagBGPSession != 0
 }
 
 type header struct {

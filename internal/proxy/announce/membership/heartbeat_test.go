@@ -17,7 +17,8 @@ func TestHeartbeatLayoutIsStable(t *testing.T) {
 			Ring: 5, View: 6, Digest: 7, Version: Version{Epoch: 8, ResourceVersion: 9},
 			Reports: 10, ReportsAck: 11, Page: keyRange{Through: lastKey()},
 		},
-		reports: []report{{Key: addressKey{12}, Stance: rejecting, Faults: 13, Margin: 14, WantsProbes: true}},
+		extension: extensionFor(Local{HasBGPSession: true}),
+		reports:   []report{{Key: addressKey{12}, Stance: rejecting, Faults: 13, Margin: 14, WantsProbes: true}},
 	}
 	want := strings.Join(strings.Fields(`
 		02 0f00000000000000
@@ -25,7 +26,8 @@ func TestHeartbeatLayoutIsStable(t *testing.T) {
 		05 01 00 01 00
 		0000000000000005 0000000000000006 0000000000000007 0000000000000008 0000000000000009
 		000000000000000a 000000000000000b 00000000000000000000000000000000 ffffffffffffffffffffffffffffffff 01
-		0c000000000000000000000000000000 03 000d 0e 01`), "")
+		0c000000000000000000000000000000 03 000d 0e 01
+		01`), "")
 
 	packet := key{id: [8]byte{15}}.seal(h)
 	if got := hex.EncodeToString(packet[:len(packet)-sha256.Size]); !strings.HasPrefix(got, want) {
@@ -34,7 +36,8 @@ func TestHeartbeatLayoutIsStable(t *testing.T) {
 }
 
 func TestFullHeartbeatFitsInPacket(t *testing.T) {
-	if size := len(key{}.seal(heartbeat{reports: make([]report, reportsPerPage)})); size > MaxPacketSize {
+	full := heartbeat{reports: make([]report, reportsPerPage), extension: extensionFor(Local{})}
+	if size := len(key{}.seal(full)); size > MaxPacketSize {
 		t.Errorf("a full heartbeat has %d bytes, want at most %d", size, MaxPacketSize)
 	}
 }
@@ -49,12 +52,36 @@ func TestHeartbeatOfLaterVersionIsAccepted(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	h.extension = []byte("a field that is longer than a report")
+	h.extension = append(h.extension, "a field that is longer than a report"...)
 	if _, err := b.Receive(a.peers[0].sendKey.seal(h)); err != nil {
 		t.Fatal(err)
 	}
 	b.Tick(b.local)
 	if got := b.Candidates(failed); len(got) != 1 {
 		t.Errorf("got the candidates %v, want only b", got)
+	}
+}
+
+func TestPeerWithoutExtensionCountsAsHavingNoBGPSession(t *testing.T) {
+	w := newNetwork(t, "a", "b")
+	a, b := w[0], w[1]
+	a.local.HasBGPSession = true
+	b.local.Status = Draining
+	w.tick(2)
+	if b.ShouldAdvertise(subnet.Addr()) {
+		t.Fatal("b advertises although a has a session")
+	}
+
+	h, err := parse(a.Tick(a.local).Send[0].Data)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.extension = nil
+	if _, err := b.Receive(a.peers[0].sendKey.seal(h)); err != nil {
+		t.Fatal(err)
+	}
+	b.Tick(b.local)
+	if !b.ShouldAdvertise(subnet.Addr()) {
+		t.Error("b leaves its route to a")
 	}
 }
