@@ -10,8 +10,9 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// tenant holds what one tenant has behind the announced addresses.
-type tenant struct {
+// index describes what one tenant has behind the announced addresses. The tenant decides how long it takes
+// to build, so Update does that without the lock that Assess needs. It is immutable afterwards.
+type index struct {
 	id lb.TenantID
 	// sources holds the Snapshots from which backends and pools were built: the tenant's own, and those
 	// with the LoadBalancers of its Routes.
@@ -19,11 +20,15 @@ type tenant struct {
 	backends map[netip.Addr][]backend
 	// pools omits the pools without a serving target, which fail on every proxy alike.
 	pools map[lb.PoolID]*pool
+	// counts has an entry for the targets of every pool.
+	counts map[checkedGroup]targetCount
+}
+
+// tenant holds the results and tests of one tenant.
+type tenant struct {
+	*index
 	// findings is nil if it must be recomputed.
 	findings map[netip.Addr]Finding
-	// counts is a cache. Thousands of pools can share a large group, and any tenant's health checks cause
-	// a computation of findings, which delays the heartbeats.
-	counts map[checkedGroup]targetCount
 
 	// unproven holds the pools that count as unchecked until a test connection has finished.
 	unproven     map[lb.PoolID]bool
@@ -50,7 +55,7 @@ type pool struct {
 
 // checkedGroup identifies the pools whose targets have the same health.
 type checkedGroup struct {
-	group lb.GroupID
+	group *lb.Group
 	check lb.Check
 }
 
@@ -61,13 +66,9 @@ type targetCount struct {
 	statuses lb.HealthStatuses
 }
 
-func (t *tenant) countTargets(p *pool, health lb.Health) targetCount {
-	key := checkedGroup{group: p.Group, check: p.Check}
-	statuses := health[p.Check]
-	if count, cached := t.counts[key]; cached && isSameMap(count.statuses, statuses) {
-		return count
-	}
+func (p *pool) checkedGroup() checkedGroup { return checkedGroup{group: p.group, check: p.Check} }
 
+func (p *pool) countTargets(statuses lb.HealthStatuses) targetCount {
 	count := targetCount{statuses: statuses}
 	for i := range p.group.Targets {
 		target := &p.group.Targets[i]
@@ -81,7 +82,6 @@ func (t *tenant) countTargets(p *pool, health lb.Health) targetCount {
 			count.unchecked++
 		}
 	}
-	t.counts[key] = count
 	return count
 }
 
@@ -97,33 +97,78 @@ func (p *pool) hasUncheckedPort() bool {
 	return p.isChecked() && p.acceptsTCP && p.Port != p.Check.Port
 }
 
-// index rebuilds the tenants whose configuration has changed.
-func (m *Monitor) index() {
-	if m.config == m.indexed {
-		return
+// indexTenants returns an index for each tenant. It reuses the previous ones that are still accurate.
+func indexTenants(config *lb.Config, previous map[lb.TenantID]*index) map[lb.TenantID]*index {
+	indexes := make(map[lb.TenantID]*index, len(config.Tenants))
+	for id := range config.Tenants {
+		old := previous[id]
+		switch {
+		case old == nil:
+			indexes[id] = newIndex(id, config).withCounts(config.Health, nil)
+		case !old.isBuiltFrom(config):
+			indexes[id] = newIndex(id, config).withCounts(config.Health, old.counts)
+		case !old.isCountedFrom(config.Health):
+			indexes[id] = old.withCounts(config.Health, old.counts)
+		default:
+			indexes[id] = old
+		}
 	}
-	if !isSameMap(m.config.Health, m.indexed.Health) {
-		m.invalidateAll()
-	}
-	m.indexed = m.config
+	return indexes
+}
 
+func (x *index) isCountedFrom(health lb.Health) bool {
+	for key, count := range x.counts {
+		if !isSameMap(count.statuses, health[key.check]) {
+			return false
+		}
+	}
+	return true
+}
+
+// withCounts returns a copy with current counts. It reuses the previous ones that are still accurate.
+func (x *index) withCounts(health lb.Health, previous map[checkedGroup]targetCount) *index {
+	counted := *x
+	counted.counts = make(map[checkedGroup]targetCount, len(previous))
+	for _, p := range x.pools {
+		key := p.checkedGroup()
+		if _, done := counted.counts[key]; done {
+			continue
+		}
+
+		statuses := health[p.Check]
+		count, found := previous[key]
+		if !found || !isSameMap(count.statuses, statuses) {
+			count = p.countTargets(statuses)
+		}
+		counted.counts[key] = count
+	}
+	return &counted
+}
+
+// setIndexes adds, updates and removes tenants to match the indexes.
+func (m *Monitor) setIndexes(indexes map[lb.TenantID]*index) {
 	for id, t := range m.tenants {
-		if m.config.Tenants[id] == nil {
+		if indexes[id] == nil {
 			m.removeUser(t)
 			delete(m.tenants, id)
 		}
 	}
-	for id := range m.config.Tenants {
+
+	for id, x := range indexes {
 		t := m.tenants[id]
-		if t == nil {
-			t = &tenant{id: id, unproven: map[lb.PoolID]bool{}, tests: map[lb.PoolID]*test{}}
+		switch {
+		case t == nil:
+			t = &tenant{unproven: map[lb.PoolID]bool{}, tests: map[lb.PoolID]*test{}}
 			m.tenants[id] = t
-		} else if t.isBuiltFrom(m.config) {
+		case t.index == x:
 			continue
+		default:
+			m.removeUser(t)
 		}
 
-		m.removeUser(t)
-		t.build(m.config)
+		t.index = x
+		t.findings = nil
+		maps.DeleteFunc(t.unproven, func(id lb.PoolID, _ bool) bool { return t.pools[id] == nil })
 		for a := range t.backends {
 			m.users[a] = append(m.users[a], t)
 		}
@@ -139,8 +184,8 @@ func (m *Monitor) removeUser(t *tenant) {
 	}
 }
 
-func (t *tenant) isBuiltFrom(config *lb.Config) bool {
-	for id, snapshot := range t.sources {
+func (x *index) isBuiltFrom(config *lb.Config) bool {
+	for id, snapshot := range x.sources {
 		if config.Tenants[id] != snapshot {
 			return false
 		}
@@ -148,33 +193,35 @@ func (t *tenant) isBuiltFrom(config *lb.Config) bool {
 	return true
 }
 
-func (t *tenant) build(config *lb.Config) {
-	own := config.Tenants[t.id]
-	t.sources = map[lb.TenantID]*lb.Snapshot{t.id: own}
-	t.backends = map[netip.Addr][]backend{}
-	t.pools = map[lb.PoolID]*pool{}
-	t.counts = map[checkedGroup]targetCount{}
-	t.findings = nil
+// newIndex returns an index without counts.
+func newIndex(id lb.TenantID, config *lb.Config) *index {
+	own := config.Tenants[id]
+	x := &index{
+		id:       id,
+		sources:  map[lb.TenantID]*lb.Snapshot{id: own},
+		backends: map[netip.Addr][]backend{},
+		pools:    map[lb.PoolID]*pool{},
+	}
 
 	for _, f := range own.Frontends {
 		if f.Announce != "" {
-			t.addFrontend(f)
+			x.addFrontend(f)
 		}
 	}
 	for _, r := range own.Routes {
 		parent := config.Tenants[r.Parent]
-		t.sources[r.Parent] = parent
+		x.sources[r.Parent] = parent
 		for _, a := range announcedAddresses(parent, r) {
-			t.addRoute(r, a)
+			x.addRoute(r, a)
 		}
 	}
-	maps.DeleteFunc(t.unproven, func(id lb.PoolID, _ bool) bool { return t.pools[id] == nil })
+	return x
 }
 
-func (t *tenant) addFrontend(f *lb.Frontend) {
+func (x *index) addFrontend(f *lb.Frontend) {
 	b := backend{port: f.ID.Socket()}
 	for _, share := range f.Shares() {
-		p := t.ensurePool(share.Backend.Pool, lb.KindLoadBalancer, f.ID.LoadBalancer)
+		p := x.ensurePool(share.Backend.Pool, lb.KindLoadBalancer, f.ID.LoadBalancer)
 		if p == nil || share.Weight == 0 {
 			continue
 		}
@@ -185,27 +232,27 @@ func (t *tenant) addFrontend(f *lb.Frontend) {
 			p.proxyProtocol = f.ProxyProtocol
 		}
 	}
-	t.backends[f.ID.Address] = append(t.backends[f.ID.Address], b)
+	x.backends[f.ID.Address] = append(x.backends[f.ID.Address], b)
 }
 
-func (t *tenant) addRoute(r *lb.Route, a netip.Addr) {
-	backends := t.backends[a]
+func (x *index) addRoute(r *lb.Route, a netip.Addr) {
+	backends := x.backends[a]
 	for id := range r.Backends {
-		if p := t.ensurePool(id, lb.KindRoute, r.Name); p != nil {
+		if p := x.ensurePool(id, lb.KindRoute, r.Name); p != nil {
 			p.acceptsTCP = true
 			backends = append(backends, backend{pools: []lb.PoolID{id}})
 		}
 	}
-	t.backends[a] = backends // The tenant uses the address even if the list is empty.
+	x.backends[a] = backends // The tenant uses the address even if the list is empty.
 }
 
 // ensurePool returns a pool that the named object uses, or nil if it has no serving target.
-func (t *tenant) ensurePool(id lb.PoolID, kind, name string) *pool {
-	if p := t.pools[id]; p != nil {
+func (x *index) ensurePool(id lb.PoolID, kind, name string) *pool {
+	if p := x.pools[id]; p != nil {
 		return p
 	}
 
-	own := t.sources[t.id]
+	own := x.sources[x.id]
 	settings := own.Pools[id]
 	if settings == nil {
 		return nil
@@ -215,8 +262,8 @@ func (t *tenant) ensurePool(id lb.PoolID, kind, name string) *pool {
 		return nil
 	}
 
-	t.pools[id] = &pool{Pool: settings, group: group, user: fmt.Sprintf("%s %s/%s", kind, t.id, name)}
-	return t.pools[id]
+	x.pools[id] = &pool{Pool: settings, group: group, user: fmt.Sprintf("%s %s/%s", kind, x.id, name)}
+	return x.pools[id]
 }
 
 // announcedAddresses returns the addresses on which a Route is served. parent may be nil.

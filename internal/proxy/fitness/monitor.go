@@ -60,12 +60,14 @@ type Options struct {
 type Monitor struct {
 	options Options
 
+	// updateMu serializes the calls to Update, and guards indexes. It is locked before mu.
+	updateMu sync.Mutex
+	indexes  map[lb.TenantID]*index
+
 	mu       sync.Mutex
 	config   *lb.Config
 	rejected []lb.Problem
-	// indexed is the Config that tenants and users describe.
-	indexed *lb.Config
-	tenants map[lb.TenantID]*tenant
+	tenants  map[lb.TenantID]*tenant
 	// users holds the tenants that have backends behind each address.
 	users map[netip.Addr][]*tenant
 
@@ -84,7 +86,6 @@ type Monitor struct {
 func New(o Options) *Monitor {
 	return &Monitor{
 		options:       o,
-		indexed:       &lb.Config{},
 		tenants:       map[lb.TenantID]*tenant{},
 		users:         map[netip.Addr][]*tenant{},
 		confirmations: map[netip.Addr]*confirmation{},
@@ -92,8 +93,14 @@ func New(o Options) *Monitor {
 }
 
 // Update records the configuration that the data planes have applied, and the ports that they rejected.
+// It counts the targets that have changed, which can take long but does not block the other methods.
 func (m *Monitor) Update(config *lb.Config, rejected []lb.Problem) {
+	m.updateMu.Lock()
+	defer m.updateMu.Unlock()
+	m.indexes = indexTenants(config, m.indexes)
+
 	m.mu.Lock()
+	m.setIndexes(m.indexes)
 	isFirst := m.config == nil
 	m.outdated = m.outdated || config != m.config || !slices.Equal(rejected, m.rejected)
 	m.config = config
@@ -155,7 +162,6 @@ func (m *Monitor) Assess() (findings map[netip.Addr]Finding, changed bool) {
 		return nil, false
 	}
 
-	m.index()
 	m.advanceTests()
 	if !m.outdated {
 		return m.findings, false
@@ -254,7 +260,7 @@ func (m *Monitor) assessBackend(t *tenant, b backend) Finding {
 // assessPool also schedules the test that a pool needs once its health checks pass again.
 func (m *Monitor) assessPool(t *tenant, id lb.PoolID) Finding {
 	p := t.pools[id]
-	targets := t.countTargets(p, m.indexed.Health)
+	targets := t.counts[p.checkedGroup()]
 	if targets.usable == 0 {
 		t.requireTest(id)
 		return fault("every target of %s fails the health check %s on this host, for example %s; "+

@@ -1,6 +1,7 @@
 package fitness
 
 import (
+	"fmt"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -179,6 +180,17 @@ func TestChangeOfOneCheckDoesNotRecountOthers(t *testing.T) {
 	})
 }
 
+// Assess runs in the heartbeat loop, and a tenant decides how many targets there are to count.
+func TestAssessDoesNotCountTargets(t *testing.T) {
+	run(t, func(e *env) {
+		statuses := lb.HealthStatuses{shopNode: lb.Healthy}
+		e.Update(&lb.Config{Tenants: e.tenants, Health: lb.Health{check: statuses}}, nil)
+		statuses[shopNode] = lb.Unhealthy // Only a later count would notice a change in place.
+		e.Assess()
+		e.expect(serviceAddress, membership.Impairment{}, "")
+	})
+}
+
 func TestRouteCountsOncePerAddress(t *testing.T) {
 	run(t, func(e *env) {
 		ports := []*lb.Frontend{frontend("ingress", ingressAddress), frontend("ingress", netip.MustParseAddr("2001:db8::1"))}
@@ -278,4 +290,59 @@ func TestSlowTenantDoesNotDelayConfirmationOfSharedAddress(t *testing.T) {
 			synctest.Wait()
 		}
 	})
+}
+
+// BenchmarkTargetChange changes the targets of a tenant that uses the default quotas for addresses and
+// ports, and has another health check for each port. assess-ms/op is the delay of the heartbeat loop.
+func BenchmarkTargetChange(b *testing.B) {
+	for _, targets := range []int{100, 1000, 10000} {
+		for name, status := range map[string]lb.HealthStatus{"healthy": lb.Healthy, "unhealthy": lb.Unhealthy} {
+			b.Run(fmt.Sprintf("targets=%d/%s", targets, name), func(b *testing.B) {
+				snapshot, health := largeTenant(targets, status)
+				m := New(Options{})
+
+				var assessing time.Duration
+				for b.Loop() {
+					changed := *snapshot
+					changed.Groups = map[lb.GroupID]*lb.Group{"nodes": {Targets: snapshot.Groups["nodes"].Targets}}
+					m.Update(&lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{"shop": &changed}, Health: health}, nil)
+
+					start := time.Now()
+					m.Assess()
+					assessing += time.Since(start)
+				}
+				b.ReportMetric(assessing.Seconds()*1000/float64(b.N), "assess-ms/op")
+			})
+		}
+	}
+}
+
+func largeTenant(targets int, status lb.HealthStatus) (*lb.Snapshot, lb.Health) {
+	const addresses, portsPerAddress = 1000, 2
+
+	group := &lb.Group{}
+	statuses := lb.HealthStatuses{}
+	for a := shopNode; len(statuses) < targets; a = a.Next() {
+		group.Targets = append(group.Targets, lb.Target{Address: a})
+		statuses[a] = status
+	}
+
+	snapshot := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{"nodes": group}}
+	health := lb.Health{}
+	address := serviceAddress
+	for range addresses {
+		address = address.Next()
+		for port := range uint16(portsPerAddress) {
+			f := frontend("web", address)
+			f.ID.Port += port
+			f.Pool = lb.PoolID(netip.AddrPortFrom(address, f.ID.Port).String())
+			snapshot.Frontends = append(snapshot.Frontends, f)
+
+			own := check
+			own.Path = "/" + string(f.Pool)
+			snapshot.Pools[f.Pool] = &lb.Pool{ID: f.Pool, Group: "nodes", Port: nodePort, Check: own}
+			health[own] = statuses
+		}
+	}
+	return snapshot, health
 }

@@ -151,7 +151,7 @@ func (m *Monitor) startTest(t *tenant, id lb.PoolID) {
 		return
 	}
 
-	statuses := m.indexed.Health
+	statuses := m.config.Health
 	result := make(chan error, 1)
 	t.tests[id].result = result
 	t.runningTests++
