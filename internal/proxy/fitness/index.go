@@ -48,6 +48,8 @@ type pool struct {
 	group *lb.Group
 	// user names a LoadBalancer or Route that uses the pool.
 	user string
+	// whenUnhealthy is the Finding if no target is usable. It is formatted in advance to keep Assess fast.
+	whenUnhealthy Finding
 	// acceptsTCP is true if the targets listen on Port with TCP. They expect this version of the PROXY protocol.
 	acceptsTCP    bool
 	proxyProtocol int
@@ -262,8 +264,11 @@ func (x *index) ensurePool(id lb.PoolID, kind, name string) *pool {
 		return nil
 	}
 
-	x.pools[id] = &pool{Pool: settings, group: group, user: fmt.Sprintf("%s %s/%s", kind, x.id, name)}
-	return x.pools[id]
+	p := &pool{Pool: settings, group: group, user: fmt.Sprintf("%s %s/%s", kind, x.id, name)}
+	p.whenUnhealthy = fault("every target of %s fails the health check %s on this host, for example %s; "+
+		"check the host's routes and firewall", p.user, p.Check, group.Targets[0].Address)
+	x.pools[id] = p
+	return p
 }
 
 // announcedAddresses returns the addresses on which a Route is served. parent may be nil.

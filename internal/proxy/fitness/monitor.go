@@ -263,8 +263,7 @@ func (m *Monitor) assessPool(t *tenant, id lb.PoolID) Finding {
 	targets := t.counts[p.checkedGroup()]
 	if targets.usable == 0 {
 		t.requireTest(id)
-		return fault("every target of %s fails the health check %s on this host, for example %s; "+
-			"check the host's routes and firewall", p.user, p.Check, p.group.Targets[0].Address)
+		return p.whenUnhealthy
 	}
 	if test := t.tests[id]; test != nil && test.failure != "" {
 		return fault("it cannot connect to the targets of %s (%s); check the host's routes and firewall", p.user, test.failure)

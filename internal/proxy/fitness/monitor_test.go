@@ -292,8 +292,8 @@ func TestSlowTenantDoesNotDelayConfirmationOfSharedAddress(t *testing.T) {
 	})
 }
 
-// BenchmarkTargetChange changes the targets of a tenant that uses the default quotas for addresses and
-// ports, and has another health check for each port. assess-ms/op is the delay of the heartbeat loop.
+// BenchmarkTargetChange changes the targets of a tenant that uses the default quotas for addresses, ports
+// and route memory, and has another health check for each port. assess-ms/op is the delay of the heartbeat loop.
 func BenchmarkTargetChange(b *testing.B) {
 	for _, targets := range []int{100, 1000, 10000} {
 		for name, status := range map[string]lb.HealthStatus{"healthy": lb.Healthy, "unhealthy": lb.Unhealthy} {
@@ -318,7 +318,7 @@ func BenchmarkTargetChange(b *testing.B) {
 }
 
 func largeTenant(targets int, status lb.HealthStatus) (*lb.Snapshot, lb.Health) {
-	const addresses, portsPerAddress = 1000, 2
+	const addresses, portsPerAddress, routeBackends = 1000, 2, 9600
 
 	group := &lb.Group{}
 	statuses := lb.HealthStatuses{}
@@ -344,5 +344,15 @@ func largeTenant(targets int, status lb.HealthStatus) (*lb.Snapshot, lb.Health) 
 			health[own] = statuses
 		}
 	}
+
+	route := &lb.Route{Name: "site", Parent: "shop", LoadBalancer: "ingress", Backends: map[lb.PoolID]lb.Backend{}}
+	for i := range routeBackends {
+		id := lb.PoolID(fmt.Sprintf("backend-%d", i))
+		route.Backends[id] = lb.Backend{}
+		snapshot.Pools[id] = &lb.Pool{ID: id, Group: "nodes", Port: nodePort, Check: check}
+	}
+	health[check] = statuses
+	snapshot.Routes = []*lb.Route{route}
+	snapshot.HTTPFrontends = []*lb.Frontend{frontend("ingress", netip.MustParseAddr("2001:db8::1"))}
 	return snapshot, health
 }
