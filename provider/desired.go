@@ -74,6 +74,10 @@ func (p *scope) prepare(ctx context.Context, l *clusterv1.LoadBalancer, cluster 
 			spec.ID = createdID // Restore the ID if the object was reapplied without it.
 		}
 		saveCredentialRef(o, w.Credentials)
+		// Even a failed call can change the source ranges, so the previous ones no longer count as applied.
+		if o.GetAnnotations()[contract.SourceRangesAnnotation] != contract.SourceRangesDigest(w.SourceRanges) {
+			setAnnotation(o, contract.SourceRangesAnnotation, "")
+		}
 	}); err != nil {
 		return Desired{}, nil, err
 	}
@@ -144,6 +148,15 @@ func (p *scope) patch(ctx context.Context, change func(Object)) error {
 	}
 	p.object = next
 	return nil
+}
+
+func setAnnotation(o Object, key, value string) {
+	annotations := o.GetAnnotations()
+	if annotations == nil {
+		annotations = map[string]string{}
+	}
+	annotations[key] = value
+	o.SetAnnotations(annotations)
 }
 
 func equalObjects(a, b Object) (bool, error) {

@@ -83,6 +83,9 @@ type Desired struct {
 	SourceRanges   []string               `json:"sourceRanges,omitempty"`
 	ClientAffinity bool                   `json:"clientAffinity,omitempty"`
 	ProxyProtocol  string                 `json:"proxyProtocol,omitempty"`
+	// Replicate lets Ensure create a missing load balancer with the given ID. The controller never sets
+	// it. It is for a Provider that runs one load balancer on several hosts, by calling one for each.
+	Replicate bool `json:"replicate,omitempty"`
 }
 
 // Target is a host that receives traffic on each port's targetPort.
@@ -111,6 +114,12 @@ type State struct {
 	// Drift describes settings, other than targets, that were changed outside Fairlead since the last
 	// Ensure, one sentence each.
 	Drift []string `json:"drift,omitempty"`
+	// Partial is true if the last Ensure succeeded on only some of the load balancer's hosts. New source
+	// ranges then do not count as applied. Also set Drift, so that the controller calls Ensure again.
+	Partial bool `json:"partial,omitempty"`
+	// HostAddresses lists the host's own IP addresses that it refuses as targets. The controller ignores
+	// it. A Provider that calls several hosts uses it to keep them from targeting each other.
+	HostAddresses []string `json:"hostAddresses,omitempty"`
 	// Calls is the number of API calls that Describe makes for this load balancer; see Budget.
 	Calls int `json:"-"`
 }

@@ -130,6 +130,8 @@ type scope struct {
 	tenant *v1alpha1.Tenant
 	// blocked explains why the Tenant's load balancer must have no targets.
 	blocked *diag.Problem
+	// sourceRanges is the LoadBalancer's spec.sourceRanges.
+	sourceRanges []string
 	report
 }
 
@@ -219,6 +221,7 @@ func (p *scope) run(ctx context.Context) (requeueMode, error) {
 	var l *clusterv1.LoadBalancer
 	if len(all) == 1 {
 		l = all[0]
+		p.sourceRanges = l.Spec.SourceRanges
 	}
 	var cluster *unstructured.Unstructured
 	createdFor := p.object.GetLabels()[v1alpha1.LabelTenant]
@@ -295,6 +298,7 @@ func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, err
 		case err == nil:
 			state, p.rec.ensured, *failed = changed, key, failedUpdate{}
 		case found:
+			p.rec.ensured = "" // The call may have applied a part, so reverting the change needs another one.
 			u = failed.recordFailure(p.handleProviderError(ctx, err), key, p.Options)
 			failed.problem = p.problem
 		default:
@@ -314,14 +318,16 @@ func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, err
 	}
 	spec, _ := p.object.Contract()
 	ours := spec.ID == "" || createdID != ""
+	// A host that missed the creation has no earlier settings with which it could serve.
+	applied := p.rec.ensured == key && (!state.Partial || !found)
 	return &state, u, p.patch(ctx, func(o Object) {
 		spec, _ := o.Contract()
 		spec.ID = state.ID
 		if ours {
-			if o.GetAnnotations() == nil {
-				o.SetAnnotations(map[string]string{})
-			}
-			o.GetAnnotations()[contract.CreatedIDAnnotation] = state.ID
+			setAnnotation(o, contract.CreatedIDAnnotation, state.ID)
+		}
+		if applied {
+			setAnnotation(o, contract.SourceRangesAnnotation, contract.SourceRangesDigest(w.SourceRanges))
 		}
 		if e := state.Endpoint; !isSet(endpointOrZero(spec.Endpoint)) && isSet(e) {
 			spec.Endpoint = &e

@@ -46,6 +46,8 @@ type report struct {
 	groups                     []contract.ObservedTargetGroup
 	resolves                   *bool
 	targetKind, targetSelector string
+	// awaitsSourceRanges is true if the load balancer may admit clients that its LoadBalancer excludes.
+	awaitsSourceRanges bool
 	// finalized is true once the finalizer is removed, after which the object may no longer exist.
 	finalized bool
 }
@@ -137,6 +139,7 @@ func (p *scope) writeStatus(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	spec, status := next.Contract()
+	p.awaitsSourceRanges = contract.AwaitsSourceRanges(next.GetAnnotations(), p.sourceRanges)
 	p.fill(status, endpointOrZero(spec.Endpoint), next.GetGeneration())
 	_, old := p.object.Contract()
 	if equality.Semantic.DeepEqual(old, status) {
@@ -201,6 +204,12 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 		set(contract.ConditionDNSResolvable, metav1.ConditionFalse, contract.ReasonNotResolvable, fmt.Sprintf("The provider cannot resolve %s. Create a DNS record for it.", endpoint.Host))
 	}
 	switch {
+	case r.awaitsSourceRanges && meta.IsStatusConditionTrue(s.Conditions, contract.ConditionExists):
+		message := "The LoadBalancer's spec.sourceRanges is not applied yet."
+		if mismatch != nil {
+			message += " Cause: " + mismatch.Message
+		}
+		set(contract.ConditionReady, metav1.ConditionFalse, contract.ReasonSourceRangesNotApplied, message)
 	case r.state != nil && r.state.Pending == "" && isSet(endpoint):
 		set(contract.ConditionReady, metav1.ConditionTrue, contract.ReasonAsExpected, "")
 	case r.state != nil && r.state.Pending != "":

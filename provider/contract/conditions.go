@@ -8,8 +8,8 @@ const (
 	ConditionMatchesConfig = "LBMatchesConfig"
 	// ConditionDNSResolvable: the host in spec.endpoint is an IP address or a DNS name that resolves.
 	ConditionDNSResolvable = "DNSResolvable"
-	// ConditionReady: the load balancer exists and its endpoint is known. It does not require
-	// targets, so a control plane can be bootstrapped behind it.
+	// ConditionReady: the load balancer exists, its endpoint is known, and its source ranges are
+	// applied. It does not require targets, so a control plane can be bootstrapped behind it.
 	ConditionReady = "Ready"
 	// ConditionDegraded: the load balancer has the problem given in the reason. An existing load
 	// balancer keeps running.
@@ -64,6 +64,9 @@ const (
 	// ReasonDrift: the load balancer was changed directly at the provider and could not be restored;
 	// see the message for the difference.
 	ReasonDrift = "Drift"
+	// ReasonSourceRangesNotApplied: the provider has not confirmed the LoadBalancer's current
+	// spec.sourceRanges; fix the cause given in the message.
+	ReasonSourceRangesNotApplied = "SourceRangesNotApplied"
 	// ReasonProviderError: a provider call failed and will be retried.
 	ReasonProviderError = "ProviderError"
 	// ReasonProviderRejected: the provider rejected the request; fix the cause given in the message.

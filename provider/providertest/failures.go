@@ -81,6 +81,40 @@ func testRejectedUpdate(p *fixture) {
 	p.faults.set(string(o.GetUID()), nil)
 	update(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.ProxyProtocol, l.Spec.Ports = "", l.Spec.Ports[:1] })
 	p.waitFor(o, "LBMatchesConfig=True", "Degraded=False")
+	p.checkUnconfirmedSourceRanges(o, l)
+}
+
+// checkUnconfirmedSourceRanges verifies that o is ready only with the source ranges that it enforces.
+func (p *fixture) checkUnconfirmedSourceRanges(o provider.Object, l *clusterv1.LoadBalancer) {
+	const unconfirmed = "Ready=False/SourceRangesNotApplied"
+	owner := string(o.GetUID())
+	setRanges := func(ranges ...string) {
+		update(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.SourceRanges = ranges })
+	}
+	unavailable := func(context.Context, string) error { return errors.New("503") }
+
+	if !p.Options.Supports.SourceRanges {
+		setRanges("192.0.2.0/24")
+		p.waitFor(o, unconfirmed, "Degraded=True/NotSupported")
+		setRanges()
+		p.waitFor(o, "Ready=True", "Degraded=False")
+		return
+	}
+
+	p.faults.set(owner, unavailable)
+	setRanges("192.0.2.0/24")
+	p.waitFor(o, unconfirmed, "Degraded=True/ProviderError")
+
+	p.faults.withOwner(owner, func(w *ownerState) { w.partial = true })
+	p.faults.set(owner, nil)
+	p.waitFor(o, unconfirmed, "Degraded=True/Drift")
+
+	p.faults.withOwner(owner, func(w *ownerState) { w.partial = false })
+	p.waitFor(o, "Ready=True", "LBMatchesConfig=True")
+
+	p.faults.set(owner, unavailable)
+	p.waitFor(o, "Ready=True", "Degraded=True/ProviderError") // The ranges are still applied.
+	p.faults.set(owner, nil)
 }
 
 func testPanic(p *fixture) {

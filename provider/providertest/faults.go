@@ -24,11 +24,20 @@ type ownerState struct {
 	// the load balancer ID from that lost response.
 	dropResult bool
 	droppedID  string
+	// partial makes Describe and Ensure report that a host has missed the last Ensure.
+	partial bool
 	// open makes Describe report one open connection for each draining target.
 	open              bool
 	lastEnsure        provider.Desired
 	firstEnsure       *provider.Desired
 	deleteCredentials provider.Credentials
+}
+
+func (o *ownerState) markPartial(s *provider.State) {
+	if o.partial {
+		s.Partial = true
+		s.Drift = []string{"A host is unreachable."}
+	}
 }
 
 func (f *faultInjector) stateFor(name string) *ownerState {
@@ -75,6 +84,7 @@ func (f *faultInjector) Describe(ctx context.Context, ref provider.Ref) (provide
 	}
 	s, err := f.Provider.Describe(ctx, ref)
 	f.withOwner(ref.Owner, func(o *ownerState) {
+		o.markPartial(&s)
 		for i := range s.Targets {
 			if one := int64(1); o.open && s.Targets[i].Health == provider.TargetDraining {
 				s.Targets[i].Connections = &one
@@ -96,6 +106,7 @@ func (f *faultInjector) Ensure(ctx context.Context, w provider.Desired) (provide
 	}
 	s, err := f.Provider.Ensure(ctx, w)
 	f.withOwner(w.Owner, func(o *ownerState) {
+		o.markPartial(&s)
 		if err == nil && o.dropResult {
 			o.dropResult, o.droppedID = false, s.ID
 			s, err = provider.State{}, context.Canceled

@@ -121,6 +121,7 @@ func (k *Backend) ensure(ctx context.Context, req *backend.Request) (State, erro
 	if mismatch != "" && out.Reason == "" {
 		out.Reason, out.Message = clusterv1.ReasonEndpointMismatch, mismatch
 	}
+	out.awaitSourceRanges(l, want, o)
 	if !contract.Endpoint(cluster).IsEmpty() && l.Spec.Role != clusterv1.RoleWorkload {
 		out.Endpoint = clusterv1.Endpoint{} // The Cluster already has a control plane endpoint, so ignore the provider's.
 	}
@@ -141,6 +142,7 @@ func (k *Backend) observe(ctx context.Context, l *clusterv1.LoadBalancer, have r
 		}
 		if o != nil && OwnerOf(o) == l.Name {
 			out = k.state(have, o)
+			out.awaitSourceRanges(l, have, o)
 			out.Endpoint = clusterv1.Endpoint{} // Prevent the caller from updating spec.endpoint.
 		}
 	}

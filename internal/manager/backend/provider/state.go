@@ -145,6 +145,16 @@ func (k *Backend) state(ref reference, o *unstructured.Unstructured) State {
 	return out
 }
 
+// awaitSourceRanges makes s unready until the provider confirms the source ranges of l. Changing them
+// does not change the generation of o, so its conditions may describe the previous ones.
+func (s *State) awaitSourceRanges(l *clusterv1.LoadBalancer, ref reference, o *unstructured.Unstructured) {
+	if s.Reason != "" || !contract.AwaitsSourceRanges(o.GetAnnotations(), l.Spec.SourceRanges) {
+		return
+	}
+	s.Reason = clusterv1.ReasonWaitingForProvider
+	s.Message = ref.describe(l.Namespace) + " has not applied spec.sourceRanges yet; check that the provider's controller is running and not paused"
+}
+
 // reasonOf maps a provider's reason to WaitingForProvider if it is transient, and to
 // ProviderNotReady otherwise.
 func reasonOf(providerReason string) string {

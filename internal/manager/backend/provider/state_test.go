@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/provider/contract"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -127,6 +128,31 @@ func TestRecordedReferenceAcceptsOnlyProviderKinds(t *testing.T) {
 		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationImplementedBy: text}}}
 		if ref, has := recordedReference(l); has != want || has && ref != foo {
 			t.Errorf("%q: %v %t", text, ref, has)
+		}
+	}
+}
+
+func TestUnconfirmedSourceRangesAreNotReady(t *testing.T) {
+	l := &clusterv1.LoadBalancer{}
+	l.Spec.SourceRanges = []string{"10.0.0.0/8"}
+	confirmed := func(ranges ...string) map[string]string {
+		return map[string]string{contract.SourceRangesAnnotation: contract.SourceRangesDigest(ranges)}
+	}
+
+	for name, tt := range map[string]struct {
+		annotations map[string]string
+		reason      string
+	}{
+		"current ranges":           {annotations: confirmed("10.0.0.0/8")},
+		"previous ranges":          {annotations: confirmed(), reason: clusterv1.ReasonWaitingForProvider},
+		"provider without the SDK": {},
+	} {
+		o := object(1, nil, nil)
+		o.SetAnnotations(tt.annotations)
+		s := State{}
+		s.awaitSourceRanges(l, foo, o)
+		if s.Reason != tt.reason {
+			t.Errorf("%s: got reason %q, want %q", name, s.Reason, tt.reason)
 		}
 	}
 }
