@@ -104,7 +104,7 @@ func Serve(ctx context.Context, address, dir string, host provider.Provider) err
 func Options(dir string) provider.Options {
 	return provider.Options{
 		Kind:     &api.HAProxyLoadBalancer{},
-		Provider: client{dir: dir, backlogs: &sync.Map{}},
+		Provider: client{dir: dir, backlogs: &sync.Map{}, hostAddresses: &sync.Map{}},
 		Supports: provider.Supports{
 			Address:        true,
 			HealthCheck:    true,
@@ -122,6 +122,8 @@ type client struct {
 	dir string
 	// backlogs maps the Ref.Owner of each load balancer with several hosts to its *backlog.
 	backlogs *sync.Map
+	// hostAddresses is shared by all groups; see group.hostAddresses.
+	hostAddresses *sync.Map
 }
 
 func (c client) Describe(ctx context.Context, ref provider.Ref) (provider.State, error) {
@@ -200,7 +202,7 @@ func (c client) hostOf(ref provider.Ref) (provider.Provider, error) {
 	}
 
 	stored, _ := c.backlogs.LoadOrStore(ref.Owner, &backlog{})
-	return group{members: members, backlog: stored.(*backlog)}, nil
+	return group{members: members, backlog: stored.(*backlog), hostAddresses: c.hostAddresses}, nil
 }
 
 func (c client) credentialsOf(ref provider.Ref) (provider.Secret, error) {

@@ -21,9 +21,13 @@ const memberTimeout = 15 * time.Second
 
 // group runs one load balancer on several hosts. A change succeeds if one host applies it. The other
 // hosts appear in State.Drift, which sets the Degraded condition and makes the controller retry.
+// They also set State.Partial, so the load balancer is not ready while one lacks new source ranges.
 type group struct {
 	members []member
 	backlog *backlog
+	// hostAddresses maps the URL of each host to the last State.HostAddresses that it reported, for any
+	// load balancer. A host's addresses therefore stay refused while it is unreachable.
+	hostAddresses *sync.Map
 }
 
 type member struct {
@@ -62,6 +66,9 @@ func (g group) callAll(ctx context.Context, call func(context.Context, member) (
 		running.Go(func() {
 			state, err := call(ctx, m)
 			replies[i] = reply{url: m.url, state: state, err: err}
+			if len(state.HostAddresses) > 0 {
+				g.hostAddresses.Store(m.url, state.HostAddresses)
+			}
 		})
 	}
 	running.Wait()
@@ -111,9 +118,7 @@ func (g group) Ensure(ctx context.Context, desired provider.Desired) (provider.S
 			"add addressPools to its class, or set an IP address in the LoadBalancer's spec.endpoint")
 	}
 
-	// A host that lacks the load balancer creates it only if ID is empty, and takes the ID from Owner.
-	desired.Owner = cmp.Or(desired.ID, desired.Owner)
-	desired.ID = ""
+	desired.Replicate = true
 	replies := g.callAll(ctx, func(ctx context.Context, m member) (provider.State, error) {
 		return m.Ensure(ctx, desired)
 	})
@@ -122,7 +127,7 @@ func (g group) Ensure(ctx context.Context, desired provider.Desired) (provider.S
 		return provider.State{}, err
 	}
 
-	// A host that rejects a change keeps serving, so its targets and connections still count.
+	// A host that rejects a change may keep serving, so its targets and connections still count.
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	for i, r := range replies {
@@ -134,12 +139,39 @@ func (g group) Ensure(ctx context.Context, desired provider.Desired) (provider.S
 	return g.merge(replies), nil
 }
 
+// SetTargets omits the targets that are hosts of the group, and then returns a terminal error.
 func (g group) SetTargets(ctx context.Context, ref provider.Ref, targets []provider.Target) error {
+	admitted, refusal := g.admit(targets)
 	replies := g.callAll(ctx, func(ctx context.Context, m member) (provider.State, error) {
-		return provider.State{}, m.SetTargets(ctx, ref, targets)
+		return provider.State{}, m.SetTargets(ctx, ref, admitted)
 	})
 	g.backlog.targets = errorsByURL(replies)
-	return commonError(replies)
+	return cmp.Or(commonError(replies), refusal)
+}
+
+// admit returns the targets that are on none of the hosts. refusal describes the first of the others,
+// or is nil. A host cannot decide this, because it knows only its own addresses.
+func (g group) admit(targets []provider.Target) (admitted []provider.Target, refusal error) {
+	hosts := map[string]string{}
+	for _, m := range g.members {
+		stored, _ := g.hostAddresses.Load(m.url)
+		addresses, _ := stored.([]string)
+		for _, address := range addresses {
+			hosts[address] = m.url
+		}
+	}
+
+	for _, t := range targets {
+		address, _ := netip.ParseAddr(t.Address) // The hosts refuse what is not an IP address.
+		host, isHost := hosts[address.Unmap().String()]
+		if !isHost {
+			admitted = append(admitted, t)
+		} else if refusal == nil {
+			refusal = provider.Terminal("the target %s is on the HAProxy host %s, and gets no traffic; "+
+				"remove it, or add it to --allow-targets of fairlead-haproxy host there", t.Address, host)
+		}
+	}
+	return admitted, refusal
 }
 
 // Delete waits for every host, because one that is unreachable may still listen on the address.
@@ -151,12 +183,16 @@ func (g group) Delete(ctx context.Context, ref provider.Ref) error {
 
 // merge combines the states of the hosts, of which at least one must have succeeded.
 func (g group) merge(replies []reply) provider.State {
+	partial := slices.ContainsFunc(replies, func(r reply) bool { return g.backlog.settings[r.url] != nil })
 	first := slices.IndexFunc(replies, reply.serves)
 	if first < 0 {
-		return replies[slices.IndexFunc(replies, reply.succeeded)].state
+		out := replies[slices.IndexFunc(replies, reply.succeeded)].state
+		out.Partial = partial
+		return out
 	}
 
 	out := replies[first].state
+	out.Partial = partial
 	out.Targets = g.mergeTargets(replies)
 	out.Drift = nil
 	for _, r := range replies {

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"reflect"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,7 +20,9 @@ type fakeHost struct {
 	targets        []provider.TargetState
 	err, rejection error
 	hangs          bool
-	ensured        provider.Ref
+	addresses      []string
+	ensured        provider.Desired
+	set            []provider.Target
 }
 
 func (f *fakeHost) Describe(ctx context.Context, _ provider.Ref) (provider.State, error) {
@@ -27,18 +30,21 @@ func (f *fakeHost) Describe(ctx context.Context, _ provider.Ref) (provider.State
 		<-ctx.Done()
 		return provider.State{}, ctx.Err()
 	}
-	return provider.State{ID: "id", Targets: f.targets}, f.err
+	return provider.State{ID: "id", Targets: f.targets, HostAddresses: f.addresses}, f.err
 }
 
 func (f *fakeHost) Ensure(ctx context.Context, desired provider.Desired) (provider.State, error) {
 	if f.rejection != nil {
 		return provider.State{}, f.rejection
 	}
-	f.ensured = desired.Ref
+	f.ensured = desired
 	return f.Describe(ctx, desired.Ref)
 }
 
-func (f *fakeHost) SetTargets(context.Context, provider.Ref, []provider.Target) error { return f.err }
+func (f *fakeHost) SetTargets(_ context.Context, _ provider.Ref, targets []provider.Target) error {
+	f.set = targets
+	return f.err
+}
 
 func (f *fakeHost) Delete(context.Context, provider.Ref) error { return f.err }
 
@@ -47,7 +53,7 @@ func hostWith(t provider.TargetState) *fakeHost { return &fakeHost{targets: []pr
 func deadHost() *fakeHost { return &fakeHost{err: &url.Error{Op: "Post", Err: io.EOF}} }
 
 func groupOf(a, b *fakeHost) group {
-	return group{members: []member{{a, "https://a"}, {b, "https://b"}}, backlog: &backlog{}}
+	return group{members: []member{{a, "https://a"}, {b, "https://b"}}, backlog: &backlog{}, hostAddresses: &sync.Map{}}
 }
 
 func draining(connections int64) provider.TargetState {
@@ -121,8 +127,8 @@ func TestGroupRepeatsChangesThatAHostMissed(t *testing.T) {
 	if !ensure(t, g).Targets[0].Partial {
 		t.Error("a target with an outdated weight is not partial")
 	}
-	if b.ensured.ID != "" || b.ensured.Owner != "id" {
-		t.Errorf("the host got %+v, want the ID as the owner", b.ensured)
+	if b.ensured.ID != "id" || b.ensured.Owner != "uid" || !b.ensured.Replicate {
+		t.Errorf("the host got %+v, want to replicate the ID", b.ensured)
 	}
 
 	setTargets()
@@ -174,5 +180,39 @@ func TestGroupCreatesButDoesNotReleaseWithoutAHost(t *testing.T) {
 func TestGroupRequiresAnAddress(t *testing.T) {
 	if _, err := groupOf(&fakeHost{}, &fakeHost{}).Ensure(t.Context(), provider.Desired{}); !provider.IsTerminal(err) {
 		t.Errorf("Ensure() = %v, want a terminal error", err)
+	}
+}
+
+func TestGroupIsPartialUntilAllHostsHaveTheSettings(t *testing.T) {
+	for name, b := range map[string]*fakeHost{"unreachable": deadHost(), "rejecting": {rejection: provider.Terminal("no")}} {
+		g := groupOf(&fakeHost{}, b)
+		if !ensure(t, g).Partial {
+			t.Errorf("%s host: Ensure() is not partial", name)
+		}
+
+		*b = fakeHost{}
+		if !describe(t, g).Partial {
+			t.Errorf("%s host: Describe() is not partial before the host got the settings", name)
+		}
+		if ensure(t, g).Partial {
+			t.Errorf("%s host: Ensure() is partial after the host recovered", name)
+		}
+	}
+}
+
+func TestGroupRefusesItsHostsAsTargets(t *testing.T) {
+	a, b := &fakeHost{addresses: []string{"10.0.0.1"}}, &fakeHost{addresses: []string{"10.0.0.2"}}
+	g := groupOf(a, b)
+	describe(t, g)
+	*b = *deadHost()
+	describe(t, g)
+
+	targets := []provider.Target{{Address: "10.0.0.2"}, {Address: "::ffff:10.0.0.2"}, {Address: "10.0.0.1"}, {Address: "10.0.0.3"}}
+	err := g.SetTargets(t.Context(), provider.Ref{}, targets)
+	if !provider.IsTerminal(err) || !strings.Contains(err.Error(), "10.0.0.2 is on the HAProxy host https://b") {
+		t.Errorf("SetTargets() = %v, want a terminal error that names the host", err)
+	}
+	if !reflect.DeepEqual(a.set, targets[3:]) {
+		t.Errorf("the host got %+v, want only 10.0.0.3", a.set)
 	}
 }

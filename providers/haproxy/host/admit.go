@@ -50,6 +50,17 @@ func (h *Host) allowsTarget(address netip.Addr, own []netip.Addr) bool {
 	return address.IsGlobalUnicast() && !isMetadataService(address)
 }
 
+// refusedAddresses returns those of the machine's own addresses that cannot be targets.
+func (h *Host) refusedAddresses(own []netip.Addr) []string {
+	var out []string
+	for _, address := range own {
+		if !h.allowsTarget(address, own) {
+			out = append(out, address.String())
+		}
+	}
+	return out
+}
+
 // admit returns the targets that b may have, given the machine's own addresses. refusal describes
 // the first of the others, or is nil. Targets that b already has take precedence over new ones.
 func (h *Host) admit(b *balancer, targets []target, own []netip.Addr) (admitted []target, refusal error) {

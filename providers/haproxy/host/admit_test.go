@@ -59,3 +59,11 @@ func TestServerLimitKeepsCurrentTargets(t *testing.T) {
 		t.Errorf("got %v, %v, want %v and a terminal error", got, refusal, want)
 	}
 }
+
+func TestAllowedAddressesAreNotReportedToOtherHosts(t *testing.T) {
+	h := New(Options{AllowedTargets: prefixes("10.0.0.2/32")})
+	got := h.refusedAddresses([]netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")})
+	if !slices.Equal(got, []string{"10.0.0.1"}) {
+		t.Errorf("got %q, want only 10.0.0.1", got)
+	}
+}

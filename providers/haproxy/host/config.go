@@ -47,6 +47,8 @@ type balancer struct {
 	EndpointPort int32    `json:"endpointPort"`
 	Settings     settings `json:"settings"`
 	Targets      []target `json:"targets"`
+	// Narrowed is true if the settings that HAProxy ran before these admit more clients.
+	Narrowed bool `json:"narrowed,omitempty"`
 }
 
 // settings holds everything that only a reload can change.
@@ -87,9 +89,6 @@ type target struct {
 func idOf(ref provider.Ref) string {
 	if ref.ID != "" {
 		return ref.ID
-	}
-	if isValidID(ref.Owner) { // The controller copies a load balancer from another host. No UID has this form.
-		return ref.Owner
 	}
 	sum := sha256.Sum256([]byte(ref.Owner))
 	return fmt.Sprintf("%x", sum[:8])

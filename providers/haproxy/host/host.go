@@ -4,6 +4,8 @@
 // file includes the servers, so HAProxy can restart on its own. A change of targets is written to
 // the file and then applied through the runtime API. Any other change takes a reload, which keeps
 // open connections. No other file, frontend or backend is modified.
+//
+// Source ranges fail closed: while HAProxy cannot load narrower ones, the load balancer has no servers.
 package host
 
 import (
@@ -91,19 +93,25 @@ func (h *Host) describe(ctx context.Context, b *balancer) (provider.State, error
 	if err != nil {
 		return provider.State{}, err
 	}
-	if !slices.ContainsFunc(b.Targets, func(t target) bool { return t.Draining }) {
-		return b.state(current, nil), nil
+	own, err := interfaceAddresses()
+	if err != nil {
+		return provider.State{}, err
 	}
 
 	var old []row
-	for _, worker := range workers.old {
-		rows, err := h.master.oldRows(ctx, worker, sectionPrefix(b.ID))
-		if err != nil {
-			return provider.State{}, err
+	if slices.ContainsFunc(b.Targets, func(t target) bool { return t.Draining }) {
+		for _, worker := range workers.old {
+			rows, err := h.master.oldRows(ctx, worker, sectionPrefix(b.ID))
+			if err != nil {
+				return provider.State{}, err
+			}
+			old = append(old, rows...)
 		}
-		old = append(old, rows...)
 	}
-	return b.state(current, old), nil
+
+	state := b.state(current, old)
+	state.HostAddresses = h.refusedAddresses(own)
+	return state, nil
 }
 
 // observe returns HAProxy's workers, and the sections of a load balancer in the current one.
@@ -116,7 +124,8 @@ func (h *Host) observe(ctx context.Context, id string) (processes, []row, error)
 	return workers, rows, err
 }
 
-// Ensure implements provider.Provider. If HAProxy rejects a change, the previous file stays.
+// Ensure implements provider.Provider. If HAProxy rejects a change, the previous settings stay, except
+// for source ranges that admit more clients than the desired ones.
 func (h *Host) Ensure(ctx context.Context, desired provider.Desired) (provider.State, error) {
 	var state provider.State
 	err := h.exclusively(ctx, func(ctx context.Context) error {
@@ -133,7 +142,8 @@ func (h *Host) Ensure(ctx context.Context, desired provider.Desired) (provider.S
 func (h *Host) ensure(ctx context.Context, desired provider.Desired) (*balancer, error) {
 	id := idOf(desired.Ref)
 	previous, err := h.read(id)
-	isNew := errors.Is(err, provider.ErrNotFound) && desired.ID == ""
+	mayCreate := desired.ID == "" || desired.Replicate && isValidID(id)
+	isNew := errors.Is(err, provider.ErrNotFound) && mayCreate
 	if err != nil && !isNew {
 		return nil, err
 	}
@@ -143,29 +153,44 @@ func (h *Host) ensure(ctx context.Context, desired provider.Desired) (*balancer,
 	if err != nil {
 		return nil, err
 	}
+	if isNew {
+		return next, h.apply(ctx, desired, next, nil)
+	}
+
+	if err := h.narrow(ctx, previous, next.Settings.SourceRanges); err != nil {
+		return nil, err
+	}
+	applyErr := h.apply(ctx, desired, next, previous)
+	return next, errors.Join(applyErr, h.enforceSourceRanges(ctx, id))
+}
+
+// apply completes next, which has only its settings, and makes HAProxy run it. previous may be nil.
+func (h *Host) apply(ctx context.Context, desired provider.Desired, next, previous *balancer) error {
+	var err error
 	next.Settings.Address, err = h.chooseAddress(desired, next.Settings.Ports, previous)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	next.EndpointPort = cmp.Or(desired.Endpoint.Port, desired.Ports[0].Port)
 	if previous != nil {
 		next.Targets = previous.Targets
 	}
 	if len(next.Settings.Ports)*len(next.Targets) > maxServers {
-		return nil, tooManyServers()
+		return tooManyServers()
 	}
 
-	_, running, err := h.observe(ctx, id)
+	_, running, err := h.observe(ctx, next.ID)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if next.isLoaded(running) {
-		return next, h.write(next)
+		return h.write(next)
 	}
 	if err := checkPorts(next.Settings, previous); err != nil {
-		return nil, err
+		return err
 	}
-	return next, h.load(ctx, next, previous)
+	next.Narrowed = previous != nil && previous.mustClose(running)
+	return h.load(ctx, next, previous)
 }
 
 // load checks and installs the file of next, and reloads HAProxy. If HAProxy does not accept it, load
@@ -269,10 +294,15 @@ func (h *Host) SetTargets(ctx context.Context, ref provider.Ref, targets []provi
 	})
 }
 
+// syncServers makes the servers in HAProxy match the targets of b, or removes all if b must close.
 func (h *Host) syncServers(ctx context.Context, b *balancer) error {
 	workers, running, err := h.observe(ctx, b.ID)
 	if err != nil {
 		return err
+	}
+
+	if b.mustClose(running) {
+		b = &balancer{ID: b.ID}
 	}
 
 	// A backend that HAProxy refuses to change must not keep a removed target in another one.
@@ -312,7 +342,7 @@ func (h *Host) closeOldSessions(ctx context.Context, workers processes, b *balan
 		}
 
 		busy := slices.DeleteFunc(strayServers(b.Targets, rows), func(r row) bool { return r.connections == 0 })
-		if err := h.master.closeSessions(ctx, worker, busy); err != nil {
+		if err := h.master.closeSessions(ctx, worker, busy, nil); err != nil {
 			return err
 		}
 	}
@@ -337,10 +367,7 @@ func (h *Host) Delete(ctx context.Context, ref provider.Ref) error {
 			return err
 		}
 		if len(running) > 0 {
-			if err := h.checkConfig(ctx); err != nil {
-				return err
-			}
-			return h.reload(ctx) // The next call confirms the result.
+			return h.unload(ctx, id) // The next call confirms the result.
 		}
 
 		if err := h.closeOldSessions(ctx, workers, &balancer{ID: id}); err != nil {
@@ -348,6 +375,19 @@ func (h *Host) Delete(ctx context.Context, ref provider.Ref) error {
 		}
 		return provider.ErrNotFound
 	})
+}
+
+// unload makes HAProxy drop a load balancer whose file is gone. If HAProxy cannot reload, unload
+// removes the servers, so that the listeners serve no clients meanwhile.
+func (h *Host) unload(ctx context.Context, id string) error {
+	err := h.checkConfig(ctx)
+	if err == nil {
+		err = h.reload(ctx)
+	}
+	if err != nil {
+		return errors.Join(err, h.syncServers(ctx, &balancer{ID: id}))
+	}
+	return nil
 }
 
 func (h *Host) path(id string) string { return filepath.Join(h.Dir, namePrefix+id+".cfg") }

@@ -198,15 +198,25 @@ func TestAnswersOfMasterAreParsed(t *testing.T) {
 		t.Errorf("parseRows() = %+v, %v, want %+v", rows, err, want)
 	}
 
-	sessions := sessionsOf("0x1: fe=f be=own srv=a ts=00\n0x2: fe=f be=other srv=a ts=00\n0x3: fe=f be=own srv=ab ts=00", want)
+	sessions := sessionsOf("0x1: fe=f be=own srv=a ts=00\n0x2: fe=f be=other srv=a ts=00\n0x3: fe=f be=own srv=ab ts=00", want, nil)
 	if !slices.Equal(sessions, []string{"0x1"}) {
 		t.Errorf("sessionsOf() = %q, want only 0x1", sessions)
 	}
 }
 
-func TestCopyFromAnotherHostKeepsItsID(t *testing.T) {
-	id := idOf(provider.Ref{Owner: "uid"})
-	if got := idOf(provider.Ref{Owner: id}); got != id {
-		t.Errorf("idOf() = %s, want %s", got, id)
+func TestOnlyAReplicaIsCreatedWithAGivenID(t *testing.T) {
+	h := New(Options{Dir: t.TempDir(), MasterSocket: "/nonexistent"})
+	for _, test := range []struct {
+		id                 string
+		replicate, creates bool
+	}{
+		{id: testID},
+		{id: testID, replicate: true, creates: true},
+		{id: "/../../haproxy", replicate: true},
+	} {
+		_, err := h.Ensure(t.Context(), provider.Desired{Ref: provider.Ref{ID: test.id}, Replicate: test.replicate})
+		if errors.Is(err, provider.ErrNotFound) == test.creates {
+			t.Errorf("%+v: Ensure() = %v", test, err)
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -247,9 +248,9 @@ func (m master) reload(ctx context.Context) error {
 	return nil
 }
 
-// closeSessions closes a worker's connections to the given servers. "shutdown sessions server" does
-// not work in old workers, whose backends are stopped.
-func (m master) closeSessions(ctx context.Context, worker string, servers []row) error {
+// closeSessions closes a worker's connections to the given servers, except those of the clients in
+// spared. "shutdown sessions server" does not work in old workers, whose backends are stopped.
+func (m master) closeSessions(ctx context.Context, worker string, servers []row, spared []netip.Prefix) error {
 	if len(servers) == 0 {
 		return nil
 	}
@@ -258,7 +259,7 @@ func (m master) closeSessions(ctx context.Context, worker string, servers []row)
 		return err
 	}
 
-	for _, session := range sessionsOf(answer, servers) {
+	for _, session := range sessionsOf(answer, servers, spared) {
 		// The session or the worker may have ended meanwhile, so any answer is fine.
 		if _, err := m.ask(ctx, worker, "shutdown session "+session); err != nil {
 			return err
@@ -267,15 +268,28 @@ func (m master) closeSessions(ctx context.Context, worker string, servers []row)
 	return nil
 }
 
-// sessionsOf returns the IDs of the given servers' sessions in the answer to "show sess".
-func sessionsOf(answer string, servers []row) []string {
+// sessionsOf returns the IDs of the given servers' sessions in the answer to "show sess", except
+// those of the clients in spared.
+func sessionsOf(answer string, servers []row, spared []netip.Prefix) []string {
 	var out []string
 	for line := range strings.Lines(answer) {
 		uses := func(r row) bool { return strings.Contains(line, " be="+r.section+" srv="+r.server+" ") }
-		if slices.ContainsFunc(servers, uses) {
+		client := clientOf(line)
+		spares := func(p netip.Prefix) bool { return p.Contains(client) }
+		if slices.ContainsFunc(servers, uses) && !slices.ContainsFunc(spared, spares) {
 			id, _, _ := strings.Cut(line, ":")
 			out = append(out, id)
 		}
 	}
 	return out
+}
+
+// clientOf returns the client in a line of "show sess", or the zero value. HAProxy writes IPv6
+// addresses without brackets.
+func clientOf(line string) netip.Addr {
+	_, rest, _ := strings.Cut(line, " src=")
+	source, _, _ := strings.Cut(rest, " ")
+	end := max(strings.LastIndex(source, ":"), 0)
+	client, _ := netip.ParseAddr(strings.Trim(source[:end], "[]"))
+	return client.Unmap()
 }

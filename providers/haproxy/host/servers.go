@@ -127,6 +127,9 @@ func (b *balancer) state(current, old []row) provider.State {
 	}
 	if !b.isLoaded(current) {
 		out.Pending = "HAProxy has not loaded the load balancer's configuration."
+		if b.Narrowed {
+			out.Pending = "HAProxy has not loaded the new source ranges, so the load balancer serves no clients."
+		}
 		out.Drift = []string{out.Pending}
 	}
 

@@ -7,7 +7,9 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -75,6 +77,7 @@ func testLifecycle(t *testing.T, binary string) {
 	l.checkCreation(t)
 	l.checkDrainAcrossReload(t)
 	l.checkRejectedConfiguration(t)
+	l.checkSourceRangesFailClosed(t)
 	kubetest.Must(t, checkTarget(foreign, l.targets[2])) // It has survived all reloads.
 	waitForTarget(t, l.foreign, l.targets[2]).Close()
 	l.checkOutageAndRelease(t)
@@ -160,6 +163,72 @@ func (l *lifecycle) checkRejectedConfiguration(t *testing.T) {
 	writeFile(t, l.config, valid)
 	l.waitForCondition(t, l.lb, contract.ConditionMatchesConfig, metav1.ConditionTrue, "")
 	waitForTarget(t, added, l.targets[1]).Close()
+}
+
+// checkSourceRangesFailClosed adds source ranges in changes that the host rejects.
+func (l *lifecycle) checkSourceRangesFailClosed(t *testing.T) {
+	target := l.targets[1]
+	allowed, refused := dialFrom(l.hub.Address(102)), dialFrom(l.hub.Address(103))
+	ranges := []string{l.hub.Address(102).String() + "/32"}
+	change := func(ranges []string, ports []clusterv1.Port) {
+		kubetest.Update(t, l.hub.API, l.lb, func(lb *clusterv1.LoadBalancer) {
+			lb.Spec.SourceRanges = slices.Clone(ranges)
+			lb.Spec.Ports = slices.Clone(ports)
+		})
+	}
+	ports := slices.Clone(l.lb.Spec.Ports)
+
+	t.Log("If HAProxy cannot reload, the load balancer serves nobody until it can.")
+	open := waitForTargetVia(t, refused, l.at, target)
+	valid := readFile(t, l.config)
+	writeFile(t, l.config, valid+"  no-such-keyword\n")
+	change(ranges, ports)
+	l.waitForCondition(t, l.lb, clusterv1.ConditionProgrammed, metav1.ConditionFalse, "no-such-keyword")
+	l.checkRefused(t, refused, open, target)
+
+	writeFile(t, l.config, valid)
+	l.waitForCondition(t, l.lb, clusterv1.ConditionProgrammed, metav1.ConditionTrue, "")
+	waitForTargetVia(t, allowed, l.at, target).Close()
+	l.checkRefused(t, refused, open, target)
+
+	t.Log("If only a new port is rejected, the source ranges apply to the previous ones.")
+	change(nil, ports)
+	open = waitForTargetVia(t, refused, l.at, target)
+	spared := waitForTargetVia(t, allowed, l.at, target)
+	taken, err := net.Listen("tcp", netip.AddrPortFrom(l.at.Addr(), 7446).String())
+	kubetest.Must(t, err)
+	defer taken.Close()
+	change(ranges, slices.Concat(ports, []clusterv1.Port{{Name: "taken", Port: 7446, TargetPort: targetPort}}))
+	l.waitForCondition(t, l.lb, clusterv1.ConditionProgrammed, metav1.ConditionFalse, "is in use")
+	l.checkRefused(t, refused, open, target)
+	kubetest.Must(t, checkTarget(spared, target))
+	spared.Close()
+	waitForTargetVia(t, allowed, l.at, target).Close()
+
+	change(nil, ports)
+	waitForTargetVia(t, refused, l.at, target).Close()
+}
+
+// checkRefused verifies that neither a client's open connection nor a new one leads to the target.
+func (l *lifecycle) checkRefused(t *testing.T, dial func(network, address string) (net.Conn, error), open net.Conn, target string) {
+	t.Helper()
+	if checkTarget(open, target) == nil {
+		t.Error("a refused client kept its connection")
+	}
+
+	conn, err := dial("tcp", l.at.String())
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	if checkTarget(conn, target) == nil {
+		t.Error("a refused client opened a connection")
+	}
+}
+
+func dialFrom(client netip.Addr) func(network, address string) (net.Conn, error) {
+	dialer := &net.Dialer{Timeout: ioTimeout, LocalAddr: &net.TCPAddr{IP: client.AsSlice()}}
+	return dialer.Dial
 }
 
 // checkOutageAndRelease restarts HAProxy and deletes the LoadBalancer while the host is unreachable.

@@ -66,11 +66,16 @@ func TestHAProxyOnTwoHosts(t *testing.T) {
 	l.waitForCondition(t, l.lb, contract.ConditionMatchesConfig, metav1.ConditionFalse, l.url)
 	l.waitForCondition(t, l.lb, clusterv1.ConditionProgrammed, metav1.ConditionTrue, "")
 
+	t.Log("New source ranges are not programmed while the dead host lacks them.")
+	kubetest.Update(t, l.hub.API, l.lb, func(lb *clusterv1.LoadBalancer) { lb.Spec.SourceRanges = []string{"127.0.0.0/8"} })
+	l.waitForCondition(t, l.lb, clusterv1.ConditionProgrammed, metav1.ConditionFalse, l.url)
+
 	t.Log("The host catches up when it returns.")
 	kubetest.Must(t, l.haproxy.Start())
 	kubetest.Must(t, l.host.Start())
 	waitForTarget(t, added, third).Close()
 	l.waitForCondition(t, l.lb, contract.ConditionMatchesConfig, metav1.ConditionTrue, "")
+	l.waitForCondition(t, l.lb, clusterv1.ConditionProgrammed, metav1.ConditionTrue, "")
 
 	t.Log("Deletion waits for a dead host until it is removed from the object.")
 	kubetest.Must(t, l.host.Stop(t.Context()))
