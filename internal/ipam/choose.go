@@ -257,7 +257,7 @@ func (c *chooser) tryAllocate(want netip.Addr, implicit bool) ([]Step, *diag.Pro
 	if hosts := c.poolOfHost(want); pool == nil && hosts != nil {
 		return c.allocatePorts(hosts, true) // Requesting one proxy host's IP allocates the ports on all hosts.
 	}
-	if pool == nil && slices.ContainsFunc(c.Pools, c.usesIPAMProvider) {
+	if pool == nil && slices.ContainsFunc(c.Pools, c.UsesIPAM) {
 		return nil, diag.Problemf(clusterv1.ReasonAddressNotInPool,
 			"The requested address %s is not in any address pool available to this load balancer (%s), and cannot be claimed "+
 				"from an IPAM provider. Remove the request, or ask the hub administrator to reserve the address in the provider "+

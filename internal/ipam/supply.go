@@ -349,9 +349,3 @@ func (l *Allocations) unclaimed(pool string) []netip.Addr {
 	slices.SortFunc(out, netip.Addr.Compare)
 	return out
 }
-
-// usesIPAMProvider reports whether the named pool gets its addresses from an IPAM provider.
-func (l *Allocations) usesIPAMProvider(name string) bool {
-	pool := l.pools[name]
-	return pool != nil && len(pool.IPAMFamilies) > 0
-}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -166,5 +167,18 @@ func TestLostClaimKeepsTheAllocation(t *testing.T) {
 	}
 	if got := l.DemandOf("public", nil).Unclaimed; !slices.Equal(got, []netip.Addr{netip.MustParseAddr("192.0.2.7")}) {
 		t.Errorf("got unclaimed addresses %v, want 192.0.2.7", got)
+	}
+}
+
+func TestSpecificIPAMAddressIsRefusedWithTheFix(t *testing.T) {
+	l, n := withPools(ipamPool(t, "public", IPv4)), newRequest("a", "x", 80)
+	n.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.7")}
+
+	d := l.Decide(n, nil)
+	if d.Reason != clusterv1.ReasonAddressNotInPool || !strings.Contains(d.Message, "cannot be claimed from an IPAM provider") {
+		t.Errorf("got %+v, want AddressNotInPool and the IPAM provider as the cause", d)
+	}
+	if got := l.DemandOf("public", []Request{n}).Missing[IPv4]; got != 0 {
+		t.Errorf("got %d missing addresses, want no claim for a request that cannot succeed", got)
 	}
 }

@@ -15,6 +15,9 @@ import (
 const (
 	// answerTimeout is how long a provider can ignore a claim before the pool reports it.
 	answerTimeout = 30 * time.Second
+	// exhaustedTimeout is how long a claim waits for an exhausted pool before it is replaced. Some
+	// providers do not retry a claim when addresses become free.
+	exhaustedTimeout = 5 * time.Minute
 	// maxOpenClaims limits a pool's claims without a usable address, for each IP family.
 	maxOpenClaims = 32
 	// reasonExhausted is the IPAM contract's reason for a pool without free addresses.
@@ -36,7 +39,7 @@ type plan struct {
 	create []ipam.Family
 	// unused lists the claims whose address is in the pool but not needed.
 	unused []claim
-	// surplus lists the claims that have no usable address and that no request waits for.
+	// surplus lists the claims that have no usable address, and are replaced or have no waiting request.
 	surplus []claim
 	// open is the number of claims without a usable address, including the surplus ones.
 	open   int
@@ -91,7 +94,8 @@ func makePlan(s snapshot) plan {
 		// Deleting a duplicate could release the address of the other claim. While an allocation lacks
 		// its claim, a claim that looks unanswered may be that one, for example after a restore.
 		deletable := !duplicate && !s.demand.Paused && len(s.demand.Unclaimed) == 0
-		if current && awaited[c.family] < s.demand.Missing[c.family] {
+		expired := deletable && c.answer == "" && c.refusal.Reason == reasonExhausted && c.age >= exhaustedTimeout
+		if current && !expired && awaited[c.family] < s.demand.Missing[c.family] {
 			awaited[c.family]++
 		} else if deletable {
 			p.surplus = append(p.surplus, c)

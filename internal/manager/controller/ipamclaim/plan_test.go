@@ -22,6 +22,8 @@ func TestMakePlan(t *testing.T) {
 	answered, exhausted, ignored, wrongFamily, outdated := open, open, open, open, open
 	answered.answer = address.String()
 	exhausted.refusal = diag.Problem{Reason: reasonExhausted}
+	forgotten := exhausted
+	forgotten.age = exhaustedTimeout
 	ignored.age = answerTimeout
 	wrongFamily.answer = "2001:db8::7"
 	outdated.poolRef.Name = "typo"
@@ -48,6 +50,11 @@ func TestMakePlan(t *testing.T) {
 		"no provider":     {claims: []claim{ignored}, demand: missing(1), want: outcome{reason: clusterv1.ReasonIPAMFailed}},
 		"wrong family":    {claims: []claim{wrongFamily}, demand: missing(1), want: outcome{reason: clusterv1.ReasonIPAMFailed}},
 		"duplicate":       {claims: []claim{answered, answered}, want: outcome{reason: v1alpha1.ReasonIPAMAddressConflict}},
+		"exhausted for long": {
+			claims: []claim{forgotten},
+			demand: missing(1),
+			want:   outcome{create: 1, surplus: 1, reason: clusterv1.ReasonPoolExhausted},
+		},
 		"collision": {
 			claims:     []claim{answered},
 			demand:     missing(1),
