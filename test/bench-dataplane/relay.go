@@ -22,7 +22,9 @@ func (b *balancer) installRelay(addresses int) error {
 	for a := b.service; addresses > 0; a, addresses = a.Next(), addresses-1 {
 		ring.Set(a, true)
 	}
-	return b.Do(func() error { return ring.Sync([]relay.Hop{{Address: b.client.Next(), MAC: "02:00:00:00:00:01"}}) })
+
+	settings := relay.Settings{Hops: []relay.Hop{{Address: b.client.Next(), MAC: "02:00:00:00:00:01"}}}
+	return b.Do(func() error { return ring.Sync(settings) })
 }
 
 // measureRelay compares forwarding through nftables with and without the relay rules.

@@ -182,8 +182,7 @@ END`, name, spec)
 	return route
 }
 
-// waitForResponses waits until requests succeed. Fairlead can report a Service as programmed before
-// kube-proxy has opened its node ports.
+// waitForResponses waits until requests succeed.
 func (e env) waitForResponses(route traffic.Route) {
 	e.t.Helper()
 	e.eventually(route.Name+" answers", func() error { return e.request(route) })
