@@ -43,7 +43,9 @@ long() {
   part bootstrap "cluster-images bootstrap named conntrack" test/bootstrap
   part clouds "kube moto" bootstrap/test
   part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns
-  part conformance "cluster-images conformance-suite conntrack" test/cluster
+  except='Conformance|NodeLifecycle' part cluster "cluster-images conntrack" test/cluster
+  only=Conformance part conformance "cluster-images conformance-suite" test/cluster
+  only=NodeLifecycle part lifecycle cluster-images test/cluster
   part kernel "build kube kernel" test/kernel
   part providers "build kube" test/providers
   part haproxy "build kube haproxy" providers/haproxy/test
@@ -82,13 +84,14 @@ prepare() {
 
 # part NAME PREREQUISITES DIR... runs the tests and fuzz seeds of this tier that match RUN. It finds
 # them in the source, so that it neither repeats the tests of another tier nor builds anything it does not need.
+# The variables "only" and "except" are patterns that divide the tests of a package among parts.
 part() {
   listed+=" ${*:3}"
   selected "$1" || return
   local dir names top=${RUN%%/*}
   for dir in "${@:3}"; do
     names=$(tagged "$dir"/*_test.go | xargs -r sed -nE 's/^func ((Test|Fuzz)\w+)\(\w+ \*testing\.[TF]\).*/\1/p' |
-      grep -E -- "$top" | paste -sd'|')
+      grep -E -- "$top" | grep -E -- "${only:-.}" | grep -vE -- "${except:-^$}" | paste -sd'|')
     [[ $names ]] || continue
     prepare $2
     gotest "$dir" -v -tags "$tier" -parallel 4 -run "^($names)\$${RUN#"$top"}" .
