@@ -33,7 +33,9 @@ func TestOldestKernel(t *testing.T) {
 		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("building the suite: %v\n%s", err, out)
 		}
-		runInGuest(t, suite, "TestDataplanes/nftables")
+		// The guest's clock advances by 1 ns per instruction, so the suite's request rates and timeouts
+		// hold however slow the emulation is. The other guest must keep the same time as its hub.
+		runInGuest(t, suite, "TestDataplanes/nftables", "-icount", "shift=0")
 	})
 
 	t.Run("nodes", func(t *testing.T) {
@@ -49,7 +51,7 @@ func TestOldestKernel(t *testing.T) {
 }
 
 // runInGuest boots a guest and runs the subtests of a test. command starts the test binary in a shell.
-func runInGuest(t *testing.T, command, test string) {
+func runInGuest(t *testing.T, command, test string, qemuFlags ...string) {
 	t.Helper()
 	root, err := testkit.ModuleRoot()
 	kubetest.Must(t, err)
@@ -63,7 +65,7 @@ func runInGuest(t *testing.T, command, test string) {
 	kubetest.Must(t, os.WriteFile(script, fmt.Appendf(nil, "%s -test.v -test.run '%s'\n", command, pattern), 0o600))
 
 	t.Logf("the guest's console is in %s", console)
-	qemu := kubetest.StartProcess(t, testkit.Command{Path: "qemu-system-x86_64", Log: console, Args: []string{
+	args := []string{
 		"-accel", "tcg", "-cpu", "qemu64,+rdrand", "-smp", "1", "-m", "2G",
 		"-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio",
 		"-kernel", filepath.Join(root, "bin/kernel/vmlinuz"),
@@ -72,7 +74,8 @@ func runInGuest(t *testing.T, command, test string) {
 		"-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap",
 		"-netdev", "user,id=host,ipv6=off",
 		"-device", "virtio-net-pci,netdev=host,romfile=",
-	}})
+	}
+	qemu := kubetest.StartProcess(t, testkit.Command{Path: "qemu-system-x86_64", Log: console, Args: append(args, qemuFlags...)})
 	ctx, cancel := context.WithTimeout(t.Context(), guestTimeout)
 	defer cancel()
 	if err := qemu.Wait(ctx); err != nil {
