@@ -15,6 +15,8 @@ import (
 
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
+	"github.com/go-logr/logr"
+	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 )
 
 const (
@@ -26,6 +28,8 @@ const (
 // TestOldestKernel boots a guest for each subtest. The next level of -run selects tests in the guest,
 // as in TestOldestKernel/conformance/SCTP and TestOldestKernel/nodes/VLAN.
 func TestOldestKernel(t *testing.T) {
+	ctrllog.SetLogger(logr.Discard()) // controller-runtime prints a stack trace if no logger is set.
+
 	t.Run("conformance", func(t *testing.T) {
 		suite := filepath.Join(t.TempDir(), "dataplanetest")
 		const pkg = "fairlead.dev/fairlead/internal/dataplane/dataplanetest"
