@@ -243,6 +243,12 @@ func (h *hosting) serve(name string, backends map[uint16]netip.AddrPort) {
 			h.Cleanup(fleet.NewRelay(listener, backend).Close)
 		}
 	}
+
+	// A route is programmed only with a ready Pod. The relays keep the node ports, because they were first.
+	kubetest.Must(h, h.cluster.API.Create(h.Context(), &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, Name: name, Labels: service.Spec.Selector},
+		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "placeholder", Image: "placeholder"}}},
+	}))
 }
 
 func (h *hosting) waitForNodePort(app string, targetPort uint16) (nodePort uint16) {

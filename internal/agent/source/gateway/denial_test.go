@@ -77,7 +77,7 @@ func TestRejectedUpdateKeepsOnlyWhatIsStillAllowed(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			run(t, func(f *fixture) {
 				s := newShop(f)
-				s.create(&v1.Service{}, "other", `spec: {type: NodePort, ports: [{port: 80}]}`)
+				s.create(&v1.Service{}, "other", `spec: {type: NodePort, selector: {app: web}, ports: [{port: 80}]}`)
 				s.hub.setFaults(rejectRoutes(func(spec *v1alpha1.RouteSpec) bool { return len(spec.VirtualHosts[0].Rules) > 1 }))
 				s.patch(s.route, `spec: {rules: [`+c.rules+`]}`)
 

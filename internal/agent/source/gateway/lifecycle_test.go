@@ -79,7 +79,7 @@ func TestRouteFollowsItsService(t *testing.T) {
 		s.remove(s.service)
 		s.expectRoute("ResolvedRefs", "False/BackendNotFound")
 
-		s.create(&v1.Service{}, "web", `spec: {type: NodePort, ports: [{port: 80, nodePort: 31000}]}`)
+		s.create(&v1.Service{}, "web", `spec: {type: NodePort, selector: {app: web}, ports: [{port: 80, nodePort: 31000}]}`)
 		if got := s.servedRoute().Spec.Backends; len(got) != 1 || got[0].Port != 31000 {
 			s.Errorf("got backends %+v, want the new node port", got)
 		}

@@ -42,7 +42,7 @@ func newShop(f *fixture) *shop {
 		service: &v1.Service{},
 	}
 	f.start()
-	f.create(s.service, "web", `spec: {type: NodePort, ports: [{port: 80}]}`)
+	f.create(s.service, "web", `spec: {type: NodePort, selector: {app: web}, ports: [{port: 80}]}`)
 	f.create(s.gateway, "edge", gatewaySpec)
 	f.create(s.route, "shop", `spec: {parentRefs: [{name: edge}], rules: [{backendRefs: [{name: web, port: 80}]}]}`)
 	return s

@@ -72,6 +72,31 @@ func TestRouteIsNotProgrammedBeforeItHasReadyPod(t *testing.T) {
 	}
 }
 
+func TestRouteIsNotProgrammedWithoutUsableEndpoint(t *testing.T) {
+	t.Run("no selector and no EndpointSlice", func(t *testing.T) {
+		run(t, func(f *fixture) {
+			s := newShop(f)
+			s.create(&v1.Service{}, "other", `spec: {ipFamilies: [IPv4], ports: [{port: 81}]}`)
+			s.patch(s.route, `spec: {rules: [{`+otherBackend+`}]}`)
+			s.advance(time.Minute)
+			s.expectRoute(gateway.ConditionProgrammed, "False/NoReadyPods", "shop/other")
+		})
+	})
+
+	t.Run("no Pod has the target port", func(t *testing.T) {
+		run(t, func(f *fixture) {
+			s := newShop(f)
+			s.create(&v1.Service{}, "other", `{metadata: {annotations: {fairlead.dev/target-type: Pod}},
+  spec: {selector: {app: other}, ipFamilies: [IPv4], ports: [{port: 81, targetPort: missing}]}}`)
+			s.create(&discoveryv1.EndpointSlice{}, "other", `{metadata: {labels: {kubernetes.io/service-name: other,
+  endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}}, addressType: IPv4, endpoints: [{addresses: [10.244.0.5]}]}`)
+			s.patch(s.route, `spec: {rules: [{`+otherBackend+`}]}`)
+			s.advance(time.Minute)
+			s.expectRoute(gateway.ConditionProgrammed, "False/NoReadyPods", "shop/other")
+		})
+	})
+}
+
 func TestNewSourceRangesDoNotWaitForNodePort(t *testing.T) {
 	run(t, func(f *fixture) {
 		s := newShop(f)

@@ -84,7 +84,6 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	if err != nil {
 		return targets, err
 	}
-	targets.Pods = service.PodStateOf(endpoints)
 
 	targetType, invalid := service.TargetType(s, request.TargetType, nil)
 	for _, p := range invalid {
@@ -104,10 +103,12 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	}
 
 	if targetType == v1alpha1.TargetTypePod {
+		targets.Pods = podState(s, verified.Slices)
 		r.usePods(&targets, request, verified.Slices)
 		return targets, nil
 	}
 
+	targets.Pods = podState(s, slices.Concat(service.SelectorSlices(s, endpoints), verified.Slices))
 	targets.Backend.Selector = node.Labels()
 	targets.Backend.NodePort = true
 	// With the policy Local, the Service's own node port works only on some Nodes. It also forwards to
@@ -127,6 +128,14 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	targets.Backend.Port = request.Port.NodePort
 	targets.NodePort = service.NewNodePort(s, request.Port, endpoints)
 	return targets, nil
+}
+
+// podState returns the state of the Pods in the EndpointSlices that proxies may use.
+func podState(s *v1.Service, usable []discoveryv1.EndpointSlice) syncer.PodState {
+	if len(usable) == 0 && len(s.Spec.Selector) == 0 {
+		return syncer.PodsMissing // Kubernetes writes no EndpointSlice for such a Service.
+	}
+	return service.PodStateOf(usable)
 }
 
 // protocolOf returns the protocol that a port's appProtocol selects, or "" for the default.
@@ -187,6 +196,7 @@ func (r *Resolver) verifyCompanion(ctx context.Context, targets *Targets, reques
 
 	targets.Backend.Port = 0
 	targets.NodePort = nil
+	targets.Pods = syncer.PodsMissing
 	targets.problemf(service.ReasonEndpointNotAllowed, "Service %s gets no requests through the NodePort Service %s because %s",
 		request.Service.Name, companion.Name, verified.Explain(companion))
 	return nil
@@ -199,6 +209,7 @@ func (r *Resolver) usePods(targets *Targets, request Request, endpoints []discov
 	pods := service.ResolvePods(&s, endpoints)
 	podPort := pods.Ports[0]
 	if podPort == 0 {
+		targets.Pods = syncer.PodsMissing
 		targets.problemf(service.ReasonNoReadyPods, "Requests for Service %s get status 503 because no ready Pod has its target port; "+
 			"check the Service's selector and its Pods", s.Name)
 		return

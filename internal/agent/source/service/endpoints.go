@@ -123,6 +123,11 @@ func CustomSlices(s *v1.Service, from []discoveryv1.EndpointSlice) []discoveryv1
 	return slices.DeleteFunc(slices.Clone(from), func(slice discoveryv1.EndpointSlice) bool { return !isCustom(s, &slice) })
 }
 
+// SelectorSlices returns the EndpointSlices that Kubernetes derives from the selector of s.
+func SelectorSlices(s *v1.Service, from []discoveryv1.EndpointSlice) []discoveryv1.EndpointSlice {
+	return slices.DeleteFunc(slices.Clone(from), func(slice discoveryv1.EndpointSlice) bool { return isCustom(s, &slice) })
+}
+
 // reportRefused reports the endpoints that a Service with Pod targets does not use. If no target is
 // left, that is the Service's main problem.
 func (w *Desired) reportRefused(s *v1.Service, verified VerifiedEndpoints) {

@@ -24,17 +24,17 @@ data: {ca.crt: $(ca)}
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: shop}
-spec: {type: NodePort, ports: [{name: https, port: 443}, {name: admin, port: 8444}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{name: https, port: 443}, {name: admin, port: 8444}]}
 ---
 apiVersion: v1
 kind: Service
 metadata: {name: no-ca, namespace: shop}
-spec: {type: NodePort, ports: [{port: 445}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{port: 445}]}
 ---
 apiVersion: v1
 kind: Service
 metadata: {name: system-ca, namespace: shop}
-spec: {type: NodePort, ports: [{port: 446}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{port: 446}]}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: BackendTLSPolicy

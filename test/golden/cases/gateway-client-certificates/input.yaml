@@ -45,7 +45,7 @@ data: {ca.crt: $(ca)}
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: shop}
-spec: {type: NodePort, ports: [{port: 80}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{port: 80}]}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute

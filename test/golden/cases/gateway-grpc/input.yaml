@@ -11,7 +11,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata: {name: rpc, namespace: shop}
-spec: {type: NodePort, ports: [{port: 9090}, {port: 9443, appProtocol: https}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{port: 9090}, {port: 9443, appProtocol: https}]}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: GRPCRoute

@@ -13,7 +13,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: shop}
-spec: {type: NodePort, ports: [{port: 80}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{port: 80}]}
 ---
 # The wildcard covers several labels, but not the domain itself.
 apiVersion: gateway.networking.k8s.io/v1

@@ -12,12 +12,12 @@ spec:
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: shop}
-spec: {type: NodePort, ports: [{port: 80}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{port: 80}]}
 ---
 apiVersion: v1
 kind: Service
 metadata: {name: audit, namespace: shop}
-spec: {type: NodePort, ports: [{port: 81}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{port: 81}]}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute

@@ -16,7 +16,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: shop}
-spec: {type: NodePort, ports: [{port: 80}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{port: 80}]}
 ---
 # This Service needs a companion with a node port.
 apiVersion: v1

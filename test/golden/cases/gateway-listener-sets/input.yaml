@@ -64,7 +64,7 @@ stringData: {tls.crt: $(certificate), tls.key: $(privateKey)}
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: team}
-spec: {type: NodePort, ports: [{port: 80}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{port: 80}]}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute

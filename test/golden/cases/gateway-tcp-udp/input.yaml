@@ -16,12 +16,12 @@ spec:
 apiVersion: v1
 kind: Service
 metadata: {name: dns, namespace: shop}
-spec: {type: NodePort, ports: [{name: tcp, port: 53}, {name: udp, port: 53, protocol: UDP}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{name: tcp, port: 53}, {name: udp, port: 53, protocol: UDP}]}
 ---
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: shop}
-spec: {type: NodePort, ports: [{port: 80}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{port: 80}]}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: TCPRoute

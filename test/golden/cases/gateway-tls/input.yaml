@@ -27,12 +27,12 @@ stringData: {tls.crt: text, tls.key: text}
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: shop}
-spec: {type: NodePort, ports: [{port: 80}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{port: 80}]}
 ---
 apiVersion: v1
 kind: Service
 metadata: {name: db, namespace: shop}
-spec: {type: NodePort, ports: [{port: 5432}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{port: 5432}]}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
