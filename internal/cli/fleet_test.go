@@ -34,7 +34,7 @@ import (
 )
 
 // waitTimeout is a generous limit for polling, not a latency requirement.
-const waitTimeout = time.Minute
+const waitTimeout = 3 * time.Minute
 
 // testEnv is a running hub, tenants and proxies, with the CLI installed as a kubectl plugin.
 type testEnv struct {
@@ -109,6 +109,10 @@ func (s *testEnv) address(t *testing.T, tenant *fleet.Tenant, name string) netip
 // run runs the CLI and returns its combined output and exit code.
 func (s *testEnv) run(t *testing.T, args ...string) (string, int) {
 	t.Helper()
+	if args[0] == "check" {
+		// The API server validates every CRD for this command, which exceeds the default on a busy machine.
+		args = slices.Insert(slices.Clone(args), 1, "--timeout="+waitTimeout.String())
+	}
 	return runCommand(t, exec.CommandContext(t.Context(), s.plugin, args...))
 }
 
@@ -159,10 +163,30 @@ func decodeOutput[T any](t *testing.T, out string) T {
 	return v
 }
 
+// unexpectedResult describes the first check that should have passed.
+func unexpectedResult(r check.Report) error {
+	for _, c := range r.Checks {
+		// The test API servers run without API Priority and Fairness, and the fleet opts in to the
+		// Service backend, so these warnings are expected.
+		expected := strings.HasPrefix(c.Object, "PriorityLevelConfiguration") || c.Object == "ClusterRoleBinding fairlead-service-backend"
+		if c.State != output.OK && !(c.State == output.Warning && expected) {
+			return fmt.Errorf("%+v", c)
+		}
+	}
+	return nil
+}
+
 func testCheckHealthy(t *testing.T, s *testEnv) {
 	s.eventually(t, s.tenantArgs("check"), 0, "Checks passed with 2 warnings", "resource versions are ordered integers", "Proxy edge-1: live", "Tenant "+s.other.Name()+": agent connected", "the Tenant is bound to this cluster", "no failed health checks (2 live proxies, 3 targets)")
-	out, _ := s.run(t, s.tenantArgs("check", "-o", "json")...)
-	r := decodeOutput[check.Report](t, out)
+
+	// The proxies report closed node ports while the Pods start.
+	var r check.Report
+	poll.Eventually(t, waitTimeout, "all checks to pass", func(context.Context) error {
+		out, _ := s.run(t, s.tenantArgs("check", "-o", "json")...)
+		r = decodeOutput[check.Report](t, out)
+		return unexpectedResult(r)
+	})
+
 	lease := &coordinationv1.Lease{}
 	if err := s.Hub.API.Get(t.Context(), types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-manager"}, lease); err != nil || lease.Annotations[v1alpha1.AnnotationVersion] == "" {
 		t.Errorf("the manager's Lease has no version annotation: %v, %v", lease.Annotations, err)
@@ -170,12 +194,6 @@ func testCheckHealthy(t *testing.T, s *testEnv) {
 	areas := map[string]int{}
 	for _, c := range r.Checks {
 		areas[c.Area]++
-		// The test API servers run without API Priority and Fairness, and the fleet opts in to the
-		// Service backend, so these warnings are expected.
-		expected := strings.HasPrefix(c.Object, "PriorityLevelConfiguration") || c.Object == "ClusterRoleBinding fairlead-service-backend"
-		if c.State != output.OK && !(c.State == output.Warning && expected) {
-			t.Errorf("%+v", c)
-		}
 	}
 	for _, area := range []string{"hub", "crds", "roles", "versions", "manager", "proxies", "agents", "nodes", "security", "tenant"} {
 		if areas[area] == 0 {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package traffic
 
 import (
@@ -7,6 +9,8 @@ import (
 	"testing"
 	"time"
 )
+
+// These tests send traffic in real time, so they need a machine that runs nothing else.
 
 func threeBackends(t *testing.T) []*backend {
 	return []*backend{
