@@ -254,6 +254,8 @@ type Frontend struct {
 	IdleTimeout time.Duration
 	// ProxyProtocol is the version of the PROXY header sent to targets, or 0 for none.
 	ProxyProtocol int
+	// Forwarding is ForwardNAT for frontends that have a Split or a ProxyProtocol, and for SCTP.
+	Forwarding Forwarding
 	// AssignAddress makes the data plane add the address to this host while a frontend uses it. The
 	// data plane removes only addresses that it added.
 	AssignAddress bool

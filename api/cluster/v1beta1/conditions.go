@@ -141,6 +141,12 @@ const (
 	// targets; route the targets' replies through the proxy, or set the class's sourceIP to
 	// Masquerade.
 	ReasonNoReturnPath = "NoReturnPath"
+	// ReasonProbingDirectForwarding: a proxy is testing whether the targets can answer clients directly;
+	// wait a few seconds.
+	ReasonProbingDirectForwarding = "ProbingDirectForwarding"
+	// ReasonDirectForwardingUnavailable: a proxy cannot pass packets to the targets unchanged, or the
+	// targets' replies are lost; fix the cause in the message, or use the PROXY protocol.
+	ReasonDirectForwardingUnavailable = "DirectForwardingUnavailable"
 	// ReasonSourcePortsExhausted: a proxy has used up its 64,512 source ports toward one target port;
 	// add targets, or lower the idle timeout.
 	ReasonSourcePortsExhausted = "SourcePortsExhausted"

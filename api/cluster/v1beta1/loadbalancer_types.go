@@ -310,6 +310,23 @@ const (
 	RequireDualStack IPFamilyPolicy = "RequireDualStack"
 )
 
+// Forwarding selects how packets travel from a proxy to the targets.
+//
+// +kubebuilder:validation:Enum=NAT;ProbeDirect;Direct
+type Forwarding string
+
+const (
+	// ForwardingNAT translates the destination to a target's address and port. Replies return
+	// through the proxy.
+	ForwardingNAT Forwarding = "NAT"
+	// ForwardingProbeDirect forwards like ForwardingNAT, and makes the proxies report whether
+	// ForwardingDirect would work.
+	ForwardingProbeDirect Forwarding = "ProbeDirect"
+	// ForwardingDirect passes packets to the targets with their addresses and ports unchanged. The
+	// targets must accept the load balancer's address, and they answer clients directly.
+	ForwardingDirect Forwarding = "Direct"
+)
+
 // TrafficDistribution is a preference among eligible targets.
 //
 // +kubebuilder:validation:Enum=PreferSameZone
@@ -459,6 +476,11 @@ type LoadBalancerSpec struct {
 	// zones are ignored.
 	// +optional
 	TrafficDistribution TrafficDistribution `json:"trafficDistribution,omitempty"`
+	// forwarding set to Direct passes packets to the targets unchanged, so that they see the client's
+	// address and answer it directly. The targets must be on a subnet of the proxies and accept the
+	// load balancer's address. ProbeDirect tests that, and forwards like NAT. Defaults to NAT.
+	// +optional
+	Forwarding Forwarding `json:"forwarding,omitempty"`
 	// proxyProtocol is the version of the PROXY protocol header to send to the targets of TCP ports.
 	// By default, none is sent.
 	// +optional
