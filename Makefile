@@ -7,7 +7,7 @@ export CGO_ENABLED := 0
 BIG := GOGC=off GOMEMLIMIT=3GiB
 
 help: ## List the targets
-	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 demo: build kube ## Run a hub, two tenant clusters and two proxies locally; ARGS=--check runs a short tour
 	$(BIG) go build -ldflags=-s -o bin/fairlead-demo ./cmd/fairlead-demo
@@ -30,6 +30,11 @@ conformance: ## Run the Gateway API conformance suite and write its report (need
 		FAIRLEAD_CONFORMANCE_FLAGS='$(if $(value RUN),,-version $(VERSION) -report-output bin/conformance/report.yaml) $(ARGS)' \
 		RUN= PART=conformance hack/test.sh long
 	$(if $(value RUN),,install -D -m 644 bin/conformance/report.yaml docs/conformance/report.yaml)
+
+.PHONY: conformance-services services-suite
+conformance-services: ## Run Kubernetes' LoadBalancer tests and write their report (needs root); RUN=<pattern> selects tests and writes no report
+	@FAIRLEAD_SERVICES_RUN='$(value RUN)' RUN= PART=services hack/test.sh long
+	$(if $(value RUN),,install -D -m 644 bin/services/report.txt docs/conformance/services.txt)
 
 .PHONY: bench-aws
 bench-aws: kube moto helm ## Measure the AWS calls and memory of 200 idle load balancers; takes 10 minutes
@@ -142,6 +147,9 @@ contour: ## Build Contour for tests
 
 conformance-suite: ## Build the Gateway API conformance suite and its backend images
 	@hack/conformance/build.sh bin/conformance
+
+services-suite: ## Build Kubernetes' LoadBalancer tests and the image of their Pods
+	@hack/services/build.sh bin/services
 
 moto: ## Install moto, an AWS emulator, for tests
 	@hack/moto.sh bin/moto_server
