@@ -133,6 +133,7 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 	build.Check, build.Announce, build.BindsSockets = dp.Check, o.Announce, capabilities.BindsSockets
 	var announcements proxy.Announcer
 	if o.Announce {
+		flows, _ := dp.(dataplane.FlowSharer)
 		announcements = announcer.New(announcer.Options{
 			Name:      o.Name,
 			Pool:      o.Pool,
@@ -141,6 +142,7 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 			Hub:       hub,
 			Dataplane: dp,
 			HTTP:      routes,
+			Flows:     flows,
 			Probe:     health.CheckOnce,
 			Logger:    log,
 			Metrics:   announce.NewMetrics(registry),

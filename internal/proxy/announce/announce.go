@@ -8,6 +8,7 @@
 //
 // Every proxy serves every address, so a failover changes only who announces it. The hub takes no
 // part in a failover. Membership, relay and ARP or NDP are separate for each subnet.
+// With direct forwarding, a flowsync.Exchange also shares displaced flows with the whole pool.
 package announce
 
 import (

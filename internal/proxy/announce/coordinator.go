@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/announce/flowsync"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/proxy/fitness"
 )
@@ -36,6 +38,8 @@ type Options struct {
 	Fitness          Fitness
 	Logger           *slog.Logger
 	Metrics          *Metrics
+	// Flows is nil if the data plane does not forward directly.
+	Flows dataplane.FlowSharer
 }
 
 // Exit tells Run why the proxy stops. Pass it as the cause when you cancel the context.
@@ -103,6 +107,7 @@ type Coordinator struct {
 	subnets []*subnet
 	socket  socket
 	bgp     bgpState
+	flows   flowState
 
 	// ringsPruned is true if the kernel has no relay tables of other subnets.
 	ringsPruned bool
@@ -117,7 +122,7 @@ type Coordinator struct {
 func New(o Options) *Coordinator { return newCoordinator(o, linuxHost{log: o.Logger}) }
 
 func newCoordinator(o Options, h host) *Coordinator {
-	return &Coordinator{
+	c := &Coordinator{
 		options: o,
 		host:    h,
 		log:     o.Logger,
@@ -126,6 +131,10 @@ func newCoordinator(o Options, h host) *Coordinator {
 		probing: map[*route]bool{},
 		retired: map[*route]bool{},
 	}
+	if o.Flows != nil {
+		c.flows.exchange = flowsync.New(flowsync.Options{Name: o.Name, Flows: o.Flows, Logger: o.Logger, Metrics: o.Metrics.flows})
+	}
+	return c
 }
 
 // Status returns the latest status, or nil before the Coordinator has started announcing.
@@ -185,6 +194,12 @@ func (c *Coordinator) Run(ctx context.Context, key *ecdh.PrivateKey) error {
 		return err
 	}
 	defer stopWatching()
+
+	if c.flows.exchange != nil {
+		var exchanging sync.WaitGroup
+		exchanging.Go(func() { c.flows.exchange.Run(ctx, key) })
+		defer exchanging.Wait()
+	}
 
 	c.key = key
 	c.linksChanged.Store(true)
@@ -274,11 +289,13 @@ func (c *Coordinator) tick() time.Duration {
 	}
 
 	c.ensureSocket()
+	c.configureFlowExchange()
 	c.assess()
 	local := c.localState()
 	for _, s := range c.subnets {
 		c.exchangeHeartbeats(s, local)
 	}
+	c.detectLostPeers()
 
 	c.probeNewForDuplicates(maintenanceDue)
 	c.probeAnnouncedForDuplicates()
@@ -372,6 +389,7 @@ func (c *Coordinator) localState() membership.Local {
 		Digest:           c.digest,
 		Version:          c.dataplane.Version,
 		HubReachable:     time.Since(c.hubAnswered) < hubAnswerValidity,
+		AwaitsFlows:      c.awaitsFlows(),
 	}
 }
 

@@ -100,6 +100,8 @@ type node struct {
 	findings, unnoticed map[netip.Addr]fitness.Finding
 	// arrivals counts the new connections from neighbors.
 	arrivals uint64
+	// exchange is nil unless the data plane shares flows.
+	exchange flowExchange
 
 	// The Proxy object in the hub, and the last configuration that the node received.
 	draining, fenced bool
@@ -315,6 +317,7 @@ func (n *node) newProcess() *process {
 		Logger:           slog.New(slog.DiscardHandler),
 		Metrics:          p.metrics,
 	}, p)
+	p.coordinator.flows.exchange = n.exchange
 	return p
 }
 

@@ -3,6 +3,7 @@ package announce
 import (
 	"net/netip"
 
+	"fairlead.dev/fairlead/internal/proxy/announce/flowsync"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -13,6 +14,7 @@ type Metrics struct {
 	announcers *prometheus.GaugeVec
 	problem    prometheus.Gauge
 	dropped    *prometheus.CounterVec
+	flows      *flowsync.Metrics
 }
 
 // NewMetrics registers the metrics with r.
@@ -38,6 +40,7 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 			Name: "fairlead_proxy_heartbeats_dropped_total",
 			Help: "Heartbeats that were dropped. A few are unconfirmed or have an unknown sender whenever a proxy starts.",
 		}, []string{"reason"}),
+		flows: flowsync.NewMetrics(r),
 	}
 	r.MustRegister(m.announced, m.sessions, m.announcers, m.problem, m.dropped)
 	return m

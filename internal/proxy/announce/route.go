@@ -48,6 +48,9 @@ func (c *Coordinator) addFrontend(f *lb.Frontend) *route {
 	if f.AssignAddress {
 		r.assigned++
 	}
+	if f.Forwarding == lb.ForwardDirect {
+		c.flows.directFrontends++
+	}
 
 	if r.frontends == 1 {
 		c.digest ^= r.hash()
@@ -61,6 +64,9 @@ func (c *Coordinator) removeFrontend(f *lb.Frontend) *route {
 	r.frontends--
 	if f.AssignAddress {
 		r.assigned--
+	}
+	if f.Forwarding == lb.ForwardDirect {
+		c.flows.directFrontends--
 	}
 
 	if r.frontends == 0 {

@@ -62,6 +62,8 @@ type Options struct {
 	Hub       *watch.Client
 	Dataplane dataplane.Dataplane
 	HTTP      dataplane.ConnectionCounter
+	// Flows is nil if the data plane does not forward directly.
+	Flows dataplane.FlowSharer
 	// Probe runs one health check.
 	Probe   func(lb.Probe) error
 	Logger  *slog.Logger
@@ -110,6 +112,7 @@ func New(o Options) *Announcer {
 			Fitness:          monitor,
 			Logger:           o.Logger,
 			Metrics:          o.Metrics,
+			Flows:            o.Flows,
 		}),
 	}
 	a.proxies = o.Hub.Mirror("proxies", "spec.pool="+o.Pool, &v1alpha1.Proxy{}, &v1alpha1.ProxyList{}, a.hubChanged)

@@ -93,6 +93,8 @@ type Local struct {
 	Assessment *Assessment
 	// HubReachable is true if the hub has recently confirmed that this proxy is in service.
 	HubReachable bool
+	// AwaitsFlows keeps a starting proxy from announcing while it fetches the displaced flows of its peers.
+	AwaitsFlows bool
 }
 
 // Peer is another proxy on the subnet.
@@ -552,7 +554,7 @@ func (g *Group) updateSelf(local Local) {
 	g.updateClaim(local)
 
 	status := g.fitness(local)
-	joined := g.discovered && g.settling == 0 && g.peersKnowReports()
+	joined := g.discovered && g.settling == 0 && g.peersKnowReports() && !local.AwaitsFlows
 	stillStarting := g.self.Status == Starting && !joined
 	if status == Stopped || !stillStarting {
 		g.self.Status = status
@@ -655,6 +657,22 @@ func (g *Group) LacksDefaultRoute() bool {
 // HasPeer reports whether the named proxy is on the subnet.
 func (g *Group) HasPeer(name string) bool {
 	return slices.ContainsFunc(g.peers, func(p *peer) bool { return p.Name == name })
+}
+
+// HostIsDead reports whether the named proxy is on the subnet, and its host is silent.
+func (g *Group) HostIsDead(name string) bool {
+	return slices.ContainsFunc(g.peers, func(p *peer) bool { return p.Name == name && p.hostIsDead() })
+}
+
+// MemberPeers returns the names of the peers that can announce.
+func (g *Group) MemberPeers() []string {
+	var names []string
+	for _, p := range g.peers {
+		if p.isMember() {
+			names = append(names, p.Name)
+		}
+	}
+	return names
 }
 
 // Status returns the status that this proxy sends to its peers.

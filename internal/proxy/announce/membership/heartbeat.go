@@ -108,6 +108,26 @@ func deriveKey(shared []byte, from, to identity, subnet netip.Prefix) (key, erro
 	return key{id: [8]byte(b), secret: b[8:]}, nil
 }
 
+// FlowSecrets returns the secrets with which a proxy and a peer authenticate the exchange of displaced flows,
+// one for each direction. They are independent of the keys of the heartbeats.
+func FlowSecrets(name string, private *ecdh.PrivateKey, peerName string, peerKey []byte) (send, receive []byte, err error) {
+	theirs, err := ecdh.X25519().NewPublicKey(peerKey)
+	if err != nil {
+		return nil, nil, err
+	}
+	shared, err := private.ECDH(theirs)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	const purpose = "fairlead flows "
+	local := identity{name: name, key: private.PublicKey()}
+	remote := identity{name: peerName, key: theirs}
+	send, sendErr := hkdf.Key(sha256.New, shared, nil, purpose+local.encode()+remote.encode(), sha256.Size)
+	receive, receiveErr := hkdf.Key(sha256.New, shared, nil, purpose+remote.encode()+local.encode(), sha256.Size)
+	return send, receive, errors.Join(sendErr, receiveErr)
+}
+
 func (k key) sum(body []byte) []byte {
 	mac := hmac.New(sha256.New, k.secret)
 	mac.Write(body)
