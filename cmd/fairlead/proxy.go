@@ -24,7 +24,8 @@ On SIGTERM, the proxy closes its listeners and drains connections for up to --sh
 hub expects it to return. To remove it permanently, use "fairlead proxy decommission".
 
 The nftables data plane keeps forwarding while the proxy restarts. The builtin data plane closes its
-connections, so run "kubectl fairlead drain proxy" first.`,
+connections, so run "kubectl fairlead drain proxy" first. Connections with the PROXY protocol close
+with both.`,
 		Args: cobra.NoArgs,
 		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger

@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/hybrid"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -88,5 +89,11 @@ func newNftables(o DataplaneOptions) (dataplane.Dataplane, error) {
 	if o.ConnectAttempts != 0 {
 		return nil, errors.New("--connect-attempts is not supported because nftables cannot retry connections; remove the flag, or use --dataplane builtin")
 	}
-	return nftables.New(nftables.Options{Logger: o.Logger, Registerer: o.Registerer})
+
+	kernel, err := nftables.New(nftables.Options{Logger: o.Logger, Registerer: o.Registerer})
+	if err != nil {
+		return nil, err
+	}
+	userSpace := builtin.New(builtin.Options{Logger: o.Logger, Registerer: o.Registerer, Ports: o.Ports, Suspect: o.Suspect})
+	return hybrid.New(kernel, userSpace, o.Ports), nil
 }

@@ -171,13 +171,19 @@ const (
 	ForwardDropped PathFault = "ForwardDropped"
 	// ForwardingDisabled means that IP forwarding was turned off on this host.
 	ForwardingDisabled PathFault = "ForwardingDisabled"
-	// NoReplies means that packets are forwarded with the client's source IP, but no replies return
-	// through this host.
+	// NoReplies means that packets are forwarded with the client's source IP, but no target replies
+	// through this host. If only some targets fail, only TargetMonitor reports them.
 	NoReplies PathFault = "NoReplies"
 	// SourcePortsExhausted means that masqueraded connections use nearly all of this host's source ports
 	// toward one target port.
 	SourcePortsExhausted PathFault = "SourcePortsExhausted"
 )
+
+// Affects reports whether a fault of a pool concerns a frontend that uses the pool. Direct forwarding passes
+// no forward chain, uses no source ports and expects no replies.
+func (f PathFault) Affects(forwarding lb.Forwarding) bool {
+	return forwarding != lb.ForwardDirect || f == ForwardingDisabled
+}
 
 // Description returns a phrase that follows the name of the proxy in a message.
 func (f PathFault) Description() string {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -31,6 +33,8 @@ const (
 	// to working and failing target pools, so that one tenant's failures do not delay the detection
 	// of another's.
 	connectsPerRound = 100
+	// namedTargets limits the faulty targets that one message names.
+	namedTargets = 3
 	// limitHold is how long a tenant is reported as limited after its last refused connection.
 	limitHold    = time.Minute
 	limitMessage = "refuses new connections because this cluster's load balancers have reached their shared connection limit"
@@ -47,6 +51,10 @@ type diagnoser struct {
 	// observed holds the forwarding problems that the data plane reported in the last round. faults
 	// holds those that it reported twice in a row.
 	observed, faults map[dataplane.PoolRef]dataplane.PathFault
+	// observedTargets holds the faulty targets that the data plane reported in the last round.
+	// targetFailures describes those that it reported twice in a row.
+	observedTargets map[dataplane.PoolRef][]dataplane.TargetFault
+	targetFailures  map[dataplane.PoolRef]string
 	// Each data plane enforces the tenants' limits by itself.
 	layer4Refusals, httpRefusals refusals
 }
@@ -64,8 +72,8 @@ type refusals struct {
 type poolDiagnosis struct {
 	pool  *lb.Pool
 	group *lb.Group
-	// frontend is one of the load balancer ports that forward to this target pool. TCP ports are
-	// preferred.
+	// frontend is one of the load balancer ports that forward to this target pool. Ports that
+	// allow test connections are preferred.
 	frontend *lb.Frontend
 	// seen and due are values of diagnoser.round. seen is when the target pool was last found in the
 	// configuration, and due is when to open the next test connection.
@@ -120,6 +128,7 @@ func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Pr
 	d.track(config)
 	d.checkTargets(config.Health, now)
 	d.checkPaths()
+	d.checkReturnPaths()
 	d.layer4Refusals.update(dataplane.LimitersOf(d.o.Dataplane), now)
 	d.httpRefusals.update(dataplane.LimitersOf(d.o.HTTP), now)
 	if !d.anyFailure() {
@@ -137,21 +146,36 @@ func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Pr
 			}
 		}
 		for _, f := range slices.Backward(t.Frontends) {
-			var reason, message string
-			for _, s := range f.Shares() { // A port with weighted backends fails only if all of them do.
-				if s.Weight == 0 {
-					continue
-				}
-				if reason, message = d.failure(dataplane.PoolRef{Tenant: id, Pool: s.Backend.Pool}); reason == "" {
-					break
-				}
-			}
-			if reason != "" {
+			if reason, message := d.frontendFailure(id, f); reason != "" {
 				report(f, reason, message)
 			}
 		}
 	}
 	return out
+}
+
+// frontendFailure returns why a port loses traffic, or empty strings. A port with weighted backends fails
+// if all of them do, or if any of their targets has no return path.
+func (d *diagnoser) frontendFailure(tenant lb.TenantID, f *lb.Frontend) (reason, message string) {
+	var anyWorks bool
+	var targetFailure string
+	for _, s := range f.Shares() {
+		if s.Weight == 0 {
+			continue
+		}
+		ref := dataplane.PoolRef{Tenant: tenant, Pool: s.Backend.Pool}
+		reason, message = d.failure(ref, f.Forwarding)
+		anyWorks = anyWorks || reason == ""
+		targetFailure = cmp.Or(targetFailure, d.targetFailures[ref])
+	}
+
+	switch {
+	case !anyWorks:
+		return reason, message
+	case targetFailure != "":
+		return clusterv1.ReasonNoReturnPath, targetFailure
+	}
+	return "", ""
 }
 
 // unreachablePools returns the pools whose last test connection failed.
@@ -166,18 +190,25 @@ func (d *diagnoser) unreachablePools() []dataplane.PoolRef {
 }
 
 // failure returns why a pool cannot carry traffic, or empty strings.
-func (d *diagnoser) failure(ref dataplane.PoolRef) (reason, message string) {
+func (d *diagnoser) failure(ref dataplane.PoolRef, forwarding lb.Forwarding) (reason, message string) {
+	fault := d.faults[ref]
+	if !fault.Affects(forwarding) {
+		fault = ""
+	}
+
 	switch p := d.pools[ref]; {
-	case d.faults[ref] == dataplane.ForwardDropped:
-		return clusterv1.ReasonForwardingBlocked, d.faults[ref].Description()
-	case d.faults[ref] == dataplane.ForwardingDisabled:
-		return clusterv1.ReasonForwardingDisabled, d.faults[ref].Description()
-	case d.faults[ref] == dataplane.SourcePortsExhausted:
-		return clusterv1.ReasonSourcePortsExhausted, d.faults[ref].Description()
+	case fault == dataplane.ForwardDropped:
+		return clusterv1.ReasonForwardingBlocked, fault.Description()
+	case fault == dataplane.ForwardingDisabled:
+		return clusterv1.ReasonForwardingDisabled, fault.Description()
+	case fault == dataplane.SourcePortsExhausted:
+		return clusterv1.ReasonSourcePortsExhausted, fault.Description()
 	case p != nil && p.reason != "" && p.last.Sub(p.first) >= failureGrace:
 		return p.reason, p.message
-	case d.faults[ref] == dataplane.NoReplies:
-		return clusterv1.ReasonNoReturnPath, d.faults[ref].Description()
+	case d.targetFailures[ref] != "":
+		return clusterv1.ReasonNoReturnPath, d.targetFailures[ref]
+	case fault == dataplane.NoReplies:
+		return clusterv1.ReasonNoReturnPath, fault.Description()
 	case !d.layer4Refusals.limited[ref.Tenant].IsZero():
 		return clusterv1.ReasonConnectionLimitReached, limitMessage
 	}
@@ -211,7 +242,7 @@ func (d *diagnoser) anyFailure() bool {
 			return true
 		}
 	}
-	return len(d.faults)+len(d.layer4Refusals.limited)+len(d.httpRefusals.limited) > 0
+	return len(d.faults)+len(d.targetFailures)+len(d.layer4Refusals.limited)+len(d.httpRefusals.limited) > 0
 }
 
 // track starts a new round of diagnosis and updates d.pools to match the target pools in config.
@@ -234,13 +265,19 @@ func (d *diagnoser) track(config *lb.Config) {
 					p = &poolDiagnosis{due: d.round}
 					d.pools[ref] = p
 				}
-				if p.seen != d.round || f.ID.Protocol == lb.TCP {
+				if p.seen != d.round || allowsTestConnections(f) {
 					p.pool, p.group, p.frontend, p.seen = pool, t.Groups[pool.Group], f, d.round
 				}
 			}
 		}
 	}
 	maps.DeleteFunc(d.pools, func(_ dataplane.PoolRef, p *poolDiagnosis) bool { return p.seen != d.round })
+}
+
+// allowsTestConnections reports whether the targets of f accept TCP connections on their pool's port. With
+// direct forwarding, they may have no node port.
+func allowsTestConnections(f *lb.Frontend) bool {
+	return f.ID.Protocol == lb.TCP && f.Forwarding != lb.ForwardDirect
 }
 
 // update records the tenants whose connections were refused since the last round.
@@ -272,6 +309,73 @@ func (d *diagnoser) checkPaths() {
 	d.faults, d.observed = d.observed, observed
 }
 
+// checkReturnPaths records the faulty targets that the data plane reports twice in a row.
+func (d *diagnoser) checkReturnPaths() {
+	monitor, ok := d.o.Dataplane.(dataplane.TargetMonitor)
+	if !ok {
+		return
+	}
+	observed, err := monitor.TargetFaults()
+	if err != nil {
+		d.o.Logger.Debug("failed to check the data plane for targets that lose connections", "err", err)
+		return
+	}
+
+	d.targetFailures = map[dataplane.PoolRef]string{}
+	for ref, faults := range observed {
+		p := d.pools[ref]
+		if p == nil {
+			continue
+		}
+		if message := describeTargetFaults(p.group, repeatedCauses(d.observedTargets[ref], faults)); message != "" {
+			d.targetFailures[ref] = message
+		}
+	}
+	d.observedTargets = observed
+}
+
+// repeatedCauses returns the current cause for each address that is in both lists.
+func repeatedCauses(previous, current []dataplane.TargetFault) map[netip.Addr]string {
+	wasFaulty := map[netip.Addr]bool{}
+	for _, f := range previous {
+		wasFaulty[f.Address] = true
+	}
+
+	causes := map[netip.Addr]string{}
+	for _, f := range current {
+		if wasFaulty[f.Address] {
+			causes[f.Address] = f.Cause
+		}
+	}
+	return causes
+}
+
+// describeTargetFaults returns a phrase that follows the name of the proxy, or "" if no serving target of g
+// has a cause.
+func describeTargetFaults(g *lb.Group, causes map[netip.Addr]string) string {
+	var serving int
+	var faulty []string
+	for _, m := range g.Targets {
+		if m.Draining {
+			continue
+		}
+		serving++
+		if cause, ok := causes[m.Address]; ok {
+			faulty = append(faulty, fmt.Sprintf("%s (%s) %s", m.Name, m.Address, cause))
+		}
+	}
+	if len(faulty) == 0 {
+		return ""
+	}
+
+	slices.Sort(faulty)
+	named := strings.Join(faulty[:min(len(faulty), namedTargets)], "; ")
+	if len(faulty) > namedTargets {
+		named += fmt.Sprintf("; and %d more", len(faulty)-namedTargets)
+	}
+	return fmt.Sprintf("cannot serve clients through %d of %d targets: %s", len(faulty), serving, named)
+}
+
 // checkTargets flags pools without a healthy target, and opens test connections to the least
 // recently tested pools.
 func (d *diagnoser) checkTargets(statuses lb.Health, now time.Time) {
@@ -286,8 +390,8 @@ func (d *diagnoser) checkTargets(statuses lb.Health, now time.Time) {
 		case !slices.ContainsFunc(p.group.Targets, healthy):
 			m := p.group.Targets[first]
 			p.fail(now, clusterv1.ReasonNoHealthyTargets, fmt.Sprintf("has no healthy target: every target fails the health check %s, for example %s (%s)", check, m.Name, m.Address))
-		case p.frontend.ID.Protocol != lb.TCP, check.Kind == lb.CheckNone, check.Port == p.pool.Port:
-			p.reason = "" // Skip the test connection: the port is not TCP, checks are off, or the health check already uses this port.
+		case !allowsTestConnections(p.frontend), check.Kind == lb.CheckNone, check.Port == p.pool.Port:
+			p.reason = "" // Skip the test connection: the port allows none, checks are off, or the health check already uses this port.
 		case p.reason != "":
 			failing = append(failing, p)
 		case p.due <= d.round:

@@ -136,3 +136,66 @@ func TestSlowedChecksAreReported(t *testing.T) {
 		}
 	})
 }
+
+// faultyDataplane reports fixed faults for the pool of twoNodeConfig.
+type faultyDataplane struct {
+	dataplane.Dataplane
+	dataplane.PathMonitor
+	path    dataplane.PathFault
+	targets []dataplane.TargetFault
+}
+
+func (d *faultyDataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, error) {
+	return map[dataplane.PoolRef]dataplane.PathFault{{Tenant: "shop", Pool: "web"}: d.path}, nil
+}
+
+func (d *faultyDataplane) TargetFaults() (map[dataplane.PoolRef][]dataplane.TargetFault, error) {
+	return map[dataplane.PoolRef][]dataplane.TargetFault{{Tenant: "shop", Pool: "web"}: d.targets}, nil
+}
+
+func twoNodeConfig(forwarding lb.Forwarding) *lb.Config {
+	id := lb.FrontendID{Tenant: "shop", LoadBalancer: "web", Protocol: lb.TCP}
+	nodes := []lb.Target{
+		{Name: "node-1", Address: netip.MustParseAddr("10.0.0.1")},
+		{Name: "node-2", Address: netip.MustParseAddr("10.0.0.2")},
+	}
+	return &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{"shop": {
+		Frontends: []*lb.Frontend{{ID: id, Pool: "web", Forwarding: forwarding}},
+		Pools:     map[lb.PoolID]*lb.Pool{"web": {Group: "nodes", Port: 30080, Check: lb.Check{Kind: lb.CheckHTTP, Port: 10256}}},
+		Groups:    map[lb.GroupID]*lb.Group{"nodes": {Targets: nodes}},
+	}}}
+}
+
+func TestPartialLossNamesTheTarget(t *testing.T) {
+	dp := &faultyDataplane{targets: []dataplane.TargetFault{{Address: netip.MustParseAddr("10.0.0.2"), Cause: "is silent"}}}
+	d := diagnoser{pools: map[dataplane.PoolRef]*poolDiagnosis{}}
+	d.o = Options{Name: "edge-1", Dataplane: dp, Probe: func(lb.Probe) error { return nil }}
+	config := twoNodeConfig(lb.ForwardNAT)
+
+	if got := d.run(config, time.Now()); len(got) > 0 {
+		t.Errorf("got %v after one report, want nothing", got)
+	}
+	const want = "proxy edge-1 cannot serve clients through 1 of 2 targets: node-2 (10.0.0.2) is silent"
+	got := d.run(config, time.Now())[lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: "shop", Name: "web"}]
+	if got.Reason != clusterv1.ReasonNoReturnPath || got.Message != want {
+		t.Errorf("got %+v, want reason NoReturnPath and the message %q", got, want)
+	}
+
+	dp.targets = nil
+	if got := d.run(config, time.Now()); len(got) > 0 {
+		t.Errorf("got %v after the target recovered, want nothing", got)
+	}
+}
+
+func TestDirectForwardingIgnoresFaultsOfNAT(t *testing.T) {
+	for _, fault := range []dataplane.PathFault{dataplane.ForwardDropped, dataplane.SourcePortsExhausted} {
+		d := diagnoser{pools: map[dataplane.PoolRef]*poolDiagnosis{}}
+		d.o = Options{Dataplane: &faultyDataplane{path: fault}, Probe: func(lb.Probe) error { return syscall.ECONNREFUSED }}
+		config := twoNodeConfig(lb.ForwardDirect)
+		for round := range 10 {
+			if got := d.run(config, time.Now().Add(time.Duration(round)*diagnoseInterval)); len(got) > 0 {
+				t.Fatalf("%s: got %v, want nothing", fault, got)
+			}
+		}
+	}
+}

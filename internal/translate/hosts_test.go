@@ -89,3 +89,24 @@ func TestHostPortsRequireHostAddress(t *testing.T) {
 	}
 	t.Fatalf("%+v", p.Tenants["ops"].Rejected)
 }
+
+func TestAnnouncedPortWithProxyProtocolNeedsItsAddress(t *testing.T) {
+	o := hostPortObjects()
+	o.Classes[0].Spec.Proxy.AssignAddresses = false
+	o.LoadBalancers[0].Spec.ProxyProtocol = "V2"
+	o.LoadBalancers[0].Spec.ProxyProtocolPorts = []int32{20001}
+	o.Addresses = []*v1alpha1.Address{{
+		ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.7"},
+		Spec: v1alpha1.AddressSpec{
+			Address: "192.0.2.7",
+			Pool:    "public",
+			Phase:   v1alpha1.AddressAllocated,
+			Holders: []v1alpha1.Holder{{Namespace: "ops", Name: "web", Ports: []string{"TCP/20001", "TCP/20002"}}},
+		},
+	}}
+
+	frontends := Build(o, Options{ProxyPool: "edge", Announce: true}).Tenants["ops"].Frontends
+	if len(frontends) != 2 || !frontends[0].AssignAddress || frontends[1].AssignAddress {
+		t.Errorf("got %d frontends, want two, of which only the first assigns the address", len(frontends))
+	}
+}

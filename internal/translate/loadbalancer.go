@@ -143,7 +143,7 @@ func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, sources []netip.
 	}
 	// Neighbors confirm an IPv6 address with unicast solicitations, which the host delivers only if
 	// it has the address.
-	needsAddress := announce != "" && (in.proxy.BindsSockets || httpMode(p) != "") ||
+	needsAddress := announce != "" && (in.proxy.BindsSockets || httpMode(p) != "" || PortProxyProtocol(l, p) != 0) ||
 		announce == lb.AnnounceLayer2 && g.socket.Address.Is6()
 	return &lb.Frontend{
 		ID: lb.FrontendID{

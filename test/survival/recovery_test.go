@@ -43,7 +43,7 @@ func TestEachDataplane(t *testing.T) {
 			scenario{name: "HubReplaced", run: hubReplacedWithNftables},
 			scenario{name: "NodeCrash", run: nodeCrashWithoutRetries},
 			scenario{name: "DualStackAndSourceIP", run: dualStackAndSourceIP},
-			scenario{name: "ProxyProtocolRejected", run: proxyProtocolRejected}))
+			scenario{name: "ProxyProtocolToggled", run: proxyProtocolToggled}))
 	})
 }
 

@@ -141,19 +141,23 @@ func dualStackAndSourceIP(t *testing.T, w *fixture) {
 	}
 }
 
-// proxyProtocolRejected checks that a Service reports a feature that the data plane lacks, and
-// works once it stops requesting the feature.
-func proxyProtocolRejected(t *testing.T, w *fixture) {
+// proxyProtocolToggled checks that a proxy that forwards in the kernel serves a Service with the PROXY
+// protocol, and that the Service can turn the protocol off.
+func proxyProtocolToggled(t *testing.T, w *fixture) {
 	tenant, service := w.Tenants[0], fleet.WebService("proxied", "")
 	service.Annotations = map[string]string{v1alpha1.AnnotationProxyProtocol: "V2"}
 	kubetest.Must(t, tenant.API.Create(t.Context(), service))
-	poll.Eventually(t, waitTimeout, "reason NotSupported", func(ctx context.Context) error {
-		s, err := tenant.Service(ctx, service.Name)
-		if err == nil && !slices.ContainsFunc(s.Status.Conditions, func(c metav1.Condition) bool { return c.Reason == "NotSupported" }) {
-			return fmt.Errorf("conditions: %v", s.Status.Conditions)
-		}
-		return err
-	})
+	address := waitForAddress(t, tenant, service.Name)
+	for _, route := range w.Routes(address, webPort) {
+		poll.Eventually(t, waitTimeout, "a connection through "+route.Name, func(ctx context.Context) error {
+			conn, err := route.Dial(ctx, "tcp", route.Address.String())
+			if err != nil {
+				return err
+			}
+			return conn.Close()
+		})
+	}
+
 	mergePatch(t, tenant, service, `{"metadata":{"annotations":null}}`)
-	waitForResponses(t, tenant, waitForAddress(t, tenant, service.Name), w.allProxies()...)
+	waitForResponses(t, tenant, address, w.allProxies()...)
 }

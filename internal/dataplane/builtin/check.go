@@ -13,6 +13,8 @@ const (
 	reasonPortInUse        = "PortInUse"
 	reasonPortNotPermitted = "PortNotPermitted"
 	reasonAddressNotLocal  = "AddressNotLocal"
+
+	reasonDirectForwardingUnavailable = "DirectForwardingUnavailable"
 )
 
 // Check implements dataplane.Dataplane. It returns at most one Problem per frontend. If a frontend
@@ -26,14 +28,28 @@ func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 			out = append(out, problem(f.ID, field, reasonNotSupported, message))
 			continue
 		}
-		if p != nil && p.PreserveSourceIP {
-			degraded := problem(f.ID, "spec.proxy.sourceIP", reasonNotSupported,
-				"the builtin data plane cannot preserve the client source IP; use the PROXY protocol, or a class with the nftables data plane")
+		if field, reason, message := ignoredField(f, p); field != "" {
+			degraded := problem(f.ID, field, reason, message)
 			degraded.Effect = lb.Degraded
 			out = append(out, degraded)
 		}
 	}
 	return out
+}
+
+func ignoredField(f *lb.Frontend, p *lb.Pool) (field, reason, message string) {
+	switch {
+	case f.Forwarding != lb.ForwardNAT:
+		return "spec.forwarding", reasonDirectForwardingUnavailable,
+			"the builtin data plane cannot forward directly; use the PROXY protocol, or a class with the nftables data plane"
+	case p == nil || !p.PreserveSourceIP:
+		return "", "", ""
+	case f.ProxyProtocol != 0:
+		return "spec.proxy.sourceIP", reasonNotSupported,
+			"a port with the PROXY protocol passes the client's address only in the header; disable the PROXY protocol, or use a class without sourceIP: Preserve"
+	}
+	return "spec.proxy.sourceIP", reasonNotSupported,
+		"the builtin data plane cannot preserve the client source IP; use the PROXY protocol, or a class with the nftables data plane"
 }
 
 func unsupportedField(f *lb.Frontend, p *lb.Pool) (field, message string) {

@@ -160,6 +160,8 @@ func TestCheckReportsUnsupportedFields(t *testing.T) {
 			front(7, v4, lb.TCP, func(f *lb.Frontend) { f.Pool = "odd" }),
 			front(9, v6, lb.UDP, func(f *lb.Frontend) { f.ProxyProtocol = 2 }),
 			front(10, v4, lb.UDP, func(f *lb.Frontend) { f.Pool = "keep" }),
+			front(11, v4, lb.TCP, func(f *lb.Frontend) { f.Forwarding = lb.ForwardProbeDirect }),
+			front(12, v4, lb.UDP, func(f *lb.Frontend) { f.Forwarding = lb.ForwardDirect }),
 			front(8, v4, lb.TCP, func(f *lb.Frontend) { f.IdleTimeout, f.AffinityTimeout = 1, 1 }),
 		},
 	}
@@ -170,6 +172,7 @@ func TestCheckReportsUnsupportedFields(t *testing.T) {
 	want := []string{
 		"3 Rejected NotSupported spec.ports.protocol", "7 Rejected NotSupported spec.healthCheck.type",
 		"9 Rejected NotSupported spec.proxyProtocol", "10 Degraded NotSupported spec.proxy.sourceIP",
+		"11 Degraded DirectForwardingUnavailable spec.forwarding", "12 Degraded DirectForwardingUnavailable spec.forwarding",
 	}
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))

@@ -40,6 +40,16 @@ func (d *Dataplane) abortForbidden(next *lb.Config, changes *lb.Changes) {
 	}
 }
 
+// RestrictDraining ends the draining sessions of the given frontends that their source ranges exclude.
+// It is for frontends that have moved to another data plane.
+func (d *Dataplane) RestrictDraining(frontends map[lb.FrontendID]*lb.Frontend) {
+	for _, f := range d.tracker.retired() {
+		if current := frontends[f.id]; current != nil {
+			f.abortExcluded(current)
+		}
+	}
+}
+
 // abortExcluded ends the sessions of clients outside the source ranges of config.
 func (f *frontend) abortExcluded(config *lb.Frontend) {
 	f.sessions.abortIf(&f.mu, func(c session) bool { return !config.AllowsClient(c.clientAddr()) })

@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/dataplanetest"
 	"fairlead.dev/fairlead/internal/dataplane/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/hybrid"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 )
 
@@ -25,14 +26,21 @@ func factories() []dataplanetest.Factory {
 			},
 			Addresses: dataplanetest.Local,
 			Limits: map[string]string{
-				"Crash":   "connections pass through the proxy process and close when it exits",
-				"Upgrade": "connections pass through the proxy process and close when it exits",
+				"Crash":                "connections pass through the proxy process and close when it exits",
+				"Upgrade":              "connections pass through the proxy process and close when it exits",
+				"ProxyProtocolRestart": "connections pass through the proxy process and close when it exits",
 			},
 		},
 		{
 			Name: nftables.Name,
 			New: func(o dataplanetest.Options) (dataplane.Dataplane, error) {
-				return nftables.New(nftables.Options{Logger: o.Logger})
+				kernel, err := nftables.New(nftables.Options{Logger: o.Logger})
+				if err != nil {
+					return nil, err
+				}
+				ports := hostports.New(hostports.Options{Proxy: "test", Logger: o.Logger})
+				userSpace := builtin.New(builtin.Options{Logger: o.Logger, Suspect: o.Suspect, Ports: ports})
+				return hybrid.New(kernel, userSpace, ports), nil
 			},
 			Addresses: dataplanetest.Routed,
 			Limits: map[string]string{

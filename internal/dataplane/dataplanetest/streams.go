@@ -143,6 +143,7 @@ func proxyProtocolServices(version int) []service {
 	for i := range out {
 		out[i].targets, out[i].port = out[i].targets[:1], proxyProtocolPort
 		out[i].front.ProxyProtocol = version
+		out[i].front.AssignAddress = true
 		out[i].pool.Check = lb.Check{
 			Kind: lb.CheckTCP, Port: proxyProtocolPort, Interval: 50 * time.Millisecond, Timeout: 5 * time.Second, Rise: 1, Fall: 3, ProxyProtocol: version,
 		}

@@ -17,7 +17,8 @@
 // Envoy restarts.
 //
 // The table stays in the kernel when the process exits. The next process reads its private ports from
-// there, so the listeners of an Envoy that keeps running do not change.
+// there, so the listeners of an Envoy that keeps running do not change. A process that stops can also
+// hold a public port, so that its clients wait for the next process (see Table.Hold).
 //
 // Listeners bind their public port on loopback addresses, which only the host can reach, and in a
 // process without CAP_NET_ADMIN, which cannot add addresses either.

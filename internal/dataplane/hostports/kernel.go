@@ -27,6 +27,8 @@ type contents struct {
 	// ports maps public sockets to private ports.
 	ports     map[lb.Socket]uint16
 	addresses []netip.Addr
+	// held lists the public sockets without a private port.
+	held []lb.Socket
 }
 
 // kernel reads and writes one nftables table.
@@ -85,6 +87,16 @@ func (k *kernel) read() (c contents, exists bool, err error) {
 		}
 		for _, e := range redirects {
 			c.ports[f.decodeSocket(e.Key)] = binary.BigEndian.Uint16(e.Val[f.addressLength:])
+		}
+
+		public, err := k.conn.GetSetElements(f.public)
+		if err != nil {
+			return c, true, err
+		}
+		for _, e := range public {
+			if s := f.decodeSocket(e.Key); c.ports[s] == 0 {
+				c.held = append(c.held, s)
+			}
 		}
 
 		addresses, err := k.conn.GetSetElements(f.addresses)
@@ -157,6 +169,9 @@ func (k *kernel) queue(operation func(*nftables.Set, []nftables.SetElement) erro
 		add(f.redirects, encodeSocket(public), slices.Concat(public.Address.AsSlice(), encodePort(port)))
 		add(f.public, encodeSocket(public), nil)
 		add(f.private, encodeSocket(withPort(public, port)), nil)
+	}
+	for _, public := range c.held {
+		add(k.familyOf(public.Address).public, encodeSocket(public), nil)
 	}
 	for _, a := range c.addresses {
 		add(k.familyOf(a).addresses, a.AsSlice(), nil)

@@ -39,7 +39,7 @@ type family struct {
 	secondField, thirdField uint32
 
 	// redirects maps public sockets to private ones. public and private hold its keys and values, because
-	// a rule cannot test whether a map has a key before Linux 6.5.
+	// a rule cannot test whether a map has a key before Linux 6.5. public also has the held sockets.
 	redirects, public, private *nftables.Set
 	// addresses holds the closed addresses.
 	addresses *nftables.Set
@@ -125,13 +125,18 @@ func nat(name string, hook *nftables.ChainHook, priority nftables.ChainPriority,
 }
 
 // redirectRules skip an address that has left the host, because other hosts have other private ports.
+// They drop the packets for a held socket, which has no redirect.
 func (k *kernel) redirectRules() (rules []rule) {
 	for _, f := range k.families() {
 		translate := rule{
 			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.redirects.Name},
 			&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f.number), RegAddrMin: 1, RegProtoMin: f.secondField},
 		}
-		rules = append(rules, slices.Concat(f.socketIn(f.public), destinationIsLocal(), f.loadSocket(), translate))
+		isPublic := slices.Concat(f.socketIn(f.public), destinationIsLocal())
+		rules = append(rules,
+			slices.Concat(isPublic, f.loadSocket(), translate),
+			slices.Concat(isPublic, rule{&expr.Verdict{Kind: expr.VerdictDrop}}),
+		)
 	}
 	return rules
 }

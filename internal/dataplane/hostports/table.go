@@ -46,6 +46,8 @@ type Table struct {
 	redirects map[lb.Socket]redirect
 	reserved  map[lb.Socket]bool
 	closed    map[netip.Addr]bool
+	// held holds the public sockets whose new clients wait for a listener. They have no redirect.
+	held map[lb.Socket]bool
 	// owners holds the closed addresses that this process uses.
 	owners map[netip.Addr]hostaddr.Owner
 	// changedPorts and changedAddresses hold the keys that were modified since the last commit, each
@@ -86,6 +88,7 @@ func New(o Options) *Table {
 		redirects:        map[lb.Socket]redirect{},
 		reserved:         map[lb.Socket]bool{},
 		closed:           map[netip.Addr]bool{},
+		held:             map[lb.Socket]bool{},
 		owners:           map[netip.Addr]hostaddr.Owner{},
 		changedPorts:     map[lb.Socket]uint16{},
 		changedAddresses: map[netip.Addr]bool{},
@@ -132,8 +135,34 @@ func (t *Table) Reserve(public lb.Socket, preferred uint16) (netip.AddrPort, err
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
+	t.endHold(public)
 	t.setRedirect(public, port)
 	return netip.AddrPortFrom(public.Address, port), nil
+}
+
+// Hold replaces the redirect of a reserved socket. After the next Sync, the host drops the packets of new
+// clients, which therefore retry instead of failing. Open connections continue. The hold lasts until the
+// next process reserves the socket or calls ReleaseInherited.
+func (t *Table) Hold(public lb.Socket) {
+	if !t.manages(public.Address) {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.redirects[public].port == 0 {
+		return
+	}
+
+	t.setRedirect(public, 0)
+	t.held[public] = true
+	t.state = outdated // Holds change only when a process stops or starts, so they are not tracked one by one.
+}
+
+func (t *Table) endHold(public lb.Socket) {
+	if t.held[public] {
+		delete(t.held, public)
+		t.state = outdated
+	}
 }
 
 // Move replaces the private port of a reserved socket, because another program has taken it. It returns
@@ -167,7 +196,7 @@ func (t *Table) Release(public lb.Socket) {
 	t.setRedirect(public, 0)
 }
 
-// ReleaseInherited releases the redirects of the previous process that this one has not reserved.
+// ReleaseInherited releases the redirects and holds of the previous process that this one has not reserved.
 func (t *Table) ReleaseInherited() {
 	if t == nil {
 		return
@@ -184,6 +213,9 @@ func (t *Table) ReleaseInherited() {
 		if r.inherited {
 			t.setRedirect(public, 0)
 		}
+	}
+	for public := range t.held {
+		t.endHold(public)
 	}
 }
 
@@ -329,6 +361,9 @@ func (t *Table) load() error {
 		t.redirects[public] = redirect{port: port, inherited: true}
 		t.reserved[withPort(public, port)] = true
 	}
+	for _, public := range previous.held {
+		t.held[public] = true
+	}
 	t.state = outdated
 	return nil
 }
@@ -369,6 +404,9 @@ func (t *Table) everything() contents {
 	}
 	for a := range t.closed {
 		all.addresses = append(all.addresses, a)
+	}
+	for public := range t.held {
+		all.held = append(all.held, public)
 	}
 	return all
 }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 // hostAddressState tracks the load balancer addresses that the data plane added to the host.
@@ -14,10 +15,32 @@ type hostAddressState struct {
 	owned map[netip.Addr]bool
 	// pending holds the addresses that may need to be added or removed.
 	pending map[netip.Addr]struct{}
+	// kept is the argument of the last call to KeepAddresses.
+	kept map[netip.Addr]bool
 }
 
 func newHostAddressState(table string) hostAddressState {
 	return hostAddressState{owner: hostaddr.OwnerOf("nftables " + table), owned: map[netip.Addr]bool{}, pending: map[netip.Addr]struct{}{}}
+}
+
+// KeepAddresses replaces the addresses that the data plane adds to the host for another data plane's
+// listeners. The next Apply adds the missing ones, and unused ones are removed in the background. The
+// caller must not modify the map afterward.
+func (d *Dataplane) KeepAddresses(addresses map[netip.Addr]bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for a := range addresses {
+		if !d.assigned.kept[a] {
+			d.refVIP(a, 1, 1)
+		}
+	}
+	for a := range d.assigned.kept {
+		if !addresses[a] {
+			d.refVIP(a, -1, -1)
+			wake.Signal(d.scanRequests)
+		}
+	}
+	d.assigned.kept = addresses
 }
 
 // loadHostAddresses finds the addresses that a previous process added to the host.

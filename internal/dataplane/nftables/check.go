@@ -15,8 +15,8 @@ const (
 	reasonAddressNotLocal = "AddressNotLocal"
 )
 
-// Check reports unsupported settings. It rejects frontends that use the PROXY protocol, and reports
-// the idle timeouts that it ignores.
+// Check reports unsupported settings. It rejects frontends that use the PROXY protocol, which package
+// hybrid serves in user space, and reports the idle timeouts that it ignores.
 func (d *Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 	var out []lb.Problem
 	for _, f := range s.Frontends {

@@ -52,6 +52,8 @@ type drainingRoute struct {
 	// drainTimeout limits how long the connections stay open. Zero means no limit.
 	drainTimeout time.Duration
 	assign       bool
+	// successor is the frontend's configuration if another data plane serves it now. It may be nil.
+	successor *lb.Frontend
 	connCount
 }
 
@@ -210,6 +212,19 @@ func (d *Dataplane) startRouteDrain(now time.Time, s *socket, old *route) {
 		}
 		d.drains.drainingRoutes[k] = &drainingRoute{drainingRouteKey: k, id: old.id, class: old.class, since: now, drainTimeout: old.drainTimeout, assign: old.assign}
 		d.refVIP(s.key.Address, 1, boolToInt(old.assign))
+	}
+}
+
+// RestrictDraining closes the draining connections of the given frontends that their source ranges
+// exclude. It is for frontends that have moved to another data plane.
+func (d *Dataplane) RestrictDraining(frontends map[lb.FrontendID]*lb.Frontend) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, c := range d.drains.drainingRoutes {
+		if current := frontends[c.id]; current != nil {
+			c.successor = current
+			wake.Signal(d.scanRequests)
+		}
 	}
 }
 

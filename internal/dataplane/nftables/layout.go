@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
@@ -33,6 +32,7 @@ type family struct {
 	frontends, ports *set
 	slots            *set
 	vips             *set
+	reply            pathCheck
 	// splitMarks and splitPorts hold the buckets of the frontends with weighted backends.
 	splitMarks, splitPorts *set
 	// assigned holds the load balancer addresses that Fairlead itself added to the host.
@@ -103,7 +103,7 @@ type layout struct {
 	sets        []*set
 	version     string
 
-	forward, reply pathCheck
+	forward pathCheck
 	// reused holds the marks of the entries for which reusedPortChain has just dropped a SYN.
 	reused *set
 
@@ -128,7 +128,9 @@ func newLayout(table string) *layout {
 	l.marks = l.add(&set{name: "marks", keyType: typeMark, keyLen: 4, userdata: userdataHost})
 	l.limited = l.add(&set{name: "limited", keyType: typeMark, keyLen: 4, timeout: limitTimeout, counter: true, userdata: userdataHost})
 	l.reused = l.add(&set{name: "reused", keyType: typeMark, keyLen: 4, timeout: reuseTimeout, userdata: userdataHost})
-	l.forward, l.reply = l.newPathCheck("forward", dataplane.ForwardDropped), l.newPathCheck("reply", dataplane.NoReplies)
+	l.forward = l.newForwardCheck()
+	l.v4.reply = l.newReplyCheck(l.v4)
+	l.v6.reply = l.newReplyCheck(l.v6)
 	b := &nl.Batch{}
 	l.addTo(b, "")
 	h := fnv.New64a()

@@ -36,6 +36,7 @@ type Dataplane struct {
 	// sourcePorts is the limiter's last count of masqueraded connections. It is never nil.
 	sourcePorts atomic.Pointer[sourcePortUsage]
 	silence     silenceTracker
+	excused     excusedTargets
 	// hasTimeouts is true if the kernel supports conntrack timeouts per connection.
 	hasTimeouts bool
 

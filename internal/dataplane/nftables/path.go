@@ -3,12 +3,15 @@ package nftables
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/lb"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )
@@ -21,28 +24,44 @@ const (
 	// one. A firewall decides at once, but a reply takes time.
 	forwardLag = time.Second
 	replyLag   = 5 * time.Second
+	// crowdedPathSet is a size near the kernel's limit of 65,535 elements, which includes expired ones.
+	crowdedPathSet = 60000
+
+	causeNoReplies = "does not reply through the proxy"
 )
 
 // pathCheck detects that client connections are being lost, for example to a firewall. Rules record
 // the time of the last connection attempt in one nftables set, and the time of the last success in
 // another. Attempts long after the last success indicate a fault.
 type pathCheck struct {
-	fault                dataplane.PathFault
 	attempted, succeeded *set
+	lag                  time.Duration
 }
 
-func (c pathCheck) lag() time.Duration {
-	if c.fault == dataplane.NoReplies {
-		return replyLag
+// newForwardCheck returns the check for dropped connections. Its keys are conntrack marks.
+func (l *layout) newForwardCheck() pathCheck {
+	marks := func(name string) *set {
+		return l.add(&set{name: name, keyType: typeMark, keyLen: 4, timeout: pathTimeout, userdata: userdataHost})
 	}
-	return forwardLag
+	return pathCheck{attempted: marks("forward_attempted"), succeeded: marks("forward_succeeded"), lag: forwardLag}
 }
 
-func (l *layout) newPathCheck(name string, fault dataplane.PathFault) pathCheck {
-	marks := func(suffix string) *set {
-		return l.add(&set{name: name + suffix, keyType: typeMark, keyLen: 4, timeout: pathTimeout, userdata: userdataHost})
+// newReplyCheck returns the check for missing replies. Its keys are a conntrack mark and a target address.
+func (l *layout) newReplyCheck(f *family) pathCheck {
+	targets := func(name string) *set {
+		return l.add(&set{name: name + f.suffix, keyType: concat(typeMark, f.addrType), keyLen: 4 + uint32(f.addrLen), timeout: pathTimeout})
 	}
-	return pathCheck{fault, marks("_attempted"), marks("_succeeded")}
+	return pathCheck{attempted: targets("reply_attempted"), succeeded: targets("reply_succeeded"), lag: replyLag}
+}
+
+// recordTarget adds the conntrack mark and the address at an offset of the network header to s, or
+// renews their timeout.
+func (f *family) recordTarget(s *set, offset uint32) []expr.Any {
+	return join(f.match(), []expr.Any{
+		&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
+		network(9, offset, f.addrLen),
+		&expr.Dynset{SrcRegKey: 1, SetName: s.name, Operation: unix.NFT_DYNSET_OP_UPDATE},
+	})
 }
 
 // pathChains returns two chains that run before and after all other forward chains, including those
@@ -51,16 +70,140 @@ func (l *layout) pathChains() []chain {
 	isNew := hasState(expr.CtStateBitNEW)
 	isReply := []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equal(1)}
 	ours := markBits(markMask, markBase, expr.CmpOpEq)
-	preservesSource := markBits(markMask|markPreserveSource, markBase|markPreserveSource, expr.CmpOpEq)
-	return []chain{
-		{name: "forward_first", kind: "filter", hook: unix.NF_INET_FORWARD, priority: math.MinInt16, rules: [][]expr.Any{
-			join(isNew, ours, recordMark(l.forward.attempted)),
-		}},
-		{name: "forward_last", kind: "filter", hook: unix.NF_INET_FORWARD, priority: math.MaxInt16, rules: [][]expr.Any{
-			join(isNew, ours, recordMark(l.forward.succeeded), preservesSource, isInitialSYN(), recordMark(l.reply.attempted)),
-			join(preservesSource, isReply, tcpFlags(flagSyn|flagRst, 0, expr.CmpOpNeq), recordMark(l.reply.succeeded)),
-		}},
+	hidesSource := markBits(markMask|markPreserveSource, markBase|markPreserveSource, expr.CmpOpNeq)
+
+	first := chain{name: "forward_first", kind: "filter", hook: unix.NF_INET_FORWARD, priority: math.MinInt16, rules: [][]expr.Any{
+		join(isNew, ours, recordMark(l.forward.attempted)),
+	}}
+	last := chain{name: "forward_last", kind: "filter", hook: unix.NF_INET_FORWARD, priority: math.MaxInt16, rules: [][]expr.Any{
+		join(isNew, ours, recordMark(l.forward.succeeded)),
+		join(hidesSource, verdict(expr.VerdictAccept)),
+	}}
+	for _, f := range l.families() {
+		last.rules = append(last.rules,
+			join(isNew, isInitialSYN(), f.recordTarget(f.reply.attempted, f.daddr)),
+			join(isReply, tcpFlags(flagSyn|flagRst, 0, expr.CmpOpNeq), f.recordTarget(f.reply.succeeded, f.saddr)),
+		)
 	}
+	return []chain{first, last}
+}
+
+// pathKey is a key of a pathCheck. target is unset in the forward check.
+type pathKey struct {
+	mark   mark
+	target netip.Addr
+}
+
+// readLost returns the keys whose connections are being lost, each with the time of its last attempt.
+func (d *Dataplane) readLost(c pathCheck) (map[pathKey]time.Time, error) {
+	attempted, _, err := d.readLastSeen(c.attempted)
+	if err != nil {
+		return nil, err
+	}
+	succeeded, isFull, err := d.readLastSeen(c.succeeded)
+	if err != nil {
+		return nil, err
+	}
+
+	maps.DeleteFunc(attempted, func(key pathKey, attempt time.Time) bool {
+		success, found := succeeded[key]
+		if !found {
+			return isFull // The kernel had no room to record a success.
+		}
+		return attempt.Sub(success) < c.lag
+	})
+	return attempted, nil
+}
+
+// readLastSeen returns when the rules last recorded each key in s.
+func (d *Dataplane) readLastSeen(s *set) (seen map[pathKey]time.Time, isFull bool, err error) {
+	seen = map[pathKey]time.Time{}
+	now, elements := time.Now(), 0
+	err = d.layout.elements(d.reads, s, func(e dumpedElement) {
+		elements++
+		key := pathKey{mark: markOf(e.key[:4]).withoutState()}
+		key.target, _ = netip.AddrFromSlice(e.key[4:])
+		seen[key] = latest(seen[key], now.Add(e.expires-pathTimeout))
+	})
+	if err != nil {
+		return nil, false, fmt.Errorf("reading set %s: %w", s.name, err)
+	}
+	return seen, elements >= crowdedPathSet, nil
+}
+
+// excusedTargets holds the last time at which a target with unanswered connections was out of service.
+// Connections from before that time say nothing about its return path. Dataplane.mu guards it.
+type excusedTargets map[pathKey]time.Time
+
+// silentTargets lists the targets of a slot table whose replies do not pass through this host.
+type silentTargets struct {
+	pools []dataplane.PoolRef
+	// addresses is sorted.
+	addresses []netip.Addr
+	// all is true if the slot table has no other target.
+	all bool
+}
+
+// findSilentTargets considers only the targets that get new connections.
+func (d *Dataplane) findSilentTargets() ([]silentTargets, error) {
+	lost := map[pathKey]time.Time{}
+	for _, f := range d.layout.families() {
+		ofFamily, err := d.readLost(f.reply)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(lost, ofFamily)
+	}
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	excused := excusedTargets{}
+	silent := map[*slotTable][]netip.Addr{}
+	for key, attempt := range lost {
+		s := d.byMark[key.mark]
+		switch {
+		case s == nil || !slices.Contains(s.have, key.target) || d.health.Status(s.key.Check, key.target) == lb.Unhealthy:
+			excused[key] = time.Now()
+		case attempt.Before(d.excused[key]):
+			excused[key] = d.excused[key]
+		default:
+			silent[s] = append(silent[s], key.target)
+		}
+	}
+	d.excused = excused
+
+	var out []silentTargets
+	for s, addresses := range silent {
+		slices.SortFunc(addresses, netip.Addr.Compare)
+		mayReply := func(a netip.Addr) bool { return !slices.Contains(addresses, a) }
+		found := silentTargets{addresses: addresses, all: !slices.ContainsFunc(s.have, mayReply)}
+		for p := range s.pools {
+			found.pools = append(found.pools, dataplane.PoolRef{Tenant: s.key.Tenant, Pool: p.p.ID})
+		}
+		out = append(out, found)
+	}
+	return out, nil
+}
+
+var _ dataplane.TargetMonitor = (*Dataplane)(nil)
+
+// TargetFaults implements dataplane.TargetMonitor. It returns the targets that get connections with the
+// client's source IP, but whose replies do not pass through this host.
+func (d *Dataplane) TargetFaults() (map[dataplane.PoolRef][]dataplane.TargetFault, error) {
+	silent, err := d.findSilentTargets()
+	if err != nil {
+		return nil, err
+	}
+
+	out := map[dataplane.PoolRef][]dataplane.TargetFault{}
+	for _, s := range silent {
+		for _, ref := range s.pools {
+			for _, a := range s.addresses {
+				out[ref] = append(out[ref], dataplane.TargetFault{Address: a, Cause: causeNoReplies})
+			}
+		}
+	}
+	return out, nil
 }
 
 var _ dataplane.PathMonitor = (*Dataplane)(nil)
@@ -69,23 +212,18 @@ var _ dataplane.PathMonitor = (*Dataplane)(nil)
 // It implements dataplane.PathMonitor. Faults are detected per conntrack mark, so pools with the
 // same targets and balancing settings get the same result.
 func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, error) {
+	silent, err := d.findSilentTargets()
+	if err != nil {
+		return nil, err
+	}
+	dropped, err := d.readLost(d.layout.forward)
+	if err != nil {
+		return nil, err
+	}
+
 	faults := map[mark]dataplane.PathFault{}
-	for _, c := range []pathCheck{d.layout.reply, d.layout.forward} {
-		lost := map[mark]time.Duration{}
-		err := d.layout.elements(d.reads, c.attempted, func(e dumpedElement) { lost[markOf(e.key)] = e.expires })
-		if err == nil {
-			err = d.layout.elements(d.reads, c.succeeded, func(e dumpedElement) {
-				if m := markOf(e.key); lost[m]-e.expires < c.lag() {
-					delete(lost, m)
-				}
-			})
-		}
-		if err != nil {
-			return nil, fmt.Errorf("reading sets %s and %s: %w", c.attempted.name, c.succeeded.name, err)
-		}
-		for m := range lost {
-			faults[m.withoutState()] = c.fault
-		}
+	for key := range dropped {
+		faults[key.mark] = dataplane.ForwardDropped
 	}
 	for m, ports := range d.sourcePorts.Load().byMark {
 		if ports >= exhaustedSourcePorts {
@@ -100,6 +238,13 @@ func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, err
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	out := map[dataplane.PoolRef]dataplane.PathFault{}
+	for _, s := range silent {
+		for _, ref := range s.pools {
+			if s.all {
+				out[ref] = dataplane.NoReplies
+			}
+		}
+	}
 	for m, fault := range faults {
 		if s := d.byMark[m]; s != nil {
 			for p := range s.pools {

@@ -74,6 +74,9 @@ func (d *Dataplane) resetDesired() {
 	for _, c := range d.drains.drainingRoutes {
 		d.refVIP(c.socket.Address, 1, boolToInt(c.assign))
 	}
+	for a := range d.assigned.kept {
+		d.refVIP(a, 1, 1)
+	}
 	for a, assigned := range d.drains.inherited {
 		d.refVIP(a, 1, boolToInt(assigned))
 	}

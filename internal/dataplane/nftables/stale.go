@@ -81,6 +81,9 @@ func (d *Dataplane) isForbidden(f *flow, sp *slotTable, c *drainingRoute, l *dra
 	if front != nil && !front.f.AllowsClient(f.client.Addr()) {
 		return true
 	}
+	if c != nil && c.successor != nil && !c.successor.AllowsClient(f.client.Addr()) {
+		return true
+	}
 	if c == nil && l == nil || d.config == nil {
 		return false
 	}

@@ -39,8 +39,9 @@ type tenant struct {
 // backend is the destination of a layer 4 port, or one destination of a Route.
 type backend struct {
 	// port is the zero value for a Route.
-	port  lb.Socket
-	pools []lb.PoolID
+	port       lb.Socket
+	pools      []lb.PoolID
+	forwarding lb.Forwarding
 }
 
 type pool struct {
@@ -221,7 +222,7 @@ func newIndex(id lb.TenantID, config *lb.Config) *index {
 }
 
 func (x *index) addFrontend(f *lb.Frontend) {
-	b := backend{port: f.ID.Socket()}
+	b := backend{port: f.ID.Socket(), forwarding: f.Forwarding}
 	for _, share := range f.Shares() {
 		p := x.ensurePool(share.Backend.Pool, lb.KindLoadBalancer, f.ID.LoadBalancer)
 		if p == nil || share.Weight == 0 {
@@ -229,7 +230,7 @@ func (x *index) addFrontend(f *lb.Frontend) {
 		}
 
 		b.pools = append(b.pools, share.Backend.Pool)
-		if f.ID.Protocol == lb.TCP {
+		if f.ID.Protocol == lb.TCP && f.Forwarding != lb.ForwardDirect { // Direct forwarding needs no node port.
 			p.acceptsTCP = true
 			p.proxyProtocol = f.ProxyProtocol
 		}

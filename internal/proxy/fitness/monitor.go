@@ -249,7 +249,7 @@ func (m *Monitor) assessTenant(t *tenant) map[netip.Addr]Finding {
 func (m *Monitor) assessBackend(t *tenant, b backend) Finding {
 	var f Finding
 	for _, id := range b.pools {
-		f = m.assessPool(t, id)
+		f = m.assessPool(t, id, b.forwarding)
 		if f.Faults == 0 {
 			break
 		}
@@ -258,7 +258,7 @@ func (m *Monitor) assessBackend(t *tenant, b backend) Finding {
 }
 
 // assessPool also schedules the test that a pool needs once its health checks pass again.
-func (m *Monitor) assessPool(t *tenant, id lb.PoolID) Finding {
+func (m *Monitor) assessPool(t *tenant, id lb.PoolID, forwarding lb.Forwarding) Finding {
 	p := t.pools[id]
 	targets := t.counts[p.checkedGroup()]
 	if targets.usable == 0 {
@@ -269,7 +269,7 @@ func (m *Monitor) assessPool(t *tenant, id lb.PoolID) Finding {
 		return fault("it cannot connect to the targets of %s (%s); check the host's routes and firewall", p.user, test.failure)
 	}
 
-	if path := m.pathFaults[dataplane.PoolRef{Tenant: t.id, Pool: id}]; path != "" {
+	if path := m.pathFaults[dataplane.PoolRef{Tenant: t.id, Pool: id}]; path != "" && path.Affects(forwarding) {
 		f := fault("for %s, it %s", p.user, path.Description())
 		f.WantsProbes = path == dataplane.ForwardDropped
 		return f

@@ -273,6 +273,30 @@ func TestPeerGetsProbesOnlyForLoadBalancerPorts(t *testing.T) {
 	})
 }
 
+func TestDirectForwardingNeedsNoNodePortOrForwardChain(t *testing.T) {
+	run(t, func(e *env) {
+		direct := frontend("web", serviceAddress)
+		direct.Forwarding = lb.ForwardDirect
+		shop := tenantWithRoutes(shopNode)
+		shop.Routes = nil
+		shop.Frontends = []*lb.Frontend{direct}
+		e.tenants["shop"] = shop
+		e.change(func() {
+			e.refusedPort = nodePort
+			e.faults = map[dataplane.PoolRef]dataplane.PathFault{shopPool: dataplane.ForwardDropped}
+		})
+		e.setHealth(lb.Healthy, lb.Healthy)
+
+		e.Suspect([]dataplane.PoolRef{shopPool})
+		e.advance(5 * time.Second)
+		e.expect(serviceAddress, membership.Impairment{}, "")
+		e.ProbePeer(netip.Addr{}, netip.Addr{}, []netip.Addr{serviceAddress})
+		if len(e.probed) > 0 {
+			e.t.Errorf("probed %v, want nothing", e.probed)
+		}
+	})
+}
+
 func TestSlowTenantDoesNotDelayConfirmationOfSharedAddress(t *testing.T) {
 	run(t, func(e *env) {
 		e.options.Probe = func(p lb.Probe) error {

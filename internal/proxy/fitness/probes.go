@@ -242,7 +242,7 @@ func (m *Monitor) tcpPortsOf(addresses []netip.Addr) []netip.AddrPort {
 	for _, a := range addresses {
 		for _, t := range m.users[a] {
 			for _, b := range t.backends[a] {
-				if b.port.Protocol == lb.TCP {
+				if b.port.Protocol == lb.TCP && b.forwarding != lb.ForwardDirect {
 					ports = append(ports, netip.AddrPortFrom(a, b.port.Port))
 				}
 			}
