@@ -94,6 +94,9 @@ If a LoadBalancer uses an unsupported field, the data plane rejects the port or 
 and reports the reason NotSupported. Other load balancers are unaffected. Limitations that do not
 correspond to a field are not reported, so review them before you choose a data plane.
 
+The nftables data plane serves [ports with the PROXY protocol](../guides/run-proxies.md#ports-with-the-proxy-protocol)
+in the proxy process. Their open connections do not survive a crash or a restart.
+
 `
 
 const pageFooter = `
