@@ -208,6 +208,16 @@ spec:
                 description: failOpen sends traffic to all targets when all of them
                   are unhealthy. Defaults to true.
                 type: boolean
+              forwarding:
+                description: |-
+                  forwarding set to Direct passes packets to the targets unchanged, so that they see the client's
+                  address and answer it directly. The targets must be on a subnet of the proxies and accept the
+                  load balancer's address. ProbeDirect tests that, and forwards like NAT. Defaults to NAT.
+                enum:
+                - NAT
+                - ProbeDirect
+                - Direct
+                type: string
               healthCheck:
                 description: |-
                   healthCheck configures how targets are probed. Defaults to the TargetGroup's check, then the
@@ -1118,6 +1128,16 @@ spec:
                 description: failOpen sends traffic to all targets when all of them
                   are unhealthy. Defaults to true.
                 type: boolean
+              forwarding:
+                description: |-
+                  forwarding set to Direct passes packets to the targets unchanged, so that they see the client's
+                  address and answer it directly. The targets must be on a subnet of the proxies and accept the
+                  load balancer's address. ProbeDirect tests that, and forwards like NAT. Defaults to NAT.
+                enum:
+                - NAT
+                - ProbeDirect
+                - Direct
+                type: string
               healthCheck:
                 description: |-
                   healthCheck configures how targets are probed. Defaults to the TargetGroup's check, then the

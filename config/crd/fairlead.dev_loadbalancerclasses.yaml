@@ -300,10 +300,13 @@ spec:
                     type: string
                   sourceIP:
                     description: |-
-                      sourceIP selects whether targets see the client's address (Preserve) or the proxy's
-                      (Masquerade). Preserve requires data plane support, and targets must route replies through the
-                      proxy host. Defaults to Masquerade.
+                      sourceIP selects whether targets see the client's address. By default, a Service with
+                      externalTrafficPolicy Local is forwarded directly if a probe shows that the network allows it,
+                      and other targets see the proxy's address. Direct forwards Services with either policy directly,
+                      without a probe. Masquerade never does. With Preserve, targets see the client's address and must
+                      route replies through the proxy host. Direct and Preserve need the nftables data plane.
                     enum:
+                    - Direct
                     - Preserve
                     - Masquerade
                     type: string

@@ -191,6 +191,8 @@ spec:
                     description: |-
                       connections is the maximum number of open connections and UDP flows on each proxy. Whether or
                       not it is set, a Tenant can use at most 80% of the capacity that others leave free on a proxy.
+                      For direct forwarding, it limits the entries in the flow cache instead, and defaults to 65536
+                      for each IP family.
                     format: int32
                     maximum: 2147483647
                     minimum: 1
@@ -209,6 +211,14 @@ spec:
                     format: int32
                     maximum: 2147483647
                     minimum: 0
+                    type: integer
+                  newConnectionsPerSecond:
+                    description: |-
+                      newConnectionsPerSecond is the maximum rate of new TCP connections and UDP flows that each proxy
+                      forwards directly. By default, there is no limit.
+                    format: int32
+                    maximum: 2147483647
+                    minimum: 1
                     type: integer
                   ports:
                     default: 2000

@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -27,9 +28,11 @@ type fakeManager struct {
 	mu             sync.Mutex
 	reject         map[string]rejection // by the Service's name
 	keepFinalizers bool
-	allocated      map[types.UID]string
-	next           int
-	changed        chan struct{}
+	// direct is the status of the DirectForwarding condition. It defaults to False.
+	direct    metav1.ConditionStatus
+	allocated map[types.UID]string
+	next      int
+	changed   chan struct{}
 }
 
 type rejection struct{ condition, reason, message string }
@@ -147,6 +150,14 @@ func (m *fakeManager) desiredStatus(l *clusterv1.LoadBalancer) clusterv1.LoadBal
 	set(clusterv1.ConditionAccepted, metav1.ConditionTrue, clusterv1.ReasonAccepted, "")
 	set(clusterv1.ConditionAddressAllocated, metav1.ConditionTrue, clusterv1.ReasonAddressAllocated, "")
 	set(clusterv1.ConditionProgrammed, metav1.ConditionTrue, clusterv1.ReasonProgrammed, "")
+	switch status := cmp.Or(m.direct, metav1.ConditionFalse); {
+	case l.Spec.Forwarding == "":
+		meta.RemoveStatusCondition(&s.Conditions, clusterv1.ConditionDirectForwarding)
+	case status == metav1.ConditionFalse:
+		set(clusterv1.ConditionDirectForwarding, status, clusterv1.ReasonDirectForwardingUnavailable, "Node-1 is on another subnet.")
+	default:
+		set(clusterv1.ConditionDirectForwarding, status, clusterv1.ReasonAsExpected, "")
+	}
 	return s
 }
 

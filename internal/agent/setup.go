@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/machine"
@@ -161,7 +162,9 @@ func newSources(mgr manager.Manager, o Options, env *syncer.Env) ([]syncer.Sourc
 		}
 		sources = append(sources, s)
 	}
-	sources = append(sources, service.NewSource(env, o.Filter))
+	probe := directprobe.NewSource(env)
+	env.DirectProbe = probe
+	sources = append(sources, probe, service.NewSource(env, o.Filter))
 	if o.Ingress {
 		sources = append(sources, ingress.NewSource(env), gateway.NewSource(env))
 	}

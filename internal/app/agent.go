@@ -10,6 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent"
+	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/machine"
 	"fairlead.dev/fairlead/internal/agent/source/service"
@@ -207,7 +208,7 @@ func CleanupAgent(ctx context.Context, o AgentOptions) error {
 	}
 	cleaned, err := service.Cleanup(ctx, tenant, o.Filter, o.Logger)
 	o.Logger.Info("cleaned up Services", "services", cleaned)
-	if err := errors.Join(err, ingress.Cleanup(ctx, tenant, o.Logger)); err != nil {
+	if err := errors.Join(err, ingress.Cleanup(ctx, tenant, o.Logger), directprobe.Remove(ctx, tenant)); err != nil {
 		return fmt.Errorf("failed to clean up some objects; run the command again: %w", err)
 	}
 	return nil

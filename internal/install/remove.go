@@ -12,6 +12,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/credential"
@@ -185,7 +186,7 @@ func (c *Cluster) servedGateways(ctx context.Context) (InUseError, error) {
 }
 
 // StopAgent deletes the agent's Deployment, and then what the agent has left in the cluster: its companion
-// Services, and its finalizers and status on Services and Ingresses.
+// and probe Services, and its finalizers and status on Services and Ingresses.
 func (h *Hub) StopAgent(ctx context.Context, cluster *Cluster) error {
 	deployment := &appsv1.Deployment{ObjectMeta: inSystemNamespace(agentName)}
 	if err := h.remove(ctx, cluster, deployment, client.PropagationPolicy(metav1.DeletePropagationForeground)); err != nil {
@@ -194,6 +195,9 @@ func (h *Hub) StopAgent(ctx context.Context, cluster *Cluster) error {
 
 	log := slog.New(slog.DiscardHandler)
 	if _, err := service.Cleanup(ctx, cluster, service.Filter{}, log); err != nil {
+		return err
+	}
+	if err := directprobe.Remove(ctx, cluster); err != nil {
 		return err
 	}
 	return ingress.Cleanup(ctx, cluster, log)

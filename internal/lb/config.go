@@ -334,6 +334,9 @@ type Limits struct {
 	// Connections limits open connections and UDP flows.
 	Connections           int
 	HealthChecksPerSecond int
+	// NewConnectionsPerSecond limits the new TCP connections and UDP flows that are forwarded directly.
+	// Zero means no limit.
+	NewConnectionsPerSecond int
 }
 
 // Snapshot is the configuration of one tenant.

@@ -60,6 +60,7 @@ func (l *loop) announce() {
 
 	state := *l.state
 	state.Rejected = slices.Concat(state.Rejected, l.unservedHTTPPorts())
+	state.Rejected = slices.DeleteFunc(state.Rejected, func(p lb.Problem) bool { return p.Effect == lb.Degraded }) // These ports are served.
 	state.Observation = state.Observation.Add(l.observeHTTP())
 	versions := state.Versions
 	if !state.FromHub {

@@ -135,7 +135,11 @@ func (l *loop) retryRejected(previous, rejected []lb.Problem) {
 
 func logRejections(log *slog.Logger, rejected []lb.Problem) {
 	for _, p := range rejected {
-		log.Warn("data plane rejected a port or route",
+		level, text := slog.LevelWarn, "data plane rejected a port or route"
+		if p.Effect == lb.Degraded {
+			level, text = slog.LevelInfo, "data plane serves a port without one of its settings"
+		}
+		log.Log(context.Background(), level, text,
 			"tenant", p.Object.Namespace, strings.ToLower(p.Object.Kind), p.Object.Name, "port", p.Object.Port,
 			"reason", p.Reason, "message", p.Message)
 	}

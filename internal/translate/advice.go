@@ -79,6 +79,8 @@ func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 		return "Close idle connections, or ask the hub administrator to raise the connection quota or add proxy capacity."
 	case reason == clusterv1.ReasonSourcePortsExhausted:
 		return "Each target port takes 64,512 connections from one proxy. Add Nodes or Pods as targets, or lower the idle timeout."
+	case reason == clusterv1.ReasonNoReturnPath && l.Spec.Forwarding == clusterv1.ForwardingDirect:
+		return directForwardingFix(source)
 	case reason == clusterv1.ReasonNoReturnPath:
 		return "With sourceIP: Preserve, targets must route replies through the proxy. Add that route, or use a class with sourceIP: Masquerade."
 	case source == fromTargetGroups:
@@ -91,4 +93,14 @@ func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 		return "With externalTrafficPolicy: Local, only Nodes with a ready Pod of the Service pass the health check. Check the Pods, and that no firewall blocks the health check port."
 	}
 	return "Check that the Nodes and kube-proxy are running, that the Service has ready Pods, and that no firewall blocks the health check port."
+}
+
+func directForwardingFix(source targetSource) string {
+	if source == fromTargetGroups {
+		return "With direct forwarding, targets must be on a subnet of the proxies, accept the load balancer's address, " +
+			"and be allowed to send from it. Fix the targets or the network, or set spec.forwarding to NAT."
+	}
+	return "With direct forwarding, Nodes must be on a subnet of the proxies, run kube-proxy or a replacement, " +
+		"and be allowed to send from the Service's address. Fix the Nodes or the network, or use the PROXY protocol " +
+		"(annotation " + v1alpha1.AnnotationProxyProtocol + ")."
 }

@@ -151,8 +151,8 @@ func (f *validator) validateProxyClass(class *v1alpha1.LoadBalancerClass) {
 	switch p := class.Spec.Proxy; {
 	case p == nil:
 		f.reject("spec", clusterv1.ReasonNotSupported, "the class has no backend; set spec.proxy, spec.service, spec.contour, spec.infrastructureTemplate or spec.hooksOnly")
-	case p.SourceIP != "" && p.SourceIP != v1alpha1.SourceIPPreserve && p.SourceIP != v1alpha1.SourceIPMasquerade:
-		f.degrade("spec.proxy.sourceIP", clusterv1.ReasonInvalid, "unknown value %q, so client IPs are masqueraded; use Preserve or Masquerade", p.SourceIP)
+	case !allowsDirect(class) && p.SourceIP != v1alpha1.SourceIPPreserve && p.SourceIP != v1alpha1.SourceIPMasquerade:
+		f.degrade("spec.proxy.sourceIP", clusterv1.ReasonInvalid, "unknown value %q, so client IPs are masqueraded; use Direct, Preserve or Masquerade", p.SourceIP)
 	}
 }
 

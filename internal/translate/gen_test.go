@@ -86,6 +86,7 @@ func drawLoadBalancer(t *rapid.T) *clusterv1.LoadBalancer {
 		})
 	}
 	l.Spec.IPFamilies = rapid.SampledFrom([][]clusterv1.IPFamily{nil, nil, {"IPv4"}, {"IPv6", "IPv4"}}).Draw(t, "families")
+	l.Spec.Forwarding = rapid.SampledFrom([]clusterv1.Forwarding{"", "", "ProbeDirect", "Direct", "Tunnel"}).Draw(t, "forwarding")
 	l.Spec.TrafficDistribution = rapid.SampledFrom([]clusterv1.TrafficDistribution{"", "", "PreferSameZone", "PreferSamePlanet"}).Draw(t, "distribution")
 	l.Spec.ProxyProtocol = rapid.SampledFrom([]string{"", "", "", "V1", "V2", "V3"}).Draw(t, "proxy protocol")
 	if rapid.IntRange(0, 3).Draw(t, "sources?") == 0 {
@@ -167,7 +168,7 @@ func drawClass(t *rapid.T) *v1alpha1.LoadBalancerClass {
 	}
 	if c.Spec.Proxy != nil {
 		c.Spec.Proxy.AssignAddresses = rapid.Bool().Draw(t, "assign")
-		c.Spec.Proxy.SourceIP = rapid.SampledFrom([]v1alpha1.SourceIPMode{"", "Preserve", "Masquerade", "Forge"}).Draw(t, "client address")
+		c.Spec.Proxy.SourceIP = rapid.SampledFrom([]v1alpha1.SourceIPMode{"", "Direct", "Preserve", "Masquerade", "Forge"}).Draw(t, "client address")
 	}
 	if rapid.Bool().Draw(t, "defaults?") {
 		c.Spec.Defaults = &v1alpha1.ClassDefaults{DrainTimeout: drawDuration(t, "drainTimeout"), HealthCheck: drawHealthCheck(t)}

@@ -297,7 +297,8 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 	var problems []lb.Problem
 	pools, groups := map[lb.PoolID]*lb.Pool{}, map[lb.GroupID]*lb.Group{}
 	// narrow checks the pool of an object. whole, if set, is the port that is rejected if no target is left.
-	narrow := func(p *lb.Pool, class string, protocol lb.Protocol, object, whole lb.ObjectRef) {
+	// It returns the permitted targets that belong to the proxy's host or the hub's control plane.
+	narrow := func(p *lb.Pool, class string, protocol lb.Protocol, object, whole lb.ObjectRef) (onHost []netip.Addr) {
 		use := groupUse{group: p.Group, class: class, allowHost: true, kubelet: reachesKubelet(p, protocol)}
 		c := check(use)
 		if len(c.onHost) > 0 {
@@ -308,7 +309,7 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 			}
 		}
 		if groups[c.group.ID] = c.group; c.removed == nil {
-			return
+			return c.onHost
 		}
 		narrowed := *p
 		narrowed.Group = c.group.ID
@@ -321,8 +322,10 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 			problem.Effect, problem.Object = lb.Rejected, whole
 		}
 		problems = append(problems, problem)
+		return c.onHost
 	}
-	for _, f := range s.Frontends {
+	withNAT := map[int]*lb.Frontend{} // by index in s.Frontends
+	for i, f := range s.Frontends {
 		object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: n.name, Name: f.ID.LoadBalancer}
 		port := object
 		port.Port, port.Protocol = f.ID.Port, f.ID.Protocol
@@ -330,7 +333,11 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 			port = lb.ObjectRef{}
 		}
 		for _, p := range s.PoolsOf(f) {
-			narrow(p, n.loadBalancers[f.ID.LoadBalancer].object.Spec.ClassName, f.ID.Protocol, object, port)
+			onHost := narrow(p, n.loadBalancers[f.ID.LoadBalancer].object.Spec.ClassName, f.ID.Protocol, object, port)
+			if b.exposesHostPort(n, f, onHost) {
+				withNAT[i] = natFrontend(f, old.Frontends)
+				problems = append(problems, hostPortProblem(object, f))
+			}
 		}
 	}
 	for _, r := range s.Routes {
@@ -344,6 +351,12 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 	next := *s
 	next.Pools, next.Groups = maps.Clone(s.Pools), groups
 	maps.Copy(next.Pools, pools)
+	if len(withNAT) > 0 {
+		next.Frontends = slices.Clone(s.Frontends)
+		for i, f := range withNAT {
+			next.Frontends[i] = f
+		}
+	}
 	problems = append(problems, s.Rejected...)
 	slices.SortFunc(problems, lb.Problem.Compare)
 	next.Rejected, next.Forbidden = slices.Compact(problems), unserved(removed, groups)

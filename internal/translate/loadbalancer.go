@@ -153,6 +153,7 @@ func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, sources []netip.
 		Name: p.Name, Mode: httpMode(p), Class: in.class.Name, Sources: sources,
 		IdleTimeout:   firstDuration(0, l.Spec.IdleTimeout),
 		ProxyProtocol: PortProxyProtocol(l, p),
+		Forwarding:    in.forwarding(p, g),
 		AssignAddress: in.class.Spec.Proxy.AssignAddresses && !g.onHost || needsAddress,
 		Announce:      announce,
 	}

@@ -20,6 +20,9 @@ func limitsOf(t *v1alpha1.Tenant) (l lb.Limits) {
 	if n := t.Spec.Quota.Connections; n != nil {
 		l.Connections = int(*n)
 	}
+	if n := t.Spec.Quota.NewConnectionsPerSecond; n != nil {
+		l.NewConnectionsPerSecond = int(*n)
+	}
 	if n := t.Spec.Quota.HealthChecksPerSecond; n != nil {
 		l.HealthChecksPerSecond = int(*n)
 	}

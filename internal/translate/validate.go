@@ -35,6 +35,7 @@ func Validate(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tena
 	f.validateClassRef(l, class, tenant)
 	f.validateCriticalFields(l, class)
 	f.validateOptionalFields(l)
+	f.validateForwarding(l, class)
 	f.validateDrainLimit(l, class, tenant)
 	f.validateEndpoint(l, class, tenant)
 	f.validateTargetKind(l, class, tenant)

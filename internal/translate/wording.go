@@ -21,6 +21,7 @@ var serviceFields = map[string]string{
 	"spec.addressPools":           annotationField(v1alpha1.AnnotationAddressPool),
 	"spec.className":              "spec.loadBalancerClass or annotation " + v1alpha1.AnnotationClass,
 	"spec.drainTimeout":           annotationField(v1alpha1.AnnotationDrainTimeout),
+	"spec.forwarding":             "",
 	"spec.healthCheck":            "spec.externalTrafficPolicy",
 	"spec.idleTimeout":            annotationField(v1alpha1.AnnotationIdleTimeout),
 	"spec.proxy":                  "",

@@ -106,6 +106,7 @@ func invalidSpecs() []invalidSpec {
 		lb(`{sourceRanges: [192.0.2.1]}`, "spec.sourceRanges", "sourceRanges must be CIDRs, such as 192.0.2.0/24"),
 		lb(`{sessionAffinity: Cookie}`, "spec.sessionAffinity", `"None", "ClientIP"`),
 		lb(`{sessionAffinityTimeout: 25h}`, "spec.sessionAffinityTimeout", "between 1s and 24h, such as 3h"),
+		lb(`{forwarding: Tunnel}`, "spec.forwarding", `"NAT", "ProbeDirect", "Direct"`),
 		lb(`{trafficDistribution: PreferSamePlanet}`, "spec.trafficDistribution", `"PreferSameZone"`),
 		lb(`{proxyProtocol: V3}`, "spec.proxyProtocol", `"V1", "V2"`),
 		lb(`{drainTimeout: 1d}`, "spec.drainTimeout", "drainTimeout must be a duration between 0s and 720h, such as 5m"),
@@ -135,7 +136,7 @@ func invalidSpecs() []invalidSpec {
 		bgpPeer(`address: router`, "spec.bgp.peers[0].address", "must be a unicast IP address"),
 		bgpPeer(`address: 192.0.2.1, bfd: {}, restartTime: 30s`, "spec.bgp.peers[0]", "set only one of bfd and restartTime"),
 
-		class(`{proxy: {pool: edge, sourceIP: Forge}}`, "spec.proxy.sourceIP", `"Preserve", "Masquerade"`),
+		class(`{proxy: {pool: edge, sourceIP: Forge}}`, "spec.proxy.sourceIP", `"Direct", "Preserve", "Masquerade"`),
 		class(`{proxy: {pool: edge, targetRanges: [{cidrs: [10.1.0.4]}]}}`, "spec.proxy.targetRanges[0].cidrs", "cidrs must be CIDRs"),
 		class(`null`, "spec", "Required"),
 		class(`{}`, "spec", "set exactly one of proxy, service, contour, infrastructureTemplate and hooksOnly"),

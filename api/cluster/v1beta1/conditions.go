@@ -13,6 +13,9 @@ const (
 	ConditionReady = "Ready"
 	// ConditionDegraded is true if the LoadBalancer is served but does not fully work as specified.
 	ConditionDegraded = "Degraded"
+	// ConditionDirectForwarding is true if the proxies forward directly, or could if spec.forwarding is
+	// ProbeDirect. It is unknown until all live proxies have decided, and is not set for NAT.
+	ConditionDirectForwarding = "DirectForwarding"
 	// ConditionTargetsSynced is true if status.targets and the generated TargetGroups match the
 	// selected Machines. It is set only for Machine targets.
 	ConditionTargetsSynced = "TargetsSynced"
@@ -138,8 +141,8 @@ const (
 	// net.ipv6.conf.all.forwarding to 1.
 	ReasonForwardingDisabled = "ForwardingDisabled"
 	// ReasonNoReturnPath: a proxy preserves client addresses and receives no replies from the
-	// targets; route the targets' replies through the proxy, or set the class's sourceIP to
-	// Masquerade.
+	// targets, or their replies do not reach clients; fix the return path that the message describes,
+	// or set the class's sourceIP to Masquerade.
 	ReasonNoReturnPath = "NoReturnPath"
 	// ReasonProbingDirectForwarding: a proxy is testing whether the targets can answer clients directly;
 	// wait a few seconds.

@@ -21,10 +21,12 @@ const (
 
 // SourceIPMode selects the source address that targets see.
 //
-// +kubebuilder:validation:Enum=Preserve;Masquerade
+// +kubebuilder:validation:Enum=Direct;Preserve;Masquerade
 type SourceIPMode string
 
 const (
+	// SourceIPDirect forwards every Service directly that can be, without probing the network first.
+	SourceIPDirect SourceIPMode = "Direct"
 	// SourceIPPreserve keeps the client's address. Targets must route replies through the proxy host.
 	SourceIPPreserve SourceIPMode = "Preserve"
 	// SourceIPMasquerade replaces the client's address with the proxy's.
@@ -48,9 +50,11 @@ type ClassProxy struct {
 	// needs in order to announce them.
 	// +optional
 	AssignAddresses bool `json:"assignAddresses,omitempty"`
-	// sourceIP selects whether targets see the client's address (Preserve) or the proxy's
-	// (Masquerade). Preserve requires data plane support, and targets must route replies through the
-	// proxy host. Defaults to Masquerade.
+	// sourceIP selects whether targets see the client's address. By default, a Service with
+	// externalTrafficPolicy Local is forwarded directly if a probe shows that the network allows it,
+	// and other targets see the proxy's address. Direct forwards Services with either policy directly,
+	// without a probe. Masquerade never does. With Preserve, targets see the client's address and must
+	// route replies through the proxy host. Direct and Preserve need the nftables data plane.
 	// +optional
 	SourceIP SourceIPMode `json:"sourceIP,omitempty"`
 	// targetRanges restricts the targets in namespaces that have no Tenant. If it is set, such a

@@ -53,9 +53,16 @@ type TenantQuota struct {
 	RouteMemoryMiB *int32 `json:"routeMemoryMiB,omitempty"`
 	// connections is the maximum number of open connections and UDP flows on each proxy. Whether or
 	// not it is set, a Tenant can use at most 80% of the capacity that others leave free on a proxy.
+	// For direct forwarding, it limits the entries in the flow cache instead, and defaults to 65536
+	// for each IP family.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	Connections *int32 `json:"connections,omitempty"`
+	// newConnectionsPerSecond is the maximum rate of new TCP connections and UDP flows that each proxy
+	// forwards directly. By default, there is no limit.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	NewConnectionsPerSecond *int32 `json:"newConnectionsPerSecond,omitempty"`
 	// healthChecksPerSecond is the maximum rate of periodic health checks that each proxy sends to
 	// the Tenant's targets. Above it, checks run less often. Defaults to 1000.
 	// +optional

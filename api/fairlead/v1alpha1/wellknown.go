@@ -66,6 +66,12 @@ const (
 	AnnotationOriginUID = "fairlead.dev/origin-uid"
 	// AnnotationTakenOver is "true" on the LoadBalancer of a Service that is served because of LabelTakeOver.
 	AnnotationTakenOver = "fairlead.dev/taken-over"
+	// AnnotationForwardingRequest on the LoadBalancer of a Service identifies the settings for which the
+	// agent chose spec.forwarding. The agent chooses again only if they change.
+	AnnotationForwardingRequest = "fairlead.dev/forwarding-request"
+	// AnnotationForwardingFallback on the LoadBalancer of a Service says why the agent chose NAT although
+	// the settings allow direct forwarding.
+	AnnotationForwardingFallback = "fairlead.dev/forwarding-fallback"
 	// AnnotationReadyTargets on a LoadBalancer is a comma-separated list of the targets that are
 	// expected to pass its health check. When it changes, proxies check the affected targets
 	// immediately. An empty value has no effect. It is not part of the spec, so that Pod changes do
@@ -104,6 +110,9 @@ const (
 	AnnotationProxyProtocolPorts = "fairlead.dev/proxy-protocol-ports"
 	// AnnotationIdleTimeout on a tenant's Service sets how long idle connections and UDP flows last.
 	AnnotationIdleTimeout = "fairlead.dev/idle-timeout"
+	// AnnotationProbeDirect on a tenant's Service makes the agent probe direct forwarding again whenever
+	// its value changes.
+	AnnotationProbeDirect = "fairlead.dev/probe-direct-forwarding"
 	// AnnotationTargetType on a tenant's Service overrides the Tenant's target type: Pod or NodePort.
 	AnnotationTargetType = "fairlead.dev/target-type"
 	// AnnotationDrainTimeout on a tenant's Service sets how long connections to a removed target stay
@@ -125,6 +134,10 @@ const (
 	// a Service. The agent sets it if the Service cannot have status.loadBalancer or another
 	// controller owns that field.
 	AnnotationPublishedAddresses = "fairlead.dev/published-addresses"
+	// AnnotationDirectAddresses is a comma-separated list of the addresses of a Service that the agent
+	// has published for direct forwarding. It tells them from those of other load balancers, which
+	// have the same ipMode.
+	AnnotationDirectAddresses = "fairlead.dev/direct-addresses"
 	// AnnotationAdoptedAddresses is a comma-separated list of the addresses that were in a Service's
 	// status before the agent managed it. The agent leaves them there when it stops managing the Service.
 	AnnotationAdoptedAddresses = "fairlead.dev/adopted-addresses"

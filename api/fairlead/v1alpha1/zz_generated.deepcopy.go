@@ -2735,6 +2735,11 @@ func (in *TenantQuota) DeepCopyInto(out *TenantQuota) {
 		*out = new(int32)
 		**out = **in
 	}
+	if in.NewConnectionsPerSecond != nil {
+		in, out := &in.NewConnectionsPerSecond, &out.NewConnectionsPerSecond
+		*out = new(int32)
+		**out = **in
+	}
 	if in.HealthChecksPerSecond != nil {
 		in, out := &in.HealthChecksPerSecond, &out.HealthChecksPerSecond
 		*out = new(int32)

@@ -44,13 +44,13 @@ rules:
   verbs: [get]
   resourceNames: [kube-system]
 ---
-# Leader election of agents with several replicas.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: fairlead-agent
   namespace: fairlead-system
 rules:
+# Leader election of agents with several replicas.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [create]
@@ -63,6 +63,17 @@ rules:
   resources: [secrets]
   verbs: [get, create, patch]
   resourceNames: [fairlead-hub-token]
+# Maintain the Service with which proxies test direct forwarding.
+- apiGroups: [""]
+  resources: [services]
+  verbs: [create]
+- apiGroups: [""]
+  resources: [services]
+  verbs: [delete]
+  resourceNames: [fairlead-direct-probe]
+- apiGroups: [discovery.k8s.io]
+  resources: [endpointslices]
+  verbs: [create, update, delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -12,6 +12,8 @@ import (
 var ownedAnnotations = []string{
 	v1alpha1.AnnotationMultiCluster, // Only the owner of the tenant's object can consent.
 	v1alpha1.AnnotationTakenOver,
+	v1alpha1.AnnotationForwardingRequest,
+	v1alpha1.AnnotationForwardingFallback,
 }
 
 // CopyConsent copies the annotation that lets MultiClusterServices use a tenant's object to the

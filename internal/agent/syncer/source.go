@@ -66,6 +66,8 @@ type Env struct {
 	Pods client.Reader
 	// NodePorts is nil if nothing waits for node ports.
 	NodePorts NodePorts
+	// DirectProbe is nil if nothing maintains the probe Service.
+	DirectProbe DirectProbe
 	// Namespace is the tenant's namespace in the hub.
 	Namespace string
 	// ClusterUID and HubUID identify the tenant cluster and the hub. HubUID is empty if the agent
@@ -80,6 +82,12 @@ type Env struct {
 	Emit    func(Event)
 	Log     *slog.Logger
 	Metrics *Metrics
+}
+
+// DirectProbe makes the tenant's Nodes answer the probes for direct forwarding.
+type DirectProbe interface {
+	// Ensure creates the probe Service unless it exists. It returns why the Service is incomplete, or nil.
+	Ensure(context.Context) error
 }
 
 // HubKey returns the key of an object in the tenant's hub namespace.

@@ -25,6 +25,9 @@ func Node(o *inspect.Objects, namespace, name string) Explanation {
 		e.Subject += " of Tenant " + t.Name
 	}
 	n := findNode(o, name)
+	if n != nil && node.UsesControlPlane(o.TenantOf(namespace)) {
+		n = node.IncludeControlPlane(n)
+	}
 	e.Stages = append(e.Stages, nodeStage(o, name, n), tenantStage(o, namespace))
 	g, i := inspect.FindTarget(o, namespace, name)
 	e.Stages = append(e.Stages, targetStage(o, namespace, name, n, g, i))

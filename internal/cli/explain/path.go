@@ -50,6 +50,9 @@ func TraceLoadBalancer(o *inspect.Objects, key types.NamespacedName) *Path {
 		if a.Pool != "" {
 			hop.Detail = "pool " + a.Pool
 		}
+		if mode := forwardingMode(l); mode != "" {
+			hop.Message += "; " + mode
+		}
 		p.Addresses = append(p.Addresses, hop)
 	}
 	if translate.HasTargets(l) {

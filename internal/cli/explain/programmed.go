@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
@@ -64,10 +65,32 @@ func programmedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage
 	case r.State == output.OK:
 		r.Message = onProxies(serving)
 	}
+	if mode := forwardingMode(l); !r.State.IsFailing() && mode != "" {
+		r.Message += "; " + mode
+	}
 	if !r.State.IsFailing() && l.Status.AnnouncedBy != "" {
 		r.Message += "; announced by " + l.Status.AnnouncedBy
 	}
 	return r
+}
+
+// forwardingMode describes how l treats client addresses. It returns "" for a LoadBalancer that uses
+// NAT and never asked for anything else.
+func forwardingMode(l *clusterv1.LoadBalancer) string {
+	direct := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionDirectForwarding, l.Generation)
+	switch {
+	case direct != nil && direct.Status == metav1.ConditionFalse, l.Annotations[v1alpha1.AnnotationForwardingFallback] != "":
+		return "NAT instead of direct forwarding"
+	case l.Spec.ProxyProtocol != "":
+		return "PROXY protocol " + l.Spec.ProxyProtocol
+	case l.Spec.Forwarding == clusterv1.ForwardingDirect:
+		return "direct forwarding"
+	case l.Spec.Forwarding == clusterv1.ForwardingProbeDirect:
+		return "NAT, probing direct forwarding"
+	case l.Annotations[v1alpha1.AnnotationForwardingRequest] != "":
+		return "NAT"
+	}
+	return ""
 }
 
 // portFix returns the fix for the first port error that has a known fix, or "".

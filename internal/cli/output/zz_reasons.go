@@ -59,6 +59,8 @@ func reasonText(reason string) string {
 		return "Contour has accepted the Route's HTTPProxies; Fairlead cannot tell whether Envoy has applied them."
 	case "Deleting":
 		return "The LoadBalancer is being deleted and is no longer served; recreate it if that was a mistake."
+	case "DirectForwardingUnavailable":
+		return "A proxy cannot pass packets to the targets unchanged, or the targets' replies are lost; fix the cause in the message, or use the PROXY protocol."
 	case "DuplicateAddress":
 		return "Another host on the network answers for the address; remove the address from that host, or from the AddressPool."
 	case "DuplicateName":
@@ -166,7 +168,7 @@ func reasonText(reason string) string {
 	case "NoReadyPods":
 		return "The Service has no ready Pods; check its selector and the readiness of its Pods."
 	case "NoReturnPath":
-		return "A proxy preserves client addresses and receives no replies from the targets; route the targets' replies through the proxy, or set the class's sourceIP to Masquerade."
+		return "A proxy preserves client addresses and receives no replies from the targets, or their replies do not reach clients; fix the return path that the message describes, or set the class's sourceIP to Masquerade."
 	case "NoTargets":
 		return "There is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector."
 	case "NodesMissing":
@@ -199,6 +201,8 @@ func reasonText(reason string) string {
 		return "Another LoadBalancer or a process on the proxy host uses the same address, protocol and port; use another port or address."
 	case "PortNotPermitted":
 		return "The port is outside the address pool's range, or the proxy lacks permission to bind it; use a port in the allowed range or above 1023, or give the proxy CAP_NET_BIND_SERVICE."
+	case "ProbingDirectForwarding":
+		return "A proxy is testing whether the targets can answer clients directly; wait a few seconds."
 	case "ProviderDegraded":
 		return "The load balancer is serving, but the provider reports a problem; see the message for the cause."
 	case "ProviderForbidden":
@@ -238,7 +242,7 @@ func reasonText(reason string) string {
 	case "SettingIgnored":
 		return "An annotation or field of the Service has no effect; correct or remove it."
 	case "SourceNAT":
-		return "The class hides client IPs, which the Service's session affinity or traffic policy relies on; use a class with sourceIP: Preserve, or the annotation that the message names."
+		return "Pods or Nodes see the proxy's address, although the Service's traffic policy or session affinity relies on the client's; fix the cause in the message, or use the PROXY protocol."
 	case "SourcePortsExhausted":
 		return "A proxy has used up its 64,512 source ports toward one target port; add targets, or lower the idle timeout."
 	case "Starting":

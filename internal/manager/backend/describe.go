@@ -107,8 +107,35 @@ func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
 	} else {
 		set(clusterv1.ConditionDegraded, no, clusterv1.ReasonAsExpected, "")
 	}
+	setDirectForwarding(&s, req, b)
 	copyProviderConditions(&s, b.Conditions, req.LoadBalancer.Generation)
 	return s
+}
+
+// setDirectForwarding sets or removes the DirectForwarding condition. Its reason is NotSupported if the
+// configuration, rather than the network, rules out direct forwarding.
+func setDirectForwarding(s *clusterv1.LoadBalancerStatus, req *Request, b Status) {
+	l := req.LoadBalancer
+	if !translate.RequestsDirect(l) {
+		meta.RemoveStatusCondition(&s.Conditions, clusterv1.ConditionDirectForwarding)
+		return
+	}
+	set := func(status metav1.ConditionStatus, reason, message string) {
+		conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionDirectForwarding, status, reason, diag.Sentence(message))
+	}
+
+	switch obstacle := translate.DirectObstacle(l, req.Class); {
+	case obstacle != "":
+		set(metav1.ConditionFalse, clusterv1.ReasonNotSupported, obstacle)
+	case !conditions.IsTrue(s.Conditions, clusterv1.ConditionProgrammed, l.Generation):
+		set(metav1.ConditionUnknown, clusterv1.ReasonPending, "the load balancer is not programmed yet")
+	case b.Direct == nil:
+		set(metav1.ConditionUnknown, clusterv1.ReasonProbingDirectForwarding, "the proxies are testing whether the targets can answer clients directly")
+	case b.Direct.OK:
+		set(metav1.ConditionTrue, b.Direct.Reason, b.Direct.Message)
+	default:
+		set(metav1.ConditionFalse, b.Direct.Reason, b.Direct.Message)
+	}
 }
 
 // targetSummary names the kind of targets in a LoadBalancer's TargetGroups. It has no numbers, because

@@ -29,6 +29,8 @@ type Status struct {
 	// Ignored lists the settings that the backend could not apply, and any failures to forward
 	// traffic to the targets.
 	Ignored []ack.Problem
+	// Direct is the proxies' answer to a request for direct forwarding. It is nil until they all have one.
+	Direct *Outcome
 	// ReportsNoTargets is true if the backend itself reports when no target is serving.
 	ReportsNoTargets bool
 	// Conditions are the conditions that a provider reports on its custom resource and that are

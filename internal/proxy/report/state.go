@@ -63,7 +63,7 @@ func (s *State) frontends() int {
 		n += len(t.Frontends) + len(t.HTTPFrontends)
 	}
 	for _, p := range s.Rejected {
-		if p.Object.Kind != lb.KindRoute {
+		if p.Object.Kind != lb.KindRoute && p.Effect != lb.Degraded {
 			n--
 		}
 	}

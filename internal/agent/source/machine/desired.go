@@ -42,6 +42,7 @@ func NewDesired(l, hubCopy *clusterv1.LoadBalancer) Desired {
 			Addresses: requestedAddresses(l, hubCopy), AddressPools: s.AddressPools, IPFamilyPolicy: s.IPFamilyPolicy, IPFamilies: s.IPFamilies,
 			SharingKey: s.SharingKey, SharingNamespaces: s.SharingNamespaces,
 			SourceRanges: s.SourceRanges, SessionAffinity: s.SessionAffinity, SessionAffinityTimeout: s.SessionAffinityTimeout,
+			Forwarding:          s.Forwarding,
 			TrafficDistribution: s.TrafficDistribution, ProxyProtocol: s.ProxyProtocol, ProxyProtocolPorts: s.ProxyProtocolPorts,
 			DrainTimeout: s.DrainTimeout, IdleTimeout: s.IdleTimeout,
 		},

@@ -13,7 +13,9 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/handler"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+	"sigs.k8s.io/controller-runtime/pkg/source"
 )
 
 // nodesKey is the only key in the work queue, so changes that arrive during a write are batched.
@@ -64,13 +66,18 @@ func (r *nodes) Controllers() []syncer.Controller {
 				if e.Type == syncer.Deleted {
 					r.deleted.Add(string(e.Object.UID))
 				}
-				return enqueueIf(e.Old == nil || !sameTarget(e.Old, e.Object))
+				return enqueueIf(e.Old == nil || !sameTarget(e.Old, e.Object) || !sameTarget(IncludeControlPlane(e.Old), IncludeControlPlane(e.Object)))
 			}),
+			syncer.WatchSource(source.Channel(r.Defaults.SettingsChanged(), handler.EnqueueRequestsFromMapFunc(allNodes))),
 			syncer.WatchWritten(r.writer, func(e groupEvent) []syncer.Key { return enqueueIf(isGroup(e.Object)) }),
 		}},
 		{Name: "node-health", Reconciler: &healthReporter{Env: r.Env}, Workers: 1, Watches: health},
 		{Name: "kube-proxy-detection", Reconciler: &kubeProxyDetector{Env: r.Env, nodes: r, probe: newHealthProbe()}, Workers: 1, Watches: health},
 	}
+}
+
+func allNodes(context.Context, client.Object) []reconcile.Request {
+	return []reconcile.Request{{NamespacedName: nodesKey}}
 }
 
 // checkMode returns how the Nodes are health checked. The first call reads the mode from the
@@ -200,9 +207,15 @@ func (r *nodes) targets(all *v1.NodeList, have map[int][]v1alpha1.Target) (targe
 			wasReady[t.UID] = true
 		}
 	}
+	tenantKnown := r.Defaults.Synced()
+	usesControlPlane := UsesControlPlane(r.Defaults.Tenant())
 	scalingDown := map[string]ScaleDownTaint{}
 	for i := range all.Items {
 		n := &all.Items[i]
+		// After a restart, control plane Nodes stay targets until the Tenant is known.
+		if usesControlPlane || !tenantKnown && wasReady[string(n.UID)] {
+			n = IncludeControlPlane(n)
+		}
 		t, why := Target(n)
 		if why == "" && !ready(n) && !wasReady[t.UID] {
 			why = "the Node has not been Ready yet"

@@ -15,11 +15,20 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
+// tenantDefaults has not synced while tenant is nil.
+type tenantDefaults struct {
+	syncer.Defaults
+	tenant *v1alpha1.Tenant
+}
+
+func (d tenantDefaults) Synced() bool             { return d.tenant != nil }
+func (d tenantDefaults) Tenant() *v1alpha1.Tenant { return d.tenant }
+
 // newEnv returns an environment with an empty tenant cluster, and the events that it emits.
 func newEnv(hub client.Client) (*syncer.Env, chan syncer.Event) {
 	events := make(chan syncer.Event, 100)
 	return &syncer.Env{
-		Tenant: fake.NewClientBuilder().Build(), Hub: hub, Namespace: "t",
+		Tenant: fake.NewClientBuilder().Build(), Hub: hub, Namespace: "t", Defaults: tenantDefaults{tenant: &v1alpha1.Tenant{}},
 		Emit: func(e syncer.Event) { events <- e }, Log: slog.New(slog.DiscardHandler), Metrics: syncer.NewMetrics("t"),
 	}, events
 }
@@ -85,5 +94,36 @@ func TestTrim(t *testing.T) {
 	}
 	if !sameTarget(before, n) {
 		t.Error("Trim changed the Node's target")
+	}
+}
+
+func TestExcludedControlPlaneIsTargetInHubWithPodTargets(t *testing.T) {
+	excluded := func(name, role string) v1.Node {
+		n := v1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, UID: "uid", Labels: map[string]string{role: "", v1.LabelNodeExcludeBalancers: ""}}}
+		n.Status.Addresses = []v1.NodeAddress{{Type: v1.NodeInternalIP, Address: "10.0.0.1"}}
+		n.Status.Conditions = []v1.NodeCondition{{Type: v1.NodeReady, Status: v1.ConditionTrue}}
+		return n
+	}
+	all := &v1.NodeList{Items: []v1.Node{excluded("control-plane", controlPlaneLabel), excluded("worker", "worker")}}
+	tenant := func(hub bool, targets v1alpha1.TargetType) *v1alpha1.Tenant {
+		return &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{AllowHubNodes: hub, TargetType: targets}}
+	}
+
+	for name, c := range map[string]struct {
+		tenant *v1alpha1.Tenant
+		have   []v1alpha1.Target
+		want   int
+	}{
+		"hub with Pods":       {tenant: tenant(true, v1alpha1.TargetTypePod), want: 1},
+		"hub with node ports": {tenant: tenant(true, v1alpha1.TargetTypeNodePort), have: []v1alpha1.Target{{UID: "uid"}}},
+		"other cluster":       {tenant: tenant(false, v1alpha1.TargetTypePod)},
+		"first start":         {},
+		"restart":             {have: []v1alpha1.Target{{UID: "uid"}}, want: 1},
+	} {
+		env, _ := newEnv(nil)
+		env.Defaults = tenantDefaults{tenant: c.tenant}
+		if got, _ := (&nodes{Env: env}).targets(all, map[int][]v1alpha1.Target{0: c.have}); len(got) != c.want {
+			t.Errorf("%s: got targets %v, want %d", name, got, c.want)
+		}
 	}
 }

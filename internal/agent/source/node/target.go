@@ -1,6 +1,7 @@
 package node
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -10,7 +11,10 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-const maxZone = 63
+const (
+	maxZone           = 63
+	controlPlaneLabel = "node-role.kubernetes.io/control-plane"
+)
 
 // Target converts a Node to a target. If the Node is not eligible, it returns the reason instead.
 func Target(n *v1.Node) (t v1alpha1.Target, why string) {
@@ -33,6 +37,25 @@ func Target(n *v1.Node) (t v1alpha1.Target, why string) {
 		t.State = v1alpha1.TargetDraining
 	}
 	return t, ""
+}
+
+// UsesControlPlane reports whether a Tenant's control plane Nodes are targets despite the exclusion
+// label, which kubeadm sets on them. In the hub's own cluster with Pod targets, their Pods get traffic
+// anyway, and must still get it when a Service is forwarded directly. t may be nil.
+func UsesControlPlane(t *v1alpha1.Tenant) bool {
+	return t != nil && t.Spec.AllowHubNodes && t.Spec.TargetType == v1alpha1.TargetTypePod
+}
+
+// IncludeControlPlane returns a control plane Node without its exclusion label, and any other Node
+// unchanged. The result must not be modified.
+func IncludeControlPlane(n *v1.Node) *v1.Node {
+	if _, ok := n.Labels[controlPlaneLabel]; !ok {
+		return n
+	}
+	included := *n
+	included.Labels = maps.Clone(n.Labels)
+	delete(included.Labels, v1.LabelNodeExcludeBalancers)
+	return &included
 }
 
 func draining(n *v1.Node) bool {

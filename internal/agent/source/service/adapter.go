@@ -35,7 +35,13 @@ type adapter struct {
 	pending     syncer.Timers // time spent in a transient state
 	podless     syncer.Timers // time spent without ready Pods
 	deleting    syncer.Timers // time spent deleting the LoadBalancer
+	probing     syncer.Timers // time spent programmed with ProbeDirect
 	propagation *propagation
+	// publishedDirect measures the time since the address was published for direct forwarding.
+	publishedDirect syncer.Timers
+	// becameLocal holds the Services whose change to externalTrafficPolicy Local has not started a probe
+	// yet. With Pod targets, their LoadBalancers look like those that predate direct forwarding.
+	becameLocal sync.Map
 	// addressRemoved holds the Services whose status.loadBalancer the agent saw being cleared.
 	addressRemoved sync.Map
 	// withdrawn holds the last ingress of each Service that is waiting for a replacement address.
@@ -93,6 +99,9 @@ func (r *adapter) Observe(e syncer.WatchEvent[*v1.Service]) bool {
 			r.propagation.start(Key(s), eventChanged, s.ResourceVersion)
 		}
 		r.trackAddressRemoval(e.Old, s)
+		if ours && isLocal(s) && !isLocal(e.Old) {
+			r.becameLocal.Store(Key(s), true)
+		}
 		if e.Old.Spec.Type != s.Spec.Type {
 			r.Conflicts.Forget(s) // The API server clears the status when the type changes.
 		}
@@ -141,7 +150,7 @@ func (r *adapter) Decide(s *v1.Service, l *clusterv1.LoadBalancer) syncer.Action
 func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, snapshot *syncer.Snapshot) (syncer.Objects, syncer.ReportFunc, error) {
 	if l != nil && !CreatedFrom(l, s) {
 		return syncer.Objects{}, func(ctx context.Context, _ syncer.Result) (time.Duration, error) {
-			return r.report(ctx, s, nil, []Problem{{Reason: ReasonNameConflict, Fatal: true,
+			return r.report(ctx, s, nil, stateNAT, []Problem{{Reason: ReasonNameConflict, Fatal: true,
 				Message: fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the hub administrator", l.Name)}})
 		}, nil
 	}
@@ -154,7 +163,8 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 		set = syncer.Objects{}
 	}
 	return set, func(ctx context.Context, res syncer.Result) (time.Duration, error) {
-		p := res.Problem
+		p, state := res.Problem, want.forwarding.state
+		l := beforeModeChange(l, state)
 		switch {
 		case p != nil:
 			if res.DependencyFailed {
@@ -165,10 +175,10 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 				p.Message = fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the hub administrator (%s)", Name(Key(s)), p.Message)
 			}
 			want.Problems = append(want.Problems, Problem{Reason: p.Reason, Message: p.Message, Fatal: true, External: p.Reason != clusterv1.ReasonInvalid})
-		case res.RequeueAfter == 0:
+		case res.RequeueAfter == 0 && state.spec() != clusterv1.ForwardingProbeDirect:
 			r.finishPropagation(s, Evaluate(s, want.Problems, l))
 		}
-		wait, err := r.report(ctx, s, l, want.Problems)
+		wait, err := r.report(ctx, s, l, state, want.Problems)
 		if len(want.Spec.ExcludedAddresses) > 0 {
 			wait = syncer.Soonest(wait, recheckInterval)
 		}
@@ -236,6 +246,9 @@ func (r *adapter) Forget(key syncer.Key) {
 	r.waiting.Stop(key)
 	r.pending.Stop(key)
 	r.podless.Stop(key)
+	r.probing.Stop(key)
+	r.publishedDirect.Stop(key)
+	r.becameLocal.Delete(key)
 	r.propagation.forget(key)
 }
 
@@ -248,7 +261,16 @@ func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {
 // desiredState returns the desired hub state for s. l is the existing LoadBalancer, or nil.
 func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer) (Desired, error) {
 	asked, _ := r.filter.Class(s)
+	selection := r.selectClass(s, l)
+	mode, obstacle, err := r.planForwarding(ctx, s, l, selection.choice.Class)
+	if err != nil {
+		return Desired{}, err
+	}
 	targetType, problems := TargetType(s, r.Defaults.TargetType(), l)
+	if mode.state != stateNAT {
+		targetType = v1alpha1.TargetTypeNodePort
+	}
+
 	var want Desired
 	switch {
 	case r.filter.Fronts(s):
@@ -283,17 +305,17 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 		want.takeOver(s)
 	}
 	want.Problems = append(want.Problems, problems...)
-	selection := r.selectClass(s, l)
+	want.setForwarding(mode)
 	if selection.request.NeedsTenant() && !r.Defaults.Synced() {
 		return want, errors.New("waiting to read the Tenant's classes from the hub")
 	}
 	want.setClass(selection, l)
 	// After a restart, an existing warning stays until the class is known, so that it is not repeated.
 	if l != nil && (!r.Defaults.Synced() && shownCondition(s).Reason == ReasonSourceNAT || r.Defaults.Masquerades(l.Spec.ClassName)) {
-		want.Problems = append(want.Problems, want.sourceNATWarnings(s)...)
+		want.Problems = append(want.Problems, want.sourceNATWarnings(s, obstacle)...)
 	}
 	want.warnIgnored(s)
-	err := r.excludeUnadopted(ctx, s, l, &want)
+	err = r.excludeUnadopted(ctx, s, l, &want)
 	return want, err
 }
 
@@ -310,17 +332,20 @@ func (r *adapter) finishPropagation(s *v1.Service, v Outcome) {
 
 // report updates the Service's status, and emits an event if the condition changed. It returns a
 // requeue delay while the Service is pending.
-func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, problems []Problem) (requeueAfter time.Duration, err error) {
+func (r *adapter) report(
+	ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, state forwardingState, problems []Problem,
+) (requeueAfter time.Duration, err error) {
 	key, at := Key(s), r.filter.PublishMode(s)
 	shown := PublishedIngress(s, at)
 	ingress := shown
 	if l != nil || len(problems) > 0 {
 		ingress = Ingress(s, at, problems, l)
 	}
-	v := Evaluate(s, problems, l)
+	ingress, direct := publishForwarding(s, at, ingress, l, state)
+	v, requeueAfter := r.checkForwarding(s, state, Evaluate(s, problems, l))
 	if v == (Outcome{}) && len(ingress) == 0 {
 		if waits := r.waiting.Start(key); waits < syncer.ReportDelay {
-			requeueAfter = syncer.ReportDelay - waits
+			requeueAfter = syncer.Soonest(requeueAfter, syncer.ReportDelay-waits)
 		} else {
 			v = PendingOutcome(l)
 		}
@@ -346,10 +371,11 @@ func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 		}
 	}
 	condition, conditionChanged := nextCondition(s, v)
-	if !conditionChanged && equality.Semantic.DeepEqual(ingress, shown) || r.burst.ShouldDefer(key) {
+	sameAddresses := equality.Semantic.DeepEqual(ingress, shown) && direct == s.Annotations[v1alpha1.AnnotationDirectAddresses]
+	if !conditionChanged && sameAddresses || r.burst.ShouldDefer(key) {
 		return requeueAfter, nil
 	}
-	if err := r.patchStatus(ctx, s, publishPatch(s, at, ingress, condition)); err != nil {
+	if err := r.patchStatus(ctx, s, publishPatch(s, at, ingress, direct, condition)); err != nil {
 		return requeueAfter, err
 	}
 	// Restoring an address that another controller overwrote is not an address change.

@@ -27,9 +27,11 @@ func (tenantDefaults) Masquerades(string) bool          { return false }
 func (tenantDefaults) Proxied(string) (yes, known bool) { return true, true }
 func (tenantDefaults) TargetType() v1alpha1.TargetType  { return v1alpha1.TargetTypeNodePort }
 
+func (tenantDefaults) LoadBalancerClass(string) *v1alpha1.LoadBalancerClass { return nil }
+
 func adapterFor(tenant v1alpha1.TenantSpec) *adapter {
 	env := &syncer.Env{Tenant: fake.NewFakeClient(), Defaults: tenantDefaults{spec: tenant}}
-	return &adapter{Env: env, filter: Filter{Unclassed: true}}
+	return &adapter{Env: env, writer: syncer.NewWriter(env), filter: Filter{Unclassed: true}}
 }
 
 func annotatedService(annotations map[string]string) *v1.Service {

@@ -38,8 +38,8 @@ const (
 	ReasonNoInternalClass = "NoInternalClass"
 	// ReasonSettingIgnored: an annotation or field of the Service has no effect; correct or remove it.
 	ReasonSettingIgnored = "SettingIgnored"
-	// ReasonSourceNAT: the class hides client IPs, which the Service's session affinity or traffic
-	// policy relies on; use a class with sourceIP: Preserve, or the annotation that the message names.
+	// ReasonSourceNAT: Pods or Nodes see the proxy's address, although the Service's traffic policy or
+	// session affinity relies on the client's; fix the cause in the message, or use the PROXY protocol.
 	ReasonSourceNAT = "SourceNAT"
 	// ReasonAddressChanged: the Service no longer has an address that it had before; update DNS
 	// records and clients.
@@ -154,7 +154,7 @@ func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outc
 func PendingOutcome(l *clusterv1.LoadBalancer) Outcome {
 	v := newOutcome(metav1.ConditionFalse, clusterv1.ReasonPending, "The load balancer request has not been processed yet; ask the hub administrator to check that the Fairlead manager is running")
 	if l != nil {
-		for _, kind := range []string{clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed} {
+		for _, kind := range []string{clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed, clusterv1.ConditionDirectForwarding} {
 			if c := conditions.Current(l.Status.Conditions, kind, l.Generation); c != nil && c.Status != metav1.ConditionTrue {
 				v = newOutcome(metav1.ConditionFalse, c.Reason, serviceMessage(c))
 				break

@@ -46,6 +46,8 @@ type Desired struct {
 	Fronts bool
 	// Pods are the targets if Spec selects Pods; see BuildForPods.
 	Pods []v1alpha1.Target
+
+	forwarding forwarding
 }
 
 // maxTimeout is the longest drain or idle timeout that the hub accepts.

@@ -50,14 +50,18 @@ func foreignIngress(s *v1.Service) []v1.LoadBalancerIngress {
 
 	var foreign []v1.LoadBalancerIngress
 	for _, i := range s.Status.LoadBalancer.Ingress {
-		if isVIP(i) || slices.Contains(adopted, cmp.Or(i.IP, i.Hostname)) {
+		if isForeignVIP(s, i) || slices.Contains(adopted, cmp.Or(i.IP, i.Hostname)) {
 			foreign = append(foreign, v1.LoadBalancerIngress{IP: i.IP, Hostname: i.Hostname})
 		}
 	}
 	return foreign
 }
 
-// isVIP reports whether i has the default ipMode, which the agent never publishes.
+// isForeignVIP reports whether i has the default ipMode although the agent did not publish it that way.
+func isForeignVIP(s *v1.Service, i v1.LoadBalancerIngress) bool {
+	return isVIP(i) && !slices.Contains(SplitList(s.Annotations[v1alpha1.AnnotationDirectAddresses]), i.IP)
+}
+
 func isVIP(i v1.LoadBalancerIngress) bool { return deref(i.IPMode) == v1.LoadBalancerIPModeVIP }
 
 // IsUnserved reports whether the agent has reported that it does not serve s, and has published no address.
@@ -70,6 +74,6 @@ func IsUnserved(s *v1.Service) bool {
 	}
 
 	shown := s.Status.LoadBalancer.Ingress
-	isProxied := func(i v1.LoadBalancerIngress) bool { return i.IP != "" && !isVIP(i) }
-	return len(foreignIngress(s)) == len(shown) && !slices.ContainsFunc(shown, isProxied)
+	isServed := func(i v1.LoadBalancerIngress) bool { return i.IP != "" && !isForeignVIP(s, i) }
+	return len(foreignIngress(s)) == len(shown) && !slices.ContainsFunc(shown, isServed)
 }

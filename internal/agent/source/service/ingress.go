@@ -49,15 +49,13 @@ func Ingress(s *v1.Service, at PublishMode, problems []Problem, l *clusterv1.Loa
 	}
 	shown := PublishedIngress(s, at)
 	var out []v1.LoadBalancerIngress
-	if l != nil && l.DeletionTimestamp == nil {
-		if Programmed(l) {
-			for _, a := range l.Status.Addresses {
-				out = append(out, entry(a, at))
-			}
-			slices.SortStableFunc(out, func(a, b v1.LoadBalancerIngress) int {
-				return cmp.Compare(ingressRank(s, shown, a), ingressRank(s, shown, b))
-			})
+	if l != nil && isPublishable(l) {
+		for _, a := range l.Status.Addresses {
+			out = append(out, entry(a, at))
 		}
+		slices.SortStableFunc(out, func(a, b v1.LoadBalancerIngress) int {
+			return cmp.Compare(ingressRank(s, shown, a), ingressRank(s, shown, b))
+		})
 	}
 	if len(out) == 0 {
 		out = slices.DeleteFunc(slices.Clone(shown), func(i v1.LoadBalancerIngress) bool { return lostAddress(l, cmp.Or(i.IP, i.Hostname)) })
@@ -77,6 +75,11 @@ func Ingress(s *v1.Service, at PublishMode, problems []Problem, l *clusterv1.Loa
 		out[i].Ports = ports
 	}
 	return out
+}
+
+// isPublishable reports whether l serves its addresses, and their ipMode is decided.
+func isPublishable(l *clusterv1.LoadBalancer) bool {
+	return l.DeletionTimestamp == nil && Programmed(l) && l.Spec.Forwarding != clusterv1.ForwardingProbeDirect
 }
 
 // ingressRank returns a sort key for i. Addresses that the Service already shows come first, and

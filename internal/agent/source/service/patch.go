@@ -47,21 +47,29 @@ func releasePatch(s *v1.Service, finalizer string) map[string]any {
 
 // publishPatch returns one patch that sets a Service's addresses and its Programmed condition. One
 // patch is enough even if the addresses go into an annotation, because the status subresource also
-// accepts annotations. A nil condition leaves the existing one unchanged.
-func publishPatch(s *v1.Service, at PublishMode, ingress []v1.LoadBalancerIngress, condition *metav1.Condition) map[string]any {
+// accepts annotations. direct is the value of AnnotationDirectAddresses. A nil condition leaves the
+// existing one unchanged.
+func publishPatch(s *v1.Service, at PublishMode, ingress []v1.LoadBalancerIngress, direct string, condition *metav1.Condition) map[string]any {
 	meta, status := map[string]any{"uid": s.UID}, map[string]any{}
-	_, annotated := s.Annotations[v1alpha1.AnnotationPublishedAddresses]
-	switch {
-	case at == InStatus:
+	published := ""
+	if at == InStatus {
 		status["loadBalancer"] = map[string]any{"ingress": ingress}
-		if annotated {
-			meta["annotations"] = map[string]any{v1alpha1.AnnotationPublishedAddresses: nil}
-		}
-	case len(ingress) > 0:
-		meta["annotations"] = map[string]any{v1alpha1.AnnotationPublishedAddresses: FormatAddresses(ingress)}
-	case annotated:
-		meta["annotations"] = map[string]any{v1alpha1.AnnotationPublishedAddresses: nil}
+	} else {
+		published = FormatAddresses(ingress)
 	}
+
+	annotations := map[string]any{}
+	for key, value := range map[string]string{v1alpha1.AnnotationPublishedAddresses: published, v1alpha1.AnnotationDirectAddresses: direct} {
+		if value != "" {
+			annotations[key] = value
+		} else if _, annotated := s.Annotations[key]; annotated {
+			annotations[key] = nil
+		}
+	}
+	if len(annotations) > 0 {
+		meta["annotations"] = annotations
+	}
+
 	if condition != nil {
 		status["conditions"] = []any{condition}
 	}
@@ -75,8 +83,9 @@ func clearStatusPatch(s *v1.Service, finalizer string, keep []v1.LoadBalancerIng
 	if OwnsIngress(s, finalizer) {
 		status["loadBalancer"] = map[string]any{"ingress": keep}
 	}
+	annotations := map[string]any{v1alpha1.AnnotationPublishedAddresses: nil, v1alpha1.AnnotationDirectAddresses: nil}
 	return map[string]any{
-		"metadata": map[string]any{"uid": s.UID, "annotations": map[string]any{v1alpha1.AnnotationPublishedAddresses: nil}},
+		"metadata": map[string]any{"uid": s.UID, "annotations": annotations},
 		"status":   status,
 	}
 }
@@ -132,6 +141,7 @@ func (r *adapter) removeStatus(ctx context.Context, s *v1.Service, finalizer str
 	}
 
 	_, annotated := s.Annotations[v1alpha1.AnnotationPublishedAddresses]
+	annotated = annotated || s.Annotations[v1alpha1.AnnotationDirectAddresses] != ""
 	showsOwn := OwnsIngress(s, finalizer) && len(s.Status.LoadBalancer.Ingress) > len(keep)
 	if !HasCondition(s) && !annotated && !showsOwn {
 		return nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -102,7 +103,8 @@ func (r *adapter) reportStuckDeletion(ctx context.Context, s *v1.Service, l *clu
 		return false, nil
 	}
 	at := r.filter.PublishMode(s)
-	if err := r.patchStatus(ctx, s, publishPatch(s, at, PublishedIngress(s, at), condition)); err != nil {
+	direct := s.Annotations[v1alpha1.AnnotationDirectAddresses]
+	if err := r.patchStatus(ctx, s, publishPatch(s, at, PublishedIngress(s, at), direct, condition)); err != nil {
 		return false, err
 	}
 	r.emit(s, v)

@@ -1,11 +1,14 @@
 package service
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/lbclass"
 	"fairlead.dev/fairlead/internal/diag"
@@ -17,18 +20,23 @@ import (
 // maxListedAnnotations limits a list of annotations, so that several warnings fit in one event.
 const maxListedAnnotations = 5
 
+// maxCause limits the cause in a warning, so that the remedies after it fit in an event.
+const maxCause = 400
+
 // knownAnnotations are the Service annotations that Fairlead reads or writes, and those in which
 // other load balancers only record their state.
 var knownAnnotations = slices.Concat(foreignAddressAnnotations, poolAnnotations, sharingKeyAnnotations, sharingNamespacesAnnotations, []string{
 	v1alpha1.AnnotationAddresses,
 	v1alpha1.AnnotationAdoptedAddresses,
 	v1alpha1.AnnotationClass,
+	v1alpha1.AnnotationDirectAddresses,
 	v1alpha1.AnnotationDrainTimeout,
 	v1alpha1.AnnotationExposeLoadBalancer,
 	v1alpha1.AnnotationExposeNodePort,
 	v1alpha1.AnnotationIdleTimeout,
 	v1alpha1.AnnotationLoadBalancer,
 	v1alpha1.AnnotationMultiCluster,
+	v1alpha1.AnnotationProbeDirect,
 	v1alpha1.AnnotationProxyProtocol,
 	v1alpha1.AnnotationProxyProtocolPorts,
 	v1alpha1.AnnotationPublishedAddresses,
@@ -119,23 +127,60 @@ func (w *Desired) warnSurplusAddresses(s *v1.Service) {
 	}
 }
 
-// sourceNATWarnings returns the warnings that apply to s if the proxies replace client addresses
-// with their own.
-func (w *Desired) sourceNATWarnings(s *v1.Service) (warnings []Problem) {
-	const otherClass = "ask the hub administrator for a class that preserves client IPs"
-	if w.Fronts {
+// sourceNATWarnings returns the warnings that apply to s if its class replaces client addresses where
+// it does not forward directly. obstacle is as in directRequest.
+func (w *Desired) sourceNATWarnings(s *v1.Service, obstacle string) (warnings []Problem) {
+	state := w.forwarding.state
+	if w.Fronts || state == stateProbing || state == stateSwitching {
 		return nil
 	}
-	if s.Spec.SessionAffinity == v1.ServiceAffinityClientIP && PodSet(&w.Spec) == "" {
+
+	if state != stateDirect && s.Spec.SessionAffinity == v1.ServiceAffinityClientIP && PodSet(&w.Spec) == "" {
 		warnings = append(warnings, Problem{Field: "spec.sessionAffinity", Reason: ReasonSourceNAT,
-			Message: "Nodes see the load balancer's IP instead of the client's, so a few Pods get all clients and a client can change Pods; set the annotation " + v1alpha1.AnnotationTargetType + " to Pod, or " + otherClass})
+			Message: "Nodes see the load balancer's IP instead of the client's, so a few Pods get all clients and a client can change Pods; " +
+				"set the annotation " + v1alpha1.AnnotationTargetType + " to Pod, or ask the hub administrator for a class that preserves client IPs"})
 	}
-	if s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal && w.Spec.ProxyProtocol == "" {
-		message := "even with Local, Pods see the load balancer's IP instead of the client's; " + otherClass
-		if w.hasTCPPort() {
-			message += ". If the class uses the builtin data plane, you can instead enable the PROXY protocol in the Pods and set the annotation " + v1alpha1.AnnotationProxyProtocol
-		}
+	if message := w.hiddenClientsMessage(obstacle); isLocal(s) && message != "" {
 		warnings = append(warnings, Problem{Field: "spec.externalTrafficPolicy", Reason: ReasonSourceNAT, Message: message})
 	}
 	return warnings
+}
+
+// hiddenClientsMessage explains on which ports Pods cannot learn the client's address, and how to fix
+// that. It returns "" if there is no such port.
+func (w *Desired) hiddenClientsMessage(obstacle string) string {
+	var hidden []string
+	hidesTCP := false
+	for _, p := range w.Spec.Ports {
+		isTCP := p.Protocol == clusterv1.ProtocolTCP
+		hasHeader := isTCP && w.Spec.ProxyProtocol != "" && (len(w.Spec.ProxyProtocolPorts) == 0 || slices.Contains(w.Spec.ProxyProtocolPorts, p.Port))
+		isDirect := w.forwarding.state == stateDirect && p.Protocol != clusterv1.ProtocolSCTP
+		if !hasHeader && !isDirect {
+			hidden = append(hidden, fmt.Sprintf("%d/%s", p.Port, p.Protocol))
+			hidesTCP = hidesTCP || isTCP
+		}
+	}
+	if len(hidden) == 0 {
+		return ""
+	}
+
+	message := "even with Local, Pods, ipBlock policies and allow lists see the load balancer's IP instead of the client's"
+	if len(hidden) < len(w.Spec.Ports) {
+		message += " on " + diag.List(hidden, 3)
+	}
+	message += "; restrict clients with spec.loadBalancerSourceRanges"
+
+	if w.forwarding.state == stateDirect {
+		obstacle = sctpObstacle
+	}
+	if cause := cmp.Or(w.forwarding.fallback, obstacle); cause != "" {
+		message += ". Direct forwarding is not used: " + diag.Truncate(cause, maxCause)
+	}
+	if w.forwarding.fallback != "" {
+		message += ". To try it, set the annotation " + v1alpha1.AnnotationProbeDirect + " to a new value"
+	}
+	if hidesTCP && w.Spec.ProxyProtocol == "" {
+		message += ". Alternatively, enable the PROXY protocol in the Pods and set the annotation " + v1alpha1.AnnotationProxyProtocol
+	}
+	return message
 }

@@ -141,6 +141,9 @@ func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	}
 	s := f.status()
 	s.RequeueAfter, s.AnnouncedBy = requeue, b.announcedBy(&f)
+	if translate.RequestsDirect(req.LoadBalancer) && s.Programmed.OK {
+		f.setDirect(&s, b.Tracker.Pool(f.pool))
+	}
 	// Never postpone the status write if allocation failed, because the user may need to act.
 	s.Postpone = func() bool { return len(f.allocation.Entries) > 0 && b.deferrer.ShouldDefer(ref) }
 	s.Written = func() {

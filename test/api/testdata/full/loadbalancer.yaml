@@ -31,6 +31,7 @@ spec:
   sessionAffinity: ClientIP
   sessionAffinityTimeout: 3h0m0s
   trafficDistribution: PreferSameZone
+  forwarding: ProbeDirect
   proxyProtocol: V2
   proxyProtocolPorts: [443]
   drainTimeout: 5m0s

@@ -1,0 +1,280 @@
+package service
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube/conditions"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+const (
+	// probeTimeout limits how long a programmed LoadBalancer may stay undecided. Proxies give up on a
+	// Node after ten seconds. It is shorter than StuckDelay.
+	probeTimeout = 30 * time.Second
+	// switchDelay is how long kube-proxy gets to accept an address before its clients are sent directly.
+	switchDelay = 5 * time.Second
+	// readyDelay is how long kube-proxy gets before a new Service is reported as programmed.
+	readyDelay = 2 * time.Second
+
+	// requestImpossible is the recorded request of a Service whose settings or class rule out direct forwarding.
+	requestImpossible = "impossible"
+	// causeAlreadyServed is the fallback of a Service that was never probed, for example before an upgrade.
+	causeAlreadyServed = "the Service was already served with NAT, and a switch resets its connections"
+	sctpObstacle       = "it does not support SCTP; ask the hub administrator for a class with sourceIP: Preserve"
+)
+
+// forwardingState is a step on the way to direct forwarding. Nodes accept a Service's address only
+// once it is published with ipMode VIP, so a Service that has clients passes through stateSwitching.
+// On the way back, the address stays a VIP until the proxies use NAT.
+//
+//	stateNAT ─▶ stateProbing ─▶ stateSwitching ─▶ stateDirect
+type forwardingState string
+
+const (
+	stateNAT forwardingState = "NAT"
+	// stateProbing uses NAT while the proxies test the network. It publishes no new address.
+	stateProbing forwardingState = "Probing"
+	// stateSwitching uses NAT while kube-proxy learns the address.
+	stateSwitching forwardingState = "Switching"
+	stateDirect    forwardingState = "Direct"
+)
+
+// spec returns the value of the LoadBalancer's spec.forwarding.
+func (s forwardingState) spec() clusterv1.Forwarding {
+	switch s {
+	case stateProbing, stateSwitching:
+		return clusterv1.ForwardingProbeDirect
+	case stateDirect:
+		return clusterv1.ForwardingDirect
+	}
+	return ""
+}
+
+// publication says how the agent has published the addresses of a Service.
+type publication int
+
+const (
+	// unpublished includes a Service that shows another load balancer's addresses.
+	unpublished publication = iota
+	publishedForNAT
+	publishedForDirect
+)
+
+func publicationOf(s *v1.Service, at PublishMode) publication {
+	shown := PublishedIngress(s, at)
+	switch {
+	case len(shown) == 0:
+		return unpublished
+	case s.Annotations[v1alpha1.AnnotationDirectAddresses] != "":
+		return publishedForDirect
+	case HasCondition(s) && !slices.ContainsFunc(shown, isVIP):
+		return publishedForNAT
+	}
+	return unpublished
+}
+
+// forwarding is the agent's decision for a Service.
+type forwarding struct {
+	state forwardingState
+	// request identifies the settings that the decision is for. It is empty for a Service that has no use
+	// for direct forwarding.
+	request string
+	// fallback is why the state is stateNAT although the settings allow direct forwarding.
+	fallback string
+}
+
+// recordedForwarding returns the decision that is stored in l, which may be nil.
+func recordedForwarding(l *clusterv1.LoadBalancer) forwarding {
+	f := forwarding{state: stateNAT}
+	if l == nil {
+		return f
+	}
+
+	f.request = l.Annotations[v1alpha1.AnnotationForwardingRequest]
+	switch l.Spec.Forwarding {
+	case clusterv1.ForwardingProbeDirect:
+		f.state = stateProbing
+	case clusterv1.ForwardingDirect:
+		f.state = stateDirect
+	default:
+		f.fallback = l.Annotations[v1alpha1.AnnotationForwardingFallback]
+	}
+	return f
+}
+
+// setForwarding stores a decision in the LoadBalancer.
+func (w *Desired) setForwarding(f forwarding) {
+	w.forwarding = f
+	w.Spec.Forwarding = f.state.spec()
+	if f.request != "" {
+		w.Annotations[v1alpha1.AnnotationForwardingRequest] = f.request
+	}
+	if f.fallback != "" {
+		w.Annotations[v1alpha1.AnnotationForwardingFallback] = f.fallback
+	}
+}
+
+// forwardingInput holds everything that chooseForwarding depends on.
+type forwardingInput struct {
+	// request is the result of directRequest.
+	request string
+	// forced is true if the class has sourceIP: Direct.
+	forced bool
+	// edited is true if the user has just changed externalTrafficPolicy to Local.
+	edited bool
+
+	recorded  forwarding
+	published publication
+	// takenOver is true if another controller publishes the address, so that Nodes always accept it.
+	takenOver bool
+	// verdict is the LoadBalancer's current DirectForwarding condition, or the zero value.
+	verdict metav1.Condition
+	// probedFor is how long the LoadBalancer has been programmed with ProbeDirect. publishedFor is how
+	// long the address has been published for direct forwarding.
+	probedFor, publishedFor time.Duration
+}
+
+// chooseForwarding returns the next decision for a Service. A Service that has clients keeps its mode
+// until its request changes.
+func chooseForwarding(in forwardingInput) forwarding {
+	enter := func(state forwardingState) forwarding { return forwarding{state: state, request: in.request} }
+	fallBack := func(cause string) forwarding {
+		return forwarding{state: stateNAT, request: in.request, fallback: strings.TrimSuffix(cause, ".")}
+	}
+	if in.request == "" || in.request == requestImpossible {
+		return enter(stateNAT)
+	}
+	sameRequest := in.recorded.request == in.request
+	hasNATClients := in.published == publishedForNAT && !in.takenOver
+
+	switch in.recorded.state {
+	case stateProbing:
+		passed := in.verdict.Status == metav1.ConditionTrue
+		switch {
+		case !sameRequest:
+			return enter(stateProbing)
+		case in.verdict.Status == metav1.ConditionFalse:
+			return fallBack(in.verdict.Message)
+		case !passed && in.probedFor >= probeTimeout:
+			return fallBack(fmt.Sprintf("the probe had no result within %s; check that the cluster has a ready Node that is not excluded from load balancers", probeTimeout))
+		case !passed:
+			return enter(stateProbing)
+		case hasNATClients, in.published == publishedForDirect && in.publishedFor < switchDelay:
+			return enter(stateSwitching)
+		}
+		return enter(stateDirect)
+
+	case stateDirect:
+		switch {
+		case in.verdict.Reason == clusterv1.ReasonNotSupported: // An edit selected an unsuitable address.
+			return fallBack(in.verdict.Message)
+		case hasNATClients: // The hub was restored from a backup.
+			return fallBack(causeAlreadyServed)
+		case !sameRequest && in.recorded.request != "" && !in.forced:
+			return enter(stateProbing)
+		}
+		return enter(stateDirect)
+	}
+
+	switch {
+	case in.edited:
+		return enter(stateProbing)
+	case sameRequest:
+		return fallBack(in.recorded.fallback)
+	case in.recorded.request != "":
+		return enter(stateProbing)
+	case in.published == publishedForDirect: // The LoadBalancer was lost, or restored from a backup.
+		return enter(stateDirect)
+	case in.published == publishedForNAT && !in.forced:
+		return fallBack(causeAlreadyServed)
+	}
+	return enter(stateProbing)
+}
+
+// directRequest returns a text that changes whenever direct forwarding should be probed again. It is ""
+// if s has no use for it. If it is requestImpossible, obstacle is the cause and its remedy, if any.
+func (f Filter) directRequest(s *v1.Service, class *v1alpha1.LoadBalancerClass) (request, obstacle string) {
+	if f.Fronts(s) || !isLocal(s) && !forcesDirect(class) {
+		return "", ""
+	}
+	if obstacle := f.directObstacle(s, class); obstacle != "" {
+		return requestImpossible, obstacle
+	}
+	again := diag.Truncate(s.Annotations[v1alpha1.AnnotationProbeDirect], 63)
+	return fmt.Sprintf("class=%s,sourceIP=%s,probe=%s", class.Name, class.Spec.Proxy.SourceIP, again), ""
+}
+
+func forcesDirect(class *v1alpha1.LoadBalancerClass) bool {
+	return class != nil && class.Spec.Proxy != nil && class.Spec.Proxy.SourceIP == v1alpha1.SourceIPDirect
+}
+
+// directObstacle returns the setting that rules out direct forwarding for s and how to change it, or "".
+func (f Filter) directObstacle(s *v1.Service, class *v1alpha1.LoadBalancerClass) string {
+	annotation := func(key string) string { return strings.TrimSpace(s.Annotations[key]) }
+	hasPort := func(protocol v1.Protocol) bool {
+		return slices.ContainsFunc(s.Spec.Ports, func(p v1.ServicePort) bool { return cmp.Or(p.Protocol, v1.ProtocolTCP) == protocol })
+	}
+	isProxied := func(i v1.LoadBalancerIngress) bool { return deref(i.IPMode) == v1.LoadBalancerIPModeProxy }
+	targetType := v1alpha1.TargetType(annotation(v1alpha1.AnnotationTargetType))
+	withoutAnnotation, _ := TargetType(&v1.Service{Spec: s.Spec}, v1alpha1.TargetTypeNodePort, nil)
+
+	switch {
+	case class.Spec.Proxy == nil, class.Spec.Proxy.SourceIP != "" && !forcesDirect(class):
+		return "the load balancer class does not allow it; ask the hub administrator for a class that does"
+	case s.Spec.Type != v1.ServiceTypeLoadBalancer:
+		return "it needs a Service of type LoadBalancer; change spec.type"
+	case f.TakesOver(s) && slices.ContainsFunc(s.Status.LoadBalancer.Ingress, isProxied):
+		return "the other load balancer publishes the address with ipMode Proxy; let Fairlead manage the Service"
+	case hasPort(v1.ProtocolTCP) && annotation(v1alpha1.AnnotationProxyProtocol)+annotation(v1alpha1.AnnotationProxyProtocolPorts) != "":
+		return "the Service uses the PROXY protocol; move the other ports to a separate Service"
+	case !hasPort(v1.ProtocolTCP) && !hasPort(v1.ProtocolUDP):
+		return sctpObstacle
+	case targetType != "" && targetType != v1alpha1.TargetTypeNodePort:
+		return "it needs Nodes as targets; remove the annotation " + v1alpha1.AnnotationTargetType
+	case withoutAnnotation == v1alpha1.TargetTypePod:
+		return "it needs node ports; set spec.allocateLoadBalancerNodePorts to true"
+	}
+	return ""
+}
+
+// directVerdict returns the current DirectForwarding condition of l, or the zero value. l may be nil.
+func directVerdict(l *clusterv1.LoadBalancer) metav1.Condition {
+	if l == nil {
+		return metav1.Condition{}
+	}
+	return deref(conditions.Current(l.Status.Conditions, clusterv1.ConditionDirectForwarding, l.Generation))
+}
+
+// publishForwarding returns the ingress to publish in a state, and the value of the annotation that
+// marks its addresses as direct. ingress is the result of Ingress, and l may be nil.
+func publishForwarding(
+	s *v1.Service, at PublishMode, ingress []v1.LoadBalancerIngress, l *clusterv1.LoadBalancer, state forwardingState,
+) (_ []v1.LoadBalancerIngress, directAddresses string) {
+	direct := publicationOf(s, at) == publishedForDirect
+	switch {
+	case state == stateSwitching:
+		direct = true
+	case l != nil && isPublishable(l):
+		direct = l.Spec.Forwarding == clusterv1.ForwardingDirect
+	}
+	if !direct {
+		return ingress, ""
+	}
+
+	ingress = slices.Clone(ingress)
+	for i := range ingress {
+		if at == InStatus && ingress[i].IP != "" {
+			mode := v1.LoadBalancerIPModeVIP
+			ingress[i].IPMode = &mode
+		}
+	}
+	return ingress, FormatAddresses(ingress)
+}

@@ -1,0 +1,115 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// planForwarding decides how s is forwarded with the named class, which may be "". obstacle is as in
+// directRequest. l is the existing LoadBalancer, or nil.
+func (r *adapter) planForwarding(
+	ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, className string,
+) (f forwarding, obstacle string, err error) {
+	key := Key(s)
+	in := forwardingInput{published: publicationOf(s, r.filter.PublishMode(s)), takenOver: r.filter.TakesOver(s)}
+	if last, _ := syncer.Pending(r.writer, Name(key), l); last != nil && recordedForwarding(last) != recordedForwarding(l) {
+		l = last
+	}
+	in.recorded, in.verdict = recordedForwarding(l), directVerdict(l)
+	in.probedFor = elapsedWhile(&r.probing, key, in.recorded.state == stateProbing && Programmed(l))
+	in.publishedFor = elapsedWhile(&r.publishedDirect, key, in.published == publishedForDirect)
+
+	class := r.Defaults.LoadBalancerClass(cmp.Or(className, deref(l).Spec.ClassName, r.Defaults.Class()))
+	if class == nil {
+		f, err = r.forwardingWithoutClass(s, l, in)
+		return f, "", err
+	}
+	in.request, obstacle = r.filter.directRequest(s, class)
+	in.forced = forcesDirect(class)
+	_, observed := r.becameLocal.Load(key)
+	in.edited = observed || isLocal(s) && in.recorded.request == "" && hasClusterPolicy(l)
+
+	f = chooseForwarding(in)
+	if observed && (f.state != stateProbing || in.recorded.state == stateProbing) {
+		r.becameLocal.Delete(key)
+	}
+
+	// The probe goes ahead without its Service, because the error may be transient.
+	probeFailed := f.fallback != "" && in.recorded.state == stateProbing && in.verdict.Reason != clusterv1.ReasonNotSupported
+	if r.DirectProbe != nil && (f.state == stateProbing || probeFailed) {
+		if err := r.DirectProbe.Ensure(ctx); err != nil && probeFailed {
+			f.fallback = Truncate(fmt.Sprintf("the agent failed to set up the probe (%v); allow that request", err))
+		}
+	}
+	return f, obstacle, nil
+}
+
+// hasClusterPolicy reports whether l was built for externalTrafficPolicy Cluster. That shows only with
+// Node targets. l may be nil.
+func hasClusterPolicy(l *clusterv1.LoadBalancer) bool {
+	return l != nil && PodSet(&l.Spec) == "" && l.Spec.HealthCheck == nil
+}
+
+// forwardingWithoutClass keeps the mode of a Service whose class is missing or has not been read yet.
+func (r *adapter) forwardingWithoutClass(s *v1.Service, l *clusterv1.LoadBalancer, in forwardingInput) (forwarding, error) {
+	wantsDirect := isLocal(s) && !r.filter.Fronts(s)
+	switch {
+	case l != nil:
+		return in.recorded, nil
+	case !r.Defaults.Synced() && (wantsDirect || in.published == publishedForDirect):
+		return forwarding{}, errors.New("waiting to read the load balancer classes from the hub")
+	case in.published == publishedForDirect:
+		return forwarding{state: stateDirect}, nil
+	case wantsDirect && in.published == unpublished:
+		return forwarding{state: stateNAT, request: requestImpossible}, nil // The class will start a probe.
+	}
+	return forwarding{state: stateNAT}, nil
+}
+
+// elapsedWhile returns for how long a condition has been true.
+func elapsedWhile(timers *syncer.Timers, key syncer.Key, condition bool) time.Duration {
+	if !condition {
+		timers.Stop(key)
+		return 0
+	}
+	return timers.Start(key)
+}
+
+// checkForwarding keeps the condition of s from becoming true before the mode is final and kube-proxy
+// knows it. It also returns when to check again.
+func (r *adapter) checkForwarding(s *v1.Service, state forwardingState, v Outcome) (Outcome, time.Duration) {
+	var wait time.Duration
+	switch state {
+	case stateProbing, stateSwitching:
+		wait = time.Second // Their timeouts cause no event.
+	case stateDirect:
+		if shownCondition(s).Status != metav1.ConditionTrue && v.Status == metav1.ConditionTrue && !r.filter.TakesOver(s) {
+			published := publicationOf(s, r.filter.PublishMode(s)) == publishedForDirect
+			wait = max(readyDelay-elapsedWhile(&r.publishedDirect, Key(s), published), 0)
+		}
+	}
+
+	if wait > 0 && v.Status == metav1.ConditionTrue {
+		v = Outcome{}
+	}
+	return v, wait
+}
+
+// beforeModeChange returns l as it will be once spec.forwarding is written, with outdated conditions.
+// Reporting the current ones would publish the ipMode that is about to end. l may be nil.
+func beforeModeChange(l *clusterv1.LoadBalancer, state forwardingState) *clusterv1.LoadBalancer {
+	if l == nil || recordedForwarding(l).state.spec() == state.spec() {
+		return l
+	}
+	next := *l
+	next.Generation++
+	return &next
+}

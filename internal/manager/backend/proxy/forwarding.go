@@ -1,0 +1,98 @@
+package proxy
+
+import (
+	"slices"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/translate"
+)
+
+const (
+	// probeRecheckInterval is how often an undecided probe is evaluated. The tracker does not signal
+	// that a proxy's unchanged report has become current.
+	probeRecheckInterval = 2 * time.Second
+	// maxReportedProblems is the length at which a proxy cuts off the Degraded list of a ProxyReport.
+	maxReportedProblems = 500
+)
+
+// setDirect adds the proxies' answer about direct forwarding to the status of a programmed LoadBalancer.
+func (f *evaluation) setDirect(s *backend.Status, pool []*ack.Proxy) {
+	s.Direct = f.directOutcome(f.receivers(pool))
+	if s.Direct == nil && s.RequeueAfter == 0 {
+		s.RequeueAfter = probeRecheckInterval
+	}
+
+	// The result of a probe does not degrade the LoadBalancer. A Direct one that uses NAT is degraded.
+	s.Ignored = slices.DeleteFunc(slices.Clone(s.Ignored), func(p ack.Problem) bool {
+		return p.Reason == clusterv1.ReasonProbingDirectForwarding || p.Reason == clusterv1.ReasonDirectForwardingUnavailable
+	})
+	if f.LoadBalancer.Spec.Forwarding == clusterv1.ForwardingDirect && s.Direct != nil && !s.Direct.OK {
+		s.Degraded = &diag.Problem{Reason: s.Direct.Reason, Message: s.Direct.Message}
+	}
+}
+
+// directOutcome returns whether the proxies can forward the LoadBalancer directly, or nil if one of
+// them has not decided.
+func (f *evaluation) directOutcome(proxies []*ack.Proxy) *backend.Outcome {
+	if slices.ContainsFunc(f.allocation.Entries, func(e ipam.Entry) bool { return e.IsHostPort() }) {
+		return &backend.Outcome{
+			Reason:  clusterv1.ReasonNotSupported,
+			Message: "direct forwarding cannot use the addresses of the proxy hosts; use another address pool or class",
+		}
+	}
+
+	// The LoadBalancer is programmed, so the reports are about its current generation.
+	l := f.LoadBalancer
+	reports := ack.EvaluateProgrammed(l.Namespace, l.Name, ack.Vector{}, proxies)
+	decided := reports.Done()
+	for _, p := range reports.Degraded {
+		switch p.Reason {
+		case clusterv1.ReasonDirectForwardingUnavailable:
+			return &backend.Outcome{Reason: p.Reason, Message: p.Message}
+		case clusterv1.ReasonProbingDirectForwarding:
+			decided = false
+		}
+	}
+	mayOmitProblem := func(p *ack.Proxy) bool {
+		report := p.Reports[l.Namespace]
+		return p.Live && report != nil && len(report.Degraded) >= maxReportedProblems
+	}
+
+	switch {
+	case l.Spec.Forwarding == clusterv1.ForwardingDirect:
+		return &backend.Outcome{OK: true, Reason: clusterv1.ReasonAsExpected, Message: "the targets answer clients directly"}
+	case !decided || slices.ContainsFunc(proxies, mayOmitProblem):
+		return nil
+	}
+	return &backend.Outcome{OK: true, Reason: clusterv1.ReasonAsExpected, Message: "the targets can answer clients directly"}
+}
+
+// receivers returns the proxies that can get the LoadBalancer's traffic. With layer 2 announcement,
+// that excludes those on other subnets.
+func (f *evaluation) receivers(pool []*ack.Proxy) []*ack.Proxy {
+	if translate.AnnounceMode(f.Class) != lb.AnnounceLayer2 {
+		return pool
+	}
+
+	var receivers []*ack.Proxy
+	for _, e := range f.allocation.Entries {
+		onSubnet := func(p *ack.Proxy) bool {
+			return slices.ContainsFunc(p.Subnets, func(s ack.Subnet) bool { return s.Prefix.Contains(e.Address) })
+		}
+		if !slices.ContainsFunc(pool, onSubnet) {
+			return pool
+		}
+		for _, p := range pool {
+			if (onSubnet(p) || len(p.Subnets) == 0) && !slices.Contains(receivers, p) {
+				receivers = append(receivers, p)
+			}
+		}
+	}
+	return receivers
+}

@@ -1,0 +1,111 @@
+package translate
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const forwardingField = "spec.forwarding"
+
+// RequestsDirect reports whether l asks for direct forwarding, or for a probe of it.
+func RequestsDirect(l *clusterv1.LoadBalancer) bool {
+	return l.Spec.Forwarding == clusterv1.ForwardingDirect || l.Spec.Forwarding == clusterv1.ForwardingProbeDirect
+}
+
+// allowsDirect reports whether the LoadBalancers of a class may be forwarded directly.
+func allowsDirect(class *v1alpha1.LoadBalancerClass) bool {
+	p := class.Spec.Proxy
+	return p != nil && (p.SourceIP == "" || p.SourceIP == v1alpha1.SourceIPDirect)
+}
+
+// isDirectPort reports whether a port of l can be forwarded without changing its packets.
+func isDirectPort(l *clusterv1.LoadBalancer, p clusterv1.Port) bool {
+	return protocol(p) != lb.SCTP && httpMode(p) == "" && len(p.Backends) == 0 && PortProxyProtocol(l, p) == 0
+}
+
+// DirectObstacle returns why no port of l can be forwarded directly on any network, or "". class may
+// be nil.
+func DirectObstacle(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) string {
+	ports := Ports(l)
+	switch {
+	case BackendOf(l, class).Delegated:
+		return "direct forwarding needs a class that uses Fairlead's proxies; use another class"
+	case class != nil && !allowsDirect(class):
+		return "the load balancer class does not allow direct forwarding; use another class, or ask the hub administrator to change its sourceIP"
+	case len(ports) > 0 && !slices.ContainsFunc(ports, func(p clusterv1.Port) bool { return isDirectPort(l, p) }):
+		return "direct forwarding needs a TCP or UDP port without the PROXY protocol, weighted backends or an HTTP mode; add such a port, or use NAT"
+	}
+	return ""
+}
+
+// validateForwarding reports a request for direct forwarding that has no effect. The result of a
+// probe is not a problem, so it appears only in the DirectForwarding condition.
+func (f *validator) validateForwarding(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) {
+	switch mode := l.Spec.Forwarding; mode {
+	case "", clusterv1.ForwardingNAT, clusterv1.ForwardingProbeDirect:
+	case clusterv1.ForwardingDirect:
+		if obstacle := DirectObstacle(l, class); obstacle != "" {
+			f.degrade(forwardingField, clusterv1.ReasonNotSupported, "%s", obstacle)
+		}
+	default:
+		f.degrade(forwardingField, clusterv1.ReasonInvalid, "unknown value %q, so NAT is used; use NAT, ProbeDirect or Direct", mode)
+	}
+}
+
+// forwarding returns how the frontend of port p on socket g is forwarded.
+func (in *inputs) forwarding(p clusterv1.Port, g allocatedSocket) lb.Forwarding {
+	l := in.object
+	switch {
+	case !RequestsDirect(l) || !allowsDirect(in.class) || !isDirectPort(l, p) || g.onHost:
+		return lb.ForwardNAT
+	case l.Spec.Forwarding == clusterv1.ForwardingDirect:
+		return lb.ForwardDirect
+	case in.class.Spec.Proxy.SourceIP == v1alpha1.SourceIPDirect:
+		return lb.ForwardNAT // The hub administrator vouches for the network, so nothing is probed.
+	}
+	return lb.ForwardProbeDirect
+}
+
+// exposesHostPort reports whether direct forwarding could deliver the packets of f to a program on one
+// of the hosts. They keep the frontend's port, and a host accepts them if it has the frontend's address.
+// The hub's own cluster is exempt, because its kube-proxy intercepts them.
+func (b *Builder) exposesHostPort(n *namespace, f *lb.Frontend, hosts []netip.Addr) bool {
+	if f.Forwarding == lb.ForwardNAT || len(hosts) == 0 || n.tenant != nil && n.tenant.Spec.AllowHubNodes {
+		return false
+	}
+
+	assigns := func(other *lb.Frontend) bool {
+		return other.ID.Address == f.ID.Address && (other.AssignAddress || other.ProxyProtocol != 0)
+	}
+	hostHasAddress := b.guard.local.Contains(f.ID.Address) ||
+		slices.ContainsFunc(n.snapshot.Frontends, assigns) || slices.ContainsFunc(n.snapshot.HTTPFrontends, assigns)
+	return hostHasAddress && !b.isHostPortAllowed(n.tenant != nil, f.ID.Protocol, f.ID.Port, hosts)
+}
+
+// natFrontend returns f without direct forwarding. It reuses an equal frontend from the sorted list previous.
+func natFrontend(f *lb.Frontend, previous []*lb.Frontend) *lb.Frontend {
+	next := *f
+	next.Forwarding = lb.ForwardNAT
+
+	i, found := slices.BinarySearchFunc(previous, f, func(a, b *lb.Frontend) int { return a.ID.Compare(b.ID) })
+	if found && previous[i].Equal(&next) {
+		return previous[i]
+	}
+	return &next
+}
+
+func hostPortProblem(object lb.ObjectRef, f *lb.Frontend) lb.Problem {
+	return lb.Problem{
+		Object: object,
+		Field:  forwardingField,
+		Effect: lb.Degraded,
+		Reason: clusterv1.ReasonDirectForwardingUnavailable,
+		Message: fmt.Sprintf("a target is a load balancer host, whose own port %d could be reached by direct forwarding; "+
+			"ask the hub administrator to add the port to the proxy's --host-target-ports", f.ID.Port),
+	}
+}
