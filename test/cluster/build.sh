@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../.."
 out=$PWD/bin/cluster root=$PWD/bin/cluster/rootfs repo=test.invalid
 export PATH=$PATH:/usr/sbin:/sbin CGO_ENABLED=0
 
-hack/deps.sh containerd runc /usr/lib/cni/bridge iptables nft ip
+hack/deps.sh containerd runc /usr/lib/cni/bridge iptables nft ip nginx
 
 if ! type kubeadm kubelet kubectl kube-{apiserver,controller-manager,scheduler,proxy} &>/dev/null; then
   release=${KUBERNETES_VERSION:-1.34.3}
@@ -57,6 +57,8 @@ add "$out/bin/testpod"
 pack node pause 1 -entrypoint 'testpod pause' -user 65535
 add "$out/bin/testpod"
 pack node echo 1 -entrypoint 'testpod serve'
+add nginx
+pack node nginx 1
 
 add kube-proxy nft ip{,6}tables{,-save,-restore}
 (cd / && tar -c usr/lib/*/xtables etc/protocols) | tar -C "$root" -x

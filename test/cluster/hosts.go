@@ -18,6 +18,22 @@ func (p *Namespaces) AddHost(name string, octet int) (Host, error) {
 	return h, p.network.Err()
 }
 
+// AddRoutedHost adds a host at 10.78.0.2/24, behind the router of the other hosts. It is like those of
+// AddHost otherwise, and can be added once. disconnect stops the router from forwarding.
+func (p *Namespaces) AddRoutedHost(name string) (_ Host, disconnect func(), _ error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	h := &host{name: name, ip: netip.MustParseAddr("10.78.0.2"), port: "routed", ns: p.network.Namespace(name), env: p.client.env}
+	p.router.Link(h.port, h.ns, "eth0")
+	p.router.Address(h.port, "10.78.0.1/24")
+	p.router.Sysctl("ipv4/ip_forward", "1")
+	h.ns.Address("eth0", h.ip.String()+"/24")
+	h.ns.Route("0.0.0.0/0", "10.78.0.1")
+	h.ns.Sysctl("ipv4/ip_forward", "1")
+	return h, func() { p.router.Sysctl("ipv4/ip_forward", "0") }, p.network.Err()
+}
+
 // Connect adds the caller's own network namespace to the subnet until Close, and returns its
 // address. octet is as in AddHost. The caller must run in an isolated network namespace.
 func (p *Namespaces) Connect(ctx context.Context, octet int) (netip.Addr, error) {

@@ -28,7 +28,8 @@ const (
 // proxy host. The second is a tenant with two nodes. Tests run one at a time and undo their
 // changes.
 var (
-	client cluster.Host
+	network *cluster.Namespaces
+	client  cluster.Host
 	// created returns the empty clusters, and installed returns them with Fairlead.
 	created, installed func() ([2]*cluster.Cluster, error)
 )
@@ -52,7 +53,7 @@ func run(m *testing.M) error {
 	if err != nil {
 		return err
 	}
-	client = p.Client()
+	network, client = p, p.Client()
 	created = sync.OnceValues(func() ([2]*cluster.Cluster, error) { return create(p) })
 	installed = sync.OnceValues(install)
 	m.Run()

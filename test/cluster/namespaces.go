@@ -119,6 +119,7 @@ func (p *Namespaces) boot(ctx context.Context, name string, size, controlPlanes 
 			alias_of() { ctr -n k8s.io images ls -q | grep -m1 "$1" | xargs -rI{} ctr -n k8s.io images tag {} "docker.io/$2"; }
 			alias_of fairlead:latest library/fairlead:next
 			alias_of echo:1 "$(sed -n 's/.*image: //p' ../examples/hello.yaml)"
+			alias_of nginx:1 "library/$(sed -n 's/.*image: //p' ../examples/client-address.yaml)"
 			alias_of envoy:1 "$(sed -n 's/.*image: //p' ../config/proxy-envoy/envoy.yaml)"`
 		if _, err := Run(ctx, h, "", "sh", "-ec", script, p.root); err != nil {
 			return nil, "", err
