@@ -173,6 +173,35 @@ func (h *Host) Observe(_ Empty, out *ObserveReply) error {
 	return nil
 }
 
+// Usage calls Limiter.Usage.
+func (h *Host) Usage(_ Empty, out *map[lb.TenantID]dataplane.Usage) error {
+	*out = dataplane.LimitersOf(h.dp).Usage()
+	return nil
+}
+
+// TargetFaults calls TargetMonitor.TargetFaults.
+func (h *Host) TargetFaults(_ Empty, out *map[dataplane.PoolRef][]dataplane.TargetFault) (err error) {
+	*out, err = h.dp.(dataplane.TargetMonitor).TargetFaults()
+	return err
+}
+
+// DisplacedFlows calls FlowSharer.DisplacedFlows.
+func (h *Host) DisplacedFlows(_ Empty, out *[]dataplane.Flow) error {
+	*out = h.dp.(dataplane.FlowSharer).DisplacedFlows()
+	return nil
+}
+
+// LearnFlows calls FlowSharer.LearnFlows.
+func (h *Host) LearnFlows(flows []dataplane.Flow, _ *Empty) error {
+	return h.dp.(dataplane.FlowSharer).LearnFlows("peer", flows)
+}
+
+// PeerLost calls FlowSharer.PeerLost.
+func (h *Host) PeerLost(Empty, *Empty) error {
+	h.dp.(dataplane.FlowSharer).PeerLost()
+	return nil
+}
+
 // Close calls Dataplane.Close. It is not an error if connections are still open at the timeout.
 func (h *Host) Close(f CloseArgs, _ *Empty) error {
 	ctx, cancel := context.WithTimeout(context.Background(), f.Timeout)

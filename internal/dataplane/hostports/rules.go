@@ -16,6 +16,10 @@ const (
 	inputPriority    = -10
 )
 
+// KubeProxyMark is the conntrack mark of a connection to a load balancer that kube-proxy on this host serves. Such
+// a connection reaches kube-proxy's rules even if its address is closed. It is refused unless they translate it.
+const KubeProxyMark = 0x1c000000
+
 const (
 	chainRefuse   = "refuse"
 	chainRedirect = "to_private_port"
@@ -145,6 +149,11 @@ func (k *kernel) closeRules() []rule {
 	// The nftables data plane may have chosen a listener on this host as the target.
 	rules := []rule{{&expr.Verdict{Kind: expr.VerdictJump, Chain: chainRedirect}}}
 	rules = append(rules, acceptICMP()...)
+	isForKubeProxy := rule{
+		&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
+		compare(expr.CmpOpEq, binaryutil.NativeEndian.PutUint32(KubeProxyMark)...),
+	}
+	rules = append(rules, slices.Concat(isForKubeProxy, accept()))
 	for _, f := range k.families() {
 		rules = append(rules, slices.Concat(f.addressIn(f.addresses), destinationIsLocal(), goTo(chainRefuse)))
 	}

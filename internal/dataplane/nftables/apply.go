@@ -173,6 +173,7 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 			return dataplane.Outcome{}, err
 		}
 	}
+	directProblems := d.direct.Apply(d.config, next, changes)
 	d.health = next.Health
 	work, rejectedBefore := &changes, len(d.rejected)
 	if d.stale {
@@ -182,6 +183,7 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 	}
 	d.retryRejected()
 	d.plan(work)
+	d.planDelegations()
 	replaced, err := d.commitAll(next)
 	if err != nil {
 		d.stale = true
@@ -190,7 +192,7 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 	d.stale, d.drift.repairPending, d.config = false, false, next
 	d.updateDrains(&changes, replaced)
 	d.syncHostAddresses()
-	out := dataplane.Outcome{Result: dataplane.None, Rejected: d.problems()}
+	out := dataplane.Outcome{Result: dataplane.None, Rejected: d.problems(directProblems)}
 	if !changes.Empty() || len(replaced.routes)+len(replaced.slots) > 0 || rejectedBefore > len(d.rejected) {
 		out.Result, out.Reason = dataplane.Hot, cmp.Or(changes.String(), "the nftables table differed from the desired configuration")
 	}

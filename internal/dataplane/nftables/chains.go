@@ -133,7 +133,8 @@ func isInitialSYN() []expr.Any {
 // because it hashes to the same target. A masqueraded connection would change its source address,
 // so it is reset.
 func (l *layout) selectTargetChain(w *ruleWriter, f *family) chain {
-	rules := f.splitRules()
+	rules := [][]expr.Any{{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, equal(markKey(markForKubeProxy)...), &expr.Verdict{Kind: expr.VerdictAccept}}}
+	rules = append(rules, f.splitRules()...)
 	if !l.disableLimits {
 		rules = append(rules, []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, lookup(l.limited), goTo(chainOverLimit)})
 	}

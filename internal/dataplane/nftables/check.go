@@ -25,6 +25,13 @@ func (d *Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 				"the nftables data plane does not support the PROXY protocol; disable it, or use a load balancer class with another data plane"))
 			continue
 		}
+		if f.IdleTimeout != 0 && f.Forwarding == lb.ForwardDirect {
+			p := problem(f.ID, "spec.idleTimeout", reasonNotSupported,
+				"the idle timeout is ignored, because the nodes track directly forwarded connections; remove the setting")
+			p.Effect = lb.Degraded
+			out = append(out, p)
+			continue
+		}
 		if f.IdleTimeout != 0 && d.idleTimeoutOf(f).seconds == 0 {
 			p := problem(f.ID, "spec.idleTimeout", reasonNotSupported,
 				fmt.Sprintf("the proxy host cannot set an idle timeout for %s ports, so its default applies; remove the setting, or ask the hub administrator for another load balancer class", f.ID.Protocol))

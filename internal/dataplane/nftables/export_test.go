@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/segment"
 	"golang.org/x/sys/unix"
 )
 
@@ -30,4 +31,4 @@ func (d *Dataplane) TerminateAfterClose(n int) int {
 }
 
 // BuildSYN returns an IP packet with a TCP SYN.
-func BuildSYN(from, to netip.AddrPort) []byte { return buildSegment(from, to, flagSyn, 0) }
+func BuildSYN(from, to netip.AddrPort) []byte { return segment.Build(from, to, flagSyn, 0) }

@@ -50,14 +50,6 @@ type limiter struct {
 
 var _ dataplane.Limiter = (*Dataplane)(nil)
 
-// Usage implements dataplane.Limiter. It returns the result of the last count.
-func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
-	if u := d.usage.Load(); u != nil {
-		return *u
-	}
-	return nil
-}
-
 // CountConnections implements dataplane.ConnectionCounter. It omits UDP flows, which continue on
 // another proxy, the host's own connections, which always use this proxy, incomplete handshakes,
 // and dead connections.

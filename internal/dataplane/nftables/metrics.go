@@ -19,7 +19,7 @@ type metrics struct {
 	registerer prometheus.Registerer
 
 	accepted, perFrontend, rejected, entries, entriesMax, frontends, draining *prometheus.Desc
-	sourcePorts, floodedPorts                                                 *prometheus.Desc
+	sourcePorts, floodedPorts, uncached                                       *prometheus.Desc
 	// flooded holds the ports that the SYN proxy protects.
 	flooded atomic.Pointer[[]lb.Socket]
 
@@ -39,9 +39,11 @@ type frontendCounter struct {
 	// replaced.
 	set  *set
 	mark mark
+	// direct is the last value of the counter for directly forwarded connections.
+	direct uint64
 }
 
-func (c frontendCounter) total() uint64 { return c.before + c.kernel }
+func (c frontendCounter) total() uint64 { return c.before + c.kernel + c.direct }
 
 func newMetrics(d *Dataplane, r prometheus.Registerer) *metrics {
 	describe := func(name, help string, labels ...string) *prometheus.Desc {
@@ -58,6 +60,7 @@ func newMetrics(d *Dataplane, r prometheus.Registerer) *metrics {
 		draining:     describe("nftables_draining_objects", "Number of draining or removed targets and frontends whose connections are tracked, by kind.", "kind"),
 		sourcePorts:  describe("nftables_source_port_usage_ratio", "Fraction of the source ports in use toward the tenant's busiest target port. New connections to it begin to fail at 0.9.", "tenant"),
 		floodedPorts: describe("nftables_syn_flooded_ports", "Number of a load balancer's ports that answer with SYN cookies because of a SYN flood.", "tenant", "loadbalancer"),
+		uncached:     describe("nftables_direct_uncached_packets_total", "Total number of directly forwarded packets whose flow did not fit the tenant's flow cache. Such flows can break when the targets change.", "tenant"),
 		scanCPU:      prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_conntrack_scan_cpu_seconds_total", Help: "Total CPU time spent scanning conntrack for draining connections, in seconds."}),
 		failures:     prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_read_failures_total", Help: "Total number of failed attempts to read nftables counters."}),
 	}
@@ -80,7 +83,7 @@ func (m *metrics) close() {
 
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.accepted, m.perFrontend, m.rejected, m.entries, m.entriesMax, m.frontends, m.draining, m.sourcePorts, m.floodedPorts} {
+	for _, d := range []*prometheus.Desc{m.accepted, m.perFrontend, m.rejected, m.entries, m.entriesMax, m.frontends, m.draining, m.sourcePorts, m.floodedPorts, m.uncached} {
 		out <- d
 	}
 	m.scanCPU.Describe(out)
@@ -118,9 +121,13 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 		gauge(m.sourcePorts, float64(ports)/sourcePorts, string(tenant))
 	}
 	m.collectFloodedPorts(out, served)
+	tenants, deniedDirectly := m.d.direct.Counts()
+	for tenant, counts := range tenants {
+		out <- prometheus.MustNewConstMetric(m.uncached, prometheus.CounterValue, float64(counts.Uncached), string(tenant))
+	}
 	if ready {
 		m.collectFrontends(out, served)
-		m.collectRejected(out)
+		m.collectRejected(out, deniedDirectly)
 	}
 	m.scanCPU.Collect(out)
 	m.failures.Collect(out)
@@ -155,7 +162,7 @@ func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.S
 		err := m.d.layout.elements(m.d.reads, set, func(e dumpedElement) {
 			at, ok := socketOf(e.key)
 			id, known := served[at]
-			if !ok || !known {
+			if !ok || !known || markOf(e.value) == markForKubeProxy { // Package direct has counted these.
 				return
 			}
 			c := m.seen[id]
@@ -178,6 +185,7 @@ func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.S
 			}
 		}
 	}
+	m.addDirectConnections(seen, served)
 	m.seen = seen
 	sums := map[balancer]uint64{}
 	for id, c := range seen {
@@ -190,7 +198,29 @@ func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.S
 	}
 }
 
-func (m *metrics) collectRejected(out chan<- prometheus.Metric) {
+// addDirectConnections updates the counters of the frontends that are forwarded directly.
+func (m *metrics) addDirectConnections(seen map[lb.FrontendID]frontendCounter, served map[lb.Socket]lb.FrontendID) {
+	counts, err := m.d.direct.Connections()
+	if err != nil && !errors.Is(err, nl.ErrInterrupted) {
+		m.failures.Inc()
+	}
+
+	for at, id := range served {
+		c, ok := seen[id]
+		if !ok {
+			c = m.seen[id]
+		}
+		if err == nil {
+			if counts[at] < c.direct { // The table was rebuilt, or the frontend's mode has changed.
+				c.before += c.direct
+			}
+			c.direct = counts[at]
+		}
+		seen[id] = c
+	}
+}
+
+func (m *metrics) collectRejected(out chan<- prometheus.Metric, deniedDirectly uint64) {
 	var a nl.Attrs
 	a.String(unix.NFTA_OBJ_TABLE, m.d.layout.table)
 	a.U32(unix.NFTA_OBJ_TYPE, objectCounter)
@@ -204,6 +234,9 @@ func (m *metrics) collectRejected(out chan<- prometheus.Metric) {
 			case unix.NFTA_OBJ_DATA:
 				n = decodeCounter(v)
 			}
+		}
+		if name == counterDenied {
+			n += deniedDirectly
 		}
 		out <- prometheus.MustNewConstMetric(m.rejected, prometheus.CounterValue, float64(n), name)
 		return nil

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/direct"
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
@@ -19,7 +20,7 @@ const Name = "nftables"
 
 var errClosed = errors.New("the data plane is closed")
 
-// Dataplane implements dataplane.Dataplane with a single nftables table.
+// Dataplane implements dataplane.Dataplane with nftables.
 type Dataplane struct {
 	o       Options
 	log     *slog.Logger
@@ -30,6 +31,9 @@ type Dataplane struct {
 	// nf_tables connection, so that long dumps do not delay updates.
 	tables, reads, flows *nl.Conn
 	probes               *prober
+	// direct has sockets of its own, so that it does not wait for this table.
+	direct                    *direct.Forwarder
+	directWrites, directReads *nl.Conn
 	// counts and evictions are the limiter's netlink connections, and usage is its last result.
 	counts, evictions *nl.Conn
 	usage             atomic.Pointer[map[lb.TenantID]dataplane.Usage]
@@ -129,11 +133,8 @@ func New(o Options) (*Dataplane, error) {
 	d.observation.Store(&dataplane.Observation{})
 	d.sourcePorts.Store(&sourcePortUsage{})
 	err = ns.do(func() (err error) {
-		for _, c := range []struct {
-			conn   **nl.Conn
-			family int
-		}{{&d.tables, unix.NETLINK_NETFILTER}, {&d.reads, unix.NETLINK_NETFILTER}, {&d.flows, unix.NETLINK_NETFILTER}, {&d.counts, unix.NETLINK_NETFILTER}, {&d.evictions, unix.NETLINK_NETFILTER}} {
-			if *c.conn, err = nl.Dial(c.family); err != nil {
+		for _, conn := range d.connections() {
+			if *conn, err = nl.Dial(unix.NETLINK_NETFILTER); err != nil {
 				return err
 			}
 		}
@@ -144,6 +145,14 @@ func New(o Options) (*Dataplane, error) {
 		d.release()
 		return nil, err
 	}
+	d.direct = direct.New(direct.Options{
+		Logger:      o.Logger,
+		Table:       directTable(o.Table),
+		Writes:      d.directWrites,
+		Reads:       d.directReads,
+		InNamespace: ns.do,
+		Changed:     d.changed,
+	})
 	d.hasTimeouts = supportsTimeouts(d.tables)
 	d.metrics = newMetrics(d, o.Registerer)
 	return d, nil
@@ -161,7 +170,9 @@ func (*Dataplane) Capabilities() dataplane.Capabilities {
 func (d *Dataplane) Changed() <-chan struct{} { return d.changed }
 
 // Observe implements dataplane.Dataplane. It returns the counts from the last conntrack scan.
-func (d *Dataplane) Observe() dataplane.Observation { return *d.observation.Load() }
+func (d *Dataplane) Observe() dataplane.Observation {
+	return d.observation.Load().Add(d.direct.Observe())
+}
 
 // Close stops the background goroutine and closes the sockets. The table stays in the kernel and
 // keeps forwarding traffic.
@@ -176,14 +187,19 @@ func (d *Dataplane) Close(context.Context) error {
 	d.mu.Unlock()
 	d.watching.Wait()
 	d.metrics.close()
+	d.direct.Close()
 	d.release()
 	return nil
 }
 
+func (d *Dataplane) connections() []**nl.Conn {
+	return []**nl.Conn{&d.tables, &d.reads, &d.flows, &d.counts, &d.evictions, &d.directWrites, &d.directReads}
+}
+
 func (d *Dataplane) release() {
-	for _, c := range []*nl.Conn{d.tables, d.reads, d.flows, d.counts, d.evictions} {
-		if c != nil {
-			c.Close()
+	for _, conn := range d.connections() {
+		if *conn != nil {
+			(*conn).Close()
 		}
 	}
 	if d.probes != nil {
@@ -210,6 +226,9 @@ func (d *Dataplane) Purge() error {
 		}
 	}
 	if err := deleteTable(d.tables, synProxyTable(d.layout.table)); err != nil {
+		return err
+	}
+	if err := d.direct.Purge(); err != nil {
 		return err
 	}
 	d.config = nil

@@ -22,8 +22,8 @@ type Options struct {
 	// Namespace is the network namespace to use, as a path or a name in /run/netns. It defaults to
 	// the namespace of the thread that calls New.
 	Namespace string
-	// Table is the name of the inet table to manage. During a SYN flood, the data plane adds a second
-	// table with the suffix "_synproxy". It modifies no others.
+	// Table is the name of the inet table to manage. During a SYN flood, the data plane adds a
+	// table with the suffix "_synproxy", and for direct forwarding one with "_direct". It modifies no others.
 	Table string
 	// OrphanTimeout is the drain timeout for connections whose load balancer was removed before this
 	// process started. The timeout that was configured for such a load balancer is no longer known.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/segment"
 	"fairlead.dev/fairlead/internal/lb"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
@@ -188,14 +189,21 @@ func (d *Dataplane) findSilentTargets() ([]silentTargets, error) {
 var _ dataplane.TargetMonitor = (*Dataplane)(nil)
 
 // TargetFaults implements dataplane.TargetMonitor. It returns the targets that get connections with the
-// client's source IP, but whose replies do not pass through this host.
+// client's source IP, but whose replies do not pass through this host, and those for which direct forwarding
+// fails.
 func (d *Dataplane) TargetFaults() (map[dataplane.PoolRef][]dataplane.TargetFault, error) {
 	silent, err := d.findSilentTargets()
 	if err != nil {
 		return nil, err
 	}
 
+	ofDirect, err := d.direct.TargetFaults()
+	if err != nil {
+		return nil, err
+	}
+
 	out := map[dataplane.PoolRef][]dataplane.TargetFault{}
+	maps.Copy(out, ofDirect)
 	for _, s := range silent {
 		for _, ref := range s.pools {
 			for _, a := range s.addresses {
@@ -285,8 +293,8 @@ func (d *Dataplane) ProbePath(local, peer netip.Addr, port netip.AddrPort) error
 	// Linux gives its own connections lower ports by default.
 	const firstPort, ports = 61000, 4000
 	from := netip.AddrPortFrom(local, firstPort+rand.N[uint16](ports))
-	if err := d.probes.send(buildSegment(from, port, flagSyn, 0), peer); err != nil {
+	if err := d.probes.send(segment.Build(from, port, flagSyn, 0), peer); err != nil {
 		return err
 	}
-	return d.probes.send(buildSegment(from, port, flagRst, 1), peer)
+	return d.probes.send(segment.Build(from, port, flagRst, 1), peer)
 }

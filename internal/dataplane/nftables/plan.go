@@ -433,6 +433,9 @@ func (d *Dataplane) route(s *socket) *route {
 	if len(f.f.Split) > 0 {
 		r.split(f)
 	}
+	if f.f.Forwarding == lb.ForwardDirect && d.direct.IsDelegated(s.key) {
+		r.leaveToKubeProxy()
+	}
 	if len(f.f.Sources) == 0 {
 		r.inFrontends = true
 	} else {
@@ -450,8 +453,9 @@ func (d *Dataplane) reject(id lb.FrontendID, reason, message string) {
 	d.rejected[id] = p
 }
 
-func (d *Dataplane) problems() []lb.Problem {
-	out := make([]lb.Problem, 0, len(d.rejected))
+// problems returns the given problems and those of the rejected frontends, sorted.
+func (d *Dataplane) problems(others []lb.Problem) []lb.Problem {
+	out := append(make([]lb.Problem, 0, len(others)+len(d.rejected)), others...)
 	for _, p := range d.rejected {
 		out = append(out, p)
 	}

@@ -1,11 +1,11 @@
 package nftables
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
 
+	"fairlead.dev/fairlead/internal/dataplane/segment"
 	"golang.org/x/sys/unix"
 )
 
@@ -60,7 +60,7 @@ func (p *prober) probe(from, to netip.AddrPort) error {
 	if from.Addr().Is4() != to.Addr().Is4() || !from.IsValid() || !to.IsValid() {
 		return errors.New("source and destination must be valid addresses of the same IP family")
 	}
-	return p.send(buildSegment(from, to, flagAck, 0), to.Addr())
+	return p.send(segment.Build(from, to, flagAck, 0), to.Addr())
 }
 
 // send routes an IP packet as if its destination were via.
@@ -69,45 +69,4 @@ func (p *prober) send(packet []byte, via netip.Addr) error {
 		return unix.Sendto(p.fd4, packet, 0, &unix.SockaddrInet4{Addr: via.As4()})
 	}
 	return unix.Sendto(p.fd6, packet, 0, &unix.SockaddrInet6{Addr: via.As16()})
-}
-
-// buildSegment returns an IP packet with an empty TCP segment whose acknowledgment number is zero.
-func buildSegment(from, to netip.AddrPort, flags byte, sequence uint32) []byte {
-	tcp := make([]byte, 20)
-	binary.BigEndian.PutUint16(tcp, from.Port())
-	binary.BigEndian.PutUint16(tcp[2:], to.Port())
-	binary.BigEndian.PutUint32(tcp[4:], sequence)
-	tcp[12], tcp[13] = 5<<4, flags
-	src, dst := from.Addr().AsSlice(), to.Addr().AsSlice()
-	sum := addChecksum(addChecksum(addChecksum(uint32(unix.IPPROTO_TCP)+uint32(len(tcp)), src), dst), tcp)
-	binary.BigEndian.PutUint16(tcp[16:], foldChecksum(sum))
-	if len(src) == 4 {
-		ip := make([]byte, 20, 40)
-		ip[0], ip[8], ip[9] = 0x45, 64, unix.IPPROTO_TCP // The kernel fills in the length and checksum.
-		binary.BigEndian.PutUint16(ip[2:], 40)
-		copy(ip[12:], src)
-		copy(ip[16:], dst)
-		return append(ip, tcp...)
-	}
-	ip := make([]byte, 40, 60)
-	ip[0], ip[6], ip[7] = 0x60, unix.IPPROTO_TCP, 64
-	binary.BigEndian.PutUint16(ip[4:], uint16(len(tcp)))
-	copy(ip[8:], src)
-	copy(ip[24:], dst)
-	return append(ip, tcp...)
-}
-
-// addChecksum adds b to a running Internet checksum.
-func addChecksum(sum uint32, b []byte) uint32 {
-	for i := 0; i+1 < len(b); i += 2 {
-		sum += uint32(binary.BigEndian.Uint16(b[i:]))
-	}
-	return sum
-}
-
-func foldChecksum(sum uint32) uint16 {
-	for sum > 0xffff {
-		sum = sum>>16 + sum&0xffff
-	}
-	return ^uint16(sum)
 }

@@ -96,6 +96,8 @@ func (d *Dataplane) checkDrift(now time.Time) {
 	switch {
 	case d.drift.repairPending && !d.closed:
 		err = d.restore()
+	case d.canCheckDrift() && len(d.direct.TakeDelegationChanges()) > 0: // The host's addresses have changed.
+		err = d.restore()
 	case d.canCheckDrift():
 		full, err = d.checkGeneration(now)
 	}

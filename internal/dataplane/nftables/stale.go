@@ -42,7 +42,8 @@ func (s *scan) queueUntranslated() (err error) {
 	for by := range filters {
 		err = errors.Join(err, dumpProtocolFlows(s.d.flows, by.family, by.protocol, func(f *flow) {
 			unanswered := f.protocol == unix.IPPROTO_UDP || f.state <= tcpSynSent
-			if f.protocol == by.protocol && unanswered && !f.mark.isFairlead() && s.flushes[flush{opened: f.socket()}] {
+			isUntranslated := !f.mark.isFairlead() && f.mark != markForKubeProxy
+			if f.protocol == by.protocol && unanswered && isUntranslated && s.flushes[flush{opened: f.socket()}] {
 				s.toDelete = append(s.toDelete, f.clone())
 			}
 		}))

@@ -1,0 +1,471 @@
+package direct
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane/nft"
+	"fairlead.dev/fairlead/internal/dataplane/nl"
+)
+
+// settleDelay is how long the new node of a slot is pending. It covers a handshake with a retransmission.
+const settleDelay = 3 * time.Second
+
+// kernelState describes how the table in the kernel differs from the model.
+type kernelState struct {
+	// handle is the kernel's ID for the table, or 0 if there is none.
+	handle uint64
+	// stale is true if the table must be rebuilt. err is the error of the last attempt.
+	stale bool
+	err   error
+	// rebuilds counts the tables that this process has created.
+	rebuilds int
+
+	dirty dirty
+	// unsettled holds the profiles that have pending slots.
+	unsettled map[*profile]struct{}
+}
+
+// dirty holds the objects that the next transaction must write.
+type dirty struct {
+	caches             map[*cache]struct{}
+	profiles           map[*profile]struct{}
+	frontends          map[*frontend]struct{}
+	newNodes, oldNodes []*node
+}
+
+func newDirty() dirty {
+	return dirty{caches: map[*cache]struct{}{}, profiles: map[*profile]struct{}{}, frontends: map[*frontend]struct{}{}}
+}
+
+// transaction collects the changes of set elements, so that each set needs few messages.
+type transaction struct {
+	nl.Batch
+	deletes, adds map[*nft.Set][]nft.Element
+}
+
+func newTransaction() *transaction {
+	return &transaction{deletes: map[*nft.Set][]nft.Element{}, adds: map[*nft.Set][]nft.Element{}}
+}
+
+func (t *transaction) add(s *nft.Set, e nft.Element) { t.adds[s] = append(t.adds[s], e) }
+
+func (t *transaction) delete(s *nft.Set, e nft.Element) { t.deletes[s] = append(t.deletes[s], e) }
+
+// replace changes a mark in a map. The mark 0 stands for a missing element.
+func (t *transaction) replace(s *nft.Set, key []byte, from, to mark) {
+	if from == to {
+		return
+	}
+	if from != 0 {
+		t.delete(s, nft.Element{Key: key})
+	}
+	if to != 0 {
+		t.add(s, nft.Element{Key: key, Value: to.bytes()})
+	}
+}
+
+// writeElements adds the collected changes to the batch.
+func (t *transaction) writeElements(table nft.Table) {
+	for s, elements := range t.deletes {
+		table.DeleteElements(&t.Batch, s, elements)
+	}
+	for s, elements := range t.adds {
+		table.AddElements(&t.Batch, s, elements)
+	}
+	clear(t.deletes)
+	clear(t.adds)
+}
+
+// sync writes the model to the kernel. If an incremental update fails, it rebuilds the table.
+func (f *Forwarder) sync(now time.Time) error {
+	for p := range f.kernel.dirty.profiles {
+		if len(p.frontends) == 0 {
+			f.forgetProfile(p)
+		}
+	}
+	if !f.isInUse() {
+		return f.retire()
+	}
+
+	if !f.kernel.stale {
+		t := newTransaction()
+		f.writeChanges(t, now)
+		err := f.o.Writes.Commit(&t.Batch)
+		if err == nil {
+			return nil
+		}
+		f.o.Logger.Info("kernel rejected an update for direct forwarding; rebuilding the table", "err", err)
+	}
+
+	err := f.rebuild(now)
+	if (err == nil) != (f.kernel.err == nil) {
+		for socket := range f.frontends {
+			f.delegationChanges = append(f.delegationChanges, socket)
+		}
+	}
+	f.kernel.stale = err != nil
+	f.kernel.err = err
+	return err
+}
+
+// retire deletes the table when no frontend needs it any more, or when a previous process has left it.
+func (f *Forwarder) retire() error {
+	if !f.kernel.stale && f.kernel.handle == 0 {
+		return nil
+	}
+
+	config := f.config
+	f.reset()
+	f.config = config
+	f.host = nil
+	clear(f.peerFlows)
+
+	f.kernel.err = f.deleteTable()
+	f.kernel.stale = f.kernel.err != nil
+	return f.kernel.err
+}
+
+func (f *Forwarder) deleteTable() error {
+	handle, err := f.layout.Handle(f.o.Writes)
+	if err == nil && handle != 0 {
+		var b nl.Batch
+		f.layout.Delete(&b)
+		err = f.o.Writes.Commit(&b)
+	}
+	if err != nil {
+		return fmt.Errorf("deleting nftables table netdev %s: %w", f.layout.Name, err)
+	}
+	return nil
+}
+
+// rebuild replaces the table in one transaction, and keeps its flows.
+func (f *Forwarder) rebuild(now time.Time) error {
+	l := f.layout
+	host, err := f.readHost()
+	if err != nil {
+		return err
+	}
+	f.host = host
+
+	handle, err := l.Handle(f.o.Writes)
+	if err != nil {
+		return fmt.Errorf("reading nftables table netdev %s: %w", l.Name, err)
+	}
+	t := newTransaction()
+	var flows []savedFlow
+	if handle != 0 {
+		if flows, err = f.saveFlows(); err != nil {
+			f.o.Logger.Warn("failed to read the cached flows; connections to changed targets may break", "err", err)
+		}
+		l.Delete(&t.Batch)
+	}
+	if f.kernel.handle != 0 && (handle == 0 || err != nil) {
+		f.distrustCaches(now)
+	}
+
+	f.markAllDirty(now)
+	l.addTo(&t.Batch, host.devices)
+	f.restoreFlows(t, flows, now)
+	f.writeChanges(t, now)
+	if err := f.o.Writes.Commit(&t.Batch); err != nil {
+		return fmt.Errorf("creating nftables table netdev %s: %w", l.Name, err)
+	}
+
+	f.kernel.rebuilds++
+	f.kernel.handle, err = l.Handle(f.o.Writes)
+	return err
+}
+
+// addTo creates the table, with the sets and chains that all tenants share.
+func (l *layout) addTo(b *nl.Batch, devices []device) {
+	l.Add(b, "fairlead direct forwarding")
+	l.AddObject(b, counterDenied, nft.ObjectCounter, nil)
+	for _, s := range l.sets {
+		l.AddSet(b, s)
+	}
+
+	chains := slices.Concat(l.sharedChains(l.v4), l.sharedChains(l.v6))
+	for _, d := range devices {
+		chains = append(chains, l.hookChain(d))
+	}
+	l.AddChains(b, chains...)
+}
+
+// markAllDirty prepares the model for an empty table on the host that f.host describes.
+func (f *Forwarder) markAllDirty(now time.Time) {
+	d := newDirty()
+	for _, n := range f.nodes {
+		if f.host.locate(n.address) != n.location {
+			f.locateNode(n)
+		}
+		d.newNodes = append(d.newNodes, n)
+	}
+	clear(f.verdicts)
+
+	for _, c := range f.caches {
+		c.installed = false
+		c.uncached, c.limited = 0, 0
+		c.learnedEntries = nil
+		c.scanBy(now)
+		d.caches[c] = struct{}{}
+		for _, g := range c.groups {
+			f.locateGroup(g)
+		}
+		for _, p := range c.profiles {
+			p.installed = false
+			d.profiles[p] = struct{}{}
+		}
+	}
+
+	for _, front := range f.frontends {
+		front.installed = 0
+		d.frontends[front] = struct{}{}
+	}
+	f.kernel.dirty = d
+	clear(f.kernel.unsettled)
+}
+
+// writeChanges adds the dirty objects to a transaction, and records them as written.
+func (f *Forwarder) writeChanges(t *transaction, now time.Time) {
+	d := f.kernel.dirty
+	f.kernel.dirty = newDirty()
+
+	var unused []*cache
+	for c := range d.caches {
+		switch isUsed := len(c.profiles) > 0; {
+		case isUsed && !c.installed:
+			f.layout.addCache(t, c)
+		case !isUsed && c.installed:
+			f.layout.unlinkCache(t, c)
+			unused = append(unused, c)
+		}
+	}
+
+	f.layout.writeNodes(t, d.newNodes, d.oldNodes)
+	for p := range d.profiles {
+		f.writeProfile(t, p, now)
+	}
+	for front := range d.frontends {
+		f.layout.writeFrontend(t, front)
+	}
+	t.writeElements(f.layout.Table)
+
+	for _, c := range unused {
+		f.layout.deleteCache(t, c)
+	}
+}
+
+func (l *layout) addCache(t *transaction, c *cache) {
+	c.installed = true
+	for _, counter := range []string{counterLimited, counterUncached} {
+		l.AddObject(&t.Batch, c.name(counter), nft.ObjectCounter, nil)
+	}
+	for _, s := range c.sets() {
+		l.AddSet(&t.Batch, s)
+	}
+	l.AddChains(&t.Batch, l.cacheChains(c)...)
+
+	t.add(c.family.caches, nft.Element{Key: c.mark.bytes(), Goto: c.name("packet"), Comment: string(c.tenant)})
+	t.add(c.family.errorCaches, nft.Element{Key: c.mark.bytes(), Goto: c.name("error")})
+}
+
+func (l *layout) unlinkCache(t *transaction, c *cache) {
+	t.delete(c.family.caches, nft.Element{Key: c.mark.bytes()})
+	t.delete(c.family.errorCaches, nft.Element{Key: c.mark.bytes()})
+}
+
+// deleteCache must follow the elements of unlinkCache in the batch.
+func (l *layout) deleteCache(t *transaction, c *cache) {
+	c.installed = false
+	l.DeleteChains(&t.Batch, l.cacheChains(c)...)
+	for _, s := range c.sets() {
+		l.DeleteSet(&t.Batch, s)
+	}
+	for _, counter := range []string{counterLimited, counterUncached} {
+		l.DeleteObject(&t.Batch, c.name(counter), nft.ObjectCounter)
+	}
+}
+
+func (l *layout) writeNodes(t *transaction, added, removed []*node) {
+	for _, n := range added {
+		t.add(l.familyOf(n.address).nodes, nft.Element{Key: n.mark.bytes(), Value: n.address.AsSlice()})
+		if n.device != 0 {
+			t.add(l.devices, nft.Element{Key: n.mark.bytes(), Value: binary.NativeEndian.AppendUint32(nil, uint32(n.device))})
+		}
+	}
+	for _, n := range removed {
+		t.delete(l.familyOf(n.address).nodes, nft.Element{Key: n.mark.bytes()})
+		if n.device != 0 {
+			t.delete(l.devices, nft.Element{Key: n.mark.bytes()})
+		}
+	}
+}
+
+func (l *layout) writeFrontend(t *transaction, front *frontend) {
+	var want mark
+	if front.profile != nil {
+		want = front.profile.mark
+	}
+
+	family, key := l.familyOf(front.ID.Address), socketKey(front.ID.Socket())
+	t.replace(family.frontends, key, front.installed, want)
+	switch {
+	case front.installed == 0 && want != 0:
+		t.add(family.connections, nft.Element{Key: key})
+	case front.installed != 0 && want == 0:
+		t.delete(family.connections, nft.Element{Key: key})
+	}
+	front.installed = want
+}
+
+func (f *Forwarder) writeProfile(t *transaction, p *profile, now time.Time) {
+	isUsed := len(p.frontends) > 0
+	switch {
+	case isUsed && !p.installed:
+		p.slots = [slotCount]mark{}
+		p.pending = map[int]pendingSlot{}
+		for _, e := range p.sourceElements() {
+			t.add(p.cache.family.sources, e)
+		}
+	case !isUsed && p.installed:
+		for _, e := range p.sourceElements() {
+			t.delete(p.cache.family.sources, e)
+		}
+	case !isUsed:
+		return
+	}
+
+	previous := p.want
+	p.want = [slotCount]mark{}
+	if isUsed {
+		f.chooseNodes(p)
+	}
+	if p.installed && p.want != previous {
+		p.cache.scanBy(now)
+	}
+	p.installed = isUsed
+
+	for slot := range slotCount {
+		f.layout.writeSlot(t, p, slot, now)
+	}
+	if len(p.pending) > 0 {
+		f.kernel.unsettled[p] = struct{}{}
+	} else {
+		delete(f.kernel.unsettled, p)
+	}
+}
+
+// writeSlot moves a slot toward its wanted node, which is first pending for settleDelay.
+func (l *layout) writeSlot(t *transaction, p *profile, slot int, now time.Time) {
+	want, current, pending := p.want[slot], p.slots[slot], p.pending[slot]
+	if want == current && pending.node == 0 {
+		return
+	}
+	key := slotKey(p.mark, slot)
+
+	// A full cache would lose the handshakes of a pending node.
+	cacheHasRoom := now.Sub(p.cache.overflowedAt) > 2*maintenanceInterval
+	hasHandshakes := current != 0 && current != markRefuse && current != markUnreachable
+	hasSettled := pending.node == want && now.Sub(pending.since) >= settleDelay
+
+	if want != 0 && want != current && hasHandshakes && cacheHasRoom && !hasSettled {
+		if pending.node != want {
+			t.replace(l.pending, key, pending.node, want)
+			p.pending[slot] = pendingSlot{want, now}
+		}
+		return
+	}
+
+	t.replace(l.pending, key, pending.node, 0)
+	delete(p.pending, slot)
+	t.replace(l.slots, key, current, want)
+	p.slots[slot] = want
+}
+
+// sourceElements returns the profile's allowed ranges. The kernel compares ranges in network byte order.
+func (p *profile) sourceElements() (elements []nft.Element) {
+	id := binary.BigEndian.AppendUint32(nil, uint32(p.mark))
+	for _, prefix := range p.sources {
+		if prefix.Addr().Is4() != p.cache.family.isIPv4() {
+			continue
+		}
+		last := prefix.Addr().AsSlice()
+		for bit := prefix.Bits(); bit < prefix.Addr().BitLen(); bit++ {
+			last[bit/8] |= 0x80 >> (bit % 8)
+		}
+		elements = append(elements, nft.Element{Key: slices.Concat(id, prefix.Addr().AsSlice()), Last: slices.Concat(id, last)})
+	}
+	return elements
+}
+
+// savedFlow is an entry of a table that is being replaced.
+type savedFlow struct {
+	key flowKey
+	// set is setFlows, setClosing or setLearned.
+	set     string
+	target  netip.Addr
+	expires time.Duration
+}
+
+// saveFlows reads the flows of all caches. It relies only on the table, which another process may have written.
+func (f *Forwarder) saveFlows() (flows []savedFlow, err error) {
+	read := func(s *nft.Set, visit func(nft.Element)) {
+		err = errors.Join(err, ignoreInterrupted(f.layout.Elements(f.o.Writes, s, visit)))
+	}
+
+	for _, family := range f.layout.families() {
+		addresses := map[mark]netip.Addr{}
+		read(family.nodes, func(e nft.Element) { addresses[decodeMark(e.Key)], _ = netip.AddrFromSlice(e.Value) })
+
+		var caches []mark
+		read(family.caches, func(e nft.Element) { caches = append(caches, decodeMark(e.Key)) })
+
+		for _, c := range caches {
+			for _, set := range []string{setFlows, setClosing, setLearned} {
+				read(&nft.Set{Name: cacheObjectName(c, set)}, func(e nft.Element) {
+					if target := addresses[decodeMark(e.Value)]; target.IsValid() && len(e.Key) == int(family.flowLen()) {
+						flows = append(flows, savedFlow{family.decodeFlowKey(e.Key), set, target, e.Expires})
+					}
+				})
+			}
+		}
+	}
+	return flows, err
+}
+
+// restoreFlows adds the flows of existing frontends to their caches, as far as they fit.
+func (f *Forwarder) restoreFlows(t *transaction, flows []savedFlow, now time.Time) {
+	type entry struct {
+		set *nft.Set
+		key flowKey
+	}
+	restored := map[entry]bool{}
+
+	for _, flow := range flows {
+		front := f.frontends[flow.key.socket]
+		if front == nil || flow.expires <= 0 {
+			continue
+		}
+
+		c := front.profile.cache
+		set := c.flows
+		switch flow.set {
+		case setClosing:
+			set = c.closing
+		case setLearned:
+			set = c.learned
+		}
+		if restored[entry{set, flow.key}] || len(t.adds[set]) >= int(set.Size) {
+			continue
+		}
+
+		restored[entry{set, flow.key}] = true
+		n := f.ensureNode(flow.target, now)
+		t.add(set, nft.Element{Key: flow.key.bytes(), Value: n.mark.bytes(), Expires: flow.expires})
+	}
+}

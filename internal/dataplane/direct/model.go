@@ -1,0 +1,223 @@
+package direct
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/nft"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const (
+	// defaultCacheSize applies to a tenant without a connection quota. maxCacheSize caps the quota.
+	defaultCacheSize = 1 << 16
+	maxCacheSize     = 1 << 20
+	// closingFactor is the size of the set of closing flows, relative to that of the open ones.
+	closingFactor = 4
+
+	// counterLimited counts the flows that exceeded the connection rate, and counterUncached the packets
+	// whose flow did not fit the cache.
+	counterLimited  = "limited"
+	counterUncached = "uncached"
+)
+
+type cacheKey struct {
+	tenant lb.TenantID
+	family *family
+}
+
+// cache holds the flows of one tenant and IP family, so that a tenant cannot evict another's.
+type cache struct {
+	cacheKey
+	mark   mark
+	limits lb.Limits
+	// flows maps the open flows to their nodes. closing holds the connections whose client has sent a FIN or
+	// a reset, and learned holds the displaced flows of other proxies.
+	flows, closing, learned *nft.Set
+	installed               bool
+
+	profiles   map[profileKey]*profile
+	profileIDs idPool
+	groups     map[lb.GroupID]*group
+	// closed holds the removed frontends that may still have connections.
+	closed map[*frontend]struct{}
+
+	// completeAt is the time from which the cache has every open flow that this host would get.
+	completeAt time.Time
+	// uncached and limited are the last values of the counters, and overflowedAt is when uncached last rose.
+	uncached, limited uint64
+	overflowedAt      time.Time
+	totals            TenantCounts
+	// scanAt is the time of the next scan, or zero if none is needed.
+	scanAt time.Time
+	// displaced holds the displaced flows of the last two scans, because a scan can skip entries.
+	displaced [2][]dataplane.Flow
+	// learnedEntries mirrors what was last written to learned.
+	learnedEntries map[flowKey]mark
+}
+
+func newCache(key cacheKey, id int) *cache {
+	return &cache{
+		cacheKey:   key,
+		mark:       mark(id) << cacheShift,
+		profiles:   map[profileKey]*profile{},
+		profileIDs: idPool{limit: profileIDs},
+		groups:     map[lb.GroupID]*group{},
+		closed:     map[*frontend]struct{}{},
+	}
+}
+
+// name returns the name of one of the cache's chains, sets or counters.
+func (c *cache) name(object string) string { return cacheObjectName(c.mark, object) }
+
+func cacheObjectName(m mark, object string) string {
+	return fmt.Sprintf("cache%d_%s", m&markCache>>cacheShift, object)
+}
+
+// setLimits describes the cache's sets. It does not change those in the kernel.
+func (c *cache) setLimits(limits lb.Limits) {
+	c.limits = limits
+	size := uint32(min(cmp.Or(limits.Connections, defaultCacheSize), maxCacheSize))
+	describe := func(name string, size uint32, timeout time.Duration) *nft.Set {
+		s := toMark(c.name(name), c.family.flowType(), c.family.flowLen())
+		s.Size = size
+		s.Timeout = timeout
+		return s
+	}
+	c.flows = describe(setFlows, size, tcpTimeout)
+	c.closing = describe(setClosing, closingFactor*size, finTimeout)
+	c.learned = describe(setLearned, size, tcpTimeout)
+}
+
+// Names of the sets of a cache. The next process reads them.
+const (
+	setFlows   = "flows"
+	setClosing = "closing"
+	setLearned = "learned"
+)
+
+// sets returns the cache's sets in the order in which the rules search them.
+func (c *cache) sets() []*nft.Set { return []*nft.Set{c.flows, c.closing, c.learned} }
+
+// scanBy schedules a scan no later than t.
+func (c *cache) scanBy(t time.Time) {
+	if c.scanAt.IsZero() || t.Before(c.scanAt) {
+		c.scanAt = t
+	}
+}
+
+// group holds the targets that some profiles of a cache share.
+type group struct {
+	*lb.Group
+	profiles map[*profile]struct{}
+	// serving holds the addresses of the targets that are not draining.
+	serving map[netip.Addr]bool
+	drains  map[netip.Addr]*drain
+	// hasLocalTarget is true if this host is one of the targets.
+	hasLocalTarget bool
+}
+
+// profileKey holds the settings that frontends must share to use the same slots. Frontends that were removed
+// share the zero key.
+type profileKey struct {
+	lb.TableKey
+	drainTimeout time.Duration
+	// sources is the text of the allowed client ranges.
+	sources string
+}
+
+// profile is a table of slots, together with the clients that may use it.
+type profile struct {
+	key   profileKey
+	cache *cache
+	mark  mark
+	// group and pool are nil in the profile of removed frontends.
+	group     *group
+	pool      *lb.Pool
+	sources   []netip.Prefix
+	frontends map[*frontend]struct{}
+
+	// want holds the node for the new flows of each slot.
+	want [slotCount]mark
+	// slots and pending mirror the kernel's maps, if the profile is installed.
+	installed bool
+	slots     [slotCount]mark
+	pending   map[int]pendingSlot
+}
+
+type pendingSlot struct {
+	node  mark
+	since time.Time
+}
+
+// frontend is a socket whose packets are forwarded directly.
+type frontend struct {
+	*lb.Frontend
+	// profile is nil once the frontend has to be deleted from the kernel.
+	profile *profile
+	// installed is the frontend's value in the kernel, or 0.
+	installed mark
+	// closed is set after the frontend has left the configuration.
+	closed *drain
+}
+
+// isDelegated reports whether kube-proxy on this host has rules for the frontend.
+func (f *frontend) isDelegated() bool {
+	return f != nil && f.profile != nil && f.profile.group != nil && f.profile.group.hasLocalTarget
+}
+
+// node is a target address.
+type node struct {
+	address netip.Addr
+	mark    mark
+	location
+	// usedAt is when a group or a flow last referred to the node.
+	usedAt time.Time
+	probe  probeState
+}
+
+// idPool allocates numbers from 1 to limit-1. It reuses a number as late as possible.
+type idPool struct {
+	limit, last int
+	used        map[int]bool
+}
+
+// allocate returns 0 if all numbers are in use.
+func (p *idPool) allocate() int {
+	if len(p.used) == p.limit-1 {
+		return 0
+	}
+	if p.used == nil {
+		p.used = map[int]bool{}
+	}
+
+	for {
+		p.last = p.last%(p.limit-1) + 1
+		if !p.used[p.last] {
+			p.used[p.last] = true
+			return p.last
+		}
+	}
+}
+
+func (p *idPool) free(id int) { delete(p.used, id) }
+
+// index maps a key to a set of values.
+type index[K, V comparable] map[K]map[V]struct{}
+
+func (x index[K, V]) add(key K, value V) {
+	if x[key] == nil {
+		x[key] = map[V]struct{}{}
+	}
+	x[key][value] = struct{}{}
+}
+
+func (x index[K, V]) remove(key K, value V) {
+	delete(x[key], value)
+	if len(x[key]) == 0 {
+		delete(x, key)
+	}
+}

@@ -1,0 +1,149 @@
+package direct
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/nft"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// minUnansweredSYNs is the number of retransmitted SYNs, without a completed handshake between them, that
+// indicates a fault. Port scanners do not retransmit, and one lost packet is not enough.
+const minUnansweredSYNs = 3
+
+var _ dataplane.TargetMonitor = (*Forwarder)(nil)
+
+// TargetFaults implements dataplane.TargetMonitor for the pools of directly forwarded frontends.
+func (f *Forwarder) TargetFaults() (map[dataplane.PoolRef][]dataplane.TargetFault, error) {
+	if !f.hasTable() {
+		return nil, nil
+	}
+
+	losing := map[mark]bool{}
+	err := errors.Join(
+		f.layout.Elements(f.o.Reads, f.layout.unanswered, func(e nft.Element) {
+			losing[decodeMark(e.Key)] = e.Packets >= minUnansweredSYNs
+		}),
+		f.layout.Elements(f.o.Reads, f.layout.returned, func(e nft.Element) { losing[decodeMark(e.Key)] = true }),
+	)
+	if err != nil {
+		return nil, fmt.Errorf("reading nftables table netdev %s: %w", f.layout.Name, err)
+	}
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	faults := map[dataplane.PoolRef][]dataplane.TargetFault{}
+	for _, c := range f.caches {
+		for _, g := range c.groups {
+			ofGroup := f.groupFaults(g, losing)
+			for p := range g.profiles {
+				ofProfile := f.healthyOnly(p, ofGroup)
+				if len(ofProfile) == 0 {
+					continue
+				}
+				for front := range p.frontends {
+					faults[poolRef(front.Frontend)] = ofProfile
+				}
+			}
+		}
+	}
+	return faults, nil
+}
+
+func (f *Forwarder) hasTable() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.kernel.handle != 0
+}
+
+func (f *Forwarder) groupFaults(g *group, losing map[mark]bool) []dataplane.TargetFault {
+	failing := f.failingNodes(g)
+	causes := map[netip.Addr]string{}
+	for address := range g.serving {
+		switch n := f.nodes[address]; {
+		case !n.isReachable():
+			causes[address] = causeOtherSubnet
+		case failing[address]:
+			causes[address] = causeNoAnswer
+		case losing[n.mark]:
+			causes[address] = causeNoReplies
+		case n.probe.claimsAddresses:
+			causes[address] = causeClaimsAddresses
+		}
+	}
+	return sortedFaults(causes)
+}
+
+// healthyOnly omits the targets that get no clients anyway, such as nodes without a Pod of a Local Service.
+func (f *Forwarder) healthyOnly(p *profile, all []dataplane.TargetFault) (faults []dataplane.TargetFault) {
+	for _, fault := range all {
+		if fault.Cause == causeClaimsAddresses || f.config.Health.Status(p.key.Check, fault.Address) != lb.Unhealthy {
+			faults = append(faults, fault)
+		}
+	}
+	return faults
+}
+
+// readCounters updates the totals of each tenant, and notices the caches that are full.
+func (f *Forwarder) readCounters(now time.Time) {
+	counters, err := f.layout.Counters(f.o.Writes)
+	if err != nil {
+		return // The next attempt follows shortly.
+	}
+
+	f.denied = counters[counterDenied]
+	for _, c := range f.caches {
+		limited, uncached := counters[c.name(counterLimited)], counters[c.name(counterUncached)]
+		c.totals.Limited += limited - min(c.limited, limited)
+		c.totals.Uncached += uncached - min(c.uncached, uncached)
+		if uncached > c.uncached {
+			c.overflowedAt = now
+			c.completeAt = now.Add(tcpTimeout)
+		}
+		c.limited, c.uncached = limited, uncached
+	}
+}
+
+// TenantCounts holds totals since a tenant got its first directly forwarded frontend.
+type TenantCounts struct {
+	// Limited counts the new flows that exceeded the tenant's connection rate.
+	Limited uint64
+	// Uncached counts the packets whose flow did not fit the tenant's cache.
+	Uncached uint64
+}
+
+// Counts returns the totals of each tenant, and the number of packets from outside the source ranges. They can
+// be a second old.
+func (f *Forwarder) Counts() (tenants map[lb.TenantID]TenantCounts, denied uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	tenants = map[lb.TenantID]TenantCounts{}
+	for _, c := range f.caches {
+		sum := tenants[c.tenant]
+		sum.Limited += c.totals.Limited
+		sum.Uncached += c.totals.Uncached
+		tenants[c.tenant] = sum
+	}
+	return tenants, f.denied
+}
+
+// Connections returns the number of new flows of each directly forwarded socket. The numbers restart from 0
+// when the table is rebuilt.
+func (f *Forwarder) Connections() (map[lb.Socket]uint64, error) {
+	if !f.hasTable() {
+		return nil, nil
+	}
+
+	counts := map[lb.Socket]uint64{}
+	for _, family := range f.layout.families() {
+		err := f.layout.Elements(f.o.Reads, family.connections, func(e nft.Element) { counts[family.decodeSocket(e.Key)] = e.Packets })
+		if err != nil {
+			return nil, err
+		}
+	}
+	return counts, nil
+}

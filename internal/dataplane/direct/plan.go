@@ -1,0 +1,407 @@
+package direct
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/wake"
+)
+
+// plan updates the model with changes that lead to f.config, and marks what must be written to the kernel.
+func (f *Forwarder) plan(changes *lb.Changes, now time.Time) {
+	for _, c := range changes.Frontends {
+		delete(f.probed, c.ID)
+		delete(f.unserved, c.ID)
+		if c.New == nil {
+			f.closeFrontend(c.ID, now)
+		}
+	}
+	for _, c := range changes.Frontends {
+		if c.New != nil {
+			f.planFrontend(c.New, now)
+		}
+	}
+	if !f.isInUse() {
+		return
+	}
+
+	for _, c := range changes.HTTPFrontends {
+		if c.New != nil {
+			f.dropFrontend(f.frontends[c.ID.Socket()])
+		}
+	}
+	for _, c := range changes.Pools {
+		for front := range f.byPool[dataplane.PoolRef{Tenant: c.Tenant, Pool: c.ID}] {
+			f.assignProfile(front, now)
+		}
+	}
+	for _, c := range changes.Groups {
+		for _, cache := range f.cachesOf(c.Tenant) {
+			if g := cache.groups[c.ID]; g != nil {
+				f.updateGroup(cache, g, c.New, now)
+			}
+		}
+	}
+	for _, c := range changes.Health {
+		for p := range f.byCheck[c.Probe.Check] {
+			if p.group.serving[c.Probe.Address] {
+				f.kernel.dirty.profiles[p] = struct{}{}
+			}
+		}
+	}
+	f.planTenantSettings(changes, now)
+
+	if len(f.probed) > 0 && len(changes.Frontends)+len(changes.Groups) > 0 {
+		wake.Signal(f.wakeProber)
+	}
+}
+
+func (f *Forwarder) planTenantSettings(changes *lb.Changes, now time.Time) {
+	for _, c := range changes.Limits {
+		if f.config.Tenants[c.Tenant] == nil {
+			continue
+		}
+		for _, cache := range f.cachesOf(c.Tenant) {
+			if cache.limits != c.New {
+				cache.setLimits(c.New)
+				f.kernel.stale = true // Older kernels cannot resize a set.
+			}
+		}
+	}
+	for _, c := range changes.Permissions {
+		for _, cache := range f.cachesOf(c.Tenant) {
+			cache.scanBy(now)
+		}
+	}
+}
+
+func (f *Forwarder) cachesOf(tenant lb.TenantID) (caches []*cache) {
+	for _, family := range f.layout.families() {
+		if c := f.caches[cacheKey{tenant, family}]; c != nil {
+			caches = append(caches, c)
+		}
+	}
+	return caches
+}
+
+// poolAndGroup returns the pool of a frontend in the current configuration, and its targets. A missing pool or
+// group is empty.
+func (f *Forwarder) poolAndGroup(front *lb.Frontend) (*lb.Pool, *lb.Group) {
+	tenant := f.config.Tenants[front.ID.Tenant]
+	pool := tenant.Pools[front.Pool]
+	if pool == nil {
+		pool = &lb.Pool{}
+	}
+	if g := tenant.Groups[pool.Group]; g != nil {
+		return pool, g
+	}
+	return pool, &lb.Group{ID: pool.Group}
+}
+
+func (f *Forwarder) planFrontend(next *lb.Frontend, now time.Time) {
+	socket := next.ID.Socket()
+	front := f.frontends[socket]
+	forwarding := next.Forwarding
+	if len(next.Split) > 0 || socket.Protocol == lb.SCTP {
+		forwarding = lb.ForwardNAT
+	}
+
+	if forwarding == lb.ForwardProbeDirect {
+		f.probed[next.ID] = next
+	}
+	if forwarding != lb.ForwardDirect {
+		f.dropFrontend(front)
+		return
+	}
+
+	if front == nil {
+		front = &frontend{}
+		f.frontends[socket] = front
+	} else {
+		f.byPool.remove(poolRef(front.Frontend), front)
+	}
+	front.Frontend = next
+	f.byPool.add(poolRef(next), front)
+	f.assignProfile(front, now)
+}
+
+func poolRef(f *lb.Frontend) dataplane.PoolRef {
+	return dataplane.PoolRef{Tenant: f.ID.Tenant, Pool: f.Pool}
+}
+
+// assignProfile gives a configured frontend the profile that matches its settings.
+func (f *Forwarder) assignProfile(front *frontend, now time.Time) {
+	pool, targets := f.poolAndGroup(front.Frontend)
+	key := profileKey{TableKey: pool.Key(front.ID.Tenant), drainTimeout: pool.DrainTimeout, sources: fmt.Sprint(front.Sources)}
+
+	var p *profile
+	if c := f.ensureCache(cacheKey{front.ID.Tenant, f.layout.familyOf(front.ID.Address)}); c != nil {
+		p = f.ensureProfile(c, key)
+	}
+	if p == nil {
+		f.unserved[front.ID] = front.Frontend
+		f.dropFrontend(front)
+		return
+	}
+
+	if p.group == nil {
+		p.pool = pool
+		p.sources = front.Sources
+		f.joinGroup(p, targets, now)
+	}
+	f.moveFrontend(front, p)
+	front.closed = nil
+}
+
+// closeFrontend keeps a removed frontend for its cached flows.
+func (f *Forwarder) closeFrontend(id lb.FrontendID, now time.Time) {
+	front := f.frontends[id.Socket()]
+	if front == nil || front.ID != id || front.closed != nil {
+		return
+	}
+
+	c, timeout := front.profile.cache, front.profile.key.drainTimeout
+	p := f.ensureProfile(c, profileKey{})
+	if p == nil {
+		f.dropFrontend(front)
+		return
+	}
+
+	f.byPool.remove(poolRef(front.Frontend), front)
+	f.moveFrontend(front, p)
+	front.closed = &drain{since: now, timeout: timeout}
+	c.closed[front] = struct{}{}
+}
+
+// dropFrontend deletes a frontend, which may be nil, regardless of its flows.
+func (f *Forwarder) dropFrontend(front *frontend) {
+	if front == nil {
+		return
+	}
+	f.byPool.remove(poolRef(front.Frontend), front)
+	f.moveFrontend(front, nil)
+	delete(f.frontends, front.ID.Socket())
+}
+
+func (f *Forwarder) moveFrontend(front *frontend, to *profile) {
+	from := front.profile
+	if from == to {
+		return
+	}
+
+	wasDelegated := front.isDelegated()
+	front.profile = to
+	f.kernel.dirty.frontends[front] = struct{}{}
+	if front.isDelegated() != wasDelegated {
+		f.delegationChanges = append(f.delegationChanges, front.ID.Socket())
+	}
+
+	if to != nil {
+		to.frontends[front] = struct{}{}
+	}
+	if from != nil {
+		delete(from.frontends, front)
+		delete(from.cache.closed, front)
+		from.cache.scanBy(time.Now())
+		if len(from.frontends) == 0 {
+			f.kernel.dirty.profiles[from] = struct{}{}
+		}
+	}
+}
+
+// ensureCache returns nil if no ID is left.
+func (f *Forwarder) ensureCache(key cacheKey) *cache {
+	if c := f.caches[key]; c != nil {
+		return c
+	}
+	id := f.cacheIDs.allocate()
+	if id == 0 {
+		return nil
+	}
+
+	c := newCache(key, id)
+	c.setLimits(f.config.Tenants[key.tenant].Limits)
+	f.caches[key] = c
+	f.kernel.dirty.caches[c] = struct{}{}
+	return c
+}
+
+// ensureProfile returns nil if no ID is left.
+func (f *Forwarder) ensureProfile(c *cache, key profileKey) *profile {
+	if p := c.profiles[key]; p != nil {
+		return p
+	}
+	id := c.profileIDs.allocate()
+	if id == 0 {
+		return nil
+	}
+
+	p := &profile{key: key, cache: c, mark: c.mark | mark(id), frontends: map[*frontend]struct{}{}}
+	c.profiles[key] = p
+	f.kernel.dirty.profiles[p] = struct{}{}
+	return p
+}
+
+// joinGroup completes a new profile, whose pool and sources are set.
+func (f *Forwarder) joinGroup(p *profile, targets *lb.Group, now time.Time) {
+	if len(p.sources) > 0 {
+		p.mark |= markRestricted
+	}
+	if p.key.Hash == lb.HashClientIP {
+		p.mark |= markHashClientIP
+	}
+
+	c := p.cache
+	g := c.groups[targets.ID]
+	if g == nil {
+		g = &group{Group: &lb.Group{ID: targets.ID}, profiles: map[*profile]struct{}{}, drains: map[netip.Addr]*drain{}}
+		c.groups[targets.ID] = g
+		f.updateGroup(c, g, targets, now)
+	}
+	p.group = g
+	g.profiles[p] = struct{}{}
+	f.byCheck.add(p.key.Check, p)
+}
+
+// forgetProfile removes a profile without frontends from the model, and its cache if that is then empty.
+func (f *Forwarder) forgetProfile(p *profile) {
+	c := p.cache
+	delete(c.profiles, p.key)
+	c.profileIDs.free(int(p.mark % profileIDs))
+	delete(f.kernel.unsettled, p)
+
+	if g := p.group; g != nil {
+		f.byCheck.remove(p.key.Check, p)
+		delete(g.profiles, p)
+		if len(g.profiles) == 0 {
+			delete(c.groups, g.ID)
+		}
+	}
+
+	if len(c.profiles) == 0 {
+		delete(f.caches, c.cacheKey)
+		f.cacheIDs.free(int(c.mark >> cacheShift))
+		f.kernel.dirty.caches[c] = struct{}{}
+	}
+}
+
+// updateGroup replaces the targets of a group. next is nil if the group was removed.
+func (f *Forwarder) updateGroup(c *cache, g *group, next *lb.Group, now time.Time) {
+	if next == nil {
+		next = &lb.Group{ID: g.ID}
+	}
+	if next == g.Group {
+		return
+	}
+
+	previous := g.Targets
+	g.Group = next
+	g.serving = map[netip.Addr]bool{}
+	for _, t := range g.Targets {
+		f.ensureNode(t.Address, now)
+		if !t.Draining {
+			g.serving[t.Address] = true
+		}
+	}
+	g.updateDrains(previous, now)
+	f.locateGroup(g)
+
+	for p := range g.profiles {
+		f.kernel.dirty.profiles[p] = struct{}{}
+	}
+	c.scanBy(now)
+}
+
+// locateGroup finds out whether this host is one of the group's targets.
+func (f *Forwarder) locateGroup(g *group) {
+	isLocal := func(t lb.Target) bool { return f.nodes[t.Address].isLocal }
+	if hasLocalTarget := slices.ContainsFunc(g.Targets, isLocal); hasLocalTarget != g.hasLocalTarget {
+		g.hasLocalTarget = hasLocalTarget
+		for p := range g.profiles {
+			for front := range p.frontends {
+				f.delegationChanges = append(f.delegationChanges, front.ID.Socket())
+			}
+		}
+	}
+}
+
+func (f *Forwarder) ensureNode(address netip.Addr, now time.Time) *node {
+	n := f.nodes[address]
+	if n == nil {
+		n = &node{address: address}
+		f.nodes[address] = n
+		f.locateNode(n)
+		f.kernel.dirty.newNodes = append(f.kernel.dirty.newNodes, n)
+		wake.Signal(f.wakeProber)
+	}
+	n.usedAt = now
+	return n
+}
+
+// locateNode sets the location of a node, and gives it a new mark.
+func (f *Forwarder) locateNode(n *node) {
+	if f.host == nil {
+		// After an error, the table is rebuilt, which reads the host again and reports the error.
+		f.host, _ = f.readHost()
+		f.kernel.stale = true
+	}
+	if f.host != nil {
+		n.location = f.host.locate(n.address)
+	}
+
+	delete(f.byMark, n.mark)
+	f.lastNode = max((f.lastNode+1)&^markLocal, firstNodeMark)
+	n.mark = f.lastNode
+	if n.isLocal {
+		n.mark |= markLocal
+	}
+	f.byMark[n.mark] = n
+}
+
+// chooseNodes computes p.want.
+func (f *Forwarder) chooseNodes(p *profile) {
+	var eligible []lb.Target
+	if p.group != nil {
+		eligible = lb.Eligible(p.group.Group, p.pool, f.config.Health)
+	}
+	fallback := markRefuse
+	if len(eligible) > 0 {
+		fallback = markUnreachable
+	}
+
+	usable := f.usableTargets(p.group, eligible)
+	if len(usable) == 0 {
+		for slot := range p.want {
+			p.want[slot] = fallback
+		}
+		return
+	}
+
+	marks := make([]mark, len(usable))
+	for i, t := range usable {
+		marks[i] = f.nodes[t.Address].mark
+	}
+	table := p.key.Hash.NewTable(usable, slotCount)
+	for slot := range p.want {
+		p.want[slot] = marks[table.Slot(slot)]
+	}
+}
+
+// usableTargets removes the targets on other subnets. It also removes those that fail the probe, unless all do.
+func (f *Forwarder) usableTargets(g *group, targets []lb.Target) []lb.Target {
+	targets = slices.DeleteFunc(targets, func(t lb.Target) bool { return !f.nodes[t.Address].isReachable() })
+	if len(targets) == 0 {
+		return nil
+	}
+
+	failing := f.failingNodes(g)
+	isFailing := func(t lb.Target) bool { return failing[t.Address] }
+	if passing := slices.DeleteFunc(slices.Clone(targets), isFailing); len(passing) > 0 {
+		return passing
+	}
+	return targets
+}

@@ -1,0 +1,387 @@
+package direct
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane/nft"
+	"fairlead.dev/fairlead/internal/dataplane/segment"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const (
+	// A node is probed at undecidedProbeInterval until it has a result, and then at probeInterval.
+	undecidedProbeInterval = 250 * time.Millisecond
+	probeInterval          = 3 * time.Second
+	// A node fails once it has missed minMissedProbes probes and has been silent for answerTimeout. That is also
+	// the time that kube-proxy gets to learn the probe address.
+	minMissedProbes = 3
+	answerTimeout   = 10 * time.Second
+	// nodeRetention is how long an unused node keeps its mark. It exceeds the time between two scans.
+	nodeRetention = 10 * time.Minute
+)
+
+type probeResult int
+
+const (
+	probeUndecided probeResult = iota
+	probePassed
+	// probeFailed means that the node answers ARP or NDP, but not the probe.
+	probeFailed
+	// probeAbsent means that the node is down, which says nothing about direct forwarding.
+	probeAbsent
+)
+
+// probeState holds what the probes have shown about a node. It is the zero value while the node is unused.
+type probeState struct {
+	result     probeResult
+	everPassed bool
+	// claimsAddresses is true if the node answers ARP requests for the addresses of Services.
+	claimsAddresses bool
+	// silentSince is the time of the first probe since the last answer, and missed counts those probes.
+	silentSince, sentAt time.Time
+	missed              int
+}
+
+// update records whether the node has answered since the last probe, and whether its MAC address is known.
+func (s *probeState) update(answered, isPresent bool, now time.Time) {
+	switch {
+	case answered:
+		s.result = probePassed
+		s.everPassed = true
+		s.missed = 0
+	case s.missed < minMissedProbes || now.Sub(s.silentSince) < answerTimeout:
+	case !isPresent:
+		s.result = probeAbsent
+	case s.result == probeAbsent: // The node is back, and gets the full time again.
+		s.result = probeUndecided
+		s.missed = 0
+	default:
+		s.result = probeFailed
+	}
+}
+
+// startProbe reports whether a probe is due, and if so, records it as sent.
+func (s *probeState) startProbe(now time.Time) bool {
+	interval := probeInterval
+	if s.result == probeUndecided {
+		interval = undecidedProbeInterval
+	}
+	if now.Sub(s.sentAt) < interval*9/10 {
+		return false
+	}
+
+	if s.missed == 0 {
+		s.silentSince = now
+	}
+	s.missed++
+	s.sentAt = now
+	return true
+}
+
+// probePort returns the source port of a node's probes, by which the rules record its answers.
+func (n *node) probePort() uint16 {
+	const firstPort, ports = 1024, 64000
+	return uint16(firstPort + n.mark%ports)
+}
+
+// runProber probes the nodes and follows changes of the host, until the Forwarder is closed.
+func (f *Forwarder) runProber() {
+	var hostReadAt time.Time
+	for {
+		var next <-chan time.Time
+		if s := f.activeSockets(); s != nil {
+			if time.Since(hostReadAt) >= probeInterval {
+				hostReadAt = time.Now()
+				f.refreshHost(s)
+			}
+			next = time.After(f.probe(s))
+		}
+
+		select {
+		case <-f.done:
+			return
+		case <-next:
+		case <-f.wakeProber:
+			time.Sleep(scanDelay)
+		}
+	}
+}
+
+// activeSockets returns nil while there is nothing to probe.
+func (f *Forwarder) activeSockets() *sockets {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.isInUse() {
+		return nil
+	}
+	return f.sockets
+}
+
+// refreshHost rebuilds the table if the host's interfaces or the location of a node have changed.
+func (f *Forwarder) refreshHost(s *sockets) {
+	current, err := s.readHost()
+	if err != nil {
+		f.o.Logger.Warn("failed to read the host's interfaces", "err", err)
+		return
+	}
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.host == nil {
+		return
+	}
+	changed := !current.hasSameDevices(f.host)
+	for _, n := range f.nodes {
+		changed = changed || current.locate(n.address) != n.location
+	}
+	f.host = current
+	if changed {
+		f.kernel.stale = true
+		f.syncInBackground(time.Now())
+	}
+}
+
+// probe evaluates the answers to earlier probes and sends those that are due. It returns when to call it again.
+func (f *Forwarder) probe(s *sockets) time.Duration {
+	now := time.Now()
+	answeredAt := map[uint16]time.Time{}
+	answersErr := f.layout.Elements(f.o.Reads, f.layout.answered, func(e nft.Element) {
+		answeredAt[binary.BigEndian.Uint16(e.Key)] = time.Now().Add(e.Expires - answerTimeout)
+	})
+	macs, neighborsErr := s.readNeighbors()
+	if err := errors.Join(ignoreInterrupted(answersErr), neighborsErr); err != nil {
+		f.o.Logger.Debug("failed to read the results of probes", "err", err)
+		return maintenanceInterval
+	}
+
+	due, isUndecided := f.updateProbes(answeredAt, macs, now)
+	ipv4Devices := map[int]bool{}
+	var err error
+	for _, n := range due {
+		err = errors.Join(err, f.sendProbe(s, n, macs[neighbor{n.device, n.address}]))
+		ipv4Devices[n.device] = ipv4Devices[n.device] || n.address.Is4()
+	}
+	for device, hasIPv4 := range ipv4Devices {
+		if hasIPv4 {
+			err = errors.Join(err, s.resolve(neighbor{device, lb.DirectProbeAddress(false)}))
+		}
+	}
+	if err != nil {
+		f.o.Logger.Debug("failed to send a probe", "err", err)
+	}
+
+	if isUndecided {
+		return undecidedProbeInterval
+	}
+	return probeInterval
+}
+
+// updateProbes updates the results of the nodes in use. It returns copies of those that are due for a probe,
+// and whether a node has no result yet.
+func (f *Forwarder) updateProbes(answeredAt map[uint16]time.Time, macs map[neighbor]net.HardwareAddr, now time.Time) (due []node, isUndecided bool) {
+	// The kernel's timeouts are less precise than the clock.
+	const tolerance = 50 * time.Millisecond
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	probed := f.nodesToProbe(now)
+	changed := map[netip.Addr]bool{}
+
+	for _, n := range f.nodes {
+		if !probed[n] {
+			n.probe = probeState{}
+			f.expireNode(n, now)
+			continue
+		}
+
+		before := n.probe.result
+		mac := macs[neighbor{n.device, n.address}]
+		answered := n.probe.missed > 0 && answeredAt[n.probePort()].After(n.probe.silentSince.Add(-tolerance))
+		n.probe.update(answered, mac != nil, now)
+		n.probe.claimsAddresses = mac != nil && slices.Equal(mac, macs[neighbor{n.device, lb.DirectProbeAddress(false)}])
+		if n.probe.result != before {
+			changed[n.address] = true
+		}
+
+		isUndecided = isUndecided || n.probe.result == probeUndecided
+		if n.probe.startProbe(now) {
+			due = append(due, *n)
+		}
+	}
+
+	clear(f.verdicts)
+	f.replanGroupsWith(changed)
+	f.syncInBackground(now)
+	return due, isUndecided
+}
+
+// nodesToProbe marks the targets of all direct and probed frontends as used, and returns those to probe.
+func (f *Forwarder) nodesToProbe(now time.Time) map[*node]bool {
+	groups := map[*lb.Group]struct{}{}
+	for _, c := range f.caches {
+		for _, g := range c.groups {
+			groups[g.Group] = struct{}{}
+		}
+	}
+	for _, front := range f.probed {
+		_, g := f.poolAndGroup(front)
+		groups[g] = struct{}{}
+	}
+
+	nodes := map[*node]bool{}
+	for g := range groups {
+		for _, t := range g.Targets {
+			if n := f.ensureNode(t.Address, now); !t.Draining && n.device != 0 {
+				nodes[n] = true
+			}
+		}
+	}
+	return nodes
+}
+
+func (f *Forwarder) expireNode(n *node, now time.Time) {
+	if now.Sub(n.usedAt) > nodeRetention {
+		delete(f.nodes, n.address)
+		delete(f.byMark, n.mark)
+		f.kernel.dirty.oldNodes = append(f.kernel.dirty.oldNodes, n)
+	}
+}
+
+// replanGroupsWith makes the next transaction recompute the slots that can contain one of the addresses.
+func (f *Forwarder) replanGroupsWith(addresses map[netip.Addr]bool) {
+	if len(addresses) == 0 {
+		return
+	}
+	for _, c := range f.caches {
+		for _, g := range c.groups {
+			if !slices.ContainsFunc(g.Targets, func(t lb.Target) bool { return addresses[t.Address] }) {
+				continue
+			}
+			for p := range g.profiles {
+				f.kernel.dirty.profiles[p] = struct{}{}
+			}
+		}
+	}
+}
+
+// sendProbe starts a connection to the probe address through a node, and aborts it. mac is nil if it is unknown.
+func (f *Forwarder) sendProbe(s *sockets, n node, mac net.HardwareAddr) error {
+	if mac == nil || n.probe.missed > 1 {
+		if err := s.resolve(neighbor{n.device, n.address}); err != nil || mac == nil {
+			return err
+		}
+	}
+
+	from := netip.AddrPortFrom(n.source, n.probePort())
+	to := netip.AddrPortFrom(lb.DirectProbeAddress(n.address.Is6()), lb.DirectProbePort)
+	etherType := f.layout.familyOf(n.address).etherType
+	return errors.Join(
+		s.send(n.device, mac, etherType, segment.Build(from, to, flagSYN, 0)),
+		s.send(n.device, mac, etherType, segment.Build(from, to, flagRST, 1)),
+	)
+}
+
+// failingNodes returns the serving nodes that fail the probe. A node that has never passed counts only if
+// another one passes, because nothing may be set up to answer probes.
+func (f *Forwarder) failingNodes(g *group) map[netip.Addr]bool {
+	anyPasses := false
+	var failed []*node
+	for address := range g.serving {
+		switch n := f.nodes[address]; n.probe.result {
+		case probePassed:
+			anyPasses = true
+		case probeFailed:
+			failed = append(failed, n)
+		}
+	}
+
+	failing := map[netip.Addr]bool{}
+	for _, n := range failed {
+		if anyPasses || n.probe.everPassed {
+			failing[n.address] = true
+		}
+	}
+	return failing
+}
+
+// verdict is the reason and message of a problem. The zero value means that direct forwarding works.
+type verdict struct{ reason, message string }
+
+func unavailable(format string, args ...any) verdict {
+	return verdict{reasonUnavailable, fmt.Sprintf(format, args...)}
+}
+
+func (f *Forwarder) verdictFor(front *lb.Frontend) verdict {
+	_, g := f.poolAndGroup(front)
+	v, isKnown := f.verdicts[g]
+	if !isKnown {
+		v = f.judgeTargets(g.Targets)
+		f.verdicts[g] = v
+	}
+	return v
+}
+
+// judgeTargets decides whether direct forwarding would work. One failing node rules it out, because Pods can
+// run on any node.
+func (f *Forwarder) judgeTargets(targets []lb.Target) verdict {
+	var passed, undecided int
+	for _, t := range targets {
+		if t.Draining {
+			continue
+		}
+
+		n := f.nodes[t.Address]
+		if n == nil {
+			undecided++
+			continue
+		}
+		if cause := f.obstacle(n, len(targets)); cause != "" {
+			return unavailable("%s (%s) %s", t.Name, t.Address, cause)
+		}
+
+		switch {
+		case n.isLocal || n.probe.result == probePassed:
+			passed++
+		case n.probe.result == probeUndecided:
+			undecided++
+		}
+	}
+
+	if undecided > 0 || passed == 0 {
+		return verdict{reasonProbing, "the proxy is testing whether the nodes can answer clients directly"}
+	}
+	return verdict{}
+}
+
+// Causes of faults. Each follows the name of a node.
+const (
+	causeOtherSubnet = "is not on a subnet of the proxy; connect the proxy hosts to the nodes' subnet"
+	causeNoAnswer    = "does not answer for a load balancer address; check that kube-proxy runs there, " +
+		"and that the switch or hypervisor lets the node send from addresses other than its own"
+	causeClaimsAddresses = "answers ARP requests for load balancer addresses; set strictARP to true in kube-proxy's configuration"
+	causeEBPF            = "runs both a proxy and Cilium or Calico's eBPF mode, which can drop packets before the proxy sees them; " +
+		"if kube-proxy handles Services there, set sourceIP to Direct in the class"
+	causeNoReplies = "gets connections, but clients receive no replies; check that kube-proxy has a rule for the address there, " +
+		"and that no firewall or source address filter drops the node's replies"
+)
+
+// obstacle returns why a node rules out direct forwarding for its group of the given size, or "".
+func (f *Forwarder) obstacle(n *node, groupSize int) string {
+	switch {
+	case !n.isReachable():
+		return causeOtherSubnet
+	case n.isLocal && f.host.hasEBPFServices && groupSize > 1:
+		return causeEBPF
+	case n.probe.claimsAddresses:
+		return causeClaimsAddresses
+	case n.probe.result == probeFailed:
+		return causeNoAnswer
+	}
+	return ""
+}

@@ -1,0 +1,131 @@
+package direct
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/nft"
+	"fairlead.dev/fairlead/internal/wake"
+)
+
+var _ dataplane.FlowSharer = (*Forwarder)(nil)
+
+// DisplacedFlows implements dataplane.FlowSharer.
+func (f *Forwarder) DisplacedFlows() []dataplane.Flow { return *f.displaced.Load() }
+
+// DisplacedFlowsChanged implements dataplane.FlowSharer.
+func (f *Forwarder) DisplacedFlowsChanged() <-chan struct{} { return f.displacedChanged }
+
+// LearnFlows implements dataplane.FlowSharer. A flow that does not match the configuration yet takes effect
+// with the first scan after it does.
+func (f *Forwarder) LearnFlows(peer string, flows []dataplane.Flow) (err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	affected := map[*cache]struct{}{}
+	for _, flow := range slices.Concat(f.peerFlows[peer], flows) {
+		if front := f.frontends[flow.Frontend]; front != nil {
+			affected[front.profile.cache] = struct{}{}
+		}
+	}
+	f.peerFlows[peer] = flows
+	if len(flows) == 0 {
+		delete(f.peerFlows, peer)
+	}
+	if f.kernel.stale {
+		return nil
+	}
+
+	now := time.Now()
+	for c := range affected {
+		err = errors.Join(err, f.writeLearned(c, now))
+		c.scanBy(now.Add(idleScanInterval))
+	}
+	return err
+}
+
+// PeerLost implements dataplane.FlowSharer.
+func (f *Forwarder) PeerLost() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	now := time.Now()
+	f.distrustCaches(now)
+	f.publish(now)
+}
+
+// publishDisplaced updates the result of DisplacedFlows.
+func (f *Forwarder) publishDisplaced() {
+	if !f.displacedIsStale {
+		return
+	}
+	f.displacedIsStale = false
+
+	flows := map[dataplane.Flow]struct{}{}
+	for _, c := range f.caches {
+		for _, flow := range slices.Concat(c.displaced[:]...) {
+			flows[flow] = struct{}{}
+		}
+	}
+
+	previous := f.DisplacedFlows()
+	isGone := func(flow dataplane.Flow) bool {
+		_, exists := flows[flow]
+		return !exists
+	}
+	if len(previous) == len(flows) && !slices.ContainsFunc(previous, isGone) {
+		return
+	}
+
+	next := slices.Collect(maps.Keys(flows))
+	f.displaced.Store(&next)
+	wake.Signal(f.displacedChanged)
+}
+
+// writeLearned replaces the cache's learned flows with those of the peers that may continue, if they differ.
+func (f *Forwarder) writeLearned(c *cache, now time.Time) error {
+	entries := map[flowKey]mark{}
+	for _, flows := range f.peerFlows {
+		for _, flow := range flows {
+			if n := f.learnableNode(c, flow, now); n != nil && len(entries) < int(c.learned.Size) {
+				entries[flowKey{flow.Frontend, flow.Client}] = n.mark
+			}
+		}
+	}
+	if maps.Equal(entries, c.learnedEntries) {
+		return nil
+	}
+
+	// The rules delete entries too, so only a flush is sure to succeed.
+	t := newTransaction()
+	f.layout.FlushSet(&t.Batch, c.learned)
+	for key, node := range entries {
+		t.add(c.learned, nft.Element{Key: key.bytes(), Value: node.bytes()})
+	}
+	t.writeElements(f.layout.Table)
+	if err := f.o.Writes.Commit(&t.Batch); err != nil {
+		return err
+	}
+	c.learnedEntries = entries
+	return nil
+}
+
+// learnableNode returns the node of a peer's flow. It returns nil unless the flow belongs to the cache, and its
+// target is or recently was one of the frontend's.
+func (f *Forwarder) learnableNode(c *cache, flow dataplane.Flow, now time.Time) *node {
+	front := f.frontends[flow.Frontend]
+	if front == nil || front.profile.cache != c || flow.Client.Addr().Is4() != c.family.isIPv4() {
+		return nil
+	}
+	if g := front.profile.group; g == nil || !g.serving[flow.Target] && g.drains[flow.Target] == nil {
+		return nil
+	}
+
+	n := f.nodes[flow.Target]
+	if _, keep := f.judge(c, front, n, now); !keep {
+		return nil
+	}
+	return n
+}

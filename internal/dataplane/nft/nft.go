@@ -1,0 +1,134 @@
+// Package nft encodes nftables objects as netlink messages, and reads them back. Unlike
+// github.com/google/nftables, whose expressions it uses, it can encode any expression and reads large
+// sets without copying them.
+package nft
+
+import (
+	"encoding/binary"
+	"errors"
+	"strings"
+
+	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"golang.org/x/sys/unix"
+)
+
+// Attributes and constants of nf_tables that x/sys does not have.
+const (
+	attrTableHandle    = 4
+	attrTableUserdata  = 6
+	attrCounterPackets = 2
+
+	// ObjectCounter is the type of a named counter.
+	ObjectCounter = 1
+)
+
+// Table identifies an nftables table. Its methods add messages to a batch, or read from the kernel.
+type Table struct {
+	// Family is a constant such as unix.NFPROTO_INET.
+	Family uint8
+	Name   string
+}
+
+func (t Table) attrs() (a nl.Attrs) {
+	a.String(unix.NFTA_TABLE_NAME, t.Name)
+	return a
+}
+
+// Add creates the table with a comment, unless it exists.
+func (t Table) Add(b *nl.Batch, comment string) {
+	a := t.attrs()
+	a.U32(unix.NFTA_TABLE_FLAGS, 0)
+	a.Bytes(attrTableUserdata, encodeComment(comment))
+	b.Add(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, t.Family, a)
+}
+
+// Delete deletes the table and its contents. The batch fails if the table does not exist.
+func (t Table) Delete(b *nl.Batch) { b.Add(unix.NFT_MSG_DELTABLE, 0, t.Family, t.attrs()) }
+
+// Handle returns the kernel's ID for the table, or 0 if the table does not exist. The ID changes if the
+// table is recreated.
+func (t Table) Handle(c *nl.Conn) (id uint64, err error) {
+	err = c.Get(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Header(t.Family, 0), t.attrs(), nl.HeaderLen, func(_ []byte, a nl.Attrs) {
+		for kind, value := range a.All() {
+			if kind == attrTableHandle && len(value) == 8 {
+				id = binary.BigEndian.Uint64(value)
+			}
+		}
+	})
+	if errors.Is(err, unix.ENOENT) {
+		return 0, nil
+	}
+	return id, err
+}
+
+func (t Table) objectAttrs(name string, kind uint32) (a nl.Attrs) {
+	a.String(unix.NFTA_OBJ_TABLE, t.Name)
+	a.String(unix.NFTA_OBJ_NAME, name)
+	a.U32(unix.NFTA_OBJ_TYPE, kind)
+	return a
+}
+
+// AddObject creates a named object, such as a counter. data holds the attributes of its kind.
+func (t Table) AddObject(b *nl.Batch, name string, kind uint32, data nl.Attrs) {
+	a := t.objectAttrs(name, kind)
+	a.Bytes(unix.NFTA_OBJ_DATA|unix.NLA_F_NESTED, data)
+	b.Add(unix.NFT_MSG_NEWOBJ, unix.NLM_F_CREATE, t.Family, a)
+}
+
+// DeleteObject deletes a named object that no rule uses.
+func (t Table) DeleteObject(b *nl.Batch, name string, kind uint32) {
+	b.Add(unix.NFT_MSG_DELOBJ, 0, t.Family, t.objectAttrs(name, kind))
+}
+
+// Counters returns the packet counts of the table's named counters.
+func (t Table) Counters(c *nl.Conn) (map[string]uint64, error) {
+	var filter nl.Attrs
+	filter.String(unix.NFTA_OBJ_TABLE, t.Name)
+	filter.U32(unix.NFTA_OBJ_TYPE, ObjectCounter)
+
+	counts := map[string]uint64{}
+	err := c.Dump(nl.Tables<<8|unix.NFT_MSG_GETOBJ, nl.Header(t.Family, 0), filter, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
+		var name string
+		var packets uint64
+		for kind, value := range a.All() {
+			switch kind {
+			case unix.NFTA_OBJ_NAME:
+				name = strings.TrimRight(string(value), "\x00")
+			case unix.NFTA_OBJ_DATA:
+				packets = decodeCounter(value)
+			}
+		}
+		counts[name] = packets
+		return nil
+	})
+	return counts, err
+}
+
+func decodeCounter(data []byte) (packets uint64) {
+	for kind, value := range nl.Attrs(data).All() {
+		if kind == attrCounterPackets && len(value) == 8 {
+			packets = binary.BigEndian.Uint64(value)
+		}
+	}
+	return packets
+}
+
+// encodeComment encodes s as user data that nft displays as a comment on a table or element.
+func encodeComment(s string) []byte {
+	return append(append([]byte{0, byte(len(s) + 1)}, s...), 0)
+}
+
+// DecodeComment returns the comment in the user data of a table or element, or "".
+func DecodeComment(userdata []byte) string {
+	for len(userdata) >= 2 {
+		n := int(userdata[1])
+		if len(userdata) < 2+n {
+			break
+		}
+		if userdata[0] == 0 && n > 0 {
+			return string(userdata[2 : 2+n-1])
+		}
+		userdata = userdata[2+n:]
+	}
+	return ""
+}

@@ -1,0 +1,69 @@
+package nftables
+
+import (
+	"maps"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/hostports"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// Package direct forwards the packets that reach a frontend with lb.ForwardDirect from the network. The table of
+// this package still gets those of clients on this host, and those whose node is this host.
+
+// markForKubeProxy replaces the mark of a slot table if this host is one of the frontend's nodes. The rules then
+// leave the connection to kube-proxy, like those of any other node.
+const markForKubeProxy = mark(hostports.KubeProxyMark)
+
+// directTable returns the name of the table for direct forwarding.
+func directTable(table string) string { return table + "_direct" }
+
+// leaveToKubeProxy changes a route so that it only enforces the source ranges.
+func (r *route) leaveToKubeProxy() {
+	r.mark = markForKubeProxy
+	r.port, r.hasPort = 0, false
+	r.backends = nil
+	r.idle = idleTimeout{}
+}
+
+// planDelegations plans the sockets that kube-proxy on this host has begun or ceased to serve.
+func (d *Dataplane) planDelegations() {
+	for _, at := range d.direct.TakeDelegationChanges() {
+		if d.sockets[at] != nil {
+			d.planSocket(at)
+		}
+	}
+}
+
+// Usage implements dataplane.Limiter. Directly forwarded flows count only if their rate limit refuses them.
+func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
+	usage := map[lb.TenantID]dataplane.Usage{}
+	if last := d.usage.Load(); last != nil {
+		maps.Copy(usage, *last)
+	}
+
+	counts, _ := d.direct.Counts()
+	for id, c := range counts {
+		if u, ok := usage[id]; ok || c.Limited > 0 {
+			u.Rejected += c.Limited
+			usage[id] = u
+		}
+	}
+	return usage
+}
+
+var _ dataplane.FlowSharer = (*Dataplane)(nil)
+
+// DisplacedFlows implements dataplane.FlowSharer.
+func (d *Dataplane) DisplacedFlows() []dataplane.Flow { return d.direct.DisplacedFlows() }
+
+// DisplacedFlowsChanged implements dataplane.FlowSharer.
+func (d *Dataplane) DisplacedFlowsChanged() <-chan struct{} { return d.direct.DisplacedFlowsChanged() }
+
+// LearnFlows implements dataplane.FlowSharer.
+func (d *Dataplane) LearnFlows(peer string, flows []dataplane.Flow) error {
+	return d.direct.LearnFlows(peer, flows)
+}
+
+// PeerLost implements dataplane.FlowSharer.
+func (d *Dataplane) PeerLost() { d.direct.PeerLost() }
