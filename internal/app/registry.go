@@ -90,10 +90,11 @@ func newNftables(o DataplaneOptions) (dataplane.Dataplane, error) {
 		return nil, errors.New("--connect-attempts is not supported because nftables cannot retry connections; remove the flag, or use --dataplane builtin")
 	}
 
-	kernel, err := nftables.New(nftables.Options{Logger: o.Logger, Registerer: o.Registerer})
+	metrics := hybrid.NewMetrics(o.Registerer)
+	kernel, err := nftables.New(nftables.Options{Logger: o.Logger, Registerer: metrics.Kernel})
 	if err != nil {
 		return nil, err
 	}
-	userSpace := builtin.New(builtin.Options{Logger: o.Logger, Registerer: o.Registerer, Ports: o.Ports, Suspect: o.Suspect})
+	userSpace := builtin.New(builtin.Options{Logger: o.Logger, Registerer: metrics.UserSpace, Ports: o.Ports, Suspect: o.Suspect})
 	return hybrid.New(kernel, userSpace, o.Ports), nil
 }

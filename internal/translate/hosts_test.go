@@ -98,10 +98,11 @@ func TestAnnouncedPortWithProxyProtocolNeedsItsAddress(t *testing.T) {
 	o.Addresses = []*v1alpha1.Address{{
 		ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.7"},
 		Spec: v1alpha1.AddressSpec{
-			Address: "192.0.2.7",
-			Pool:    "public",
-			Phase:   v1alpha1.AddressAllocated,
-			Holders: []v1alpha1.Holder{{Namespace: "ops", Name: "web", Ports: []string{"TCP/20001", "TCP/20002"}}},
+			Address:   "192.0.2.7",
+			Pool:      "public",
+			ProxyPool: "edge",
+			Phase:     v1alpha1.AddressAllocated,
+			Holders:   []v1alpha1.Holder{{Namespace: "ops", Name: "web", Ports: []string{"TCP/20001", "TCP/20002"}}},
 		},
 	}}
 
