@@ -92,7 +92,7 @@ func (f *Forwarder) sync(now time.Time) error {
 		return f.retire()
 	}
 
-	if !f.kernel.stale {
+	if !f.kernel.stale && f.kernel.handle != 0 {
 		t := newTransaction()
 		f.writeChanges(t, now)
 		err := f.o.Writes.Commit(&t.Batch)

@@ -336,11 +336,7 @@ func (f *Forwarder) judgeTargets(targets []lb.Target) verdict {
 			continue
 		}
 
-		n := f.nodes[t.Address]
-		if n == nil {
-			undecided++
-			continue
-		}
+		n := f.ensureNode(t.Address, time.Now())
 		if cause := f.obstacle(n, len(targets)); cause != "" {
 			return unavailable("%s (%s) %s", t.Name, t.Address, cause)
 		}

@@ -26,12 +26,12 @@ type Part interface {
 	RestrictDraining(map[lb.FrontendID]*lb.Frontend)
 }
 
-// Kernel is the data plane for the frontends without the PROXY protocol. It may also implement
-// dataplane.FlowSharer.
+// Kernel is the data plane for the frontends without the PROXY protocol.
 type Kernel interface {
 	Part
 	dataplane.PathMonitor
 	dataplane.TargetMonitor
+	dataplane.FlowSharer
 	Purge() error
 	// KeepAddresses replaces the addresses that stay on the host even if no frontend of this data plane
 	// uses them. The next Apply adds the missing ones. It is safe for concurrent use.
