@@ -76,7 +76,7 @@ func main() {
 	b := &bench{ctx: ctx}
 	flag.IntVar(&b.rounds, "rounds", 5, "number of failovers per row")
 	flag.DurationVar(&b.saturate, "saturate", 10*time.Minute, "duration of the part cpu")
-	parts := flag.String("parts", "gaps,faults,pauses,planned,bgp,cpu", "comma-separated parts to run")
+	parts := flag.String("parts", "gaps,faults,pauses,planned,bgp,direct,cpu", "comma-separated parts to run")
 	output := flag.String("o", "table", "output format: table or json")
 	flag.Parse()
 	if err := errors.Join(b.run(strings.Split(*parts, ",")), b.print(*output)); err != nil {
@@ -102,6 +102,7 @@ func (b *bench) run(parts []string) (err error) {
 			"pauses":  b.pauses,
 			"planned": b.planned,
 			"bgp":     b.bgp,
+			"direct":  b.direct,
 			"cpu":     b.cpu,
 		}[name]
 		if part == nil {
