@@ -158,3 +158,25 @@ func TestAdoptedLocalServiceKeepsVIP(t *testing.T) {
 	w.waitForCondition("web", clusterv1.ReasonProgrammed)
 	w.expectIPMode("web", v1.LoadBalancerIPModeVIP)
 }
+
+func TestHubServiceIsDirectWithoutNodePorts(t *testing.T) {
+	w := newTestEnv(t)
+	w.stop()
+	w.createProxyClass("auto")
+	w.updateTenant(func(t *v1alpha1.Tenant) { t.Spec.AllowHubNodes = true })
+	w.start()
+	withoutNodePorts := func(s *v1.Service) { s.Spec.AllocateLoadBalancerNodePorts = ptr.To(false) }
+
+	w.create("fallback", class("fairlead.dev/auto"), local, withoutNodePorts)
+	w.waitForIPMode("fallback", v1.LoadBalancerIPModeProxy)
+	if l := w.waitForForwarding("fallback", ""); service.PodSet(&l.Spec) == "" {
+		t.Errorf("got %+v after a failed probe, want Pod targets", l.Spec)
+	}
+
+	w.answerProbes(metav1.ConditionTrue)
+	w.create("web", class("fairlead.dev/auto"), local, withoutNodePorts)
+	w.waitForIPMode("web", v1.LoadBalancerIPModeVIP)
+	if l := w.waitForForwarding("web", clusterv1.ForwardingDirect); len(l.Spec.Ports) != 1 || service.PodSet(&l.Spec) != "" {
+		t.Errorf("got %+v, want one port with Node targets", l.Spec)
+	}
+}

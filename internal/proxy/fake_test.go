@@ -71,6 +71,9 @@ func (d *fakeDataplane) Recover(context.Context, *lb.Config) (dataplane.Drift, e
 	return dataplane.Drift{}, nil
 }
 
+// probingLoadBalancer names the LoadBalancers for which Apply returns a Degraded problem.
+const probingLoadBalancer = "probing"
+
 func (d *fakeDataplane) Apply(_ context.Context, next *lb.Config, c lb.Changes) (dataplane.Outcome, error) {
 	time.Sleep(d.latency)
 	d.mu.Lock()
@@ -92,6 +95,12 @@ func (d *fakeDataplane) Apply(_ context.Context, next *lb.Config, c lb.Changes) 
 			out.Rejected = append(out.Rejected, lb.Problem{
 				Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(l.Frontends[0].Tenant), Name: l.Frontends[0].LoadBalancer, Port: l.Socket.Port, Protocol: l.Socket.Protocol},
 				Reason: reason, Message: "port rejected",
+			})
+		}
+		if f := l.Frontends[0]; f.LoadBalancer == probingLoadBalancer {
+			out.Rejected = append(out.Rejected, lb.Problem{
+				Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(f.Tenant), Name: f.LoadBalancer, Address: f.Address, Port: f.Port, Protocol: f.Protocol},
+				Field:  "spec.forwarding", Reason: "ProbingDirectForwarding", Effect: lb.Degraded,
 			})
 		}
 	}

@@ -460,3 +460,17 @@ func TestFenceIsReportedOnlyAfterHTTPDataplaneStops(t *testing.T) {
 		w.expectReadyReason(report.ReasonFenced)
 	})
 }
+
+func TestDegradedPortIsAnnounced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newHTTPFixture(t)
+		w.layer4, w.layer4IP = proxytest.LoadBalancer("db", probingLoadBalancer, layer4Address)
+		w.run()
+
+		w.announcer.mu.Lock()
+		defer w.announcer.mu.Unlock()
+		if !w.announcer.announced.Has(layer4Address) {
+			t.Errorf("got the announced addresses %v, want %s", w.announcer.announced, layer4Address)
+		}
+	})
+}

@@ -12,6 +12,10 @@ import (
 
 const forwardingField = "spec.forwarding"
 
+// DiscardPort is the target port of a Service that is forwarded directly and has no node ports. Nodes
+// refuse it, so the hub's own cluster may use it on the hub's hosts.
+const DiscardPort = 9
+
 // RequestsDirect reports whether l asks for direct forwarding, or for a probe of it.
 func RequestsDirect(l *clusterv1.LoadBalancer) bool {
 	return l.Spec.Forwarding == clusterv1.ForwardingDirect || l.Spec.Forwarding == clusterv1.ForwardingProbeDirect

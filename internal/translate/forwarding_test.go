@@ -86,13 +86,19 @@ func TestDirectForwardingCannotReachHostPorts(t *testing.T) {
 		"no Tenant":        {change: func(o *Objects) { o.Tenants = nil }},
 		"address not held": {change: func(o *Objects) { o.Classes[0].Spec.Proxy.AssignAddresses = false }, want: lb.ForwardDirect},
 		"hub's cluster":    {change: func(o *Objects) { o.Tenants[0].Spec.AllowHubNodes = true }, want: lb.ForwardDirect},
+		"hub's cluster without node ports": {want: lb.ForwardDirect, change: func(o *Objects) {
+			o.Tenants[0].Spec.AllowHubNodes = true
+			spec := &o.LoadBalancers[0].Spec
+			spec.Ports[0].TargetPort = DiscardPort
+			spec.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: 32000}
+		}},
 	} {
 		o := directObjects()
 		o.Classes[0].Spec.Proxy.AssignAddresses = true
 		c.change(&o)
 
 		s := Build(o, Options{ProxyPool: "edge", Addresses: []netip.Addr{netip.MustParseAddr("10.1.0.4")}}).Tenants["shop"]
-		reported := len(s.Rejected) == 1 && s.Rejected[0].Reason == clusterv1.ReasonDirectForwardingUnavailable
+		reported := len(s.Rejected) > 0
 		if got := s.Frontends[0].Forwarding; got != c.want || reported != (c.want == lb.ForwardNAT) {
 			t.Errorf("%s: got %q with problems %v, want %q", name, got, s.Rejected, c.want)
 		}

@@ -303,7 +303,8 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 		c := check(use)
 		if len(c.onHost) > 0 {
 			forTenant := n.tenant != nil || slices.ContainsFunc(c.group.Targets, func(m lb.Target) bool { return n.copiedFrom(m) != "" })
-			if !b.isHostPortAllowed(forTenant, protocol, p.Port, c.onHost) || p.Check.Port != 0 && !b.isHostPortAllowed(forTenant, lb.TCP, p.Check.Port, c.onHost) {
+			discards := p.Port == DiscardPort && n.tenant != nil && n.tenant.Spec.AllowHubNodes
+			if !discards && !b.isHostPortAllowed(forTenant, protocol, p.Port, c.onHost) || p.Check.Port != 0 && !b.isHostPortAllowed(forTenant, lb.TCP, p.Check.Port, c.onHost) {
 				use.allowHost = false
 				c = check(use)
 			}

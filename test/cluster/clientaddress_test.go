@@ -47,7 +47,7 @@ func TestClientAddress(t *testing.T) {
 		clientAddressGuide(tenant).run("Use direct forwarding")
 
 		explanation, _ := tenant.explain("whoami")
-		if err := contains("explain", explanation, "direct"); err != nil {
+		if err := contains("explain", strings.Join(strings.Fields(explanation), " "), "; direct forwarding"); err != nil {
 			t.Error(err)
 		}
 	})

@@ -291,7 +291,11 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 		if err != nil {
 			return want, err
 		}
-		want = Build(s, asked, l)
+		if lacksNodePorts(s) {
+			want = Build(withDiscardPorts(s), asked, l)
+		} else {
+			want = Build(s, asked, l)
+		}
 		want.closeIfRefused(s, verified)
 		if isLocal(s) {
 			from, err := r.endpointSlices(ctx, s)

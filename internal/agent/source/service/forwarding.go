@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/translate"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -200,13 +201,17 @@ func chooseForwarding(in forwardingInput) forwarding {
 }
 
 // directRequest returns a text that changes whenever direct forwarding should be probed again. It is ""
-// if s has no use for it. If it is requestImpossible, obstacle is the cause and its remedy, if any.
-func (f Filter) directRequest(s *v1.Service, class *v1alpha1.LoadBalancerClass) (request, obstacle string) {
+// if s has no use for it. If it is requestImpossible, obstacle is the cause and its remedy.
+// needsNodePorts is the result of the function of that name.
+func (f Filter) directRequest(s *v1.Service, class *v1alpha1.LoadBalancerClass, needsNodePorts bool) (request, obstacle string) {
 	if f.Fronts(s) || !isLocal(s) && !forcesDirect(class) {
 		return "", ""
 	}
 	if obstacle := f.directObstacle(s, class); obstacle != "" {
 		return requestImpossible, obstacle
+	}
+	if needsNodePorts && lacksNodePorts(s) {
+		return requestImpossible, "it needs node ports; set spec.allocateLoadBalancerNodePorts to true"
 	}
 	again := diag.Truncate(s.Annotations[v1alpha1.AnnotationProbeDirect], 63)
 	return fmt.Sprintf("class=%s,sourceIP=%s,probe=%s", class.Name, class.Spec.Proxy.SourceIP, again), ""
@@ -224,7 +229,6 @@ func (f Filter) directObstacle(s *v1.Service, class *v1alpha1.LoadBalancerClass)
 	}
 	isProxied := func(i v1.LoadBalancerIngress) bool { return deref(i.IPMode) == v1.LoadBalancerIPModeProxy }
 	targetType := v1alpha1.TargetType(annotation(v1alpha1.AnnotationTargetType))
-	withoutAnnotation, _ := TargetType(&v1.Service{Spec: s.Spec}, v1alpha1.TargetTypeNodePort, nil)
 
 	switch {
 	case class.Spec.Proxy == nil, class.Spec.Proxy.SourceIP != "" && !forcesDirect(class):
@@ -239,10 +243,37 @@ func (f Filter) directObstacle(s *v1.Service, class *v1alpha1.LoadBalancerClass)
 		return sctpObstacle
 	case targetType != "" && targetType != v1alpha1.TargetTypeNodePort:
 		return "it needs Nodes as targets; remove the annotation " + v1alpha1.AnnotationTargetType
-	case withoutAnnotation == v1alpha1.TargetTypePod:
-		return "it needs node ports; set spec.allocateLoadBalancerNodePorts to true"
 	}
 	return ""
+}
+
+// needsNodePorts reports whether some clients of s would use NAT, and therefore node ports, on the way to
+// direct forwarding or besides it. Outside the hub's own cluster, that includes the hub's Pods. tenant may be nil.
+func needsNodePorts(s *v1.Service, tenant *v1alpha1.Tenant, in forwardingInput) bool {
+	hasSCTP := slices.ContainsFunc(s.Spec.Ports, func(p v1.ServicePort) bool { return p.Protocol == v1.ProtocolSCTP })
+	switch {
+	case tenant == nil || !tenant.Spec.AllowHubNodes, hasSCTP, s.Annotations[v1alpha1.AnnotationMultiCluster] != "":
+		return true
+	case in.recorded.state == stateDirect:
+		return false
+	}
+	return in.published == publishedForNAT || in.forced // Without a probe, a proxy may turn out to use NAT.
+}
+
+// withDiscardPorts returns a copy of s whose node ports are a port that Nodes refuse. Direct forwarding
+// does not use them, but a LoadBalancer's target ports would default to the Nodes' own ports.
+func withDiscardPorts(s *v1.Service) *v1.Service {
+	s = s.DeepCopy()
+	for i := range s.Spec.Ports {
+		s.Spec.Ports[i].NodePort = translate.DiscardPort
+	}
+	return s
+}
+
+// usesDiscardPorts reports whether l was built from the result of withDiscardPorts.
+func usesDiscardPorts(l *clusterv1.LoadBalancer) bool {
+	isDiscard := func(p clusterv1.Port) bool { return p.TargetPort == translate.DiscardPort }
+	return translate.RequestsDirect(l) && slices.ContainsFunc(l.Spec.Ports, isDiscard)
 }
 
 // directVerdict returns the current DirectForwarding condition of l, or the zero value. l may be nil.

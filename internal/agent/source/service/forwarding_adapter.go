@@ -32,8 +32,8 @@ func (r *adapter) planForwarding(
 		f, err = r.forwardingWithoutClass(s, l, in)
 		return f, "", err
 	}
-	in.request, obstacle = r.filter.directRequest(s, class)
 	in.forced = forcesDirect(class)
+	in.request, obstacle = r.filter.directRequest(s, class, needsNodePorts(s, r.Defaults.Tenant(), in))
 	_, observed := r.becameLocal.Load(key)
 	in.edited = observed || isLocal(s) && in.recorded.request == "" && hasClusterPolicy(l)
 

@@ -101,7 +101,7 @@ func TestSettingsThatRuleOutDirectForwarding(t *testing.T) {
 		}
 		class := &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{SourceIP: c.sourceIP}}}
 
-		request, obstacle := Filter{Unclassed: true}.directRequest(s, class)
+		request, obstacle := Filter{Unclassed: true}.directRequest(s, class, true)
 		if request == "" || (request == requestImpossible) != (c.obstacle != "") || !strings.Contains(obstacle, c.obstacle) {
 			t.Errorf("%s: got request %q and obstacle %q, want an obstacle with %q", name, request, obstacle, c.obstacle)
 		}
@@ -114,5 +114,26 @@ func TestDirectAddressIsNotForeign(t *testing.T) {
 	s.Status.Conditions = []metav1.Condition{{Type: ConditionProgrammed, Status: metav1.ConditionFalse}}
 	if len(foreignIngress(s)) > 0 || IsUnserved(s) {
 		t.Errorf("got foreign addresses %v and unserved %t, want the agent to own the address", foreignIngress(s), IsUnserved(s))
+	}
+}
+
+func TestOnlyHubForwardsDirectlyWithoutNodePorts(t *testing.T) {
+	hub := &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{AllowHubNodes: true}}
+	for name, c := range map[string]struct {
+		tenant      *v1alpha1.Tenant
+		annotations map[string]string
+		in          forwardingInput
+		want        bool
+	}{
+		"new Service":    {tenant: hub},
+		"already direct": {tenant: hub, in: forwardingInput{recorded: forwarding{state: stateDirect}, forced: true}},
+		"other cluster":  {tenant: &v1alpha1.Tenant{}, want: true},
+		"has clients":    {tenant: hub, in: forwardingInput{published: publishedForNAT}, want: true},
+		"not probed":     {tenant: hub, in: forwardingInput{forced: true}, want: true},
+		"member":         {tenant: hub, annotations: map[string]string{v1alpha1.AnnotationMultiCluster: "shop"}, want: true},
+	} {
+		if got := needsNodePorts(annotatedService(c.annotations), c.tenant, c.in); got != c.want {
+			t.Errorf("%s: got needsNodePorts = %t", name, got)
+		}
 	}
 }

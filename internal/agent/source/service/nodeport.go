@@ -61,7 +61,7 @@ func (r *adapter) checkNodePort(
 	ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, v Outcome,
 ) (Outcome, time.Duration, error) {
 	port, found := probedPort(s)
-	usesNodePorts := found && l != nil && PodSet(&l.Spec) == "" && !r.filter.Fronts(s)
+	usesNodePorts := l != nil && (found || usesDiscardPorts(l)) && PodSet(&l.Spec) == "" && !r.filter.Fronts(s)
 	if r.NodePorts == nil || !usesNodePorts || shownCondition(s).Status == metav1.ConditionTrue {
 		return v, 0, nil
 	}
@@ -72,7 +72,10 @@ func (r *adapter) checkNodePort(
 
 	// The probe starts while the hub is still working, which often saves a status write.
 	nodePort := NewNodePort(s, port, from)
-	wait := r.NodePortWait(nodePort)
+	var wait time.Duration
+	if found {
+		wait = r.NodePortWait(nodePort)
+	}
 	switch {
 	case v.Status != metav1.ConditionTrue:
 		return v, 0, nil

@@ -40,11 +40,16 @@ func TargetType(s *v1.Service, tenant v1alpha1.TargetType, existing *clusterv1.L
 			Message: fmt.Sprintf("ignoring unknown target type %q; use Pod or NodePort", chosen)}}
 		chosen = inUse
 	}
-	hasNodePort := slices.ContainsFunc(s.Spec.Ports, func(p v1.ServicePort) bool { return p.NodePort != 0 })
-	if !hasNodePort && !ptr.Deref(s.Spec.AllocateLoadBalancerNodePorts, true) {
+	if lacksNodePorts(s) {
 		chosen = v1alpha1.TargetTypePod
 	}
 	return chosen, problems
+}
+
+// lacksNodePorts reports whether s has opted out of node ports.
+func lacksNodePorts(s *v1.Service) bool {
+	hasNodePort := slices.ContainsFunc(s.Spec.Ports, func(p v1.ServicePort) bool { return p.NodePort != 0 })
+	return !hasNodePort && !ptr.Deref(s.Spec.AllocateLoadBalancerNodePorts, true)
 }
 
 // PodSet returns the label value by which spec selects TargetGroups of Pods, or "" if its targets
@@ -115,9 +120,16 @@ func (w *Desired) KeepTargets(l *clusterv1.LoadBalancer) {
 	kept := slices.DeleteFunc(slices.Clone(l.Spec.Ports), func(old clusterv1.Port) bool {
 		return !slices.ContainsFunc(w.Spec.Ports, func(p clusterv1.Port) bool { return p.Port == old.Port && p.Protocol == old.Protocol })
 	})
-	if len(kept) > 0 {
-		w.Spec.Selector, w.Spec.HealthCheck, w.Spec.Ports = l.Spec.Selector, l.Spec.HealthCheck, kept
+	if len(kept) == 0 {
+		return
 	}
+	if usesDiscardPorts(l) { // These targets do not work with NAT.
+		if l.Spec.Forwarding != clusterv1.ForwardingDirect {
+			return
+		}
+		w.Spec.Forwarding = l.Spec.Forwarding
+	}
+	w.Spec.Selector, w.Spec.HealthCheck, w.Spec.Ports = l.Spec.Selector, l.Spec.HealthCheck, kept
 }
 
 // followRenamedPorts returns a copy of the EndpointSlices with the current port names of s.
