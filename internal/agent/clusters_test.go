@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
 	"fairlead.dev/fairlead/internal/app"
@@ -233,6 +234,9 @@ func (w *testEnv) clean() {
 	}
 	w.stop()
 	w.manager.stop()
+	if err := directprobe.Remove(ctx, w.tenant.api); err != nil {
+		w.Error(err)
+	}
 }
 
 func (w *testEnv) must(err error) {
