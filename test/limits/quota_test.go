@@ -57,8 +57,8 @@ func (s *fairnessFixture) checkObjectQuota() {
 		if err := s.API.Get(ctx, client.ObjectKey{Namespace: "loud", Name: "fairlead"}, quota); err != nil {
 			return err
 		}
-		if n := len(quota.Status.Used); n != 3 {
-			return fmt.Errorf("got usage for %d resources, want 3", n)
+		if n := len(quota.Status.Used); n == 0 || n != len(quota.Spec.Hard) {
+			return fmt.Errorf("got usage for %d resources, want %d", n, len(quota.Spec.Hard))
 		}
 		return nil
 	})
