@@ -28,6 +28,7 @@ type configSpec struct {
 	TargetPort uint16
 	// PreserveSourceIP is true if targets see the client's address.
 	PreserveSourceIP bool
+	Forwarding       lb.Forwarding
 	Limits           lb.Limits
 }
 
@@ -76,7 +77,7 @@ func (s *configSpec) add(p *lb.Config, snap *lb.Snapshot, name string, at netip.
 	}
 	f := &lb.Frontend{
 		ID:   lb.FrontendID{Tenant: tenant, LoadBalancer: name, Address: at.Addr(), Protocol: lb.TCP, Port: at.Port()},
-		Name: "http", Pool: pool.ID,
+		Name: "http", Pool: pool.ID, Forwarding: s.Forwarding,
 	}
 	snap.Frontends = append(snap.Frontends, f)
 	snap.Pools[pool.ID] = pool

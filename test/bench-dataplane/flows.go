@@ -210,13 +210,18 @@ func syn(from netip.Addr, to netip.AddrPort, n uint32) []byte {
 	tcp[12], tcp[13] = 5<<4, 2
 	binary.BigEndian.PutUint16(tcp[14:], 65535)
 	pseudo := slices.Concat(source[:], dest[:], []byte{0, unix.IPPROTO_TCP, 0, byte(len(tcp))}, tcp)
+	binary.BigEndian.PutUint16(tcp[16:], checksum(pseudo))
+	return p
+}
+
+// checksum returns the Internet checksum of an even number of bytes.
+func checksum(data []byte) uint16 {
 	var sum uint32
-	for i := 0; i < len(pseudo); i += 2 {
-		sum += uint32(binary.BigEndian.Uint16(pseudo[i:]))
+	for i := 0; i < len(data); i += 2 {
+		sum += uint32(binary.BigEndian.Uint16(data[i:]))
 	}
 	for sum>>16 > 0 {
 		sum = sum&0xffff + sum>>16
 	}
-	binary.BigEndian.PutUint16(tcp[16:], ^uint16(sum))
-	return p
+	return ^uint16(sum)
 }

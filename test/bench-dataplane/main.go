@@ -2,11 +2,12 @@
 // namespaces for a client, the load balancers and two backends, and requires root, nft and haproxy.
 // Everything runs on two CPUs, and measurements that are compared are interleaved.
 //
-// The benchmark has five parts:
+// The benchmark has six parts:
 //   - flows: the CPU time needed to forward one packet.
 //   - traffic: HTTP performance, compared with HAProxy and handwritten nftables rules.
 //   - changes: the time for a change to take effect with 10, 1,000 and 10,000 frontends.
 //   - open: the cost of counting 50,000 open connections while a target drains.
+//   - direct: the CPU time and the time for a change with direct forwarding, compared with masquerading.
 //   - limits: the cost of the per-tenant connection limits. Alone, it takes two minutes.
 package main
 
@@ -60,7 +61,7 @@ func main() {
 	flag.StringVar(&o.output, "o", "table", "output format: table or json (JSON has durations in nanoseconds, memory in bytes and latencies in microseconds)")
 	flag.BoolVar(&o.quick, "quick", false, "run a shorter benchmark with fewer samples; explicitly set flags take precedence")
 	flag.StringVar(&o.profile, "profile", "", "directory to write CPU profiles of Fairlead's data planes to")
-	flag.StringVar(&o.only, "only", "flows,traffic,changes,open,limits", "comma-separated parts of the benchmark to run")
+	flag.StringVar(&o.only, "only", "flows,traffic,changes,open,direct,limits", "comma-separated parts of the benchmark to run")
 	flag.IntVar(&o.flows, "flows", 20, fmt.Sprintf("number of times to send %d batches of packets through each load balancer", batchesPerFlush))
 	flag.IntVar(&o.rounds, "rounds", 21, "number of rounds of the traffic measurement")
 	flag.IntVar(&o.samples, "turns", 8, "number of traffic samples per load balancer and workload in each round")
@@ -83,7 +84,7 @@ func (o *options) shorten() {
 	set := map[string]bool{}
 	flag.Visit(func(f *flag.Flag) { set[f.Name] = true })
 	for name, do := range map[string]func(){
-		"only":    func() { o.only = "flows,traffic,changes,open" },
+		"only":    func() { o.only = "flows,traffic,changes,open,direct" },
 		"flows":   func() { o.flows = 5 },
 		"rounds":  func() { o.rounds = 3 },
 		"turns":   func() { o.samples = 2 },
@@ -102,8 +103,8 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	only := strings.Split(o.only, ",")
 	for _, part := range only {
-		if !slices.Contains([]string{"flows", "traffic", "changes", "open", "limits", "relay"}, part) {
-			return fmt.Errorf("-only %q: must be one of flows, traffic, changes, open, limits, relay", part)
+		if !slices.Contains([]string{"flows", "traffic", "changes", "open", "direct", "limits", "relay"}, part) {
+			return fmt.Errorf("-only %q: must be one of flows, traffic, changes, open, direct, limits, relay", part)
 		}
 	}
 	if o.rounds < 1 || o.repeats < 1 || o.samples < 1 || o.sampleDuration <= 0 || o.period <= 0 || o.frontends < 1 || o.flows < 1 {
@@ -122,6 +123,7 @@ func run(ctx context.Context, o options) (err error) {
 		{"traffic", fmt.Sprintf("measuring traffic in %d rounds of %d samples of %s", o.rounds, o.samples, o.sampleDuration), b.measureTraffic},
 		{"changes", fmt.Sprintf("measuring each configuration change %d times", o.repeats), b.measureChanges},
 		{"open", fmt.Sprintf("measuring a drain with %d open connections", o.hold), b.measureOpen},
+		{"direct", "comparing direct forwarding with masquerading", b.measureDirect},
 		{"limits", "measuring the cost of the connection limits", b.measureLimits},
 		{"relay", "measuring the cost of the relay rules", b.measureRelay},
 	} {
