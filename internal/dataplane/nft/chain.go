@@ -30,6 +30,15 @@ func (t Table) AddChains(b *nl.Batch, chains ...Chain) {
 	}
 }
 
+// ReplaceChain creates a chain, or replaces its rules if it exists.
+func (t Table) ReplaceChain(b *nl.Batch, c Chain) {
+	t.addChain(b, c)
+	b.Add(unix.NFT_MSG_DELRULE, 0, t.Family, t.ruleAttrs(c.Name))
+	for _, rule := range c.Rules {
+		t.addRule(b, c.Name, rule)
+	}
+}
+
 // DeleteChains deletes chains that no other chain refers to.
 func (t Table) DeleteChains(b *nl.Batch, chains ...Chain) {
 	for _, c := range chains {

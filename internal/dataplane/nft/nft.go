@@ -34,11 +34,13 @@ func (t Table) attrs() (a nl.Attrs) {
 	return a
 }
 
-// Add creates the table with a comment, unless it exists.
+// Add creates the table unless it exists. The comment may be empty.
 func (t Table) Add(b *nl.Batch, comment string) {
 	a := t.attrs()
 	a.U32(unix.NFTA_TABLE_FLAGS, 0)
-	a.Bytes(attrTableUserdata, encodeComment(comment))
+	if comment != "" {
+		a.Bytes(attrTableUserdata, encodeComment(comment))
+	}
 	b.Add(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, t.Family, a)
 }
 
@@ -59,6 +61,27 @@ func (t Table) Handle(c *nl.Conn) (id uint64, err error) {
 		return 0, nil
 	}
 	return id, err
+}
+
+// Comment returns the table's comment, and whether the table exists.
+func (t Table) Comment(c *nl.Conn) (comment string, exists bool, err error) {
+	err = c.Dump(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Header(t.Family, 0), nil, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
+		var name string
+		var userdata []byte
+		for kind, value := range a.All() {
+			switch kind {
+			case unix.NFTA_TABLE_NAME:
+				name = strings.TrimRight(string(value), "\x00")
+			case attrTableUserdata:
+				userdata = value
+			}
+		}
+		if name == t.Name {
+			comment, exists = DecodeComment(userdata), true
+		}
+		return nil
+	})
+	return comment, exists, err
 }
 
 func (t Table) objectAttrs(name string, kind uint32) (a nl.Attrs) {

@@ -55,7 +55,11 @@ func ByteOrders(key, value ByteOrder) []byte {
 	return binary.NativeEndian.AppendUint32(append(userdata, 1, 4), uint32(value))
 }
 
-// Set describes a named set, or a map if DataType is set. Lengths are in bytes, and each field of a
+// AnonymousSet is the Name of a constant set that belongs to one rule. The batch that adds the set must also
+// add its elements and the rule, which refers to it by its ID.
+const AnonymousSet = "__set%d"
+
+// Set describes a set, or a map if DataType is set. Lengths are in bytes, and each field of a
 // concatenation is padded to a multiple of 4.
 type Set struct {
 	Name              string
@@ -81,6 +85,9 @@ func (t Table) setAttrs(s *Set) (a nl.Attrs) {
 }
 
 func (s *Set) flags() (flags uint32) {
+	if s.Name == AnonymousSet {
+		flags |= unix.NFT_SET_ANONYMOUS | unix.NFT_SET_CONSTANT
+	}
 	if s.DataType != 0 {
 		flags |= unix.NFT_SET_MAP
 	}
@@ -160,6 +167,9 @@ type Element struct {
 func (t Table) elementListAttrs(s *Set) (a nl.Attrs) {
 	a.String(unix.NFTA_SET_ELEM_LIST_TABLE, t.Name)
 	a.String(unix.NFTA_SET_ELEM_LIST_SET, s.Name)
+	if s.Name == AnonymousSet {
+		a.U32(unix.NFTA_SET_ELEM_LIST_SET_ID, s.ID)
+	}
 	return a
 }
 

@@ -75,7 +75,7 @@ func (d *Dataplane) ensureStarted() error {
 		return err
 	}
 	d.drift = driftState{generation: id, lastRead: time.Now()}
-	if d.drift.handle, err = d.layout.handle(d.tables); err != nil {
+	if d.drift.handle, err = d.layout.table.Handle(d.tables); err != nil {
 		return err
 	}
 	d.drains.fullScan = true
@@ -244,12 +244,12 @@ func (d *Dataplane) commitAll(next *lb.Config) (replacedState, error) {
 		}
 		var r *rejectedError
 		if !errors.As(err, &r) {
-			return replacedState{}, fmt.Errorf("updating nftables table inet %s: %w", d.layout.table, err)
+			return replacedState{}, fmt.Errorf("updating nftables table inet %s: %w", d.layout.table.Name, err)
 		}
 		if !reread {
 			// Another program may have modified the table. Reload it before attributing the error to a
 			// tenant.
-			d.log.Info("kernel rejected an nftables update; reloading the table and retrying", "table", d.layout.table, "err", err)
+			d.log.Info("kernel rejected an nftables update; reloading the table and retrying", "table", d.layout.table.Name, "err", err)
 			reread = true
 			if err := d.reload(); err != nil {
 				return replacedState{}, err
@@ -261,14 +261,14 @@ func (d *Dataplane) commitAll(next *lb.Config) (replacedState, error) {
 		}
 		tenant, ok := d.revertRejected(r.owner, rejectionMessage(r))
 		if !ok {
-			return replacedState{}, fmt.Errorf("updating nftables table inet %s: %w", d.layout.table, err)
+			return replacedState{}, fmt.Errorf("updating nftables table inet %s: %w", d.layout.table.Name, err)
 		}
 		rejectedTenants[tenant] = true
 		if n >= maxRejections-1 {
 			d.revertTenants(rejectedTenants, rejectionMessage(r))
 		}
 	}
-	return replacedState{}, fmt.Errorf("updating nftables table inet %s: the kernel rejected more than %d objects", d.layout.table, maxRejections)
+	return replacedState{}, fmt.Errorf("updating nftables table inet %s: the kernel rejected more than %d objects", d.layout.table.Name, maxRejections)
 }
 
 // slotTableBatchSize limits how many new slot tables (maps from client hash to target) one

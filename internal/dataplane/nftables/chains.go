@@ -1,6 +1,7 @@
 package nftables
 
 import (
+	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )
@@ -23,40 +24,40 @@ func reset() *expr.Reject {
 }
 
 // regularChains returns the chains that have no hook and are only reached from other chains.
-func (l *layout) regularChains(w *ruleWriter) []chain {
-	out := []chain{
+func (l *layout) regularChains(w *ruleWriter) []nft.Chain {
+	out := []nft.Chain{
 		// Reject connections to a port that no load balancer uses or that has no targets.
-		{name: chainNoTarget, rules: [][]expr.Any{
+		{Name: chainNoTarget, Rules: [][]expr.Any{
 			join([]expr.Any{count(counterNoTarget)}, isTCP(), []expr.Any{reset()}),
 			{&expr.Reject{Type: unix.NFT_REJECT_ICMPX_UNREACH, Code: unix.NFT_REJECT_ICMPX_PORT_UNREACH}},
 		}},
-		{name: chainOverLimit, rules: [][]expr.Any{join(isTCP(), []expr.Any{reset()}), verdict(expr.VerdictDrop)}},
-		{name: chainDenied, rules: [][]expr.Any{
+		{Name: chainOverLimit, Rules: [][]expr.Any{join(isTCP(), []expr.Any{reset()}), verdict(expr.VerdictDrop)}},
+		{Name: chainDenied, Rules: [][]expr.Any{
 			{count(counterDenied), &expr.Verdict{Kind: expr.VerdictDrop}},
 		}},
 		// Reset TCP connections whose conntrack entry was deleted or has expired.
-		{name: chainUnknownConnection, rules: [][]expr.Any{
+		{Name: chainUnknownConnection, Rules: [][]expr.Any{
 			join([]expr.Any{count(counterUnknownConnection)}, isTCP(), []expr.Any{reset()}),
 		}},
-		{name: chainTerminate, rules: terminateRules()},
+		{Name: chainTerminate, Rules: terminateRules()},
 		l.reusedPortChain(),
 		// Masquerade Fairlead's connections, so that targets see this host's address as the source.
-		{name: chainSourceNAT, rules: [][]expr.Any{
+		{Name: chainSourceNAT, Rules: [][]expr.Any{
 			join(markBits(markMask|markPreserveSource, markBase, expr.CmpOpEq), []expr.Any{&expr.Masq{}}),
 		}},
 	}
-	invalid := chain{name: chainInvalid, rules: [][]expr.Any{
+	invalid := nft.Chain{Name: chainInvalid, Rules: [][]expr.Any{
 		join(hasPacketMark(synProxyMark), verdict(expr.VerdictAccept)),
 		// Let this host reset a target's half-open connection after floodGuard has deleted its entry.
 		// The target would otherwise ignore the next connection from the same source port.
 		join(tcpFlags(flagSyn|flagAck, flagSyn|flagAck, expr.CmpOpEq), destinationIsLocal(expr.CmpOpEq), []expr.Any{goTo(chainStraySYNACK)}),
 	}}
-	straySYNACK := chain{name: chainStraySYNACK}
+	straySYNACK := nft.Chain{Name: chainStraySYNACK}
 	for _, f := range l.families() {
-		straySYNACK.rules = append(straySYNACK.rules, f.destinationIn(f.assigned, &expr.Verdict{Kind: expr.VerdictDrop}))
+		straySYNACK.Rules = append(straySYNACK.Rules, f.destinationIn(f.assigned, &expr.Verdict{Kind: expr.VerdictDrop}))
 	}
 	for _, f := range l.families() {
-		invalid.rules = append(invalid.rules,
+		invalid.Rules = append(invalid.Rules,
 			f.destinationIn(f.assigned, &expr.Verdict{Kind: expr.VerdictDrop}),
 			join(destinationIsLocal(expr.CmpOpNeq), f.destinationIn(f.vips, &expr.Verdict{Kind: expr.VerdictDrop})),
 			// If the destination is one of the host's own addresses, drop invalid packets only on load
@@ -85,29 +86,29 @@ func (f *family) unrestrictedRule() []expr.Any { return f.markBy(f.frontends) }
 
 // markBy returns a rule that looks up the packet's destination in map s and stores the result as
 // the conntrack mark. The next chain uses that mark to select a target.
-func (f *family) markBy(s *set) []expr.Any {
+func (f *family) markBy(s *nft.Set) []expr.Any {
 	return join(f.match(), f.loadFrontendKey(), []expr.Any{
-		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: s.name},
+		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: s.Name},
 		&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true}, goTo(f.selectChain),
 	})
 }
 
 // vipChain handles connections to a load balancer address whose port is not open to all clients. It
 // enforces the port's source ranges, or rejects the connection if no load balancer uses the port.
-func (l *layout) vipChain(w *ruleWriter, f *family) chain {
+func (l *layout) vipChain(w *ruleWriter, f *family) nft.Chain {
 	others := w.protocols()
 	others.Invert = true
-	c := chain{name: f.vip, rules: [][]expr.Any{{l4proto(1), others, &expr.Verdict{Kind: expr.VerdictReturn}}}}
-	c.rules = append(c.rules,
+	c := nft.Chain{Name: f.vip, Rules: [][]expr.Any{{l4proto(1), others, &expr.Verdict{Kind: expr.VerdictReturn}}}}
+	c.Rules = append(c.Rules,
 		// nft cannot express a lookup whose key is the result of another, so the ID of the source list
 		// passes through the conntrack mark. The next rule overwrites it.
 		join(f.match(), f.loadFrontendKey(), []expr.Any{
-			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.restricted.name},
+			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.restricted.Name},
 			&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true},
 			&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
 			&expr.Byteorder{SourceRegister: 1, DestRegister: 1, Op: expr.ByteorderHton, Len: 4, Size: 4},
 			network(9, f.saddr, f.addrLen),
-			&expr.Lookup{SourceRegister: 1, SetName: f.sources.name, Invert: true}, goTo(chainDenied),
+			&expr.Lookup{SourceRegister: 1, SetName: f.sources.Name, Invert: true}, goTo(chainDenied),
 		}),
 		f.markBy(f.restrictedFrontends),
 		// No load balancer uses this port. If Fairlead added the address to the host, reject the
@@ -132,14 +133,14 @@ func isInitialSYN() []expr.Any {
 // A connection that fails over from another proxy can continue if the source IP is preserved,
 // because it hashes to the same target. A masqueraded connection would change its source address,
 // so it is reset.
-func (l *layout) selectTargetChain(w *ruleWriter, f *family) chain {
+func (l *layout) selectTargetChain(w *ruleWriter, f *family) nft.Chain {
 	rules := [][]expr.Any{{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, equal(markKey(markForKubeProxy)...), &expr.Verdict{Kind: expr.VerdictAccept}}}
 	rules = append(rules, f.splitRules()...)
 	if !l.disableLimits {
 		rules = append(rules, []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, lookup(l.limited), goTo(chainOverLimit)})
 	}
-	return chain{name: f.selectChain, rules: append(rules, [][]expr.Any{
-		join(f.match(), f.loadFrontendKey(), []expr.Any{&expr.Lookup{SourceRegister: 1, DestRegister: unix.NFT_REG_VERDICT, IsDestRegSet: true, SetName: f.idleTimeouts.name}}),
+	return nft.Chain{Name: f.selectChain, Rules: append(rules, [][]expr.Any{
+		join(f.match(), f.loadFrontendKey(), []expr.Any{&expr.Lookup{SourceRegister: 1, DestRegister: unix.NFT_REG_VERDICT, IsDestRegSet: true, SetName: f.idleTimeouts.Name}}),
 		join(markBits(markHashClientIP, 0, expr.CmpOpEq), f.selectTarget(isInitialSYN(), true)),
 		join(markBits(markPreserveSource, 0, expr.CmpOpEq), isMidStream(), []expr.Any{goTo(chainUnknownConnection)}),
 		join(markBits(markHashClientIP, 0, expr.CmpOpEq), f.selectTarget(w.isSupportedProtocol(), true)),
@@ -171,19 +172,19 @@ func terminateRules() [][]expr.Any {
 
 // baseChains returns the chains that attach to netfilter hooks. Chains of type nat see only the
 // first packet of a connection.
-func (l *layout) baseChains(w *ruleWriter) []chain {
-	filter := chain{name: "prerouting_filter", kind: "filter", hook: unix.NF_INET_PRE_ROUTING, priority: -110, rules: [][]expr.Any{
+func (l *layout) baseChains(w *ruleWriter) []nft.Chain {
+	filter := nft.Chain{Name: "prerouting_filter", Kind: "filter", Hook: unix.NF_INET_PRE_ROUTING, Priority: -110, Rules: [][]expr.Any{
 		// Accept packets of tracked connections early, unless a scan has marked the connection.
 		join(markBits(markTerminated|markTargetFailed, 0, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}),
 		join(hasState(expr.CtStateBitINVALID), []expr.Any{goTo(chainInvalid)}),
 		join(markBits(markMask|markTerminated, markBase|markTerminated, expr.CmpOpEq), []expr.Any{goTo(chainTerminate)}),
 		reusedPortRule(),
 	}}
-	outputFilter := chain{name: "output_filter", kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: -110, rules: [][]expr.Any{
+	outputFilter := nft.Chain{Name: "output_filter", Kind: "filter", Hook: unix.NF_INET_LOCAL_OUT, Priority: -110, Rules: [][]expr.Any{
 		reusedPortRule(),
 	}}
-	prerouting := chain{name: "prerouting", kind: "nat", hook: unix.NF_INET_PRE_ROUTING, priority: beforeKubeProxy}
-	output := chain{name: "output", kind: "nat", hook: unix.NF_INET_LOCAL_OUT, priority: beforeKubeProxy, rules: [][]expr.Any{
+	prerouting := nft.Chain{Name: "prerouting", Kind: "nat", Hook: unix.NF_INET_PRE_ROUTING, Priority: beforeKubeProxy}
+	output := nft.Chain{Name: "output", Kind: "nat", Hook: unix.NF_INET_LOCAL_OUT, Priority: beforeKubeProxy, Rules: [][]expr.Any{
 		// Let TCP resets pass unchanged. Fairlead's reject rules generate them for clients on this
 		// host.
 		join(tcpFlags(flagRst, flagRst, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictReturn}}),
@@ -193,35 +194,35 @@ func (l *layout) baseChains(w *ruleWriter) []chain {
 		func(f *family) []expr.Any { return f.destinationIn(f.vips, goTo(f.vip)) },
 	} {
 		for _, f := range l.families() {
-			prerouting.rules = append(prerouting.rules, find(f))
-			output.rules = append(output.rules, find(f))
+			prerouting.Rules = append(prerouting.Rules, find(f))
+			output.Rules = append(output.Rules, find(f))
 		}
 	}
 	for _, f := range l.families() {
 		// When a connection fails over from another proxy, this host has no conntrack entry for it.
 		// Drop the target's packets until a packet from the client has created the entry.
-		prerouting.rules = append(prerouting.rules, join(f.sourceIn(f.targetAddrs, nil), isMidStream(),
+		prerouting.Rules = append(prerouting.Rules, join(f.sourceIn(f.targetAddrs, nil), isMidStream(),
 			[]expr.Any{l4proto(1), transport(9, 0, 2), lookup(l.targetPorts), &expr.Verdict{Kind: expr.VerdictDrop}}))
 	}
 	// Priority 101 runs after kube-proxy's postrouting chain, so that kube-proxy can still clear its
 	// own packet mark.
-	postrouting := chain{name: "postrouting", kind: "nat", hook: unix.NF_INET_POST_ROUTING, priority: 101, rules: [][]expr.Any{
+	postrouting := nft.Chain{Name: "postrouting", Kind: "nat", Hook: unix.NF_INET_POST_ROUTING, Priority: 101, Rules: [][]expr.Any{
 		join(markBits(markMask|markPreserveSource, markBase|markPreserveSource, expr.CmpOpNeq), []expr.Any{goTo(chainSourceNAT)}),
 	}}
 	for _, f := range l.families() { // Masquerade hairpin traffic, where the client is itself a target.
-		postrouting.rules = append(postrouting.rules, f.sourceIn(f.targetAddrs, &expr.Masq{}))
+		postrouting.Rules = append(postrouting.Rules, f.sourceIn(f.targetAddrs, &expr.Masq{}))
 	}
 	// Masquerade locally generated packets (no input interface) whose source is a load balancer
 	// address, because replies to that address may reach another proxy.
-	postrouting.rules = append(postrouting.rules, []expr.Any{&expr.Meta{Key: expr.MetaKeyIIF, Register: 1}, unequal(u32le(0)...), &expr.Verdict{Kind: expr.VerdictAccept}})
+	postrouting.Rules = append(postrouting.Rules, []expr.Any{&expr.Meta{Key: expr.MetaKeyIIF, Register: 1}, unequal(u32le(0)...), &expr.Verdict{Kind: expr.VerdictAccept}})
 	for _, f := range l.families() {
-		postrouting.rules = append(postrouting.rules, f.sourceIn(f.vips, &expr.Masq{}))
+		postrouting.Rules = append(postrouting.Rules, f.sourceIn(f.vips, &expr.Masq{}))
 	}
 	// Disable connection tracking for the packets that this process sends to provoke a reply on an
 	// idle connection that must be reset (see prober).
-	probe := chain{name: "probe", kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: beforeConntrack, rules: [][]expr.Any{
+	probe := nft.Chain{Name: "probe", Kind: "filter", Hook: unix.NF_INET_LOCAL_OUT, Priority: beforeConntrack, Rules: [][]expr.Any{
 		join(hasPacketMark(probeMark), []expr.Any{&expr.Notrack{}}),
 	}}
-	return []chain{filter, outputFilter, prerouting, output, postrouting, probe,
+	return []nft.Chain{filter, outputFilter, prerouting, output, postrouting, probe,
 		l.localChain(w, "prerouting_local", unix.NF_INET_PRE_ROUTING), l.localChain(w, "output_local", unix.NF_INET_LOCAL_OUT)}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"github.com/google/nftables/expr"
@@ -62,7 +63,7 @@ func (d *Dataplane) idleTimeoutOf(f *lb.Frontend) idleTimeout {
 }
 
 // addTo creates the object and the chain. Both may already exist.
-func (t idleTimeout) addTo(b *nl.Batch, table string) {
+func (t idleTimeout) addTo(b *nl.Batch, table nft.Table) {
 	var data nl.Attrs
 	data.Bytes(nftaTimeoutFamily, []byte{0, unix.NFPROTO_INET})
 	data.U8(nftaTimeoutProtocol, t.protocol)
@@ -74,23 +75,16 @@ func (t idleTimeout) addTo(b *nl.Batch, table string) {
 		data.U32(timeoutUDPReplied, t.seconds)
 	}
 	data.End(policy)
-	addObject(b, table, t.chain(), objectTimeout, data)
-
-	w := &ruleWriter{b: b, table: table}
-	w.addChain(chain{name: t.chain()})
-	var flush nl.Attrs
-	flush.String(unix.NFTA_RULE_TABLE, table)
-	flush.String(unix.NFTA_RULE_CHAIN, t.chain())
-	b.Add(unix.NFT_MSG_DELRULE, 0, unix.NFPROTO_INET, flush)
-	w.addRule(t.chain(), []expr.Any{&expr.Objref{Type: objectTimeout, Name: t.chain()}})
+	table.AddObject(b, t.chain(), objectTimeout, data)
+	table.ReplaceChain(b, nft.Chain{Name: t.chain(), Rules: [][]expr.Any{{&expr.Objref{Type: objectTimeout, Name: t.chain()}}}})
 }
 
 // supportsTimeouts reports whether the kernel has ct timeout objects. It sends an empty one, which
 // such a kernel rejects as invalid rather than unknown, so nothing is ever committed.
 func supportsTimeouts(c *nl.Conn) bool {
-	const name = "fairlead_feature_test"
+	table := inetTable("fairlead_feature_test")
 	b := &nl.Batch{}
-	b.Add(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, unix.NFPROTO_INET, tableAttrs(name))
-	addObject(b, name, name, objectTimeout, nil)
+	table.Add(b, "")
+	table.AddObject(b, table.Name, objectTimeout, nil)
 	return errors.Is(c.Commit(b), unix.EINVAL)
 }

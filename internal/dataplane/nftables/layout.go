@@ -6,8 +6,8 @@ import (
 	"hash/fnv"
 	"net/netip"
 	"slices"
-	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
@@ -29,22 +29,22 @@ type family struct {
 	saddr            uint32 // offset of the source address in the network header
 	daddr            uint32
 	typeofAddress    []byte
-	frontends, ports *set
-	slots            *set
-	vips             *set
+	frontends, ports *nft.Set
+	slots            *nft.Set
+	vips             *nft.Set
 	reply            pathCheck
 	// splitMarks and splitPorts hold the buckets of the frontends with weighted backends.
-	splitMarks, splitPorts *set
+	splitMarks, splitPorts *nft.Set
 	// assigned holds the load balancer addresses that Fairlead itself added to the host.
-	assigned    *set
-	targetAddrs *set
+	assigned    *nft.Set
+	targetAddrs *nft.Set
 	// restrictedFrontends replaces the frontends map for load balancer ports that accept only certain
 	// client IP ranges. The rules consult it after checking the client's address.
-	restrictedFrontends *set
+	restrictedFrontends *nft.Set
 	// restricted maps each such port to the ID of its sourceList, and sources holds the ranges by ID.
-	restricted, sources *set
+	restricted, sources *nft.Set
 	// idleTimeouts maps a port to the chain that sets its conntrack timeout.
-	idleTimeouts                *set
+	idleTimeouts                *nft.Set
 	registers                   registers
 	vip, selectChain, translate string // chain names
 }
@@ -56,78 +56,45 @@ type registers struct {
 	hashSource, hashPort uint32
 }
 
-// Data type IDs that `nft list` uses to format set elements.
-const (
-	typeMark    = 19
-	typeIPv4    = 7
-	typeIPv6    = 8
-	typeService = 13
-	typeProto   = 12
-	typeInteger = 4
-	typeBits    = 6
-)
-
-func concat(types ...uint32) (out uint32) {
-	for _, t := range types {
-		out = out<<typeBits | t
-	}
-	return out
-}
-
-// set is a named set or map of the table.
-type set struct {
-	name            string
-	keyType, keyLen uint32
-	dataType        uint32
-	dataLen         uint32
-	interval        []uint32 // field lengths of the key, for sets that match ranges on several fields
-	counter         bool
-	userdata        []byte
-	id              uint32
-	// timeout is the lifetime of elements that the packet rules add. It is 0 if elements do not
-	// expire.
-	timeout time.Duration
-}
-
-func (s *set) isMap() bool { return s.dataType != 0 }
-
 // layout describes the static part of the table: its sets, chains and rules, without set elements.
 type layout struct {
-	table  string
+	table  nft.Table
 	v4, v6 *family
 	// targetPorts holds the target ports of load balancers that preserve client IPs. The key also
 	// includes the protocol, because the kernel stores a port-only set as a bitmap, which is slow to
 	// update.
-	targetPorts *set
-	marks       *set
-	sets        []*set
+	targetPorts *nft.Set
+	marks       *nft.Set
+	sets        []*nft.Set
 	version     string
 
 	forward pathCheck
 	// reused holds the marks of the entries for which reusedPortChain has just dropped a SYN.
-	reused *set
+	reused *nft.Set
 
 	// limited holds the marks of tenants that are at their connection limit.
-	limited       *set
+	limited       *nft.Set
 	disableLimits bool
 }
 
+func inetTable(name string) nft.Table { return nft.Table{Family: unix.NFPROTO_INET, Name: name} }
+
 func newLayout(table string) *layout {
-	l := &layout{table: table}
+	l := &layout{table: inetTable(table)}
 	l.v4 = l.newFamily(family{
-		suffix: "4", nfproto: unix.NFPROTO_IPV4, addrType: typeIPv4, addrLen: 4, saddr: 12, daddr: 16,
+		suffix: "4", nfproto: unix.NFPROTO_IPV4, addrType: nft.TypeIPv4, addrLen: 4, saddr: 12, daddr: 16,
 		typeofAddress: typeofPayload(0x0c, 0x0c), vip: "vip4", selectChain: "select_target4", translate: "translate4",
 		registers: registers{proto: 9, port: 10, hashSource: 14, hashPort: 15},
 	})
 	l.v6 = l.newFamily(family{
-		suffix: "6", nfproto: unix.NFPROTO_IPV6, addrType: typeIPv6, addrLen: 16, saddr: 8, daddr: 24,
+		suffix: "6", nfproto: unix.NFPROTO_IPV6, addrType: nft.TypeIPv6, addrLen: 16, saddr: 8, daddr: 24,
 		typeofAddress: typeofPayload(0x0d, 0x09), vip: "vip6", selectChain: "select_target6", translate: "translate6",
 		registers: registers{proto: 2, port: 13, hashSource: 14, hashPort: 18},
 	})
-	l.targetPorts = l.add(&set{name: "target_ports", keyType: concat(typeProto, typeService), keyLen: 8})
-	l.marks = l.add(&set{name: "marks", keyType: typeMark, keyLen: 4, userdata: userdataHost})
-	l.limited = l.add(&set{name: "limited", keyType: typeMark, keyLen: 4, timeout: limitTimeout, counter: true, userdata: userdataHost})
-	l.reused = l.add(&set{name: "reused", keyType: typeMark, keyLen: 4, timeout: reuseTimeout, userdata: userdataHost})
+	l.targetPorts = l.add(&nft.Set{Name: "target_ports", KeyType: nft.Concat(nft.TypeProtocol, nft.TypePort), KeyLen: 8})
+	l.marks = l.add(&nft.Set{Name: "marks", KeyType: nft.TypeMark, KeyLen: 4, Userdata: userdataHost})
+	l.limited = l.add(&nft.Set{Name: "limited", KeyType: nft.TypeMark, KeyLen: 4, Timeout: limitTimeout, Counter: true, Userdata: userdataHost})
+	l.reused = l.add(&nft.Set{Name: "reused", KeyType: nft.TypeMark, KeyLen: 4, Timeout: reuseTimeout, Userdata: userdataHost})
 	l.forward = l.newForwardCheck()
 	l.v4.reply = l.newReplyCheck(l.v4)
 	l.v6.reply = l.newReplyCheck(l.v6)
@@ -139,35 +106,35 @@ func newLayout(table string) *layout {
 	return l
 }
 
-func (l *layout) add(s *set) *set {
-	s.id = uint32(len(l.sets) + 1)
+func (l *layout) add(s *nft.Set) *nft.Set {
+	s.ID = uint32(len(l.sets) + 1)
 	l.sets = append(l.sets, s)
 	return s
 }
 
 func (l *layout) newFamily(f family) *family {
-	frontend := concat(f.addrType, typeProto, typeService)
+	frontend := nft.Concat(f.addrType, nft.TypeProtocol, nft.TypePort)
 	length := uint32(f.addrLen) + 8
-	f.frontends = l.add(&set{name: "frontends" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, counter: true, userdata: userdataHostData})
-	f.ports = l.add(&set{name: "ports" + f.suffix, keyType: frontend, keyLen: length, dataType: typeService, dataLen: 2, userdata: userdataNetData})
-	f.slots = l.add(&set{name: "slots" + f.suffix, keyType: concat(typeMark, typeInteger), keyLen: 8, dataType: f.addrType, dataLen: uint32(f.addrLen), userdata: userdataTypeof(userdataNetData, f.typeofAddress, typeofMark, typeofHash)})
-	f.vips = l.add(&set{name: "vips" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
-	f.assigned = l.add(&set{name: "assigned" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
-	f.targetAddrs = l.add(&set{name: "targets" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
-	f.restrictedFrontends = l.add(&set{name: "restricted_frontends" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, counter: true, userdata: userdataHostData})
-	f.restricted = l.add(&set{name: "restricted" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, userdata: userdataHostData})
-	f.sources = l.add(&set{name: "sources" + f.suffix, keyType: concat(typeMark, f.addrType), keyLen: 4 + uint32(f.addrLen), interval: []uint32{4, uint32(f.addrLen)}})
-	f.idleTimeouts = l.add(&set{name: "idle_timeouts" + f.suffix, keyType: frontend, keyLen: length, dataType: unix.NFT_DATA_VERDICT})
-	bucket, key := concat(frontend, typeInteger), [][]byte{f.typeofAddress, typeofProtocol, typeofPort, typeofHash}
-	f.splitMarks = l.add(&set{name: "split_marks" + f.suffix, keyType: bucket, keyLen: length + 4, dataType: typeMark, dataLen: 4, userdata: userdataTypeof(userdataHostData, typeofMark, key...)})
-	f.splitPorts = l.add(&set{name: "split_ports" + f.suffix, keyType: bucket, keyLen: length + 4, dataType: typeService, dataLen: 2, userdata: userdataTypeof(userdataNetData, typeofPort, key...)})
+	f.frontends = l.add(&nft.Set{Name: "frontends" + f.suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Counter: true, Userdata: userdataHostData})
+	f.ports = l.add(&nft.Set{Name: "ports" + f.suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypePort, DataLen: 2, Userdata: userdataNetData})
+	f.slots = l.add(&nft.Set{Name: "slots" + f.suffix, KeyType: nft.Concat(nft.TypeMark, nft.TypeInteger), KeyLen: 8, DataType: f.addrType, DataLen: uint32(f.addrLen), Userdata: userdataTypeof(userdataNetData, f.typeofAddress, typeofMark, typeofHash)})
+	f.vips = l.add(&nft.Set{Name: "vips" + f.suffix, KeyType: f.addrType, KeyLen: uint32(f.addrLen), Userdata: userdataNet})
+	f.assigned = l.add(&nft.Set{Name: "assigned" + f.suffix, KeyType: f.addrType, KeyLen: uint32(f.addrLen), Userdata: userdataNet})
+	f.targetAddrs = l.add(&nft.Set{Name: "targets" + f.suffix, KeyType: f.addrType, KeyLen: uint32(f.addrLen), Userdata: userdataNet})
+	f.restrictedFrontends = l.add(&nft.Set{Name: "restricted_frontends" + f.suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Counter: true, Userdata: userdataHostData})
+	f.restricted = l.add(&nft.Set{Name: "restricted" + f.suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Userdata: userdataHostData})
+	f.sources = l.add(&nft.Set{Name: "sources" + f.suffix, KeyType: nft.Concat(nft.TypeMark, f.addrType), KeyLen: 4 + uint32(f.addrLen), Interval: []uint32{4, uint32(f.addrLen)}})
+	f.idleTimeouts = l.add(&nft.Set{Name: "idle_timeouts" + f.suffix, KeyType: frontend, KeyLen: length, DataType: unix.NFT_DATA_VERDICT})
+	bucket, key := nft.Concat(frontend, nft.TypeInteger), [][]byte{f.typeofAddress, typeofProtocol, typeofPort, typeofHash}
+	f.splitMarks = l.add(&nft.Set{Name: "split_marks" + f.suffix, KeyType: bucket, KeyLen: length + 4, DataType: nft.TypeMark, DataLen: 4, Userdata: userdataTypeof(userdataHostData, typeofMark, key...)})
+	f.splitPorts = l.add(&nft.Set{Name: "split_ports" + f.suffix, KeyType: bucket, KeyLen: length + 4, DataType: nft.TypePort, DataLen: 2, Userdata: userdataTypeof(userdataNetData, typeofPort, key...)})
 	return &f
 }
 
 // frontends returns the nftables maps that have one element, with a connection counter, per load
 // balancer port.
-func (l *layout) frontends() []*set {
-	return []*set{l.v4.frontends, l.v4.restrictedFrontends, l.v6.frontends, l.v6.restrictedFrontends}
+func (l *layout) frontends() []*nft.Set {
+	return []*nft.Set{l.v4.frontends, l.v4.restrictedFrontends, l.v6.frontends, l.v6.restrictedFrontends}
 }
 
 func (l *layout) familyOf(a netip.Addr) *family {

@@ -11,6 +11,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
@@ -216,18 +217,18 @@ func (l *limiter) count(capacity int, crowded bool) error {
 // block makes the set contain the marks of the given tenants, and adds the connections that the set
 // has refused to usage.
 func (l *limiter) block(atLimit map[lb.TenantID]bool, usage map[lb.TenantID]dataplane.Usage) error {
-	d, have := l.d, map[mark]dumpedElement{}
-	if err := d.layout.elements(d.counts, d.layout.limited, func(e dumpedElement) { have[markOf(e.key)] = e }); err != nil {
-		return fmt.Errorf("reading set %s: %w", d.layout.limited.name, err)
+	d, have := l.d, map[mark]nft.Element{}
+	if err := d.layout.table.Elements(d.counts, d.layout.limited, func(e nft.Element) { have[markOf(e.Key)] = e }); err != nil {
+		return fmt.Errorf("reading set %s: %w", d.layout.limited.Name, err)
 	}
 	tenants, c, blocked := l.d.tenantsByMark(), newChange(d.layout), map[mark]uint64{}
 	for m, e := range have {
 		if u, ok := usage[tenants[m]]; ok {
-			u.Rejected += e.packets - min(l.blocked[m], e.packets)
+			u.Rejected += e.Packets - min(l.blocked[m], e.Packets)
 			usage[tenants[m]] = u
 		}
-		blocked[m] = e.packets
-		if !atLimit[tenants[m]] || e.expires < limitTimeout/2 {
+		blocked[m] = e.Packets
+		if !atLimit[tenants[m]] || e.Expires < limitTimeout/2 {
 			c.delete(d.layout.limited, owner{}, markKey(m))
 			delete(have, m)
 		}

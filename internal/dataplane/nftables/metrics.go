@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sys/unix"
 )
 
 // metrics is a Prometheus collector that reads the kernel's counters on each scrape.
@@ -37,7 +37,7 @@ type frontendCounter struct {
 	kernel, before uint64
 	// set and mark identify the frontend's nftables map element. If either changes, the element was
 	// replaced.
-	set  *set
+	set  *nft.Set
 	mark mark
 	// direct is the last value of the counter for directly forwarded connections.
 	direct uint64
@@ -159,18 +159,18 @@ func (m *metrics) collectFloodedPorts(out chan<- prometheus.Metric, served map[l
 func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.Socket]lb.FrontendID) {
 	seen := make(map[lb.FrontendID]frontendCounter, len(served))
 	for _, set := range m.d.layout.frontends() {
-		err := m.d.layout.elements(m.d.reads, set, func(e dumpedElement) {
-			at, ok := socketOf(e.key)
+		err := m.d.layout.table.Elements(m.d.reads, set, func(e nft.Element) {
+			at, ok := socketOf(e.Key)
 			id, known := served[at]
-			if !ok || !known || markOf(e.value) == markForKubeProxy { // Package direct has counted these.
+			if !ok || !known || markOf(e.Value) == markForKubeProxy { // Package direct has counted these.
 				return
 			}
 			c := m.seen[id]
-			if mark := markOf(e.value); e.packets < c.kernel || set != c.set || mark != c.mark { // The nftables map element was replaced, which reset its counter.
+			if mark := markOf(e.Value); e.Packets < c.kernel || set != c.set || mark != c.mark { // The nftables map element was replaced, which reset its counter.
 				c.before += c.kernel
 				c.set, c.mark = set, mark
 			}
-			c.kernel = e.packets
+			c.kernel = e.Packets
 			seen[id] = c
 		})
 		if err == nil {
@@ -221,26 +221,13 @@ func (m *metrics) addDirectConnections(seen map[lb.FrontendID]frontendCounter, s
 }
 
 func (m *metrics) collectRejected(out chan<- prometheus.Metric, deniedDirectly uint64) {
-	var a nl.Attrs
-	a.String(unix.NFTA_OBJ_TABLE, m.d.layout.table)
-	a.U32(unix.NFTA_OBJ_TYPE, objectCounter)
-	err := m.d.reads.Dump(nl.Tables<<8|unix.NFT_MSG_GETOBJ, nl.Header(unix.NFPROTO_INET, 0), a, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
-		var name string
-		var n uint64
-		for t, v := range a.All() {
-			switch t {
-			case unix.NFTA_OBJ_NAME:
-				name = decodeString(v)
-			case unix.NFTA_OBJ_DATA:
-				n = decodeCounter(v)
-			}
-		}
+	counts, err := m.d.layout.table.Counters(m.d.reads)
+	for name, n := range counts {
 		if name == counterDenied {
 			n += deniedDirectly
 		}
 		out <- prometheus.MustNewConstMetric(m.rejected, prometheus.CounterValue, float64(n), name)
-		return nil
-	})
+	}
 	if err != nil && !errors.Is(err, nl.ErrInterrupted) {
 		m.failures.Inc()
 	}

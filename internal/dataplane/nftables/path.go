@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"fairlead.dev/fairlead/internal/dataplane/segment"
 	"fairlead.dev/fairlead/internal/lb"
 	"github.com/google/nftables/expr"
@@ -35,58 +36,58 @@ const (
 // the time of the last connection attempt in one nftables set, and the time of the last success in
 // another. Attempts long after the last success indicate a fault.
 type pathCheck struct {
-	attempted, succeeded *set
+	attempted, succeeded *nft.Set
 	lag                  time.Duration
 }
 
 // newForwardCheck returns the check for dropped connections. Its keys are conntrack marks.
 func (l *layout) newForwardCheck() pathCheck {
-	marks := func(name string) *set {
-		return l.add(&set{name: name, keyType: typeMark, keyLen: 4, timeout: pathTimeout, userdata: userdataHost})
+	marks := func(name string) *nft.Set {
+		return l.add(&nft.Set{Name: name, KeyType: nft.TypeMark, KeyLen: 4, Timeout: pathTimeout, Userdata: userdataHost})
 	}
 	return pathCheck{attempted: marks("forward_attempted"), succeeded: marks("forward_succeeded"), lag: forwardLag}
 }
 
 // newReplyCheck returns the check for missing replies. Its keys are a conntrack mark and a target address.
 func (l *layout) newReplyCheck(f *family) pathCheck {
-	targets := func(name string) *set {
-		return l.add(&set{name: name + f.suffix, keyType: concat(typeMark, f.addrType), keyLen: 4 + uint32(f.addrLen), timeout: pathTimeout})
+	targets := func(name string) *nft.Set {
+		return l.add(&nft.Set{Name: name + f.suffix, KeyType: nft.Concat(nft.TypeMark, f.addrType), KeyLen: 4 + uint32(f.addrLen), Timeout: pathTimeout})
 	}
 	return pathCheck{attempted: targets("reply_attempted"), succeeded: targets("reply_succeeded"), lag: replyLag}
 }
 
 // recordTarget adds the conntrack mark and the address at an offset of the network header to s, or
 // renews their timeout.
-func (f *family) recordTarget(s *set, offset uint32) []expr.Any {
+func (f *family) recordTarget(s *nft.Set, offset uint32) []expr.Any {
 	return join(f.match(), []expr.Any{
 		&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
 		network(9, offset, f.addrLen),
-		&expr.Dynset{SrcRegKey: 1, SetName: s.name, Operation: unix.NFT_DYNSET_OP_UPDATE},
+		&expr.Dynset{SrcRegKey: 1, SetName: s.Name, Operation: unix.NFT_DYNSET_OP_UPDATE},
 	})
 }
 
 // pathChains returns two chains that run before and after all other forward chains, including those
 // of iptables-legacy. A packet that reaches only the first was dropped by the host's firewall.
-func (l *layout) pathChains() []chain {
+func (l *layout) pathChains() []nft.Chain {
 	isNew := hasState(expr.CtStateBitNEW)
 	isReply := []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equal(1)}
 	ours := markBits(markMask, markBase, expr.CmpOpEq)
 	hidesSource := markBits(markMask|markPreserveSource, markBase|markPreserveSource, expr.CmpOpNeq)
 
-	first := chain{name: "forward_first", kind: "filter", hook: unix.NF_INET_FORWARD, priority: math.MinInt16, rules: [][]expr.Any{
+	first := nft.Chain{Name: "forward_first", Kind: "filter", Hook: unix.NF_INET_FORWARD, Priority: math.MinInt16, Rules: [][]expr.Any{
 		join(isNew, ours, recordMark(l.forward.attempted)),
 	}}
-	last := chain{name: "forward_last", kind: "filter", hook: unix.NF_INET_FORWARD, priority: math.MaxInt16, rules: [][]expr.Any{
+	last := nft.Chain{Name: "forward_last", Kind: "filter", Hook: unix.NF_INET_FORWARD, Priority: math.MaxInt16, Rules: [][]expr.Any{
 		join(isNew, ours, recordMark(l.forward.succeeded)),
 		join(hidesSource, verdict(expr.VerdictAccept)),
 	}}
 	for _, f := range l.families() {
-		last.rules = append(last.rules,
+		last.Rules = append(last.Rules,
 			join(isNew, isInitialSYN(), f.recordTarget(f.reply.attempted, f.daddr)),
 			join(isReply, tcpFlags(flagSyn|flagRst, 0, expr.CmpOpNeq), f.recordTarget(f.reply.succeeded, f.saddr)),
 		)
 	}
-	return []chain{first, last}
+	return []nft.Chain{first, last}
 }
 
 // pathKey is a key of a pathCheck. target is unset in the forward check.
@@ -117,17 +118,17 @@ func (d *Dataplane) readLost(c pathCheck) (map[pathKey]time.Time, error) {
 }
 
 // readLastSeen returns when the rules last recorded each key in s.
-func (d *Dataplane) readLastSeen(s *set) (seen map[pathKey]time.Time, isFull bool, err error) {
+func (d *Dataplane) readLastSeen(s *nft.Set) (seen map[pathKey]time.Time, isFull bool, err error) {
 	seen = map[pathKey]time.Time{}
 	now, elements := time.Now(), 0
-	err = d.layout.elements(d.reads, s, func(e dumpedElement) {
+	err = d.layout.table.Elements(d.reads, s, func(e nft.Element) {
 		elements++
-		key := pathKey{mark: markOf(e.key[:4]).withoutState()}
-		key.target, _ = netip.AddrFromSlice(e.key[4:])
-		seen[key] = latest(seen[key], now.Add(e.expires-pathTimeout))
+		key := pathKey{mark: markOf(e.Key[:4]).withoutState()}
+		key.target, _ = netip.AddrFromSlice(e.Key[4:])
+		seen[key] = latest(seen[key], now.Add(e.Expires-pathTimeout))
 	})
 	if err != nil {
-		return nil, false, fmt.Errorf("reading set %s: %w", s.name, err)
+		return nil, false, fmt.Errorf("reading set %s: %w", s.Name, err)
 	}
 	return seen, elements >= crowdedPathSet, nil
 }

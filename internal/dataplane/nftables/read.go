@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
-	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
@@ -90,30 +90,15 @@ func (l *layout) read(c *nl.Conn) (*kernelState, error) {
 func (l *layout) readOnce(c *nl.Conn) (*kernelState, error) {
 	r := &kernelState{sockets: map[lb.Socket]*kernelSocket{}, slotTables: map[mark]*kernelSlotTable{}, vips: map[netip.Addr]bool{}, assigned: map[netip.Addr]bool{}, targetAddrs: map[netip.Addr]bool{}, targetPorts: map[uint16]bool{}}
 	r.sources = map[sourceListKey][]string{}
-	var foreign bool
-	err := c.Dump(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Header(unix.NFPROTO_INET, 0), nil, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
-		var name, note string
-		for t, v := range a.All() {
-			switch t {
-			case unix.NFTA_TABLE_NAME:
-				name = decodeString(v)
-			case nftaTableUserdata:
-				note = decodeComment(v)
-			}
-		}
-		if name == l.table {
-			r.exists = true
-			foreign = !strings.HasPrefix(note, commentPrefix)
-			r.current = note == commentPrefix+l.version
-		}
-		return nil
-	})
+	comment, exists, err := l.table.Comment(c)
 	if err != nil {
 		return nil, fmt.Errorf("listing nftables tables: %w", err)
 	}
-	if foreign {
-		return nil, fmt.Errorf("nftables table inet %s %w", l.table, errForeign)
+	if exists && !strings.HasPrefix(comment, commentPrefix) {
+		return nil, fmt.Errorf("nftables table inet %s %w", l.table.Name, errForeign)
 	}
+	r.exists = exists
+	r.current = comment == commentPrefix+l.version
 	if !r.exists {
 		return r, nil
 	}
@@ -121,14 +106,14 @@ func (l *layout) readOnce(c *nl.Conn) (*kernelState, error) {
 	// and addresses, which open connections may still use.
 	sets := l.sets
 	if !r.current {
-		sets = []*set{l.marks, l.v4.vips, l.v6.vips}
+		sets = []*nft.Set{l.marks, l.v4.vips, l.v6.vips}
 	}
 	for _, s := range sets {
-		if err := l.elements(c, s, r.recorder(l, s)); err != nil {
+		if err := l.table.Elements(c, s, r.recorder(l, s)); err != nil {
 			if !r.current && errors.Is(err, unix.ENOENT) {
 				continue
 			}
-			return nil, fmt.Errorf("reading nftables set %s: %w", s.name, err)
+			return nil, fmt.Errorf("reading nftables set %s: %w", s.Name, err)
 		}
 	}
 	return r, nil
@@ -136,102 +121,18 @@ func (l *layout) readOnce(c *nl.Conn) (*kernelState, error) {
 
 func decodeString(b []byte) string { return strings.TrimRight(string(b), "\x00") }
 
-// dumpedElement is a set element read from the kernel. Its slices are valid only during the dump
-// callback.
-type dumpedElement struct {
-	key, last, value []byte
-	comment          string
-	packets          uint64
-	expires          time.Duration
-}
-
-func (l *layout) elements(c *nl.Conn, s *set, each func(dumpedElement)) error {
-	var a nl.Attrs
-	a.String(unix.NFTA_SET_ELEM_LIST_TABLE, l.table)
-	a.String(unix.NFTA_SET_ELEM_LIST_SET, s.name)
-	return c.Dump(nl.Tables<<8|unix.NFT_MSG_GETSETELEM, nl.Header(unix.NFPROTO_INET, 0), a, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
-		for t, list := range a.All() {
-			if t != unix.NFTA_SET_ELEM_LIST_ELEMENTS {
-				continue
-			}
-			for _, e := range nl.Attrs(list).All() {
-				each(decode(e))
-			}
-		}
-		return nil
-	})
-}
-
-func decode(e []byte) (out dumpedElement) {
-	for t, v := range nl.Attrs(e).All() {
-		switch t {
-		case unix.NFTA_SET_ELEM_KEY:
-			out.key = decodeValue(v)
-		case nftaElemKeyEnd:
-			out.last = decodeValue(v)
-		case unix.NFTA_SET_ELEM_DATA:
-			out.value = decodeValue(v)
-		case unix.NFTA_SET_ELEM_EXPIRATION:
-			out.expires = time.Duration(binary.BigEndian.Uint64(v)) * time.Millisecond
-		case nftaElemUserdata:
-			out.comment = decodeComment(v)
-		case unix.NFTA_SET_ELEM_EXPR:
-			out.packets = decodeCounterExpr(v)
-		case nftaElemExpressions:
-			for _, x := range nl.Attrs(v).All() {
-				out.packets = decodeCounterExpr(x)
-			}
-		}
-	}
-	return out
-}
-
-// decodeValue returns a value, or the chain name of a verdict.
-func decodeValue(v []byte) []byte {
-	for t, b := range nl.Attrs(v).All() {
-		if t == unix.NFTA_DATA_VALUE {
-			return b
-		}
-		for t, name := range nl.Attrs(b).All() {
-			if t == unix.NFTA_VERDICT_CHAIN {
-				return name
-			}
-		}
-	}
-	return nil
-}
-
-// decodeCounterExpr returns the packet count of a counter expression.
-func decodeCounterExpr(v []byte) (n uint64) {
-	for t, b := range nl.Attrs(v).All() {
-		if t == unix.NFTA_EXPR_DATA {
-			n = decodeCounter(b)
-		}
-	}
-	return n
-}
-
-func decodeCounter(v []byte) (n uint64) {
-	for t, b := range nl.Attrs(v).All() {
-		if t == nftaCounterPackets && len(b) == 8 {
-			n = binary.BigEndian.Uint64(b)
-		}
-	}
-	return n
-}
-
 // recorder returns a callback that stores in r each element that is read from the nftables set s.
-func (r *kernelState) recorder(l *layout, s *set) func(dumpedElement) {
+func (r *kernelState) recorder(l *layout, s *nft.Set) func(nft.Element) {
 	if s == l.marks {
-		return func(e dumpedElement) {
-			g := r.slotTable(markOf(e.key))
-			g.listed, g.comment = true, e.comment
+		return func(e nft.Element) {
+			g := r.slotTable(markOf(e.Key))
+			g.listed, g.comment = true, e.Comment
 		}
 	}
 	if s == l.targetPorts {
-		return func(e dumpedElement) {
-			if len(e.key) == 8 {
-				r.targetPorts[binary.BigEndian.Uint16(e.key[4:])] = true
+		return func(e nft.Element) {
+			if len(e.Key) == 8 {
+				r.targetPorts[binary.BigEndian.Uint16(e.Key[4:])] = true
 			}
 		}
 	}
@@ -240,70 +141,70 @@ func (r *kernelState) recorder(l *layout, s *set) func(dumpedElement) {
 			return record
 		}
 	}
-	return func(dumpedElement) {}
+	return func(nft.Element) {}
 }
 
-func (r *kernelState) familyRecorder(f *family, set *set) func(dumpedElement) {
-	withSocket := func(e dumpedElement, record func(*kernelSocket)) {
-		if at, ok := socketOf(e.key); ok {
+func (r *kernelState) familyRecorder(f *family, set *nft.Set) func(nft.Element) {
+	withSocket := func(e nft.Element, record func(*kernelSocket)) {
+		if at, ok := socketOf(e.Key); ok {
 			record(r.socket(at))
 		}
 	}
-	address := func(to map[netip.Addr]bool) func(dumpedElement) {
-		return func(e dumpedElement) {
-			if a, ok := netip.AddrFromSlice(e.key); ok {
+	address := func(to map[netip.Addr]bool) func(nft.Element) {
+		return func(e nft.Element) {
+			if a, ok := netip.AddrFromSlice(e.Key); ok {
 				to[a] = true
 			}
 		}
 	}
 	switch set {
 	case f.sources:
-		return func(e dumpedElement) {
-			if len(e.key) == int(set.keyLen) {
-				k := sourceListKey{f, binary.BigEndian.Uint32(e.key)}
-				r.sources[k] = append(r.sources[k], string(e.key[4:])+cmp.Or(string(e.last), string(e.key))[4:])
+		return func(e nft.Element) {
+			if len(e.Key) == int(set.KeyLen) {
+				k := sourceListKey{f, binary.BigEndian.Uint32(e.Key)}
+				r.sources[k] = append(r.sources[k], string(e.Key[4:])+cmp.Or(string(e.Last), string(e.Key))[4:])
 			}
 		}
 	case f.idleTimeouts:
-		return func(e dumpedElement) {
-			withSocket(e, func(s *kernelSocket) { s.idle = parseIdleChain(decodeString(e.value)) })
+		return func(e nft.Element) {
+			withSocket(e, func(s *kernelSocket) { s.idle = parseIdleChain(decodeString(e.Value)) })
 		}
 	case f.frontends, f.restrictedFrontends:
-		return func(e dumpedElement) {
+		return func(e nft.Element) {
 			withSocket(e, func(s *kernelSocket) {
-				s.mark, s.comment, s.accepts = markOf(e.value), e.comment, e.packets
+				s.mark, s.comment, s.accepts = markOf(e.Value), e.Comment, e.Packets
 				s.inFrontends, s.inRestrictedFrontends = s.inFrontends || set == f.frontends, s.inRestrictedFrontends || set == f.restrictedFrontends
 			})
 		}
 	case f.ports:
-		return func(e dumpedElement) {
+		return func(e nft.Element) {
 			withSocket(e, func(s *kernelSocket) {
-				if len(e.value) >= 2 {
-					s.port, s.hasPort = binary.BigEndian.Uint16(e.value), true
+				if len(e.Value) >= 2 {
+					s.port, s.hasPort = binary.BigEndian.Uint16(e.Value), true
 				}
 			})
 		}
 	case f.splitMarks, f.splitPorts:
-		return func(e dumpedElement) {
-			withSocket(dumpedElement{key: e.key[:max(len(e.key)-4, 0)]}, func(s *kernelSocket) {
-				if b := s.bucket(e.key); set == f.splitMarks {
-					b.mark = markOf(e.value)
-				} else if len(e.value) >= 2 {
-					b.port = binary.BigEndian.Uint16(e.value)
+		return func(e nft.Element) {
+			withSocket(nft.Element{Key: e.Key[:max(len(e.Key)-4, 0)]}, func(s *kernelSocket) {
+				if b := s.bucket(e.Key); set == f.splitMarks {
+					b.mark = markOf(e.Value)
+				} else if len(e.Value) >= 2 {
+					b.port = binary.BigEndian.Uint16(e.Value)
 				}
 			})
 		}
 	case f.restricted:
-		return func(e dumpedElement) {
-			withSocket(e, func(s *kernelSocket) { s.sources = sourceListKey{f, uint32(markOf(e.value))} })
+		return func(e nft.Element) {
+			withSocket(e, func(s *kernelSocket) { s.sources = sourceListKey{f, uint32(markOf(e.Value))} })
 		}
 	case f.slots:
-		return func(e dumpedElement) {
-			a, ok := netip.AddrFromSlice(e.value)
-			if !ok || len(e.key) != 8 {
+		return func(e nft.Element) {
+			a, ok := netip.AddrFromSlice(e.Value)
+			if !ok || len(e.Key) != 8 {
 				return
 			}
-			g, i := r.slotTable(markOf(e.key)), int(binary.NativeEndian.Uint32(e.key[4:]))
+			g, i := r.slotTable(markOf(e.Key)), int(binary.NativeEndian.Uint32(e.Key[4:]))
 			for i >= len(g.slots) {
 				g.slots = append(g.slots, make([]netip.Addr, max(slots, i+1)-len(g.slots))...)
 			}

@@ -50,21 +50,6 @@ func generation(c *nl.Conn) (id uint32, err error) {
 	return id, err
 }
 
-// handle returns the kernel's ID for the table, or 0 if the table does not exist.
-func (l *layout) handle(c *nl.Conn) (id uint64, err error) {
-	err = c.Get(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Header(unix.NFPROTO_INET, 0), tableAttrs(l.table), nl.HeaderLen, func(_ []byte, a nl.Attrs) {
-		for t, v := range a.All() {
-			if t == nftaTableHandle && len(v) == 8 {
-				id = binary.BigEndian.Uint64(v)
-			}
-		}
-	})
-	if errors.Is(err, unix.ENOENT) {
-		return 0, nil
-	}
-	return id, err
-}
-
 // commit applies c and records whether another program has changed the ruleset in the meantime.
 func (d *Dataplane) commit(c *change) error {
 	if c.empty() {
@@ -81,8 +66,8 @@ func (d *Dataplane) commit(c *change) error {
 	d.drift.generation = id
 	d.drift.commits++
 	if c.createTable {
-		if d.drift.handle, err = d.layout.handle(d.tables); err != nil {
-			return fmt.Errorf("reading nftables table inet %s: %w", d.layout.table, err)
+		if d.drift.handle, err = d.layout.table.Handle(d.tables); err != nil {
+			return fmt.Errorf("reading nftables table inet %s: %w", d.layout.table.Name, err)
 		}
 	}
 	return nil
@@ -106,7 +91,7 @@ func (d *Dataplane) checkDrift(now time.Time) {
 		err = d.compare(commits)
 	}
 	if err != nil && !errors.Is(err, nl.ErrInterrupted) {
-		d.log.Error("failed to verify or repair the nftables table", "table", d.layout.table, "err", err)
+		d.log.Error("failed to verify or repair the nftables table", "table", d.layout.table.Name, "err", err)
 	}
 }
 
@@ -131,7 +116,7 @@ func (d *Dataplane) compare(commits int) error {
 	if r.current && d.matches(r) {
 		return nil
 	}
-	d.log.Warn("nftables table was modified by another program; repairing it", "table", d.layout.table)
+	d.log.Warn("nftables table was modified by another program; repairing it", "table", d.layout.table.Name)
 	return d.restore()
 }
 
@@ -199,12 +184,12 @@ func (d *Dataplane) checkGeneration(now time.Time) (full bool, err error) {
 	}
 	if id != d.drift.generation {
 		d.drift.generation, d.drift.changed = id, true
-		handle, err := d.layout.handle(d.tables)
+		handle, err := d.layout.table.Handle(d.tables)
 		if err != nil {
 			return false, err
 		}
 		if handle != d.drift.handle {
-			d.log.Warn("nftables table was deleted by another program; recreating it", "table", d.layout.table)
+			d.log.Warn("nftables table was deleted by another program; recreating it", "table", d.layout.table.Name)
 			return false, d.restore()
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/wake"
 	"github.com/google/nftables/expr"
@@ -26,8 +27,8 @@ func reusedPortRule() []expr.Any {
 }
 
 // reusedPortChain drops the SYN and requests a scan, because a rule cannot delete a conntrack entry.
-func (l *layout) reusedPortChain() chain {
-	return chain{name: chainReusedPort, rules: [][]expr.Any{
+func (l *layout) reusedPortChain() nft.Chain {
+	return nft.Chain{Name: chainReusedPort, Rules: [][]expr.Any{
 		setMarkBits(markClientReset, markClientReset),
 		recordMark(l.reused),
 		verdict(expr.VerdictDrop),
@@ -38,7 +39,7 @@ func (l *layout) reusedPortChain() chain {
 func (d *Dataplane) flushReusedPorts() {
 	var marks []mark
 	// checkDrift reports and repairs a table that cannot be read.
-	_ = d.layout.elements(d.reads, d.layout.reused, func(e dumpedElement) { marks = append(marks, markOf(e.key)) })
+	_ = d.layout.table.Elements(d.reads, d.layout.reused, func(e nft.Element) { marks = append(marks, markOf(e.Key)) })
 	if len(marks) == 0 {
 		return
 	}

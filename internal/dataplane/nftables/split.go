@@ -3,6 +3,7 @@ package nftables
 import (
 	"slices"
 
+	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"fairlead.dev/fairlead/internal/lb"
 	"github.com/google/nftables/expr"
 )
@@ -85,7 +86,7 @@ func (s *socket) appendBucketDiff(c *change, f *family, want, have []bucket) {
 
 // lookUpBucket hashes the client and loads its bucket's value in map s into register 1. The
 // frontend's key must already be loaded.
-func (f *family) lookUpBucket(s *set, byFlow bool) []expr.Any {
+func (f *family) lookUpBucket(s *nft.Set, byFlow bool) []expr.Any {
 	const source = 16 // The first register after the longest key.
 	length := uint32(f.addrLen)
 	load := []expr.Any{network(source, f.saddr, f.addrLen)}
@@ -94,7 +95,7 @@ func (f *family) lookUpBucket(s *set, byFlow bool) []expr.Any {
 	}
 	return append(load,
 		&expr.Hash{SourceRegister: source, DestRegister: 10 + uint32(f.addrLen)/4, Length: length, Modulus: slots, Seed: splitSeed, Type: expr.HashTypeJenkins},
-		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: s.name})
+		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: s.Name})
 }
 
 // splitRules returns the rules that replace a mark without a slot table ID by that of a backend.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -250,7 +251,7 @@ func (s *socket) appendDiff(c *change, l *layout) {
 	}
 	same := have.mark == want.mark && have.comment == want.comment
 	for _, m := range []struct {
-		set        *set
+		set        *nft.Set
 		have, want bool
 	}{{f.frontends, have.inFrontends, want.inFrontends}, {f.restrictedFrontends, have.inRestrictedFrontends, want.inRestrictedFrontends}} {
 		if m.have && !(m.want && same) {
@@ -291,6 +292,6 @@ func (t *targetPort) appendDiff(c *change, l *layout) {
 	c.update(l.targetPorts, targetPortKey(t.port), t.have, t.refs > 0)
 }
 
-func (a *address) appendDiff(c *change, s *set) {
+func (a *address) appendDiff(c *change, s *nft.Set) {
 	c.update(s, a.addr.AsSlice(), a.have, a.refs > 0)
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"github.com/google/nftables/expr"
@@ -55,9 +56,9 @@ type synProxy struct {
 // synProxySets holds the sets of one IP family. Each has an element for every protected port.
 type synProxySets struct {
 	// syns counts the clients' SYNs, and opened those that the kernel sends toward the targets.
-	syns, opened *set
+	syns, opened *nft.Set
 	// cookies outlives the others by cookieTimeout.
-	cookies *set
+	cookies *nft.Set
 }
 
 // protectedPort is what the table says about one port.
@@ -68,7 +69,7 @@ type protectedPort struct {
 	syns, opened uint64
 }
 
-func synProxyTable(mainTable string) string { return mainTable + "_synproxy" }
+func synProxyTable(main nft.Table) nft.Table { return inetTable(main.Name + "_synproxy") }
 
 func newSYNProxy(d *Dataplane) *synProxy {
 	p := &synProxy{
@@ -78,13 +79,13 @@ func newSYNProxy(d *Dataplane) *synProxy {
 		mayExist: true,
 	}
 	for _, f := range d.layout.families() {
-		ports := func(name string, timeout time.Duration) *set {
-			return p.layout.add(&set{
-				name:    name + f.suffix,
-				keyType: f.frontends.keyType,
-				keyLen:  f.frontends.keyLen,
-				timeout: timeout,
-				counter: true,
+		ports := func(name string, timeout time.Duration) *nft.Set {
+			return p.layout.add(&nft.Set{
+				Name:    name + f.suffix,
+				KeyType: f.frontends.KeyType,
+				KeyLen:  f.frontends.KeyLen,
+				Timeout: timeout,
+				Counter: true,
 			})
 		}
 		p.sets[f] = synProxySets{
@@ -102,14 +103,14 @@ func newSYNProxy(d *Dataplane) *synProxy {
 //  2. mark_acks marks the client's ACK, and skip_nat keeps the main table from resetting it. Then input or
 //     forward checks the cookie.
 //  3. The kernel sends a new SYN in the client's name, which count_opened counts.
-func (p *synProxy) chains() []chain {
-	untrackSYNs := chain{name: "untrack_syns", kind: "filter", hook: unix.NF_INET_PRE_ROUTING, priority: beforeConntrack}
-	markACKs := chain{name: "mark_acks", kind: "filter", hook: unix.NF_INET_PRE_ROUTING, priority: afterRelay}
-	skipNAT := chain{name: "skip_nat", kind: "nat", hook: unix.NF_INET_PRE_ROUTING, priority: afterRelay}
-	countOpened := chain{name: "count_opened", kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: beforeConntrack}
+func (p *synProxy) chains() []nft.Chain {
+	untrackSYNs := nft.Chain{Name: "untrack_syns", Kind: "filter", Hook: unix.NF_INET_PRE_ROUTING, Priority: beforeConntrack}
+	markACKs := nft.Chain{Name: "mark_acks", Kind: "filter", Hook: unix.NF_INET_PRE_ROUTING, Priority: afterRelay}
+	skipNAT := nft.Chain{Name: "skip_nat", Kind: "nat", Hook: unix.NF_INET_PRE_ROUTING, Priority: afterRelay}
+	countOpened := nft.Chain{Name: "count_opened", Kind: "filter", Hook: unix.NF_INET_LOCAL_OUT, Priority: beforeConntrack}
 	// A load balancer address may or may not be assigned to the host.
-	input := chain{name: "input", kind: "filter", hook: unix.NF_INET_LOCAL_IN, priority: beforeConntrack}
-	forward := chain{name: "forward", kind: "filter", hook: unix.NF_INET_FORWARD, priority: beforeConntrack}
+	input := nft.Chain{Name: "input", Kind: "filter", Hook: unix.NF_INET_LOCAL_IN, Priority: beforeConntrack}
+	forward := nft.Chain{Name: "forward", Kind: "filter", Hook: unix.NF_INET_FORWARD, Priority: beforeConntrack}
 
 	isPlainACK := tcpFlags(flagFin|flagSyn|flagRst|flagAck, flagAck, expr.CmpOpEq)
 	setMark := []expr.Any{
@@ -120,7 +121,7 @@ func (p *synProxy) chains() []chain {
 
 	for _, f := range p.d.layout.families() {
 		sets := p.sets[f]
-		portIn := func(s *set) []expr.Any { return join(f.match(), f.loadFrontendKey(), []expr.Any{lookup(s)}) }
+		portIn := func(s *nft.Set) []expr.Any { return join(f.match(), f.loadFrontendKey(), []expr.Any{lookup(s)}) }
 		// Only the first NAT chain that translates a connection applies, even if it changes nothing.
 		keepDestination := []expr.Any{
 			network(1, f.daddr, f.addrLen),
@@ -129,18 +130,18 @@ func (p *synProxy) chains() []chain {
 		hasNoConnection := hasState(expr.CtStateBitNEW | expr.CtStateBitINVALID)
 		answerSYN := join(hasState(expr.CtStateBitUNTRACKED), isInitialSYN(), portIn(sets.cookies), proxy)
 
-		untrackSYNs.rules = append(untrackSYNs.rules, join(isInitialSYN(), portIn(sets.syns), []expr.Any{&expr.Notrack{}}))
-		markACKs.rules = append(markACKs.rules, join(hasNoConnection, isPlainACK, portIn(sets.cookies), setMark))
-		skipNAT.rules = append(skipNAT.rules, join(hasPacketMark(synProxyMark), f.match(), keepDestination))
-		countOpened.rules = append(countOpened.rules, join(isInitialSYN(), portIn(sets.opened)))
-		input.rules = append(input.rules, answerSYN)
-		forward.rules = append(forward.rules, answerSYN)
+		untrackSYNs.Rules = append(untrackSYNs.Rules, join(isInitialSYN(), portIn(sets.syns), []expr.Any{&expr.Notrack{}}))
+		markACKs.Rules = append(markACKs.Rules, join(hasNoConnection, isPlainACK, portIn(sets.cookies), setMark))
+		skipNAT.Rules = append(skipNAT.Rules, join(hasPacketMark(synProxyMark), f.match(), keepDestination))
+		countOpened.Rules = append(countOpened.Rules, join(isInitialSYN(), portIn(sets.opened)))
+		input.Rules = append(input.Rules, answerSYN)
+		forward.Rules = append(forward.Rules, answerSYN)
 	}
 
 	checkCookie := join(hasPacketMark(synProxyMark), isTCP(), proxy)
-	input.rules = append(input.rules, checkCookie)
-	forward.rules = append(forward.rules, checkCookie)
-	return []chain{untrackSYNs, markACKs, skipNAT, countOpened, input, forward}
+	input.Rules = append(input.Rules, checkCookie)
+	forward.Rules = append(forward.Rules, checkCookie)
+	return []nft.Chain{untrackSYNs, markACKs, skipNAT, countOpened, input, forward}
 }
 
 // sync protects the flooded ports, and renews the protection of those whose flood continues. It
@@ -150,9 +151,9 @@ func (p *synProxy) sync(flooded []lb.Socket) error {
 		return nil
 	}
 
-	handle, err := p.layout.handle(p.d.counts)
+	handle, err := p.layout.table.Handle(p.d.counts)
 	if err != nil {
-		return fmt.Errorf("looking up nftables table inet %s: %w", p.layout.table, err)
+		return fmt.Errorf("looking up nftables table inet %s: %w", p.layout.table.Name, err)
 	}
 	exists := handle != 0
 	ports := map[lb.Socket]protectedPort{}
@@ -187,9 +188,9 @@ func (p *synProxy) sync(flooded []lb.Socket) error {
 func (p *synProxy) read() (map[lb.Socket]protectedPort, error) {
 	ports := map[lb.Socket]protectedPort{}
 	var errs []error
-	readSet := func(s *set, update func(*protectedPort, dumpedElement)) {
-		errs = append(errs, p.layout.elements(p.d.counts, s, func(e dumpedElement) {
-			at, _ := socketOf(e.key)
+	readSet := func(s *nft.Set, update func(*protectedPort, nft.Element)) {
+		errs = append(errs, p.layout.table.Elements(p.d.counts, s, func(e nft.Element) {
+			at, _ := socketOf(e.Key)
 			port := ports[at]
 			update(&port, e)
 			ports[at] = port
@@ -197,15 +198,15 @@ func (p *synProxy) read() (map[lb.Socket]protectedPort, error) {
 	}
 
 	for _, sets := range p.sets {
-		readSet(sets.cookies, func(*protectedPort, dumpedElement) {})
-		readSet(sets.opened, func(port *protectedPort, e dumpedElement) { port.opened = e.packets })
-		readSet(sets.syns, func(port *protectedPort, e dumpedElement) {
-			port.syns = e.packets
-			port.remaining = e.expires
+		readSet(sets.cookies, func(*protectedPort, nft.Element) {})
+		readSet(sets.opened, func(port *protectedPort, e nft.Element) { port.opened = e.Packets })
+		readSet(sets.syns, func(port *protectedPort, e nft.Element) {
+			port.syns = e.Packets
+			port.remaining = e.Expires
 		})
 	}
 	if err := errors.Join(errs...); err != nil {
-		return nil, fmt.Errorf("reading nftables table inet %s: %w", p.layout.table, err)
+		return nil, fmt.Errorf("reading nftables table inet %s: %w", p.layout.table.Name, err)
 	}
 	return ports, nil
 }
@@ -243,20 +244,14 @@ func (p *synProxy) hasRoute(at lb.Socket) bool {
 
 func (p *synProxy) createTable() error {
 	b := &nl.Batch{}
-	b.Add(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, unix.NFPROTO_INET, tableAttrs(p.layout.table))
+	p.layout.table.Add(b, "")
 	for _, s := range p.layout.sets {
-		p.layout.addSet(b, s)
+		p.layout.table.AddSet(b, s)
 	}
+	p.layout.table.AddChains(b, p.chains()...)
 
-	w := &ruleWriter{b: b, table: p.layout.table}
-	for _, c := range p.chains() {
-		w.addChain(c)
-		for _, rule := range c.rules {
-			w.addRule(c.name, rule)
-		}
-	}
 	if err := p.d.counts.Commit(b); err != nil {
-		return fmt.Errorf("creating nftables table inet %s (requires the kernel module nft_synproxy): %w", p.layout.table, err)
+		return fmt.Errorf("creating nftables table inet %s (requires the kernel module nft_synproxy): %w", p.layout.table.Name, err)
 	}
 	return nil
 }
@@ -283,7 +278,7 @@ func (p *synProxy) renew(ports []lb.Socket, existing map[lb.Socket]protectedPort
 			p.d.log.Warn("answering a SYN flood with SYN cookies", "address", at.Address, "port", at.Port)
 		}
 
-		for _, s := range []*set{sets.syns, sets.opened, sets.cookies} {
+		for _, s := range []*nft.Set{sets.syns, sets.opened, sets.cookies} {
 			c.add(s, owner{}, key, nil, "")
 		}
 	}
@@ -298,12 +293,12 @@ func (d *Dataplane) serves(at lb.Socket) bool {
 	return s != nil && s.have != nil
 }
 
-// deleteTable deletes an inet table. It returns nil if the table does not exist.
-func deleteTable(c *nl.Conn, name string) error {
+// deleteTable deletes a table. It returns nil if the table does not exist.
+func deleteTable(c *nl.Conn, table nft.Table) error {
 	b := &nl.Batch{}
-	b.Add(unix.NFT_MSG_DELTABLE, 0, unix.NFPROTO_INET, tableAttrs(name))
+	table.Delete(b)
 	if err := c.Commit(b); err != nil && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("deleting nftables table inet %s: %w", name, err)
+		return fmt.Errorf("deleting nftables table inet %s: %w", table.Name, err)
 	}
 	return nil
 }

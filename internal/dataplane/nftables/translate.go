@@ -3,6 +3,7 @@ package nftables
 import (
 	"net/netip"
 
+	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
@@ -24,27 +25,27 @@ const (
 // translateChain returns the chain that rewrites the destination port of a new connection to the
 // target port. It has one rule per protocol, because a protocol-independent rule loses its checksum
 // update when the ruleset is saved and reloaded with nft.
-func (f *family) translateChain() chain {
+func (f *family) translateChain() nft.Chain {
 	key := []expr.Any{f.originalDestination(), l4proto(f.registers.proto), transport(f.registers.port, 2, 2)}
-	c := chain{name: f.translate}
+	c := nft.Chain{Name: f.translate}
 	for _, p := range ipProtocols {
-		c.rules = append(c.rules, join(isProtocol(p), key, f.setDestinationPort(), []expr.Any{goTo("dnat" + f.suffix)}))
+		c.Rules = append(c.Rules, join(isProtocol(p), key, f.setDestinationPort(), []expr.Any{goTo("dnat" + f.suffix)}))
 	}
 	for _, hash := range []mark{0, markHashClientIP} {
 		for _, p := range ipProtocols {
-			c.rules = append(c.rules, join(markBits(markHashClientIP, hash, expr.CmpOpEq), isProtocol(p), f.match(), key,
+			c.Rules = append(c.Rules, join(markBits(markHashClientIP, hash, expr.CmpOpEq), isProtocol(p), f.match(), key,
 				f.lookUpBucket(f.splitPorts, hash == 0), []expr.Any{writeDestinationPort(), goTo("dnat" + f.suffix)}))
 		}
 	}
-	c.rules = append(c.rules, verdict(expr.VerdictDrop)) // No rule matched, so the port was removed while the packet was being processed.
+	c.Rules = append(c.Rules, verdict(expr.VerdictDrop)) // No rule matched, so the port was removed while the packet was being processed.
 	return c
 }
 
 // dnatChain returns the chain that applies DNAT to the selected target. It skips targets on this
 // host: a connection can be translated only once, and kube-proxy must do that if the target is a
 // node port.
-func (f *family) dnatChain(w *ruleWriter) chain {
-	return chain{name: "dnat" + f.suffix, rules: [][]expr.Any{
+func (f *family) dnatChain(w *ruleWriter) nft.Chain {
+	return nft.Chain{Name: "dnat" + f.suffix, Rules: [][]expr.Any{
 		join(destinationIsLocal(expr.CmpOpEq), setMarkBits(markDelegated, markDelegated), verdict(expr.VerdictAccept)),
 		f.dnat(w),
 	}}
@@ -53,8 +54,8 @@ func (f *family) dnatChain(w *ruleWriter) chain {
 // localChain returns a NAT chain that runs after kube-proxy's chains. It applies DNAT to
 // connections to a target on this host, unless kube-proxy has already handled them as node port
 // traffic.
-func (l *layout) localChain(w *ruleWriter, name string, hook uint32) chain {
-	return chain{name: name, kind: "nat", hook: hook, priority: afterKubeProxy, rules: [][]expr.Any{
+func (l *layout) localChain(w *ruleWriter, name string, hook uint32) nft.Chain {
+	return nft.Chain{Name: name, Kind: "nat", Hook: hook, Priority: afterKubeProxy, Rules: [][]expr.Any{
 		join(markBits(markMask|markDelegated, markBase|markDelegated, expr.CmpOpNeq), verdict(expr.VerdictAccept)),
 		setMarkBits(markDelegated, 0),
 		l.v4.dnat(w),
@@ -81,15 +82,15 @@ func (f *family) originalDestination() expr.Any {
 	a.U32(unix.NFTA_CT_KEY, key)
 	a.U32(unix.NFTA_CT_DREG, 1)
 	a.U8(unix.NFTA_CT_DIRECTION, 0)
-	return rawExpr{name: "ct", attrs: a}
+	return nft.RawExpr{Name: "ct", Attrs: a}
 }
 
 // setDestinationAddress writes register 1 to the packet's destination address.
 func (f *family) setDestinationAddress() expr.Any {
 	e := writePayload(unix.NFT_PAYLOAD_NETWORK_HEADER, f.daddr, uint32(f.addrLen))
 	if f.nfproto == unix.NFPROTO_IPV4 {
-		e.attrs.U32(unix.NFTA_PAYLOAD_CSUM_TYPE, unix.NFT_PAYLOAD_CSUM_INET)
-		e.attrs.U32(unix.NFTA_PAYLOAD_CSUM_OFFSET, 10)
+		e.Attrs.U32(unix.NFTA_PAYLOAD_CSUM_TYPE, unix.NFT_PAYLOAD_CSUM_INET)
+		e.Attrs.U32(unix.NFTA_PAYLOAD_CSUM_OFFSET, 10)
 	}
 	return e
 }
@@ -98,7 +99,7 @@ func (f *family) setDestinationAddress() expr.Any {
 // writes the matching target port to the packet.
 func (f *family) setDestinationPort() []expr.Any {
 	return []expr.Any{
-		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.ports.name},
+		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.ports.Name},
 		writeDestinationPort(),
 	}
 }
@@ -107,14 +108,14 @@ func writeDestinationPort() expr.Any { return writePayload(unix.NFT_PAYLOAD_TRAN
 
 // writePayload writes register 1 to a header and updates the TCP or UDP checksum. A UDP checksum of
 // zero stays zero. The NAT that follows recomputes the SCTP checksum.
-func writePayload(base, offset, length uint32) rawExpr {
+func writePayload(base, offset, length uint32) nft.RawExpr {
 	var a nl.Attrs
 	a.U32(unix.NFTA_PAYLOAD_SREG, 1)
 	a.U32(unix.NFTA_PAYLOAD_BASE, base)
 	a.U32(unix.NFTA_PAYLOAD_OFFSET, offset)
 	a.U32(unix.NFTA_PAYLOAD_LEN, length)
 	a.U32(unix.NFTA_PAYLOAD_CSUM_FLAGS, unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR)
-	return rawExpr{name: "payload", attrs: a}
+	return nft.RawExpr{Name: "payload", Attrs: a}
 }
 
 // localTargets caches data for delegatedTarget during one conntrack scan.
