@@ -131,7 +131,11 @@ func (l *layout) errorChain(f *family) nft.Chain {
 // selectRules replace a profile's mark with the node of the client's slot. The slot is empty only while a
 // transaction replaces it.
 func (l *layout) selectRules(fields flowFields) []rule {
-	return append(fields.markFromSlot(l.slots, leaveChain()), drop())
+	isClosed := packetMark().hasBits(markProfile.bytes(), mark(closedProfileID).bytes())
+	return append(fields.markFromSlot(l.slots, leaveChain()),
+		join(isClosed, load(constant(markRefuse)), setMark(), leaveChain()),
+		drop(),
+	)
 }
 
 // sendChain delivers a packet to the node in its mark.

@@ -54,6 +54,10 @@ const (
 	cacheIDs              = 1 << 14
 	profileIDs            = 1 << 16
 	markCache        mark = (cacheIDs - 1) << cacheShift
+	markProfile      mark = profileIDs - 1
+	// closedProfileID identifies the profile of removed frontends. It has no slots, which makes it cheap to
+	// create. A rule refuses its new flows instead.
+	closedProfileID = 0
 
 	// markLocal sends a packet to this host's IP stack.
 	markLocal mark = 1 << 31

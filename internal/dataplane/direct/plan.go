@@ -166,11 +166,6 @@ func (f *Forwarder) closeFrontend(id lb.FrontendID, now time.Time) {
 
 	c, timeout := front.profile.cache, front.profile.key.drainTimeout
 	p := f.ensureProfile(c, profileKey{})
-	if p == nil {
-		f.dropFrontend(front)
-		return
-	}
-
 	f.byPool.remove(poolRef(front.Frontend), front)
 	f.moveFrontend(front, p)
 	front.closed = &drain{since: now, timeout: timeout}
@@ -235,9 +230,11 @@ func (f *Forwarder) ensureProfile(c *cache, key profileKey) *profile {
 	if p := c.profiles[key]; p != nil {
 		return p
 	}
-	id := c.profileIDs.allocate()
-	if id == 0 {
-		return nil
+	id := closedProfileID
+	if key != (profileKey{}) {
+		if id = c.profileIDs.allocate(); id == 0 {
+			return nil
+		}
 	}
 
 	p := &profile{key: key, cache: c, mark: c.mark | mark(id), frontends: map[*frontend]struct{}{}}
@@ -364,10 +361,11 @@ func (f *Forwarder) locateNode(n *node) {
 
 // chooseNodes computes p.want.
 func (f *Forwarder) chooseNodes(p *profile) {
-	var eligible []lb.Target
-	if p.group != nil {
-		eligible = lb.Eligible(p.group.Group, p.pool, f.config.Health)
+	if p.group == nil { // See closedProfileID.
+		return
 	}
+
+	eligible := lb.Eligible(p.group.Group, p.pool, f.config.Health)
 	fallback := markRefuse
 	if len(eligible) > 0 {
 		fallback = markUnreachable
