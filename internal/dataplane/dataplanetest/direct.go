@@ -142,7 +142,7 @@ func testDirectAccess(w *testEnv, p *proxy) {
 	// Removed frontends keep their connections, unless the tenant is suspended.
 	p.apply()
 	w.expectAlive("connection to a removed port", allowed)
-	w.expectUnreachable(client(1), vip(1, 80))
+	w.expectRejected(client(1), vip(1, 80))
 	if p.observe().Closing[services[0].id()] == 0 {
 		w.Error("the removed port's connections are not counted")
 	}
