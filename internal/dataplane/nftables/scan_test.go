@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/direct"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -18,6 +19,7 @@ func TestZeroCountRequiresCompleteScan(t *testing.T) {
 	at := drainingRouteKey{socket: lb.Socket{Address: netip.MustParseAddr("198.51.100.1"), Protocol: lb.TCP, Port: 80}}
 	frontend := lb.FrontendID{Address: at.socket.Address, Port: 80}
 	d := &Dataplane{drains: newDrainState(), byMark: map[mark]*slotTable{}, changed: make(chan struct{}, 1)}
+	d.direct = direct.New(direct.Options{})
 	d.observation.Store(&dataplane.Observation{})
 	d.drains.drainingTargets[key] = &drainingTarget{tenant: "t", target: targetID, since: now}
 	d.drains.drainingRoutes[at] = &drainingRoute{drainingRouteKey: at, id: frontend, since: now}
