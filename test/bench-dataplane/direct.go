@@ -38,6 +38,7 @@ var (
 		{serverSide, flagACK, 200},
 		{clientSide, flagACK, 0},
 	}
+	// downloadPhase yields the separate costs of a full segment and of an ACK.
 	downloadPhase = slices.Repeat([]segment{{serverSide, flagACK, segmentSize}, {clientSide, flagACK, 0}}, downloadSteps)
 	closePhase    = []segment{
 		{clientSide, flagFIN | flagACK, 0},

@@ -62,7 +62,7 @@ func main() {
 	flag.BoolVar(&o.quick, "quick", false, "run a shorter benchmark with fewer samples; explicitly set flags take precedence")
 	flag.StringVar(&o.profile, "profile", "", "directory to write CPU profiles of Fairlead's data planes to")
 	flag.StringVar(&o.only, "only", "flows,traffic,changes,open,direct,limits", "comma-separated parts of the benchmark to run")
-	flag.IntVar(&o.flows, "flows", 20, fmt.Sprintf("number of times to send %d batches of packets through each load balancer", batchesPerFlush))
+	flag.IntVar(&o.flows, "flows", 20, fmt.Sprintf("number of times to send %d batches of packets, or %d of connections, through each load balancer", batchesPerFlush, roundsPerFlowsFlag))
 	flag.IntVar(&o.rounds, "rounds", 21, "number of rounds of the traffic measurement")
 	flag.IntVar(&o.samples, "turns", 8, "number of traffic samples per load balancer and workload in each round")
 	flag.DurationVar(&o.sampleDuration, "turn", 250*time.Millisecond, "duration of each traffic sample")
