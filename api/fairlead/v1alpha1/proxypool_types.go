@@ -16,7 +16,8 @@ type Heartbeat struct {
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
 	Interval *metav1.Duration `json:"interval,omitempty"`
-	// port is the UDP port of the heartbeats. Defaults to 7980.
+	// port is the UDP port of the heartbeats, and the TCP port on which proxies share directly
+	// forwarded flows. Defaults to 7980.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535
