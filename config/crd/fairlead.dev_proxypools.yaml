@@ -198,8 +198,9 @@ spec:
                       rule: duration(self) >= duration('10ms') && duration(self) <=
                         duration('2s')
                   port:
-                    description: port is the UDP port of the heartbeats. Defaults
-                      to 7980.
+                    description: |-
+                      port is the UDP port of the heartbeats, and the TCP port on which proxies share directly
+                      forwarded flows. Defaults to 7980.
                     format: int32
                     maximum: 65535
                     minimum: 1
