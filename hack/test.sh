@@ -20,7 +20,7 @@ unit() {
 # prerequisites (make targets, or commands that hack/deps.sh installs) and the packages.
 e2e() {
   part cluster "cluster-images conformance-suite metallb pebble dehydrated" test/cluster
-  part dataplane "nft conntrack ethtool ip" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,hostports,nl,returnpath} \
+  part dataplane "nft conntrack ethtool ip" internal/dataplane/{dataplanetest,nftables,direct,builtin,hostaddr,hostports,nl,returnpath} \
     test/framework/{netns,traffic}
   part http "envoy nginx nft ip" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce

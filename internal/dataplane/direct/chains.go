@@ -67,6 +67,7 @@ func (l *layout) sharedChains(f *family) []nft.Chain {
 		l.admitChain(f),
 		l.forwardedChain(f),
 		l.errorChain(f),
+		l.fragmentChain(f),
 		l.sendChain(f),
 		f.newChain(f.chain("select"), l.selectRules(own)...),
 		f.newChain(f.chain("sample"),
@@ -86,7 +87,7 @@ func (l *layout) receiveChain(f *family) nft.Chain {
 	)
 	return f.newChain(f.chain("receive"),
 		join(own.socket(), markFrom(f.frontends), goTo(f.chain("admit"))),
-		join(f.isLaterFragment(), f.datagram(), markFrom(f.fragments), goTo(f.chain("send"))),
+		join(f.isLaterFragment(), f.datagram(), markFrom(f.fragments), goTo(f.chain("fragment"))),
 		join(f.isICMPError(), f.quotedFlow().socket(), markFrom(f.frontends), goTo(f.chain("error"))),
 		join(answersProbe, load(own.port), record(l.answered, 0), drop()),
 	)
@@ -125,6 +126,16 @@ func (l *layout) errorChain(f *family) nft.Chain {
 		join(network(f.ttl, 1).inRange(lowestReturnedTTL, forwardedTTL), goTo(f.chain("forwarded"))),
 		dispatch(f.errorCaches),
 		drop(),
+	)
+}
+
+// fragmentChain passes a later fragment to the node that got the first one. Sending resets the TTL, so a
+// fragment that a node sends back would otherwise loop forever.
+func (l *layout) fragmentChain(f *family) nft.Chain {
+	return f.newChain(f.chain("fragment"),
+		join(network(f.ttl, 1).is(forwardedTTL), acceptUnmarked()),
+		join(network(f.ttl, 1).inRange(lowestReturnedTTL, forwardedTTL), drop()),
+		goTo(f.chain("send")),
 	)
 }
 

@@ -65,7 +65,7 @@ type Forwarder struct {
 	probed   map[lb.FrontendID]*lb.Frontend
 	verdicts map[*lb.Group]verdict
 	// peerFlows holds the displaced flows of each peer.
-	peerFlows map[string][]dataplane.Flow
+	peerFlows map[string]flowsBySocket
 	// displacedIsStale is true if a cache's displaced flows may have changed since they were published.
 	displacedIsStale bool
 	// delegationChanges holds the sockets for which the result of IsDelegated may have changed.
@@ -86,7 +86,7 @@ func New(o Options) *Forwarder {
 		wakeScanner:      make(chan struct{}, 1),
 		wakeProber:       make(chan struct{}, 1),
 		done:             make(chan struct{}),
-		peerFlows:        map[string][]dataplane.Flow{},
+		peerFlows:        map[string]flowsBySocket{},
 	}
 	f.reset()
 	f.observation.Store(&dataplane.Observation{})

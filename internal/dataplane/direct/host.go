@@ -48,6 +48,9 @@ func (h *host) locate(address netip.Addr) (best location) {
 	bestBits := -1
 	for _, d := range h.devices {
 		for _, subnet := range d.subnets {
+			if isBroadcast(subnet, address) {
+				return location{} // Every host on the subnet would get the packets.
+			}
 			if subnet.Contains(address) && subnet.Bits() > bestBits {
 				best = location{device: d.index, source: subnet.Addr()}
 				bestBits = subnet.Bits()
@@ -55,6 +58,11 @@ func (h *host) locate(address netip.Addr) (best location) {
 		}
 	}
 	return best
+}
+
+// isBroadcast reports whether address is the broadcast address of a subnet. A /31 has none.
+func isBroadcast(subnet netip.Prefix, address netip.Addr) bool {
+	return address.Is4() && subnet.Bits() < 31 && subnet.Contains(address) && !subnet.Contains(address.Next())
 }
 
 func (h *host) hasSameDevices(other *host) bool {

@@ -10,6 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/lb"
 )
 
 // settleDelay is how long the new node of a slot is pending. It covers a handshake with a retransmission.
@@ -405,7 +406,8 @@ func (p *profile) sourceElements() (elements []nft.Element) {
 
 // savedFlow is an entry of a table that is being replaced.
 type savedFlow struct {
-	key flowKey
+	key    flowKey
+	tenant lb.TenantID
 	// set is setFlows, setClosing or setLearned.
 	set     string
 	target  netip.Addr
@@ -422,14 +424,14 @@ func (f *Forwarder) saveFlows() (flows []savedFlow, err error) {
 		addresses := map[mark]netip.Addr{}
 		read(family.nodes, func(e nft.Element) { addresses[decodeMark(e.Key)], _ = netip.AddrFromSlice(e.Value) })
 
-		var caches []mark
-		read(family.caches, func(e nft.Element) { caches = append(caches, decodeMark(e.Key)) })
+		tenants := map[mark]lb.TenantID{}
+		read(family.caches, func(e nft.Element) { tenants[decodeMark(e.Key)] = lb.TenantID(e.Comment) })
 
-		for _, c := range caches {
+		for c, tenant := range tenants {
 			for _, set := range []string{setFlows, setClosing, setLearned} {
 				read(&nft.Set{Name: cacheObjectName(c, set)}, func(e nft.Element) {
 					if target := addresses[decodeMark(e.Value)]; target.IsValid() && len(e.Key) == int(family.flowLen()) {
-						flows = append(flows, savedFlow{family.decodeFlowKey(e.Key), set, target, e.Expires})
+						flows = append(flows, savedFlow{family.decodeFlowKey(e.Key), tenant, set, target, e.Expires})
 					}
 				})
 			}
@@ -448,7 +450,7 @@ func (f *Forwarder) restoreFlows(t *transaction, flows []savedFlow, now time.Tim
 
 	for _, flow := range flows {
 		front := f.frontends[flow.key.socket]
-		if front == nil || flow.expires <= 0 {
+		if front == nil || front.ID.Tenant != flow.tenant || flow.expires <= 0 {
 			continue
 		}
 

@@ -102,6 +102,8 @@ const (
 // sets returns the cache's sets in the order in which the rules search them.
 func (c *cache) sets() []*nft.Set { return []*nft.Set{c.flows, c.closing, c.learned} }
 
+func (c *cache) hasDisplacedFlows() bool { return len(c.displaced[0])+len(c.displaced[1]) > 0 }
+
 // scanBy schedules a scan no later than t.
 func (c *cache) scanBy(t time.Time) {
 	if c.scanAt.IsZero() || t.Before(c.scanAt) {

@@ -270,6 +270,10 @@ func (f *Forwarder) joinGroup(p *profile, targets *lb.Group, now time.Time) {
 // forgetProfile removes a profile without frontends from the model, and its cache if that is then empty.
 func (f *Forwarder) forgetProfile(p *profile) {
 	c := p.cache
+	if c.profiles[p.key] != p {
+		return // A failed rebuild has left it dirty, and its key and IDs may be in use again.
+	}
+
 	delete(c.profiles, p.key)
 	c.profileIDs.free(int(p.mark % profileIDs))
 	delete(f.kernel.unsettled, p)
@@ -286,6 +290,7 @@ func (f *Forwarder) forgetProfile(p *profile) {
 		delete(f.caches, c.cacheKey)
 		f.cacheIDs.free(int(c.mark >> cacheShift))
 		f.kernel.dirty.caches[c] = struct{}{}
+		f.displacedIsStale = f.displacedIsStale || c.hasDisplacedFlows()
 	}
 }
 

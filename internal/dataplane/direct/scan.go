@@ -25,6 +25,8 @@ const (
 	scanPauseFactor = 10
 	// deletionsPerBatch is small, because a batch fails if one of its entries has just disappeared.
 	deletionsPerBatch = 128
+	// maxIdleDrains limits the removed targets without flows that a group remembers, beyond one per target.
+	maxIdleDrains = 64
 )
 
 // runScanner maintains the table and scans the caches, until the Forwarder is closed.
@@ -173,8 +175,8 @@ func (f *Forwarder) evaluate(c *cache, entries []entry, now time.Time) (ended []
 			displaced = append(displaced, dataplane.Flow{Client: e.key.client, Frontend: e.key.socket, Target: n.address})
 		}
 	}
+	f.displacedIsStale = f.displacedIsStale || len(displaced) > 0 || c.hasDisplacedFlows()
 	c.displaced = [2][]dataplane.Flow{displaced, c.displaced[0]}
-	f.displacedIsStale = true
 
 	isDraining := f.recordDrains(c, open, now)
 	if err := f.writeLearned(c, now); err != nil {
@@ -184,7 +186,7 @@ func (f *Forwarder) evaluate(c *cache, entries []entry, now time.Time) (ended []
 	switch {
 	case isDraining || len(ended) > 0:
 		c.scanBy(now.Add(drainScanInterval))
-	case len(c.displaced[0])+len(c.displaced[1])+len(c.learnedEntries) > 0 || c.hasRemovedTargets():
+	case c.hasDisplacedFlows() || len(c.learnedEntries) > 0 || c.hasRemovedTargets():
 		c.scanBy(now.Add(idleScanInterval))
 	}
 	return ended
@@ -239,7 +241,8 @@ func (f *Forwarder) recordDrains(c *cache, open map[*drain]int64, now time.Time)
 
 			// A removed target stays known for as long as another proxy may share its flows.
 			isOver := g.hasExpired(d, now) || now.Sub(d.since) > tcpTimeout
-			if d.removed && d.isEmpty() && isOver {
+			hasTooMany := len(g.drains) > len(g.Targets)+maxIdleDrains
+			if d.removed && d.isEmpty() && (isOver || hasTooMany) {
 				delete(g.drains, address)
 			} else if n := f.nodes[address]; n != nil {
 				n.usedAt = now

@@ -8,10 +8,14 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/nft"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/wake"
 )
 
 var _ dataplane.FlowSharer = (*Forwarder)(nil)
+
+// flowsBySocket lets a cache find its flows without reading those of other tenants.
+type flowsBySocket map[lb.Socket][]dataplane.Flow
 
 // DisplacedFlows implements dataplane.FlowSharer.
 func (f *Forwarder) DisplacedFlows() []dataplane.Flow { return *f.displaced.Load() }
@@ -22,16 +26,23 @@ func (f *Forwarder) DisplacedFlowsChanged() <-chan struct{} { return f.displaced
 // LearnFlows implements dataplane.FlowSharer. A flow that does not match the configuration yet takes effect
 // with the first scan after it does.
 func (f *Forwarder) LearnFlows(peer string, flows []dataplane.Flow) (err error) {
+	next := flowsBySocket{}
+	for _, flow := range flows {
+		next[flow.Frontend] = append(next[flow.Frontend], flow)
+	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
 	affected := map[*cache]struct{}{}
-	for _, flow := range slices.Concat(f.peerFlows[peer], flows) {
-		if front := f.frontends[flow.Frontend]; front != nil {
-			affected[front.profile.cache] = struct{}{}
+	for _, bySocket := range []flowsBySocket{f.peerFlows[peer], next} {
+		for socket := range bySocket {
+			if front := f.frontends[socket]; front != nil {
+				affected[front.profile.cache] = struct{}{}
+			}
 		}
 	}
-	f.peerFlows[peer] = flows
+	f.peerFlows[peer] = next
 	if len(flows) == 0 {
 		delete(f.peerFlows, peer)
 	}
@@ -87,11 +98,9 @@ func (f *Forwarder) publishDisplaced() {
 // writeLearned replaces the cache's learned flows with those of the peers that may continue, if they differ.
 func (f *Forwarder) writeLearned(c *cache, now time.Time) error {
 	entries := map[flowKey]mark{}
-	for _, flows := range f.peerFlows {
-		for _, flow := range flows {
-			if n := f.learnableNode(c, flow, now); n != nil && len(entries) < int(c.learned.Size) {
-				entries[flowKey{flow.Frontend, flow.Client}] = n.mark
-			}
+	for _, flow := range f.peerFlowsOf(c) {
+		if n := f.learnableNode(c, flow, now); n != nil && len(entries) < int(c.learned.Size) {
+			entries[flowKey{flow.Frontend, flow.Client}] = n.mark
 		}
 	}
 	if maps.Equal(entries, c.learnedEntries) {
@@ -110,6 +119,18 @@ func (f *Forwarder) writeLearned(c *cache, now time.Time) error {
 	}
 	c.learnedEntries = entries
 	return nil
+}
+
+// peerFlowsOf returns the flows that peers have shared for the cache's frontends.
+func (f *Forwarder) peerFlowsOf(c *cache) (flows []dataplane.Flow) {
+	for _, bySocket := range f.peerFlows {
+		for _, p := range c.profiles {
+			for front := range p.frontends {
+				flows = append(flows, bySocket[front.ID.Socket()]...)
+			}
+		}
+	}
+	return flows
 }
 
 // learnableNode returns the node of a peer's flow. It returns nil unless the flow belongs to the cache, and its

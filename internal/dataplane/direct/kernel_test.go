@@ -1,0 +1,275 @@
+//go:build e2e
+
+package direct
+
+import (
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/nft"
+	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/framework/netns"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// testbed is a Forwarder without background work, and a router on its subnet that sends everything to it.
+type testbed struct {
+	*Forwarder
+	t      *testing.T
+	router *netns.Namespace
+}
+
+func newTestbed(t *testing.T) *testbed {
+	t.Helper()
+	n := netns.New()
+	t.Cleanup(n.Close)
+	proxy, router := n.Namespace("proxy"), n.Namespace("router")
+	proxy.Link("eth0", router, "eth0")
+	proxy.Address("eth0", "10.0.0.1/16", "fd00::1/64")
+	router.Address("eth0", "10.0.0.2/16", "10.0.0.200/16", "fd00::2/64")
+	router.Route("0.0.0.0/0", "10.0.0.1")
+	router.Route("::/0", "fd00::1")
+
+	b := &testbed{t: t, router: router}
+	b.check(n.Err())
+	dial := func() (c *nl.Conn) {
+		b.check(proxy.Do(func() (err error) {
+			c, err = nl.Dial(unix.NETLINK_NETFILTER)
+			return err
+		}))
+		t.Cleanup(func() { c.Close() })
+		return c
+	}
+	b.Forwarder = New(Options{
+		Logger:      slog.New(slog.NewTextHandler(t.Output(), nil)),
+		Table:       "test",
+		Writes:      dial(),
+		Reads:       dial(),
+		InNamespace: proxy.Do,
+		Changed:     make(chan struct{}, 1),
+	})
+	t.Cleanup(b.Close)
+	return b
+}
+
+func (b *testbed) check(err error) {
+	b.t.Helper()
+	if err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+func (b *testbed) apply(config *lb.Config, now time.Time) {
+	b.t.Helper()
+	b.planConfig(config, now)
+	b.check(b.sync(now))
+}
+
+// read returns the keys and values of a set in the kernel.
+func (b *testbed) read(s *nft.Set) map[string]string {
+	b.t.Helper()
+	elements := map[string]string{}
+	b.check(b.layout.Elements(b.o.Reads, s, func(e nft.Element) { elements[string(e.Key)] = string(e.Value) }))
+	return elements
+}
+
+// send sends a datagram from the router, and waits until the cache has its flow.
+func (b *testbed) send(to netip.Addr, size int) flowKey {
+	b.t.Helper()
+	conn, err := b.router.Dial(b.t.Context(), net.Dialer{}, "udp", netip.AddrPortFrom(to, 53).String())
+	b.check(err)
+	defer conn.Close()
+	key := flowKey{lb.Socket{Address: to, Protocol: lb.UDP, Port: 53}, netip.MustParseAddrPort(conn.LocalAddr().String())}
+
+	for range 1000 {
+		_, _ = conn.Write(make([]byte, size)) // An ICMP error can fail a later attempt.
+		if b.read(b.frontends[key.socket].profile.cache.flows)[string(key.bytes())] != "" {
+			return key
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	b.t.Fatalf("flow %v was not cached", key)
+	return key
+}
+
+func TestSlotOfMatchesKernel(t *testing.T) {
+	b := newTestbed(t)
+	for address, first := range map[string]string{"198.51.100.1": "10.0.0.10", "2001:db8::5": "fd00::10"} {
+		for _, hash := range []lb.Hash{lb.HashFlow, lb.HashClientIP} {
+			nodes := []netip.Addr{netip.MustParseAddr(first)}
+			for range 50 {
+				nodes = append(nodes, nodes[len(nodes)-1].Next())
+			}
+			config := configFor(lb.TenantID(hash), netip.MustParseAddr(address), nodes...)
+			config.Tenants[lb.TenantID(hash)].Pools["dns"].Hash = hash
+			b.apply(config, epoch)
+
+			for range 5 {
+				key := b.send(netip.MustParseAddr(address), 1)
+				p := b.frontends[key.socket].profile
+				got := decodeMark([]byte(b.read(p.cache.flows)[string(key.bytes())]))
+				if want := p.slots[slotOf(hash, key.client)]; got != want {
+					t.Errorf("%s hash of %s: the kernel chose node %d, want %d", hash, key.client, got, want)
+				}
+			}
+		}
+	}
+}
+
+func TestReturnedFragmentsDoNotLoop(t *testing.T) {
+	b := newTestbed(t)
+	b.router.Sysctl("ipv4/ip_forward", "1")
+	b.router.Sysctl("ipv4/conf/all/accept_local", "1")
+	b.apply(configFor("shop", vip, nodeAddress(200)), epoch)
+	b.send(vip, 4000)
+	time.Sleep(200 * time.Millisecond)
+
+	var link netlink.Link
+	b.check(b.router.Do(func() (err error) {
+		link, err = netlink.LinkByName("eth0")
+		return err
+	}))
+	if got := link.Attrs().Statistics.RxPackets; got < 3 || got > 200 {
+		t.Errorf("the node received %d packets for a datagram with 3 fragments", got)
+	}
+}
+
+func TestRebuildKeepsFlowsOnlyForTheirTenant(t *testing.T) {
+	b := newTestbed(t)
+	b.apply(configFor("shop", vip, nodeAddress(3)), epoch)
+	key := b.send(vip, 1)
+
+	for want, tenant := range []lb.TenantID{"shop", "bank"} {
+		b.kernel.stale = true
+		b.apply(configFor(tenant, vip, nodeAddress(4)), epoch)
+		if got := len(b.read(b.frontends[key.socket].profile.cache.flows)); got != 1-want {
+			t.Errorf("%s has %d flows, want %d", tenant, got, 1-want)
+		}
+	}
+}
+
+func TestLearnsOnlyFlowsToOwnTargets(t *testing.T) {
+	b := newTestbed(t)
+	b.apply(configFor("shop", vip, nodeAddress(3)), epoch)
+	socket := lb.Socket{Address: vip, Protocol: lb.UDP, Port: 53}
+	flows := []dataplane.Flow{
+		{Frontend: socket, Client: netip.MustParseAddrPort("192.0.2.1:1"), Target: nodeAddress(3)},
+		{Frontend: socket, Client: netip.MustParseAddrPort("192.0.2.1:2"), Target: nodeAddress(4)},
+	}
+	for _, step := range []struct {
+		flows []dataplane.Flow
+		want  int
+	}{{flows, 1}, {nil, 0}} {
+		b.check(b.LearnFlows("peer", step.flows))
+		if got := len(b.read(onlyCache(b.Forwarder).learned)); got != step.want {
+			t.Errorf("learned %d of the flows %v, want %d", got, step.flows, step.want)
+		}
+	}
+}
+
+func pick[T any](r *rand.Rand, values ...T) T { return values[r.IntN(len(values))] }
+
+// randomConfig returns two tenants that compete for a few sockets.
+func randomConfig(r *rand.Rand) *lb.Config {
+	config := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}
+	for _, tenant := range []lb.TenantID{"bank", "shop"} {
+		s := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{}}
+		for _, name := range []string{"a", "b"} {
+			g := &lb.Group{ID: lb.GroupID(name)}
+			for _, address := range []string{"10.0.0.1", "10.0.0.3", "10.0.0.4", "10.9.0.1"} {
+				if r.IntN(3) > 0 {
+					g.Targets = append(g.Targets, lb.Target{UID: address, Address: netip.MustParseAddr(address), Weight: 1, Draining: r.IntN(4) == 0})
+				}
+			}
+			s.Groups[g.ID] = g
+			s.Pools[lb.PoolID(name)] = &lb.Pool{ID: lb.PoolID(name), Group: pick[lb.GroupID](r, "a", "b"), Hash: pick(r, lb.HashFlow, lb.HashClientIP)}
+		}
+		config.Tenants[tenant] = s
+	}
+
+	for port := range uint16(4) {
+		tenant := pick[lb.TenantID](r, "bank", "shop", "shop", "")
+		if s := config.Tenants[tenant]; s != nil {
+			s.Frontends = append(s.Frontends, &lb.Frontend{
+				ID:         lb.FrontendID{Tenant: tenant, LoadBalancer: "web", Address: vip, Protocol: lb.TCP, Port: 80 + port},
+				Pool:       pick[lb.PoolID](r, "a", "b"),
+				Sources:    pick(r, nil, []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("2001:db8::/32")}),
+				Forwarding: pick(r, lb.ForwardDirect, lb.ForwardDirect, lb.ForwardDirect, lb.ForwardProbeDirect, lb.ForwardNAT),
+			})
+		}
+	}
+	return config
+}
+
+// wantedSets returns the contents that the model implies for the shared sets.
+func (b *testbed) wantedSets() map[*nft.Set]map[string]string {
+	l, v4 := b.layout, b.layout.v4
+	sets := map[*nft.Set]map[string]string{l.slots: {}, l.pending: {}, v4.frontends: {}, v4.connections: {}, v4.sources: {}, v4.nodes: {}, v4.caches: {}}
+	for _, n := range b.nodes {
+		sets[v4.nodes][string(n.mark.bytes())] = string(n.address.AsSlice())
+	}
+
+	for socket, front := range b.frontends {
+		p := front.profile
+		sets[v4.frontends][string(socketKey(socket))] = string(p.mark.bytes())
+		sets[v4.connections][string(socketKey(socket))] = ""
+		sets[v4.caches][string(p.cache.mark.bytes())] = p.cache.name("packet") + "\x00"
+		for _, e := range p.sourceElements() {
+			sets[v4.sources][string(e.Key)] = ""
+		}
+		for slot, node := range p.slots {
+			sets[l.slots][string(slotKey(p.mark, slot))] = string(node.bytes())
+		}
+		for slot, pending := range p.pending {
+			sets[l.pending][string(slotKey(p.mark, slot))] = string(pending.node.bytes())
+		}
+	}
+	return sets
+}
+
+func TestKernelFollowsRandomConfigurations(t *testing.T) {
+	b := newTestbed(t)
+	r := rand.New(rand.NewPCG(1, 2))
+	now := epoch
+	for step := range 80 {
+		now = now.Add(pick(r, time.Second, settleDelay, 2*nodeRetention))
+		hadTable, rebuilds := b.kernel.handle != 0, b.kernel.rebuilds
+		config := randomConfig(r)
+		b.apply(config, now)
+		if r.IntN(2) == 0 {
+			b.maintain(now)
+			b.updateProbes(nil, nil, now)
+			for _, c := range b.caches {
+				b.scan(c, now)
+			}
+		}
+		if hadTable && b.kernel.rebuilds != rebuilds {
+			t.Fatalf("step %d: the table was rebuilt", step)
+		}
+
+		for _, s := range config.Tenants {
+			for _, want := range s.Frontends {
+				front := b.frontends[want.ID.Socket()]
+				if isServed := front != nil && front.closed == nil && front.Equal(want); isServed != (want.Forwarding == lb.ForwardDirect) {
+					t.Fatalf("step %d: got %+v for %+v", step, front, want)
+				}
+			}
+		}
+		if b.kernel.handle == 0 {
+			continue
+		}
+		for s, want := range b.wantedSets() {
+			if got := b.read(s); !maps.Equal(got, want) {
+				t.Fatalf("step %d: set %s differs from the model: got %d elements, want %d", step, s.Name, len(got), len(want))
+			}
+		}
+	}
+}
