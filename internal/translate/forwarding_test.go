@@ -105,6 +105,16 @@ func TestDirectForwardingCannotReachHostPorts(t *testing.T) {
 	}
 }
 
+func TestDirectForwardingEndsWhenHostGetsAddress(t *testing.T) {
+	b := New(Options{ProxyPool: "edge", Addresses: []netip.Addr{netip.MustParseAddr("10.1.0.4")}})
+	b.setAll(directObjects())
+
+	b.SetLocalAddresses(lb.LocalAddresses{Ranges: parsePrefixes([]string{"192.0.2.0/24"})})
+	if got := b.Config().Tenants["shop"].Frontends[0].Forwarding; got != lb.ForwardNAT {
+		t.Errorf("got %q, which reaches the host's port 22", got)
+	}
+}
+
 func TestConnectionRateQuotaBecomesLimit(t *testing.T) {
 	rate := int32(100)
 	tenant := &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{Quota: &v1alpha1.TenantQuota{NewConnectionsPerSecond: &rate}}}

@@ -64,6 +64,15 @@ func (b *Builder) SetLocalAddresses(local lb.LocalAddresses) {
 			b.guard.touch(a)
 		}
 	}
+
+	isAffected := func(f *lb.Frontend) bool { // See exposesHostPort.
+		return f.Forwarding != lb.ForwardNAT && b.guard.local.Contains(f.ID.Address) != local.Contains(f.ID.Address)
+	}
+	for _, n := range b.namespaces {
+		if n.snapshot != nil && slices.ContainsFunc(n.snapshot.Frontends, isAffected) {
+			b.guard.stale[n.name] = n
+		}
+	}
 	b.guard.local = local
 }
 

@@ -111,6 +111,18 @@ func (c *cache) openFlows(g *group, d *drain, now time.Time) int64 {
 	return 0
 }
 
+// RestrictDraining ends the flows of removed frontends that the source ranges of their successors exclude.
+func (f *Forwarder) RestrictDraining(successors map[lb.FrontendID]*lb.Frontend) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for id, successor := range successors {
+		if front := f.frontends[id.Socket()]; front != nil && front.closed != nil && front.ID == id {
+			front.Frontend = successor
+			front.profile.cache.scanBy(time.Now())
+		}
+	}
+}
+
 // distrustCaches records that this host may be responsible for flows that it has not seen. Each of them
 // appears in the cache or times out within tcpTimeout.
 func (f *Forwarder) distrustCaches(now time.Time) {

@@ -53,7 +53,7 @@ type Forwarder struct {
 
 	frontends map[lb.Socket]*frontend
 	byPool    index[dataplane.PoolRef, *frontend]
-	byCheck   index[lb.Check, *profile]
+	byTarget  index[netip.Addr, *group]
 	caches    map[cacheKey]*cache
 	cacheIDs  idPool
 	nodes     map[netip.Addr]*node
@@ -100,7 +100,7 @@ func (f *Forwarder) reset() {
 	f.displacedIsStale = true
 	f.frontends = map[lb.Socket]*frontend{}
 	f.byPool = index[dataplane.PoolRef, *frontend]{}
-	f.byCheck = index[lb.Check, *profile]{}
+	f.byTarget = index[netip.Addr, *group]{}
 	f.caches = map[cacheKey]*cache{}
 	f.cacheIDs = idPool{limit: cacheIDs}
 	f.nodes = map[netip.Addr]*node{}
@@ -133,12 +133,35 @@ func (f *Forwarder) Apply(previous, next *lb.Config, changes lb.Changes) []lb.Pr
 
 	if err := f.sync(now); err != nil {
 		f.o.Logger.Error("failed to update the nftables table for direct forwarding", "err", err)
+		if revokesAccess(&changes) {
+			f.failClosed(now)
+		}
 	}
 	if f.isInUse() || f.kernel.err != nil {
 		f.startBackground()
 	}
 	f.publish(now)
 	return f.problems()
+}
+
+// revokesAccess reports whether an outdated table could forward packets that the changes forbid.
+func revokesAccess(changes *lb.Changes) bool {
+	restrictsClients := func(c lb.FrontendChange) bool {
+		if c.New == nil { // Another tenant may get the socket.
+			return c.Old.Forwarding == lb.ForwardDirect
+		}
+		return len(c.New.Sources) > 0 && (c.Old == nil || !slices.Equal(c.Old.Sources, c.New.Sources))
+	}
+	suspends := func(c lb.PermissionChange) bool { return c.New != nil && c.New.Suspended }
+	return slices.ContainsFunc(changes.Frontends, restrictsClients) || slices.ContainsFunc(changes.Permissions, suspends)
+}
+
+// failClosed deletes a table that could not be updated. Clients get NAT until a rebuild succeeds.
+func (f *Forwarder) failClosed(now time.Time) {
+	if err := f.deleteTable(); err != nil {
+		f.o.Logger.Error("failed to delete the outdated table for direct forwarding", "err", err)
+	}
+	f.distrustCaches(now)
 }
 
 func (f *Forwarder) isInUse() bool { return len(f.caches)+len(f.probed)+len(f.unserved) > 0 }

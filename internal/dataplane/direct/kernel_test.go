@@ -3,6 +3,7 @@
 package direct
 
 import (
+	"errors"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
@@ -172,6 +173,27 @@ func TestLearnsOnlyFlowsToOwnTargets(t *testing.T) {
 		if got := len(b.read(onlyCache(b.Forwarder).learned)); got != step.want {
 			t.Errorf("learned %d of the flows %v, want %d", got, step.flows, step.want)
 		}
+	}
+}
+
+func TestOutdatedTableCannotBypassSourceRanges(t *testing.T) {
+	b := newTestbed(t)
+	open, restricted := configFor("shop", vip, nodeAddress(3)), configFor("shop", vip, nodeAddress(3))
+	restricted.Tenants["shop"].Frontends[0].Sources = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+	b.apply(open, epoch)
+
+	b.sockets.close()
+	b.sockets = nil
+	b.o.InNamespace = func(func() error) error { return errors.New("no sockets") }
+	b.kernel.stale = true
+	problems := b.Apply(open, restricted, lb.Diff(open, restricted))
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	handle, err := b.layout.Handle(b.o.Writes)
+	b.check(err)
+	if handle != 0 || len(problems) != 1 {
+		t.Errorf("got table %d and problems %v, want no table and one problem", handle, problems)
 	}
 }
 

@@ -220,3 +220,41 @@ func TestRemovedCacheWithdrawsDisplacedFlows(t *testing.T) {
 		t.Errorf("got flows %v", flows)
 	}
 }
+
+func TestHealthChangeReplansOnlyProfilesOfTarget(t *testing.T) {
+	check := lb.Check{Kind: lb.CheckTCP, Port: 10256}
+	config := configFor("shop", vip, nodeAddress(2))
+	config.Tenants["shop"].Pools["dns"].Check = check
+	f := newOffline()
+	f.planConfig(config, epoch)
+
+	for want, node := range []int{3, 2} {
+		f.kernel.dirty = newDirty()
+		next := *config
+		next.Health = lb.HealthWithUnhealthy([]lb.Probe{{Check: check, Address: nodeAddress(node)}})
+		f.planConfig(&next, epoch)
+		if got := len(f.kernel.dirty.profiles); got != want {
+			t.Errorf("node %d: %d profiles are replanned, want %d", node, got, want)
+		}
+	}
+}
+
+func TestSourceRangesEndFlowsOfMovedFrontend(t *testing.T) {
+	f := newOffline()
+	config := configFor("shop", vip, nodeAddress(2))
+	f.planConfig(config, epoch)
+	f.planConfig(&lb.Config{}, epoch)
+
+	successor := *config.Tenants["shop"].Frontends[0]
+	successor.Sources = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+	f.RestrictDraining(map[lb.FrontendID]*lb.Frontend{successor.ID: &successor})
+
+	c := onlyCache(f)
+	from := func(client string) entry {
+		return entry{c.flows, flowKey{successor.ID.Socket(), netip.MustParseAddrPort(client)}, f.nodes[nodeAddress(2)].mark}
+	}
+	allowed, denied := from("192.0.2.1:1"), from("203.0.113.1:1")
+	if ended := f.evaluate(c, []entry{allowed, denied}, epoch); len(ended) != 1 || ended[0] != denied {
+		t.Errorf("ended the flows %v, want only %v", ended, denied)
+	}
+}

@@ -47,9 +47,11 @@ func (f *Forwarder) plan(changes *lb.Changes, now time.Time) {
 		}
 	}
 	for _, c := range changes.Health {
-		for p := range f.byCheck[c.Probe.Check] {
-			if p.group.serving[c.Probe.Address] {
-				f.kernel.dirty.profiles[p] = struct{}{}
+		for g := range f.byTarget[c.Probe.Address] {
+			for p := range g.profiles {
+				if p.key.Check == c.Probe.Check {
+					f.kernel.dirty.profiles[p] = struct{}{}
+				}
 			}
 		}
 	}
@@ -264,7 +266,6 @@ func (f *Forwarder) joinGroup(p *profile, targets *lb.Group, now time.Time) {
 	}
 	p.group = g
 	g.profiles[p] = struct{}{}
-	f.byCheck.add(p.key.Check, p)
 }
 
 // forgetProfile removes a profile without frontends from the model, and its cache if that is then empty.
@@ -279,10 +280,10 @@ func (f *Forwarder) forgetProfile(p *profile) {
 	delete(f.kernel.unsettled, p)
 
 	if g := p.group; g != nil {
-		f.byCheck.remove(p.key.Check, p)
 		delete(g.profiles, p)
 		if len(g.profiles) == 0 {
 			delete(c.groups, g.ID)
+			f.clearServing(g)
 		}
 	}
 
@@ -305,11 +306,12 @@ func (f *Forwarder) updateGroup(c *cache, g *group, next *lb.Group, now time.Tim
 
 	previous := g.Targets
 	g.Group = next
-	g.serving = map[netip.Addr]bool{}
+	f.clearServing(g)
 	for _, t := range g.Targets {
 		f.ensureNode(t.Address, now)
 		if !t.Draining {
 			g.serving[t.Address] = true
+			f.byTarget.add(t.Address, g)
 		}
 	}
 	g.updateDrains(previous, now)
@@ -319,6 +321,13 @@ func (f *Forwarder) updateGroup(c *cache, g *group, next *lb.Group, now time.Tim
 		f.kernel.dirty.profiles[p] = struct{}{}
 	}
 	c.scanBy(now)
+}
+
+func (f *Forwarder) clearServing(g *group) {
+	for address := range g.serving {
+		f.byTarget.remove(address, g)
+	}
+	g.serving = map[netip.Addr]bool{}
 }
 
 // locateGroup finds out whether this host is one of the group's targets.

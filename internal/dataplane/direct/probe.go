@@ -255,14 +255,8 @@ func (f *Forwarder) expireNode(n *node, now time.Time) {
 
 // replanGroupsWith makes the next transaction recompute the slots that can contain one of the addresses.
 func (f *Forwarder) replanGroupsWith(addresses map[netip.Addr]bool) {
-	if len(addresses) == 0 {
-		return
-	}
-	for _, c := range f.caches {
-		for _, g := range c.groups {
-			if !slices.ContainsFunc(g.Targets, func(t lb.Target) bool { return addresses[t.Address] }) {
-				continue
-			}
+	for address := range addresses {
+		for g := range f.byTarget[address] {
 			for p := range g.profiles {
 				f.kernel.dirty.profiles[p] = struct{}{}
 			}

@@ -162,7 +162,7 @@ func (f *Forwarder) evaluate(c *cache, entries []entry, now time.Time) (ended []
 	for _, e := range entries {
 		front, n := f.frontends[e.key.socket], f.byMark[e.node]
 		d, keep := f.judge(c, front, n, now)
-		if !keep {
+		if !keep || !front.AllowsClient(e.key.client.Addr()) {
 			ended = append(ended, e)
 			continue
 		}

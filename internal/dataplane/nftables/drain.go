@@ -218,6 +218,8 @@ func (d *Dataplane) startRouteDrain(now time.Time, s *socket, old *route) {
 // RestrictDraining closes the draining connections of the given frontends that their source ranges
 // exclude. It is for frontends that have moved to another data plane.
 func (d *Dataplane) RestrictDraining(frontends map[lb.FrontendID]*lb.Frontend) {
+	d.direct.RestrictDraining(frontends)
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, c := range d.drains.drainingRoutes {
