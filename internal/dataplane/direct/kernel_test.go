@@ -24,8 +24,8 @@ import (
 // testbed is a Forwarder without background work, and a router on its subnet that sends everything to it.
 type testbed struct {
 	*Forwarder
-	t      *testing.T
-	router *netns.Namespace
+	t             *testing.T
+	proxy, router *netns.Namespace
 }
 
 func newTestbed(t *testing.T) *testbed {
@@ -39,7 +39,7 @@ func newTestbed(t *testing.T) *testbed {
 	router.Route("0.0.0.0/0", "10.0.0.1")
 	router.Route("::/0", "fd00::1")
 
-	b := &testbed{t: t, router: router}
+	b := &testbed{t: t, proxy: proxy, router: router}
 	b.check(n.Err())
 	dial := func() (c *nl.Conn) {
 		b.check(proxy.Do(func() (err error) {
@@ -194,6 +194,24 @@ func TestOutdatedTableCannotBypassSourceRanges(t *testing.T) {
 	b.check(err)
 	if handle != 0 || len(problems) != 1 {
 		t.Errorf("got table %d and problems %v, want no table and one problem", handle, problems)
+	}
+}
+
+func TestNewHostAddressNeedsNoRebuild(t *testing.T) {
+	b := newTestbed(t)
+	b.apply(configFor("shop", vip, nodeAddress(3)), epoch)
+
+	b.proxy.Address("eth0", "10.0.0.3/32")
+	b.refreshHost(b.sockets)
+	if b.kernel.rebuilds != 1 {
+		t.Error("the table was rebuilt")
+	}
+	socket := lb.Socket{Address: vip, Protocol: lb.UDP, Port: 53}
+	if !b.IsDelegated(socket) || b.frontends[socket].profile.want[0]&markLocal == 0 {
+		t.Error("the node is not local")
+	}
+	if s := b.layout.v4.nodes; !maps.Equal(b.read(s), b.wantedSets()[s]) {
+		t.Error("the kernel's nodes differ from the model")
 	}
 }
 

@@ -123,7 +123,7 @@ func (f *Forwarder) activeSockets() *sockets {
 	return f.sockets
 }
 
-// refreshHost rebuilds the table if the host's interfaces or the location of a node have changed.
+// refreshHost follows changes of the host's interfaces and addresses.
 func (f *Forwarder) refreshHost(s *sockets) {
 	current, err := s.readHost()
 	if err != nil {
@@ -136,14 +136,54 @@ func (f *Forwarder) refreshHost(s *sockets) {
 	if f.host == nil {
 		return
 	}
-	changed := !current.hasSameDevices(f.host)
+	needsRebuild := !current.hasSameDevices(f.host)
+	moved := map[netip.Addr]bool{}
 	for _, n := range f.nodes {
-		changed = changed || current.locate(n.address) != n.location
+		switch next := current.locate(n.address); {
+		case next.isLocal != n.isLocal:
+			moved[n.address] = true
+		case next != n.location:
+			needsRebuild = true
+		}
 	}
 	f.host = current
-	if changed {
+
+	now := time.Now()
+	switch {
+	case needsRebuild:
 		f.kernel.stale = true
-		f.syncInBackground(time.Now())
+	case len(moved) > 0:
+		f.relocateNodes(moved, now)
+	default:
+		return
+	}
+	f.syncInBackground(now)
+}
+
+// relocateNodes handles the addresses that the host has gained or lost. Their flows end. It avoids a rebuild,
+// because a tenant can cause such changes with the addresses of its load balancers.
+func (f *Forwarder) relocateNodes(addresses map[netip.Addr]bool, now time.Time) {
+	dirty := &f.kernel.dirty
+	for address := range addresses {
+		n := f.nodes[address]
+		if !slices.Contains(dirty.newNodes, n) {
+			written := *n
+			dirty.oldNodes = append(dirty.oldNodes, &written)
+			dirty.newNodes = append(dirty.newNodes, n)
+		}
+		f.locateNode(n)
+	}
+	clear(f.verdicts)
+	f.replanGroupsWith(addresses)
+
+	hasMoved := func(t lb.Target) bool { return addresses[t.Address] }
+	for _, c := range f.caches {
+		for _, g := range c.groups {
+			if slices.ContainsFunc(g.Targets, hasMoved) {
+				f.locateGroup(g)
+				c.scanBy(now)
+			}
+		}
 	}
 }
 
