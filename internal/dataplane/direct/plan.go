@@ -47,9 +47,11 @@ func (f *Forwarder) plan(changes *lb.Changes, now time.Time) {
 		}
 	}
 	for _, c := range changes.Health {
-		for p := range f.byCheck[c.Probe.Check] {
-			if p.group.serving[c.Probe.Address] {
-				f.kernel.dirty.profiles[p] = struct{}{}
+		for g := range f.byTarget[c.Probe.Address] {
+			for p := range g.profiles {
+				if p.key.Check == c.Probe.Check {
+					f.kernel.dirty.profiles[p] = struct{}{}
+				}
 			}
 		}
 	}
@@ -261,21 +263,24 @@ func (f *Forwarder) joinGroup(p *profile, targets *lb.Group, now time.Time) {
 	}
 	p.group = g
 	g.profiles[p] = struct{}{}
-	f.byCheck.add(p.key.Check, p)
 }
 
 // forgetProfile removes a profile without frontends from the model, and its cache if that is then empty.
 func (f *Forwarder) forgetProfile(p *profile) {
 	c := p.cache
+	if c.profiles[p.key] != p {
+		return // A failed rebuild has left it dirty, and its key and IDs may be in use again.
+	}
+
 	delete(c.profiles, p.key)
 	c.profileIDs.free(int(p.mark % profileIDs))
 	delete(f.kernel.unsettled, p)
 
 	if g := p.group; g != nil {
-		f.byCheck.remove(p.key.Check, p)
 		delete(g.profiles, p)
 		if len(g.profiles) == 0 {
 			delete(c.groups, g.ID)
+			f.clearServing(g)
 		}
 	}
 
@@ -283,6 +288,7 @@ func (f *Forwarder) forgetProfile(p *profile) {
 		delete(f.caches, c.cacheKey)
 		f.cacheIDs.free(int(c.mark >> cacheShift))
 		f.kernel.dirty.caches[c] = struct{}{}
+		f.displacedIsStale = f.displacedIsStale || c.hasDisplacedFlows()
 	}
 }
 
@@ -297,11 +303,12 @@ func (f *Forwarder) updateGroup(c *cache, g *group, next *lb.Group, now time.Tim
 
 	previous := g.Targets
 	g.Group = next
-	g.serving = map[netip.Addr]bool{}
+	f.clearServing(g)
 	for _, t := range g.Targets {
 		f.ensureNode(t.Address, now)
 		if !t.Draining {
 			g.serving[t.Address] = true
+			f.byTarget.add(t.Address, g)
 		}
 	}
 	g.updateDrains(previous, now)
@@ -311,6 +318,13 @@ func (f *Forwarder) updateGroup(c *cache, g *group, next *lb.Group, now time.Tim
 		f.kernel.dirty.profiles[p] = struct{}{}
 	}
 	c.scanBy(now)
+}
+
+func (f *Forwarder) clearServing(g *group) {
+	for address := range g.serving {
+		f.byTarget.remove(address, g)
+	}
+	g.serving = map[netip.Addr]bool{}
 }
 
 // locateGroup finds out whether this host is one of the group's targets.
