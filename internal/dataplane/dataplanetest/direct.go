@@ -337,6 +337,10 @@ func testDirectProbe(w *testEnv, p *proxy) {
 	routed.Address = client(7).Addr()
 	expectVerdict("m2 (10.2.0.8) is not on a subnet", web(m(1), routed))
 
+	onClientNetwork := web(m(1))
+	onClientNetwork.addr = netip.MustParseAddrPort("10.1.0.80:80")
+	expectVerdict("m1 (10.3.0.101) is on another network", onClientNetwork)
+
 	// kube-proxy in IPVS mode assigns the addresses of Services to the node.
 	address := lb.DirectProbeAddress(false).String() + "/32"
 	w.command(w.targets[3].ns, "ip", "address", "add", address, "dev", "lo")

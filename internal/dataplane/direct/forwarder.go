@@ -63,7 +63,7 @@ type Forwarder struct {
 	unserved map[lb.FrontendID]*lb.Frontend
 	// probed holds the frontends with lb.ForwardProbeDirect, and verdicts caches their results.
 	probed   map[lb.FrontendID]*lb.Frontend
-	verdicts map[*lb.Group]verdict
+	verdicts map[verdictKey]verdict
 	// peerFlows holds the displaced flows of each peer.
 	peerFlows map[string]flowsBySocket
 	// displacedIsStale is true if a cache's displaced flows may have changed since they were published.
@@ -108,7 +108,7 @@ func (f *Forwarder) reset() {
 	f.lastNode = firstNodeMark
 	f.unserved = map[lb.FrontendID]*lb.Frontend{}
 	f.probed = map[lb.FrontendID]*lb.Frontend{}
-	f.verdicts = map[*lb.Group]verdict{}
+	f.verdicts = map[verdictKey]verdict{}
 	f.kernel = kernelState{stale: true, rebuilds: f.kernel.rebuilds, dirty: newDirty(), unsettled: map[*profile]struct{}{}}
 }
 

@@ -40,11 +40,15 @@ type location struct {
 
 func (l location) isReachable() bool { return l.isLocal || l.device != 0 }
 
-func (h *host) locate(address netip.Addr) (best location) {
+func (h *host) locate(address netip.Addr) location {
 	if h.addresses[address] {
 		return location{isLocal: true}
 	}
+	return h.subnetOf(address)
+}
 
+// subnetOf returns the location of an address as if another host had it.
+func (h *host) subnetOf(address netip.Addr) (best location) {
 	bestBits := -1
 	for _, d := range h.devices {
 		for _, subnet := range d.subnets {

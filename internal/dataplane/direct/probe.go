@@ -351,27 +351,35 @@ func unavailable(format string, args ...any) verdict {
 	return verdict{reasonUnavailable, fmt.Sprintf(format, args...)}
 }
 
+// verdictKey holds what the verdict for a frontend depends on.
+type verdictKey struct {
+	targets *lb.Group
+	// device is the interface on the subnet of the frontend's address, or 0 if the address is routed.
+	device int
+}
+
 func (f *Forwarder) verdictFor(front *lb.Frontend) verdict {
-	_, g := f.poolAndGroup(front)
-	v, isKnown := f.verdicts[g]
+	_, targets := f.poolAndGroup(front)
+	key := verdictKey{targets, f.host.subnetOf(front.ID.Address).device}
+	v, isKnown := f.verdicts[key]
 	if !isKnown {
-		v = f.judgeTargets(g.Targets)
-		f.verdicts[g] = v
+		v = f.judgeTargets(key)
+		f.verdicts[key] = v
 	}
 	return v
 }
 
 // judgeTargets decides whether direct forwarding would work. One failing node rules it out, because Pods can
 // run on any node.
-func (f *Forwarder) judgeTargets(targets []lb.Target) verdict {
+func (f *Forwarder) judgeTargets(key verdictKey) verdict {
 	var passed, undecided int
-	for _, t := range targets {
+	for _, t := range key.targets.Targets {
 		if t.Draining {
 			continue
 		}
 
 		n := f.ensureNode(t.Address, time.Now())
-		if cause := f.obstacle(n, len(targets)); cause != "" {
+		if cause := f.obstacle(n, key); cause != "" {
 			return unavailable("%s (%s) %s", t.Name, t.Address, cause)
 		}
 
@@ -397,17 +405,22 @@ const (
 	causeClaimsAddresses = "answers ARP requests for load balancer addresses; set strictARP to true in kube-proxy's configuration"
 	causeEBPF            = "runs both a proxy and Cilium or Calico's eBPF mode, which can drop packets before the proxy sees them; " +
 		"if kube-proxy handles Services there, set sourceIP to Direct in the class"
+	causeOtherInterface = "is on another network than the load balancer's address; " +
+		"if the nodes accept clients' packets there and can answer them, set sourceIP to Direct in the class"
 	causeNoReplies = "gets connections, but clients receive no replies; check that kube-proxy has a rule for the address there, " +
 		"and that no firewall or source address filter drops the node's replies"
 )
 
-// obstacle returns why a node rules out direct forwarding for its group of the given size, or "".
-func (f *Forwarder) obstacle(n *node, groupSize int) string {
+// obstacle returns why a node rules out direct forwarding for a frontend, or "".
+func (f *Forwarder) obstacle(n *node, frontend verdictKey) string {
 	switch {
 	case !n.isReachable():
 		return causeOtherSubnet
-	case n.isLocal && f.host.hasEBPFServices && groupSize > 1:
+	case n.isLocal && f.host.hasEBPFServices && len(frontend.targets.Targets) > 1:
 		return causeEBPF
+	case !n.isLocal && frontend.device != 0 && frontend.device != n.device:
+		// The node would answer through another interface than the probe tests, or drop the packet by rp_filter.
+		return causeOtherInterface
 	case n.probe.claimsAddresses:
 		return causeClaimsAddresses
 	case n.probe.result == probeFailed:
