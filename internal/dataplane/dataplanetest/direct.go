@@ -257,9 +257,13 @@ func testDirectFailover(w *testEnv, p *proxy) {
 	w.expectAlive("connection after a restart with other targets", conns...)
 
 	var displaced []dataplane.Flow
-	w.waitUntil("some flows are displaced", func() bool {
+	w.waitUntil("flows of both IP families are displaced", func() bool {
 		p.invoke("DisplacedFlows", Empty{}, &displaced)
-		return len(displaced) > 0
+		families := map[bool]bool{} // Each family is scanned and published separately.
+		for _, flow := range displaced {
+			families[flow.Target.Is4()] = true
+		}
+		return len(families) == 2
 	})
 	if len(displaced) > len(conns)*2/3 {
 		w.Errorf("%d of %d flows are displaced, want about a third", len(displaced), len(conns))

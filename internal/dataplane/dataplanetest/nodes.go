@@ -37,6 +37,10 @@ table inet services {
 // useNodes makes the targets behave like Kubernetes nodes behind a router.
 func (w *testEnv) useNodes() {
 	w.Helper()
+	// By default, a bridge takes the lowest MAC address of its ports, so a new host could change the router's.
+	w.command(w.fabric, "ip", "link", "set", "front", "address", "02:00:00:00:01:fe")
+	w.command(w.fabric, "ip", "link", "set", "back", "address", "02:00:00:00:03:fe")
+
 	w.fabric.Sysctl("ipv4/ip_forward", "1")
 	w.fabric.Sysctl("ipv6/conf/all/forwarding", "1")
 	w.fabric.Address("front", routerFront+"/24", routerFront6+"/64")

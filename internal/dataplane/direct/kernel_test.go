@@ -266,7 +266,9 @@ func (b *testbed) wantedSets() map[*nft.Set]map[string]string {
 			sets[v4.sources][string(e.Key)] = ""
 		}
 		for slot, node := range p.slots {
-			sets[l.slots][string(slotKey(p.mark, slot))] = string(node.bytes())
+			if front.closed == nil {
+				sets[l.slots][string(slotKey(p.mark, slot))] = string(node.bytes())
+			}
 		}
 		for slot, pending := range p.pending {
 			sets[l.pending][string(slotKey(p.mark, slot))] = string(pending.node.bytes())
