@@ -124,6 +124,7 @@ charts: ## Copy the Helm charts to bin/charts, without the symbolic links that H
 	@rm -rf bin/charts
 	@mkdir -p bin
 	@cp -RL charts bin/charts
+	@find bin/charts -name '*.go' -delete
 
 cluster-images: build plugin image charts envoy helm
 	@test/cluster/build.sh

@@ -21,7 +21,7 @@ unit() {
 e2e() {
   part cluster "cluster-images conformance-suite metallb pebble dehydrated" test/cluster
   part dataplane "nft conntrack ethtool ip" internal/dataplane/{dataplanetest,nftables,direct,builtin,hostaddr,hostports,nl,returnpath} \
-    test/framework/{netns,traffic}
+    internal/app test/framework/{netns,traffic}
   part http "envoy nginx nft ip" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
   part demo "build kube nft envoy" test/e2e

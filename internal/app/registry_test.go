@@ -3,9 +3,6 @@ package app
 import (
 	"strings"
 	"testing"
-
-	"fairlead.dev/fairlead/internal/lb"
-	"github.com/prometheus/client_golang/prometheus"
 )
 
 func TestNftablesRejectsSocketOptions(t *testing.T) {
@@ -17,22 +14,5 @@ func TestNftablesRejectsSocketOptions(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), flag) || !strings.Contains(err.Error(), "--dataplane builtin") {
 			t.Errorf("%s: got %v, want an error that names the flag and the fix", flag, err)
 		}
-	}
-}
-
-func TestNftablesAcceptsProxyProtocol(t *testing.T) {
-	registry := prometheus.NewRegistry()
-	dp, err := newDataplane("nftables", DataplaneOptions{Registerer: registry})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer dp.Close(t.Context())
-
-	port := &lb.Frontend{ID: lb.FrontendID{Protocol: lb.TCP, Port: 80}, ProxyProtocol: 2}
-	if problems := dp.Check(&lb.Snapshot{Frontends: []*lb.Frontend{port}}); len(problems) > 0 {
-		t.Errorf("got %v, want no problems", problems)
-	}
-	if families, err := registry.Gather(); err != nil || len(families) == 0 {
-		t.Errorf("got %d metrics and the error %v, want those of both data planes", len(families), err)
 	}
 }

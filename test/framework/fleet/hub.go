@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"os"
+	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -157,10 +159,17 @@ func (f *Fleet) resyncBlocker(ctx context.Context, p *Proxy, epoch int64, reason
 	case c != nil && c.Status == metav1.ConditionTrue && c.Reason == reason:
 		sawHubChanged[p.Name] = true
 		return fmt.Sprintf("%s still serves its last configuration because the hub was restored or replaced: %s", p.Name, c.Message)
-	case !sawHubChanged[p.Name]:
+	case !sawHubChanged[p.Name] && !loggedHubChange(p, reason):
 		return fmt.Sprintf("%s has not noticed that the hub was restored or replaced; its HubChanged condition is %v", p.Name, c)
 	case o.Status.Epoch <= epoch:
 		return fmt.Sprintf("%s has not resynchronized with the restored or replaced hub: status.epoch is still %d", p.Name, o.Status.Epoch)
 	}
 	return ""
+}
+
+// loggedHubChange reports whether a proxy has logged that the hub changed. The HubChanged condition is
+// true for only about two seconds, which may end before a test starts to poll.
+func loggedHubChange(p *Proxy, reason string) bool {
+	log, err := os.ReadFile(p.Process.Command().Log)
+	return err == nil && strings.Contains(string(log), `serving the last known configuration" reason=`+reason)
 }
