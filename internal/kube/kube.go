@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
@@ -14,9 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 	toolscache "k8s.io/client-go/tools/cache"
-	"k8s.io/client-go/util/workqueue"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
 // FieldManager is the field manager name for the manager's writes.
@@ -135,38 +132,4 @@ func (v *Versions) Forget(o client.Object) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	delete(v.seen, o.GetUID())
-}
-
-// Queue lets code outside a controller's watches enqueue reconcile requests. Requests added before
-// the controller starts are dropped, because it reconciles all objects at startup.
-type Queue struct {
-	mu    sync.Mutex
-	queue workqueue.TypedRateLimitingInterface[reconcile.Request]
-}
-
-// Start implements source.Source.
-func (q *Queue) Start(_ context.Context, queue workqueue.TypedRateLimitingInterface[reconcile.Request]) error {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.queue = queue
-	return nil
-}
-
-// Add enqueues an object.
-func (q *Queue) Add(namespace, name string) { q.AddAfter(namespace, name, 0) }
-
-// AddAfter enqueues an object after a delay. If it is already scheduled, the earlier time wins.
-func (q *Queue) AddAfter(namespace, name string, after time.Duration) {
-	q.mu.Lock()
-	queue := q.queue
-	q.mu.Unlock()
-	if queue == nil {
-		return
-	}
-	key := reconcile.Request{NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
-	if after <= 0 {
-		queue.Add(key)
-		return
-	}
-	queue.AddAfter(key, after)
 }

@@ -32,7 +32,7 @@ func (b *Backend) syncAnnouncers(pool string) {
 	yields := ack.YieldsOf(proxies)
 	for _, a := range yields.Changed(b.announcements.yields[pool]) {
 		for _, holder := range b.Allocator.HoldersOf(a) {
-			b.enqueue(holder.Ref)
+			b.refreshStatus(holder.Ref)
 		}
 	}
 	b.announcements.yields[pool] = yields
@@ -44,7 +44,7 @@ func (b *Backend) syncAnnouncers(pool string) {
 	}
 	b.announcements.byPool[pool] = subnets
 	for _, ref := range b.Allocator.HoldersIn(pool) {
-		b.enqueue(ref)
+		b.refreshStatus(ref)
 	}
 }
 

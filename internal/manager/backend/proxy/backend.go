@@ -84,6 +84,9 @@ func New(o Options) *Backend {
 
 func (b *Backend) enqueue(ref ipam.Ref) { b.Queue.Add(ref.Namespace, ref.Name) }
 
+// refreshStatus enqueues a LoadBalancer whose traffic does not depend on the reconcile.
+func (b *Backend) refreshStatus(ref ipam.Ref) { b.Queue.AddLowPriority(ref.Namespace, ref.Name) }
+
 func (b *Backend) proxiesChanged(c proxytracker.Change) {
 	if len(c.Pools) > 0 {
 		b.syncHosts()
@@ -97,7 +100,7 @@ func (b *Backend) proxiesChanged(c proxytracker.Change) {
 		}
 	}
 	for key := range c.LoadBalancers {
-		b.enqueue(ipam.Ref{Namespace: key.Namespace, Name: key.Name})
+		b.refreshStatus(ipam.Ref{Namespace: key.Namespace, Name: key.Name})
 	}
 }
 

@@ -25,14 +25,18 @@ const workers = 32
 
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	ofClass := func(ctx context.Context, class client.Object) []reconcile.Request {
+		return m.LoadBalancers(ctx, "", func(l *clusterv1.LoadBalancer) bool {
+			return l.Spec.ClassName == class.GetName() || l.Spec.ClassName == ""
+		})
+	}
+
 	c, err := m.NewController(Name, r, workers,
 		m.Kind(&clusterv1.LoadBalancer{}, nil),
 		m.Kind(&v1alpha1.TargetGroup{}, func(ctx context.Context, o client.Object) []reconcile.Request {
 			return m.LoadBalancers(ctx, o.GetNamespace(), func(l *clusterv1.LoadBalancer) bool { return backend.UsesGroup(l, o) })
 		}, groupUsabilityChanged),
-		m.Kind(&v1alpha1.LoadBalancerClass{}, func(ctx context.Context, o client.Object) []reconcile.Request {
-			return m.LoadBalancers(ctx, "", func(l *clusterv1.LoadBalancer) bool { return l.Spec.ClassName == o.GetName() || l.Spec.ClassName == "" })
-		}, setup.ContentChanged),
+		m.Kind(&v1alpha1.LoadBalancerClass{}, r.Queue.WithLowPriority(ofClass), setup.ContentChanged),
 		m.Kind(&v1alpha1.Tenant{}, func(ctx context.Context, o client.Object) []reconcile.Request {
 			if t, ok := o.(*v1alpha1.Tenant); ok {
 				return m.LoadBalancers(ctx, t.NamespaceName(), func(*clusterv1.LoadBalancer) bool { return true })

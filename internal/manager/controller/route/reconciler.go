@@ -68,7 +68,7 @@ func New(c client.Client, tracker *proxytracker.Tracker, versions *kube.Versions
 			r.queue.Add(key.Namespace, key.Name)
 		}
 		for key := range c.Routes {
-			r.queue.Add(key.Namespace, key.Name)
+			r.queue.AddLowPriority(key.Namespace, key.Name)
 		}
 	})
 	return r
