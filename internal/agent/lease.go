@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -26,6 +27,11 @@ import (
 const (
 	leasePeriod = 60 * time.Second
 	leaseRetry  = 5 * time.Second
+	// requestTimeout limits each step of a registration or a renewal. After renewals have timed out, their
+	// timeout and the pause between them grow up to maxRenewalTimeout. A fleet that kept abandoning and
+	// repeating its requests would otherwise keep a slow hub overloaded.
+	requestTimeout    = 5 * time.Second
+	maxRenewalTimeout = 30 * time.Second
 )
 
 // leaseRenewer renews the agent's Lease in the hub. Before each renewal it checks whether either
@@ -50,22 +56,28 @@ type leaseRenewer struct {
 
 // Start renews the Lease until ctx is done. It returns an error if the agent must restart.
 func (l *leaseRenewer) Start(ctx context.Context) error {
+	timeouts := 0
 	for {
-		wait := backoff.Jitter(leasePeriod, 0.8, 1)
-		switch sessionErr, err := l.renew(ctx); {
-		case sessionErr != nil && ctx.Err() == nil:
+		sessionErr, err := l.renew(ctx, backoff.Exponential(requestTimeout, maxRenewalTimeout, timeouts))
+		if sessionErr != nil && ctx.Err() == nil {
 			return sessionErr
-		case err != nil:
-			l.log.Warn("failed to renew the agent's Lease in the hub", "namespace", l.registrar.namespace, "err", err)
-			wait = backoff.Jitter(leaseRetry, 0.5, 1.5)
 		}
-		t := time.NewTimer(wait)
+
+		if errors.Is(err, context.DeadlineExceeded) {
+			timeouts++
+		} else {
+			timeouts = 0
+		}
+		wait := backoff.Jitter(leasePeriod, 0.8, 1)
+		if err != nil {
+			l.log.Warn("failed to renew the agent's Lease in the hub", "namespace", l.registrar.namespace, "err", err)
+			wait = backoff.Jitter(backoff.Exponential(leaseRetry, maxRenewalTimeout, timeouts-1), 0.5, 1.5)
+		}
+
 		select {
-		case <-t.C:
+		case <-time.After(wait):
 		case <-l.trigger:
-			t.Stop()
 		case <-ctx.Done():
-			t.Stop()
 			return nil
 		}
 	}
@@ -76,9 +88,9 @@ func (l *leaseRenewer) renewNow() {
 }
 
 // renew renews the Lease. sessionErr means that the agent must restart, for example because the hub
-// was restored from a backup. err is a failure that can be retried.
-func (l *leaseRenewer) renew(ctx context.Context) (sessionErr, err error) {
-	s, err := l.registrar.readIdentity(ctx)
+// was restored from a backup. err is a failure that can be retried. The timeout applies to each step.
+func (l *leaseRenewer) renew(ctx context.Context, timeout time.Duration) (sessionErr, err error) {
+	s, err := l.registrar.resumeLookup(ctx, &identityLookup{}, timeout)
 	if err != nil && s.clusterUID != "" {
 		return nil, err
 	}
@@ -91,17 +103,17 @@ func (l *leaseRenewer) renew(ctx context.Context) (sessionErr, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if sessionErr, err := l.checkObjectRollback(ctx, known); sessionErr != nil || err != nil {
+	if sessionErr, err := l.checkObjectRollback(ctx, known, timeout); sessionErr != nil || err != nil {
 		return sessionErr, err
 	}
-	current, err := l.registrar.getLease(ctx)
+	current, err := l.registrar.getLease(ctx, timeout)
 	if err != nil {
 		return nil, err
 	}
 	if sessionErr := l.checkLeaseRollback(current); sessionErr != nil {
 		return sessionErr, nil
 	}
-	renewed, err := renewLease(ctx, l.registrar.hub, l.registrar.namespace, l.registrar.instance, l.session.clusterUID, l.session.syncedEpoch.Load())
+	renewed, err := l.registrar.renewLease(ctx, l.session.clusterUID, l.session.syncedEpoch.Load(), timeout)
 	l.metrics.RecordWrite(syncer.Hub, "lease", err)
 	if err != nil {
 		return nil, err
@@ -128,8 +140,8 @@ func (l *leaseRenewer) checkLeaseRollback(current *coordinationv1.Lease) error {
 // checkObjectRollback detects a restore of the hub from a backup: it returns errHubRestored if an
 // object in the agent's cache is missing or older in the hub. A concurrent deletion looks the same,
 // and only causes a harmless restart of the agent.
-func (l *leaseRenewer) checkObjectRollback(ctx context.Context, known []client.Object) (sessionErr, err error) {
-	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
+func (l *leaseRenewer) checkObjectRollback(ctx context.Context, known []client.Object, timeout time.Duration) (sessionErr, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for _, k := range known {
 		if l.verified[k.GetUID()] == k.GetResourceVersion() {
@@ -152,8 +164,8 @@ func (l *leaseRenewer) checkObjectRollback(ctx context.Context, known []client.O
 }
 
 // getLease returns the agent's Lease in the hub, or nil if it does not exist.
-func (c *Registrar) getLease(ctx context.Context) (*coordinationv1.Lease, error) {
-	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
+func (c *Registrar) getLease(ctx context.Context, timeout time.Duration) (*coordinationv1.Lease, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	l := &coordinationv1.Lease{}
 	switch err := c.hub.Get(ctx, client.ObjectKey{Namespace: c.namespace, Name: v1alpha1.AgentLease}, l); {
@@ -176,19 +188,19 @@ func leaseEpoch(l *coordinationv1.Lease) int64 {
 }
 
 // renewLease applies the agent's Lease and returns the new renew time.
-func renewLease(ctx context.Context, hub client.Client, namespace, instance, clusterUID string, epoch int64) (metav1.MicroTime, error) {
-	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
+func (c *Registrar) renewLease(ctx context.Context, clusterUID string, epoch int64, timeout time.Duration) (metav1.MicroTime, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	annotations := map[string]string{v1alpha1.AnnotationClusterUID: clusterUID, v1alpha1.AnnotationVersion: version.String()}
 	if epoch > 0 {
 		annotations[v1alpha1.AnnotationEpoch] = strconv.FormatInt(epoch, 10)
 	}
 	now := metav1.NewMicroTime(time.Now().Truncate(time.Microsecond))
-	a := apply.Lease(v1alpha1.AgentLease, namespace).WithAnnotations(annotations).WithSpec(apply.LeaseSpec().
-		WithHolderIdentity(instance).
+	a := apply.Lease(v1alpha1.AgentLease, c.namespace).WithAnnotations(annotations).WithSpec(apply.LeaseSpec().
+		WithHolderIdentity(c.instance).
 		WithLeaseDurationSeconds(int32(3 * leasePeriod / time.Second)).
 		WithRenewTime(now))
-	if err := hub.Apply(ctx, a, client.FieldOwner(syncer.FieldManager), client.ForceOwnership); err != nil {
+	if err := c.hub.Apply(ctx, a, client.FieldOwner(syncer.FieldManager), client.ForceOwnership); err != nil {
 		return metav1.MicroTime{}, fmt.Errorf("applying Lease %s: %w", v1alpha1.AgentLease, err)
 	}
 	return now, nil
@@ -197,7 +209,7 @@ func renewLease(ctx context.Context, hub client.Client, namespace, instance, clu
 // recordRejectedCluster annotates the agent's Lease to tell the hub administrator that a second
 // cluster tried to use the same Tenant.
 func recordRejectedCluster(ctx context.Context, hub client.Client, namespace, clusterUID string) error {
-	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	a := apply.Lease(v1alpha1.AgentLease, namespace).WithAnnotations(map[string]string{
 		v1alpha1.AnnotationRejectedCluster: clusterUID + " " + time.Now().UTC().Format(time.RFC3339),

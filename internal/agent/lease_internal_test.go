@@ -3,11 +3,16 @@ package agent
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
@@ -36,7 +41,7 @@ func TestLeaseRenewalReadsOnlyChangedObjects(t *testing.T) {
 	}
 
 	for range 3 {
-		if err := errors.Join(l.renew(t.Context())); err != nil {
+		if err := errors.Join(l.renew(t.Context(), requestTimeout)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -45,7 +50,45 @@ func TestLeaseRenewalReadsOnlyChangedObjects(t *testing.T) {
 	}
 
 	cached.ResourceVersion = "6"
-	if sessionErr, err := l.renew(t.Context()); !errors.Is(sessionErr, errHubRestored) {
+	if sessionErr, err := l.renew(t.Context(), requestTimeout); !errors.Is(sessionErr, errHubRestored) {
 		t.Errorf("got %v and %v after the hub lost a change, want errHubRestored", sessionErr, err)
+	}
+}
+
+func TestLeaseRenewalWaitsForSlowHub(t *testing.T) {
+	const latency = 12 * time.Second
+	scheme, err := kubeclient.Scheme()
+	if err != nil {
+		t.Fatal(err)
+	}
+	api := fake.NewClientBuilder().WithScheme(scheme).WithObjects(
+		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: "cluster"}},
+		&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "t"}},
+	).Build()
+	abandoned := 0
+	slowly := func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, _ ...client.GetOption) error {
+		if !backoff.Sleep(ctx, latency) {
+			abandoned++
+			return ctx.Err()
+		}
+		return c.Get(ctx, key, o)
+	}
+	l := &leaseRenewer{
+		registrar: &Registrar{tenant: api, hub: interceptor.NewClient(api, interceptor.Funcs{Get: slowly}), namespace: "t", tenantName: "t"},
+		session:   &Session{identity: identity{clusterUID: "cluster"}},
+		log:       slog.New(slog.DiscardHandler),
+		metrics:   syncer.NewMetrics("t"),
+		newest:    func(context.Context) ([]client.Object, error) { return nil, nil },
+	}
+
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*leasePeriod+10*time.Second)
+		defer cancel()
+		if err := l.Start(ctx); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if l.lastRenewal.IsZero() || abandoned > 3 {
+		t.Errorf("got the renewal time %v after %d abandoned requests, want a renewal after at most 3", l.lastRenewal, abandoned)
 	}
 }

@@ -94,7 +94,7 @@ func (c *Registrar) Register(ctx context.Context) (*Session, error) {
 // caller should retry soon.
 func (c *Registrar) tryRegister(ctx context.Context, l *identityLookup, requested map[string]time.Time) (b *Session, progressed bool) {
 	before := l.responses
-	s, err := c.resumeLookup(ctx, l)
+	s, err := c.resumeLookup(ctx, l, requestTimeout)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
@@ -125,7 +125,7 @@ func (c *Registrar) requestBinding(ctx context.Context, s identity, requested ma
 	}
 	var err error
 	if s.boundUID == "" {
-		_, err = renewLease(ctx, c.hub, c.namespace, c.instance, s.clusterUID, 0)
+		_, err = c.renewLease(ctx, s.clusterUID, 0, requestTimeout)
 	} else {
 		err = recordRejectedCluster(ctx, c.hub, c.namespace, s.clusterUID)
 	}
@@ -198,14 +198,10 @@ func (a *cachedResponse[T]) get(l *identityLookup, read func() (T, error)) error
 	return nil
 }
 
-func (c *Registrar) readIdentity(ctx context.Context) (identity, error) {
-	return c.resumeLookup(ctx, &identityLookup{})
-}
-
 // resumeLookup reads the Tenant and the UIDs of the tenant cluster and the hub, skipping those that
 // are cached in l. On error, it also returns the values read so far.
-func (c *Registrar) resumeLookup(ctx context.Context, l *identityLookup) (identity, error) {
-	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
+func (c *Registrar) resumeLookup(ctx context.Context, l *identityLookup, timeout time.Duration) (identity, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	s := identity{}
 	if err := l.clusterUID.get(l, func() (string, error) { return clusterUID(ctx, c.tenant) }); err != nil {
@@ -243,7 +239,7 @@ func clusterUID(ctx context.Context, of client.Reader) (string, error) {
 // newSession returns a Session for s. It reads from the agent's Lease which hub restore the agent
 // handled last, so that a restarted agent does not repeat the full resync for that restore.
 func (c *Registrar) newSession(ctx context.Context, s identity) (*Session, error) {
-	l, err := c.getLease(ctx)
+	l, err := c.getLease(ctx, requestTimeout)
 	if err != nil {
 		return nil, err
 	}
