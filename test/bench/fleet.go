@@ -91,7 +91,11 @@ type fleetBench struct {
 func (b *bench) measureFleet(ctx context.Context) error {
 	ctx, stopAgents := context.WithCancel(ctx)
 	defer stopAgents()
-	f := &fleetBench{tenantSimulator: b.newSimulator(), plan: newFleetPlan(b.options)}
+	simulator, err := b.newSimulator(ctx)
+	if err != nil {
+		return err
+	}
+	f := &fleetBench{tenantSimulator: simulator, plan: newFleetPlan(b.options)}
 	defer f.close()
 
 	for _, step := range []struct {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/netip"
 	"slices"
@@ -41,6 +40,9 @@ const (
 	// other ports.
 	simulatedNodePort = 21000
 	progressInterval  = 15 * time.Second
+	// otherPoolsCheckInterval slows the health checks outside the first pool. The hub does not see those
+	// checks, and they would take a quarter of this machine, which a real hub does not share with proxies.
+	otherPoolsCheckInterval = time.Minute
 )
 
 // tenantSimulator simulates tenants that have no cluster. Each runs the real agent, with its own
@@ -49,7 +51,7 @@ const (
 type tenantSimulator struct {
 	*bench
 	tenants []*simulatedTenant
-	servers []net.Listener
+	nodes   *nodeResponder
 	// created counts the LoadBalancers, and nodePorts the open node ports.
 	pools, created, nodePorts int
 	// nextAddress is the first address that is in no AddressPool.
@@ -60,6 +62,8 @@ type tenantSimulator struct {
 
 type simulatedTenant struct {
 	name, class string
+	// healthCheck is nil for the default check of nodes.
+	healthCheck *clusterv1.HealthCheck
 	nodeRange   netip.Prefix
 	cluster     *hollowCluster
 	link        *hubLink
@@ -67,19 +71,19 @@ type simulatedTenant struct {
 	created     int
 }
 
-func (b *bench) newSimulator() *tenantSimulator {
-	return &tenantSimulator{bench: b, nextAddress: addressAfter(b.Network.LargeRange().Addr(), realTenantAddresses)}
+func (b *bench) newSimulator(ctx context.Context) (*tenantSimulator, error) {
+	nodes, err := startNodeResponder(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("starting the simulated nodes: %w", err)
+	}
+	return &tenantSimulator{bench: b, nodes: nodes, nextAddress: addressAfter(b.Network.LargeRange().Addr(), realTenantAddresses)}, nil
 }
 
 func (h *tenantSimulator) isOutOfTime() bool {
 	return !h.growUntil.IsZero() && time.Now().After(h.growUntil)
 }
 
-func (h *tenantSimulator) close() {
-	for _, s := range h.servers {
-		s.Close()
-	}
-}
+func (h *tenantSimulator) close() { h.nodes.stop() }
 
 // addressAfter returns the address that is n higher than a.
 func addressAfter(a netip.Addr, n int) netip.Addr {
@@ -105,7 +109,7 @@ func (h *tenantSimulator) addPool(ctx context.Context, proxyPool string, tenants
 
 	// Listen on the simulated nodes' node ports, or the proxies would report them as unreachable.
 	for ; h.nodePorts <= loadBalancers/tenants; h.nodePorts++ {
-		if err := h.serve(netip.AddrPortFrom(netip.IPv4Unspecified(), uint16(simulatedNodePort+h.nodePorts))); err != nil {
+		if err := h.nodes.listen(netip.AddrPortFrom(netip.IPv4Unspecified(), uint16(simulatedNodePort+h.nodePorts))); err != nil {
 			return err
 		}
 	}
@@ -116,6 +120,15 @@ func (h *tenantSimulator) addPool(ctx context.Context, proxyPool string, tenants
 		}
 	}
 	added := h.tenants[len(h.tenants)-tenants:]
+	if h.pools > 1 {
+		for _, t := range added {
+			t.healthCheck = &clusterv1.HealthCheck{
+				Type:     clusterv1.HealthCheckHTTP,
+				Port:     healthPort,
+				Interval: &metav1.Duration{Duration: otherPoolsCheckInterval},
+			}
+		}
+	}
 	if err := forEach(added, concurrency, func(t *simulatedTenant) error { return h.createTenant(ctx, t) }); err != nil {
 		return err
 	}
@@ -166,7 +179,7 @@ func (h *tenantSimulator) addCluster(class string) error {
 	var nodes []netip.Addr
 	for i := range hollowNodes {
 		nodes = append(nodes, addressAfter(first, i+1))
-		if err := h.serve(netip.AddrPortFrom(nodes[i], healthPort)); err != nil {
+		if err := h.nodes.listen(netip.AddrPortFrom(nodes[i], healthPort)); err != nil {
 			return err
 		}
 	}
@@ -268,35 +281,6 @@ func (h *tenantSimulator) countRequests() (n int) {
 	return n
 }
 
-func (h *tenantSimulator) serve(a netip.AddrPort) error {
-	config := net.ListenConfig{KeepAlive: -1}
-	config.SetMultipathTCP(false)
-	l, err := config.Listen(context.Background(), "tcp", a.String())
-	if err != nil {
-		return err
-	}
-	h.servers = append(h.servers, l)
-	go answerChecks(l)
-	return nil
-}
-
-// answerChecks passes all health checks until l is closed. An http.Server would take a large part
-// of the machine for a fleet's checks.
-func answerChecks(l net.Listener) {
-	request := make([]byte, 512)
-	for {
-		conn, err := l.Accept()
-		if err != nil {
-			return
-		}
-		_ = conn.SetDeadline(time.Now().Add(time.Second))
-		if _, err := conn.Read(request); err == nil {
-			_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
-		}
-		conn.Close()
-	}
-}
-
 // loadBalancer returns the LoadBalancer that an agent would create for the tenant's i-th Service.
 // Only its name differs, so that the tenant's agent does not treat it as an orphan.
 func (t *simulatedTenant) loadBalancer(i int) *clusterv1.LoadBalancer {
@@ -308,6 +292,7 @@ func (t *simulatedTenant) loadBalancer(i int) *clusterv1.LoadBalancer {
 		},
 	}
 	w := agentservice.Build(s, t.class, nil)
+	w.Spec.HealthCheck = t.healthCheck
 	return &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: t.name, Name: s.Name + "-simulation", Annotations: w.Annotations, Finalizers: []string{clusterv1.Finalizer}},
 		Spec:       w.Spec,

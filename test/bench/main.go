@@ -89,6 +89,7 @@ func main() {
 	flag.StringVar(&o.results, "results", "", "file to write all results to, as JSON")
 	nodes := flag.Bool("nodes", false, "only compare the default installation on 100 nodes with that on 3; requires root and nft")
 	isClient := flag.Bool("client", false, "run as the client process that -fleet starts")
+	isResponder := flag.Bool("responder", false, "run as the process that answers for simulated nodes")
 	flag.Parse()
 	if o.fleet {
 		o.setFleetDefaults()
@@ -101,6 +102,9 @@ func main() {
 	}
 	if *isClient {
 		measure = runClient
+	}
+	if *isResponder {
+		measure = runResponder
 	}
 	if err := measure(ctx, o); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)

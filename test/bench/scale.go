@@ -37,7 +37,10 @@ func (b *bench) measureScale(ctx context.Context) error {
 	}
 	ctx, stopAgents := context.WithCancel(ctx)
 	defer stopAgents()
-	h := b.newSimulator()
+	h, err := b.newSimulator(ctx)
+	if err != nil {
+		return err
+	}
 	defer h.close()
 	if err := h.addPool(ctx, fleet.ProxyPool, b.options.tenants, b.options.loadBalancers); err != nil {
 		return err
