@@ -34,6 +34,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/controller/targetgroup"
 	"fairlead.dev/fairlead/internal/manager/controller/tenant"
 	"fairlead.dev/fairlead/internal/manager/leader"
+	"fairlead.dev/fairlead/internal/manager/overlap"
 	"fairlead.dev/fairlead/internal/manager/recovery/adoption"
 	"fairlead.dev/fairlead/internal/manager/recovery/epoch"
 	"fairlead.dev/fairlead/internal/manager/recovery/leaserefresh"
@@ -103,6 +104,11 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	if err := mgr.GetFieldIndexer().IndexField(ctx, &v1alpha1.Address{},
 		targetgroup.AddressesByNamespace, targetgroup.HolderNamespaces); err != nil {
 		return fmt.Errorf("indexing addresses: %w", err)
+	}
+	for _, index := range overlap.Indexes() {
+		if err := mgr.GetFieldIndexer().IndexField(ctx, index.Object, index.Field, index.Keys); err != nil {
+			return fmt.Errorf("indexing %T by %s: %w", index.Object, index.Field, err)
+		}
 	}
 	m := &setup.Manager{
 		Manager: mgr, Logger: o.Logger, Client: mgr.GetClient(), Watcher: o.Watcher,

@@ -35,6 +35,12 @@ func RequestedHostnames(t *v1alpha1.Tenant) []string {
 	return slices.Compact(names)
 }
 
+// ClaimedHostnames returns the names and patterns that a Tenant requests, and those that classes generate
+// for it. The Tenant affects only the delegation of names that equal, cover or lie under these.
+func ClaimedHostnames(t *v1alpha1.Tenant, classes iter.Seq[*v1alpha1.LoadBalancerClass]) []string {
+	return append(RequestedHostnames(t), generatedHostnames(t, classes)...)
+}
+
 func domainPatterns(domain string) []string {
 	if domain == "" {
 		return nil
@@ -130,7 +136,7 @@ func (o hostnameOwners) rival(name string, t *v1alpha1.Tenant) *v1alpha1.Tenant 
 		return owner
 	}
 
-	for _, wildcard := range wildcardsAbove(name) {
+	for _, wildcard := range WildcardsAbove(name) {
 		owner := o[wildcard]
 		if owner == nil {
 			continue
@@ -144,14 +150,14 @@ func (o hostnameOwners) rival(name string, t *v1alpha1.Tenant) *v1alpha1.Tenant 
 }
 
 func isException(t *v1alpha1.Tenant, name string) bool {
-	patterns := append(wildcardsAbove(name), name)
+	patterns := append(WildcardsAbove(name), name)
 	return slices.ContainsFunc(t.Spec.HostnameExceptions, func(exception string) bool {
 		return slices.Contains(patterns, strings.ToLower(exception))
 	})
 }
 
-// wildcardsAbove returns the other patterns that cover a name or pattern, the most specific first.
-func wildcardsAbove(name string) (wildcards []string) {
+// WildcardsAbove returns the other patterns that cover a name or pattern, the most specific first.
+func WildcardsAbove(name string) (wildcards []string) {
 	name = strings.TrimPrefix(name, "*.")
 	for i, c := range name {
 		if c == '.' {
@@ -209,7 +215,7 @@ func HostnameStatuses(tenants iter.Seq[*v1alpha1.Tenant], classes iter.Seq[*v1al
 // Owner returns the namespace with the most specific delegation for a hostname or wildcard, or "".
 func (d Delegations) Owner(hostname string) string {
 	owner := d[hostname]
-	for _, wildcard := range wildcardsAbove(hostname) {
+	for _, wildcard := range WildcardsAbove(hostname) {
 		owner = cmp.Or(owner, d[wildcard])
 	}
 	return owner

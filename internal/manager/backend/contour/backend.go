@@ -21,11 +21,13 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/manager/overlap"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -106,7 +108,7 @@ func (b *Backend) SetupRoutes(m *setup.Manager, changed func(namespace, name str
 		m.Kind(&corev1.Service{}, b.namespaceOf),
 		m.Kind(&discoveryv1.EndpointSlice{}, b.namespaceOf),
 		m.Kind(&v1alpha1.LoadBalancerClass{}, b.allNamespaces, setup.ContentChanged),
-		m.Kind(&v1alpha1.Tenant{}, b.allNamespaces, setup.ContentChanged),
+		m.Kind(&v1alpha1.Tenant{}, b.namespacesOfTenant, setup.ContentChanged, setup.AfterInitialList),
 		m.Barrier(&kube.Queue{}, nil),
 	)
 	return err
@@ -155,7 +157,30 @@ func (b *Backend) isContourRoute(ctx context.Context, o client.Object) bool {
 	return err == nil && usesContour(class)
 }
 
-// allNamespaces maps a class or Tenant to the namespaces that use Contour, including those that start
+// namespacesOfTenant maps a Tenant to its own namespace, and to those whose Routes overlap its hostnames.
+// It omits the namespaces that do not use Contour.
+func (b *Backend) namespacesOfTenant(ctx context.Context, o client.Object) (requests []reconcile.Request) {
+	tenant := o.(*v1alpha1.Tenant)
+	routes, err := overlap.Routes(ctx, b.manager.Client, tenant)
+	if err != nil {
+		b.manager.Logger.Error("failed to find the Routes with a Tenant's hostnames", "tenant", tenant.Name, "err", err)
+	}
+	namespaces := sets.New(tenant.NamespaceName())
+	for _, route := range routes {
+		namespaces.Insert(route.Namespace)
+	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for namespace := range namespaces {
+		if _, tracked := b.results[namespace]; tracked {
+			requests = append(requests, setup.Request(namespace, ""))
+		}
+	}
+	return requests
+}
+
+// allNamespaces maps a class to the namespaces that use Contour, including those that start
 // to use it because of this class.
 func (b *Backend) allNamespaces(ctx context.Context, o client.Object) []reconcile.Request {
 	var requests []reconcile.Request
@@ -262,12 +287,12 @@ func (b *Backend) publish(namespace string, results map[string]*result) {
 func (b *Backend) read(ctx context.Context, namespace string) (*inputs, error) {
 	c := b.manager.Client
 	classes := &v1alpha1.LoadBalancerClassList{}
-	tenants := &v1alpha1.TenantList{}
 	routes := &v1alpha1.RouteList{}
 	groups := &v1alpha1.TargetGroupList{}
+	tenant, tenantErr := kube.TenantOf(ctx, c, namespace)
 	err := errors.Join(
+		tenantErr,
 		c.List(ctx, classes),
-		c.List(ctx, tenants, client.UnsafeDisableDeepCopy),
 		c.List(ctx, routes, client.InNamespace(namespace), client.UnsafeDisableDeepCopy),
 		c.List(ctx, groups, client.InNamespace(namespace), client.UnsafeDisableDeepCopy),
 	)
@@ -277,9 +302,7 @@ func (b *Backend) read(ctx context.Context, namespace string) (*inputs, error) {
 
 	in := &inputs{
 		namespace:    namespace,
-		tenant:       policy.TenantOf(namespace, policy.Items(tenants.Items)),
-		tenants:      tenants.Items,
-		allClasses:   classes.Items,
+		tenant:       tenant,
 		groups:       groups.Items,
 		classes:      map[string]*v1alpha1.LoadBalancerClass{},
 		certificates: map[string]bool{},
@@ -289,13 +312,19 @@ func (b *Backend) read(ctx context.Context, namespace string) (*inputs, error) {
 			in.classes[class.Name] = class
 		}
 	}
+	var hostnames []string
 	for route := range policy.Items(routes.Items) {
 		if in.classes[route.Spec.ClassName] != nil {
 			in.routes = append(in.routes, route)
+			hostnames = append(hostnames, overlap.Hostnames(route)...)
 		}
 	}
 	slices.SortFunc(in.routes, func(x, y *v1alpha1.Route) int { return cmp.Compare(x.Name, y.Name) })
 
+	in.delegations, err = overlap.Delegations(ctx, c, hostnames)
+	if err != nil {
+		return nil, err
+	}
 	_, in.admission, err = kube.Admit(ctx, c, namespace, in.tenant)
 	return in, err
 }

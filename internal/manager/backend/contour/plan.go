@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -55,11 +54,11 @@ type fields = map[string]any
 type inputs struct {
 	namespace string
 	// tenant is nil if the namespace has no Tenant.
-	tenant  *v1alpha1.Tenant
-	tenants []v1alpha1.Tenant
-	// classes holds the classes that use Contour. The others also generate hostnames.
-	classes    map[string]*v1alpha1.LoadBalancerClass
-	allClasses []v1alpha1.LoadBalancerClass
+	tenant *v1alpha1.Tenant
+	// delegations is correct only for the hostnames of routes.
+	delegations policy.Delegations
+	// classes holds the classes that use Contour.
+	classes map[string]*v1alpha1.LoadBalancerClass
 	// routes holds the Routes of Contour classes, sorted by name.
 	routes    []*v1alpha1.Route
 	groups    []v1alpha1.TargetGroup
@@ -100,7 +99,8 @@ func newPlan(in *inputs) *plan {
 }
 
 // admitRoutes applies the tenant's budget to the Routes of a class. The route controller reports the problems.
-func (p *plan) admitRoutes(class *v1alpha1.LoadBalancerClass, delegations func() policy.Delegations) *budget.Admission {
+func (p *plan) admitRoutes(class *v1alpha1.LoadBalancerClass) *budget.Admission {
+	delegations := func() policy.Delegations { return p.delegations }
 	admission := budget.NewAdmission()
 	admission.SetLimit(translate.RouteMemory(p.tenant))
 	for _, route := range p.routes {
@@ -118,14 +118,11 @@ func (p *plan) admitRoutes(class *v1alpha1.LoadBalancerClass, delegations func()
 
 // addClass adds the objects and results for the Routes of one class.
 func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
-	delegations := sync.OnceValue(func() policy.Delegations {
-		return policy.Delegate(policy.Items(p.tenants), policy.Items(p.allClasses))
-	})
 	var models []*lb.Route
 	routesByHost := map[string][]*v1alpha1.Route{}
 	backends := map[lb.PoolID]lb.Backend{}
 
-	admission := p.admitRoutes(class, delegations)
+	admission := p.admitRoutes(class)
 	for _, route := range p.routes {
 		if route.Spec.ClassName != class.Name {
 			continue

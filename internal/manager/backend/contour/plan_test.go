@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/policy"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 )
@@ -64,7 +65,8 @@ func TestPlanTranslatesVirtualHosts(t *testing.T) {
 				{ObjectMeta: metav1.ObjectMeta{Name: "other"}, Spec: v1alpha1.TenantSpec{Hostnames: []string{"bank.example.com"}}},
 			}
 			class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "contour"}, Spec: v1alpha1.LoadBalancerClassSpec{Contour: &v1alpha1.ClassContour{}}}
-			p := newPlan(&inputs{namespace: "prod", tenant: &tenants[0], tenants: tenants, routes: []*v1alpha1.Route{route}, classes: map[string]*v1alpha1.LoadBalancerClass{"contour": class}})
+			delegations := policy.Delegate(policy.Items(tenants), policy.Items([]v1alpha1.LoadBalancerClass{*class}))
+			p := newPlan(&inputs{namespace: "prod", tenant: &tenants[0], delegations: delegations, routes: []*v1alpha1.Route{route}, classes: map[string]*v1alpha1.LoadBalancerClass{"contour": class}})
 			failure := ""
 			if f := p.results["shop"].Failure; f != nil {
 				failure = f.Reason

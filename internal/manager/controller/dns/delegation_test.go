@@ -34,7 +34,7 @@ func TestNamesOfOtherTenantsAreNotPublished(t *testing.T) {
 		source := v1alpha1.DNSSource{Namespace: c.namespace, Kind: c.kind}
 		request := claim{DNSRecordSpec: v1alpha1.DNSRecordSpec{Host: c.host, Source: source}}
 
-		if got := isForeign(request, tenants, delegations); got != c.want {
+		if got := isForeign(request, policy.TenantOf(c.namespace, tenants), delegations); got != c.want {
 			t.Errorf("%s in %s claims %s: got foreign %t, want %t", c.kind, c.namespace, c.host, got, c.want)
 		}
 	}

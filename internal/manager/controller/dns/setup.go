@@ -91,6 +91,12 @@ func (c Controllers) SetupWithManager(m *setup.Manager) error {
 		}
 		return allRecords(ctx, o)
 	}
+	recordsOfTenant := func(ctx context.Context, tenant client.Object) (out []reconcile.Request) {
+		for _, o := range affectedByTenant(ctx, m, tenant.(*v1alpha1.Tenant)) {
+			out = append(out, records(ctx, o)...)
+		}
+		return out
+	}
 	named := func(ctx context.Context, options ...client.ListOption) (out []reconcile.Request) {
 		for _, o := range list(ctx, m, &clusterv1.LoadBalancerList{}, options...) {
 			if endpointName(o.(*clusterv1.LoadBalancer)) != "" {
@@ -104,9 +110,9 @@ func (c Controllers) SetupWithManager(m *setup.Manager) error {
 			m.Kind(&clusterv1.LoadBalancer{}, records),
 			m.Kind(&v1alpha1.Route{}, records),
 			m.Kind(&v1alpha1.DNSRecord{}, nil),
-			m.Kind(&v1alpha1.DNSZone{}, allRecords, setup.ContentChanged),
-			m.Kind(&v1alpha1.Tenant{}, allRecordsIfZoneExists, setup.DelegationsChanged, setup.AfterInitialList),
-			m.Kind(&v1alpha1.LoadBalancerClass{}, allRecordsIfZoneExists, setup.ContentChanged)),
+			m.Kind(&v1alpha1.DNSZone{}, allRecords, setup.ContentChanged, setup.AfterInitialList),
+			m.Kind(&v1alpha1.Tenant{}, recordsOfTenant, setup.DelegationsChanged, setup.AfterInitialList),
+			m.Kind(&v1alpha1.LoadBalancerClass{}, allRecordsIfZoneExists, setup.ContentChanged, setup.AfterInitialList)),
 		m.AddController("dnsresolvable", &checker{m: m, resolver: c.Resolver, backoff: controller.NewBackoff()}, 16,
 			m.Kind(&clusterv1.LoadBalancer{}, nil, resolutionChanged),
 			m.Kind(&v1alpha1.DNSZone{}, func(ctx context.Context, _ client.Object) []reconcile.Request { return named(ctx) }, setup.ContentChanged),

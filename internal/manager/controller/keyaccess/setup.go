@@ -43,7 +43,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		m.Kind(&v1alpha1.Tenant{}, tenantNamespace, setup.ContentChanged),
 		m.Kind(&v1alpha1.Route{}, ownNamespace, setup.ContentChanged),
 		m.Kind(&rbacv1.RoleBinding{}, ownNamespace, setup.Named(Role)),
-		m.Kind(&v1alpha1.LoadBalancerClass{}, allNamespaces, setup.ContentChanged),
-		m.Kind(&v1alpha1.Proxy{}, allNamespaces, identityChanged),
+		m.Kind(&v1alpha1.LoadBalancerClass{}, allNamespaces, setup.ContentChanged, setup.AfterInitialList),
+		m.Kind(&v1alpha1.Proxy{}, allNamespaces, identityChanged, setup.AfterInitialList),
 	)
 }

@@ -32,7 +32,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		}, groupUsabilityChanged),
 		m.Kind(&v1alpha1.LoadBalancerClass{}, func(ctx context.Context, o client.Object) []reconcile.Request {
 			return m.LoadBalancers(ctx, "", func(l *clusterv1.LoadBalancer) bool { return l.Spec.ClassName == o.GetName() || l.Spec.ClassName == "" })
-		}, setup.ContentChanged),
+		}, setup.ContentChanged, setup.AfterInitialList),
 		m.Kind(&v1alpha1.Tenant{}, func(ctx context.Context, o client.Object) []reconcile.Request {
 			if t, ok := o.(*v1alpha1.Tenant); ok {
 				return m.LoadBalancers(ctx, t.NamespaceName(), func(*clusterv1.LoadBalancer) bool { return true })

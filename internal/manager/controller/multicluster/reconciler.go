@@ -26,7 +26,9 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/handler"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
@@ -62,12 +64,35 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	}
 	return m.AddController(Name, r, 2,
 		m.Kind(&v1alpha1.MultiClusterService{}, nil),
-		m.Kind(&v1alpha1.Tenant{}, affected, setup.ContentChanged, setup.AfterInitialList),
+		m.Kind(&v1alpha1.Tenant{}, servicesOfTenant(m), setup.ContentChanged, setup.AfterInitialList),
 		m.Kind(&v1alpha1.LoadBalancerClass{}, affected, setup.ContentChanged),
 		m.Kind(&clusterv1.LoadBalancer{}, affected),
 		m.Kind(&v1alpha1.Route{}, affected),
 		m.Kind(&v1alpha1.TargetGroup{}, affected),
 	)
+}
+
+// servicesOfTenant maps a Tenant to the MultiClusterServices that have it as a member, or another Tenant
+// that claims its namespace.
+func servicesOfTenant(m *setup.Manager) handler.MapFunc {
+	claimants := m.TenantsOf(func(o client.Object) string { return o.(*v1alpha1.Tenant).NamespaceName() })
+	return func(ctx context.Context, o client.Object) (out []reconcile.Request) {
+		names := sets.New(o.GetName())
+		for _, claimant := range claimants(ctx, o) {
+			names.Insert(claimant.Name)
+		}
+
+		all := &v1alpha1.MultiClusterServiceList{}
+		if err := m.Client.List(ctx, all, client.UnsafeDisableDeepCopy); err != nil {
+			m.Logger.Error("failed to list MultiClusterServices", "err", err)
+		}
+		for s := range policy.Items(all.Items) {
+			if slices.ContainsFunc(s.Spec.Members, func(member v1alpha1.Member) bool { return names.Has(member.Tenant) }) {
+				out = append(out, setup.Request("", s.Name))
+			}
+		}
+		return out
+	}
 }
 
 // Reconcile writes the objects and the status of one MultiClusterService.

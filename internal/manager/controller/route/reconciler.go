@@ -4,6 +4,7 @@ package route
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -15,9 +16,9 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/manager/overlap"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
@@ -43,12 +44,16 @@ type Reconciler struct {
 	backends backend.Registry
 	queue    kube.Queue
 	budgets  *budgets
-	// delegations saves reading all Tenants for each Route.
-	delegations kube.Memo[policy.Delegations]
 
 	mu sync.Mutex
-	// waiting holds the time since which each Route has waited for proxies.
-	waiting map[types.NamespacedName]time.Time
+	// waiting holds the Routes whose status is not final.
+	waiting map[types.NamespacedName]waitingRoute
+}
+
+type waitingRoute struct {
+	since time.Time
+	// pool is the proxy pool that the Route waits for, or "".
+	pool string
 }
 
 // New returns a Reconciler that is subscribed to proxy changes.
@@ -58,72 +63,15 @@ func New(c client.Client, tracker *proxytracker.Tracker, versions *kube.Versions
 		tracker:  tracker,
 		versions: versions,
 		backends: backends,
-		waiting:  map[types.NamespacedName]time.Time{},
+		waiting:  map[types.NamespacedName]waitingRoute{},
 	}
 	r.budgets = &budgets{client: c, requeue: r.queue.Add, namespaces: map[string]namespaceBudgets{}}
 	tracker.Subscribe(func(c proxytracker.Change) {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		for key := range r.waiting {
-			r.queue.Add(key.Namespace, key.Name)
-		}
-		for key := range c.Routes {
+		for _, key := range r.affectedByProxies(c) {
 			r.queue.Add(key.Namespace, key.Name)
 		}
 	})
 	return r
-}
-
-// SetupWithManager adds the controller and its watches to m.
-func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
-	for _, b := range r.backends {
-		if routeBackend, ok := b.(backend.RouteBackend); ok {
-			if err := routeBackend.SetupRoutes(m, r.queue.Add); err != nil {
-				return err
-			}
-		}
-	}
-
-	routes := func(ctx context.Context, namespace string, match func(*v1alpha1.Route) bool) (out []reconcile.Request) {
-		list := &v1alpha1.RouteList{}
-		if err := m.Client.List(ctx, list, client.InNamespace(namespace), client.UnsafeDisableDeepCopy); err != nil {
-			m.Logger.Error("failed to list Routes", "err", err)
-		}
-		for x := range policy.Items(list.Items) {
-			if match(x) {
-				out = append(out, setup.Request(x.Namespace, x.Name))
-			}
-		}
-		return out
-	}
-	all := func(ctx context.Context, _ client.Object) []reconcile.Request {
-		r.delegations.Forget()
-		return routes(ctx, "", func(*v1alpha1.Route) bool { return true })
-	}
-	ofTenant := func(ctx context.Context, o client.Object) []reconcile.Request {
-		return routes(ctx, o.(*v1alpha1.Tenant).NamespaceName(), func(*v1alpha1.Route) bool { return true })
-	}
-	return m.AddController(Name, r, 4,
-		m.Kind(&v1alpha1.Route{}, nil, setup.ContentChanged),
-		m.Kind(&v1alpha1.Route{}, nil, admissionChanged),
-		m.Kind(&v1alpha1.LoadBalancerClass{}, all, setup.ContentChanged),
-		m.Kind(&v1alpha1.Tenant{}, all, setup.DelegationsChanged, setup.AfterInitialList),
-		m.Kind(&v1alpha1.Tenant{}, ofTenant, setup.ContentChanged),
-		m.Kind(&v1alpha1.TargetGroup{}, func(ctx context.Context, o client.Object) []reconcile.Request {
-			return routes(ctx, o.GetNamespace(), func(x *v1alpha1.Route) bool { return translate.RouteSelects(x, o.(*v1alpha1.TargetGroup)) })
-		}),
-		m.Kind(&clusterv1.LoadBalancer{}, func(ctx context.Context, o client.Object) []reconcile.Request {
-			switch l := o.(*clusterv1.LoadBalancer); {
-			case !translate.HasHTTPPorts(l):
-				return nil
-			case l.Namespace == v1alpha1.SystemNamespace:
-				return all(ctx, l)
-			default:
-				return routes(ctx, l.Namespace, func(x *v1alpha1.Route) bool { return x.Spec.LoadBalancer == l.Name })
-			}
-		}),
-		m.Barrier(&r.queue, nil),
-	)
 }
 
 // inputs holds what the status of a Route depends on. Missing objects are nil.
@@ -148,7 +96,6 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		r.budgets.forget(req.NamespacedName)
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	// Register before reading the proxies, so that no change is missed.
 	waited := r.wait(req.NamespacedName, true)
 	in, err := r.read(ctx, route)
 	if err != nil {
@@ -170,16 +117,39 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 func (r *Reconciler) wait(key types.NamespacedName, waiting bool) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	since, ok := r.waiting[key]
+	entry, ok := r.waiting[key]
 	if !ok {
-		since = time.Now()
+		entry.since = time.Now()
 	}
 	if waiting {
-		r.waiting[key] = since
+		r.waiting[key] = entry
 	} else {
 		delete(r.waiting, key)
 	}
-	return time.Since(since)
+	return time.Since(entry.since)
+}
+
+// awaitPool returns the proxies of a pool, and makes their later changes enqueue a waiting Route.
+func (r *Reconciler) awaitPool(key types.NamespacedName, pool string) []*ack.Proxy {
+	r.mu.Lock()
+	r.waiting[key] = waitingRoute{since: r.waiting[key].since, pool: pool}
+	r.mu.Unlock()
+
+	return r.tracker.Pool(pool)
+}
+
+// affectedByProxies returns the Routes whose reports have changed, and those that wait for a changed pool.
+func (r *Reconciler) affectedByProxies(c proxytracker.Change) []types.NamespacedName {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	keys := slices.Collect(maps.Keys(c.Routes))
+	for key, entry := range r.waiting {
+		if _, changed := c.Pools[entry.pool]; changed {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
 
 func get[T any, P interface {
@@ -193,23 +163,13 @@ func get[T any, P interface {
 	return o, nil
 }
 
-func (r *Reconciler) currentDelegations(ctx context.Context) (policy.Delegations, error) {
-	return r.delegations.Get(func() (policy.Delegations, error) {
-		tenants, classes, err := kube.TenantsAndClasses(ctx, r.client)
-		if err != nil {
-			return nil, err
-		}
-		return policy.Delegate(tenants, classes), nil
-	})
-}
-
 func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs, err error) {
 	in.route = route
 	tenant, err := kube.TenantOf(ctx, r.client, route.Namespace)
 	if err != nil {
 		return in, err
 	}
-	delegations, err := r.currentDelegations(ctx)
+	delegations, err := overlap.Delegations(ctx, r.client, overlap.Hostnames(route))
 	if err != nil {
 		return in, err
 	}
@@ -220,11 +180,8 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 	if in.class, err = get[v1alpha1.LoadBalancerClass](ctx, r.client, types.NamespacedName{Name: route.Spec.ClassName}); err != nil {
 		return in, err
 	}
-	owner := routeOwner{
-		tenant:      tenant,
-		delegations: func() policy.Delegations { return delegations },
-	}
-	model, problems := translate.Route(route, in.class, tenant, owner.delegations)
+	owner := routeOwner{tenant: tenant, delegations: delegations}
+	model, problems := owner.translate(route, in.class)
 	verdict, err := r.budgets.admit(ctx, route, owner)
 	if err != nil {
 		return in, err
@@ -249,7 +206,8 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 			need[ack.TargetGroups] = max(need[ack.TargetGroups], r.versions.Of(g))
 		}
 	}
-	in.proxies = ack.EvaluateProgrammed(route.Namespace, v1alpha1.RouteSubject(route.Name), need, r.tracker.Pool(in.class.Spec.Proxy.Pool))
+	proxies := r.awaitPool(client.ObjectKeyFromObject(route), in.class.Spec.Proxy.Pool)
+	in.proxies = ack.EvaluateProgrammed(route.Namespace, v1alpha1.RouteSubject(route.Name), need, proxies)
 	in.parent, err = get[clusterv1.LoadBalancer](ctx, r.client, translate.ParentOf(route, in.class))
 	return in, err
 }

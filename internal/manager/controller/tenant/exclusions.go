@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/manager/overlap"
 	"fairlead.dev/fairlead/internal/policy"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -39,10 +40,10 @@ type hubNetwork struct {
 	nodes      []netip.Addr
 }
 
-// tenantVersion identifies one spec of a Tenant.
-type tenantVersion struct {
-	uid        types.UID
+// excludedRanges is the result of policy.ExcludedTargetCIDRs for one spec of a Tenant.
+type excludedRanges struct {
 	generation int64
+	cidrs      []string
 }
 
 // exclusionTracker computes the target restrictions in each Tenant's status, from where proxies and
@@ -56,8 +57,8 @@ type exclusionTracker struct {
 	hub *hubNetwork
 	// lastSeen records when each address of an API server was last listed.
 	lastSeen map[netip.Addr]time.Time
-	// excluded caches policy.ExcludedTargetCIDRs, so that a usage update does not read all Tenants.
-	excluded map[tenantVersion][]string
+	// excluded saves reading the Tenants inside a broad range for each Lease renewal and usage update.
+	excluded map[types.UID]excludedRanges
 }
 
 func newExclusionTracker(o Options, queue *kube.Queue) *exclusionTracker {
@@ -65,7 +66,7 @@ func newExclusionTracker(o Options, queue *kube.Queue) *exclusionTracker {
 		Options:  o,
 		queue:    queue,
 		lastSeen: map[netip.Addr]time.Time{},
-		excluded: map[tenantVersion][]string{},
+		excluded: map[types.UID]excludedRanges{},
 	}
 }
 
@@ -210,23 +211,19 @@ func (e *exclusionTracker) listTenants(ctx context.Context) ([]v1alpha1.Tenant, 
 	return list.Items, nil
 }
 
-// tenantChanged returns the Tenants whose ranges overlap those of o.
+// tenantChanged returns the Tenants that may have to exclude the ranges of o.
 func (e *exclusionTracker) tenantChanged(ctx context.Context, o client.Object) (requests []reconcile.Request) {
-	e.mu.Lock()
-	clear(e.excluded)
-	e.mu.Unlock()
-
-	tenants, err := e.listTenants(ctx)
+	broader, err := overlap.BroaderTenants(ctx, e.Client, o.(*v1alpha1.Tenant))
 	if err != nil {
-		e.Logger.Error("failed to find overlapping Tenants", "err", err)
+		e.Logger.Error("failed to find Tenants with overlapping targets", "err", err)
 	}
 
-	changed := policy.TargetRanges(o.(*v1alpha1.Tenant))
-	overlaps := func(p netip.Prefix) bool { return slices.ContainsFunc(changed, p.Overlaps) }
-	for i := range tenants {
-		if slices.ContainsFunc(policy.TargetRanges(&tenants[i]), overlaps) {
-			requests = append(requests, setup.Request("", tenants[i].Name))
-		}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	delete(e.excluded, o.GetUID())
+	for t := range broader {
+		delete(e.excluded, t.UID)
+		requests = append(requests, setup.Request("", t.Name))
 	}
 	return requests
 }
@@ -247,15 +244,16 @@ func (e *exclusionTracker) setStatus(ctx context.Context, t *v1alpha1.Tenant) er
 
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	version := tenantVersion{uid: t.UID, generation: t.Generation}
-	if _, cached := e.excluded[version]; !cached {
-		tenants, err := e.listTenants(ctx)
+	excluded, isCached := e.excluded[t.UID]
+	if !isCached || excluded.generation != t.Generation {
+		narrower, err := overlap.NarrowerTenants(ctx, e.Client, t)
 		if err != nil {
 			return err
 		}
-		e.excluded[version] = policy.ExcludedTargetCIDRs(t, policy.Items(tenants), e.hub.services)
+		excluded = excludedRanges{t.Generation, policy.ExcludedTargetCIDRs(t, narrower, e.hub.services)}
+		e.excluded[t.UID] = excluded
 	}
-	t.Status.ExcludedTargetCIDRs = slices.Clone(e.excluded[version])
+	t.Status.ExcludedTargetCIDRs = slices.Clone(excluded.cidrs)
 	policy.ApplyHubNodes(t, e.hub.nodes)
 
 	ranges := policy.TargetRanges(t)

@@ -8,6 +8,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/manager/overlap"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -17,6 +18,17 @@ import (
 	clientgoscheme "k8s.io/client-go/kubernetes/scheme"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
+
+// newIndexedClient returns a builder that has the manager's indexes for Tenants.
+func newIndexedClient(scheme *runtime.Scheme) *fake.ClientBuilder {
+	builder := fake.NewClientBuilder().WithScheme(scheme)
+	for _, index := range overlap.Indexes() {
+		if _, isTenant := index.Object.(*v1alpha1.Tenant); isTenant {
+			builder.WithIndex(index.Object, index.Field, index.Keys)
+		}
+	}
+	return builder
+}
 
 func TestStatusExcludesHubAndOtherTenants(t *testing.T) {
 	must := func(err error) {
@@ -43,7 +55,7 @@ func TestStatusExcludesHubAndOtherTenants(t *testing.T) {
 	}
 	scheme := runtime.NewScheme()
 	must(errors.Join(clientgoscheme.AddToScheme(scheme), v1alpha1.AddToScheme(scheme)))
-	api := fake.NewClientBuilder().WithScheme(scheme).WithObjects(local, shop, services, apiServers).Build()
+	api := newIndexedClient(scheme).WithObjects(local, shop, services, apiServers).Build()
 
 	now := time.Unix(0, 0)
 	tracker := newExclusionTracker(Options{Client: api, Reader: api, Now: func() time.Time { return now }}, &kube.Queue{})
@@ -99,7 +111,7 @@ func TestHubNodesBelongToHubTenant(t *testing.T) {
 	first := nodeAt("10.1.0.2")
 	scheme := runtime.NewScheme()
 	must(errors.Join(clientgoscheme.AddToScheme(scheme), v1alpha1.AddToScheme(scheme)))
-	api := fake.NewClientBuilder().WithScheme(scheme).WithObjects(local, shop, demo, first, nodeAt("127.0.0.2")).Build()
+	api := newIndexedClient(scheme).WithObjects(local, shop, demo, first, nodeAt("127.0.0.2")).Build()
 
 	tracker := newExclusionTracker(Options{Client: api, Reader: api, Now: time.Now}, &kube.Queue{})
 	expect := func(tenant *v1alpha1.Tenant, wantExcluded, wantAllowed string) {

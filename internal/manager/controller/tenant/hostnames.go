@@ -7,42 +7,25 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/manager/overlap"
 	"fairlead.dev/fairlead/internal/policy"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
-	"sigs.k8s.io/controller-runtime/pkg/event"
-	"sigs.k8s.io/controller-runtime/pkg/predicate"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// requestedHostnamesChanged accepts the events of a Tenant that can start or end a conflict with any
-// other.
-var requestedHostnamesChanged = predicate.Funcs{
-	CreateFunc: func(e event.CreateEvent) bool { return requestsHostnames(e.Object) },
-	UpdateFunc: func(e event.UpdateEvent) bool {
-		before, _ := e.ObjectOld.(*v1alpha1.Tenant)
-		after, _ := e.ObjectNew.(*v1alpha1.Tenant)
-		return (requestsHostnames(before) || requestsHostnames(after)) && policy.DelegationsChanged(before, after)
-	},
-}
-
-func requestsHostnames(object any) bool {
-	t, _ := object.(*v1alpha1.Tenant)
-	return len(policy.RequestedHostnames(t)) > 0
-}
-
-func (r *Reconciler) hostnames(ctx context.Context, t *v1alpha1.Tenant) (policy.HostnameStatus, error) {
-	if t.Status.ObservedGeneration != t.Generation {
-		r.hostnameStatuses.Forget() // The event that does so may still be on its way.
+// hostnamesChanged returns the Tenants with which o can start or end a hostname conflict.
+func (r *Reconciler) hostnamesChanged(ctx context.Context, o client.Object) (requests []reconcile.Request) {
+	tenants, err := overlap.Tenants(ctx, r.Client, o.(*v1alpha1.Tenant))
+	if err != nil {
+		r.Logger.Error("failed to find Tenants with overlapping hostnames", "err", err)
 	}
-	statuses, err := r.hostnameStatuses.Get(func() (map[string]policy.HostnameStatus, error) {
-		tenants, classes, err := kube.TenantsAndClasses(ctx, r.Client)
-		if err != nil {
-			return nil, err
-		}
-		return policy.HostnameStatuses(tenants, classes), nil
-	})
-	return statuses[t.Name], err
+	for _, t := range tenants {
+		requests = append(requests, setup.Request("", t.Name))
+	}
+	return requests
 }
 
 // hostnameConflictMessage returns "" if there is no conflict. The agent can read the message, so it

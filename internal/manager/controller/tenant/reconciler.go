@@ -16,7 +16,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/throttle"
 	"fairlead.dev/fairlead/internal/manager/allocator"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/manager/overlap"
 	"fairlead.dev/fairlead/internal/translate"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -60,8 +60,6 @@ type Reconciler struct {
 	usageLimiter *throttle.WriteLimiter
 	// exclusions is nil until SetupWithManager runs.
 	exclusions *exclusionTracker
-	// hostnameStatuses saves reading all Tenants for each Lease renewal and usage update.
-	hostnameStatuses kube.Memo[map[string]policy.HostnameStatus]
 
 	mu     sync.Mutex
 	agents map[string]heartbeats // Keyed by Tenant name.
@@ -157,7 +155,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if f.overlapping, err = r.overlappingPools(ctx, t); err != nil {
 		return reconcile.Result{}, err
 	}
-	f.hostnames, err = r.hostnames(ctx, t)
+	f.hostnames, err = overlap.HostnameStatus(ctx, r.Client, t)
 	if err != nil {
 		return reconcile.Result{}, err
 	}

@@ -35,12 +35,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		}
 		return nil
 	}
-	ownHostnames := func(_ context.Context, o client.Object) []reconcile.Request {
-		r.hostnameStatuses.Forget()
-		return []reconcile.Request{setup.Request("", o.GetName())}
-	}
 	all := func(ctx context.Context, _ client.Object) (out []reconcile.Request) {
-		r.hostnameStatuses.Forget()
 		list := &v1alpha1.TenantList{}
 		if err := m.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
 			m.Logger.Error("failed to list Tenants", "err", err)
@@ -60,10 +55,9 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		m.Kind(&v1alpha1.Tenant{}, nil),
 		m.Kind(&v1alpha1.Tenant{}, r.exclusions.tenantChanged, setup.ContentChanged, setup.AfterInitialList),
 		m.Kind(&v1alpha1.Tenant{}, m.TenantsOf(func(o client.Object) string { return o.(*v1alpha1.Tenant).NamespaceName() }), setup.ContentChanged),
-		m.Kind(&v1alpha1.Tenant{}, ownHostnames, setup.DelegationsChanged),
-		m.Kind(&v1alpha1.Tenant{}, all, requestedHostnamesChanged, setup.AfterInitialList),
-		m.Kind(&v1alpha1.LoadBalancerClass{}, all, setup.ContentChanged),
-		m.Kind(&v1alpha1.AddressPool{}, all, setup.ContentChanged),
+		m.Kind(&v1alpha1.Tenant{}, r.hostnamesChanged, setup.DelegationsChanged, setup.AfterInitialList),
+		m.Kind(&v1alpha1.LoadBalancerClass{}, all, setup.ContentChanged, setup.AfterInitialList),
+		m.Kind(&v1alpha1.AddressPool{}, all, setup.ContentChanged, setup.AfterInitialList),
 		m.Kind(setup.Metadata(kube.NamespaceKind), m.TenantsOf(client.Object.GetName), setup.ContentChanged),
 		m.Kind(&coordinationv1.Lease{}, byNamespace, setup.Named(v1alpha1.AgentLease)),
 		m.Kind(&v1alpha1.TargetGroup{}, enqueueDelayed, setup.ContentChanged),

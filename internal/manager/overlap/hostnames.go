@@ -1,0 +1,202 @@
+package overlap
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/policy"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// maxLabels bounds the keys and lookups that a tenant can cause with one hostname. A longer name counts
+// as the wildcard for its last labels, which only adds to the results.
+const maxLabels = 8
+
+// Delegations returns a part of the hub's delegations. It is correct only for the given names and wildcards.
+func Delegations(ctx context.Context, c client.Reader, hostnames []string) (policy.Delegations, error) {
+	if len(hostnames) == 0 {
+		return nil, nil
+	}
+	classes, err := listClasses(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+
+	tenants, err := tenantsByHostname(ctx, c, classes, hostnames)
+	if err != nil {
+		return nil, err
+	}
+	return policy.Delegate(tenants, classes), nil
+}
+
+// HostnameStatus returns which of its hostnames a Tenant gets.
+func HostnameStatus(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) (policy.HostnameStatus, error) {
+	classes, err := listClasses(ctx, c)
+	if err != nil {
+		return policy.HostnameStatus{}, err
+	}
+
+	tenants, err := tenantsByHostname(ctx, c, classes, policy.ClaimedHostnames(t, classes))
+	if err != nil {
+		return policy.HostnameStatus{}, err
+	}
+	return policy.HostnameStatuses(tenants, classes)[t.Name], nil
+}
+
+// Tenants returns the Tenants whose hostnames overlap those of t.
+func Tenants(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) ([]*v1alpha1.Tenant, error) {
+	classes, err := listClasses(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+
+	tenants, err := tenantsByHostname(ctx, c, classes, policy.ClaimedHostnames(t, classes))
+	if err != nil {
+		return nil, err
+	}
+	return slices.Collect(tenants), nil
+}
+
+// Routes returns the Routes, in any namespace, whose hostnames overlap those of t.
+func Routes(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) ([]*v1alpha1.Route, error) {
+	return usersOfHostnames[*v1alpha1.Route](ctx, c, &v1alpha1.RouteList{}, t)
+}
+
+// LoadBalancers returns the LoadBalancers, in any namespace, whose endpoints overlap the hostnames of t.
+func LoadBalancers(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) ([]*clusterv1.LoadBalancer, error) {
+	return usersOfHostnames[*clusterv1.LoadBalancer](ctx, c, &clusterv1.LoadBalancerList{}, t)
+}
+
+func usersOfHostnames[T client.Object](ctx context.Context, c client.Reader, empty client.ObjectList, t *v1alpha1.Tenant) ([]T, error) {
+	classes, err := listClasses(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+
+	found := objectSet[T]{}
+	err = found.addIndexed(ctx, c, empty, byHostname, lookupKeys(policy.ClaimedHostnames(t, classes)))
+	return slices.Collect(maps.Values(found)), err
+}
+
+func listClasses(ctx context.Context, c client.Reader) (iter.Seq[*v1alpha1.LoadBalancerClass], error) {
+	list := &v1alpha1.LoadBalancerClassList{}
+	if err := c.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
+		return nil, fmt.Errorf("listing LoadBalancerClasses: %w", err)
+	}
+	return policy.Items(list.Items), nil
+}
+
+// tenantsByHostname returns the Tenants whose requested or generated names overlap any of hostnames.
+func tenantsByHostname(
+	ctx context.Context, c client.Reader, classes iter.Seq[*v1alpha1.LoadBalancerClass], hostnames []string,
+) (iter.Seq[*v1alpha1.Tenant], error) {
+	found := objectSet[*v1alpha1.Tenant]{}
+	subdomains, coversDomain := subdomainsOfClasses(hostnames, classes)
+	if coversDomain {
+		err := found.add(ctx, c, &v1alpha1.TenantList{})
+		return maps.Values(found), err
+	}
+
+	if err := found.addIndexed(ctx, c, &v1alpha1.TenantList{}, byHostname, lookupKeys(hostnames)); err != nil {
+		return nil, err
+	}
+	err := found.addIndexed(ctx, c, &v1alpha1.TenantList{}, bySubdomain, lookupKeys(subdomains))
+	return maps.Values(found), err
+}
+
+// subdomainsOfClasses returns the hostnames that lie in the domain of a class, without that domain.
+// coversDomain is true instead if a wildcard covers the generated names of all Tenants.
+func subdomainsOfClasses(hostnames []string, classes iter.Seq[*v1alpha1.LoadBalancerClass]) (subdomains []string, coversDomain bool) {
+	for class := range classes {
+		if class.Spec.Ingress == nil || class.Spec.Ingress.Domain == "" {
+			continue
+		}
+
+		suffix := "." + class.Spec.Ingress.Domain
+		for _, name := range hostnames {
+			if strings.HasPrefix(name, "*.") && strings.HasSuffix(suffix, name[1:]) {
+				return nil, true
+			}
+			if subdomain, isInDomain := strings.CutSuffix(name, suffix); isInDomain {
+				subdomains = append(subdomains, subdomain)
+			}
+		}
+	}
+	return subdomains, false
+}
+
+// Hostnames returns the names and wildcards that a Route serves, a LoadBalancer publishes, or a Tenant
+// requests. They are in lower case, and have no trailing dot.
+func Hostnames(o client.Object) (names []string) {
+	switch o := o.(type) {
+	case *v1alpha1.Tenant:
+		return policy.RequestedHostnames(o)
+	case *v1alpha1.Route:
+		for i := range o.Spec.VirtualHosts {
+			names = append(names, o.Spec.VirtualHosts[i].Hostnames...)
+		}
+	case *clusterv1.LoadBalancer:
+		if o.Spec.Endpoint != nil && o.Spec.Endpoint.Host != "" {
+			names = append(names, o.Spec.Endpoint.Host)
+		}
+		for _, endpoint := range o.Spec.AlternateEndpoints {
+			names = append(names, endpoint.Host)
+		}
+	}
+
+	for i, name := range names {
+		names[i] = strings.ToLower(strings.TrimSuffix(name, "."))
+	}
+	return names
+}
+
+func hostnameKeysOf(o client.Object) []string { return indexKeys(Hostnames(o)) }
+
+func subdomainKeysOf(o client.Object) []string {
+	return indexKeys([]string{o.GetName(), "*." + o.GetName()})
+}
+
+// indexKeys returns the keys of an object that has the given hostnames.
+func indexKeys(hostnames []string) []string {
+	keys := sets.New[string]()
+	for _, name := range hostnames {
+		name = shorten(name)
+		keys.Insert(keyEqual + name)
+		for _, wildcard := range policy.WildcardsAbove(name) {
+			keys.Insert(keyInside + wildcard)
+		}
+	}
+	return keys.UnsortedList()
+}
+
+// lookupKeys returns the keys of the objects whose hostnames equal, cover or lie under the given ones.
+func lookupKeys(hostnames []string) []string {
+	keys := sets.New[string]()
+	for _, name := range hostnames {
+		name = shorten(name)
+		keys.Insert(keyEqual + name)
+		for _, wildcard := range policy.WildcardsAbove(name) {
+			keys.Insert(keyEqual + wildcard)
+		}
+		if strings.HasPrefix(name, "*.") {
+			keys.Insert(keyInside + name)
+		}
+	}
+	return keys.UnsortedList()
+}
+
+// shorten applies maxLabels.
+func shorten(name string) string {
+	labels := strings.Split(name, ".")
+	if len(labels) <= maxLabels {
+		return name
+	}
+	return "*." + strings.Join(labels[len(labels)-maxLabels:], ".")
+}
