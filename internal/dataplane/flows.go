@@ -13,6 +13,9 @@ type Flow struct {
 	Target   netip.Addr
 }
 
+// MaxDisplacedFlows limits the flows that one proxy shares. Peers reject a longer list.
+const MaxDisplacedFlows = 1 << 19
+
 // FlowSharer is implemented by data planes that forward directly. All proxies hash a flow to the same
 // target, so a peer can continue it without any state, unless the targets have changed since the flow
 // started. Such a flow is displaced, and its proxy tells the peers about it.
@@ -20,7 +23,7 @@ type Flow struct {
 // All methods are safe for concurrent use.
 type FlowSharer interface {
 	// DisplacedFlows returns this proxy's flows whose target is not the one that the hash selects now.
-	// The caller must not modify the result.
+	// Tenants share MaxDisplacedFlows equally. The caller must not modify the result.
 	DisplacedFlows() []Flow
 	// DisplacedFlowsChanged is signaled when the result of DisplacedFlows changes.
 	DisplacedFlowsChanged() <-chan struct{}

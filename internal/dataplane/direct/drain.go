@@ -131,10 +131,22 @@ func (f *Forwarder) distrustCaches(now time.Time) {
 	}
 }
 
+func (c *cache) hasDrains() bool {
+	for _, g := range c.groups {
+		if len(g.drains) > 0 {
+			return true
+		}
+	}
+	return len(c.closed) > 0
+}
+
 // publish updates the result of Observe.
 func (f *Forwarder) publish(now time.Time) {
 	next := dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{}, Closing: map[lb.FrontendID]int64{}}
-	for _, c := range f.caches {
+	for c := range f.draining {
+		if !c.hasDrains() {
+			delete(f.draining, c)
+		}
 		for front := range c.closed {
 			next.Closing[front.ID] = max(front.closed.open, 1)
 		}

@@ -36,7 +36,6 @@ type Forwarder struct {
 	layout *layout
 
 	observation      atomic.Pointer[dataplane.Observation]
-	displaced        atomic.Pointer[[]dataplane.Flow]
 	displacedChanged chan struct{}
 
 	wakeScanner, wakeProber, done chan struct{}
@@ -66,8 +65,14 @@ type Forwarder struct {
 	verdicts map[verdictKey]verdict
 	// peerFlows holds the displaced flows of each peer.
 	peerFlows map[string]flowsBySocket
-	// displacedIsStale is true if a cache's displaced flows may have changed since they were published.
-	displacedIsStale bool
+	// displaced holds the displaced flows of each tenant. A slice is replaced, not modified.
+	displaced map[lb.TenantID][]dataplane.Flow
+	// draining holds the caches that may have a drain to report.
+	draining map[*cache]struct{}
+	// undecided holds the nodes that await their first result. The others are probed only in complete rounds,
+	// of which the last was at completeRoundAt.
+	undecided       map[*node]bool
+	completeRoundAt time.Time
 	// delegationChanges holds the sockets for which the result of IsDelegated may have changed.
 	delegationChanges []lb.Socket
 
@@ -90,14 +95,19 @@ func New(o Options) *Forwarder {
 	}
 	f.reset()
 	f.observation.Store(&dataplane.Observation{})
-	f.displaced.Store(new([]dataplane.Flow))
 	return f
 }
 
 // reset forgets the configuration.
 func (f *Forwarder) reset() {
+	if len(f.displaced) > 0 {
+		wake.Signal(f.displacedChanged)
+	}
+
 	f.config = nil
-	f.displacedIsStale = true
+	f.displaced = map[lb.TenantID][]dataplane.Flow{}
+	f.draining = map[*cache]struct{}{}
+	f.undecided = map[*node]bool{}
 	f.frontends = map[lb.Socket]*frontend{}
 	f.byPool = index[dataplane.PoolRef, *frontend]{}
 	f.byTarget = index[netip.Addr, *group]{}

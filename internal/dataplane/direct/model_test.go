@@ -209,8 +209,10 @@ func TestModelSurvivesFailedRebuilds(t *testing.T) {
 func TestRemovedCacheWithdrawsDisplacedFlows(t *testing.T) {
 	f := newOffline()
 	f.planConfig(configFor("shop", vip, nodeAddress(2)), epoch)
-	onlyCache(f).displaced[0] = []dataplane.Flow{{Target: nodeAddress(2)}}
-	f.publishDisplaced()
+	f.recordDisplaced(onlyCache(f), []dataplane.Flow{{Target: nodeAddress(2)}})
+	if flows := f.DisplacedFlows(); len(flows) != 1 {
+		t.Fatalf("got flows %v, want one", flows)
+	}
 
 	probed := configFor("shop", vip, nodeAddress(2))
 	probed.Tenants["shop"].Frontends[0].Forwarding = lb.ForwardProbeDirect

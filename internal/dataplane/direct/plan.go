@@ -56,10 +56,6 @@ func (f *Forwarder) plan(changes *lb.Changes, now time.Time) {
 		}
 	}
 	f.planTenantSettings(changes, now)
-
-	if len(f.probed) > 0 && len(changes.Frontends)+len(changes.Groups) > 0 {
-		wake.Signal(f.wakeProber)
-	}
 }
 
 func (f *Forwarder) planTenantSettings(changes *lb.Changes, now time.Time) {
@@ -173,6 +169,7 @@ func (f *Forwarder) closeFrontend(id lb.FrontendID, now time.Time) {
 	f.moveFrontend(front, p)
 	front.closed = &drain{since: now, timeout: timeout}
 	c.closed[front] = struct{}{}
+	f.draining[c] = struct{}{}
 }
 
 // dropFrontend deletes a frontend, which may be nil, regardless of its flows.
@@ -290,7 +287,8 @@ func (f *Forwarder) forgetProfile(p *profile) {
 		delete(f.caches, c.cacheKey)
 		f.cacheIDs.free(int(c.mark >> cacheShift))
 		f.kernel.dirty.caches[c] = struct{}{}
-		f.displacedIsStale = f.displacedIsStale || c.hasDisplacedFlows()
+		delete(f.draining, c)
+		f.publishDisplaced(c.tenant)
 	}
 }
 
@@ -307,13 +305,15 @@ func (f *Forwarder) updateGroup(c *cache, g *group, next *lb.Group, now time.Tim
 	g.Group = next
 	f.clearServing(g)
 	for _, t := range g.Targets {
-		f.ensureNode(t.Address, now)
+		n := f.ensureNode(t.Address, now)
 		if !t.Draining {
+			f.probeSoon(n)
 			g.serving[t.Address] = true
 			f.byTarget.add(t.Address, g)
 		}
 	}
 	g.updateDrains(previous, now)
+	f.draining[c] = struct{}{}
 	f.locateGroup(g)
 
 	for p := range g.profiles {

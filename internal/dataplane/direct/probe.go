@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/nft"
 	"fairlead.dev/fairlead/internal/dataplane/segment"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 const (
@@ -200,7 +202,7 @@ func (f *Forwarder) probe(s *sockets) time.Duration {
 		return maintenanceInterval
 	}
 
-	due, isUndecided := f.updateProbes(answeredAt, macs, now)
+	due, wait := f.updateProbes(answeredAt, macs, now)
 	ipv4Devices := map[int]bool{}
 	var err error
 	for _, n := range due {
@@ -215,31 +217,30 @@ func (f *Forwarder) probe(s *sockets) time.Duration {
 	if err != nil {
 		f.o.Logger.Debug("failed to send a probe", "err", err)
 	}
-
-	if isUndecided {
-		return undecidedProbeInterval
-	}
-	return probeInterval
+	return wait
 }
 
-// updateProbes updates the results of the nodes in use. It returns copies of those that are due for a probe,
-// and whether a node has no result yet.
-func (f *Forwarder) updateProbes(answeredAt map[uint16]time.Time, macs map[neighbor]net.HardwareAddr, now time.Time) (due []node, isUndecided bool) {
+// probeSoon makes the next round include a node that has no result yet.
+func (f *Forwarder) probeSoon(n *node) {
+	if n.probe.result == probeUndecided && n.device != 0 && !f.undecided[n] {
+		f.undecided[n] = true
+		wake.Signal(f.wakeProber)
+	}
+}
+
+// updateProbes updates the results of the nodes in a round. It returns copies of those that are due for a probe,
+// and the time until the next round.
+func (f *Forwarder) updateProbes(answeredAt map[uint16]time.Time, macs map[neighbor]net.HardwareAddr, now time.Time) (due []node, wait time.Duration) {
 	// The kernel's timeouts are less precise than the clock.
 	const tolerance = 50 * time.Millisecond
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	probed := f.nodesToProbe(now)
+	nodes := f.nodesOfRound(now)
+	f.undecided = map[*node]bool{}
 	changed := map[netip.Addr]bool{}
 
-	for _, n := range f.nodes {
-		if !probed[n] {
-			n.probe = probeState{}
-			f.expireNode(n, now)
-			continue
-		}
-
+	for n := range nodes {
 		before := n.probe.result
 		mac := macs[neighbor{n.device, n.address}]
 		answered := n.probe.missed > 0 && answeredAt[n.probePort()].After(n.probe.silentSince.Add(-tolerance))
@@ -249,16 +250,43 @@ func (f *Forwarder) updateProbes(answeredAt map[uint16]time.Time, macs map[neigh
 			changed[n.address] = true
 		}
 
-		isUndecided = isUndecided || n.probe.result == probeUndecided
 		if n.probe.startProbe(now) {
 			due = append(due, *n)
+		}
+		if n.probe.result == probeUndecided {
+			f.undecided[n] = true
+		} else if before == probeUndecided {
+			n.probe.sentAt = time.Time{} // The next complete round must not skip the node.
 		}
 	}
 
 	clear(f.verdicts)
 	f.replanGroupsWith(changed)
 	f.syncInBackground(now)
-	return due, isUndecided
+
+	if len(f.undecided) > 0 {
+		return due, undecidedProbeInterval
+	}
+	return due, probeInterval - now.Sub(f.completeRoundAt)
+}
+
+// nodesOfRound returns all nodes in use once in each probeInterval, and otherwise only the undecided ones. One
+// tenant's new nodes therefore do not cause frequent passes over those of all tenants.
+func (f *Forwarder) nodesOfRound(now time.Time) map[*node]bool {
+	if now.Sub(f.completeRoundAt) < probeInterval {
+		maps.DeleteFunc(f.undecided, func(n *node, _ bool) bool { return n.device == 0 })
+		return f.undecided
+	}
+
+	f.completeRoundAt = now
+	probed := f.nodesToProbe(now)
+	for _, n := range f.nodes {
+		if !probed[n] {
+			n.probe = probeState{}
+			f.expireNode(n, now)
+		}
+	}
+	return probed
 }
 
 // nodesToProbe marks the targets of all direct and probed frontends as used, and returns those to probe.
@@ -379,6 +407,7 @@ func (f *Forwarder) judgeTargets(key verdictKey) verdict {
 		}
 
 		n := f.ensureNode(t.Address, time.Now())
+		f.probeSoon(n)
 		if cause := f.obstacle(n, key); cause != "" {
 			return unavailable("%s (%s) %s", t.Name, t.Address, cause)
 		}

@@ -110,7 +110,6 @@ func (f *Forwarder) syncInBackground(now time.Time) {
 		f.o.Logger.Error("failed to update the nftables table for direct forwarding", "err", err)
 	}
 	f.publish(now)
-	f.publishDisplaced()
 }
 
 // entry is a cached flow.
@@ -175,8 +174,7 @@ func (f *Forwarder) evaluate(c *cache, entries []entry, now time.Time) (ended []
 			displaced = append(displaced, dataplane.Flow{Client: e.key.client, Frontend: e.key.socket, Target: n.address})
 		}
 	}
-	f.displacedIsStale = f.displacedIsStale || len(displaced) > 0 || c.hasDisplacedFlows()
-	c.displaced = [2][]dataplane.Flow{displaced, c.displaced[0]}
+	f.recordDisplaced(c, displaced)
 
 	isDraining := f.recordDrains(c, open, now)
 	if err := f.writeLearned(c, now); err != nil {

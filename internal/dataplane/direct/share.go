@@ -1,6 +1,7 @@
 package direct
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -18,7 +19,37 @@ var _ dataplane.FlowSharer = (*Forwarder)(nil)
 type flowsBySocket map[lb.Socket][]dataplane.Flow
 
 // DisplacedFlows implements dataplane.FlowSharer.
-func (f *Forwarder) DisplacedFlows() []dataplane.Flow { return *f.displaced.Load() }
+func (f *Forwarder) DisplacedFlows() []dataplane.Flow {
+	f.mu.Lock()
+	byTenant := maps.Clone(f.displaced)
+	f.mu.Unlock()
+
+	flows, truncated := shareFairly(byTenant, dataplane.MaxDisplacedFlows)
+	if len(truncated) > 0 {
+		f.o.Logger.Warn("tenants have too many displaced flows to share; the others are reset if their address moves",
+			"tenants", truncated, "limit", dataplane.MaxDisplacedFlows)
+	}
+	return flows
+}
+
+// shareFairly returns up to limit flows, and the tenants that lose some. Each tenant gets an equal part of the
+// limit, and the parts that tenants do not need go to the others.
+func shareFairly(byTenant map[lb.TenantID][]dataplane.Flow, limit int) (flows []dataplane.Flow, truncated []lb.TenantID) {
+	smallestFirst := slices.SortedFunc(maps.Keys(byTenant), func(a, b lb.TenantID) int {
+		return cmp.Or(cmp.Compare(len(byTenant[a]), len(byTenant[b])), cmp.Compare(a, b))
+	})
+
+	for i, tenant := range smallestFirst {
+		own := byTenant[tenant]
+		part := (limit - len(flows)) / (len(smallestFirst) - i)
+		if len(own) > part {
+			own = own[:part]
+			truncated = append(truncated, tenant)
+		}
+		flows = append(flows, own...)
+	}
+	return flows, truncated
+}
 
 // DisplacedFlowsChanged implements dataplane.FlowSharer.
 func (f *Forwarder) DisplacedFlowsChanged() <-chan struct{} { return f.displacedChanged }
@@ -67,21 +98,22 @@ func (f *Forwarder) PeerLost() {
 	f.publish(now)
 }
 
-// publishDisplaced updates the result of DisplacedFlows.
-func (f *Forwarder) publishDisplaced() {
-	if !f.displacedIsStale {
-		return
-	}
-	f.displacedIsStale = false
+// recordDisplaced stores the displaced flows that a scan has found.
+func (f *Forwarder) recordDisplaced(c *cache, flows []dataplane.Flow) {
+	c.displaced = [2][]dataplane.Flow{flows, c.displaced[0]}
+	f.publishDisplaced(c.tenant)
+}
 
+// publishDisplaced updates one tenant's part of DisplacedFlows.
+func (f *Forwarder) publishDisplaced(tenant lb.TenantID) {
 	flows := map[dataplane.Flow]struct{}{}
-	for _, c := range f.caches {
+	for _, c := range f.cachesOf(tenant) {
 		for _, flow := range slices.Concat(c.displaced[:]...) {
 			flows[flow] = struct{}{}
 		}
 	}
 
-	previous := f.DisplacedFlows()
+	previous := f.displaced[tenant]
 	isGone := func(flow dataplane.Flow) bool {
 		_, exists := flows[flow]
 		return !exists
@@ -90,8 +122,11 @@ func (f *Forwarder) publishDisplaced() {
 		return
 	}
 
-	next := slices.Collect(maps.Keys(flows))
-	f.displaced.Store(&next)
+	if len(flows) == 0 {
+		delete(f.displaced, tenant)
+	} else {
+		f.displaced[tenant] = slices.Collect(maps.Keys(flows))
+	}
 	wake.Signal(f.displacedChanged)
 }
 

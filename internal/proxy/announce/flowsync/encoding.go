@@ -11,7 +11,7 @@ import (
 // A list is a sequence of groups. A group has a protocol, a frontend, a target, the number of clients, and
 // the clients. Protocols and addresses start with a byte for their length. Integers are big-endian.
 const (
-	maxFlows = 1 << 19
+	maxFlows = dataplane.MaxDisplacedFlows
 	// maxListSize is enough for IPv6 flows that each have their own group.
 	maxListSize = maxFlows * 64
 )

@@ -134,11 +134,6 @@ func (e *Exchange) Run(ctx context.Context, key *ecdh.PrivateKey) {
 // publish makes the data plane's current list available, and notifies the peers.
 func (e *Exchange) publish() {
 	flows := e.options.Flows.DisplacedFlows()
-	if len(flows) > maxFlows {
-		e.options.Logger.Warn("too many displaced flows to share; the others are reset if their address moves",
-			"flows", len(flows), "limit", maxFlows)
-		flows = flows[:maxFlows]
-	}
 	list := encodeFlows(flows)
 	e.options.Metrics.shared.Set(float64(len(flows)))
 
