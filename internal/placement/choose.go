@@ -5,10 +5,14 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // proxiesPerSubnet lets layer 2 addresses fail over without the hub.
 const proxiesPerSubnet = 2
+
+const reasonSessionsDiffer = "other nodes may not replace its BGP sessions"
 
 // choice is a growing set of Nodes.
 type choice struct {
@@ -46,6 +50,13 @@ func choose(in Input) *choice {
 	c.fill(in.Nodes, in.Limit, c.compare, reason)
 
 	// These Nodes come last, so that they displace no other.
+	if in.BGP && !c.areInterchangeable(in.Nodes) {
+		for _, n := range in.Nodes {
+			if n.State != Standby && !c.has(n) {
+				c.add(n, reasonSessionsDiffer)
+			}
+		}
+	}
 	for _, n := range in.Nodes {
 		inService := n.Proxy.Phase != Absent && !n.Proxy.Fenced
 		if n.Proxy.HubChanged && inService && !c.has(n) {
@@ -53,6 +64,28 @@ func choose(in Input) *choice {
 		}
 	}
 	return c
+}
+
+// areInterchangeable reports whether the chosen proxies, and the others that run, all have sessions with the
+// same routers and share a subnet. The routers are then not tied to particular Nodes, and the relay keeps the
+// connections of a draining proxy open.
+func (c *choice) areInterchangeable(nodes []Node) bool {
+	relevant := filter(nodes, func(n Node) bool {
+		isRunning := n.Proxy.Phase == Serving || n.Proxy.Phase == NotServing
+		return c.has(n) || n.State == Active && n.isUsable() && isRunning
+	})
+	if len(relevant) == 0 {
+		return false
+	}
+
+	routers, subnets := relevant[0].Proxy.Routers, sets.New(relevant[0].Proxy.Subnets...)
+	for _, n := range relevant {
+		if !slices.Equal(n.Proxy.Routers, routers) {
+			return false
+		}
+		subnets = subnets.Intersection(sets.New(n.Proxy.Subnets...))
+	}
+	return len(routers) > 0 && len(subnets) > 0
 }
 
 func (c *choice) has(n Node) bool { return c.reasons[n.Name] != "" }

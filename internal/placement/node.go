@@ -133,6 +133,8 @@ type Proxy struct {
 	HubChanged bool
 	// Subnets lists the subnets on which the proxy takes part in layer 2 announcement.
 	Subnets []netip.Prefix
+	// Routers lists the proxy's BGP peers in order. It is empty unless all its sessions are established.
+	Routers []string
 }
 
 // NewProxy describes a Proxy object.
@@ -152,7 +154,19 @@ func NewProxy(proxy *v1alpha1.Proxy) Proxy {
 			p.Subnets = append(p.Subnets, prefix.Masked())
 		}
 	}
+	p.Routers = routersOf(proxy.Status.Announcement.BGPSessions)
 	return p
+}
+
+func routersOf(sessions []v1alpha1.BGPSession) (routers []string) {
+	for _, session := range sessions {
+		if !session.Established {
+			return nil
+		}
+		routers = append(routers, session.Peer)
+	}
+	slices.Sort(routers)
+	return routers
 }
 
 func phaseOf(proxy *v1alpha1.Proxy) Phase {

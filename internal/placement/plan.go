@@ -19,6 +19,8 @@ type Input struct {
 	Layer2 []netip.Addr
 	// KeepProxies is true if routers or clients may be configured with the Nodes' own addresses.
 	KeepProxies bool
+	// BGP is true if the proxies advertise addresses to routers, which may accept only some Nodes.
+	BGP bool
 }
 
 // Change moves a Node to another state. Message explains it to the administrator.
@@ -65,4 +67,12 @@ func Plan(in Input) []Change {
 		}
 	}
 	return changes
+}
+
+// KeepsSurplusForBGP reports whether usable Nodes run a proxy only because their BGP sessions differ.
+func KeepsSurplusForBGP(in Input) bool {
+	chosen := choose(in)
+	return slices.ContainsFunc(in.Nodes, func(n Node) bool {
+		return n.isUsable() && chosen.reasons[n.Name] == reasonSessionsDiffer
+	})
 }

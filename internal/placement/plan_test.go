@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
 // parseNode parses a name that is followed by properties, addresses and announced subnets.
@@ -28,6 +30,8 @@ func parseNode(text string) Node {
 			n.Proxy.HubChanged = true
 		case word == "fenced":
 			n.Proxy.Fenced = true
+		case strings.HasPrefix(word, "router"):
+			n.Proxy.Routers = append(n.Proxy.Routers, word)
 		case strings.HasPrefix(word, "zone"):
 			n.Zone = word
 		case strings.Contains(word, "/"):
@@ -41,6 +45,7 @@ func parseNode(text string) Node {
 
 func TestPlanKeepsBoundedSetOfProxies(t *testing.T) {
 	type states map[string]State
+	const peered = " serving router1 10.0.1.0/24"
 	for name, c := range map[string]struct {
 		input Input
 		nodes string
@@ -123,6 +128,37 @@ func TestPlanKeepsBoundedSetOfProxies(t *testing.T) {
 			nodes: "a serving, b serving, c draining drained, d standby",
 			want:  states{"c": Active},
 		},
+		"removes surplus BGP proxies that have the same sessions": {
+			input: Input{Limit: 2, BGP: true},
+			nodes: "a" + peered + ", b" + peered + ", c" + peered + ", d draining drained, e",
+			want:  states{"c": Draining, "d": Standby, "e": Standby},
+		},
+		"keeps BGP proxies while a chosen one has no session": {
+			input: Input{Limit: 2, BGP: true},
+			nodes: "a" + peered + ", b serving 10.0.1.0/24, c draining drained, d standby",
+			want:  states{"c": Active},
+		},
+		"keeps BGP proxies if the router refuses a node": {
+			input: Input{Limit: 2, BGP: true},
+			nodes: "a" + peered + ", b" + peered + ", c" + peered + ", d serving 10.0.1.0/24",
+		},
+		"keeps BGP proxies that have different routers": {
+			input: Input{Limit: 2, BGP: true},
+			nodes: "a" + peered + ", b" + peered + ", c serving router2 10.0.1.0/24",
+		},
+		"keeps BGP proxies that cannot relay": {
+			input: Input{Limit: 1, BGP: true},
+			nodes: "a serving router1, b serving router1",
+		},
+		"replaces a failed BGP proxy": {
+			input: Input{Limit: 2, BGP: true},
+			nodes: "a" + peered + ", b failed unreachable, c standby",
+			want:  states{"c": Active},
+		},
+		"keeps a cordoned BGP proxy until its replacement has a session": {
+			input: Input{Limit: 2, BGP: true},
+			nodes: "a" + peered + ", b cordoned" + peered + ", c serving 10.0.1.0/24, d standby",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := c.input
@@ -148,5 +184,30 @@ func TestPlanKeepsBoundedSetOfProxies(t *testing.T) {
 				t.Errorf("a second plan has the changes %v, want none", changes)
 			}
 		})
+	}
+}
+
+func TestProxyHasRoutersOnlyWithAllSessions(t *testing.T) {
+	sessions := []v1alpha1.BGPSession{{Peer: "10.0.0.2", Established: true}, {Peer: "10.0.0.1", Established: true}}
+	proxy := &v1alpha1.Proxy{Status: v1alpha1.ProxyStatus{Announcement: &v1alpha1.ProxyAnnouncement{BGPSessions: sessions}}}
+	if got := NewProxy(proxy).Routers; !slices.Equal(got, []string{"10.0.0.1", "10.0.0.2"}) {
+		t.Errorf("got the routers %q, want both in order", got)
+	}
+
+	sessions[1].Established = false
+	if got := NewProxy(proxy).Routers; len(got) > 0 {
+		t.Errorf("got the routers %q while a session is down", got)
+	}
+}
+
+func TestSurplusIsReportedOnlyIfSessionsDiffer(t *testing.T) {
+	for third, want := range map[string]bool{"c serving router1": false, "c serving router2": true, "c serving cordoned": false} {
+		in := Input{Limit: 2, BGP: true}
+		for _, text := range []string{"a serving router1", "b serving router1", third} {
+			in.Nodes = append(in.Nodes, parseNode(text+" 10.0.1.0/24"))
+		}
+		if got := KeepsSurplusForBGP(in); got != want {
+			t.Errorf("%s: got %t, want %t", third, got, want)
+		}
 	}
 }

@@ -72,9 +72,12 @@ func (o *objects) addNetwork(in *placement.Input, proxyPool string) {
 		if proxy == nil || proxy.Pool != proxyPool {
 			continue
 		}
-		if proxy.Announce == v1alpha1.AnnounceBGP || proxy.Announce == v1alpha1.AnnounceNone {
+		switch proxy.Announce {
+		case v1alpha1.AnnounceBGP:
+			in.BGP = true
+		case v1alpha1.AnnounceNone:
 			in.KeepProxies = true
-		} else {
+		default:
 			layer2Pools = append(layer2Pools, class.Spec.AddressPools...)
 		}
 	}

@@ -93,11 +93,17 @@ func (r *reconciler) warnIfLimitIsIgnored(set *appsv1.DaemonSet, in placement.In
 		}
 	}
 
-	if in.KeepProxies && in.Limit > 0 && running > in.Limit {
-		r.events.Event(set, corev1.EventTypeWarning, "ProxyLimitExceeded",
-			"The manager removes no proxies, because their pool uses proxyHosts, announce: BGP or announce: None. "+
-				"Select fewer nodes with the Helm value proxy.nodeSelector, or raise proxy.maxNodes.")
+	var cause string
+	switch {
+	case in.KeepProxies && in.Limit > 0 && running > in.Limit:
+		cause = "their pool uses proxyHosts or announce: None"
+	case placement.KeepsSurplusForBGP(in):
+		cause = "they do not all have established BGP sessions with the same routers, or share no subnet (see status.announcement of each Proxy)"
+	default:
+		return
 	}
+	r.events.Event(set, corev1.EventTypeWarning, "ProxyLimitExceeded",
+		"The manager removes no proxies, because "+cause+". Select fewer nodes with the Helm value proxy.nodeSelector, or raise proxy.maxNodes.")
 }
 
 func (r *reconciler) apply(ctx context.Context, node *corev1.Node, change placement.Change) error {

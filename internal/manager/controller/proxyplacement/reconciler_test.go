@@ -41,11 +41,14 @@ func TestProxiesStayIfNetworkUsesTheirAddresses(t *testing.T) {
 		{Spec: v1alpha1.AddressPoolSpec{ProxyHosts: &v1alpha1.ProxyHostsSource{Pool: "hosts"}}},
 	}
 
-	for pool, want := range map[string]bool{"layer2": false, "bgp": true, "routed": true, "hosts": true} {
+	for pool, want := range map[string]bool{"layer2": false, "bgp": false, "routed": true, "hosts": true} {
 		in := placement.Input{}
 		hub.addNetwork(&in, pool)
 		if in.KeepProxies != want {
 			t.Errorf("pool %s: KeepProxies is %t, want %t", pool, in.KeepProxies, want)
+		}
+		if in.BGP != (pool == "bgp") {
+			t.Errorf("pool %s: BGP is %t", pool, in.BGP)
 		}
 	}
 }
