@@ -36,7 +36,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		m.Kind(&v1alpha1.TargetGroup{}, func(ctx context.Context, o client.Object) []reconcile.Request {
 			return m.LoadBalancers(ctx, o.GetNamespace(), func(l *clusterv1.LoadBalancer) bool { return backend.UsesGroup(l, o) })
 		}, groupUsabilityChanged),
-		m.Kind(&v1alpha1.LoadBalancerClass{}, r.Queue.WithLowPriority(ofClass), setup.ContentChanged),
+		m.Kind(&v1alpha1.LoadBalancerClass{}, r.Queue.WithLowPriority(ofClass), setup.ContentChanged, setup.AfterInitialList),
 		m.Kind(&v1alpha1.Tenant{}, func(ctx context.Context, o client.Object) []reconcile.Request {
 			if t, ok := o.(*v1alpha1.Tenant); ok {
 				return m.LoadBalancers(ctx, t.NamespaceName(), func(*clusterv1.LoadBalancer) bool { return true })
