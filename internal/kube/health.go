@@ -25,9 +25,13 @@ func setHealth(o client.Object) {
 		setHealthFrom(v1alpha1.ConditionReady, &o.Status.ObservedGeneration, &o.Status.Conditions)
 	case *v1alpha1.DNSRecord:
 		setHealthFrom(v1alpha1.ConditionPublished, &o.Status.ObservedGeneration, &o.Status.Conditions)
+	case *v1alpha1.DNSZone:
+		setHealthFrom(v1alpha1.ConditionReady, &o.Status.ObservedGeneration, &o.Status.Conditions)
 	case *v1alpha1.LoadBalancerClass:
 		setHealthFrom(v1alpha1.ConditionAccepted, &o.Status.ObservedGeneration, &o.Status.Conditions)
 	case *v1alpha1.MultiClusterService:
+		setHealthFrom(v1alpha1.ConditionReady, &o.Status.ObservedGeneration, &o.Status.Conditions)
+	case *v1alpha1.ProxyPool:
 		setHealthFrom(v1alpha1.ConditionReady, &o.Status.ObservedGeneration, &o.Status.Conditions)
 	case *v1alpha1.Route:
 		setHealthFrom(clusterv1.ConditionProgrammed, &o.Status.ObservedGeneration, &o.Status.Conditions)

@@ -30,6 +30,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/controller/proxyfencing"
 	"fairlead.dev/fairlead/internal/manager/controller/proxyhealth"
 	"fairlead.dev/fairlead/internal/manager/controller/proxyplacement"
+	"fairlead.dev/fairlead/internal/manager/controller/proxypool"
 	"fairlead.dev/fairlead/internal/manager/controller/route"
 	"fairlead.dev/fairlead/internal/manager/controller/targetgroup"
 	"fairlead.dev/fairlead/internal/manager/controller/tenant"
@@ -207,6 +208,7 @@ func (s *state) controllers(backends backend.Registry) map[string][]controller {
 			}),
 			s.addresses,
 			proxyhealth.New(m.Client, s.tracker),
+			proxypool.New(m.Client, s.tracker),
 			adoption.New(adoption.Options{
 				Logger:    s.logger("adoption"),
 				Client:    m.Client,

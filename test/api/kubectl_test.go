@@ -65,6 +65,16 @@ func testTables(t *testing.T, h *hub) {
 		"fairlead.dev/v1alpha1/proxies": `
 			NAME   POOL STATUS  DATAPLANE FRONTENDS ANNOUNCED BGP ANNOUNCEMENT
 			edge-1 edge Serving builtin   312       7         1/1 -`,
+		"fairlead.dev/v1alpha1/proxypools": `
+			NAME INTERFACES ASN   PROXIES LIVE READY REASON
+			edge ["eth0"]   65001 3       2    True  LeaseExpired`,
+		"fairlead.dev/v1alpha1/dnszones": `
+			NAME          ZONE        OWNER READY REASON
+			full-external example.com hub-1 -     -
+			full-gss      example.com hub-1 -     -
+			full-powerdns example.com hub-1 -     -
+			full-route53  example.com hub-1 -     -
+			full-tsig     example.com hub-1 True  Ready`,
 		"fairlead.dev/v1alpha1/namespaces/%s/proxyreports": `
 			NAME   REJECTED          TARGETS
 			edge-1 PortNotPermitted Draining`,

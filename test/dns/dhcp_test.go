@@ -80,10 +80,12 @@ func TestDHCPWithGSSTSIG(t *testing.T) {
 	})
 	step(t, "refused updates", func(t *testing.T) {
 		waitFor(t, lab.API, l, "DNSResolvable=False/NotResolvable", "check the password")
+		waitFor(t, lab.API, zone("corp"), "Ready=False/DNSZoneUnavailable", "check the password")
 		setSecret(t, lab.API, "password", "right")
 		waitFor(t, lab.API, l, "DNSResolvable=False/NotResolvable", "allow stranger to update")
 		applyExample("fairlead")
 		waitFor(t, lab.API, l, "DNSResolvable=True/AsExpected", "")
+		waitFor(t, lab.API, zone("corp"), "Ready=True/Ready", "")
 	})
 	step(t, "failover without the hub", func(t *testing.T) {
 		route := reach(t, "10.1.15.")

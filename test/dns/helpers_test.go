@@ -108,6 +108,10 @@ func loadBalancer(name string) *clusterv1.LoadBalancer {
 	return &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name}}
 }
 
+func zone(name string) *v1alpha1.DNSZone {
+	return &v1alpha1.DNSZone{ObjectMeta: metav1.ObjectMeta{Name: name}}
+}
+
 func record(name string) *v1alpha1.DNSRecord {
 	return &v1alpha1.DNSRecord{ObjectMeta: metav1.ObjectMeta{Name: name}}
 }

@@ -48,8 +48,10 @@ func TestPowerDNS(t *testing.T) {
 		setSecret(t, h.API, "powerdns", "wrong")
 		apply(t, h.API, example(t, "dns/powerdns.yaml", "http://pdns.example.com:8081", url))
 		waitFor(t, h.API, record(host), "Published=False/DNSUpdateFailed", "api-key")
+		waitFor(t, h.API, zone("example"), "Ready=False/DNSZoneUnavailable", "api-key")
 		waitFor(t, h.API, l, "Ready=True/Ready", "")
 		setSecret(t, h.API, "powerdns", "right\n")
+		waitFor(t, h.API, zone("example"), "Ready=True/Ready", "")
 		waitForAnswer(t, server, host, l.Status.Addresses[0].Value)
 	})
 	step(t, "certificate", func(t *testing.T) {

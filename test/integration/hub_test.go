@@ -116,6 +116,8 @@ func TestScenarios(t *testing.T) {
 		"sharing":            testAddressSharing,
 		"shards":             testShards,
 		"route":              testRouteStatus,
+		"proxy-pool":         testProxyPoolStatus,
+		"dns-zone":           testDNSZoneStatus,
 		"multi-cluster":      testMultiClusterAddresses,
 	}
 	for name, scenario := range scenarios {

@@ -2,7 +2,8 @@ package v1alpha1
 
 // Conditions of the kinds in this package.
 const (
-	// ConditionReady is true if a Tenant, AddressPool, Proxy or MultiClusterService is usable.
+	// ConditionReady is true if a Tenant, AddressPool, DNSZone, Proxy, ProxyPool or MultiClusterService
+	// is usable.
 	ConditionReady = "Ready"
 	// ConditionAccepted is true if the spec of a LoadBalancerClass or TargetGroup is valid, or if a
 	// MultiClusterService can use a member.

@@ -39,6 +39,16 @@ const (
 	ReasonDNSNameInUse = "DNSNameInUse"
 )
 
+// Reasons in the Ready condition of a DNSZone.
+const (
+	// ReasonDNSZoneUnavailable: the DNSZone's credentials are missing or refused, or its DNS server is
+	// unreachable or lacks the zone; see the message for the fix.
+	ReasonDNSZoneUnavailable = "DNSZoneUnavailable"
+	// ReasonDuplicateDNSZone: the DNSZone is not used because an older one has the same spec.zone; merge
+	// the two.
+	ReasonDuplicateDNSZone = "DuplicateDNSZone"
+)
+
 // DNSGrant lets namespaces publish names.
 type DNSGrant struct {
 	// namespaces lists namespaces of the hub. "*" stands for all of them.
@@ -205,14 +215,32 @@ type DNSZoneSpec struct {
 	ExternalDNS *ExternalDNS `json:"externalDNS,omitempty"`
 }
 
+// DNSZoneStatus is the observed state of a DNSZone.
+type DNSZoneStatus struct {
+	// observedGeneration is the metadata.generation that the status describes, or -1 for a new object.
+	// +optional
+	// +kubebuilder:validation:Minimum=-1
+	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
+	// conditions has Ready, which is true if the DNS server has the zone and accepts the credentials.
+	// Each DNSRecord reports whether the server lets them change its name.
+	// +optional
+	// +kubebuilder:validation:MaxItems=32
+	// +listType=map
+	// +listMapKey=type
+	Conditions []metav1.Condition `json:"conditions,omitempty"`
+}
+
 // DNSZone publishes the endpoints of LoadBalancers and the hostnames of Routes in a DNS zone.
 // Deleting it leaves the records on the DNS server.
 //
 // +kubebuilder:object:root=true
+// +kubebuilder:subresource:status
 // +kubebuilder:storageversion
 // +kubebuilder:resource:path=dnszones,scope=Cluster,categories=fairlead
 // +kubebuilder:printcolumn:name="Zone",type=string,JSONPath=`.spec.zone`
 // +kubebuilder:printcolumn:name="Owner",type=string,JSONPath=`.spec.ownerID`
+// +kubebuilder:printcolumn:name="Ready",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].status`
+// +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 type DNSZone struct {
 	metav1.TypeMeta   `json:",inline"`
@@ -220,6 +248,9 @@ type DNSZone struct {
 
 	// +required
 	Spec DNSZoneSpec `json:"spec"`
+	// +optional
+	// +kubebuilder:default={observedGeneration:-1}
+	Status DNSZoneStatus `json:"status,omitempty"`
 }
 
 // DNSZoneList is a list of DNSZones.

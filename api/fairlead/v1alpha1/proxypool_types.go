@@ -130,14 +130,40 @@ type ProxyPoolSpec struct {
 	BGP *BGP `json:"bgp,omitempty"`
 }
 
+// ProxyPoolStatus summarizes the Proxies of a pool.
+type ProxyPoolStatus struct {
+	// observedGeneration is the metadata.generation that the status describes, or -1 for a new object.
+	// +optional
+	// +kubebuilder:validation:Minimum=-1
+	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
+	// proxies is the number of proxies in the pool, without fenced and decommissioned ones.
+	// +optional
+	Proxies *int32 `json:"proxies,omitempty"`
+	// liveProxies is the number of those proxies that renew their Lease.
+	// +optional
+	LiveProxies *int32 `json:"liveProxies,omitempty"`
+	// conditions are Ready, which is false if the settings fail on every live proxy, and Degraded,
+	// which is true if the pool has no proxy, or one that is unreachable or has a problem.
+	// +optional
+	// +kubebuilder:validation:MaxItems=32
+	// +listType=map
+	// +listMapKey=type
+	Conditions []metav1.Condition `json:"conditions,omitempty"`
+}
+
 // ProxyPool holds the network settings of the proxies whose spec.pool is its name. It is optional:
-// without it, the proxies use the defaults. Each Proxy reports the result in its status.
+// without it, the proxies use the defaults.
 //
 // +kubebuilder:object:root=true
+// +kubebuilder:subresource:status
 // +kubebuilder:storageversion
 // +kubebuilder:resource:path=proxypools,scope=Cluster,categories=fairlead
 // +kubebuilder:printcolumn:name="Interfaces",type=string,JSONPath=`.spec.interfaces`
 // +kubebuilder:printcolumn:name="ASN",type=integer,JSONPath=`.spec.bgp.localASN`
+// +kubebuilder:printcolumn:name="Proxies",type=integer,JSONPath=`.status.proxies`
+// +kubebuilder:printcolumn:name="Live",type=integer,JSONPath=`.status.liveProxies`
+// +kubebuilder:printcolumn:name="Ready",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].status`
+// +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Degraded")].reason`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 type ProxyPool struct {
 	metav1.TypeMeta   `json:",inline"`
@@ -145,6 +171,9 @@ type ProxyPool struct {
 
 	// +required
 	Spec ProxyPoolSpec `json:"spec"`
+	// +optional
+	// +kubebuilder:default={observedGeneration:-1}
+	Status ProxyPoolStatus `json:"status,omitempty"`
 }
 
 // ProxyPoolList is a list of ProxyPools.

@@ -31,8 +31,12 @@ rules:
   resources: [addresses]
   verbs: [get, list, watch, create, update, delete]
 - apiGroups: [fairlead.dev]
-  resources: [targetgroups, routes, multiclusterservices, proxyreports, dnszones, dnsrecords]
+  resources: [targetgroups, routes, multiclusterservices, proxypools, proxyreports, dnszones, dnsrecords]
   verbs: [get, list, watch]
+# A DNSZone also reports that the permissions in ../dns are missing.
+- apiGroups: [fairlead.dev]
+  resources: [dnszones/status, proxypools/status]
+  verbs: [patch]
 # Mark proxies as down (spec.fenced), and ask them to renew their Leases.
 - apiGroups: [fairlead.dev]
   resources: [proxies]

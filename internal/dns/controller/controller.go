@@ -1,5 +1,5 @@
-// Package controller publishes DNSRecords on DNS servers. The manager runs it for most DNSZones, and
-// the AWS provider for those in Route 53.
+// Package controller publishes DNSRecords on DNS servers, and reports whether DNSZones work. The
+// manager runs it for most DNSZones, and the AWS provider for those in Route 53.
 package controller
 
 import (
@@ -51,8 +51,8 @@ func NewBackoff() workqueue.TypedRateLimiter[string] {
 	return workqueue.NewTypedItemExponentialFailureRateLimiter[string](time.Second, 30*time.Second)
 }
 
-// Setup adds the controller to m, of which it uses Manager, Client and Logger. It must be allowed to
-// watch DNSZones and DNSRecords, and to patch DNSRecords and their status.
+// Setup adds the controllers to m, of which it uses Manager, Client and Logger. It must be allowed to
+// watch DNSZones and DNSRecords, to patch DNSRecords, and to patch the status of both.
 func Setup(m *setup.Manager, o Options) error {
 	recordsOfZone := func(ctx context.Context, zone client.Object) []reconcile.Request {
 		list := &v1alpha1.DNSRecordList{}
@@ -69,6 +69,9 @@ func Setup(m *setup.Manager, o Options) error {
 		return requests
 	}
 
+	if err := setupZones(m, o); err != nil {
+		return err
+	}
 	r := &reconciler{Options: o, client: m.Client, backoff: NewBackoff()}
 	return m.AddController("dnsrecord", r, 4,
 		m.Kind(&v1alpha1.DNSRecord{}, nil, setup.ContentChanged),

@@ -66,7 +66,7 @@ func (f *fixture) start(t *testing.T) {
 			Handles:   func(zone *v1alpha1.DNSZone) bool { return zone.Spec.Route53 == nil },
 			Publisher: func(context.Context, *v1alpha1.DNSZone) (dns.Publisher, error) { return f, nil },
 		},
-		client:  fake.NewClientBuilder().WithScheme(scheme).WithObjects(f.record, f.zone).WithStatusSubresource(f.record).Build(),
+		client:  fake.NewClientBuilder().WithScheme(scheme).WithObjects(f.record, f.zone).WithStatusSubresource(f.record, f.zone).Build(),
 		backoff: NewBackoff(),
 	}
 }

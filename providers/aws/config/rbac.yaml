@@ -30,7 +30,7 @@ rules:
   resources: [targetgroups, tenants, loadbalancerclasses, dnszones, dnsrecords]
   verbs: [get, list, watch]
 - apiGroups: [fairlead.dev]
-  resources: [dnsrecords, dnsrecords/status]
+  resources: [dnsrecords, dnsrecords/status, dnszones/status]
   verbs: [patch]
 # An annotation on the control plane object can link a LoadBalancer to its Cluster.
 - apiGroups: [controlplane.cluster.x-k8s.io]

@@ -114,18 +114,6 @@ func isServing(l *clusterv1.LoadBalancer) bool {
 		(len(l.Status.ActiveTargets) > 0 || strings.HasPrefix(l.Status.TargetKind, "TargetGroup"))
 }
 
-// zoneOf returns the most specific zone that contains host, or nil. Of DNSZones for the same zone
-// it returns the oldest, so that creating another does not remove published records.
-func zoneOf(zones []v1alpha1.DNSZone, host string) (best *v1alpha1.DNSZone) {
-	for i := range zones {
-		z := &zones[i]
-		if strings.HasSuffix("."+host, "."+z.Spec.Zone) && (best == nil || cmp.Or(len(z.Spec.Zone)-len(best.Spec.Zone), best.CreationTimestamp.Compare(z.CreationTimestamp.Time), strings.Compare(best.Name, z.Name)) > 0) {
-			best = z
-		}
-	}
-	return best
-}
-
 // allows reports whether a namespace may publish host in a zone.
 func allows(zone *v1alpha1.DNSZone, namespace, host string) bool {
 	return slices.ContainsFunc(zone.Spec.Allow, func(g v1alpha1.DNSGrant) bool {

@@ -56,18 +56,6 @@ func TestChooseKeepsNameUntilServingClaimOutranksIt(t *testing.T) {
 	}
 }
 
-func TestZoneOfPrefersMostSpecificThenOldest(t *testing.T) {
-	newZone := func(name, zone string, created int64) v1alpha1.DNSZone {
-		return v1alpha1.DNSZone{ObjectMeta: metav1.ObjectMeta{Name: name, CreationTimestamp: metav1.Unix(created, 0)}, Spec: v1alpha1.DNSZoneSpec{Zone: zone}}
-	}
-	zones := []v1alpha1.DNSZone{newZone("new", "example.com", 2), newZone("old", "example.com", 1), newZone("sub", "apps.example.com", 3)}
-	for host, want := range map[string]string{"api.example.com": "old", "shop.apps.example.com": "sub"} {
-		if got := zoneOf(zones, host).Name; got != want {
-			t.Errorf("zoneOf(%s) = %s, want %s", host, got, want)
-		}
-	}
-}
-
 func TestDNSNameRejectsLongLabels(t *testing.T) {
 	longest := strings.Repeat("a", 63) + ".example.com"
 	if dnsName(longest) != longest || dnsName("a"+longest) != "" {

@@ -8,6 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/dns/controller"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	corev1 "k8s.io/api/core/v1"
@@ -35,9 +36,9 @@ func zoneAndRecord(ctx context.Context, c client.Reader, name string) (*v1alpha1
 		return nil, nil, fmt.Errorf("listing DNSZones: %w", err)
 	}
 	if err := c.Get(ctx, client.ObjectKey{Name: name}, record); err != nil {
-		return zoneOf(zones.Items, name), nil, client.IgnoreNotFound(err)
+		return controller.ZoneOf(zones.Items, name), nil, client.IgnoreNotFound(err)
 	}
-	return zoneOf(zones.Items, name), record, nil
+	return controller.ZoneOf(zones.Items, name), record, nil
 }
 
 func notAllowed(zone *v1alpha1.DNSZone, namespace, host string) string {

@@ -22,6 +22,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -146,14 +147,9 @@ func tryList(ctx context.Context, m *setup.Manager, into client.ObjectList, opti
 // effect without a restart.
 func publisher(ctx context.Context, m *setup.Manager, z *v1alpha1.DNSZoneSpec) (_ dns.Publisher, err error) {
 	secret := func(ref v1alpha1.SecretKeyReference) string {
-		s := &corev1.Secret{}
-		if err = m.GetAPIReader().Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: ref.Name}, s); err == nil && len(s.Data[ref.Key]) == 0 {
-			err = errors.New("the key is missing")
-		}
-		if err != nil {
-			err = fmt.Errorf("cannot read key %s of Secret %s/%s (%w); create it, and grant the manager access unless it is named %s", ref.Key, v1alpha1.SystemNamespace, ref.Name, err, v1alpha1.DNSSecret)
-		}
-		return strings.TrimRight(string(s.Data[ref.Key]), "\r\n")
+		var value string
+		value, err = readCredential(ctx, m.GetAPIReader(), ref)
+		return value
 	}
 	var p dns.Publisher
 	switch r := z.RFC2136; {
@@ -167,4 +163,25 @@ func publisher(ctx context.Context, m *setup.Manager, z *v1alpha1.DNSZoneSpec) (
 		p = &rfc2136.Publisher{Zone: z.Zone, Server: r.Server, Name: r.GSSTSIG.Username, Secret: secret(r.GSSTSIG.PasswordSecretRef), Realm: r.GSSTSIG.Realm, KDC: r.GSSTSIG.KDC}
 	}
 	return p, err
+}
+
+// readCredential returns the value of a Secret's key, without a final line break.
+func readCredential(ctx context.Context, c client.Reader, ref v1alpha1.SecretKeyReference) (string, error) {
+	key := client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: ref.Name}
+	secret := &corev1.Secret{}
+	err := c.Get(ctx, key, secret)
+
+	switch {
+	case apierrors.IsForbidden(err) && ref.Name == v1alpha1.DNSSecret:
+		return "", fmt.Errorf("the manager cannot read Secret %s; %s", key, permissionHint)
+	case apierrors.IsForbidden(err):
+		return "", fmt.Errorf("the manager cannot read Secret %s; grant it access, or use the Secret %s", key, v1alpha1.DNSSecret)
+	case apierrors.IsNotFound(err):
+		return "", fmt.Errorf("the Secret %s does not exist; create it with the key %s", key, ref.Key)
+	case err != nil:
+		return "", fmt.Errorf("reading Secret %s: %w", key, err)
+	case len(secret.Data[ref.Key]) == 0:
+		return "", fmt.Errorf("the Secret %s has no value for the key %s; add it", key, ref.Key)
+	}
+	return strings.TrimRight(string(secret.Data[ref.Key]), "\r\n"), nil
 }

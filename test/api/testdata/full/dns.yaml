@@ -9,6 +9,9 @@ spec:
   resolver: 192.0.2.53:53
   certificateIssuer: {name: acme, kind: Issuer, group: cert-manager.io}
   rfc2136: {server: "ns.example.com:53", tsig: {keyName: k, algorithm: hmac-sha512, secretRef: {name: s, key: k}}}
+status:
+  observedGeneration: 1
+  conditions: [{type: Ready, status: "True", reason: Ready, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: DNSZone

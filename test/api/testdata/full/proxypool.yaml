@@ -11,3 +11,10 @@ spec:
     peers:
     - {address: 192.0.2.1, asn: 65000, zone: eu-1a, passwordSecretRef: {name: fairlead-bgp, key: password}, multihop: true, holdTime: 30s, restartTime: 1m0s}
     - {address: "2001:db8::1", asn: 65000, bfd: {interval: 100ms}}
+status:
+  observedGeneration: 1
+  proxies: 3
+  liveProxies: 2
+  conditions:
+  - {type: Ready, status: "True", reason: Ready, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}
+  - {type: Degraded, status: "True", reason: LeaseExpired, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}
