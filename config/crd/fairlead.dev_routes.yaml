@@ -295,6 +295,11 @@ spec:
                         hub's default certificate for the hostnames that are delegated to the Tenant.
                       maxLength: 253
                       type: string
+                    expectsDefaultCertificate:
+                      description: |-
+                        expectsDefaultCertificate makes the Route report NoCertificate while a hostname that may use the
+                        hub's default certificate has neither that nor another one.
+                      type: boolean
                     hostnames:
                       description: |-
                         hostnames lists DNS names, which can start with "*.". Without hostnames, the rules apply to the

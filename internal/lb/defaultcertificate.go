@@ -1,5 +1,11 @@
 package lb
 
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
 // DefaultCertificateScope selects the hosts of a Route that can use the hub's default certificate. That
 // certificate covers the names of all tenants, so a tenant that serves it for another's name can
 // impersonate the owner.
@@ -8,6 +14,28 @@ type DefaultCertificateScope struct {
 	AllHosts bool
 	// Hosts lists names. A wildcard counts only with the depth OneLabel.
 	Hosts []string
+	// Expected lists the hosts in the scope whose owner relies on the default certificate.
+	Expected []string
+}
+
+// MissingCertificate returns a problem for the first host of a that expects the default certificate and
+// has none at all, or nil. hosts is the result of MergeHosts for a port with TLS.
+func MissingCertificate(a Attachment, hosts []*Host) *Problem {
+	for _, name := range a.Route.DefaultCertificate.Expected {
+		i, found := slices.BinarySearchFunc(hosts, name, func(h *Host, name string) int { return cmp.Compare(h.Name, name) })
+		if !found || hosts[i].Certificate != (CertificateID{}) || len(hosts[i].Passthrough) > 0 {
+			continue
+		}
+
+		return &Problem{
+			Object: ObjectRef{Kind: KindRoute, Namespace: string(a.Tenant), Name: a.Route.Name},
+			Effect: Degraded,
+			Reason: "NoCertificate",
+			Message: fmt.Sprintf("HTTPS for %s fails because it has no TLS Secret and no default certificate; "+
+				"set spec.tls[].secretName, or ask the hub administrator for a default certificate", name),
+		}
+	}
+	return nil
 }
 
 // defaultCertificateIndex holds the scopes of all Routes of a port.

@@ -25,13 +25,19 @@ func (c *routeConverter) checkDelegation(field, name string) bool {
 
 // allowDefaultCertificate lets a host use the hub's default certificate if it cannot match the names of
 // other tenants, or if the hub administrator accepts that.
-func (c *routeConverter) allowDefaultCertificate(host lb.VirtualHost) {
-	if c.in.Namespace == v1alpha1.SystemNamespace || c.tenant != nil && c.tenant.Spec.DefaultCertificateForAllHosts {
-		c.out.DefaultCertificate.AllHosts = true
+func (c *routeConverter) allowDefaultCertificate(host lb.VirtualHost, in *v1alpha1.VirtualHost) {
+	scope := &c.out.DefaultCertificate
+	switch {
+	case c.in.Namespace == v1alpha1.SystemNamespace || c.tenant != nil && c.tenant.Spec.DefaultCertificateForAllHosts:
+		scope.AllHosts = true
+	case host.Name != "" && c.delegations().Owner(host.Name) == c.in.Namespace:
+		scope.Hosts = append(scope.Hosts, host.Name)
+	default:
 		return
 	}
-	if host.Name != "" && c.delegations().Owner(host.Name) == c.in.Namespace {
-		c.out.DefaultCertificate.Hosts = append(c.out.DefaultCertificate.Hosts, host.Name)
+
+	if in.ExpectsDefaultCertificate && host.Name != "" {
+		scope.Expected = append(scope.Expected, host.Name)
 	}
 }
 

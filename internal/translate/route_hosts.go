@@ -111,15 +111,15 @@ func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) 
 
 	if len(in.Hostnames) == 0 && !c.shared {
 		c.out.Hosts = append(c.out.Hosts, host)
-		c.allowDefaultCertificate(host)
+		c.allowDefaultCertificate(host, in)
 	}
 	for _, name := range in.Hostnames {
 		host.Name = name
-		c.addNamedHost(field, host)
+		c.addNamedHost(field, host, in)
 	}
 }
 
-func (c *routeConverter) addNamedHost(field string, host lb.VirtualHost) {
+func (c *routeConverter) addNamedHost(field string, host lb.VirtualHost, in *v1alpha1.VirtualHost) {
 	if !isHostPattern(host.Name) {
 		c.degrade(field, clusterv1.ReasonInvalid,
 			"hostname %q is not served because it is not a DNS name in lower case; correct it", host.Name)
@@ -132,7 +132,7 @@ func (c *routeConverter) addNamedHost(field string, host lb.VirtualHost) {
 		return
 	}
 	c.out.Hosts = append(c.out.Hosts, host)
-	c.allowDefaultCertificate(host)
+	c.allowDefaultCertificate(host, in)
 	c.reserveForeignNames(host)
 }
 

@@ -423,8 +423,7 @@ func popularApps() []popularApp {
 				sees:    appHeaders{"Origin": ""},
 			},
 		}},
-		// The agent cannot see whether the hub has a default certificate.
-		{manifest: "37-vcluster", warning: "only if the hub has a default certificate", calls: []appCall{
+		{manifest: "37-vcluster", calls: []appCall{
 			redirectsToHTTPS("vcluster"),
 			{url: "https://vcluster/version", service: "tls", certificate: "fairlead-default-certificate"},
 			{url: "https://vcluster/exec", method: http.MethodPost, upgrade: spdy, service: "tls", certificate: "fairlead-default-certificate"},

@@ -90,6 +90,9 @@ const (
 	// ReasonHostnameConflict: two Tenants have the same or overlapping hostnames, and the first keeps
 	// them; remove the name from one, or add it to spec.hostnameExceptions of the one with the wildcard.
 	ReasonHostnameConflict = "HostnameConflict"
+	// ReasonNoCertificate: HTTPS fails because a host has no TLS Secret and the hub has no default
+	// certificate for it; set spec.tls[].secretName, or ask the hub administrator for a default certificate.
+	ReasonNoCertificate = "NoCertificate"
 	// ReasonMemberNotFound: Fairlead does not serve a member of a MultiClusterService; check that the
 	// object and its Tenant exist, and that the agent is running.
 	ReasonMemberNotFound = "MemberNotFound"

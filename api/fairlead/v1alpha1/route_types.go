@@ -470,6 +470,10 @@ type VirtualHost struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Certificate string `json:"certificate,omitempty"`
+	// expectsDefaultCertificate makes the Route report NoCertificate while a hostname that may use the
+	// hub's default certificate has neither that nor another one.
+	// +optional
+	ExpectsDefaultCertificate bool `json:"expectsDefaultCertificate,omitempty"`
 	// strictTransportSecurity is the value of that header in HTTPS responses. The first Route with a
 	// hostname decides. Only Envoy sends the header; other data planes ignore this field.
 	// +optional

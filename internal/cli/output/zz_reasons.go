@@ -147,6 +147,8 @@ func reasonText(reason string) string {
 		return "No target accepts new connections; check the targets of the selected TargetGroups."
 	case "NoBackend":
 		return "The Service has no address in status.loadBalancer for Fairlead to forward to; check the cluster's load balancer controller."
+	case "NoCertificate":
+		return "HTTPS fails because a host has no TLS Secret and the hub has no default certificate for it; set spec.tls[].secretName, or ask the hub administrator for a default certificate."
 	case "NoClass":
 		return "No class is specified and there is no default class; specify one, or mark one as the default."
 	case "NoConsent":

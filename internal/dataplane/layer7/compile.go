@@ -103,10 +103,29 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 		}
 	}
 
+	problems = append(problems, missingCertificates(out.Listeners, attached)...)
+
 	c.last = out
 	c.tenants = tenants
 	c.attached = attached
 	return out, problems
+}
+
+// missingCertificates returns one problem for each Route with a host that lacks the expected default certificate.
+func missingCertificates(listeners []*Listener, attached map[lb.FrontendID][]lb.Attachment) (problems []lb.Problem) {
+	reported := map[lb.ObjectRef]bool{}
+	for _, l := range listeners {
+		if !l.TLS {
+			continue
+		}
+		for _, a := range attached[l.ID] {
+			if p := lb.MissingCertificate(a, l.Hosts); p != nil && !reported[p.Object] {
+				reported[p.Object] = true
+				problems = append(problems, *p)
+			}
+		}
+	}
+	return problems
 }
 
 // trustedProxiesProblem reports a frontend that is not served, because its deny lists would see the address

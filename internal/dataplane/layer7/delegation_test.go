@@ -65,6 +65,39 @@ func TestDefaultCertificateNeedsDelegation(t *testing.T) {
 	expectHosts(t, b, " [default]:", "*.example.com [default]:", "b.example.com []:", "free.test [default]:", "x.a.lb.test [default]:")
 }
 
+func TestHostThatExpectsDefaultCertificateIsReportedOnlyWithoutAny(t *testing.T) {
+	const expecting = `{hostnames: [shop.example.com], expectsDefaultCertificate: true}`
+	for name, c := range map[string]struct {
+		hosts       string
+		available   lb.CertificateID
+		wantProblem bool
+	}{
+		"no certificate":      {hosts: expecting, wantProblem: true},
+		"default certificate": {hosts: expecting, available: lb.DefaultCertificate()},
+		"plain HTTP host":     {hosts: `{hostnames: [shop.example.com]}`},
+		"undelegated":         {hosts: `{hostnames: [free.test], expectsDefaultCertificate: true}`},
+		"inherited from a wildcard": {
+			hosts:     expecting + `, {hostnames: ["*.example.com"], certificate: own}`,
+			available: lb.CertificateID{Tenant: "a", Name: "own"},
+		},
+	} {
+		certificates := map[lb.CertificateID]*Certificate{}
+		if c.available.Name != "" {
+			certificates[c.available] = &Certificate{}
+		}
+		config := ownAddressHub(t, "["+c.hosts+"]").Config()
+
+		_, problems := testCompiler(lb.AllFeatures).compile(compileInput{config: config, certificates: certificates})
+
+		got := slices.ContainsFunc(problems, func(p lb.Problem) bool {
+			return p.Reason == v1alpha1.ReasonNoCertificate && p.Effect == lb.Degraded
+		})
+		if got != c.wantProblem {
+			t.Errorf("%s: got the problems %+v, want NoCertificate: %t", name, problems, c.wantProblem)
+		}
+	}
+}
+
 func TestHostnameStaysWithItsTenant(t *testing.T) {
 	const hosts = `[{hostnames: [shop.held.test], rules: [{backend: web}]}]`
 	for name, c := range map[string]struct{ owner, want string }{

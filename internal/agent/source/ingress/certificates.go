@@ -96,25 +96,12 @@ func (in input) lacksCertificate(host string) bool {
 	return certificateFor(in, host) == "" && !in.neighbors.withSecret.Has(host)
 }
 
-// reportHostsWithoutSecret reports the hosts in spec.tls that have no Secret. The agent cannot
-// see whether the hub has a default certificate.
-func (b *builder) reportHostsWithoutSecret(in input) {
-	s := parseAnnotations(in.main.Annotations)
-	alreadyReported := slices.ContainsFunc(b.problems, func(p diag.Problem) bool { return p.Reason == ReasonInvalidCertificate })
-	if s.passthrough || alreadyReported {
-		return
-	}
-
-	var hosts []string
-	for _, host := range ruleHosts(in.main) {
-		if len(tlsEntries(in.main, host)) > 0 && in.usesTLS(host) && in.lacksCertificate(host) {
-			hosts = append(hosts, host)
-		}
-	}
-	if len(hosts) > 0 {
-		b.problems.add(ReasonInvalidCertificate, "HTTPS for %s works only if the hub has a default certificate, because spec.tls "+
-			"names no Secret; if the handshake fails, set spec.tls[].secretName", diag.List(hosts, 3))
-	}
+// expectsDefaultCertificate reports whether spec.tls has host, but names no Secret for it. The agent cannot
+// see the default certificate, so the hub reports if that is missing. addCertificate reports an unusable Secret.
+func (in input) expectsDefaultCertificate(host string) bool {
+	entries := tlsEntries(in.main, host)
+	namesSecret := slices.ContainsFunc(entries, func(tls networkingv1.IngressTLS) bool { return tls.SecretName != "" })
+	return host != "" && len(entries) > 0 && !namesSecret && in.usesTLS(host) && in.lacksCertificate(host)
 }
 
 // readLeaves returns the server certificates in spec.tls, by Secret. An invalid one is nil.

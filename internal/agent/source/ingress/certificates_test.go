@@ -1,6 +1,7 @@
 package ingress_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -41,6 +42,23 @@ func TestHostWithoutSecretReportsUnavailableDefaultCertificate(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestHostWithoutSecretLeavesTheWarningToTheHub(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.settings.tenant = v1alpha1.TenantSpec{Hostnames: []string{"*.example.com"}}
+		ing := newIngress("cart", "/")
+		ing.Spec.TLS = []networkingv1.IngressTLS{{Hosts: []string{shopHost}}}
+		f.create(newService("web", 80), ing)
+		f.start()
+
+		f.wantReasons(ing, "Programmed")
+		for _, host := range f.route(ing).Spec.VirtualHosts {
+			if want := slices.Contains(host.Hostnames, shopHost); host.ExpectsDefaultCertificate != want {
+				f.Errorf("%v: got expectsDefaultCertificate %t, want %t", host.Hostnames, host.ExpectsDefaultCertificate, want)
+			}
+		}
+	})
 }
 
 func TestPassthroughReportsUnusedCertificate(t *testing.T) {

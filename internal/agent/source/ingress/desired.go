@@ -203,7 +203,6 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 		return nil, err
 	}
 	b.reportHostsWithoutCertificate(in, tenant, at.domain)
-	b.reportHostsWithoutSecret(in)
 	b.reportClientAuth(in)
 
 	in.prepared, err = b.prepare(ctx, main, mainRoute)

@@ -117,6 +117,7 @@ func (t *translation) addHost(in input, plan hostPlan) {
 	}
 
 	host.StrictTransportSecurity = t.hsts(in, plan.name)
+	host.ExpectsDefaultCertificate = in.canary == nil && !t.passthrough && in.expectsDefaultCertificate(plan.name)
 	if plan.name != "" {
 		host.Hostnames = []string{plan.name}
 	}

@@ -152,9 +152,22 @@ func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
 		}
 	}
 
-	for _, h := range p.mergeHosts(models) {
+	hosts := p.mergeHosts(models)
+	if class.Spec.Contour.DefaultCertificateSecret == "" {
+		p.reportMissingCertificates(models, hosts)
+	}
+	for _, h := range hosts {
 		content := fields{"spec": httpProxySpec(class.Spec.Contour, h, backends)}
 		p.add(httpProxyKind, httpProxyName(class.Name, h.Name), content, routesByHost[h.Name]...)
+	}
+}
+
+func (p *plan) reportMissingCertificates(routes []*lb.Route, hosts []*lb.Host) {
+	for _, r := range routes {
+		if problem := lb.MissingCertificate(lb.Attachment{Tenant: lb.TenantID(p.namespace), Route: r}, hosts); problem != nil {
+			status := p.results[r.Name]
+			status.Degraded = append(status.Degraded, diag.Problem{Reason: problem.Reason, Message: problem.Message})
+		}
 	}
 }
 

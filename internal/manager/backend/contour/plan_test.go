@@ -75,3 +75,27 @@ func TestPlanTranslatesVirtualHosts(t *testing.T) {
 		})
 	}
 }
+
+func TestPlanReportsMissingDefaultCertificate(t *testing.T) {
+	route := &v1alpha1.Route{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "shop"}, Spec: v1alpha1.RouteSpec{
+		ClassName:    "contour",
+		VirtualHosts: []v1alpha1.VirtualHost{{Hostnames: []string{"a.example.com"}, ExpectsDefaultCertificate: true}},
+	}}
+	tenants := []v1alpha1.Tenant{{ObjectMeta: metav1.ObjectMeta{Name: "prod"}, Spec: v1alpha1.TenantSpec{Hostnames: []string{"*.example.com"}}}}
+
+	for secret, want := range map[string]int{"": 1, "projectcontour/default": 0} {
+		class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "contour"}}
+		class.Spec.Contour = &v1alpha1.ClassContour{DefaultCertificateSecret: secret}
+		p := newPlan(&inputs{
+			namespace: "prod",
+			tenant:    &tenants[0],
+			tenants:   tenants,
+			routes:    []*v1alpha1.Route{route},
+			classes:   map[string]*v1alpha1.LoadBalancerClass{"contour": class},
+		})
+
+		if got := p.results["shop"].Degraded; len(got) != want {
+			t.Errorf("default certificate %q: got the problems %+v, want %d", secret, got, want)
+		}
+	}
+}

@@ -15,6 +15,7 @@ spec:
     aliasOf: www.example.com
     owner: shop
     strictTransportSecurity: max-age=60
+    expectsDefaultCertificate: true
     certificate: shop
     passthrough: [{backend: web, priority: 1, weight: 1, requestHeaders: {set: [{name: a, value: b, template: true}], add: [{name: a, value: b, template: true}], remove: [a]}, responseHeaders: {set: [{name: a, value: b, template: true}], add: [{name: a, value: b, template: true}], remove: [a]}}]
     rules:
