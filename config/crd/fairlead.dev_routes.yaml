@@ -1576,8 +1576,9 @@ spec:
                 minimum: 0
                 type: integer
               conditions:
-                description: conditions are Programmed, and Degraded if a part of
-                  the Route is not served.
+                description: |-
+                  conditions are Programmed, Degraded if a part of the Route is not served, and DNSFailed if a
+                  hostname in a DNSZone is not published.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

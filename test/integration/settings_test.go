@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/test/framework/kubetest"
@@ -31,7 +32,8 @@ func testProxyPoolStatus(h *hub) {
 	waitFor("Degraded=False")
 }
 
-// testDNSZoneStatus checks that a DNSZone names the permissions that the manager lacks.
+// testDNSZoneStatus checks that a DNSZone names the permissions that the manager lacks, and that a
+// Route reports a name that the zone refuses.
 func testDNSZoneStatus(h *hub) {
 	h.startManager(app.LeaderElection{})
 	zone := &v1alpha1.DNSZone{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: v1alpha1.DNSZoneSpec{
@@ -54,4 +56,19 @@ func testDNSZoneStatus(h *hub) {
 		return nil
 	})
 	h.waitForHealth(kstatus.InProgressStatus, zone)
+
+	h.setup("198.19.78.8/30")
+	h.startFakeProxy("1").run()
+	l := h.newLoadBalancer("ingress", 80)
+	l.Spec.Ports[0].Mode = clusterv1.ModeHTTP
+	route := &v1alpha1.Route{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "shop"}, Spec: v1alpha1.RouteSpec{
+		ClassName:    h.name,
+		LoadBalancer: l.Name,
+		VirtualHosts: []v1alpha1.VirtualHost{{Hostnames: []string{"shop." + zone.Spec.Zone}}},
+	}}
+	h.Create(h.t, l, route)
+	kubetest.Wait(h.t, h.API, route, "to report its name", func(r *v1alpha1.Route) error {
+		return checkCondition(r.Status.Conditions, "DNSFailed=True/DNSNameNotAllowed")
+	})
+	h.waitForHealth(kstatus.CurrentStatus, route)
 }

@@ -24,7 +24,11 @@ const (
 	ConditionCertificateReady = "CertificateReady"
 )
 
-// Reasons in the conditions of a DNSRecord, and in the events of the objects that use its name.
+// ConditionDNSFailed is true if a hostname of a Route is in a DNSZone, but is refused or cannot be
+// published. Otherwise, the Route does not have the condition.
+const ConditionDNSFailed = "DNSFailed"
+
+// Reasons in the conditions of a DNSRecord, and in the events and conditions of the objects that use its name.
 const (
 	// ReasonDNSRecordNotOwned: the DNS server has a record for the name that this DNSZone did not
 	// create; delete that record, or use another name.

@@ -622,7 +622,8 @@ type RouteStatus struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	AdmittedGeneration int64 `json:"admittedGeneration,omitempty"`
-	// conditions are Programmed, and Degraded if a part of the Route is not served.
+	// conditions are Programmed, Degraded if a part of the Route is not served, and DNSFailed if a
+	// hostname in a DNSZone is not published.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +listType=map

@@ -161,6 +161,20 @@ func TestRouteReportsDegradedRoute(t *testing.T) {
 	})
 }
 
+func TestRouteReportsUnpublishedHostname(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.hub.setFaults(editRouteConditions(func(conditions []metav1.Condition) []metav1.Condition {
+			failed := conditions[0]
+			failed.Type = v1alpha1.ConditionDNSFailed
+			failed.Message = "The hub does not publish the name"
+			return append(conditions, failed)
+		}))
+		s.patch(s.route, newHostname)
+		s.expectRoute(gateway.ConditionProgrammed, "True/Programmed", "does not publish")
+	})
+}
+
 // restoreHub empties the hub without watch events, and lets the source forget its recent writes.
 func (s *shop) restoreHub() {
 	s.advance(syncer.CacheTimeout)

@@ -4,9 +4,11 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -20,7 +22,16 @@ func (p *pass) hubRouteProblem(name string) (problem, warning *diag.Problem) {
 	if problem := p.conditionProblem(current, current.Status.Conditions, clusterv1.ConditionProgrammed); problem != nil {
 		return problem, nil
 	}
-	return nil, degradation(current, current.Status.Conditions)
+	return nil, firstProblem(degradation(current, current.Status.Conditions), dnsProblem(current))
+}
+
+// dnsProblem returns why the hub does not publish a hostname of a Route, or nil.
+func dnsProblem(route *v1alpha1.Route) *diag.Problem {
+	condition := meta.FindStatusCondition(route.Status.Conditions, v1alpha1.ConditionDNSFailed)
+	if condition == nil {
+		return nil
+	}
+	return &diag.Problem{Reason: condition.Reason, Message: condition.Message}
 }
 
 // loadBalancerProblem is like hubRouteProblem, for the LoadBalancer of an accepted Gateway.

@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 )
@@ -153,6 +154,11 @@ func hubProblems(previous problems, route *v1alpha1.Route) problems {
 	degraded := currentCondition(route, clusterv1.ConditionDegraded)
 	if degraded.Status == metav1.ConditionTrue {
 		found.add(degraded.Reason, "%s", degraded.Message)
+	}
+
+	// This condition also counts while it is outdated, because another controller updates it.
+	if failed := meta.FindStatusCondition(route.Status.Conditions, v1alpha1.ConditionDNSFailed); failed != nil {
+		found.add(failed.Reason, "%s", failed.Message)
 	}
 	return found
 }

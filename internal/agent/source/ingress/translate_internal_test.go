@@ -281,7 +281,7 @@ func TestGeneratedHostnameIsUniqueAndStable(t *testing.T) {
 
 func TestAdvanceEmitsOnlyChanges(t *testing.T) {
 	var last outcome
-	for i, step := range []struct{ programmed, degraded, own, want string }{
+	for i, step := range []struct{ programmed, degraded, dns, own, want string }{
 		{programmed: "WaitingForProxies"},
 		{programmed: "Programmed", want: "Programmed"},
 		{programmed: "Pending"},
@@ -290,6 +290,10 @@ func TestAdvanceEmitsOnlyChanges(t *testing.T) {
 		{programmed: "Pending"},
 		{programmed: "HostnameNotAllowed", own: "InvalidBackend", want: "InvalidBackend"},
 		{programmed: "Programmed", degraded: "NoTargets", want: "Programmed NoTargets"},
+		{programmed: "Programmed", want: "Programmed"},
+		{programmed: "Programmed", dns: "DNSNameInUse", want: "Programmed DNSNameInUse"},
+		{programmed: "Pending", dns: "DNSNameInUse"},
+		{programmed: "Programmed", dns: "DNSNameInUse"},
 		{programmed: "Programmed", want: "Programmed"},
 	} {
 		programmed := metav1.ConditionFalse
@@ -305,6 +309,10 @@ func TestAdvanceEmitsOnlyChanges(t *testing.T) {
 			{Type: clusterv1.ConditionProgrammed, Status: programmed, Reason: step.programmed},
 			{Type: clusterv1.ConditionDegraded, Status: degraded, Reason: step.degraded},
 		}}}
+		if step.dns != "" {
+			failed := metav1.Condition{Type: v1alpha1.ConditionDNSFailed, Status: metav1.ConditionTrue, Reason: step.dns}
+			route.Status.Conditions = append(route.Status.Conditions, failed)
+		}
 		var own, got problems
 		if step.own != "" {
 			own.add(step.own, "")

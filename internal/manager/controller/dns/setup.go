@@ -3,7 +3,8 @@
 //
 //	LoadBalancer, Route ─▶ planner ─▶ DNSRecord ─▶ dns/controller ─▶ DNS server
 //	        ▲                 └─▶ Certificate                            │
-//	        └──────────── DNSResolvable ◀─ checker ◀─────────────────────┘
+//	        ├──────────── DNSResolvable ◀─ checker ◀─────────────────────┤
+//	        └──────────── DNSFailed ◀───── routeReporter ◀───────────────┘
 package dns
 
 import (
@@ -114,6 +115,7 @@ func (c Controllers) SetupWithManager(m *setup.Manager) error {
 			m.Kind(&v1alpha1.DNSRecord{}, func(ctx context.Context, o client.Object) []reconcile.Request {
 				return named(ctx, client.MatchingFields{byRecord: o.GetName()})
 			})),
+		setupRouteReporter(m),
 		controller.Setup(m, controller.Options{
 			Handles: func(z *v1alpha1.DNSZone) bool { return z.Spec.Route53 == nil },
 			Publisher: func(ctx context.Context, z *v1alpha1.DNSZone) (dns.Publisher, error) {

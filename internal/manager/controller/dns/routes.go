@@ -1,0 +1,198 @@
+package dns
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/dns/controller"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/policy"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// maxListedNames limits the hostnames in one condition.
+const maxListedNames = 3
+
+// routeReporter maintains the DNSFailed condition of Routes, which agents pass on to their users. The
+// condition exists only while it is true, so a published name costs no write.
+type routeReporter struct {
+	client client.Client
+}
+
+func setupRouteReporter(m *setup.Manager) error {
+	routes := func(ctx context.Context, options ...client.ListOption) (out []reconcile.Request) {
+		for _, o := range list(ctx, m, &v1alpha1.RouteList{}, options...) {
+			out = append(out, setup.Request(o.GetNamespace(), o.GetName()))
+		}
+		return out
+	}
+	all := func(ctx context.Context, _ client.Object) []reconcile.Request { return routes(ctx) }
+	allIfZoneExists := func(ctx context.Context, _ client.Object) []reconcile.Request {
+		if len(list(ctx, m, &v1alpha1.DNSZoneList{})) == 0 {
+			return nil
+		}
+		return routes(ctx)
+	}
+	claimants := func(ctx context.Context, record client.Object) []reconcile.Request {
+		return routes(ctx, client.MatchingFields{byRecord: record.GetName()})
+	}
+
+	return m.AddController("dnsroute", &routeReporter{client: m.Client}, 2,
+		m.Kind(&v1alpha1.Route{}, nil),
+		m.Kind(&v1alpha1.DNSRecord{}, claimants),
+		m.Kind(&v1alpha1.DNSZone{}, all),
+		m.Kind(&v1alpha1.Tenant{}, allIfZoneExists, setup.DelegationsChanged, setup.AfterInitialList),
+		m.Kind(&v1alpha1.LoadBalancerClass{}, allIfZoneExists, setup.ContentChanged),
+	)
+}
+
+func (r *routeReporter) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
+	route := &v1alpha1.Route{}
+	if err := r.client.Get(ctx, req.NamespacedName, route, client.UnsafeDisableDeepCopy); err != nil {
+		return reconcile.Result{}, client.IgnoreNotFound(err)
+	}
+	problem, err := r.problemOf(ctx, route)
+	if err != nil {
+		return reconcile.Result{}, err
+	}
+	if problem == nil && meta.FindStatusCondition(route.Status.Conditions, v1alpha1.ConditionDNSFailed) == nil {
+		return reconcile.Result{}, nil
+	}
+
+	next := route.DeepCopy()
+	if problem != nil {
+		conditions.Set(&next.Status.Conditions, route.Generation, v1alpha1.ConditionDNSFailed, metav1.ConditionTrue,
+			problem.Reason, problem.Message)
+	} else {
+		meta.RemoveStatusCondition(&next.Status.Conditions, v1alpha1.ConditionDNSFailed)
+	}
+	if _, err := kube.PatchStatusWithLock(ctx, r.client, route, next); err != nil {
+		return reconcile.Result{}, fmt.Errorf("updating Route %s: %w", req, err)
+	}
+	return reconcile.Result{}, nil
+}
+
+// problemOf describes the names of a Route that are not published, or returns nil.
+func (r *routeReporter) problemOf(ctx context.Context, route *v1alpha1.Route) (*diag.Problem, error) {
+	zones := &v1alpha1.DNSZoneList{}
+	if err := r.client.List(ctx, zones, client.UnsafeDisableDeepCopy); err != nil {
+		return nil, fmt.Errorf("listing DNSZones: %w", err)
+	}
+	if len(zones.Items) == 0 {
+		return nil, nil
+	}
+
+	var found *diag.Problem
+	var hosts []string
+	for _, c := range claimsOf(route) {
+		zone := controller.ZoneOf(zones.Items, c.Host)
+		if zone == nil || len(c.Targets) == 0 {
+			continue
+		}
+		name, err := r.read(ctx, route, c, zone)
+		if err != nil {
+			return nil, err
+		}
+
+		problem := name.problem()
+		if found == nil {
+			found = problem
+		}
+		if problem != nil && *problem == *found && !slices.Contains(hosts, c.Host) {
+			hosts = append(hosts, c.Host)
+		}
+	}
+	if found == nil {
+		return nil, nil
+	}
+	return diag.Problemf(found.Reason, "The hub does not publish %s in DNS because %s.", diag.List(hosts, maxListedNames), found.Message), nil
+}
+
+// routeName holds what decides whether one hostname of a Route is published.
+type routeName struct {
+	claim
+	zone *v1alpha1.DNSZone
+	// record is nil if the name has none.
+	record *v1alpha1.DNSRecord
+	// foreign is the result of isForeign.
+	foreign bool
+	// generated is true if the name is in the domain of the generated hostnames.
+	generated bool
+}
+
+func (r *routeReporter) read(ctx context.Context, route *v1alpha1.Route, c claim, zone *v1alpha1.DNSZone) (routeName, error) {
+	name := routeName{claim: c, zone: zone}
+	record := &v1alpha1.DNSRecord{}
+	err := r.client.Get(ctx, client.ObjectKey{Name: recordName(c.Host)}, record)
+	if client.IgnoreNotFound(err) != nil {
+		return name, fmt.Errorf("reading the DNSRecord of %s: %w", c.Host, err)
+	}
+	if err == nil && record.DeletionTimestamp == nil {
+		name.record = record
+		if record.Spec.Source.Namespace == route.Namespace {
+			return name, nil // The planner has allowed the name.
+		}
+	}
+
+	tenants, classes, err := kube.TenantsAndClasses(ctx, r.client)
+	if err != nil {
+		return name, err
+	}
+	if allows(zone, route.Namespace, c.Host) {
+		name.foreign = isForeign(c, tenants, policy.Delegate(tenants, classes))
+		return name, nil
+	}
+
+	inDomain := func(domain string) bool { return domain != "" && strings.HasSuffix(c.Host, "."+domain) }
+	if tenant := policy.TenantOf(route.Namespace, tenants); tenant != nil {
+		name.generated = inDomain(tenant.Spec.Domain)
+	}
+	for class := range classes {
+		if class.Spec.Ingress != nil && inDomain(class.Spec.Ingress.Domain) {
+			name.generated = true
+		}
+	}
+	return name, nil
+}
+
+// problem returns the cause and the fix, or nil if the name is published or about to be. The message
+// is for a tenant's user, so it names no hub object and does not quote the DNS server.
+func (n routeName) problem() *diag.Problem {
+	allowed := allows(n.zone, n.Source.Namespace, n.Host)
+	var published metav1.Condition
+	if n.record != nil {
+		published = ptr.Deref(meta.FindStatusCondition(n.record.Status.Conditions, v1alpha1.ConditionPublished), published)
+	}
+
+	switch {
+	case !allowed && n.generated:
+		return nil // The hub administrator's wildcard record covers these names.
+	case !allowed:
+		return diag.Problemf(v1alpha1.ReasonDNSNameNotAllowed,
+			"this cluster has no permission for that; ask the hub administrator to allow it, unless DNS is managed elsewhere")
+	case n.foreign:
+		return diag.Problemf(v1alpha1.ReasonHostnameNotAllowed,
+			"that would affect a name that is delegated to another cluster; use another name")
+	case n.record != nil && n.losesTo(&n.record.Spec):
+		return diag.Problemf(v1alpha1.ReasonDNSNameInUse, "another namespace or cluster uses the name; choose another one")
+	case published.Status == metav1.ConditionTrue:
+		return nil
+	case published.Reason == v1alpha1.ReasonDNSRecordNotOwned:
+		return diag.Problemf(v1alpha1.ReasonDNSRecordNotOwned,
+			"the DNS server has records that Fairlead does not own; have them deleted, or use another name")
+	case published.Reason == v1alpha1.ReasonDNSUpdateFailed, meta.IsStatusConditionFalse(n.zone.Status.Conditions, v1alpha1.ConditionReady):
+		return diag.Problemf(v1alpha1.ReasonDNSUpdateFailed,
+			"it cannot update the DNS server; it keeps trying, so contact the hub administrator if this persists")
+	}
+	return nil
+}
