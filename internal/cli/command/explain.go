@@ -40,6 +40,8 @@ fails. The output includes only the objects that your kubeconfig has permission 
 		newExplainGatewayRouteCommand("an", inspect.KindHTTPRoute),
 		newExplainGatewayRouteCommand("a", inspect.KindGRPCRoute),
 		newExplainGatewayRouteCommand("a", inspect.KindTLSRoute),
+		newExplainLayer4RouteCommand(inspect.KindTCPRoute),
+		newExplainLayer4RouteCommand(inspect.KindUDPRoute),
 	)
 	return withUsageExitCode(c)
 }

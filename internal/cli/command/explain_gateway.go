@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"fairlead.dev/fairlead/internal/cli/explain"
@@ -62,6 +63,38 @@ func newExplainGatewayRouteCommand(article, kind string) *cobra.Command {
 				return explain.Explanation{}, err
 			}
 			return explain.GatewayRoute(objects, hubNamespace, kind, key), nil
+		}),
+	}
+	o.add(c, "name of the Tenant that owns the "+kind+tenantDefault)
+	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the "+kind+" in the tenant cluster")
+	return withUsageExitCode(c)
+}
+
+// newExplainLayer4RouteCommand returns the command for TCPRoutes or UDPRoutes.
+func newExplainLayer4RouteCommand(kind string) *cobra.Command {
+	o := tenantFlags{}
+	namespace := ""
+	c := &cobra.Command{
+		Use:   strings.ToLower(kind) + " NAME",
+		Short: "Diagnose a " + kind + " in a tenant cluster",
+		Long: `Show the conditions of a ` + kind + `, and check the address, proxies and targets of its Gateways.
+Only the tenant cluster knows those Gateways, so pass --tenant-context unless it is the hub's own cluster.
+` + symbolLegend + exitCodes,
+		Example:           "  fairlead explain " + strings.ToLower(kind) + " shop -n default --tenant-context prod-eu",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
+			key := types.NamespacedName{Namespace: namespace, Name: name}
+			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error {
+				return t.ReadGatewayRoute(ctx, kind, key, objects)
+			})
+			if err != nil {
+				return explain.Explanation{}, err
+			}
+			if objects.GatewayRoutes == nil {
+				return explain.Explanation{}, fmt.Errorf("the hub has no record of %ss; pass --tenant-context, or use explain gateway", kind)
+			}
+			return explain.Layer4Route(objects, hubNamespace, kind, key), nil
 		}),
 	}
 	o.add(c, "name of the Tenant that owns the "+kind+tenantDefault)

@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/cli/output"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
@@ -25,24 +26,60 @@ func Gateway(o *inspect.Objects, namespace string, key types.NamespacedName) Exp
 		e.Stages = append(e.Stages, policyStages(o, targetsGateway(key))...)
 	}
 	e.Stages = append(e.Stages, tenantStage(o, namespace))
+	e.Stages = append(e.Stages, gatewayLoadBalancerStages(o, namespace, key)...)
+	e.conclude()
+	return e
+}
 
+func gatewayLoadBalancerStages(o *inspect.Objects, namespace string, key types.NamespacedName) []output.Stage {
 	origin := v1alpha1.NewOrigin(v1alpha1.OriginGateway, key)
 	i := slices.IndexFunc(o.LoadBalancers, func(l *clusterv1.LoadBalancer) bool {
 		return l.Namespace == namespace && v1alpha1.OriginOf(l) == origin
 	})
 	if i >= 0 {
-		e.Stages = append(e.Stages, loadBalancerStages(o, o.LoadBalancers[i])...)
+		return loadBalancerStages(o, o.LoadBalancers[i])
+	}
+
+	return []output.Stage{{
+		Name:    "accepted",
+		State:   output.Broken,
+		Message: fmt.Sprintf("hub namespace %s has no LoadBalancer for Gateway %s", namespace, key),
+		Fix: "Check that the agent runs with --ingress, and that the Gateway has Fairlead's GatewayClass. " +
+			describeInTenant(inspect.KindGateway, key),
+	}}
+}
+
+// Layer4Route diagnoses a TCPRoute or UDPRoute, for which the tenant cluster must have been read. In the
+// hub, its backends are part of the LoadBalancers of its Gateways.
+func Layer4Route(o *inspect.Objects, namespace, kind string, key types.NamespacedName) Explanation {
+	e := newGatewayAPIExplanation(o, namespace, kind, key)
+	var gateways []types.NamespacedName
+	if len(o.GatewayRoutes) == 0 {
+		e.Stages = append(e.Stages, unreadObjectStage(kind, key, true))
 	} else {
-		e.Stages = append(e.Stages, output.Stage{
-			Name:    "accepted",
-			State:   output.Broken,
-			Message: fmt.Sprintf("hub namespace %s has no LoadBalancer for Gateway %s", namespace, key),
-			Fix: "Check that the agent runs with --ingress, and that the Gateway has Fairlead's GatewayClass. " +
-				describeInTenant(inspect.KindGateway, key),
-		})
+		e.Stages = append(e.Stages, routeParentStages(kind, o.GatewayRoutes[0], key)...)
+		gateways = parentGateways(o.GatewayRoutes[0])
+	}
+
+	e.Stages = append(e.Stages, tenantStage(o, namespace))
+	for _, parent := range gateways {
+		e.Stages = append(e.Stages, gatewayLoadBalancerStages(o, namespace, parent)...)
 	}
 	e.conclude()
 	return e
+}
+
+// parentGateways returns Fairlead's Gateways among the parents of r. It omits those of ListenerSets.
+func parentGateways(r *inspect.GatewayRoute) (keys []types.NamespacedName) {
+	for _, parent := range r.Status.Parents {
+		ref := parent.ParentRef
+		key := types.NamespacedName{Namespace: inspect.ParentNamespace(r, ref), Name: string(ref.Name)}
+		isGateway := ptr.Deref(ref.Kind, inspect.KindGateway) == inspect.KindGateway
+		if parent.ControllerName == v1alpha1.GatewayController && isGateway && !slices.Contains(keys, key) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
 
 // GatewayRoute diagnoses an HTTPRoute, GRPCRoute or TLSRoute in a tenant cluster. The hub has a Route

@@ -96,6 +96,29 @@ func TestGatewayRouteIsFoundOnlyByItsKind(t *testing.T) {
 	}
 }
 
+func TestLayer4RouteChecksEachOfItsGatewaysOnce(t *testing.T) {
+	r := &inspect.GatewayRoute{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db"}}
+	r.Status.Parents = []gwv1.RouteParentStatus{
+		{ControllerName: v1alpha1.GatewayController, ParentRef: gwv1.ParentReference{Name: "edge", Port: new(gwv1.PortNumber(5432))}},
+		{ControllerName: v1alpha1.GatewayController, ParentRef: gwv1.ParentReference{Name: "edge", Port: new(gwv1.PortNumber(5433))}},
+		{ControllerName: v1alpha1.GatewayController, ParentRef: gwv1.ParentReference{Name: "more", Kind: new(gwv1.Kind("ListenerSet"))}},
+		{ControllerName: "example.com/other", ParentRef: gwv1.ParentReference{Name: "other"}},
+	}
+	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "prod-eu", Name: "edge-1"}}
+	l.Annotations = map[string]string{v1alpha1.AnnotationOrigin: "Gateway/shop/edge"}
+	o := &inspect.Objects{GatewayRoutes: []*inspect.GatewayRoute{r}, LoadBalancers: []*clusterv1.LoadBalancer{l}}
+
+	e := Layer4Route(o, "prod-eu", inspect.KindTCPRoute, types.NamespacedName{Namespace: "shop", Name: "db"})
+
+	count := map[string]int{}
+	for _, s := range e.Stages {
+		count[s.Name]++
+	}
+	if count["tcproute"] != 3 || count["accepted"] != 1 || count["class"] != 1 {
+		t.Errorf("got the stages %v, want three parents and one LoadBalancer", count)
+	}
+}
+
 func TestRuleThatFailsItsRequestsIsBroken(t *testing.T) {
 	hosts := []v1alpha1.VirtualHost{{Rules: []v1alpha1.RouteRule{{Split: []v1alpha1.WeightedBackend{{Weight: 1}}}}}}
 	if stage, _ := rulesStage(&inspect.Objects{}, &v1alpha1.Route{}, hosts); stage.State != output.Broken {
