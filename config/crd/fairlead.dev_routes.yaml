@@ -295,6 +295,11 @@ spec:
                         hub's default certificate for the hostnames that are delegated to the Tenant.
                       maxLength: 253
                       type: string
+                    expectsDefaultCertificate:
+                      description: |-
+                        expectsDefaultCertificate makes the Route report NoCertificate while a hostname that may use the
+                        hub's default certificate has neither that nor another one.
+                      type: boolean
                     hostnames:
                       description: |-
                         hostnames lists DNS names, which can start with "*.". Without hostnames, the rules apply to the
@@ -1571,8 +1576,9 @@ spec:
                 minimum: 0
                 type: integer
               conditions:
-                description: conditions are Programmed, and Degraded if a part of
-                  the Route is not served.
+                description: |-
+                  conditions are Programmed, Degraded if a part of the Route is not served, and DNSFailed if a
+                  hostname in a DNSZone is not published.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

@@ -24,7 +24,11 @@ const (
 	ConditionCertificateReady = "CertificateReady"
 )
 
-// Reasons in the conditions of a DNSRecord, and in the events of the objects that use its name.
+// ConditionDNSFailed is true if a hostname of a Route is in a DNSZone, but is refused or cannot be
+// published. Otherwise, the Route does not have the condition.
+const ConditionDNSFailed = "DNSFailed"
+
+// Reasons in the conditions of a DNSRecord, and in the events and conditions of the objects that use its name.
 const (
 	// ReasonDNSRecordNotOwned: the DNS server has a record for the name that this DNSZone did not
 	// create; delete that record, or use another name.
@@ -37,6 +41,16 @@ const (
 	ReasonDNSNameNotAllowed = "DNSNameNotAllowed"
 	// ReasonDNSNameInUse: the name is published for another namespace; use another name.
 	ReasonDNSNameInUse = "DNSNameInUse"
+)
+
+// Reasons in the Ready condition of a DNSZone.
+const (
+	// ReasonDNSZoneUnavailable: the DNSZone's credentials are missing or refused, or its DNS server is
+	// unreachable or lacks the zone; see the message for the fix.
+	ReasonDNSZoneUnavailable = "DNSZoneUnavailable"
+	// ReasonDuplicateDNSZone: the DNSZone is not used because an older one has the same spec.zone; merge
+	// the two.
+	ReasonDuplicateDNSZone = "DuplicateDNSZone"
 )
 
 // DNSGrant lets namespaces publish names.
@@ -205,14 +219,32 @@ type DNSZoneSpec struct {
 	ExternalDNS *ExternalDNS `json:"externalDNS,omitempty"`
 }
 
+// DNSZoneStatus is the observed state of a DNSZone.
+type DNSZoneStatus struct {
+	// observedGeneration is the metadata.generation that the status describes, or -1 for a new object.
+	// +optional
+	// +kubebuilder:validation:Minimum=-1
+	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
+	// conditions has Ready, which is true if the DNS server has the zone and accepts the credentials.
+	// Each DNSRecord reports whether the server lets them change its name.
+	// +optional
+	// +kubebuilder:validation:MaxItems=32
+	// +listType=map
+	// +listMapKey=type
+	Conditions []metav1.Condition `json:"conditions,omitempty"`
+}
+
 // DNSZone publishes the endpoints of LoadBalancers and the hostnames of Routes in a DNS zone.
 // Deleting it leaves the records on the DNS server.
 //
 // +kubebuilder:object:root=true
+// +kubebuilder:subresource:status
 // +kubebuilder:storageversion
 // +kubebuilder:resource:path=dnszones,scope=Cluster,categories=fairlead
 // +kubebuilder:printcolumn:name="Zone",type=string,JSONPath=`.spec.zone`
 // +kubebuilder:printcolumn:name="Owner",type=string,JSONPath=`.spec.ownerID`
+// +kubebuilder:printcolumn:name="Ready",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].status`
+// +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 type DNSZone struct {
 	metav1.TypeMeta   `json:",inline"`
@@ -220,6 +252,9 @@ type DNSZone struct {
 
 	// +required
 	Spec DNSZoneSpec `json:"spec"`
+	// +optional
+	// +kubebuilder:default={observedGeneration:-1}
+	Status DNSZoneStatus `json:"status,omitempty"`
 }
 
 // DNSZoneList is a list of DNSZones.
