@@ -72,7 +72,9 @@ func choose(in Input) *choice {
 func (c *choice) areInterchangeable(nodes []Node) bool {
 	relevant := filter(nodes, func(n Node) bool {
 		isRunning := n.Proxy.Phase == Serving || n.Proxy.Phase == NotServing
-		return c.has(n) || n.State == Active && n.isUsable() && isRunning
+		// The proxy of a cordoned Node can be the only one that its routers have.
+		matters := n.isUsable() || len(n.Proxy.Routers) > 0
+		return c.has(n) || n.State == Active && isRunning && matters
 	})
 	if len(relevant) == 0 {
 		return false

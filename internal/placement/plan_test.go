@@ -146,6 +146,10 @@ func TestPlanKeepsBoundedSetOfProxies(t *testing.T) {
 			input: Input{Limit: 2, BGP: true},
 			nodes: "a" + peered + ", b" + peered + ", c serving router2 10.0.1.0/24",
 		},
+		"keeps a cordoned BGP proxy that has its own router": {
+			input: Input{Limit: 2, BGP: true},
+			nodes: "a" + peered + ", b" + peered + ", c cordoned serving router2 10.0.1.0/24",
+		},
 		"keeps BGP proxies that cannot relay": {
 			input: Input{Limit: 1, BGP: true},
 			nodes: "a serving router1, b serving router1",

@@ -20,6 +20,7 @@ const validHosts = `
   owner: shop
   strictTransportSecurity: max-age=60
   certificate: shop
+  expectsDefaultCertificate: true
   passthrough: [{backend: web, weight: 2}]
   rules:
   - path: {type: RegularExpression, value: /(.*), rank: 2}
@@ -99,6 +100,7 @@ const validHosts = `
 func TestRouteTranslatesEveryFieldOfAVirtualHost(t *testing.T) {
 	class := &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}, AddressPools: []string{"public"}}}
 	class.Name = "edge"
+	tenant := &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{DefaultCertificateForAllHosts: true}}
 	convert := func(host *v1alpha1.VirtualHost) (any, int) {
 		route := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{
 			ClassName:    class.Name,
@@ -106,7 +108,7 @@ func TestRouteTranslatesEveryFieldOfAVirtualHost(t *testing.T) {
 			Backends:     []v1alpha1.RouteBackend{{Name: "web", Selector: map[string]string{"a": "b"}, Port: 80}},
 			VirtualHosts: []v1alpha1.VirtualHost{*host},
 		}}
-		model, problems := translate.Route(route, class, nil, nil)
+		model, problems := translate.Route(route, class, tenant, nil)
 		return model, len(problems)
 	}
 	var hosts []*v1alpha1.VirtualHost

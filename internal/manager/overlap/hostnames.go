@@ -19,6 +19,24 @@ import (
 // as the wildcard for its last labels, which only adds to the results.
 const maxLabels = 8
 
+// maxHostnames bounds the keys and lookups that a tenant can cause with one object. An object with more
+// names has only keyMany, and counts as overlapping every hostname.
+const maxHostnames = 32
+
+// AllDelegations returns all of the hub's delegations. It reads every Tenant.
+func AllDelegations(ctx context.Context, c client.Reader) (policy.Delegations, error) {
+	classes, err := listClasses(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+
+	tenants, err := allTenants(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return policy.Delegate(tenants, classes), nil
+}
+
 // Delegations returns a part of the hub's delegations. It is correct only for the given names and wildcards.
 func Delegations(ctx context.Context, c client.Reader, hostnames []string) (policy.Delegations, error) {
 	if len(hostnames) == 0 {
@@ -93,17 +111,27 @@ func listClasses(ctx context.Context, c client.Reader) (iter.Seq[*v1alpha1.LoadB
 	return policy.Items(list.Items), nil
 }
 
+func allTenants(ctx context.Context, c client.Reader) (iter.Seq[*v1alpha1.Tenant], error) {
+	list := &v1alpha1.TenantList{}
+	if err := c.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
+		return nil, fmt.Errorf("listing Tenants: %w", err)
+	}
+	return policy.Items(list.Items), nil
+}
+
 // tenantsByHostname returns the Tenants whose requested or generated names overlap any of hostnames.
 func tenantsByHostname(
 	ctx context.Context, c client.Reader, classes iter.Seq[*v1alpha1.LoadBalancerClass], hostnames []string,
 ) (iter.Seq[*v1alpha1.Tenant], error) {
-	found := objectSet[*v1alpha1.Tenant]{}
+	if len(hostnames) > maxHostnames {
+		return allTenants(ctx, c)
+	}
 	subdomains, coversDomain := subdomainsOfClasses(hostnames, classes)
 	if coversDomain {
-		err := found.add(ctx, c, &v1alpha1.TenantList{})
-		return maps.Values(found), err
+		return allTenants(ctx, c)
 	}
 
+	found := objectSet[*v1alpha1.Tenant]{}
 	if err := found.addIndexed(ctx, c, &v1alpha1.TenantList{}, byHostname, lookupKeys(hostnames)); err != nil {
 		return nil, err
 	}
@@ -165,6 +193,10 @@ func subdomainKeysOf(o client.Object) []string {
 
 // indexKeys returns the keys of an object that has the given hostnames.
 func indexKeys(hostnames []string) []string {
+	if len(hostnames) > maxHostnames {
+		return []string{keyMany}
+	}
+
 	keys := sets.New[string]()
 	for _, name := range hostnames {
 		name = shorten(name)
@@ -178,7 +210,11 @@ func indexKeys(hostnames []string) []string {
 
 // lookupKeys returns the keys of the objects whose hostnames equal, cover or lie under the given ones.
 func lookupKeys(hostnames []string) []string {
-	keys := sets.New[string]()
+	if len(hostnames) == 0 {
+		return nil
+	}
+
+	keys := sets.New(keyMany)
 	for _, name := range hostnames {
 		name = shorten(name)
 		keys.Insert(keyEqual + name)

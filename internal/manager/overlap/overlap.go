@@ -27,6 +27,8 @@ const (
 const (
 	keyEqual  = "="
 	keyInside = "<"
+	// keyMany replaces the keys of an object with too many names.
+	keyMany = "many"
 )
 
 // Index describes a cache index.

@@ -101,8 +101,35 @@ func TestCostOfTenantDoesNotGrowWithFleet(t *testing.T) {
 
 func TestLongHostnameHasFewKeys(t *testing.T) {
 	names := []string{strings.Repeat("a.", 120) + "com"}
-	if indexed, looked := len(indexKeys(names)), len(lookupKeys(names)); max(indexed, looked) > maxLabels+1 {
+	if indexed, looked := len(indexKeys(names)), len(lookupKeys(names)); max(indexed, looked) > maxLabels+2 {
 		t.Errorf("got %d keys and %d lookups", indexed, looked)
+	}
+}
+
+func TestRouteWithManyHostnamesHasBoundedCost(t *testing.T) {
+	route := routeFor("hostile", "many", "shop.example.com")
+	host := &route.Spec.VirtualHosts[0]
+	for i := range 4000 {
+		host.Hostnames = append(host.Hostnames, fmt.Sprint("a.b.c.d.e.f.g.x", i))
+	}
+	owner := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "owner"}}
+	owner.Spec.Hostnames = []string{"*.example.com"}
+	c := newCache(t, owner, route)
+
+	if keys := hostnameKeysOf(route); len(keys) != 1 {
+		t.Errorf("the Route has %d keys, want 1", len(keys))
+	}
+
+	delegations, err := Delegations(t.Context(), c, Hostnames(route))
+	must(t, err)
+	if got := delegations.Owner("shop.example.com"); got != "owner" || c.lists > 2 {
+		t.Errorf("got the owner %q after %d lists, want owner after 2", got, c.lists)
+	}
+
+	affected, err := Routes(t.Context(), c, owner)
+	must(t, err)
+	if !contains(affected, route) {
+		t.Error("the Route was not found for the Tenant that owns one of its names")
 	}
 }
 

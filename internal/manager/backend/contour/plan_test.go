@@ -89,11 +89,11 @@ func TestPlanReportsMissingDefaultCertificate(t *testing.T) {
 		class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "contour"}}
 		class.Spec.Contour = &v1alpha1.ClassContour{DefaultCertificateSecret: secret}
 		p := newPlan(&inputs{
-			namespace: "prod",
-			tenant:    &tenants[0],
-			tenants:   tenants,
-			routes:    []*v1alpha1.Route{route},
-			classes:   map[string]*v1alpha1.LoadBalancerClass{"contour": class},
+			namespace:   "prod",
+			tenant:      &tenants[0],
+			delegations: policy.Delegations{"*.example.com": "prod"},
+			routes:      []*v1alpha1.Route{route},
+			classes:     map[string]*v1alpha1.LoadBalancerClass{"contour": class},
 		})
 
 		if got := p.results["shop"].Degraded; len(got) != want {

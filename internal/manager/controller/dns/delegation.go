@@ -13,17 +13,28 @@ import (
 	"fairlead.dev/fairlead/internal/manager/overlap"
 	"fairlead.dev/fairlead/internal/policy"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // withoutForeignNames returns the claims that the delegations allow, and reports the others in events.
 func (p *planner) withoutForeignNames(ctx context.Context, claims []claim) (allowed []claim, err error) {
+	delegations, err := delegationsOf(ctx, p.m.Client, claims)
+	if err != nil {
+		return nil, err
+	}
+
+	tenants := map[string]*v1alpha1.Tenant{}
 	for _, c := range claims {
-		foreign, err := hasForeignHost(ctx, p.m.Client, c)
-		if err != nil {
-			return nil, err
+		namespace := c.Source.Namespace
+		if _, known := tenants[namespace]; !known {
+			tenants[namespace], err = kube.TenantOf(ctx, p.m.Client, namespace)
+			if err != nil {
+				return nil, err
+			}
 		}
-		if foreign {
+
+		if isForeign(c, tenants[namespace], delegations) {
 			p.events.Event(c.object, corev1.EventTypeWarning, v1alpha1.ReasonHostnameNotAllowed, foreignName(c.Host))
 		} else {
 			allowed = append(allowed, c)
@@ -32,17 +43,13 @@ func (p *planner) withoutForeignNames(ctx context.Context, claims []claim) (allo
 	return allowed, nil
 }
 
-// hasForeignHost reads the arguments for isForeign from the cache.
-func hasForeignHost(ctx context.Context, cache client.Reader, c claim) (bool, error) {
-	tenant, err := kube.TenantOf(ctx, cache, c.Source.Namespace)
-	if err != nil {
-		return false, err
+// delegationsOf returns delegations that are correct for the hosts of the claims.
+func delegationsOf(ctx context.Context, cache client.Reader, claims []claim) (policy.Delegations, error) {
+	hosts := sets.New[string]()
+	for _, c := range claims {
+		hosts.Insert(c.Host)
 	}
-	delegations, err := overlap.Delegations(ctx, cache, []string{c.Host})
-	if err != nil {
-		return false, err
-	}
-	return isForeign(c, tenant, delegations), nil
+	return overlap.Delegations(ctx, cache, hosts.UnsortedList())
 }
 
 // isForeign reports whether the record for a claim would answer for a hostname of another Tenant.
@@ -68,11 +75,13 @@ func (c *checker) hasForeignName(ctx context.Context, l *clusterv1.LoadBalancer)
 		return false
 	}
 
-	foreign, err := hasForeignHost(ctx, c.m.Client, claims[i])
-	if err != nil {
+	tenant, tenantErr := kube.TenantOf(ctx, c.m.Client, l.Namespace)
+	delegations, delegationsErr := delegationsOf(ctx, c.m.Client, claims)
+	if err := errors.Join(tenantErr, delegationsErr); err != nil {
 		c.m.Logger.Error("failed to read the cache", "err", err)
+		return false
 	}
-	return foreign
+	return isForeign(claims[i], tenant, delegations)
 }
 
 // affectedByTenant returns the LoadBalancers and Routes for which t can change the result of isForeign.

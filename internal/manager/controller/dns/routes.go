@@ -2,6 +2,7 @@ package dns
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/manager/overlap"
 	"fairlead.dev/fairlead/internal/policy"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -37,11 +39,28 @@ func setupRouteReporter(m *setup.Manager) error {
 		return out
 	}
 	all := func(ctx context.Context, _ client.Object) []reconcile.Request { return routes(ctx) }
+	hasZone := func(ctx context.Context) bool { return len(list(ctx, m, &v1alpha1.DNSZoneList{})) > 0 }
 	allIfZoneExists := func(ctx context.Context, _ client.Object) []reconcile.Request {
-		if len(list(ctx, m, &v1alpha1.DNSZoneList{})) == 0 {
+		if !hasZone(ctx) {
 			return nil
 		}
 		return routes(ctx)
+	}
+	ofTenant := func(ctx context.Context, o client.Object) []reconcile.Request {
+		if !hasZone(ctx) {
+			return nil
+		}
+		tenant := o.(*v1alpha1.Tenant)
+		overlapping, err := overlap.Routes(ctx, m.Client, tenant)
+		if err != nil {
+			m.Logger.Error("failed to find the Routes with a Tenant's hostnames", "tenant", tenant.Name, "err", err)
+		}
+
+		requests := routes(ctx, client.InNamespace(tenant.NamespaceName()))
+		for _, route := range overlapping {
+			requests = append(requests, setup.Request(route.Namespace, route.Name))
+		}
+		return requests
 	}
 	claimants := func(ctx context.Context, record client.Object) []reconcile.Request {
 		return routes(ctx, client.MatchingFields{byRecord: record.GetName()})
@@ -50,9 +69,9 @@ func setupRouteReporter(m *setup.Manager) error {
 	return m.AddController("dnsroute", &routeReporter{client: m.Client}, 2,
 		m.Kind(&v1alpha1.Route{}, nil),
 		m.Kind(&v1alpha1.DNSRecord{}, claimants),
-		m.Kind(&v1alpha1.DNSZone{}, all),
-		m.Kind(&v1alpha1.Tenant{}, allIfZoneExists, setup.DelegationsChanged, setup.AfterInitialList),
-		m.Kind(&v1alpha1.LoadBalancerClass{}, allIfZoneExists, setup.ContentChanged),
+		m.Kind(&v1alpha1.DNSZone{}, all, setup.AfterInitialList),
+		m.Kind(&v1alpha1.Tenant{}, ofTenant, setup.DelegationsChanged, setup.AfterInitialList),
+		m.Kind(&v1alpha1.LoadBalancerClass{}, allIfZoneExists, setup.ContentChanged, setup.AfterInitialList),
 	)
 }
 
@@ -92,14 +111,20 @@ func (r *routeReporter) problemOf(ctx context.Context, route *v1alpha1.Route) (*
 		return nil, nil
 	}
 
+	claims := claimsOf(route)
+	owners, err := r.readOwners(ctx, route.Namespace, claims)
+	if err != nil {
+		return nil, err
+	}
+
 	var found *diag.Problem
 	var hosts []string
-	for _, c := range claimsOf(route) {
+	for _, c := range claims {
 		zone := controller.ZoneOf(zones.Items, c.Host)
 		if zone == nil || len(c.Targets) == 0 {
 			continue
 		}
-		name, err := r.read(ctx, route, c, zone)
+		name, err := r.read(ctx, c, zone, owners)
 		if err != nil {
 			return nil, err
 		}
@@ -130,7 +155,37 @@ type routeName struct {
 	generated bool
 }
 
-func (r *routeReporter) read(ctx context.Context, route *v1alpha1.Route, c claim, zone *v1alpha1.DNSZone) (routeName, error) {
+// nameOwners holds what decides who may use the hostnames of one Route.
+type nameOwners struct {
+	// tenant is nil if the Route's namespace has none.
+	tenant      *v1alpha1.Tenant
+	delegations policy.Delegations
+	// generatedDomains lists the domains in which Fairlead generates hostnames.
+	generatedDomains []string
+}
+
+func (r *routeReporter) readOwners(ctx context.Context, namespace string, claims []claim) (nameOwners, error) {
+	classes := &v1alpha1.LoadBalancerClassList{}
+	classesErr := r.client.List(ctx, classes, client.UnsafeDisableDeepCopy)
+	tenant, tenantErr := kube.TenantOf(ctx, r.client, namespace)
+	delegations, delegationsErr := delegationsOf(ctx, r.client, claims)
+	if err := errors.Join(classesErr, tenantErr, delegationsErr); err != nil {
+		return nameOwners{}, fmt.Errorf("reading the owners of hostnames: %w", err)
+	}
+
+	owners := nameOwners{tenant: tenant, delegations: delegations}
+	if tenant != nil && tenant.Spec.Domain != "" {
+		owners.generatedDomains = append(owners.generatedDomains, tenant.Spec.Domain)
+	}
+	for class := range policy.Items(classes.Items) {
+		if class.Spec.Ingress != nil && class.Spec.Ingress.Domain != "" {
+			owners.generatedDomains = append(owners.generatedDomains, class.Spec.Ingress.Domain)
+		}
+	}
+	return owners, nil
+}
+
+func (r *routeReporter) read(ctx context.Context, c claim, zone *v1alpha1.DNSZone, owners nameOwners) (routeName, error) {
 	name := routeName{claim: c, zone: zone}
 	record := &v1alpha1.DNSRecord{}
 	err := r.client.Get(ctx, client.ObjectKey{Name: recordName(c.Host)}, record)
@@ -139,29 +194,13 @@ func (r *routeReporter) read(ctx context.Context, route *v1alpha1.Route, c claim
 	}
 	if err == nil && record.DeletionTimestamp == nil {
 		name.record = record
-		if record.Spec.Source.Namespace == route.Namespace {
+		if record.Spec.Source.Namespace == c.Source.Namespace {
 			return name, nil // The planner has allowed the name.
 		}
 	}
 
-	tenants, classes, err := kube.TenantsAndClasses(ctx, r.client)
-	if err != nil {
-		return name, err
-	}
-	if allows(zone, route.Namespace, c.Host) {
-		name.foreign = isForeign(c, tenants, policy.Delegate(tenants, classes))
-		return name, nil
-	}
-
-	inDomain := func(domain string) bool { return domain != "" && strings.HasSuffix(c.Host, "."+domain) }
-	if tenant := policy.TenantOf(route.Namespace, tenants); tenant != nil {
-		name.generated = inDomain(tenant.Spec.Domain)
-	}
-	for class := range classes {
-		if class.Spec.Ingress != nil && inDomain(class.Spec.Ingress.Domain) {
-			name.generated = true
-		}
-	}
+	name.foreign = isForeign(c, owners.tenant, owners.delegations)
+	name.generated = slices.ContainsFunc(owners.generatedDomains, func(domain string) bool { return strings.HasSuffix(c.Host, "."+domain) })
 	return name, nil
 }
 

@@ -5,18 +5,20 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/manager/overlap"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
 func TestRouteReportsNamesThatAreNotPublished(t *testing.T) {
 	const shop = "shop.apps.example.com"
-	scheme := runtime.NewScheme()
-	if err := v1alpha1.AddToScheme(scheme); err != nil {
+	scheme, err := kubeclient.Scheme()
+	if err != nil {
 		t.Fatal(err)
 	}
 	record := func(namespace string, status metav1.ConditionStatus, reason string) *v1alpha1.DNSRecord {
@@ -61,6 +63,10 @@ func TestRouteReportsNamesThatAreNotPublished(t *testing.T) {
 			route.Status.Addresses = []string{"192.0.2.1"}
 			route.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionDNSFailed, Status: metav1.ConditionTrue, Reason: "Outdated"}}
 			hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(zone, class, other, route).WithStatusSubresource(route)
+			hub.WithIndex(other, kube.TenantByNamespace, func(o client.Object) []string { return []string{o.GetName()} })
+			for _, index := range overlap.Indexes() {
+				hub.WithIndex(index.Object, index.Field, index.Keys)
+			}
 			if c.record != nil {
 				hub.WithObjects(c.record)
 			}

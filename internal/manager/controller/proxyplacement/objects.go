@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/placement"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -20,12 +21,13 @@ type objects struct {
 	proxies      v1alpha1.ProxyList
 	classes      v1alpha1.LoadBalancerClassList
 	addressPools v1alpha1.AddressPoolList
+	proxyPools   v1alpha1.ProxyPoolList
 }
 
 func readObjects(ctx context.Context, reader client.Reader) (*objects, error) {
 	o := &objects{nodes: map[string]*corev1.Node{}}
 	nodes := &corev1.NodeList{}
-	for _, list := range []client.ObjectList{nodes, &o.proxies, &o.classes, &o.addressPools} {
+	for _, list := range []client.ObjectList{nodes, &o.proxies, &o.classes, &o.addressPools, &o.proxyPools} {
 		if err := reader.List(ctx, list); err != nil {
 			return nil, fmt.Errorf("reading %T: %w", list, err)
 		}
@@ -64,6 +66,15 @@ func (o *objects) input(set *appsv1.DaemonSet, limit int) placement.Input {
 	return in
 }
 
+func (o *objects) relays(proxyPool string) bool {
+	for _, pool := range o.proxyPools.Items {
+		if pool.Name == proxyPool {
+			return ptr.Deref(pool.Spec.Relay, true)
+		}
+	}
+	return true
+}
+
 // addNetwork records how traffic reaches a proxy pool.
 func (o *objects) addNetwork(in *placement.Input, proxyPool string) {
 	var layer2Pools []string
@@ -75,6 +86,8 @@ func (o *objects) addNetwork(in *placement.Input, proxyPool string) {
 		switch proxy.Announce {
 		case v1alpha1.AnnounceBGP:
 			in.BGP = true
+			// A drain moves the connections that routers have hashed to the proxy, and only the relay returns them.
+			in.KeepProxies = in.KeepProxies || !o.relays(proxyPool)
 		case v1alpha1.AnnounceNone:
 			in.KeepProxies = true
 		default:

@@ -96,7 +96,7 @@ func (r *reconciler) warnIfLimitIsIgnored(set *appsv1.DaemonSet, in placement.In
 	var cause string
 	switch {
 	case in.KeepProxies && in.Limit > 0 && running > in.Limit:
-		cause = "their pool uses proxyHosts or announce: None"
+		cause = "their pool uses proxyHosts, announce: None, or BGP without the relay"
 	case placement.KeepsSurplusForBGP(in):
 		cause = "they do not all have established BGP sessions with the same routers, or share no subnet (see status.announcement of each Proxy)"
 	default:

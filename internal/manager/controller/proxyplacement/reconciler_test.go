@@ -53,6 +53,22 @@ func TestProxiesStayIfNetworkUsesTheirAddresses(t *testing.T) {
 	}
 }
 
+func TestBGPProxiesStayWithoutRelay(t *testing.T) {
+	hub := &objects{}
+	hub.classes.Items = []v1alpha1.LoadBalancerClass{
+		{Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge", Announce: v1alpha1.AnnounceBGP}}},
+	}
+	hub.proxyPools.Items = []v1alpha1.ProxyPool{
+		{ObjectMeta: metav1.ObjectMeta{Name: "edge"}, Spec: v1alpha1.ProxyPoolSpec{Relay: new(false)}},
+	}
+
+	in := placement.Input{}
+	hub.addNetwork(&in, "edge")
+	if !in.KeepProxies {
+		t.Error("proxies can be removed, although that would reset their connections")
+	}
+}
+
 func TestPlacementIgnoresNodesOfOtherPools(t *testing.T) {
 	hub := &objects{nodes: map[string]*corev1.Node{"own": {}, "foreign": {}, "empty": {}}}
 	hub.proxies.Items = []v1alpha1.Proxy{

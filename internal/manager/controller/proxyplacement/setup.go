@@ -52,6 +52,7 @@ func Setup(m *setup.Manager, o Options) error {
 		m.Kind(&v1alpha1.Proxy{}, daemonSet, predicate.Funcs{UpdateFunc: proxyChanged}),
 		m.Kind(&v1alpha1.LoadBalancerClass{}, daemonSet, setup.ContentChanged),
 		m.Kind(&v1alpha1.AddressPool{}, daemonSet, setup.ContentChanged),
+		m.Kind(&v1alpha1.ProxyPool{}, daemonSet, setup.ContentChanged),
 	)
 }
 

@@ -9,7 +9,6 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/budget"
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/manager/overlap"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/types"
@@ -27,16 +26,11 @@ var admissionChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) boo
 // servedBy identifies the data planes that share a budget: a pool of proxies, or else a class.
 type servedBy struct{ pool, class string }
 
-// routeOwner holds what the translation of a Route needs to know about Tenants.
+// routeOwner holds what the translation of a namespace's Routes needs to know about Tenants.
 type routeOwner struct {
 	// tenant is nil for a namespace without a Tenant.
-	tenant *v1alpha1.Tenant
-	// delegations is correct only for the hostnames of the Route.
-	delegations policy.Delegations
-}
-
-func (o routeOwner) translate(route *v1alpha1.Route, class *v1alpha1.LoadBalancerClass) (*lb.Route, []lb.Problem) {
-	return translate.Route(route, class, o.tenant, func() policy.Delegations { return o.delegations })
+	tenant      *v1alpha1.Tenant
+	delegations func() policy.Delegations
 }
 
 // namespaceBudgets holds the budgets of one namespace.
@@ -58,7 +52,7 @@ func (b *budgets) admit(ctx context.Context, route *v1alpha1.Route, owner routeO
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	all, err := b.load(ctx, route.Namespace, owner.tenant)
+	all, err := b.load(ctx, route.Namespace, owner)
 	if err != nil {
 		return budget.Verdict{}, err
 	}
@@ -90,7 +84,7 @@ func (b *budgets) forget(key types.NamespacedName) {
 
 // load returns the budgets of a namespace. The first call records all its Routes, because a verdict
 // depends on those that have not been reconciled yet.
-func (b *budgets) load(ctx context.Context, namespace string, tenant *v1alpha1.Tenant) (namespaceBudgets, error) {
+func (b *budgets) load(ctx context.Context, namespace string, owner routeOwner) (namespaceBudgets, error) {
 	if all := b.namespaces[namespace]; all != nil {
 		return all, nil
 	}
@@ -101,11 +95,7 @@ func (b *budgets) load(ctx context.Context, namespace string, tenant *v1alpha1.T
 	}
 	all := namespaceBudgets{}
 	for route := range policy.Items(routes.Items) {
-		delegations, err := overlap.Delegations(ctx, b.client, overlap.Hostnames(route))
-		if err != nil {
-			return nil, err
-		}
-		if _, err := b.record(ctx, all, route, routeOwner{tenant, delegations}); err != nil {
+		if _, err := b.record(ctx, all, route, owner); err != nil {
 			return nil, err
 		}
 	}
@@ -129,7 +119,7 @@ func (b *budgets) record(
 		}
 	}
 
-	model, _ := owner.translate(route, class) // Reconciler.read reports the problems.
+	model, _ := translate.Route(route, class, owner.tenant, owner.delegations) // Reconciler.read reports the problems.
 
 	var admission *budget.Admission
 	if model != nil {

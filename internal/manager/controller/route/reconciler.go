@@ -43,6 +43,8 @@ type Reconciler struct {
 	backends backend.Registry
 	queue    kube.Queue
 	budgets  *budgets
+	// delegations saves reading all Tenants for each Route.
+	delegations kube.Memo[policy.Delegations]
 
 	mu sync.Mutex
 	// waiting holds the Routes whose status is not final.
@@ -164,13 +166,17 @@ func get[T any, P interface {
 	return o, nil
 }
 
+func (r *Reconciler) currentDelegations(ctx context.Context) (policy.Delegations, error) {
+	return r.delegations.Get(func() (policy.Delegations, error) { return overlap.AllDelegations(ctx, r.client) })
+}
+
 func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs, err error) {
 	in.route = route
 	tenant, err := kube.TenantOf(ctx, r.client, route.Namespace)
 	if err != nil {
 		return in, err
 	}
-	delegations, err := overlap.Delegations(ctx, r.client, overlap.Hostnames(route))
+	delegations, err := r.currentDelegations(ctx)
 	if err != nil {
 		return in, err
 	}
@@ -181,8 +187,11 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 	if in.class, err = get[v1alpha1.LoadBalancerClass](ctx, r.client, types.NamespacedName{Name: route.Spec.ClassName}); err != nil {
 		return in, err
 	}
-	owner := routeOwner{tenant: tenant, delegations: delegations}
-	model, problems := owner.translate(route, in.class)
+	owner := routeOwner{
+		tenant:      tenant,
+		delegations: func() policy.Delegations { return delegations },
+	}
+	model, problems := translate.Route(route, in.class, tenant, owner.delegations)
 	verdict, err := r.budgets.admit(ctx, route, owner)
 	if err != nil {
 		return in, err

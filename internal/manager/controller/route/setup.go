@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/event"
+	"sigs.k8s.io/controller-runtime/pkg/handler"
 	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
@@ -46,13 +47,21 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	return m.AddController(Name, r, 4,
 		m.Kind(&v1alpha1.Route{}, nil, setup.ContentChanged),
 		m.Kind(&v1alpha1.Route{}, nil, admissionChanged),
-		m.Kind(&v1alpha1.LoadBalancerClass{}, r.queue.WithLowPriority(routes.all), setup.ContentChanged, setup.AfterInitialList),
-		m.Kind(&v1alpha1.Tenant{}, routes.withHostnamesOf, setup.DelegationsChanged, setup.AfterInitialList),
+		m.Kind(&v1alpha1.LoadBalancerClass{}, r.changesDelegations(r.queue.WithLowPriority(routes.all)), setup.ContentChanged, setup.AfterInitialList),
+		m.Kind(&v1alpha1.Tenant{}, r.changesDelegations(routes.withHostnamesOf), setup.DelegationsChanged, setup.AfterInitialList),
 		m.Kind(&v1alpha1.Tenant{}, routes.ofTenant, setup.ContentChanged),
 		m.Kind(&v1alpha1.TargetGroup{}, routes.selecting),
 		m.Kind(&clusterv1.LoadBalancer{}, r.queue.WithLowPriority(routes.ofParent), parentChanged),
 		m.Barrier(&r.queue, nil),
 	)
+}
+
+// changesDelegations wraps the map function of a watch whose events make r.delegations outdated.
+func (r *Reconciler) changesDelegations(to handler.MapFunc) handler.MapFunc {
+	return func(ctx context.Context, o client.Object) []reconcile.Request {
+		r.delegations.Forget()
+		return to(ctx, o)
+	}
 }
 
 // parentChanged ignores the parts of a LoadBalancer's status that its Routes do not report.
