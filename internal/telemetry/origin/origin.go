@@ -2,6 +2,8 @@
 package origin
 
 import (
+	"strings"
+
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/telemetry"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -15,8 +17,13 @@ const maxOriginBytes = 400
 func ObjectOf(kind string, object metav1.Object) telemetry.Object {
 	tenant := object.GetNamespace()
 	origin := v1alpha1.OriginOf(object)
-	if origin.Namespace == "" || len(object.GetAnnotations()[v1alpha1.AnnotationOrigin]) > maxOriginBytes {
+	if origin.Namespace == "" || !isPlain(object.GetAnnotations()[v1alpha1.AnnotationOrigin]) {
 		return telemetry.Object{Tenant: tenant, Kind: kind, Name: object.GetName()}
 	}
 	return telemetry.Object{Tenant: tenant, Kind: string(origin.Kind), Namespace: origin.Namespace, Name: origin.Name}
+}
+
+// isPlain reports whether a tenant's annotation is short, and safe to print on a terminal.
+func isPlain(origin string) bool {
+	return len(origin) <= maxOriginBytes && !strings.ContainsFunc(origin, func(r rune) bool { return r <= ' ' || r > '~' })
 }

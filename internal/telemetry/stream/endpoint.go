@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/telemetry"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
@@ -58,6 +59,9 @@ func (e Endpoint) accessFor(r Request) (access, error) {
 	s := r.Selector
 	forUser := r.Type == TypeRates || r.Type == TypeLogs
 	switch {
+	case e == Agent && s.Namespace == v1alpha1.SystemNamespace && s.Name == string(Agent):
+		// Every user may read this Service in order to find the agent. That must not open a stream.
+		return access{}, Refuse("Service %s is not a load balancer", s.Name)
 	case e == Agent && forUser:
 		// Permission for Services stands for all kinds.
 		kind, _ := telemetry.LookupKind(cmp.Or(s.Kind, "Service"))

@@ -47,6 +47,7 @@ type Server struct {
 	verify      func(ctx context.Context, token, audience string) error
 	checkPolicy func(context.Context) error
 	reviews     *semaphore.Weighted
+	handshakes  handshakes
 
 	mu      sync.Mutex
 	streams map[string]int // by access.quota
@@ -137,16 +138,13 @@ func (s *Server) handshake(ctx context.Context, conn *Conn, upgrade *http.Reques
 	peer, _, _ := net.SplitHostPort(upgrade.RemoteAddr)
 	forwarded := upgrade.Header.Get("X-Forwarded-For")
 	client := strings.TrimSpace(forwarded[strings.LastIndexByte(forwarded, ',')+1:])
-	for _, limit := range []access{
-		{quota: "clients/" + peer + "/" + client, maxStreams: maxHandshakesPerClient},
-		{quota: "peers/" + peer, maxStreams: maxHandshakesPerPeer},
-	} {
-		release, err := s.reserve(limit)
-		if err != nil {
-			return Request{}, access{}, errBusy
-		}
-		defer release()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	end, admitted := s.handshakes.begin(peer, client, cancel)
+	if !admitted {
+		return Request{}, access{}, errBusy
 	}
+	defer end()
 
 	request, needed, err := s.authorize(ctx, conn, nonce)
 	if err != nil {

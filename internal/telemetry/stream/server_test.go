@@ -105,3 +105,10 @@ func TestNamespaceCannotUseAllStreams(t *testing.T) {
 		expectEnd(t, open("shop"), "expired")
 	})
 }
+
+func TestPublicServiceOfAgentOpensNoStream(t *testing.T) {
+	selector := telemetry.Selector{Kind: "Service", Namespace: "fairlead-system", Name: string(Agent)}
+	if _, err := Agent.accessFor(Request{Type: TypeRates, Selector: selector}); !IsRefused(err) {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}
