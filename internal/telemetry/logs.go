@@ -6,6 +6,10 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
+// StatusClientLeft is the status of a request that ended before it had a response, as in nginx's logs.
+// It is never sent.
+const StatusClientLeft = 499
+
 // LogEntry describes one HTTP request. It has no query, and no header that could hold a credential.
 type LogEntry struct {
 	// Time is the start of the request.
@@ -18,7 +22,8 @@ type LogEntry struct {
 	Host   string `json:"host"`
 	// Path is the path that the client sent, before any rewrite.
 	Path string `json:"path"`
-	// Status is 0 if the client got no response.
+	// Status is StatusClientLeft if the client got no response. If Fairlead answered a gRPC call, it is
+	// the status that another client would have got.
 	Status          int     `json:"status"`
 	DurationSeconds float64 `json:"durationSeconds"`
 	ReceivedBytes   uint64  `json:"receivedBytes"`

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"strconv"
 	"time"
 
 	"fairlead.dev/fairlead/internal/cli/output"
@@ -101,12 +100,8 @@ func (l Logs) printEntry(e telemetry.LogEntry) error {
 		return json.NewEncoder(l.Out).Encode(e)
 	}
 
-	status := "-"
-	if e.Status != 0 {
-		status = strconv.Itoa(e.Status)
-	}
-	line := fmt.Sprintf("%s %s %s %s%s %s %s %s", e.Time.Local().Format("15:04:05.000"), e.Client, e.Method, e.Host, e.Path,
-		status, output.Latency(e.DurationSeconds), output.Bytes(e.SentBytes))
+	line := fmt.Sprintf("%s %s %s %s%s %d %s %s", e.Time.Local().Format("15:04:05.000"), e.Client, e.Method, e.Host, e.Path,
+		e.Status, output.Latency(e.DurationSeconds), output.Bytes(e.SentBytes))
 	if e.Target != "" {
 		line += " -> " + e.Target
 	}

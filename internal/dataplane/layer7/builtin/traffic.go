@@ -58,6 +58,7 @@ func (x *exchange) fail(err error) {
 	case errors.Is(err, context.Canceled):
 		x.entry.Reason = layer7.ReasonClientLeft
 		x.WriteHeader(http.StatusBadGateway) // A client that has only stopped sending must not get status 200.
+		x.entry.Status = telemetry.StatusClientLeft
 	default:
 		x.backendFailed = true
 		x.send(answer{http.StatusBadGateway, backendReason(err)})

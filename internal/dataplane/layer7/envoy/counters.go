@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -57,9 +57,12 @@ func requestCounters() []*accesslogv3.AccessLog {
 		Histograms: []*statsv3.Config_Histogram{{Stat: routeStat("latency", route), ValueFormat: "%DURATION%"}},
 	})
 	// The lifetime of a WebSocket is not a latency.
-	isFinal := &accesslogv3.ComparisonFilter{Op: accesslogv3.ComparisonFilter_GE, Value: &corev3.RuntimeUInt32{DefaultValue: http.StatusOK}}
+	isNoUpgrade := &accesslogv3.ComparisonFilter{
+		Op:    accesslogv3.ComparisonFilter_NE,
+		Value: &corev3.RuntimeUInt32{DefaultValue: http.StatusSwitchingProtocols},
+	}
 	latency.Filter = &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_StatusCodeFilter{
-		StatusCodeFilter: &accesslogv3.StatusCodeFilter{Comparison: isFinal},
+		StatusCodeFilter: &accesslogv3.StatusCodeFilter{Comparison: isNoUpgrade},
 	}}
 	return []*accesslogv3.AccessLog{newAccessLog("counters", counters), latency}
 }
@@ -175,20 +178,28 @@ func countersOf(family, outcome string, metric *dto.Metric) (part string, c tele
 
 // requestsOf takes the first digit of a status and Envoy's response flags, such as "5/UF,URX".
 func requestsOf(outcome string, n uint64) (c telemetry.Counters) {
-	class, flags, _ := strings.Cut(outcome, "/")
-	if i := slices.Index([]string{"1", "2", "3", "4", "5"}, class); i >= 0 {
-		c.Requests[i] = n
+	digit, flags, _ := strings.Cut(outcome, "/")
+	class, err := strconv.Atoi(digit)
+	if err != nil {
+		class = telemetry.StatusClientLeft / 100 // The request had no response.
 	}
 
 	for flag := range strings.SplitSeq(flags, ",") {
 		switch flag {
-		case "UH", "UF", "NC": // A gRPC client gets these with status 200.
+		case "UH", "UF", "NC":
 			c.BackendErrors = n
+			if class == 2 { // A gRPC client gets these failures with status 200.
+				class = 5
+			}
 		case "UC", "UR", "UT", "UPE", "SI": // These can also end a response that the backend has begun.
-			if class == "5" {
+			if class == 5 {
 				c.BackendErrors = n
 			}
 		}
+	}
+
+	if class >= 1 && class <= len(c.Requests) {
+		c.Requests[class-1] = n
 	}
 	return c
 }

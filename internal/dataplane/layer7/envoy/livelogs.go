@@ -72,12 +72,15 @@ func hasMark(key string) *matcherv3.MetadataMatcher {
 }
 
 func liveLog() *accesslogv3.AccessLog {
-	logger := newAccessLog("live", &grpclogv3.HttpGrpcAccessLogConfig{CommonConfig: &grpclogv3.CommonGrpcAccessLogConfig{
-		LogName:             "live",
-		GrpcService:         &corev3.GrpcService{TargetSpecifier: proxyService()},
-		BufferFlushInterval: durationpb.New(200 * time.Millisecond),
-		CustomTags:          []*tracingv3.CustomTag{reasonTag()},
-	}})
+	logger := newAccessLog("live", &grpclogv3.HttpGrpcAccessLogConfig{
+		CommonConfig: &grpclogv3.CommonGrpcAccessLogConfig{
+			LogName:             "live",
+			GrpcService:         &corev3.GrpcService{TargetSpecifier: proxyService()},
+			BufferFlushInterval: durationpb.New(200 * time.Millisecond),
+			CustomTags:          []*tracingv3.CustomTag{reasonTag()},
+		},
+		AdditionalResponseHeadersToLog: []string{grpcStatusHeader},
+	})
 
 	logger.Filter = &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_MetadataFilter{
 		MetadataFilter: &accesslogv3.MetadataFilter{Matcher: hasMark(savedMethod), MatchIfKeyNotFound: wrapperspb.Bool(false)},
@@ -170,7 +173,7 @@ func logEntry(in *datav3.HTTPAccessLogEntry) telemetry.LogEntry {
 		Method:          saved[savedMethod].GetStringValue(),
 		Host:            saved[savedHost].GetStringValue(),
 		Path:            path,
-		Status:          int(in.GetResponse().GetResponseCode().GetValue()),
+		Status:          int(statusOf(in)),
 		DurationSeconds: common.GetDuration().AsDuration().Seconds(),
 		ReceivedBytes:   in.GetRequest().GetRequestBodyBytes(),
 		SentBytes:       in.GetResponse().GetResponseBodyBytes(),

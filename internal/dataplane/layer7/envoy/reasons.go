@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/telemetry"
 )
 
 const (
@@ -19,6 +20,7 @@ const (
 	reasonKey = "reason"
 	// clientLimitDetails are the response code details of a request that exceeds a client's limits.
 	clientLimitDetails = "client_limit"
+	grpcStatusHeader   = "grpc-status"
 )
 
 // reasonsByStatus explains the responses of routes without a reason in their metadata. That saves memory
@@ -65,10 +67,31 @@ func reasonTag() *tracingv3.CustomTag {
 	}}}
 }
 
+// statusesByGRPCCode reverses the translation that Envoy applies to its own responses for gRPC clients.
+var statusesByGRPCCode = map[string]uint32{
+	"4":  http.StatusGatewayTimeout,
+	"7":  http.StatusForbidden,
+	"8":  http.StatusTooManyRequests,
+	"12": http.StatusNotFound,
+	"13": http.StatusBadRequest,
+	"14": http.StatusServiceUnavailable,
+	"16": http.StatusUnauthorized,
+}
+
+// statusOf returns the value of telemetry.LogEntry.Status.
+func statusOf(in *datav3.HTTPAccessLogEntry) uint32 {
+	response := in.GetResponse()
+	status := cmp.Or(response.GetResponseCode().GetValue(), telemetry.StatusClientLeft)
+	if status != http.StatusOK || response.GetResponseCodeDetails() == "via_upstream" {
+		return status
+	}
+	return cmp.Or(statusesByGRPCCode[response.GetResponseHeaders()[grpcStatusHeader]], status)
+}
+
 // reasonFor says why Envoy answered or ended a request, or is empty if it did neither.
 func reasonFor(in *datav3.HTTPAccessLogEntry) string {
 	common := in.GetCommonProperties()
-	status := in.GetResponse().GetResponseCode().GetValue()
+	status := statusOf(in)
 	details := in.GetResponse().GetResponseCodeDetails()
 	failure := failureReason(common, details)
 

@@ -210,7 +210,9 @@ func reasonCases() []reasonCase {
 	authenticatedBy := func(backend string) func(*lb.Rule) {
 		return func(r *lb.Rule) { r.ExternalAuth = &lb.ExternalAuth{Backend: backendID(backend)} }
 	}
+	asGRPC := []string{"Content-Type", "application/grpc"}
 	return []reasonCase{
+		{reason: layer7.ReasonNoHealthyBackend, status: 503, method: http.MethodPost, headers: asGRPC, change: to("idle")},
 		{reason: "", status: 403, change: to("forbidding")},
 		{reason: layer7.ReasonNoHealthyBackend, status: 503, change: to("idle")},
 		{reason: layer7.ReasonConnectionRefused, status: 502, change: to("closed")},
@@ -283,6 +285,27 @@ func testReasons(e *env) {
 	e.awaitRequests(route, requests)
 
 	checkReasonsOfBusyRoute(e, sink, route)
+	checkFailuresWithoutStatus(e)
+}
+
+// checkFailuresWithoutStatus covers the failures whose client gets no HTTP error status.
+func checkFailuresWithoutStatus(e *env) {
+	const route = "unanswered"
+	host := e.host("a.test", e.rule(lb.PathPrefix, "/hang", "a", inRoute(route)))
+	host.PrimaryRoute = route
+	sink := e.listen(route)
+	e.apply(host)
+
+	impatient, cancel := context.WithTimeout(e.Context(), time.Second)
+	defer cancel()
+	e.equal("response", e.do(e.request(http.MethodGet, "http://a.test/hang", nil).WithContext(impatient)), "error")
+	got := e.awaitEntry(sink, "a.test/hang")
+	e.equal("abandoned request", fmt.Sprint(got.Status, " ", got.Reason), "499 "+layer7.ReasonClientLeft)
+	e.awaitRequests(route, [5]uint64{0, 0, 0, 1})
+
+	e.do(e.request(http.MethodPost, "http://a.test/Cart/Add", nil, "Content-Type", "application/grpc"))
+	got = e.awaitEntry(sink, "a.test/Cart/Add")
+	e.equal("unknown gRPC method", fmt.Sprint(got.Status, " ", got.Reason), "404 "+layer7.ReasonNoRule)
 }
 
 func checkReasonsOfBusyRoute(e *env, sink *logSink, route string) {

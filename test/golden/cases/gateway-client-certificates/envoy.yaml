@@ -129,6 +129,8 @@ filters:
       name: live
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
         common_config:
           buffer_flush_interval: 0.200s
           custom_tags:
@@ -173,9 +175,9 @@ filters:
     - filter:
         status_code_filter:
           comparison:
-            op: GE
+            op: NE
             value:
-              default_value: 200
+              default_value: 101
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -483,6 +485,8 @@ filters:
       name: live
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
         common_config:
           buffer_flush_interval: 0.200s
           custom_tags:
@@ -527,9 +531,9 @@ filters:
     - filter:
         status_code_filter:
           comparison:
-            op: GE
+            op: NE
             value:
-              default_value: 200
+              default_value: 101
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -838,6 +842,8 @@ filters:
       name: live
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
         common_config:
           buffer_flush_interval: 0.200s
           custom_tags:
@@ -882,9 +888,9 @@ filters:
     - filter:
         status_code_filter:
           comparison:
-            op: GE
+            op: NE
             value:
-              default_value: 200
+              default_value: 101
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config

@@ -69,6 +69,8 @@ filter_chains:
         name: live
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+          additional_response_headers_to_log:
+          - grpc-status
           common_config:
             buffer_flush_interval: 0.200s
             custom_tags:
@@ -113,9 +115,9 @@ filter_chains:
       - filter:
           status_code_filter:
             comparison:
-              op: GE
+              op: NE
               value:
-                default_value: 200
+                default_value: 101
         name: latency
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -417,6 +419,8 @@ filter_chains:
         name: live
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+          additional_response_headers_to_log:
+          - grpc-status
           common_config:
             buffer_flush_interval: 0.200s
             custom_tags:
@@ -461,9 +465,9 @@ filter_chains:
       - filter:
           status_code_filter:
             comparison:
-              op: GE
+              op: NE
               value:
-                default_value: 200
+                default_value: 101
         name: latency
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -760,6 +764,8 @@ filters:
       name: live
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
         common_config:
           buffer_flush_interval: 0.200s
           custom_tags:
@@ -804,9 +810,9 @@ filters:
     - filter:
         status_code_filter:
           comparison:
-            op: GE
+            op: NE
             value:
-              default_value: 200
+              default_value: 101
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config

@@ -95,6 +95,8 @@ filter_chains:
         name: live
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+          additional_response_headers_to_log:
+          - grpc-status
           common_config:
             buffer_flush_interval: 0.200s
             custom_tags:
@@ -139,9 +141,9 @@ filter_chains:
       - filter:
           status_code_filter:
             comparison:
-              op: GE
+              op: NE
               value:
-                default_value: 200
+                default_value: 101
         name: latency
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -438,6 +440,8 @@ filters:
       name: live
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
         common_config:
           buffer_flush_interval: 0.200s
           custom_tags:
@@ -482,9 +486,9 @@ filters:
     - filter:
         status_code_filter:
           comparison:
-            op: GE
+            op: NE
             value:
-              default_value: 200
+              default_value: 101
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -788,6 +792,8 @@ filters:
       name: live
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
         common_config:
           buffer_flush_interval: 0.200s
           custom_tags:
@@ -832,9 +838,9 @@ filters:
     - filter:
         status_code_filter:
           comparison:
-            op: GE
+            op: NE
             value:
-              default_value: 200
+              default_value: 101
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -1138,6 +1144,8 @@ filters:
       name: live
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
         common_config:
           buffer_flush_interval: 0.200s
           custom_tags:
@@ -1182,9 +1190,9 @@ filters:
     - filter:
         status_code_filter:
           comparison:
-            op: GE
+            op: NE
             value:
-              default_value: 200
+              default_value: 101
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config

@@ -56,6 +56,8 @@ filter_chains:
         name: live
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+          additional_response_headers_to_log:
+          - grpc-status
           common_config:
             buffer_flush_interval: 0.200s
             custom_tags:
@@ -100,9 +102,9 @@ filter_chains:
       - filter:
           status_code_filter:
             comparison:
-              op: GE
+              op: NE
               value:
-                default_value: 200
+                default_value: 101
         name: latency
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config

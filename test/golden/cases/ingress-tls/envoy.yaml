@@ -129,6 +129,8 @@ filter_chains:
         name: live
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+          additional_response_headers_to_log:
+          - grpc-status
           common_config:
             buffer_flush_interval: 0.200s
             custom_tags:
@@ -173,9 +175,9 @@ filter_chains:
       - filter:
           status_code_filter:
             comparison:
-              op: GE
+              op: NE
               value:
-                default_value: 200
+                default_value: 101
         name: latency
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -472,6 +474,8 @@ filters:
       name: live
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
         common_config:
           buffer_flush_interval: 0.200s
           custom_tags:
@@ -516,9 +520,9 @@ filters:
     - filter:
         status_code_filter:
           comparison:
-            op: GE
+            op: NE
             value:
-              default_value: 200
+              default_value: 101
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -822,6 +826,8 @@ filters:
       name: live
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
         common_config:
           buffer_flush_interval: 0.200s
           custom_tags:
@@ -866,9 +872,9 @@ filters:
     - filter:
         status_code_filter:
           comparison:
-            op: GE
+            op: NE
             value:
-              default_value: 200
+              default_value: 101
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -1172,6 +1178,8 @@ filters:
       name: live
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
         common_config:
           buffer_flush_interval: 0.200s
           custom_tags:
@@ -1216,9 +1224,9 @@ filters:
     - filter:
         status_code_filter:
           comparison:
-            op: GE
+            op: NE
             value:
-              default_value: 200
+              default_value: 101
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -1522,6 +1530,8 @@ filters:
       name: live
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
         common_config:
           buffer_flush_interval: 0.200s
           custom_tags:
@@ -1566,9 +1576,9 @@ filters:
     - filter:
         status_code_filter:
           comparison:
-            op: GE
+            op: NE
             value:
-              default_value: 200
+              default_value: 101
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
