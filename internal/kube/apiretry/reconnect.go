@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"sync"
 	"syscall"
 	"time"
 
@@ -18,28 +17,25 @@ const (
 	initialDelay = 50 * time.Millisecond
 	maxDelay     = time.Second
 	// startupGracePeriod is how long to retry error responses after an API server becomes reachable
-	// again. An API server starts listening before it has loaded the RBAC roles, so it may reject
-	// valid requests at first.
+	// again. Even a ready API server rejects the watches of a custom resource until it has cached it.
 	startupGracePeriod = time.Minute
 	// These retries are slower, because those of a whole fleet delay the API server's startup.
 	initialStartupDelay = 400 * time.Millisecond
-	maxStartupDelay     = 5 * time.Second
+	maxStartupDelay     = 8 * time.Second
 )
 
 // WithReconnect returns a copy of cfg that retries informer lists and watches until the API server
-// is reachable. Other requests are not affected.
+// is reachable and ready. Other requests are not affected.
 func WithReconnect(cfg *rest.Config) *rest.Config {
 	cfg = rest.CopyConfig(cfg)
-	prober := make(chan struct{}, 1)
+	prober := newReadinessProber(cfg)
 	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return &reconnectTransport{next: rt, prober: prober} })
 	return cfg
 }
 
 type reconnectTransport struct {
-	next http.RoundTripper
-	// prober is held by the one request that retries during an outage. Otherwise, each informer of each
-	// client would open its own connection to an API server that is just starting.
-	prober chan struct{}
+	next   http.RoundTripper
+	prober *readinessProber
 }
 
 // WrappedRoundTripper exposes the underlying transport to client-go.
@@ -49,48 +45,33 @@ func (p *reconnectTransport) RoundTrip(r *http.Request) (*http.Response, error) 
 	if r.Method != http.MethodGet || !isInformerRequest(r) {
 		return p.next.RoundTrip(r)
 	}
+
 	res, err := p.next.RoundTrip(r)
-	if !isUnreachable(r, err) {
-		return res, err
-	}
-
-	res, err = p.awaitResponse(r)
-	reachableSince := time.Now()
-	for retries := 0; err == nil && isStartupStatus(res.StatusCode); retries++ {
-		delay := backoff.Exponential(initialStartupDelay, maxStartupDelay, retries)
-		delay = max(delay, 2*retryAfter(res)) // pause waits for at least half of the delay.
-		if time.Since(reachableSince) > startupGracePeriod || !pause(r, delay) {
-			break
+	for outages := 0; isUnreachable(r, err); outages++ {
+		// The API server can be ready although this request keeps failing.
+		if !pause(r, backoff.Exponential(initialDelay, maxDelay, outages)) || !p.prober.await(p.next, r) {
+			return nil, r.Context().Err()
 		}
-		_ = res.Body.Close() // Discard the error response before retrying.
-
-		res, err = p.next.RoundTrip(r)
-		if isUnreachable(r, err) {
-			res, err = p.awaitResponse(r)
-			reachableSince = time.Now()
-		}
+		res, err = p.retryDuringStartup(r)
 	}
 	return res, err
 }
 
-// awaitResponse repeats r until it reaches an API server.
-func (p *reconnectTransport) awaitResponse(r *http.Request) (*http.Response, error) {
-	select {
-	case p.prober <- struct{}{}:
-	case <-r.Context().Done():
-		return nil, r.Context().Err()
-	}
-	release := sync.OnceFunc(func() { <-p.prober })
-	defer release()
-
+// retryDuringStartup sends r to an API server that has just started, and repeats it while it is rejected.
+func (p *reconnectTransport) retryDuringStartup(r *http.Request) (*http.Response, error) {
+	started := time.Now()
 	for retries := 0; ; retries++ {
-		// A request that the API server queues must not hold up the others.
-		slow := time.AfterFunc(maxDelay, release)
 		res, err := p.next.RoundTrip(r)
-		slow.Stop()
-		if !isUnreachable(r, err) || !pause(r, backoff.Exponential(initialDelay, maxDelay, retries)) {
+		if err != nil || !isStartupStatus(res.StatusCode) {
 			return res, err
 		}
+
+		delay := backoff.Exponential(initialStartupDelay, maxStartupDelay, retries)
+		delay = max(delay, 2*retryAfter(res)) // pause waits for at least half of the delay.
+		if time.Since(started) > startupGracePeriod || !pause(r, delay) {
+			return res, nil
+		}
+		_ = res.Body.Close() // Discard the error response before retrying.
 	}
 }
 

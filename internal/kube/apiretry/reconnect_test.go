@@ -44,13 +44,13 @@ func closedAddress(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// serveAfter starts a server after the delay d and returns its request counter. The server rejects
-// the given number of requests with 403, and then responds with 200.
+// serveAfter starts a server after the delay d and returns its request counter. The server is ready,
+// but rejects the given number of requests with 403, and then responds with 200.
 func serveAfter(t *testing.T, address string, d time.Duration, rejections int32) *atomic.Int32 {
 	t.Helper()
 	requests := &atomic.Int32{}
-	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if requests.Add(1) <= rejections {
+	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/readyz" && requests.Add(1) <= rejections {
 			w.WriteHeader(http.StatusForbidden)
 		}
 	})}
@@ -189,4 +189,52 @@ func TestWatchesShareRetriesDuringOutage(t *testing.T) {
 			t.Errorf("got %d attempts in a minute, want at most 140", n)
 		}
 	})
+}
+
+// startingServer refuses connections until listening, and fails its readiness check until ready.
+type startingServer struct {
+	listening, ready time.Time
+	probes           atomic.Int32
+}
+
+func (s *startingServer) RoundTrip(r *http.Request) (*http.Response, error) {
+	if time.Now().Before(s.listening) {
+		return nil, syscall.ECONNREFUSED
+	}
+	if r.URL.Path == "/clusters/hub/readyz" && time.Now().Before(s.ready) {
+		s.probes.Add(1)
+		return &http.Response{StatusCode: http.StatusInternalServerError, Body: http.NoBody}, nil
+	}
+	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
+}
+
+func TestWatchesWaitUntilServerIsReady(t *testing.T) {
+	for name, test := range map[string]struct{ startup, wantWait time.Duration }{
+		"slow start":  {startup: 10 * time.Second, wantWait: 10 * time.Second},
+		"never ready": {startup: time.Hour, wantWait: readinessTimeout},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				listening := time.Now().Add(time.Minute)
+				server := &startingServer{listening: listening, ready: listening.Add(test.startup)}
+				transport := WithReconnect(&rest.Config{Host: "https://hub.example/clusters/hub"}).WrapTransport(server)
+
+				var watches sync.WaitGroup
+				for range 10 {
+					watches.Go(func() {
+						_, err := transport.RoundTrip(httptest.NewRequest(http.MethodGet, "/pods?watch=true", nil))
+						waited := time.Since(listening)
+						if err != nil || waited < test.wantWait || waited > test.wantWait+maxStartupDelay {
+							t.Errorf("the watch resumed after %s with error %v, want about %s", waited, err, test.wantWait)
+						}
+					})
+				}
+				watches.Wait()
+
+				if n := server.probes.Load(); n > 15 {
+					t.Errorf("got %d failed probes, want at most 15", n)
+				}
+			})
+		})
+	}
 }
