@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
@@ -21,9 +22,12 @@ import (
 	eventsv1 "k8s.io/api/events/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/rest"
+	toolscache "k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
@@ -124,8 +128,32 @@ func hubCache(namespace string) cache.Options {
 		DefaultNamespaces:            map[string]cache.Config{namespace: {}},
 		DefaultTransform:             cache.TransformStripManagedFields(),
 		DefaultUnsafeDisableDeepCopy: &disableDeepCopy,
+		NewInformer:                  newNamespaceInformer,
 	}
 }
+
+// newNamespaceInformer returns an informer that uses a list request instead of a streaming list. For the
+// latter, the API server reads the objects of all namespaces, so the cost of reconnecting a fleet would
+// grow with the square of its size.
+func newNamespaceInformer(
+	source toolscache.ListerWatcher, kind runtime.Object, resync time.Duration, indexers toolscache.Indexers,
+) toolscache.SharedIndexInformer {
+	api := toolscache.ToListerWatcherWithContext(source)
+	list := func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
+		if options.ResourceVersion == "0" {
+			options.ResourceVersion = "" // Do not accept a stale first list.
+		}
+		return api.ListWithContext(ctx, options)
+	}
+
+	listWatch := &toolscache.ListWatch{ListWithContextFunc: list, WatchFuncWithContext: api.WatchWithContext}
+	return toolscache.NewSharedIndexInformer(withoutStreamingList{listWatch}, kind, resync, indexers)
+}
+
+type withoutStreamingList struct{ *toolscache.ListWatch }
+
+// IsWatchListSemanticsUnSupported is called by client-go's reflector.
+func (withoutStreamingList) IsWatchListSemanticsUnSupported() bool { return true }
 
 // defaultsCache returns the options for a cache of one Tenant and all LoadBalancerClasses.
 func defaultsCache(tenant string) cache.Options {

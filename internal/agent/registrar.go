@@ -11,6 +11,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -78,11 +79,7 @@ func (c *Registrar) Register(ctx context.Context) (*Session, error) {
 		if progressed {
 			wait = initialRegisterBackoff
 		}
-		t := time.NewTimer(wait)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
+		if !backoff.Sleep(ctx, backoff.Jitter(wait, 0.5, 1)) {
 			return nil, fmt.Errorf("waiting for Tenant %s: %w", c.tenantName, ctx.Err())
 		}
 		wait = min(2*wait, maxRegisterBackoff)

@@ -93,7 +93,7 @@ func (c *Client) Run(ctx context.Context, request Request, handle func(*Conn, Me
 	if err != nil {
 		return err
 	}
-	conn, err := c.dial(ctx)
+	conn, err := c.dial(ctx, dialAttempts(request.Type))
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,16 @@ func createToken(ctx context.Context, core corev1client.CoreV1Interface, endpoin
 	return response.Status.Token, nil
 }
 
-func (c *Client) dial(ctx context.Context) (*Conn, error) {
+// dialAttempts returns how many replicas a client tries at once. The Service proxy picks a random one
+// each time, and only the leading manager accepts streams.
+func dialAttempts(t Type) int {
+	if t == TypeCounters {
+		return 4 // Every agent keeps retrying during an election, and each attempt costs the hub a TLS handshake.
+	}
+	return 40
+}
+
+func (c *Client) dial(ctx context.Context, attempts int) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	url, httpClient, err := c.locate(ctx)
@@ -180,8 +189,6 @@ func (c *Client) dial(ctx context.Context) (*Conn, error) {
 		return nil, err
 	}
 
-	// The Service proxy picks a random replica each time, and only the leading manager accepts streams.
-	const attempts = 40
 	for range attempts {
 		socket, response, err := websocket.Dial(ctx, url, &websocket.DialOptions{HTTPClient: httpClient})
 		if err == nil {
