@@ -16,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -143,7 +144,9 @@ func newNamespaceInformer(
 		if options.ResourceVersion == "0" {
 			options.ResourceVersion = "" // Do not accept a stale first list.
 		}
-		return api.ListWithContext(ctx, options)
+		// With a limit, a repeated list would return the old version, from which a restarted API server cannot watch.
+		options.Limit = 0
+		return api.ListWithContext(apiretry.ForInformer(ctx), options)
 	}
 
 	listWatch := &toolscache.ListWatch{ListWithContextFunc: list, WatchFuncWithContext: api.WatchWithContext}

@@ -7,8 +7,13 @@ import (
 	"slices"
 	"testing"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/apimachinery/pkg/watch"
+	toolscache "k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
@@ -57,5 +62,25 @@ func TestMapperKnowsEveryWatchedKind(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestNamespaceInformerListsConsistentlyInOnePage(t *testing.T) {
+	requests := make(chan metav1.ListOptions, 2)
+	source := &toolscache.ListWatch{
+		ListWithContextFunc: func(_ context.Context, options metav1.ListOptions) (runtime.Object, error) {
+			requests <- options
+			return &v1alpha1.RouteList{}, nil
+		},
+		WatchFuncWithContext: func(_ context.Context, options metav1.ListOptions) (watch.Interface, error) {
+			requests <- options
+			return watch.NewFake(), nil
+		},
+	}
+
+	go newNamespaceInformer(source, &v1alpha1.Route{}, 0, nil).RunWithContext(t.Context())
+
+	if first := <-requests; first != (metav1.ListOptions{}) {
+		t.Errorf("the first request has the options %+v, want none", first)
 	}
 }

@@ -36,6 +36,8 @@ type Registrar struct {
 	namespace, tenantName, instance string
 	log                             *slog.Logger
 	waitReason                      atomic.Pointer[string]
+	// hubProber is shared by all of the agent's hub clients.
+	hubProber *apiretry.Prober
 }
 
 // NewRegistrar returns a Registrar. It does not contact the API servers.
@@ -49,7 +51,8 @@ func NewRegistrar(o Options) (*Registrar, error) {
 	if c.tenant, err = client.New(apiretry.WithRetryAfter(o.Tenant), live); err != nil {
 		return nil, fmt.Errorf("creating tenant cluster client: %w", err)
 	}
-	if c.hub, err = client.New(apiretry.WithRetryAfter(o.Hub), live); err != nil {
+	c.hubProber = apiretry.NewProber(o.Hub)
+	if c.hub, err = client.New(c.hubProber.WithReconnect(apiretry.WithRetryAfter(o.Hub)), live); err != nil {
 		return nil, fmt.Errorf("creating hub client: %w", err)
 	}
 	return c, nil

@@ -93,7 +93,7 @@ func NewManager(o Options, m manager.Options) (manager.Manager, error) {
 func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSync func(context.Context) error, err error) {
 	m := syncer.NewMetrics(o.TenantName)
 	l := &leaseRenewer{registrar: c, session: b, trigger: make(chan struct{}, 1), log: o.Logger, metrics: m}
-	hubConfig := apiretry.WithReconnect(onReconnect(apiretry.WithRetryAfter(o.Hub), l.renewNow))
+	hubConfig := c.hubProber.WithReconnect(onReconnect(apiretry.WithRetryAfter(o.Hub), l.renewNow))
 	hub, err := cluster.New(hubConfig, func(c *cluster.Options) {
 		c.Scheme, c.MapperProvider, c.Cache, c.Logger = o.Scheme, newRESTMapper, hubCache(o.HubNamespace), mgr.GetLogger()
 	})
@@ -139,7 +139,7 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 			}
 		}
 	}
-	if err := addTrafficMetrics(mgr, hub.GetCache(), o); err != nil {
+	if err := addTrafficMetrics(mgr, c.hubProber.WithReconnect(o.Hub), hub.GetCache(), o); err != nil {
 		return nil, fmt.Errorf("setting up traffic metrics: %w", err)
 	}
 	e := &resyncer{sources: sources, registrar: c, session: b, onSynced: l.renewNow, log: o.Logger}
@@ -151,11 +151,11 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 	return func(ctx context.Context) error { return waitForCaches(ctx, mgr.GetCache(), hub.GetCache(), sources) }, nil
 }
 
-func addTrafficMetrics(mgr manager.Manager, hub client.Reader, o Options) error {
+func addTrafficMetrics(mgr manager.Manager, hubConfig *rest.Config, hub client.Reader, o Options) error {
 	if o.TrafficMetricsObjects <= 0 {
 		return nil
 	}
-	streams, err := stream.NewClient(o.Hub, stream.Manager)
+	streams, err := stream.NewClient(hubConfig, stream.Manager)
 	if err != nil {
 		return err
 	}

@@ -2,38 +2,61 @@ package apiretry
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"path"
+	"sync/atomic"
 	"time"
 
 	"fairlead.dev/fairlead/internal/backoff"
 	"k8s.io/client-go/rest"
 )
 
-// readinessTimeout limits the wait for an API server that responds. It may serve requests although
-// one of its checks keeps failing, or although the client may not read /readyz.
-const readinessTimeout = 30 * time.Second
+const (
+	// readinessTimeout limits the wait for an API server that responds. It may serve requests although
+	// one of its checks keeps failing.
+	readinessTimeout = 2 * time.Minute
+	// rbacTimeout is how long a starting API server may need to load the role that allows /readyz.
+	rbacTimeout = 10 * time.Second
+)
 
-// readinessProber polls /readyz on behalf of all informers that have lost their API server. An API
-// server listens before it has initialized, and a fleet's watches would delay that by minutes.
-type readinessProber struct {
+// Prober polls /readyz on behalf of all informers that have lost their API server. An API
+// server listens before it has initialized, and a fleet's requests would delay that by minutes.
+type Prober struct {
 	path string
 	// turn is held by the one request that polls. It protects finished.
 	turn     chan struct{}
 	finished time.Time
+	// started holds a channel that is closed unless the API server is known to be starting, or nil.
+	started atomic.Pointer[<-chan struct{}]
 }
 
-func newReadinessProber(cfg *rest.Config) *readinessProber {
+// NewProber returns a Prober for the API server of cfg. It is safe for concurrent use.
+func NewProber(cfg *rest.Config) *Prober {
 	prefix := ""
 	if server, _, err := rest.DefaultServerUrlFor(cfg); err == nil { // Creating a client reports the error.
 		prefix = server.Path
 	}
-	return &readinessProber{path: path.Join("/", prefix, "readyz"), turn: make(chan struct{}, 1)}
+	return &Prober{path: path.Join("/", prefix, "readyz"), turn: make(chan struct{}, 1)}
+}
+
+func (p *Prober) waitWhileStarting(ctx context.Context) error {
+	started := p.started.Load()
+	if started == nil {
+		return nil
+	}
+
+	select {
+	case <-*started:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("waiting for the API server to become ready: %w", ctx.Err())
+	}
 }
 
 // await blocks until r is worth repeating. It returns false if r is canceled first.
-func (p *readinessProber) await(transport http.RoundTripper, r *http.Request) bool {
+func (p *Prober) await(transport http.RoundTripper, r *http.Request) bool {
 	called := time.Now()
 	select {
 	case p.turn <- struct{}{}:
@@ -57,14 +80,16 @@ func (p *readinessProber) await(transport http.RoundTripper, r *http.Request) bo
 
 // poll returns nil when the API server is ready or readinessTimeout has passed, and an error as soon as
 // a probe gets no response. The probes have the credentials of r.
-func (p *readinessProber) poll(transport http.RoundTripper, r *http.Request) error {
+func (p *Prober) poll(transport http.RoundTripper, r *http.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), readinessTimeout)
 	defer cancel()
 	probe := r.Clone(ctx)
 	probe.URL.Path = p.path
 	probe.URL.RawQuery = ""
 
+	begin := time.Now()
 	for retries := 0; ctx.Err() == nil; retries++ {
+		sent := time.Now()
 		res, err := transport.RoundTrip(probe)
 		if err != nil && ctx.Err() != nil {
 			break
@@ -75,11 +100,20 @@ func (p *readinessProber) poll(transport http.RoundTripper, r *http.Request) err
 		_, _ = io.Copy(io.Discard, res.Body) // Keep the connection.
 		_ = res.Body.Close()
 
-		// A proxy in front of the API server may not know the path.
-		if res.StatusCode == http.StatusOK || res.StatusCode == http.StatusNotFound {
+		if !isStarting(res.StatusCode, time.Since(begin)) {
 			break
 		}
-		pause(probe, backoff.Exponential(initialStartupDelay, maxStartupDelay, retries))
+		p.started.Store(new(ctx.Done()))
+		pause(probe, startupDelay(retries, time.Since(sent)))
 	}
 	return nil
+}
+
+// isStarting interprets the status of a probe. Other errors, such as those of a gateway that does not
+// forward /readyz, say nothing about the API server.
+func isStarting(status int, waited time.Duration) bool {
+	if status == http.StatusForbidden {
+		return waited < rbacTimeout
+	}
+	return status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
 }

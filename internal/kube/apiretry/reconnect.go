@@ -1,6 +1,7 @@
 package apiretry
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -21,27 +22,39 @@ const (
 	startupGracePeriod = time.Minute
 	// These retries are slower, because those of a whole fleet delay the API server's startup.
 	initialStartupDelay = 400 * time.Millisecond
-	maxStartupDelay     = 8 * time.Second
+	maxStartupDelay     = 20 * time.Second
+	// latencyFactor makes clients of an overloaded API server back off at once.
+	latencyFactor = 8
 )
 
 // WithReconnect returns a copy of cfg that retries informer lists and watches until the API server
-// is reachable and ready. Other requests are not affected.
+// is reachable and ready. Other requests are not retried, but wait while it is known to be starting.
 func WithReconnect(cfg *rest.Config) *rest.Config {
+	return NewProber(cfg).WithReconnect(cfg)
+}
+
+// WithReconnect is like the function of that name, for several configurations of one API server.
+func (p *Prober) WithReconnect(cfg *rest.Config) *rest.Config {
 	cfg = rest.CopyConfig(cfg)
-	prober := newReadinessProber(cfg)
-	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return &reconnectTransport{next: rt, prober: prober} })
+	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return &reconnectTransport{next: rt, prober: p} })
 	return cfg
 }
 
 type reconnectTransport struct {
 	next   http.RoundTripper
-	prober *readinessProber
+	prober *Prober
 }
 
 // WrappedRoundTripper exposes the underlying transport to client-go.
 func (p *reconnectTransport) WrappedRoundTripper() http.RoundTripper { return p.next }
 
 func (p *reconnectTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if err := p.prober.waitWhileStarting(r.Context()); err != nil {
+		if r.Body != nil {
+			_ = r.Body.Close() // A RoundTripper must close the request body, even on errors.
+		}
+		return nil, err
+	}
 	if r.Method != http.MethodGet || !isInformerRequest(r) {
 		return p.next.RoundTrip(r)
 	}
@@ -61,12 +74,13 @@ func (p *reconnectTransport) RoundTrip(r *http.Request) (*http.Response, error) 
 func (p *reconnectTransport) retryDuringStartup(r *http.Request) (*http.Response, error) {
 	started := time.Now()
 	for retries := 0; ; retries++ {
+		sent := time.Now()
 		res, err := p.next.RoundTrip(r)
 		if err != nil || !isStartupStatus(res.StatusCode) {
 			return res, err
 		}
 
-		delay := backoff.Exponential(initialStartupDelay, maxStartupDelay, retries)
+		delay := startupDelay(retries, time.Since(sent))
 		delay = max(delay, 2*retryAfter(res)) // pause waits for at least half of the delay.
 		if time.Since(started) > startupGracePeriod || !pause(r, delay) {
 			return res, nil
@@ -75,15 +89,28 @@ func (p *reconnectTransport) retryDuringStartup(r *http.Request) (*http.Response
 	}
 }
 
+// startupDelay returns the pause after a starting API server took latency to reject a request.
+func startupDelay(retries int, latency time.Duration) time.Duration {
+	delay := backoff.Exponential(initialStartupDelay, maxStartupDelay, retries)
+	return min(max(delay, latencyFactor*latency), maxStartupDelay)
+}
+
 // pause waits for a random part of delay. It returns false if r is canceled first.
 func pause(r *http.Request, delay time.Duration) bool {
 	return backoff.Sleep(r.Context(), backoff.Jitter(delay, 0.5, 1))
 }
 
+type informerKey struct{}
+
+// ForInformer returns a context for a list without a resource version that WithReconnect should retry.
+func ForInformer(ctx context.Context) context.Context {
+	return context.WithValue(ctx, informerKey{}, true)
+}
+
 // isInformerRequest reports whether r looks like an informer's list or watch.
 func isInformerRequest(r *http.Request) bool {
 	q := r.URL.Query()
-	return q.Has("watch") || q.Has("resourceVersion")
+	return q.Has("watch") || q.Has("resourceVersion") || r.Context().Value(informerKey{}) != nil
 }
 
 // isUnreachable reports whether err means that the request did not reach an API server. This

@@ -137,6 +137,15 @@ func TestForbiddenIsNotRetriedWithoutOutage(t *testing.T) {
 	}
 }
 
+func TestConsistentListOfInformerIsRetried(t *testing.T) {
+	t.Parallel()
+	address := closedAddress(t)
+	serveAfter(t, address, 300*time.Millisecond, 0)
+	if _, err := get(ForInformer(t.Context()), t, address, ""); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestOtherReadsAreNotRetried(t *testing.T) {
 	t.Parallel()
 	if _, err := get(t.Context(), t, closedAddress(t), ""); err == nil {
@@ -194,6 +203,7 @@ func TestWatchesShareRetriesDuringOutage(t *testing.T) {
 // startingServer refuses connections until listening, and fails its readiness check until ready.
 type startingServer struct {
 	listening, ready time.Time
+	status           int
 	probes           atomic.Int32
 }
 
@@ -203,20 +213,25 @@ func (s *startingServer) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	if r.URL.Path == "/clusters/hub/readyz" && time.Now().Before(s.ready) {
 		s.probes.Add(1)
-		return &http.Response{StatusCode: http.StatusInternalServerError, Body: http.NoBody}, nil
+		return &http.Response{StatusCode: s.status, Body: http.NoBody}, nil
 	}
 	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
 }
 
 func TestWatchesWaitUntilServerIsReady(t *testing.T) {
-	for name, test := range map[string]struct{ startup, wantWait time.Duration }{
-		"slow start":  {startup: 10 * time.Second, wantWait: 10 * time.Second},
-		"never ready": {startup: time.Hour, wantWait: readinessTimeout},
+	for name, test := range map[string]struct {
+		status            int
+		startup, wantWait time.Duration
+	}{
+		"slow start":   {status: http.StatusInternalServerError, startup: 20 * time.Second, wantWait: 20 * time.Second},
+		"never ready":  {status: http.StatusInternalServerError, startup: time.Hour, wantWait: readinessTimeout},
+		"forbidden":    {status: http.StatusForbidden, startup: time.Hour, wantWait: rbacTimeout},
+		"unknown path": {status: http.StatusNotFound, startup: time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				listening := time.Now().Add(time.Minute)
-				server := &startingServer{listening: listening, ready: listening.Add(test.startup)}
+				server := &startingServer{listening: listening, ready: listening.Add(test.startup), status: test.status}
 				transport := WithReconnect(&rest.Config{Host: "https://hub.example/clusters/hub"}).WrapTransport(server)
 
 				var watches sync.WaitGroup
@@ -224,17 +239,43 @@ func TestWatchesWaitUntilServerIsReady(t *testing.T) {
 					watches.Go(func() {
 						_, err := transport.RoundTrip(httptest.NewRequest(http.MethodGet, "/pods?watch=true", nil))
 						waited := time.Since(listening)
-						if err != nil || waited < test.wantWait || waited > test.wantWait+maxStartupDelay {
+						if err != nil || waited < test.wantWait || waited > test.wantWait+maxDelay+maxStartupDelay {
 							t.Errorf("the watch resumed after %s with error %v, want about %s", waited, err, test.wantWait)
 						}
 					})
 				}
 				watches.Wait()
 
-				if n := server.probes.Load(); n > 15 {
-					t.Errorf("got %d failed probes, want at most 15", n)
+				if n := server.probes.Load(); n > 20 {
+					t.Errorf("got %d failed probes, want at most 20", n)
 				}
 			})
 		})
 	}
+}
+
+func TestWriteWaitsWhileServerIsStarting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := &startingServer{
+			listening: time.Now().Add(time.Second),
+			ready:     time.Now().Add(time.Minute),
+			status:    http.StatusInternalServerError,
+		}
+		config := &rest.Config{Host: "https://hub.example/clusters/hub"}
+		prober := NewProber(config)
+		send := func(method, target string) {
+			transport := prober.WithReconnect(config).WrapTransport(server)
+			if _, err := transport.RoundTrip(httptest.NewRequest(method, target, nil)); err != nil {
+				t.Error(err)
+			}
+		}
+		go send(http.MethodGet, "/pods?watch=true")
+		time.Sleep(5 * time.Second)
+
+		send(http.MethodPost, "/pods")
+
+		if early := time.Until(server.ready); early > 0 {
+			t.Errorf("the write was sent %s before the server was ready", early)
+		}
+	})
 }

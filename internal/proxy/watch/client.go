@@ -31,6 +31,8 @@ type Client struct {
 	watchErrors        func(resource string, err error)
 	mirrors            []*Mirror
 	certificates       *CertificateMirror
+	// certificateClient waits for a restarted API server to be ready, because it has a watch for each namespace.
+	certificateClient rest.Interface
 }
 
 // NewClient returns a Client for the named proxy. scheme must include the Kubernetes and Fairlead
@@ -47,17 +49,29 @@ func NewClient(cfg *rest.Config, scheme *runtime.Scheme, name string, watchError
 		c.groups[k.groupVersion] = nil
 	}
 	for gv := range c.groups {
-		one := rest.CopyConfig(cfg)
-		one.GroupVersion, one.APIPath, one.NegotiatedSerializer = &gv, "/apis", codecs
-		if gv.Group == "" {
-			one.APIPath = "/api"
-		}
-		if c.groups[gv], err = rest.RESTClientForConfigAndClient(one, http); err != nil {
+		if c.groups[gv], err = rest.RESTClientForConfigAndClient(groupConfig(cfg, gv, codecs), http); err != nil {
 			return nil, fmt.Errorf("creating hub client for %s: %w", gv, err)
 		}
 	}
 	c.core, c.coordination, c.fairlead = c.groups[corev1.SchemeGroupVersion], c.groups[coordinationv1.SchemeGroupVersion], c.groups[v1alpha1.GroupVersion]
+
+	reconnecting := apiretry.WithReconnect(apiretry.WithRetryAfter(cfg))
+	c.certificateClient, err = rest.RESTClientFor(groupConfig(reconnecting, v1alpha1.GroupVersion, codecs))
+	if err != nil {
+		return nil, fmt.Errorf("creating hub client for certificates: %w", err)
+	}
 	return c, nil
+}
+
+func groupConfig(cfg *rest.Config, gv schema.GroupVersion, codecs runtime.NegotiatedSerializer) *rest.Config {
+	cfg = rest.CopyConfig(cfg)
+	cfg.GroupVersion = &gv
+	cfg.NegotiatedSerializer = codecs
+	cfg.APIPath = "/apis"
+	if gv.Group == "" {
+		cfg.APIPath = "/api"
+	}
+	return cfg
 }
 
 func do[T any, P interface {

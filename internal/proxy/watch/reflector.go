@@ -7,6 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
@@ -106,6 +107,9 @@ func (c *Client) watchMirror(ctx context.Context, m *Mirror) {
 	lw := c.newListWatch(m.groupVersion, m.resource, m.list)
 	lw.namespace = m.namespace
 	lw.fields = m.fields
+	if m.resource == certificateResource {
+		lw.client = c.certificateClient
+	}
 	c.reflect(ctx, m.resource, lw, m.object, m.newStore())
 }
 
@@ -177,9 +181,16 @@ func (l *listWatch) ListWithContext(ctx context.Context, o metav1.ListOptions) (
 	if o.ResourceVersion == "0" {
 		o.ResourceVersion, o.ResourceVersionMatch = "", ""
 	}
+	// With a limit, a repeated list would return the old version, from which a restarted API server cannot watch.
+	o.Limit = 0
+
 	out := l.list()
-	return out, l.request(o).Do(ctx).Into(out)
+	return out, l.request(o).Do(apiretry.ForInformer(ctx)).Into(out)
 }
+
+// IsWatchListSemanticsUnSupported makes the reflector list a single namespace instead of streaming it. For a
+// stream, the API server would read the objects of all namespaces.
+func (l *listWatch) IsWatchListSemanticsUnSupported() bool { return l.namespace != "" }
 
 func (l *listWatch) WatchWithContext(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
 	o.Watch = true

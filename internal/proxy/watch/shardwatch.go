@@ -60,14 +60,12 @@ func (w *shardWatch) excluding(values sets.Set[string]) *listWatch {
 }
 
 func (w *shardWatch) list(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-	if o.Continue == "" {
-		excluded, err := w.nextExcluded(ctx)
-		if err != nil {
-			return nil, err
-		}
-		w.excluded = excluded
-		w.listed = make(chan struct{})
+	excluded, err := w.nextExcluded(ctx)
+	if err != nil {
+		return nil, err
 	}
+	w.excluded = excluded
+	w.listed = make(chan struct{})
 
 	list, err := w.excluding(w.excluded).ListWithContext(ctx, o)
 	return list, w.checkRefusal(err)

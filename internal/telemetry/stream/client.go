@@ -199,7 +199,7 @@ func (c *Client) dial(ctx context.Context, attempts int) (*Conn, error) {
 			return nil, fmt.Errorf("connecting to Service %s/%s: %w", v1alpha1.SystemNamespace, c.endpoint, describeFailure(response, err))
 		}
 	}
-	return nil, errors.New("no manager is the leader")
+	return nil, fmt.Errorf("none of %d attempts reached the leading manager", attempts)
 }
 
 // describeFailure prefers the API server's explanation to the error of the WebSocket handshake.
