@@ -1,4 +1,4 @@
-// Command fairlead runs the manager, the agent or the proxy. It also includes the commands of the
+// Command fairlead runs the manager, the agent or the proxy. It also includes most commands of the
 // kubectl plugin, for use on proxy hosts. It parses flags and leaves the work to package app.
 package main
 

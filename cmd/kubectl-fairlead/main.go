@@ -7,4 +7,8 @@ import (
 	"fairlead.dev/fairlead/internal/cli/command"
 )
 
-func main() { os.Exit(command.Execute(command.NewRoot())) }
+func main() {
+	root := command.NewRoot()
+	root.AddCommand(command.NewDashboardCommand())
+	os.Exit(command.Execute(root))
+}

@@ -8,7 +8,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func newDashboardCommand() *cobra.Command {
+// NewDashboardCommand returns a command that only the kubectl plugin includes. Its templates keep the
+// linker from removing unused methods, which would add to the memory of every proxy, agent and manager.
+func NewDashboardCommand() *cobra.Command {
 	o, address := hubFlags{}, ""
 	c := &cobra.Command{
 		Use:   "dashboard",
@@ -19,10 +21,10 @@ load balancer from its address to its targets. The page refreshes itself, and ch
 The dashboard reads the hub with your kubeconfig, and only while a browser tab shows it. It has no
 login, so it listens only on a loopback address. Other users of this machine can open it.`,
 		Example: `  # Serve the dashboard at http://127.0.0.1:8780/
-  fairlead dashboard --context hub
+  kubectl fairlead dashboard --context hub
 
   # Use any free port
-  fairlead dashboard --listen 127.0.0.1:0`,
+  kubectl fairlead dashboard --listen 127.0.0.1:0`,
 		Args:              cobra.NoArgs,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -27,7 +27,6 @@ func NewRoot() *cobra.Command {
 	}
 	root.AddCommand(
 		newCheckCommand(),
-		newDashboardCommand(),
 		newDrainCommand(),
 		newExplainCommand(),
 		newJoinCommand(),
