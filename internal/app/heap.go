@@ -11,11 +11,13 @@ import (
 )
 
 const (
-	// collectionInterval is the time between garbage collections that LimitHeapGrowth aims for under load.
-	collectionInterval = 2 * time.Second
-	minHeapGrowth      = 8 << 20 // bytes
-	minGCPercent       = 10
-	defaultGCPercent   = 100
+	heapSampleInterval = 2 * time.Second
+	// samplesPerCollection sets the time between garbage collections that LimitHeapGrowth aims for under
+	// load. Each collection scans the whole heap, so frequent ones make a change cost more in a large hub.
+	samplesPerCollection = 4
+	minHeapGrowth        = 8 << 20 // bytes
+	minGCPercent         = 10
+	defaultGCPercent     = 100
 )
 
 // LimitHeapGrowth adapts the garbage collector to the allocation rate until ctx is done, unless GOGC
@@ -33,7 +35,7 @@ func LimitHeapGrowth(ctx context.Context) {
 	var bursts burstDetector
 	var allocatedBefore uint64
 	current := defaultGCPercent
-	for backoff.Sleep(ctx, collectionInterval) {
+	for backoff.Sleep(ctx, heapSampleInterval) {
 		metrics.Read(samples)
 		live, allocated := samples[0].Value.Uint64(), samples[1].Value.Uint64()
 		recent := allocated - allocatedBefore
@@ -70,8 +72,8 @@ func (b *burstDetector) hasEnded(live, recent uint64) bool {
 	return true
 }
 
-// gcPercent returns the value of GOGC that leaves room for the bytes that were recently allocated.
+// gcPercent returns the value of GOGC that suits the bytes that were allocated since the last sample.
 func gcPercent(live, recent uint64) int {
-	percent := 100 * max(recent, minHeapGrowth) / max(live, 1)
+	percent := 100 * max(samplesPerCollection*recent, minHeapGrowth) / max(live, 1)
 	return int(min(max(percent, minGCPercent), defaultGCPercent))
 }

@@ -10,7 +10,7 @@ func TestHeapGrowthFollowsAllocationRate(t *testing.T) {
 		"before the first collection": {0, 0, defaultGCPercent},
 		"small and idle":              {16 << 20, 0, 50},
 		"large and idle":              {500 << 20, 1 << 20, minGCPercent},
-		"large and changing":          {500 << 20, 200 << 20, 40},
+		"large and changing":          {500 << 20, 50 << 20, 40},
 		"busy":                        {50 << 20, 200 << 20, defaultGCPercent},
 	} {
 		if got := gcPercent(c.live, c.recent); got != c.want {

@@ -307,14 +307,13 @@ func (r *Reconciler) collectUsage(ctx context.Context, t *v1alpha1.Tenant, f *st
 		counted = append(counted, &groups.Items[i])
 	}
 	f.usage.Targets = int32(translate.CountTargets(counted))
+
 	list := &clusterv1.LoadBalancerList{}
-	if err := r.Client.List(ctx, list, client.InNamespace(t.NamespaceName()), client.UnsafeDisableDeepCopy); err != nil {
+	if err := r.Client.List(ctx, list, client.MatchingFields{retainedByNamespace: t.NamespaceName()}, client.UnsafeDisableDeepCopy); err != nil {
 		return fmt.Errorf("listing the LoadBalancers of Tenant %s: %w", t.Name, err)
 	}
 	for i := range list.Items {
-		if l := &list.Items[i]; l.DeletionTimestamp == nil && l.Annotations[v1alpha1.AnnotationRetainUntil] != "" {
-			f.missing = append(f.missing, l.Name)
-		}
+		f.missing = append(f.missing, list.Items[i].Name)
 	}
 	slices.Sort(f.missing)
 	return nil

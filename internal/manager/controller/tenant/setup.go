@@ -20,8 +20,24 @@ import (
 // Name identifies the controller in logs, metrics and the --controllers flag.
 const Name = "tenant"
 
+// retainedByNamespace indexes the LoadBalancers whose Service is missing, so that a Lease renewal does not
+// make the manager read all LoadBalancers of the Tenant.
+const retainedByNamespace = "retainedByNamespace"
+
+func namespaceIfRetained(l client.Object) []string {
+	if l.GetDeletionTimestamp() != nil || l.GetAnnotations()[v1alpha1.AnnotationRetainUntil] == "" {
+		return nil
+	}
+	return []string{l.GetNamespace()}
+}
+
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	err := m.GetFieldIndexer().IndexField(context.Background(), &clusterv1.LoadBalancer{}, retainedByNamespace, namespaceIfRetained)
+	if err != nil {
+		return err
+	}
+
 	byLabel := func(_ context.Context, o client.Object) []reconcile.Request {
 		if name := o.GetLabels()[v1alpha1.LabelTenant]; name != "" {
 			return []reconcile.Request{setup.Request("", name)}

@@ -36,6 +36,7 @@ func TestUsageWritesAreRateLimited(t *testing.T) {
 	writes, now := 0, time.Unix(1000, 0)
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "web", UID: "uid"}}
 	c := fake.NewClientBuilder().WithScheme(scheme).WithObjects(tenant).WithStatusSubresource(&v1alpha1.Tenant{}).
+		WithIndex(&clusterv1.LoadBalancer{}, retainedByNamespace, namespaceIfRetained).
 		WithInterceptorFuncs(interceptor.Funcs{SubResourcePatch: func(ctx context.Context, c client.Client, sub string, o client.Object, p client.Patch, opts ...client.SubResourcePatchOption) error {
 			writes++
 			return c.SubResource(sub).Patch(ctx, o, p, opts...)
