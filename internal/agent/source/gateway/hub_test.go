@@ -172,6 +172,10 @@ func TestRouteReportsUnpublishedHostname(t *testing.T) {
 		}))
 		s.patch(s.route, newHostname)
 		s.expectRoute(gateway.ConditionProgrammed, "True/Programmed", "does not publish")
+
+		if len(f.events) != 1 || !f.events[0].Warning || f.events[0].About.Kind != "HTTPRoute" {
+			f.Errorf("got the events %+v, want one warning about the HTTPRoute", f.events)
+		}
 	})
 }
 

@@ -9,9 +9,13 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
+	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -56,6 +60,33 @@ func (p *pass) updateStatus(ctx context.Context, o client.Object) {
 	} else if !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) {
 		p.outcome.fail(fmt.Errorf("updating the status of %s %s: %w", kind, keyOf(o), err))
 	}
+}
+
+// emitNewWarning emits an event unless warning is nil or in the old conditions. A warning appears only
+// as the message of a true condition, which is easy to miss.
+func (p *pass) emitNewWarning(kind string, o client.Object, old []metav1.Condition, warning *diag.Problem) {
+	if warning == nil {
+		return
+	}
+	note := diag.Sentence(warning.Message)
+	if slices.ContainsFunc(old, func(c metav1.Condition) bool { return c.Message == note }) {
+		return
+	}
+
+	p.Emit(syncer.Event{
+		About: v1.ObjectReference{
+			APIVersion: gwv1.GroupVersion.String(),
+			Kind:       kind,
+			Namespace:  o.GetNamespace(),
+			Name:       o.GetName(),
+			UID:        o.GetUID(),
+		},
+		// The name merges the events for several parents, and for several attempts to write the status.
+		Name:    routing.Hashed(o.GetName(), o.GetUID(), note),
+		Warning: true,
+		Reason:  warning.Reason,
+		Note:    note,
+	})
 }
 
 // The following methods return copies of the objects whose status is outdated, with the new status.

@@ -36,6 +36,9 @@ func (p *pass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
 	conditions := newConditionList(g, g.status.Conditions)
 	conditions.addParentAccepted(g.parent)
 	conditions.addProgrammed(conditionProgrammed, notProgrammed, g.warning)
+	if notProgrammed == nil {
+		p.emitNewWarning(kindGateway, g, g.status.Conditions, g.warning)
+	}
 	conditions.addTrueUnless(conditionResolvedRefs, g.referenceProblem())
 	if g.allowsUnverifiedClients() {
 		conditions.add(string(gwv1.GatewayConditionInsecureFrontendValidationMode), metav1.ConditionTrue,

@@ -64,7 +64,11 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 		b.route.unsettled = true
 	}
 
-	conditions.addProgrammed(ConditionProgrammed, problem, firstProblem(b.warning, b.targetProblem(), hubWarning))
+	warning := firstProblem(b.warning, b.targetProblem(), hubWarning)
+	conditions.addProgrammed(ConditionProgrammed, problem, warning)
+	if problem == nil {
+		p.emitNewWarning(b.route.kind, b.route, old, warning)
+	}
 	if len(b.dropped) > 0 {
 		message := "Dropped Rule " + diag.Clauses(b.dropped, maxListedRules) // The specification prescribes the prefix.
 		conditions.add(string(gwv1.RouteConditionPartiallyInvalid), metav1.ConditionTrue, string(gwv1.RouteReasonUnsupportedValue), message)

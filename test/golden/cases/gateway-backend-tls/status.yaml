@@ -142,3 +142,17 @@ status:
     controllerName: fairlead.dev/gateway
     parentRef:
       name: edge
+---
+event:
+  About:
+    apiVersion: gateway.networking.k8s.io/v1
+    kind: HTTPRoute
+    name: web
+    namespace: shop
+    uid: uid-15
+  Name: web-2yv7el2j6k
+  Note: 'Service shop/system-ca gets no traffic because BackendTLSPolicy system-ca
+    is invalid: wellKnownCACertificates is not supported; put the CA certificates
+    in a ConfigMap and use caCertificateRefs.'
+  Reason: Invalid
+  Warning: true
