@@ -2,6 +2,7 @@ package lb
 
 import (
 	"cmp"
+	"crypto/x509"
 	"fmt"
 	"slices"
 )
@@ -19,11 +20,22 @@ type DefaultCertificateScope struct {
 }
 
 // MissingCertificate returns a problem for the first host of a that expects the default certificate and
-// has none at all, or nil. hosts is the result of MergeHosts for a port with TLS.
-func MissingCertificate(a Attachment, hosts []*Host) *Problem {
+// has no valid one, or nil. hosts is the result of MergeHosts for a port with TLS. defaultLeaf is the
+// default certificate, or nil if that is unknown.
+func MissingCertificate(a Attachment, hosts []*Host, defaultLeaf *x509.Certificate) *Problem {
 	for _, name := range a.Route.DefaultCertificate.Expected {
 		i, found := slices.BinarySearchFunc(hosts, name, func(h *Host, name string) int { return cmp.Compare(h.Name, name) })
-		if !found || hosts[i].Certificate != (CertificateID{}) || len(hosts[i].Passthrough) > 0 {
+		if !found || len(hosts[i].Passthrough) > 0 {
+			continue
+		}
+
+		var cause string
+		switch {
+		case hosts[i].Certificate == CertificateID{}:
+			cause = "no default certificate"
+		case hosts[i].Certificate == DefaultCertificate() && defaultLeaf != nil && defaultLeaf.VerifyHostname(name) != nil:
+			cause = "the default certificate is for other names"
+		default:
 			continue
 		}
 
@@ -31,8 +43,8 @@ func MissingCertificate(a Attachment, hosts []*Host) *Problem {
 			Object: ObjectRef{Kind: KindRoute, Namespace: string(a.Tenant), Name: a.Route.Name},
 			Effect: Degraded,
 			Reason: "NoCertificate",
-			Message: fmt.Sprintf("HTTPS for %s fails because it has no TLS Secret and no default certificate; "+
-				"set spec.tls[].secretName, or ask the hub administrator for a default certificate", name),
+			Message: fmt.Sprintf("HTTPS for %s fails because it has no TLS Secret and %s; "+
+				"set spec.tls[].secretName, or ask the hub administrator for a default certificate with this name", name, cause),
 		}
 	}
 	return nil

@@ -230,7 +230,9 @@ func (f *Forwarder) probeSoon(n *node) {
 
 // updateProbes updates the results of the nodes in a round. It returns copies of those that are due for a probe,
 // and the time until the next round.
-func (f *Forwarder) updateProbes(answeredAt map[uint16]time.Time, macs map[neighbor]net.HardwareAddr, now time.Time) (due []node, wait time.Duration) {
+func (f *Forwarder) updateProbes(
+	answeredAt map[uint16]time.Time, macs map[neighbor]net.HardwareAddr, now time.Time,
+) (due []node, wait time.Duration) {
 	// The kernel's timeouts are less precise than the clock.
 	const tolerance = 50 * time.Millisecond
 

@@ -1,6 +1,7 @@
 package layer7
 
 import (
+	"crypto/x509"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -103,7 +104,7 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 		}
 	}
 
-	problems = append(problems, missingCertificates(out.Listeners, attached)...)
+	problems = append(problems, missingCertificates(out, attached)...)
 
 	c.last = out
 	c.tenants = tenants
@@ -112,14 +113,19 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 }
 
 // missingCertificates returns one problem for each Route with a host that lacks the expected default certificate.
-func missingCertificates(listeners []*Listener, attached map[lb.FrontendID][]lb.Attachment) (problems []lb.Problem) {
+func missingCertificates(config *Config, attached map[lb.FrontendID][]lb.Attachment) (problems []lb.Problem) {
+	var defaultLeaf *x509.Certificate
+	if c := config.Certificates[lb.DefaultCertificate()]; c != nil && c.Parsed != nil {
+		defaultLeaf = c.Parsed.Leaf
+	}
+
 	reported := map[lb.ObjectRef]bool{}
-	for _, l := range listeners {
+	for _, l := range config.Listeners {
 		if !l.TLS {
 			continue
 		}
 		for _, a := range attached[l.ID] {
-			if p := lb.MissingCertificate(a, l.Hosts); p != nil && !reported[p.Object] {
+			if p := lb.MissingCertificate(a, l.Hosts, defaultLeaf); p != nil && !reported[p.Object] {
 				reported[p.Object] = true
 				problems = append(problems, *p)
 			}

@@ -1,6 +1,8 @@
 package layer7
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"slices"
 	"testing"
 
@@ -65,17 +67,24 @@ func TestDefaultCertificateNeedsDelegation(t *testing.T) {
 	expectHosts(t, b, " [default]:", "*.example.com [default]:", "b.example.com []:", "free.test [default]:", "x.a.lb.test [default]:")
 }
 
-func TestHostThatExpectsDefaultCertificateIsReportedOnlyWithoutAny(t *testing.T) {
+func TestHostThatExpectsDefaultCertificateIsReportedWithoutValidOne(t *testing.T) {
 	const expecting = `{hostnames: [shop.example.com], expectsDefaultCertificate: true}`
 	for name, c := range map[string]struct {
 		hosts       string
 		available   lb.CertificateID
+		validFor    string
 		wantProblem bool
 	}{
 		"no certificate":      {hosts: expecting, wantProblem: true},
-		"default certificate": {hosts: expecting, available: lb.DefaultCertificate()},
-		"plain HTTP host":     {hosts: `{hostnames: [shop.example.com]}`},
-		"undelegated":         {hosts: `{hostnames: [free.test], expectsDefaultCertificate: true}`},
+		"default certificate": {hosts: expecting, available: lb.DefaultCertificate(), validFor: "*.example.com"},
+		"for another name":    {hosts: expecting, available: lb.DefaultCertificate(), validFor: "example.com", wantProblem: true},
+		"wildcard host": {
+			hosts:     `{hostnames: ["*.example.com"], expectsDefaultCertificate: true}`,
+			available: lb.DefaultCertificate(),
+			validFor:  "*.example.com",
+		},
+		"plain HTTP host": {hosts: `{hostnames: [shop.example.com]}`},
+		"undelegated":     {hosts: `{hostnames: [free.test], expectsDefaultCertificate: true}`},
 		"inherited from a wildcard": {
 			hosts:     expecting + `, {hostnames: ["*.example.com"], certificate: own}`,
 			available: lb.CertificateID{Tenant: "a", Name: "own"},
@@ -83,7 +92,8 @@ func TestHostThatExpectsDefaultCertificateIsReportedOnlyWithoutAny(t *testing.T)
 	} {
 		certificates := map[lb.CertificateID]*Certificate{}
 		if c.available.Name != "" {
-			certificates[c.available] = &Certificate{}
+			leaf := &x509.Certificate{DNSNames: []string{c.validFor}}
+			certificates[c.available] = &Certificate{Parsed: &tls.Certificate{Leaf: leaf}}
 		}
 		config := ownAddressHub(t, "["+c.hosts+"]").Config()
 

@@ -161,7 +161,7 @@ func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
 
 func (p *plan) reportMissingCertificates(routes []*lb.Route, hosts []*lb.Host) {
 	for _, r := range routes {
-		if problem := lb.MissingCertificate(lb.Attachment{Tenant: lb.TenantID(p.namespace), Route: r}, hosts); problem != nil {
+		if problem := lb.MissingCertificate(lb.Attachment{Tenant: lb.TenantID(p.namespace), Route: r}, hosts, nil); problem != nil {
 			status := p.results[r.Name]
 			status.Degraded = append(status.Degraded, diag.Problem{Reason: problem.Reason, Message: problem.Message})
 		}
