@@ -17,8 +17,9 @@ const (
 	// readinessTimeout limits the wait for an API server that responds. It may serve requests although
 	// one of its checks keeps failing.
 	readinessTimeout = 2 * time.Minute
-	// rbacTimeout is how long a starting API server may need to load the role that allows /readyz.
-	rbacTimeout = 10 * time.Second
+	// maxDeniedProbes allows for an API server that has not loaded its ServiceAccounts and roles yet. Unlike
+	// a deadline, a count gives a slow API server more time than a gateway that always denies /readyz.
+	maxDeniedProbes = 5
 )
 
 // Prober polls /readyz on behalf of all informers that have lost their API server. An API
@@ -87,7 +88,6 @@ func (p *Prober) poll(transport http.RoundTripper, r *http.Request) error {
 	probe.URL.Path = p.path
 	probe.URL.RawQuery = ""
 
-	begin := time.Now()
 	for retries := 0; ctx.Err() == nil; retries++ {
 		sent := time.Now()
 		res, err := transport.RoundTrip(probe)
@@ -100,7 +100,7 @@ func (p *Prober) poll(transport http.RoundTripper, r *http.Request) error {
 		_, _ = io.Copy(io.Discard, res.Body) // Keep the connection.
 		_ = res.Body.Close()
 
-		if !isStarting(res.StatusCode, time.Since(begin)) {
+		if !isStarting(res.StatusCode, retries) {
 			break
 		}
 		p.started.Store(new(ctx.Done()))
@@ -111,9 +111,9 @@ func (p *Prober) poll(transport http.RoundTripper, r *http.Request) error {
 
 // isStarting interprets the status of a probe. Other errors, such as those of a gateway that does not
 // forward /readyz, say nothing about the API server.
-func isStarting(status int, waited time.Duration) bool {
-	if status == http.StatusForbidden {
-		return waited < rbacTimeout
+func isStarting(status int, retries int) bool {
+	if status == http.StatusUnauthorized || status == http.StatusForbidden {
+		return retries < maxDeniedProbes
 	}
 	return status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
 }

@@ -204,6 +204,7 @@ func TestWatchesShareRetriesDuringOutage(t *testing.T) {
 type startingServer struct {
 	listening, ready time.Time
 	status           int
+	latency          time.Duration
 	probes           atomic.Int32
 }
 
@@ -213,6 +214,7 @@ func (s *startingServer) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	if r.URL.Path == "/clusters/hub/readyz" && time.Now().Before(s.ready) {
 		s.probes.Add(1)
+		time.Sleep(s.latency)
 		return &http.Response{StatusCode: s.status, Body: http.NoBody}, nil
 	}
 	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
@@ -220,18 +222,19 @@ func (s *startingServer) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func TestWatchesWaitUntilServerIsReady(t *testing.T) {
 	for name, test := range map[string]struct {
-		status            int
-		startup, wantWait time.Duration
+		status                     int
+		startup, latency, wantWait time.Duration
 	}{
 		"slow start":   {status: http.StatusInternalServerError, startup: 20 * time.Second, wantWait: 20 * time.Second},
 		"never ready":  {status: http.StatusInternalServerError, startup: time.Hour, wantWait: readinessTimeout},
-		"forbidden":    {status: http.StatusForbidden, startup: time.Hour, wantWait: rbacTimeout},
+		"forbidden":    {status: http.StatusForbidden, startup: time.Hour, wantWait: 5 * time.Second},
+		"overloaded":   {status: http.StatusUnauthorized, latency: 5 * time.Second, startup: time.Minute, wantWait: time.Minute},
 		"unknown path": {status: http.StatusNotFound, startup: time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				listening := time.Now().Add(time.Minute)
-				server := &startingServer{listening: listening, ready: listening.Add(test.startup), status: test.status}
+				server := &startingServer{listening: listening, ready: listening.Add(test.startup), status: test.status, latency: test.latency}
 				transport := WithReconnect(&rest.Config{Host: "https://hub.example/clusters/hub"}).WrapTransport(server)
 
 				var watches sync.WaitGroup
@@ -239,7 +242,7 @@ func TestWatchesWaitUntilServerIsReady(t *testing.T) {
 					watches.Go(func() {
 						_, err := transport.RoundTrip(httptest.NewRequest(http.MethodGet, "/pods?watch=true", nil))
 						waited := time.Since(listening)
-						if err != nil || waited < test.wantWait || waited > test.wantWait+maxDelay+maxStartupDelay {
+						if err != nil || waited < test.wantWait || waited > test.wantWait+test.latency+maxDelay+maxStartupDelay {
 							t.Errorf("the watch resumed after %s with error %v, want about %s", waited, err, test.wantWait)
 						}
 					})
