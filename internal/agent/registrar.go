@@ -82,7 +82,7 @@ func (c *Registrar) Register(ctx context.Context) (*Session, error) {
 		if progressed {
 			wait = initialRegisterBackoff
 		}
-		if !backoff.Sleep(ctx, backoff.Jitter(wait, 0.5, 1)) {
+		if !backoff.Sleep(ctx, wait) {
 			return nil, fmt.Errorf("waiting for Tenant %s: %w", c.tenantName, ctx.Err())
 		}
 		wait = min(2*wait, maxRegisterBackoff)
