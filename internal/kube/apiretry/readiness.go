@@ -14,16 +14,19 @@ import (
 )
 
 const (
-	// readinessTimeout limits the wait for an API server that responds. It may serve requests although
+	// startupTimeout limits the wait for an API server that responds. It may serve requests although
 	// one of its checks keeps failing.
-	readinessTimeout = 2 * time.Minute
+	startupTimeout = 2 * time.Minute
 	// maxDeniedProbes allows for an API server that has not loaded its ServiceAccounts and roles yet. Unlike
-	// a deadline, a count gives a slow API server more time than a gateway that always denies /readyz.
+	// a deadline, a count gives a slow API server more time than a gateway that always denies /livez.
 	maxDeniedProbes = 5
 )
 
-// Prober polls /readyz on behalf of all informers that have lost their API server. An API
+// Prober polls /livez on behalf of all informers that have lost their API server. An API
 // server listens before it has initialized, and a fleet's requests would delay that by minutes.
+//
+// Both /livez and /readyz fail until the post-start hooks have finished. But /readyz can keep failing
+// on an API server that serves Fairlead's resources, for example while its KMS plugin is down.
 type Prober struct {
 	path string
 	// turn is held by the one request that polls. It protects finished.
@@ -39,7 +42,7 @@ func NewProber(cfg *rest.Config) *Prober {
 	if server, _, err := rest.DefaultServerUrlFor(cfg); err == nil { // Creating a client reports the error.
 		prefix = server.Path
 	}
-	return &Prober{path: path.Join("/", prefix, "readyz"), turn: make(chan struct{}, 1)}
+	return &Prober{path: path.Join("/", prefix, "livez"), turn: make(chan struct{}, 1)}
 }
 
 func (p *Prober) waitWhileStarting(ctx context.Context) error {
@@ -79,10 +82,10 @@ func (p *Prober) await(transport http.RoundTripper, r *http.Request) bool {
 	return true
 }
 
-// poll returns nil when the API server is ready or readinessTimeout has passed, and an error as soon as
+// poll returns nil when the API server has started or startupTimeout has passed, and an error as soon as
 // a probe gets no response. The probes have the credentials of r.
 func (p *Prober) poll(transport http.RoundTripper, r *http.Request) error {
-	ctx, cancel := context.WithTimeout(r.Context(), readinessTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), startupTimeout)
 	defer cancel()
 	probe := r.Clone(ctx)
 	probe.URL.Path = p.path
@@ -110,7 +113,7 @@ func (p *Prober) poll(transport http.RoundTripper, r *http.Request) error {
 }
 
 // isStarting interprets the status of a probe. Other errors, such as those of a gateway that does not
-// forward /readyz, say nothing about the API server.
+// forward /livez, say nothing about the API server.
 func isStarting(status int, retries int) bool {
 	if status == http.StatusUnauthorized || status == http.StatusForbidden {
 		return retries < maxDeniedProbes

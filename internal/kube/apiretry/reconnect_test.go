@@ -50,7 +50,7 @@ func serveAfter(t *testing.T, address string, d time.Duration, rejections int32)
 	t.Helper()
 	requests := &atomic.Int32{}
 	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/readyz" && requests.Add(1) <= rejections {
+		if r.URL.Path != "/livez" && requests.Add(1) <= rejections {
 			w.WriteHeader(http.StatusForbidden)
 		}
 	})}
@@ -200,7 +200,7 @@ func TestWatchesShareRetriesDuringOutage(t *testing.T) {
 	})
 }
 
-// startingServer refuses connections until listening, and fails its readiness check until ready.
+// startingServer refuses connections until listening, and fails its health check until ready.
 type startingServer struct {
 	listening, ready time.Time
 	status           int
@@ -212,7 +212,7 @@ func (s *startingServer) RoundTrip(r *http.Request) (*http.Response, error) {
 	if time.Now().Before(s.listening) {
 		return nil, syscall.ECONNREFUSED
 	}
-	if r.URL.Path == "/clusters/hub/readyz" && time.Now().Before(s.ready) {
+	if r.URL.Path == "/clusters/hub/livez" && time.Now().Before(s.ready) {
 		s.probes.Add(1)
 		time.Sleep(s.latency)
 		return &http.Response{StatusCode: s.status, Body: http.NoBody}, nil
@@ -226,7 +226,7 @@ func TestWatchesWaitUntilServerIsReady(t *testing.T) {
 		startup, latency, wantWait time.Duration
 	}{
 		"slow start":   {status: http.StatusInternalServerError, startup: 20 * time.Second, wantWait: 20 * time.Second},
-		"never ready":  {status: http.StatusInternalServerError, startup: time.Hour, wantWait: readinessTimeout},
+		"never ready":  {status: http.StatusInternalServerError, startup: time.Hour, wantWait: startupTimeout},
 		"forbidden":    {status: http.StatusForbidden, startup: time.Hour, wantWait: 5 * time.Second},
 		"overloaded":   {status: http.StatusUnauthorized, latency: 5 * time.Second, startup: time.Minute, wantWait: time.Minute},
 		"unknown path": {status: http.StatusNotFound, startup: time.Hour},
