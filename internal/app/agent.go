@@ -142,7 +142,7 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 		Ingress: o.Ingress, NodePorts: o.NodePorts, Scheme: scheme, Logger: o.Logger,
 		TrafficMetricsObjects: o.TrafficMetricsObjects,
 	}
-	lock, err := leaderLock(tenant, v1alpha1.AgentLease)
+	lock, err := leaderLock(tenant, v1alpha1.AgentLease, o.LeaderElection)
 	if err != nil {
 		return err
 	}

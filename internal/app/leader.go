@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/version"
@@ -15,10 +16,16 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 )
 
+const minLeaseRequestTimeout = 5 * time.Second
+
 // leaderLock returns a leader election lock on a Lease in the system namespace. The lock records
 // the leader's Fairlead version and emits no events.
-func leaderLock(cfg *rest.Config, name string) (resourcelock.Interface, error) {
-	c, err := coordinationclient.NewForConfig(rest.AddUserAgent(rest.CopyConfig(cfg), "leader-election"))
+func leaderLock(cfg *rest.Config, name string, election LeaderElection) (resourcelock.Interface, error) {
+	cfg = rest.AddUserAgent(rest.CopyConfig(cfg), "leader-election")
+	// One hung request must neither block a candidate nor use up the leader's whole deadline.
+	cfg.Timeout = max(election.RenewDeadline/2, minLeaseRequestTimeout)
+
+	c, err := coordinationclient.NewForConfig(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("creating the leader election client: %w", err)
 	}

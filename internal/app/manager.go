@@ -87,11 +87,11 @@ func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) err
 	if len(o.Controllers) == 0 {
 		o.Controllers = hubmanager.ControllerNames()
 	}
-	lock, err := leaderLock(cfg, ManagerLease)
+	lock, err := leaderLock(cfg, ManagerLease, o.LeaderElection)
 	if err != nil {
 		return err
 	}
-	read, err := leaderLock(cfg, ManagerLease)
+	read, err := leaderLock(cfg, ManagerLease, o.LeaderElection)
 	if err != nil {
 		return err
 	}
