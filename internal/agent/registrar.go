@@ -42,20 +42,31 @@ type Registrar struct {
 
 // NewRegistrar returns a Registrar. It does not contact the API servers.
 func NewRegistrar(o Options) (*Registrar, error) {
-	live := client.Options{Scheme: o.Scheme}
-	var err error
-	if live.Mapper, err = newRESTMapper(nil, nil); err != nil {
+	mapper, err := newRESTMapper(nil, nil)
+	if err != nil {
 		return nil, err
 	}
-	c := &Registrar{namespace: o.HubNamespace, tenantName: o.TenantName, instance: o.Instance, log: o.Logger}
-	if c.tenant, err = client.New(apiretry.WithRetryAfter(o.Tenant), live); err != nil {
+	live := client.Options{Scheme: o.Scheme, Mapper: mapper}
+
+	tenant, err := client.New(apiretry.WithRetryAfter(o.Tenant), live)
+	if err != nil {
 		return nil, fmt.Errorf("creating tenant cluster client: %w", err)
 	}
-	c.hubProber = apiretry.NewProber(o.Hub)
-	if c.hub, err = client.New(c.hubProber.WithReconnect(apiretry.WithRetryAfter(o.Hub)), live); err != nil {
+	prober := apiretry.NewProber(o.Hub)
+	hub, err := client.New(prober.WithReconnect(apiretry.WithRetryAfter(o.Hub)), live)
+	if err != nil {
 		return nil, fmt.Errorf("creating hub client: %w", err)
 	}
-	return c, nil
+
+	return &Registrar{
+		tenant:     tenant,
+		hub:        hub,
+		hubProber:  prober,
+		namespace:  o.HubNamespace,
+		tenantName: o.TenantName,
+		instance:   o.Instance,
+		log:        o.Logger,
+	}, nil
 }
 
 // WaitReason returns the reason why registration is blocked, or "" if it is not.

@@ -49,7 +49,8 @@ func NewClient(cfg *rest.Config, scheme *runtime.Scheme, name string, watchError
 		c.groups[k.groupVersion] = nil
 	}
 	for gv := range c.groups {
-		if c.groups[gv], err = rest.RESTClientForConfigAndClient(groupConfig(cfg, gv, codecs), http); err != nil {
+		c.groups[gv], err = rest.RESTClientForConfigAndClient(groupConfig(cfg, gv, codecs), http)
+		if err != nil {
 			return nil, fmt.Errorf("creating hub client for %s: %w", gv, err)
 		}
 	}
