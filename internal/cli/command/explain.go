@@ -37,6 +37,7 @@ fails. The output includes only the objects that your kubeconfig has permission 
 		newExplainRouteCommand(),
 		newExplainHostnameCommand(),
 		newExplainGatewayCommand(),
+		newExplainListenerSetCommand(),
 		newExplainGatewayRouteCommand("an", inspect.KindHTTPRoute),
 		newExplainGatewayRouteCommand("a", inspect.KindGRPCRoute),
 		newExplainGatewayRouteCommand("a", inspect.KindTLSRoute),

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -37,6 +38,37 @@ conditions of the Gateway and its listeners.
 	}
 	o.add(c, "name of the Tenant that owns the Gateway"+tenantDefault)
 	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the Gateway in the tenant cluster")
+	return withUsageExitCode(c)
+}
+
+func newExplainListenerSetCommand() *cobra.Command {
+	o := tenantFlags{}
+	namespace := ""
+	c := &cobra.Command{
+		Use:   "listenerset NAME",
+		Short: "Diagnose a ListenerSet in a tenant cluster",
+		Long: `Show the conditions of a ListenerSet and its listeners, and check its Gateway. Pass --tenant-context,
+unless the ListenerSet is in the hub's own cluster.
+` + symbolLegend + exitCodes,
+		Example:           "  fairlead explain listenerset shop -n default --tenant-context prod-eu",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
+			key := types.NamespacedName{Namespace: namespace, Name: name}
+			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error {
+				return t.ReadListenerSet(ctx, key, objects)
+			})
+			if err != nil {
+				return explain.Explanation{}, err
+			}
+			if objects.ListenerSets == nil {
+				return explain.Explanation{}, errors.New("the ListenerSet is in the tenant cluster; pass --tenant-context, or use explain gateway")
+			}
+			return explain.ListenerSet(objects, hubNamespace, key), nil
+		}),
+	}
+	o.add(c, "name of the Tenant that owns the ListenerSet"+tenantDefault)
+	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the ListenerSet in the tenant cluster")
 	return withUsageExitCode(c)
 }
 

@@ -19,16 +19,34 @@ import (
 // Gateway diagnoses a Gateway in a tenant cluster. namespace is the Tenant's namespace in the hub.
 func Gateway(o *inspect.Objects, namespace string, key types.NamespacedName) Explanation {
 	e := newGatewayAPIExplanation(o, namespace, inspect.KindGateway, key)
-	if len(o.Gateways) == 0 {
-		e.Stages = append(e.Stages, unreadObjectStage(inspect.KindGateway, key, o.Gateways != nil))
-	} else {
-		e.Stages = append(e.Stages, gatewayStage(o.Gateways[0], key))
-		e.Stages = append(e.Stages, policyStages(o, targetsGateway(key))...)
-	}
-	e.Stages = append(e.Stages, tenantStage(o, namespace))
-	e.Stages = append(e.Stages, gatewayLoadBalancerStages(o, namespace, key)...)
+	e.Stages = gatewayStages(o, namespace, key)
 	e.conclude()
 	return e
+}
+
+// ListenerSet diagnoses a ListenerSet and its Gateway. The tenant cluster must have been read.
+func ListenerSet(o *inspect.Objects, namespace string, key types.NamespacedName) Explanation {
+	e := newGatewayAPIExplanation(o, namespace, inspect.KindListenerSet, key)
+	if len(o.ListenerSets) == 0 {
+		e.Stages = append(e.Stages, unreadObjectStage(inspect.KindListenerSet, key, true))
+	} else {
+		set := o.ListenerSets[0]
+		e.Stages = append(e.Stages, listenerSetStage(set, key))
+		e.Stages = append(e.Stages, gatewayStages(o, namespace, inspect.GatewayOf(set))...)
+	}
+	e.conclude()
+	return e
+}
+
+func gatewayStages(o *inspect.Objects, namespace string, key types.NamespacedName) (stages []output.Stage) {
+	if len(o.Gateways) == 0 {
+		stages = append(stages, unreadObjectStage(inspect.KindGateway, key, o.Gateways != nil))
+	} else {
+		stages = append(stages, gatewayStage(o.Gateways[0], key))
+		stages = append(stages, policyStages(o, targetsGateway(key))...)
+	}
+	stages = append(stages, tenantStage(o, namespace))
+	return append(stages, gatewayLoadBalancerStages(o, namespace, key)...)
 }
 
 func gatewayLoadBalancerStages(o *inspect.Objects, namespace string, key types.NamespacedName) []output.Stage {
@@ -147,20 +165,44 @@ func gatewayStage(g *gwv1.Gateway, key types.NamespacedName) output.Stage {
 	}
 	requireConditions(&s, g.Status.Conditions, g.Generation, string(gwv1.GatewayConditionAccepted), string(gwv1.GatewayConditionProgrammed))
 
-	kinds := []gwv1.ListenerConditionType{gwv1.ListenerConditionAccepted, gwv1.ListenerConditionResolvedRefs, gwv1.ListenerConditionProgrammed}
 	for _, listener := range g.Status.Listeners {
-		for _, kind := range kinds {
-			c := inspect.CurrentCondition(listener.Conditions, string(kind), g.Generation)
-			if c != nil && c.Status != metav1.ConditionTrue {
-				warnOfCondition(&s, "listener "+string(listener.Name), c)
-				break
-			}
-		}
+		warnOfListener(&s, listener.Name, listener.Conditions, g.Generation)
 	}
 	if s.State.IsFailing() {
 		s.Fix = describeInTenant(inspect.KindGateway, key)
 	}
 	return s
+}
+
+func listenerSetStage(set *gwv1.ListenerSet, key types.NamespacedName) output.Stage {
+	s := output.Stage{
+		Name:    "listeners",
+		State:   output.OK,
+		Message: fmt.Sprintf("%s for Gateway %s", output.Count(len(set.Spec.Listeners), "listener"), inspect.GatewayOf(set)),
+	}
+	requireConditions(&s, set.Status.Conditions, set.Generation,
+		string(gwv1.ListenerSetConditionAccepted), string(gwv1.ListenerSetConditionProgrammed))
+
+	for _, listener := range set.Status.Listeners {
+		warnOfListener(&s, listener.Name, listener.Conditions, set.Generation)
+	}
+	if s.State.IsFailing() {
+		s.Fix = "Check that spec.parentRef names a Gateway with Fairlead's GatewayClass, whose spec.allowedListeners " +
+			"includes this namespace. " + describeInTenant(inspect.KindListenerSet, key)
+	}
+	return s
+}
+
+// warnOfListener adds the first failing condition of a listener to s.
+func warnOfListener(s *output.Stage, name gwv1.SectionName, conditions []metav1.Condition, generation int64) {
+	kinds := []gwv1.ListenerConditionType{gwv1.ListenerConditionAccepted, gwv1.ListenerConditionResolvedRefs, gwv1.ListenerConditionProgrammed}
+	for _, kind := range kinds {
+		c := inspect.CurrentCondition(conditions, string(kind), generation)
+		if c != nil && c.Status != metav1.ConditionTrue {
+			warnOfCondition(s, "listener "+string(name), c)
+			return
+		}
+	}
 }
 
 // routeParentStages returns a stage for each parent of r that Fairlead serves.

@@ -45,9 +45,20 @@ func TestGatewayAPIStagesFollowConditions(t *testing.T) {
 			{ControllerName: "example.com/other"},
 			{ControllerName: v1alpha1.GatewayController, Conditions: c.conditions},
 		}
-		o := &inspect.Objects{Gateways: []*gwv1.Gateway{g}, GatewayRoutes: []*inspect.GatewayRoute{r}}
+		set := &gwv1.ListenerSet{}
+		set.Status.Conditions = c.conditions
+		set.Status.Listeners = []gwv1.ListenerEntryStatus{{Name: "http", Conditions: c.conditions}}
+		o := &inspect.Objects{
+			Gateways:      []*gwv1.Gateway{g},
+			ListenerSets:  []*gwv1.ListenerSet{set},
+			GatewayRoutes: []*inspect.GatewayRoute{r},
+		}
 
-		for _, e := range []Explanation{Gateway(o, "prod-eu", key), GatewayRoute(o, "prod-eu", inspect.KindHTTPRoute, key)} {
+		for _, e := range []Explanation{
+			Gateway(o, "prod-eu", key),
+			ListenerSet(o, "prod-eu", key),
+			GatewayRoute(o, "prod-eu", inspect.KindHTTPRoute, key),
+		} {
 			if got := e.Stages[0].State; got != c.want {
 				t.Errorf("%s, %s: got state %v, want %v", name, e.Kind, got, c.want)
 			}
@@ -144,5 +155,19 @@ func TestRouteOnTwoListenersNamesItsHostOnceAndEachPort(t *testing.T) {
 		if got := stage.Evidence[i].Text; !strings.HasPrefix(got, want) {
 			t.Errorf("got the rule %q, want it to start with %q", got, want)
 		}
+	}
+}
+
+func TestListenerSetChecksItsGatewayInAnotherNamespace(t *testing.T) {
+	set := &gwv1.ListenerSet{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}}
+	set.Spec.ParentRef = gwv1.ParentGatewayReference{Namespace: new(gwv1.Namespace("infra")), Name: "edge"}
+	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "prod-eu", Name: "edge-1"}}
+	l.Annotations = map[string]string{v1alpha1.AnnotationOrigin: "Gateway/infra/edge"}
+	o := &inspect.Objects{ListenerSets: []*gwv1.ListenerSet{set}, LoadBalancers: []*clusterv1.LoadBalancer{l}}
+
+	stages := ListenerSet(o, "prod-eu", types.NamespacedName{Namespace: "shop", Name: "web"}).Stages
+
+	if !slices.ContainsFunc(stages, func(s output.Stage) bool { return s.Name == "class" }) {
+		t.Errorf("got stages %+v, want those of the Gateway's LoadBalancer", stages)
 	}
 }

@@ -12,8 +12,8 @@ import (
 
 // Explanation is the output of the explain commands.
 type Explanation struct {
-	// Kind is Service, Ingress, Gateway, HTTPRoute, GRPCRoute, TLSRoute, TCPRoute, UDPRoute, Hostname,
-	// LoadBalancer, Route, Node, Address or Proxy.
+	// Kind is Service, Ingress, Gateway, ListenerSet, HTTPRoute, GRPCRoute, TLSRoute, TCPRoute, UDPRoute,
+	// Hostname, LoadBalancer, Route, Node, Address or Proxy.
 	Kind    string `json:"kind"`
 	Subject string `json:"subject"`
 	// Served is true if none of the Stages has the state Broken or Waiting.

@@ -14,12 +14,13 @@ import (
 
 // Kinds of Gateway API that can be explained.
 const (
-	KindGateway   = "Gateway"
-	KindHTTPRoute = "HTTPRoute"
-	KindGRPCRoute = "GRPCRoute"
-	KindTLSRoute  = "TLSRoute"
-	KindTCPRoute  = "TCPRoute"
-	KindUDPRoute  = "UDPRoute"
+	KindGateway     = "Gateway"
+	KindListenerSet = "ListenerSet"
+	KindHTTPRoute   = "HTTPRoute"
+	KindGRPCRoute   = "GRPCRoute"
+	KindTLSRoute    = "TLSRoute"
+	KindTCPRoute    = "TCPRoute"
+	KindUDPRoute    = "UDPRoute"
 )
 
 // GatewayRoute holds the fields that all route kinds of Gateway API have.
@@ -37,6 +38,26 @@ func (t *Tenant) ReadGateway(ctx context.Context, key types.NamespacedName, o *O
 		return err
 	}
 	return t.readRoutePolicies(ctx, sets.New(key.Namespace), o)
+}
+
+// ReadListenerSet adds a ListenerSet, and what ReadGateway reads for its Gateway, to o. A missing
+// object is not an error.
+func (t *Tenant) ReadListenerSet(ctx context.Context, key types.NamespacedName, o *Objects) (err error) {
+	o.ListenerSets, err = readGatewayAPI[gwv1.ListenerSet](ctx, t, KindListenerSet, key)
+	if len(o.ListenerSets) == 0 {
+		return err
+	}
+	return t.ReadGateway(ctx, GatewayOf(o.ListenerSets[0]), o)
+}
+
+// GatewayOf returns the key of the Gateway to which a ListenerSet refers.
+func GatewayOf(set *gwv1.ListenerSet) types.NamespacedName {
+	parent := set.Spec.ParentRef
+	key := types.NamespacedName{Namespace: set.Namespace, Name: string(parent.Name)}
+	if parent.Namespace != nil {
+		key.Namespace = string(*parent.Namespace)
+	}
+	return key
 }
 
 // ReadGatewayRoute adds a route and the RoutePolicies that may concern it to o.

@@ -44,8 +44,10 @@ type Objects struct {
 	Services []*corev1.Service
 	// Ingresses holds the Ingress being explained. It is nil if the tenant cluster was not queried.
 	Ingresses []*networkingv1.Ingress
-	// Gateways and GatewayRoutes hold the object being explained. They are nil if the tenant cluster was not queried.
+	// Gateways, ListenerSets and GatewayRoutes hold the object being explained. They are nil if the
+	// tenant cluster was not queried.
 	Gateways      []*gwv1.Gateway
+	ListenerSets  []*gwv1.ListenerSet
 	GatewayRoutes []*GatewayRoute
 	// RoutePolicies holds those in the namespaces of that object and its parents. UnreadPolicyNamespaces
 	// names the namespaces in which the user may not list them.
