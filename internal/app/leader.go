@@ -22,9 +22,6 @@ const minLeaseRequestTimeout = 5 * time.Second
 // the leader's Fairlead version and emits no events.
 func leaderLock(cfg *rest.Config, name string, election LeaderElection) (resourcelock.Interface, error) {
 	cfg = rest.AddUserAgent(rest.CopyConfig(cfg), "leader-election")
-	// One hung request must neither block a candidate nor use up the leader's whole deadline.
-	cfg.Timeout = max(election.RenewDeadline/2, minLeaseRequestTimeout)
-
 	c, err := coordinationclient.NewForConfig(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("creating the leader election client: %w", err)
@@ -33,11 +30,38 @@ func leaderLock(cfg *rest.Config, name string, election LeaderElection) (resourc
 	if err != nil {
 		return nil, fmt.Errorf("getting the hostname: %w", err)
 	}
-	return &resourcelock.LeaseLock{
+
+	lock := &resourcelock.LeaseLock{
 		LeaseMeta:  metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: name},
 		Client:     versionedClient{c},
 		LockConfig: resourcelock.ResourceLockConfig{Identity: host + "_" + string(uuid.NewUUID())},
-	}, nil
+	}
+	return timeoutLock{Interface: lock, timeout: max(election.RenewDeadline/2, minLeaseRequestTimeout)}, nil
+}
+
+// timeoutLock keeps one hung request from blocking a candidate, or from using up the leader's whole
+// deadline. With rest.Config.Timeout, the API server would queue a request for only a quarter of that time.
+type timeoutLock struct {
+	resourcelock.Interface
+	timeout time.Duration
+}
+
+func (l timeoutLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, l.timeout)
+	defer cancel()
+	return l.Interface.Get(ctx)
+}
+
+func (l timeoutLock) Create(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
+	ctx, cancel := context.WithTimeout(ctx, l.timeout)
+	defer cancel()
+	return l.Interface.Create(ctx, record)
+}
+
+func (l timeoutLock) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
+	ctx, cancel := context.WithTimeout(ctx, l.timeout)
+	defer cancel()
+	return l.Interface.Update(ctx, record)
 }
 
 // versionedClient adds the Fairlead version as an annotation to every Lease that it writes.
