@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -27,11 +26,11 @@ import (
 const (
 	leasePeriod = 60 * time.Second
 	leaseRetry  = 5 * time.Second
-	// requestTimeout limits each step of a registration or a renewal. After renewals have timed out, their
-	// timeout and the pause between them grow up to maxRenewalTimeout. A fleet that kept abandoning and
-	// repeating its requests would otherwise keep a slow hub overloaded.
-	requestTimeout    = 5 * time.Second
-	maxRenewalTimeout = 30 * time.Second
+	// requestTimeout limits each step of a registration.
+	requestTimeout = 5 * time.Second
+	// renewalTimeout limits each step of a renewal. It exceeds the 15 s for which the API server queues a
+	// request, because a fleet that abandons and repeats its requests keeps a slow hub overloaded.
+	renewalTimeout = 30 * time.Second
 )
 
 // leaseRenewer renews the agent's Lease in the hub. Before each renewal it checks whether either
@@ -56,22 +55,21 @@ type leaseRenewer struct {
 
 // Start renews the Lease until ctx is done. It returns an error if the agent must restart.
 func (l *leaseRenewer) Start(ctx context.Context) error {
-	timeouts := 0
-	for {
-		sessionErr, err := l.renew(ctx, backoff.Exponential(requestTimeout, maxRenewalTimeout, timeouts))
+	for l.registrar.hubProber.WaitWhileStarting(ctx) == nil {
+		select {
+		case <-l.trigger: // This renewal also serves the reconnection that it has waited for.
+		default:
+		}
+
+		sessionErr, err := l.renew(ctx)
 		if sessionErr != nil && ctx.Err() == nil {
 			return sessionErr
 		}
 
-		if errors.Is(err, context.DeadlineExceeded) {
-			timeouts++
-		} else {
-			timeouts = 0
-		}
 		wait := backoff.Jitter(leasePeriod, 0.8, 1)
 		if err != nil {
 			l.log.Warn("failed to renew the agent's Lease in the hub", "namespace", l.registrar.namespace, "err", err)
-			wait = backoff.Jitter(backoff.Exponential(leaseRetry, maxRenewalTimeout, timeouts-1), 0.5, 1.5)
+			wait = backoff.Jitter(leaseRetry, 0.5, 1.5)
 		}
 
 		select {
@@ -81,6 +79,7 @@ func (l *leaseRenewer) Start(ctx context.Context) error {
 			return nil
 		}
 	}
+	return nil
 }
 
 func (l *leaseRenewer) renewNow() {
@@ -88,9 +87,9 @@ func (l *leaseRenewer) renewNow() {
 }
 
 // renew renews the Lease. sessionErr means that the agent must restart, for example because the hub
-// was restored from a backup. err is a failure that can be retried. The timeout applies to each step.
-func (l *leaseRenewer) renew(ctx context.Context, timeout time.Duration) (sessionErr, err error) {
-	s, err := l.registrar.resumeLookup(ctx, &identityLookup{}, timeout)
+// was restored from a backup. err is a failure that can be retried.
+func (l *leaseRenewer) renew(ctx context.Context) (sessionErr, err error) {
+	s, err := l.registrar.resumeLookup(ctx, &identityLookup{}, renewalTimeout)
 	if err != nil && s.clusterUID != "" {
 		return nil, err
 	}
@@ -103,17 +102,17 @@ func (l *leaseRenewer) renew(ctx context.Context, timeout time.Duration) (sessio
 	if err != nil {
 		return nil, err
 	}
-	if sessionErr, err := l.checkObjectRollback(ctx, known, timeout); sessionErr != nil || err != nil {
+	if sessionErr, err := l.checkObjectRollback(ctx, known); sessionErr != nil || err != nil {
 		return sessionErr, err
 	}
-	current, err := l.registrar.getLease(ctx, timeout)
+	current, err := l.registrar.getLease(ctx, renewalTimeout)
 	if err != nil {
 		return nil, err
 	}
 	if sessionErr := l.checkLeaseRollback(current); sessionErr != nil {
 		return sessionErr, nil
 	}
-	renewed, err := l.registrar.renewLease(ctx, l.session.clusterUID, l.session.syncedEpoch.Load(), timeout)
+	renewed, err := l.registrar.renewLease(ctx, l.session.clusterUID, l.session.syncedEpoch.Load(), renewalTimeout)
 	l.metrics.RecordWrite(syncer.Hub, "lease", err)
 	if err != nil {
 		return nil, err
@@ -140,8 +139,8 @@ func (l *leaseRenewer) checkLeaseRollback(current *coordinationv1.Lease) error {
 // checkObjectRollback detects a restore of the hub from a backup: it returns errHubRestored if an
 // object in the agent's cache is missing or older in the hub. A concurrent deletion looks the same,
 // and only causes a harmless restart of the agent.
-func (l *leaseRenewer) checkObjectRollback(ctx context.Context, known []client.Object, timeout time.Duration) (sessionErr, err error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+func (l *leaseRenewer) checkObjectRollback(ctx context.Context, known []client.Object) (sessionErr, err error) {
+	ctx, cancel := context.WithTimeout(ctx, renewalTimeout)
 	defer cancel()
 	for _, k := range known {
 		if l.verified[k.GetUID()] == k.GetResourceVersion() {
@@ -224,14 +223,17 @@ func recordRejectedCluster(ctx context.Context, hub client.Client, namespace, cl
 // during which it may have been restored or replaced.
 func onReconnect(cfg *rest.Config, notify func()) *rest.Config {
 	cfg = rest.CopyConfig(cfg)
-	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return &reconnectTransport{next: rt, notify: notify} })
+	unreachable := &atomic.Bool{} // All clients share it, so that an outage is reported once.
+	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper {
+		return &reconnectTransport{next: rt, notify: notify, unreachable: unreachable}
+	})
 	return cfg
 }
 
 type reconnectTransport struct {
 	next        http.RoundTripper
 	notify      func()
-	unreachable atomic.Bool
+	unreachable *atomic.Bool
 }
 
 // WrappedRoundTripper gives client-go access to the underlying transport.

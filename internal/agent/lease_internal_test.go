@@ -11,9 +11,11 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
@@ -41,7 +43,7 @@ func TestLeaseRenewalReadsOnlyChangedObjects(t *testing.T) {
 	}
 
 	for range 3 {
-		if err := errors.Join(l.renew(t.Context(), requestTimeout)); err != nil {
+		if err := errors.Join(l.renew(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -50,7 +52,7 @@ func TestLeaseRenewalReadsOnlyChangedObjects(t *testing.T) {
 	}
 
 	cached.ResourceVersion = "6"
-	if sessionErr, err := l.renew(t.Context(), requestTimeout); !errors.Is(sessionErr, errHubRestored) {
+	if sessionErr, err := l.renew(t.Context()); !errors.Is(sessionErr, errHubRestored) {
 		t.Errorf("got %v and %v after the hub lost a change, want errHubRestored", sessionErr, err)
 	}
 }
@@ -74,21 +76,27 @@ func TestLeaseRenewalWaitsForSlowHub(t *testing.T) {
 		return c.Get(ctx, key, o)
 	}
 	l := &leaseRenewer{
-		registrar: &Registrar{tenant: api, hub: interceptor.NewClient(api, interceptor.Funcs{Get: slowly}), namespace: "t", tenantName: "t"},
-		session:   &Session{identity: identity{clusterUID: "cluster"}},
-		log:       slog.New(slog.DiscardHandler),
-		metrics:   syncer.NewMetrics("t"),
-		newest:    func(context.Context) ([]client.Object, error) { return nil, nil },
+		registrar: &Registrar{
+			tenant:     api,
+			hub:        interceptor.NewClient(api, interceptor.Funcs{Get: slowly}),
+			hubProber:  apiretry.NewProber(&rest.Config{}),
+			namespace:  "t",
+			tenantName: "t",
+		},
+		session: &Session{identity: identity{clusterUID: "cluster"}},
+		log:     slog.New(slog.DiscardHandler),
+		metrics: syncer.NewMetrics("t"),
+		newest:  func(context.Context) ([]client.Object, error) { return nil, nil },
 	}
 
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), 2*leasePeriod+10*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), leasePeriod)
 		defer cancel()
 		if err := l.Start(ctx); err != nil {
 			t.Fatal(err)
 		}
 	})
-	if l.lastRenewal.IsZero() || abandoned > 3 {
-		t.Errorf("got the renewal time %v after %d abandoned requests, want a renewal after at most 3", l.lastRenewal, abandoned)
+	if l.lastRenewal.IsZero() || abandoned > 0 {
+		t.Errorf("got the renewal time %v after %d abandoned requests, want a renewal at the first attempt", l.lastRenewal, abandoned)
 	}
 }

@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/backoff"
+	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/rest"
 )
 
 const (
 	// startupTimeout limits the wait for an API server that responds. It may serve requests although
 	// one of its checks keeps failing.
-	startupTimeout = 2 * time.Minute
+	startupTimeout = 5 * time.Minute
 	// maxDeniedProbes allows for an API server that has not loaded its ServiceAccounts and roles yet. Unlike
 	// a deadline, a count gives a slow API server more time than a gateway that always denies /livez.
 	maxDeniedProbes = 5
@@ -45,7 +46,8 @@ func NewProber(cfg *rest.Config) *Prober {
 	return &Prober{path: path.Join("/", prefix, "livez"), turn: make(chan struct{}, 1)}
 }
 
-func (p *Prober) waitWhileStarting(ctx context.Context) error {
+// WaitWhileStarting blocks while the API server is known to be starting. It fails if ctx is done first.
+func (p *Prober) WaitWhileStarting(ctx context.Context) error {
 	started := p.started.Load()
 	if started == nil {
 		return nil
@@ -82,8 +84,8 @@ func (p *Prober) await(transport http.RoundTripper, r *http.Request) bool {
 	return true
 }
 
-// poll returns nil when the API server has started or startupTimeout has passed, and an error as soon as
-// a probe gets no response. The probes have the credentials of r.
+// poll returns nil when the API server has started or startupTimeout has passed, and an error if it is
+// unreachable. The probes have the credentials of r.
 func (p *Prober) poll(transport http.RoundTripper, r *http.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), startupTimeout)
 	defer cancel()
@@ -93,23 +95,32 @@ func (p *Prober) poll(transport http.RoundTripper, r *http.Request) error {
 
 	for retries := 0; ctx.Err() == nil; retries++ {
 		sent := time.Now()
-		res, err := transport.RoundTrip(probe)
-		if err != nil && ctx.Err() != nil {
-			break
-		}
-		if err != nil {
+		status, err := statusOf(transport, probe)
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case retries > 0 && utilnet.IsTimeout(err):
+			// It has responded before, and is now too busy for a TLS handshake.
+		case err != nil:
 			return err
+		case !isStarting(status, retries):
+			return nil
 		}
-		_, _ = io.Copy(io.Discard, res.Body) // Keep the connection.
-		_ = res.Body.Close()
 
-		if !isStarting(res.StatusCode, retries) {
-			break
-		}
 		p.started.Store(new(ctx.Done()))
 		pause(probe, startupDelay(retries, time.Since(sent)))
 	}
 	return nil
+}
+
+func statusOf(transport http.RoundTripper, r *http.Request) (int, error) {
+	res, err := transport.RoundTrip(r)
+	if err != nil {
+		return 0, err
+	}
+	defer res.Body.Close()
+	_, _ = io.Copy(io.Discard, res.Body) // Keep the connection.
+	return res.StatusCode, nil
 }
 
 // isStarting interprets the status of a probe. Other errors, such as those of a gateway that does not

@@ -49,7 +49,7 @@ type reconnectTransport struct {
 func (p *reconnectTransport) WrappedRoundTripper() http.RoundTripper { return p.next }
 
 func (p *reconnectTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if err := p.prober.waitWhileStarting(r.Context()); err != nil {
+	if err := p.prober.WaitWhileStarting(r.Context()); err != nil {
 		if r.Body != nil {
 			_ = r.Body.Close() // A RoundTripper must close the request body, even on errors.
 		}
@@ -121,6 +121,7 @@ func isUnreachable(r *http.Request, err error) bool {
 		return false
 	}
 	return utilnet.IsConnectionRefused(err) || utilnet.IsConnectionReset(err) || utilnet.IsTimeout(err) ||
+		utilnet.IsProbableEOF(err) || utilnet.IsHTTP2ConnectionLost(err) ||
 		errors.Is(err, io.EOF) || errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH)
 }
 

@@ -205,7 +205,9 @@ type startingServer struct {
 	listening, ready time.Time
 	status           int
 	latency          time.Duration
-	probes           atomic.Int32
+	// isOverloaded makes the probes after the first one time out.
+	isOverloaded bool
+	probes       atomic.Int32
 }
 
 func (s *startingServer) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -213,8 +215,11 @@ func (s *startingServer) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, syscall.ECONNREFUSED
 	}
 	if r.URL.Path == "/clusters/hub/livez" && time.Now().Before(s.ready) {
-		s.probes.Add(1)
+		count := s.probes.Add(1)
 		time.Sleep(s.latency)
+		if s.isOverloaded && count > 1 {
+			return nil, syscall.ETIMEDOUT
+		}
 		return &http.Response{StatusCode: s.status, Body: http.NoBody}, nil
 	}
 	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
@@ -249,8 +254,8 @@ func TestWatchesWaitUntilServerIsReady(t *testing.T) {
 				}
 				watches.Wait()
 
-				if n := server.probes.Load(); n > 20 {
-					t.Errorf("got %d failed probes, want at most 20", n)
+				if n := server.probes.Load(); n > 36 {
+					t.Errorf("got %d failed probes, want at most 36", n)
 				}
 			})
 		})
@@ -260,9 +265,10 @@ func TestWatchesWaitUntilServerIsReady(t *testing.T) {
 func TestWriteWaitsWhileServerIsStarting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := &startingServer{
-			listening: time.Now().Add(time.Second),
-			ready:     time.Now().Add(time.Minute),
-			status:    http.StatusInternalServerError,
+			listening:    time.Now().Add(time.Second),
+			ready:        time.Now().Add(time.Minute),
+			status:       http.StatusInternalServerError,
+			isOverloaded: true,
 		}
 		config := &rest.Config{Host: "https://hub.example/clusters/hub"}
 		prober := NewProber(config)

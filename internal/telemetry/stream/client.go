@@ -89,28 +89,12 @@ func (c *Client) Logs(ctx context.Context, object telemetry.Selector, filter tel
 // Run opens a stream, and calls handle for each message until ctx is done or an error occurs. It
 // never returns nil.
 func (c *Client) Run(ctx context.Context, request Request, handle func(*Conn, Message) error) error {
-	access, err := c.endpoint.accessFor(request)
+	started := time.Now()
+	conn, audience, err := c.open(ctx, request)
 	if err != nil {
-		return err
-	}
-	conn, err := c.dial(ctx, dialAttempts(request.Type))
-	if err != nil {
-		return err
+		return &openError{error: err, elapsed: time.Since(started)}
 	}
 	defer conn.socket.CloseNow()
-
-	greeting, err := conn.receive(ctx, handshakeTimeout, decodeFromServer)
-	if err != nil {
-		return err
-	}
-	audience := access.audienceWith(greeting.Nonce)
-	token, err := c.requestToken(ctx, audience)
-	if err != nil {
-		return err
-	}
-	if err := conn.Send(ctx, Message{Request: &request, Token: token}); err != nil {
-		return err
-	}
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -126,6 +110,45 @@ func (c *Client) Run(ctx context.Context, request Request, handle func(*Conn, Me
 			return err
 		}
 	}
+}
+
+// openError is a failure before the server has received the request.
+type openError struct {
+	error
+	elapsed time.Duration
+}
+
+func (e *openError) Unwrap() error { return e.error }
+
+// open sends the request on a new connection. audience is that of the connection's tokens.
+func (c *Client) open(ctx context.Context, request Request) (_ *Conn, audience string, err error) {
+	access, err := c.endpoint.accessFor(request)
+	if err != nil {
+		return nil, "", err
+	}
+	conn, err := c.dial(ctx, dialAttempts(request.Type))
+	if err != nil {
+		return nil, "", err
+	}
+	defer func() {
+		if err != nil {
+			_ = conn.socket.CloseNow() // The first error matters.
+		}
+	}()
+
+	greeting, err := conn.receive(ctx, handshakeTimeout, decodeFromServer)
+	if err != nil {
+		return nil, "", err
+	}
+	audience = access.audienceWith(greeting.Nonce)
+	token, err := c.requestToken(ctx, audience)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := conn.Send(ctx, Message{Request: &request, Token: token}); err != nil {
+		return nil, "", err
+	}
+	return conn, audience, nil
 }
 
 // renewTokens tries twice within the lifetime of a token. If both attempts fail, the server ends the stream.
@@ -245,18 +268,25 @@ func KeepOpen(ctx context.Context, log *slog.Logger, run func(context.Context) e
 	const (
 		minPause = time.Second
 		maxPause = 20 * time.Second
+		// A slow failure means that the hub is overloaded, and its other work matters more than metrics.
+		latencyFactor    = 6
+		maxOverloadPause = time.Minute
 	)
 	for failures := 0; ; failures++ {
 		started := time.Now()
 		err := run(ctx)
-		if time.Since(started) > maxPause {
+
+		var overloadPause time.Duration
+		if failed, ok := errors.AsType[*openError](err); ok {
+			overloadPause = min(latencyFactor*failed.elapsed, maxOverloadPause)
+		} else if time.Since(started) > maxPause {
 			failures = 0
 		}
 		if failures == 0 && ctx.Err() == nil {
 			log.Info("failed to exchange traffic metrics with the manager; retrying", "err", err)
 		}
 
-		pause := backoff.Exponential(minPause, maxPause, failures)
+		pause := max(backoff.Exponential(minPause, maxPause, failures), overloadPause)
 		if !backoff.Sleep(ctx, backoff.Jitter(pause, 0.5, 1.5)) {
 			return
 		}
