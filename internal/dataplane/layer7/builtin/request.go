@@ -137,6 +137,10 @@ func (s *Server) serve(t *table, w http.ResponseWriter, r *http.Request) {
 	if own.status == http.StatusPermanentRedirect {
 		w.Header().Set("Location", "https://"+hostname(r)+r.URL.RequestURI())
 	}
+	if own.status == http.StatusNotFound && t.host(hostname(r)) == nil {
+		// The host may have moved, and clients resolve its name only for a new connection.
+		w.Header().Set("Connection", "close")
+	}
 	if own.status != 0 {
 		x.send(own)
 		return

@@ -22,6 +22,10 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
+// maxClientConnectionAge is when Envoy asks a client to reconnect. Requests in progress continue. A busy
+// client would otherwise never resolve its host again, and keep getting status 404 after the host has moved.
+const maxClientConnectionAge = 10 * time.Minute
+
 // chainPrefix returns the start of a chain's name. The hosts of a shared table need only one chain for
 // each certificate.
 func (l *listener) chainPrefix(h *lb.Host) string {
@@ -147,12 +151,18 @@ func (l *listener) connectionManager(table, statPrefix string, extensions ...*co
 		ServerHeaderTransformation: hcmv3.HttpConnectionManager_APPEND_IF_ABSENT,
 		ServerName:                 "fairlead",
 
-		MaxRequestHeadersKb:       wrapperspb.UInt32(layer7.MaxHeaderBytes >> 10),
-		RequestHeadersTimeout:     durationpb.New(layer7.HandshakeTimeout),
-		StreamIdleTimeout:         durationpb.New(lb.DefaultRequestIdleTimeout),
-		CommonHttpProtocolOptions: &corev3.HttpProtocolOptions{IdleTimeout: durationpb.New(5 * time.Minute)},
-		HttpProtocolOptions:       &corev3.Http1ProtocolOptions{AcceptHttp_10: true},
-		Http2ProtocolOptions:      http2Options(),
+		MaxRequestHeadersKb:   wrapperspb.UInt32(layer7.MaxHeaderBytes >> 10),
+		RequestHeadersTimeout: durationpb.New(layer7.HandshakeTimeout),
+		StreamIdleTimeout:     durationpb.New(lb.DefaultRequestIdleTimeout),
+		HttpProtocolOptions:   &corev3.Http1ProtocolOptions{AcceptHttp_10: true},
+		Http2ProtocolOptions:  http2Options(),
+
+		CommonHttpProtocolOptions: &corev3.HttpProtocolOptions{
+			IdleTimeout:           durationpb.New(5 * time.Minute),
+			MaxConnectionDuration: durationpb.New(maxClientConnectionAge),
+		},
+		// Close an HTTP/1 connection only after a response that says so.
+		Http1SafeMaxConnectionDuration: true,
 	}
 	hcm.EarlyHeaderMutationExtensions = append(removeForgedHeaders(), markLongPaths(), disguiseUpgrades(), listRetryConditions())
 	hcm.HttpProtocolOptions.AllowCustomMethods = true

@@ -194,6 +194,7 @@ filters:
           sharing_name: route
     common_http_protocol_options:
       idle_timeout: 300s
+      max_connection_duration: 600s
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -332,6 +333,7 @@ filters:
         ignore_case: true
       - contains: tls/
         ignore_case: true
+    http1_safe_max_connection_duration: true
     http2_protocol_options:
       initial_connection_window_size: 1048576
       initial_stream_window_size: 262144
@@ -550,6 +552,7 @@ filters:
           sharing_name: route
     common_http_protocol_options:
       idle_timeout: 300s
+      max_connection_duration: 600s
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -688,6 +691,7 @@ filters:
         ignore_case: true
       - contains: tls/
         ignore_case: true
+    http1_safe_max_connection_duration: true
     http2_protocol_options:
       initial_connection_window_size: 1048576
       initial_stream_window_size: 262144
@@ -907,6 +911,7 @@ filters:
           sharing_name: route
     common_http_protocol_options:
       idle_timeout: 300s
+      max_connection_duration: 600s
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -1045,6 +1050,7 @@ filters:
         ignore_case: true
       - contains: tls/
         ignore_case: true
+    http1_safe_max_connection_duration: true
     http2_protocol_options:
       initial_connection_window_size: 1048576
       initial_stream_window_size: 262144

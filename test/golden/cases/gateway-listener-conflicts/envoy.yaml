@@ -95,6 +95,7 @@ filter_chains:
             sharing_name: route
       common_http_protocol_options:
         idle_timeout: 300s
+        max_connection_duration: 600s
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -233,6 +234,7 @@ filter_chains:
           ignore_case: true
         - contains: tls/
           ignore_case: true
+      http1_safe_max_connection_duration: true
       http2_protocol_options:
         initial_connection_window_size: 1048576
         initial_stream_window_size: 262144
@@ -445,6 +447,7 @@ filter_chains:
             sharing_name: route
       common_http_protocol_options:
         idle_timeout: 300s
+        max_connection_duration: 600s
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -583,6 +586,7 @@ filter_chains:
           ignore_case: true
         - contains: tls/
           ignore_case: true
+      http1_safe_max_connection_duration: true
       http2_protocol_options:
         initial_connection_window_size: 1048576
         initial_stream_window_size: 262144
@@ -795,6 +799,7 @@ filter_chains:
             sharing_name: route
       common_http_protocol_options:
         idle_timeout: 300s
+        max_connection_duration: 600s
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -933,6 +938,7 @@ filter_chains:
           ignore_case: true
         - contains: tls/
           ignore_case: true
+      http1_safe_max_connection_duration: true
       http2_protocol_options:
         initial_connection_window_size: 1048576
         initial_stream_window_size: 262144

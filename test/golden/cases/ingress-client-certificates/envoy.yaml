@@ -160,6 +160,7 @@ filter_chains:
             sharing_name: route
       common_http_protocol_options:
         idle_timeout: 300s
+        max_connection_duration: 600s
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -298,6 +299,7 @@ filter_chains:
           ignore_case: true
         - contains: tls/
           ignore_case: true
+      http1_safe_max_connection_duration: true
       http2_protocol_options:
         initial_connection_window_size: 1048576
         initial_stream_window_size: 262144
@@ -505,6 +507,7 @@ filters:
           sharing_name: route
     common_http_protocol_options:
       idle_timeout: 300s
+      max_connection_duration: 600s
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -643,6 +646,7 @@ filters:
         ignore_case: true
       - contains: tls/
         ignore_case: true
+    http1_safe_max_connection_duration: true
     http2_protocol_options:
       initial_connection_window_size: 1048576
       initial_stream_window_size: 262144
@@ -857,6 +861,7 @@ filters:
           sharing_name: route
     common_http_protocol_options:
       idle_timeout: 300s
+      max_connection_duration: 600s
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -995,6 +1000,7 @@ filters:
         ignore_case: true
       - contains: tls/
         ignore_case: true
+    http1_safe_max_connection_duration: true
     http2_protocol_options:
       initial_connection_window_size: 1048576
       initial_stream_window_size: 262144
@@ -1209,6 +1215,7 @@ filters:
           sharing_name: route
     common_http_protocol_options:
       idle_timeout: 300s
+      max_connection_duration: 600s
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -1372,6 +1379,7 @@ filters:
         ignore_case: true
       - contains: tls/
         ignore_case: true
+    http1_safe_max_connection_duration: true
     http2_protocol_options:
       initial_connection_window_size: 1048576
       initial_stream_window_size: 262144

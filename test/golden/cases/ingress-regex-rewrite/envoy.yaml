@@ -121,6 +121,7 @@ filter_chains:
             sharing_name: route
       common_http_protocol_options:
         idle_timeout: 300s
+        max_connection_duration: 600s
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -259,6 +260,7 @@ filter_chains:
           ignore_case: true
         - contains: tls/
           ignore_case: true
+      http1_safe_max_connection_duration: true
       http2_protocol_options:
         initial_connection_window_size: 1048576
         initial_stream_window_size: 262144

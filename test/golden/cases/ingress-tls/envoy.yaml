@@ -194,6 +194,7 @@ filter_chains:
             sharing_name: route
       common_http_protocol_options:
         idle_timeout: 300s
+        max_connection_duration: 600s
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -332,6 +333,7 @@ filter_chains:
           ignore_case: true
         - contains: tls/
           ignore_case: true
+      http1_safe_max_connection_duration: true
       http2_protocol_options:
         initial_connection_window_size: 1048576
         initial_stream_window_size: 262144
@@ -539,6 +541,7 @@ filters:
           sharing_name: route
     common_http_protocol_options:
       idle_timeout: 300s
+      max_connection_duration: 600s
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -677,6 +680,7 @@ filters:
         ignore_case: true
       - contains: tls/
         ignore_case: true
+    http1_safe_max_connection_duration: true
     http2_protocol_options:
       initial_connection_window_size: 1048576
       initial_stream_window_size: 262144
@@ -891,6 +895,7 @@ filters:
           sharing_name: route
     common_http_protocol_options:
       idle_timeout: 300s
+      max_connection_duration: 600s
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -1029,6 +1034,7 @@ filters:
         ignore_case: true
       - contains: tls/
         ignore_case: true
+    http1_safe_max_connection_duration: true
     http2_protocol_options:
       initial_connection_window_size: 1048576
       initial_stream_window_size: 262144
@@ -1243,6 +1249,7 @@ filters:
           sharing_name: route
     common_http_protocol_options:
       idle_timeout: 300s
+      max_connection_duration: 600s
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -1381,6 +1388,7 @@ filters:
         ignore_case: true
       - contains: tls/
         ignore_case: true
+    http1_safe_max_connection_duration: true
     http2_protocol_options:
       initial_connection_window_size: 1048576
       initial_stream_window_size: 262144
@@ -1595,6 +1603,7 @@ filters:
           sharing_name: route
     common_http_protocol_options:
       idle_timeout: 300s
+      max_connection_duration: 600s
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -1733,6 +1742,7 @@ filters:
         ignore_case: true
       - contains: tls/
         ignore_case: true
+    http1_safe_max_connection_duration: true
     http2_protocol_options:
       initial_connection_window_size: 1048576
       initial_stream_window_size: 262144
