@@ -65,9 +65,18 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, fmt.Errorf("reading the address pools of class %s: %w", class.Name, err)
 	}
 
+	warning, err := r.sharedLoadBalancerWarning(ctx, class)
+	if err != nil {
+		return reconcile.Result{}, err
+	}
+	condition := accepted(class, missing)
+	if condition.Status == metav1.ConditionTrue {
+		condition.Message = strings.TrimSpace(condition.Message + " " + warning)
+	}
+
 	next := class.DeepCopy()
 	next.Status.AddressRanges = ranges
-	meta.SetStatusCondition(&next.Status.Conditions, accepted(class, missing))
+	meta.SetStatusCondition(&next.Status.Conditions, condition)
 	kube.SetDeletionBlocked(&next.Status.Conditions, class.Generation, blockedMessage)
 	if _, err := kube.PatchStatus(ctx, r.Client, class, next); err != nil {
 		return reconcile.Result{}, fmt.Errorf("class %s: %w", class.Name, err)

@@ -17,20 +17,28 @@ const Name = "class"
 
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	allClasses := func(ctx context.Context, _ client.Object) []reconcile.Request {
+		list := &v1alpha1.LoadBalancerClassList{}
+		if err := m.Client.List(ctx, list); err != nil {
+			m.Logger.Error("failed to list LoadBalancerClasses", "err", err)
+		}
+		var out []reconcile.Request
+		for i := range list.Items {
+			out = append(out, setup.Request("", list.Items[i].Name))
+		}
+		return out
+	}
+	classesOfLoadBalancer := func(ctx context.Context, l client.Object) []reconcile.Request {
+		if l.GetNamespace() == v1alpha1.SystemNamespace { // Any class can name it as its shared LoadBalancer.
+			return allClasses(ctx, l)
+		}
+		return r.classInDeletion(ctx, l)
+	}
+
 	return m.AddController(Name, r, 1,
 		m.Kind(&v1alpha1.LoadBalancerClass{}, nil),
-		m.Kind(&v1alpha1.AddressPool{}, func(ctx context.Context, _ client.Object) []reconcile.Request {
-			list := &v1alpha1.LoadBalancerClassList{}
-			if err := m.Client.List(ctx, list); err != nil {
-				m.Logger.Error("failed to list LoadBalancerClasses", "err", err)
-			}
-			var out []reconcile.Request
-			for i := range list.Items {
-				out = append(out, setup.Request("", list.Items[i].Name))
-			}
-			return out
-		}),
-		m.Kind(&clusterv1.LoadBalancer{}, r.classInDeletion, setup.ContentChanged),
+		m.Kind(&v1alpha1.AddressPool{}, allClasses),
+		m.Kind(&clusterv1.LoadBalancer{}, classesOfLoadBalancer, setup.ContentChanged),
 		m.Kind(&v1alpha1.Route{}, r.classInDeletion, setup.ContentChanged),
 		m.Barrier(&kube.Queue{}, nil),
 	)
