@@ -84,7 +84,12 @@ func TestRedeemExplainsFailures(t *testing.T) {
 		}
 		return base64.StdEncoding.EncodeToString(kubeconfig)
 	}
-	for token, want := range map[string]string{"abc": "malformed", joinToken(server.URL): "is not trusted", joinToken("https://127.0.0.1:1"): "is unreachable"} {
+	for token, want := range map[string]string{
+		"":                               "is empty",
+		"abc":                            "malformed",
+		joinToken(server.URL):            "is not trusted",
+		joinToken("https://127.0.0.1:1"): "is unreachable",
+	} {
 		if _, _, err := Redeem(t.Context(), token); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got error %v, want %q", err, want)
 		}

@@ -46,6 +46,10 @@ func Kubeconfig(hub *rest.Config, server string, token Token) ([]byte, error) {
 // Redeem checks that the hub accepts a join token and that the token is unused, and returns its
 // kubeconfig and token. It does not use up the token.
 func Redeem(ctx context.Context, joinToken string) ([]byte, Token, error) {
+	if strings.TrimSpace(joinToken) == "" {
+		return nil, Token{}, errors.New("the join token is empty; check that kubectl fairlead token create has succeeded")
+	}
+
 	malformed := errors.New("the join token is malformed; copy the whole output of kubectl fairlead token create")
 	kubeconfig, err := base64.StdEncoding.DecodeString(strings.TrimSpace(joinToken))
 	if err != nil {

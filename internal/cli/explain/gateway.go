@@ -187,8 +187,10 @@ func listenerSetStage(set *gwv1.ListenerSet, key types.NamespacedName) output.St
 		warnOfListener(&s, listener.Name, listener.Conditions, set.Generation)
 	}
 	if s.State.IsFailing() {
-		s.Fix = "Check that spec.parentRef names a Gateway with Fairlead's GatewayClass, whose spec.allowedListeners " +
-			"includes this namespace. " + describeInTenant(inspect.KindListenerSet, key)
+		s.Fix = describeInTenant(inspect.KindListenerSet, key)
+	}
+	if s.Reason == clusterv1.ReasonPending {
+		s.Fix = fmt.Sprintf("Check that Gateway %s exists, and has Fairlead's GatewayClass. %s", inspect.GatewayOf(set), s.Fix)
 	}
 	return s
 }

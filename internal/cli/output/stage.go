@@ -80,7 +80,7 @@ type Evidence struct {
 // FromCondition copies c into r. The state is OK if c is true, and failureState otherwise.
 func (r *Stage) FromCondition(c *metav1.Condition, failureState State) {
 	r.Reason, r.Message = c.Reason, c.Message
-	if !c.LastTransitionTime.IsZero() {
+	if c.LastTransitionTime.Unix() > 0 { // The default conditions of Gateway API are dated 1970.
 		r.Since = &c.LastTransitionTime
 	}
 	if c.Status == metav1.ConditionTrue {
