@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"os/exec"
 	"slices"
 	"testing"
 
@@ -19,6 +20,7 @@ import (
 	"fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
+	"fairlead.dev/fairlead/test/framework/testkit"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/utils/ptr"
@@ -29,6 +31,8 @@ import (
 // moveFixture has two load balancers that serve traffic while clusterctl moves their Cluster to
 // another hub. One uses a proxy and the other foo-provider.
 type moveFixture struct {
+	plane     dataPlane
+	proxy     *testkit.Process
 	t         testing.TB
 	machines  []*capiv1.Machine
 	balancers []*balancer
@@ -46,15 +50,18 @@ type balancer struct {
 // sets up the address pool, classes and foo-provider on both hubs.
 func (h *hub) startMoveFixture(cluster *capiv1.Cluster, to *hub) *moveFixture {
 	h.t.Helper()
-	c := &moveFixture{t: h.t}
+	c := &moveFixture{t: h.t, plane: dataPlanes[1]} // Only nftables forwards while its proxy restarts.
 	h.uid(cluster)
 	startFooCloud(h.t)
 	for _, x := range []*hub{h, to} {
-		x.createOperatorNamespace(cluster.Namespace, "127.79.50.0/24", dataPlanes[0])
+		x.createOperatorNamespace(cluster.Namespace, "127.79.50.0/24", c.plane)
 		x.startFooProvider()
 		x.Ensure(x.t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: foo.name}, Spec: foo.classSpec(x, foo.name)})
 	}
-	kubetest.StartProcess(h.t, h.proxyCommand(dataPlanes[0]))
+	h.t.Cleanup(func() { // The rules outlast the proxy, and later tests share this network namespace.
+		kubetest.Must(h.t, exec.Command("nft", "delete", "table", "inet", "fairlead").Run())
+	})
+	c.proxy = kubetest.StartProcess(h.t, h.proxyCommand(c.plane))
 	machines := []netip.Addr{netip.MustParseAddr("127.77.50.10"), netip.MustParseAddr("127.77.50.11")}
 	names := []string{machines[0].String(), machines[1].String()}
 	for _, class := range []string{cluster.Namespace, foo.name} {
@@ -220,7 +227,9 @@ func (c *moveFixture) checkMoved(from, to *hub) {
 		}
 		return nil
 	})
-	kubetest.StartProcess(c.t, to.proxyCommand(dataPlanes[0]))
+
+	kubetest.Must(c.t, c.proxy.Stop(c.t.Context()))
+	kubetest.StartProcess(c.t, to.proxyCommand(c.plane))
 	for _, b := range c.balancers {
 		c.waitForTargets(to, b)
 		if id := to.cloudID(b.LoadBalancer); id != b.cloudID {
