@@ -247,6 +247,8 @@ type Frontend struct {
 	// Sources lists the allowed client ranges. If it is empty, all clients are allowed. The prefixes
 	// are masked, sorted, disjoint and, without TrustedProxies, of the frontend's IP family.
 	Sources []netip.Prefix
+	// Shared is true if Mode is set, and the Routes of other tenants can use the frontend.
+	Shared bool
 	// TrustedProxies is nil unless Mode is set.
 	TrustedProxies *TrustedProxies
 	// AffinityTimeout is how long a client sticks to its target if the Pool uses HashClientIP.

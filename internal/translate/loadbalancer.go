@@ -94,6 +94,7 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 			}
 			frontend := in.frontend(p, g, sources.forAddress(g.socket.Address))
 			if httpMode(p) != "" {
+				frontend.Shared = frontend.ID.Tenant == v1alpha1.SystemNamespace
 				in.trustProxies(frontend, sources)
 				out.httpFrontends = append(out.httpFrontends, frontend)
 				continue

@@ -148,6 +148,7 @@ func (c *compiler) listener(f *lb.Frontend, bind netip.AddrPort, routes []lb.Att
 		ID:      f.ID,
 		Bind:    bind,
 		TLS:     f.Mode == lb.ModeHTTPS,
+		Shared:  f.Shared,
 		Sources: f.Sources,
 
 		TrustedProxies: f.TrustedProxies,

@@ -23,7 +23,7 @@ import (
 )
 
 // maxClientConnectionAge is when Envoy asks a client to reconnect. Requests in progress continue. A busy
-// client would otherwise never resolve its host again, and keep getting status 404 after the host has moved.
+// client would otherwise never resolve its host again, and keep using the previous address after a move.
 const maxClientConnectionAge = 10 * time.Minute
 
 // chainPrefix returns the start of a chain's name. The hosts of a shared table need only one chain for
@@ -137,7 +137,7 @@ const unnamedHost = "_"
 // connectionManager returns the filter that routes HTTP requests with the named table. The extensions change
 // the headers before routing.
 func (l *listener) connectionManager(table, statPrefix string, extensions ...*corev3.TypedExtensionConfig) *listenerv3.Filter {
-	requestFilters, upgradeFilters := httpFilterChain()
+	requestFilters, upgradeFilters := httpFilterChain(l.source)
 	hcm := &hcmv3.HttpConnectionManager{
 		StatPrefix:     statPrefix,
 		RouteSpecifier: &hcmv3.HttpConnectionManager_Rds{Rds: &hcmv3.Rds{RouteConfigName: table, ConfigSource: fromStream()}},

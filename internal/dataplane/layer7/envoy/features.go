@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -73,13 +74,17 @@ func (f *httpFilter) enable(route *routev3.Route, settings proto.Message) {
 
 // httpFilterChain returns the filters for requests, and the same ones for upgrades, apart from those
 // that opt out.
-func httpFilterChain() (requests, upgrades []*hcmv3.HttpFilter) {
+func httpFilterChain(l *layer7.Listener) (requests, upgrades []*hcmv3.HttpFilter) {
 	filters := []*httpFilter{&markFilter, &listenerSourcesFilter, &mergeFilter}
 	for _, f := range ruleFeatures {
 		if f.filter != nil {
 			filters = append(filters, f.filter)
 		}
 	}
+	if usesReconnectFilter(l) {
+		filters = append(filters, &reconnectFilter)
+	}
+
 	for _, f := range filters {
 		filter := &hcmv3.HttpFilter{
 			Name:       f.name,

@@ -12,6 +12,7 @@ import (
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	"google.golang.org/protobuf/proto"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/test/framework/fields"
 )
@@ -139,7 +140,7 @@ func TestUpgradesPassEveryFilterButTheBodyLimit(t *testing.T) {
 		}
 		return names
 	}
-	requests, upgrades := httpFilterChain()
+	requests, upgrades := httpFilterChain(&layer7.Listener{})
 	want := slices.DeleteFunc(names(requests), func(name string) bool { return name == bodyLimitFilter.name })
 	if !slices.Equal(names(upgrades), want) {
 		t.Errorf("got %q, want %q", names(upgrades), want)

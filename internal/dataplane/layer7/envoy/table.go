@@ -79,11 +79,15 @@ func respond(status uint32, conditions ...*routev3.HeaderMatcher) []byte {
 
 // respondAs is like respond, but the requests count for the Route with the given routeName.
 func respondAs(name string, status uint32, conditions ...*routev3.HeaderMatcher) []byte {
-	return encode(&routev3.VirtualHost{Routes: []*routev3.Route{{
+	return encode(&routev3.VirtualHost{Routes: []*routev3.Route{responseRoute(name, status, conditions...)}})
+}
+
+func responseRoute(name string, status uint32, conditions ...*routev3.HeaderMatcher) *routev3.Route {
+	return &routev3.Route{
 		Name:   name,
 		Match:  &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_Prefix{Prefix: "/"}, Headers: conditions},
 		Action: directResponse(status),
-	}}})
+	}
 }
 
 // routes returns a VirtualHost message that answers every request for h.
@@ -121,7 +125,7 @@ func (l *listener) ownVirtualHost(h *lb.Host) []byte {
 
 // plainVirtualHosts returns the virtual hosts of a listener without TLS.
 func (l *listener) plainVirtualHosts() (all []byte) {
-	notFound := respond(http.StatusNotFound)
+	notFound := unknownHost(l.source)
 	if lb.FindHost(l.source.Hosts, "") == nil {
 		all = virtualHost([]string{"*"}, notFound)
 	}

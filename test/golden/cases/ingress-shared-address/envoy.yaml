@@ -258,6 +258,13 @@ filter_chains:
         name: error-pages
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - disabled: true
+        name: reconnect
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua
+          default_source_code:
+            inline_string: function envoy_on_request(request) request:streamInfo():drainConnectionUponCompletion()
+              end
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -940,6 +947,10 @@ virtual_hosts:
       status: 404
     match:
       prefix: /
+    typed_per_filter_config:
+      reconnect:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
 - domains:
   - shop.example.com
   name: host
