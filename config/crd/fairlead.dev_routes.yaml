@@ -225,17 +225,22 @@ spec:
                   description: |-
                     RouteListener divides a port by hostname, like a listener of a Gateway. Only the virtual hosts of
                     the most specific listener can serve a request. On a port with mode HTTPS, a listener with neither
-                    certificate nor passthrough refuses connections.
+                    certificates nor passthrough refuses connections.
                   properties:
                     allowUnverifiedClients:
                       description: allowUnverifiedClients also accepts clients with
                         an invalid certificate or none.
                       type: boolean
-                    certificate:
-                      description: certificate is the name of a RouteCertificate in
-                        the same namespace.
-                      maxLength: 253
-                      type: string
+                    certificates:
+                      description: |-
+                        certificates lists the names of RouteCertificates in the same namespace. A client gets one that
+                        covers its server name, or else the first.
+                      items:
+                        maxLength: 253
+                        type: string
+                      maxItems: 64
+                      type: array
+                      x-kubernetes-list-type: set
                     clientCABundle:
                       description: |-
                         clientCABundle holds CA certificates in PEM format. Clients must present a certificate that one

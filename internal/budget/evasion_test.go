@@ -71,17 +71,19 @@ func TestForwardingHostsPayForTheTLSSettingsOfTheirListener(t *testing.T) {
 	id := lb.ListenerID{Port: 443}
 	hosts := subdomains(100, lb.VirtualHost{Listener: id, Passthrough: []lb.Share{{Weight: 1}}})
 	for name, c := range map[string]struct {
-		certificate, bundle string
-		limit               int64
-		fits                bool
+		certificates []string
+		bundle       string
+		limit        int64
+		fits         bool
 	}{
 		"passthrough":           {limit: 2 << 20, fits: true},
-		"termination":           {certificate: "a", limit: 2 << 20},
-		"termination with room": {certificate: "a", limit: 4 << 20, fits: true},
-		"client certificates":   {certificate: "a", bundle: strings.Repeat("a", 10_000), limit: 4 << 20},
+		"termination":           {certificates: []string{"a"}, limit: 2 << 20},
+		"termination with room": {certificates: []string{"a"}, limit: 4 << 20, fits: true},
+		"several certificates":  {certificates: []string{"a", "b", "c"}, limit: 4 << 20},
+		"client certificates":   {certificates: []string{"a"}, bundle: strings.Repeat("a", 10_000), limit: 4 << 20},
 	} {
 		gateway := candidate("gateway", 1, nil)
-		gateway.Route.Listeners = []lb.RouteListener{{ListenerID: id, Passthrough: true, Certificate: c.certificate, ClientCABundle: c.bundle}}
+		gateway.Route.Listeners = []lb.RouteListener{{ListenerID: id, Passthrough: true, Certificates: c.certificates, ClientCABundle: c.bundle}}
 
 		rejection := decide(c.limit, gateway, candidate("hosts", 2, hosts)).Verdict("hosts").Rejection
 		if fits := rejection == ""; fits != c.fits {

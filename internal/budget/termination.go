@@ -5,6 +5,12 @@ import "fairlead.dev/fairlead/internal/lb"
 // tlsContextBytes is a filter chain's copy of a certificate.
 const tlsContextBytes = 20 << 10
 
+// contextBytes is the cost of each certificate of a listener in one filter chain. Envoy loads the CAs for
+// clients once for each certificate.
+func contextBytes(listener lb.RouteListener) int64 {
+	return tlsContextBytes + parsedCopies*textBytes(listener.ClientCABundle)
+}
+
 // listenerKey identifies a listener on a LoadBalancer.
 type listenerKey struct {
 	parent
@@ -23,11 +29,11 @@ func terminationsOf(route *lb.Route, ports Ports) map[listenerKey]termination {
 	terminations := map[listenerKey]termination{}
 	loadBalancer := keyOf(route, "").parent
 	for _, listener := range route.Listeners {
-		if listener.Passthrough && listener.Certificate != "" {
+		if listener.Passthrough && len(listener.Certificates) > 0 {
 			_, tls := ports.copies(listener.ListenerID)
 			key := listenerKey{loadBalancer, listener.ListenerID}
 			t := terminations[key]
-			t.bytesPerHost += tls * (tlsContextBytes + parsedCopies*textBytes(listener.ClientCABundle))
+			t.bytesPerHost += tls * int64(len(listener.Certificates)) * contextBytes(listener)
 			terminations[key] = t
 		}
 	}

@@ -27,6 +27,9 @@ type Host struct {
 	// neither, the handshake fails, unless the host uses the connections of its Listener's host.
 	Certificate CertificateID
 	Passthrough []Share
+	// AlternativeCertificates replace Certificate for the clients whose server name or key types they
+	// match better. Only a host with a Listener has any.
+	AlternativeCertificates []CertificateID
 	// PassthroughRoute is the Route that Passthrough belongs to.
 	PassthroughRoute string
 	// ClientAuth is set only with TLS, and is then usable. The host has no Passthrough, and must be served
@@ -46,6 +49,14 @@ type Host struct {
 
 // Nested reports whether h has a Listener with another name.
 func (h *Host) Nested() bool { return h.Listener != nil && h.Listener.Hostname != h.Name }
+
+// Certificates returns Certificate and AlternativeCertificates, or nil if h does not decrypt connections.
+func (h *Host) Certificates() []CertificateID {
+	if h.Certificate == (CertificateID{}) {
+		return nil
+	}
+	return append([]CertificateID{h.Certificate}, h.AlternativeCertificates...)
+}
 
 // FindHost returns the most specific host that covers name, or nil. hosts must be sorted by name.
 func FindHost(hosts []*Host, name string) *Host {
@@ -245,22 +256,38 @@ func (m *hostMerger) inherits(h, other *Host) bool {
 
 // useListenerTLS completes a host whose listener decides how connections are handled.
 func (m *hostMerger) useListenerTLS(h *Host, lineage []*Host) {
-	certificate := CertificateID{Tenant: h.Tenant, Name: h.Listener.Certificate}
-	available := m.port.HasCertificate(certificate)
-	passthrough := lineage[0].Passthrough
-	switch {
-	case !h.Listener.Passthrough:
+	if !h.Listener.Passthrough {
 		h.Rules = withoutHTTPSRedirects(m.rules(lineage))
-		if available && !h.Nested() {
-			h.Certificate = certificate
+		if !h.Nested() {
+			m.useListenerCertificates(h)
 		}
-	case h.Listener.Certificate == "":
-		h.Passthrough = passthrough
-		h.PassthroughRoute = lineage[0].PassthroughRoute
-	case available && len(passthrough) > 0:
-		h.Passthrough = passthrough
-		h.PassthroughRoute = lineage[0].PassthroughRoute
-		h.Certificate = certificate
+		return
+	}
+
+	if len(lineage[0].Passthrough) == 0 {
+		return
+	}
+	m.useListenerCertificates(h)
+	if len(h.Listener.Certificates) > 0 && h.Certificate == (CertificateID{}) {
+		return // The backends expect decrypted connections.
+	}
+	h.Passthrough = lineage[0].Passthrough
+	h.PassthroughRoute = lineage[0].PassthroughRoute
+}
+
+// useListenerCertificates gives h those certificates of its listener that are available.
+func (m *hostMerger) useListenerCertificates(h *Host) {
+	for _, name := range h.Listener.Certificates {
+		certificate := CertificateID{Tenant: h.Tenant, Name: name}
+		if !m.port.HasCertificate(certificate) {
+			continue
+		}
+
+		if h.Certificate == (CertificateID{}) {
+			h.Certificate = certificate
+		} else {
+			h.AlternativeCertificates = append(h.AlternativeCertificates, certificate)
+		}
 	}
 }
 

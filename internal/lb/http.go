@@ -71,9 +71,9 @@ type RouteListener struct {
 	ListenerID
 	// Route is the name of the Route that declares the listener.
 	Route string
-	// Certificate is the name of one of the tenant's certificates, or "".
-	Certificate string
-	// Passthrough forwards connections instead of requests. It decrypts them if there is a Certificate.
+	// Certificates holds names of the tenant's certificates.
+	Certificates []string
+	// Passthrough forwards connections instead of requests. It decrypts them if there are Certificates.
 	Passthrough bool
 	// ClientCABundle, if set, holds the valid PEM certificates against which clients are verified.
 	ClientCABundle         string

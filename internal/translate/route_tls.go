@@ -47,7 +47,7 @@ func (f *validator) routeListeners(in []v1alpha1.RouteListener) (out []lb.RouteL
 func routeListener(in *v1alpha1.RouteListener) (lb.RouteListener, error) {
 	out := lb.RouteListener{
 		ListenerID:             listenerID(&in.ListenerReference),
-		Certificate:            in.Certificate,
+		Certificates:           in.Certificates,
 		Passthrough:            in.Passthrough,
 		AllowUnverifiedClients: in.AllowUnverifiedClients,
 	}
@@ -58,7 +58,7 @@ func routeListener(in *v1alpha1.RouteListener) (lb.RouteListener, error) {
 	if err != nil {
 		return out, err
 	}
-	if in.Certificate == "" {
+	if len(in.Certificates) == 0 {
 		return out, errors.New("needs a certificate")
 	}
 	out.ClientCABundle = bundle

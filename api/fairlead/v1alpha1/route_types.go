@@ -413,13 +413,16 @@ type ListenerReference struct {
 
 // RouteListener divides a port by hostname, like a listener of a Gateway. Only the virtual hosts of
 // the most specific listener can serve a request. On a port with mode HTTPS, a listener with neither
-// certificate nor passthrough refuses connections.
+// certificates nor passthrough refuses connections.
 type RouteListener struct {
 	ListenerReference `json:",inline"`
-	// certificate is the name of a RouteCertificate in the same namespace.
+	// certificates lists the names of RouteCertificates in the same namespace. A client gets one that
+	// covers its server name, or else the first.
 	// +optional
-	// +kubebuilder:validation:MaxLength=253
-	Certificate string `json:"certificate,omitempty"`
+	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:items:MaxLength=253
+	// +listType=set
+	Certificates []string `json:"certificates,omitempty"`
 	// passthrough forwards connections to the passthrough backends of the virtual hosts, instead of
 	// routing HTTP requests. With a certificate, it decrypts them first.
 	// +optional

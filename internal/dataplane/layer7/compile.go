@@ -98,8 +98,8 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 			out.Certificates[lb.DefaultCertificate()] = in.certificates[lb.DefaultCertificate()]
 		}
 		for _, h := range listener.Hosts {
-			if h.Certificate != (lb.CertificateID{}) {
-				out.Certificates[h.Certificate] = in.certificates[h.Certificate]
+			for _, id := range h.Certificates() {
+				out.Certificates[id] = in.certificates[id]
 			}
 		}
 	}

@@ -31,7 +31,7 @@ func TestListenersIsolateHosts(t *testing.T) {
 	for key, hostnames := range map[string][]string{"fairlead-system/gateway": {"", "*.example.com", "admin.example.com"}, "a/gateway": {"a.example.com"}} {
 		r := route(t, key, "[]")
 		for _, name := range hostnames {
-			r.Spec.Listeners = append(r.Spec.Listeners, v1alpha1.RouteListener{ListenerReference: v1alpha1.ListenerReference{Port: 443, Hostname: name}, Certificate: "own"})
+			r.Spec.Listeners = append(r.Spec.Listeners, v1alpha1.RouteListener{ListenerReference: v1alpha1.ListenerReference{Port: 443, Hostname: name}, Certificates: []string{"own"}})
 		}
 		b.Set(r)
 	}

@@ -173,5 +173,5 @@ func missesCertificate(tenant lb.TenantID, r *lb.Route, certificates map[lb.Cert
 		}
 	}
 	return slices.ContainsFunc(r.Hosts, func(h lb.VirtualHost) bool { return missing(h.Certificate) }) ||
-		slices.ContainsFunc(r.Listeners, func(l lb.RouteListener) bool { return missing(l.Certificate) })
+		slices.ContainsFunc(r.Listeners, func(l lb.RouteListener) bool { return slices.ContainsFunc(l.Certificates, missing) })
 }

@@ -97,7 +97,7 @@ func (b *binding) addVirtualHosts(l *listener, rules []v1alpha1.RouteRule) {
 	}
 	if b.route.kind == kindTLS {
 		traffic := opaque
-		if l.declared.Certificate != "" {
+		if len(l.declared.Certificates) > 0 {
 			traffic = plaintext
 		}
 		host.Passthrough = b.connectionShares(traffic)

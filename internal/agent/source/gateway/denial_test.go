@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -100,7 +101,7 @@ func TestRejectedUpdateDisablesChangedListener(t *testing.T) {
 		s.patch(s.gateway, `spec: {listeners: [{name: tls, protocol: TLS, port: 443, hostname: a.example.com, tls: {mode: Passthrough}}]}`)
 
 		want := []v1alpha1.RouteListener{{ListenerReference: v1alpha1.ListenerReference{Port: 443}}}
-		if got := s.hubRoute("Gateway/shop/edge").Spec.Listeners; !slices.Equal(got, want) {
+		if got := s.hubRoute("Gateway/shop/edge").Spec.Listeners; !reflect.DeepEqual(got, want) {
 			s.Errorf("got listeners %+v, want %+v", got, want)
 		}
 	})

@@ -46,7 +46,8 @@ func newRefusals(current, next *v1alpha1.Route) []v1alpha1.VirtualHost {
 // remainingListeners returns the listeners of current. One whose settings have changed refuses its clients.
 func remainingListeners(current, next *v1alpha1.Route) (listeners []v1alpha1.RouteListener) {
 	for _, l := range current.Spec.Listeners {
-		if !slices.Contains(next.Spec.Listeners, l) {
+		isSame := func(other v1alpha1.RouteListener) bool { return equality.Semantic.DeepEqual(other, l) }
+		if !slices.ContainsFunc(next.Spec.Listeners, isSame) {
 			l = v1alpha1.RouteListener{ListenerReference: l.ListenerReference}
 		}
 		listeners = append(listeners, l)

@@ -110,8 +110,8 @@ func (p *pass) listenerHubProblem(l *listener) *diag.Problem {
 	if l.isLayer4() {
 		return nil
 	}
-	if certificate := p.model.certificates[l.declared.Certificate]; certificate != nil {
-		if problem := p.retries.Problem(idOf(certificate)); problem != nil {
+	for _, name := range l.declared.Certificates {
+		if problem := p.retries.Problem(idOf(p.model.certificates[name])); problem != nil {
 			return problem
 		}
 	}

@@ -1,6 +1,8 @@
 package gateway
 
 import (
+	"slices"
+
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/diag"
@@ -23,22 +25,29 @@ func (m *model) configureTLS(l *listener) {
 			return
 		}
 	}
-	m.setServerCertificate(l, tls.CertificateRefs)
+	m.setServerCertificates(l, tls.CertificateRefs)
 	m.setClientValidation(l)
 }
 
-func (m *model) setServerCertificate(l *listener, refs []gwv1.SecretObjectReference) {
+// setServerCertificates uses the valid references, so that a Secret that is still being issued does not
+// affect the listener's other hostnames.
+func (m *model) setServerCertificates(l *listener, refs []gwv1.SecretObjectReference) {
 	const reason = string(gwv1.ListenerReasonInvalidCertificateRef)
 	if len(refs) == 0 {
-		l.invalid = problemf(reason, "tls.certificateRefs is empty; add a Secret")
-	} else {
-		l.declared.Certificate, l.invalid = m.addCertificate(l.parent, refs[0], reason)
+		l.unresolved = problemf(reason, "tls.certificateRefs is empty; add a Secret")
 	}
 
-	if l.invalid != nil {
-		l.unresolved = l.invalid
-	} else if len(refs) > 1 {
-		l.unresolved = problemf(reason, "only the first of tls.certificateRefs is used; add a listener for each other certificate")
+	for _, ref := range refs {
+		name, problem := m.addCertificate(l.parent, ref, reason)
+		if problem != nil {
+			l.unresolved = firstProblem(l.unresolved, problem)
+		} else if !slices.Contains(l.declared.Certificates, name) {
+			l.declared.Certificates = append(l.declared.Certificates, name)
+		}
+	}
+
+	if len(l.declared.Certificates) == 0 {
+		l.invalid = l.unresolved
 	}
 }
 

@@ -81,8 +81,10 @@ func unusableCertificates(l *layer7.Listener, certificates map[lb.CertificateID]
 		problems[generatedCertificate()] = c.problem
 	}
 	for _, h := range l.Hosts {
-		if c := certificates[h.Certificate]; l.TLS && c != nil && c.problem != "" {
-			problems[h.Certificate] = c.problem
+		for _, id := range h.Certificates() {
+			if c := certificates[id]; l.TLS && c != nil && c.problem != "" {
+				problems[id] = c.problem
+			}
 		}
 	}
 	return problems

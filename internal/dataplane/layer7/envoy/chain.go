@@ -64,10 +64,10 @@ func (l *listener) chain(h *lb.Host) *filterChain {
 
 	chain.Name = l.chainPrefix(h) + contentHash(encode(chain))
 	return &filterChain{
-		resource:    newResource(chainType, chain.Name, encode(chain)),
-		tenant:      l.tenantOf(h),
-		certificate: h.Certificate,
-		shared:      h.SharesConnections,
+		resource:     newResource(chainType, chain.Name, encode(chain)),
+		tenant:       l.tenantOf(h),
+		certificates: h.Certificates(),
+		shared:       h.SharesConnections,
 	}
 }
 
@@ -84,7 +84,7 @@ func (l *listener) statPrefix(h *lb.Host) string {
 }
 
 func downstreamTLS(h *lb.Host) *tlsv3.DownstreamTlsContext {
-	c := &tlsv3.DownstreamTlsContext{CommonTlsContext: usingCertificate(h.Certificate)}
+	c := &tlsv3.DownstreamTlsContext{CommonTlsContext: usingCertificates(h.Certificates()...)}
 	if len(h.Passthrough) == 0 {
 		c.CommonTlsContext.AlpnProtocols = []string{"h2", "http/1.1"}
 	}

@@ -26,8 +26,8 @@ const chainsPerBatch = 200
 type filterChain struct {
 	*resource
 	tenant lb.TenantID
-	// certificate is zero if the chain does not decrypt.
-	certificate lb.CertificateID
+	// certificates is empty if the chain does not decrypt.
+	certificates []lb.CertificateID
 	// shared is true if the chain uses the shared table of its tenant.
 	shared bool
 }
@@ -54,8 +54,8 @@ func (s *session) sendRequestedChains(ctx context.Context) error {
 func (s *session) sendChains(ctx context.Context, chains []*filterChain) error {
 	loaders := map[string]*resource{}
 	for _, chain := range chains {
-		if chain.certificate != (lb.CertificateID{}) {
-			loader := secretLoader(chain.certificate)
+		for _, id := range chain.certificates {
+			loader := secretLoader(id)
 			loaders[loader.Name] = loader
 		}
 	}
@@ -64,7 +64,9 @@ func (s *session) sendChains(ctx context.Context, chains []*filterChain) error {
 	xds.offer(xds.clusters, slices.Collect(maps.Values(loaders))...)
 	for _, chain := range chains {
 		// Envoy does not request a secret again if a listener of an earlier release uses it with other settings.
-		xds.resend(xds.secrets, secretName(chain.certificate))
+		for _, id := range chain.certificates {
+			xds.resend(xds.secrets, secretName(id))
+		}
 	}
 	if err := xds.settle(ctx); err != nil {
 		return err
@@ -80,17 +82,20 @@ func (s *session) sendChains(ctx context.Context, chains []*filterChain) error {
 // secretLoader returns a cluster that makes Envoy request a certificate. No route refers to it.
 func secretLoader(id lb.CertificateID) *resource {
 	name := "secret/" + secretName(id)
-	tls := &tlsv3.UpstreamTlsContext{CommonTlsContext: usingCertificate(id)}
+	tls := &tlsv3.UpstreamTlsContext{CommonTlsContext: usingCertificates(id)}
 	return newResource(clusterType, name, encode(&clusterv3.Cluster{Name: name, TransportSocket: tlsSocket(tls)}))
 }
 
-func usingCertificate(id lb.CertificateID) *tlsv3.CommonTlsContext {
+func usingCertificates(ids ...lb.CertificateID) *tlsv3.CommonTlsContext {
 	source := fromStream()
 	// If the proxy stops between a secretLoader and its secret, the default timeout unblocks Envoy.
 	source.InitialFetchTimeout = nil
-	return &tlsv3.CommonTlsContext{
-		TlsCertificateSdsSecretConfigs: []*tlsv3.SdsSecretConfig{{Name: secretName(id), SdsConfig: source}},
+
+	var secrets []*tlsv3.SdsSecretConfig
+	for _, id := range ids {
+		secrets = append(secrets, &tlsv3.SdsSecretConfig{Name: secretName(id), SdsConfig: source})
 	}
+	return &tlsv3.CommonTlsContext{TlsCertificateSdsSecretConfigs: secrets}
 }
 
 // chainProblems reports the Routes of the hosts whose filter chain Envoy has rejected. Envoy closes the

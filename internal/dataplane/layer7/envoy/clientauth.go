@@ -180,8 +180,13 @@ func (s *session) addRejectedClientCAs(l *layer7.Listener, unusable map[lb.Certi
 
 // handshakeProblem says why h cannot have a filter chain, or is empty.
 func (l *listener) handshakeProblem(h *lb.Host) string {
-	if problem := l.unusable[h.Certificate]; problem != "" || h.ClientAuth == nil {
-		return problem
+	for _, id := range h.Certificates() {
+		if problem := l.unusable[id]; problem != "" {
+			return problem
+		}
+	}
+	if h.ClientAuth == nil {
+		return ""
 	}
 	return l.unusable[trustKey(h.ClientAuth)]
 }

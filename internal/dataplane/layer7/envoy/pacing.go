@@ -98,10 +98,11 @@ func (p *pacer) chargeUpdate(previous, next *listener) {
 }
 
 func (c *filterChain) bytes() int {
-	if c.certificate == (lb.CertificateID{}) {
+	if len(c.certificates) == 0 {
 		return passthroughChainBytes
 	}
-	return max(decryptingChainBytes, parsedCopies*len(c.Resource.Value))
+	// This overestimates a further certificate, which needs no connection manager of its own.
+	return len(c.certificates) * max(decryptingChainBytes, parsedCopies*len(c.Resource.Value))
 }
 
 // selection says which filter chain each server name of a TLS listener selects. The key for clients

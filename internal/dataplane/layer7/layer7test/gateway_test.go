@@ -3,12 +3,16 @@
 package layer7test
 
 import (
+	"crypto"
+	"crypto/rand"
+	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"os/exec"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
@@ -33,6 +37,38 @@ func testListeners(e *env) {
 		client.TLSClientConfig.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil }
 		e.equal("the client is served", send(client, e.request(http.MethodGet, "https://x.private.a.test/", nil)).String() == "private", allowed)
 	}
+}
+
+func testListenerCertificates(e *env) {
+	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
+	check(e.T, err)
+	host := e.host("", e.all("web"))
+	host.Listener = &lb.RouteListener{}
+	// Envoy uses the common name of a certificate that has no other names.
+	add := func(name, commonName string, key crypto.Signer) lb.CertificateID {
+		id := lb.CertificateID{Tenant: tenant, Name: name}
+		e.certificates[id] = e.certificate(commonName, key)
+		return id
+	}
+	host.AlternativeCertificates = []lb.CertificateID{add("shop", "shop.test", nil), add("shop-rsa", "shop.test", rsaKey), add("blogs", "*.blog.test", nil)}
+	e.apply(host)
+
+	for name, want := range map[string]string{"shop.test": "shop.test", "a.blog.test": "*.blog.test", "other.test": "for "} {
+		e.equal("the certificate for "+name, e.expect("web", "https://"+name+"/").commonName(), want)
+	}
+
+	// Go's client always offers ECDSA signatures.
+	rsaClient := exec.CommandContext(e.Context(), "openssl", "s_client",
+		"-connect", e.secure.Bind.String(), "-servername", "shop.test", "-tls1_2", "-cipher", "aRSA")
+	if output, err := rsaClient.CombinedOutput(); err != nil {
+		e.Errorf("the handshake of a client without ECDSA failed: %v\n%s", err, output)
+	}
+
+	ping := e.webSocket("https://shop.test/")
+	add("blogs", "*.news.test", nil)
+	e.apply(host)
+	e.equal("the renewed certificate", e.expect("web", "https://a.news.test/").commonName(), "*.news.test")
+	ping()
 }
 
 func testVerifyBackend(e *env) {

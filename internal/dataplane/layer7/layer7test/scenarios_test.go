@@ -102,6 +102,7 @@ func scenarios() []scenario {
 		{name: "cors", behavior: "CORS", run: testCORS, features: lb.FeatureCORS},
 		{name: "passthrough", behavior: "TLS passthrough", run: testPassthrough, features: lb.FeaturePassthrough},
 		{name: "listeners", behavior: "Gateway listeners, with client certificates", run: testListeners, features: lb.FeatureListeners},
+		{name: "listener-certificates", behavior: "Several certificates on a Gateway listener", run: testListenerCertificates, features: lb.FeatureListeners},
 		{name: "deep-wildcards", behavior: "Wildcards for several labels", run: testDeepWildcards, features: lb.FeatureDeepWildcards},
 		{name: "verify-backend", behavior: "Verification of backend certificates", run: testVerifyBackend, features: lb.FeatureVerifyBackends},
 		{name: "access-log", behavior: "Access logs", run: testAccessLog},

@@ -164,7 +164,7 @@ func (m *member) isOpen(l *clusterv1.LoadBalancer, ref v1alpha1.ListenerReferenc
 	for _, r := range m.from.routes {
 		for _, listener := range r.Spec.Listeners {
 			if r.Spec.LoadBalancer == l.Name && listener.ListenerReference == ref {
-				return listener.ClientCABundle == "" && (listener.Certificate != "" || allowsHTTP(l, &ref))
+				return listener.ClientCABundle == "" && (len(listener.Certificates) > 0 || allowsHTTP(l, &ref))
 			}
 		}
 	}

@@ -78,7 +78,7 @@ func TestPlanExcludesMembersThatMustGetNoTraffic(t *testing.T) {
 		}, v1alpha1.ReasonMemberMismatch},
 		{"HTTPS only", ingress, func(b *namespace) { b.balancers[0].Spec.Ports = nil }, v1alpha1.ReasonMemberMismatch},
 		{"client certificates", v1alpha1.MemberHTTPRoute, func(b *namespace) {
-			l := v1alpha1.RouteListener{ListenerReference: v1alpha1.ListenerReference{Port: 443}, Certificate: "a", ClientCABundle: "ca"}
+			l := v1alpha1.RouteListener{ListenerReference: v1alpha1.ListenerReference{Port: 443}, Certificates: []string{"a"}, ClientCABundle: "ca"}
 			b.routes[0].Spec.Listeners, b.routes[0].Spec.VirtualHosts[0].Listener = []v1alpha1.RouteListener{l}, &l.ListenerReference
 		}, v1alpha1.ReasonMemberRestricted},
 		{"backend's client certificate", v1alpha1.MemberHTTPRoute, func(b *namespace) {

@@ -37,14 +37,17 @@ metadata:
 spec:
   className: default
   listeners:
-  - certificate: site-ltup5qmok4
+  - certificates:
+    - site-ltup5qmok4
     clientCABundle: $(ca)
     port: 443
   - allowUnverifiedClients: true
-    certificate: site-ltup5qmok4
+    certificates:
+    - site-ltup5qmok4
     clientCABundle: $(ca)
     port: 8443
-  - certificate: site-ltup5qmok4
+  - certificates:
+    - site-ltup5qmok4
     port: 8444
   - port: 8445
   loadBalancer: edge-bowh3y5iwy

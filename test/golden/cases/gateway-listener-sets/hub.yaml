@@ -76,7 +76,8 @@ metadata:
 spec:
   className: default
   listeners:
-  - certificate: team-uofgy4n7zu
+  - certificates:
+    - team-uofgy4n7zu
     hostname: team.example.com
     port: 443
   loadBalancer: edge-bowh3y5iwy

@@ -29,7 +29,8 @@ metadata:
 spec:
   className: default
   listeners:
-  - certificate: shared-sfiour2mhq
+  - certificates:
+    - shared-sfiour2mhq
     port: 443
   - port: 8443
   loadBalancer: edge-bowh3y5iwy

@@ -503,6 +503,9 @@ transport_socket:
       - name: prod/site-ltup5qmok4
         sds_config:
           ads: {}
+      - name: prod/second-trcmchfaxs
+        sds_config:
+          ads: {}
 transport_socket_connect_timeout: 10s
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
@@ -614,6 +617,14 @@ virtual_hosts:
       status: 421
     match:
       prefix: /
+---
+'@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret
+name: prod/second-trcmchfaxs
+tls_certificate:
+  certificate_chain:
+    inline_bytes: $(certificate)
+  private_key:
+    inline_bytes: $(privateKey)
 ---
 '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret
 name: prod/site-ltup5qmok4

@@ -20,7 +20,7 @@ metadata:
   annotations:
     fairlead.dev/multi-cluster: ""
     fairlead.dev/origin: TLSRoute/shop/db
-    fairlead.dev/origin-uid: uid-8
+    fairlead.dev/origin-uid: uid-9
   name: db-yam423kuax
   namespace: prod
 spec:
@@ -32,7 +32,7 @@ spec:
       fairlead.dev/targets: nodes
   className: default
   loadBalancer: edge-bowh3y5iwy
-  precedence: 2000-01-01T00:00:06Z/shop/db
+  precedence: 2000-01-01T00:00:07Z/shop/db
   virtualHosts:
   - hostnames:
     - eu.db.example.com
@@ -64,13 +64,16 @@ metadata:
 spec:
   className: default
   listeners:
-  - certificate: site-ltup5qmok4
+  - certificates:
+    - site-ltup5qmok4
+    - second-trcmchfaxs
     hostname: www.example.com
     port: 443
   - hostname: '*.db.example.com'
     passthrough: true
     port: 443
-  - certificate: site-ltup5qmok4
+  - certificates:
+    - site-ltup5qmok4
     hostname: mq.example.com
     passthrough: true
     port: 443
@@ -87,7 +90,7 @@ metadata:
   annotations:
     fairlead.dev/multi-cluster: ""
     fairlead.dev/origin: HTTPRoute/shop/web
-    fairlead.dev/origin-uid: uid-7
+    fairlead.dev/origin-uid: uid-8
   name: web-ljg37vwo3m
   namespace: prod
 spec:
@@ -99,7 +102,7 @@ spec:
       fairlead.dev/targets: nodes
   className: default
   loadBalancer: edge-bowh3y5iwy
-  precedence: 2000-01-01T00:00:05Z/shop/web
+  precedence: 2000-01-01T00:00:06Z/shop/web
   virtualHosts:
   - hostnames:
     - www.example.com
@@ -112,6 +115,17 @@ spec:
         type: Prefix
         value: /
     wildcardDepth: AnyLabels
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: RouteCertificate
+metadata:
+  annotations:
+    fairlead.dev/origin: GatewaySecret/shop/second
+  name: second-trcmchfaxs
+  namespace: prod
+spec:
+  certificate: $(certificate)
+  privateKey: $(privateKey)
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: RouteCertificate

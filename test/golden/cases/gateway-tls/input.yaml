@@ -6,15 +6,21 @@ metadata: {name: edge, namespace: shop}
 spec:
   gatewayClassName: fairlead
   listeners:
-  - {name: https, protocol: HTTPS, port: 443, hostname: www.example.com, tls: {certificateRefs: [{name: site}]}}
+  - {name: https, protocol: HTTPS, port: 443, hostname: www.example.com, tls: {certificateRefs: [{name: site}, {name: second}, {name: site}]}}
   - {name: passthrough, protocol: TLS, port: 443, hostname: "*.db.example.com", tls: {mode: Passthrough}}
-  - {name: terminate, protocol: TLS, port: 443, hostname: mq.example.com, tls: {mode: Terminate, certificateRefs: [{name: site}, {name: second}]}}
+  - {name: terminate, protocol: TLS, port: 443, hostname: mq.example.com, tls: {mode: Terminate, certificateRefs: [{name: unissued}, {name: site}]}}
   - {name: unissued, protocol: HTTPS, port: 443, hostname: new.example.com, tls: {certificateRefs: [{name: unissued}]}}
   - {name: malformed, protocol: HTTPS, port: 443, hostname: bad.example.com, tls: {certificateRefs: [{name: malformed}]}}
 ---
 apiVersion: v1
 kind: Secret
 metadata: {name: site, namespace: shop}
+type: kubernetes.io/tls
+stringData: {tls.crt: $(certificate), tls.key: $(privateKey)}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: second, namespace: shop}
 type: kubernetes.io/tls
 stringData: {tls.crt: $(certificate), tls.key: $(privateKey)}
 ---

@@ -7,8 +7,8 @@ status:
   conditions:
   - 'Accepted=True (ListenersNotValid) These listeners are not valid: unissued, malformed.'
   - Programmed=True (Programmed)
-  - 'ResolvedRefs=False (ListenersNotResolved) Listener terminate: only the first
-    of tls.certificateRefs is used; add a listener for each other certificate.'
+  - 'ResolvedRefs=False (ListenersNotResolved) Listener terminate: Secret shop/unissued
+    does not exist; create it, or wait until it is issued.'
   listeners:
   - attachedRoutes: 1
     conditions:
@@ -36,8 +36,8 @@ status:
     conditions:
     - Accepted=True (Accepted)
     - Programmed=True (Programmed)
-    - ResolvedRefs=False (InvalidCertificateRef) Only the first of tls.certificateRefs
-      is used; add a listener for each other certificate.
+    - ResolvedRefs=False (InvalidCertificateRef) Secret shop/unissued does not exist;
+      create it, or wait until it is issued.
     - Conflicted=False (NoConflicts)
     name: terminate
     supportedKinds:
