@@ -238,7 +238,7 @@ spec:
                       items:
                         maxLength: 253
                         type: string
-                      maxItems: 64
+                      maxItems: 16
                       type: array
                       x-kubernetes-list-type: set
                     clientCABundle:

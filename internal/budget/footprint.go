@@ -152,9 +152,7 @@ func measure(route *lb.Route, ports Ports) *footprint {
 	for _, listener := range route.Listeners {
 		all, tls := ports.copies(listener.ListenerID)
 		f.fixedBytes += all*ruleBytes + tls*(tlsChainBytes+textBytes(listener.ClientCABundle))
-		if alternatives := int64(len(listener.Certificates) - 1); alternatives > 0 {
-			f.fixedBytes += tls * alternatives * contextBytes(listener)
-		}
+		f.fixedBytes += tls * alternativeCertificatesBytes(listener)
 		f.listeners += int(tls)
 	}
 

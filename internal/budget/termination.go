@@ -5,10 +5,11 @@ import "fairlead.dev/fairlead/internal/lb"
 // tlsContextBytes is a filter chain's copy of a certificate.
 const tlsContextBytes = 20 << 10
 
-// contextBytes is the cost of each certificate of a listener in one filter chain. Envoy loads the CAs for
-// clients once for each certificate.
-func contextBytes(listener lb.RouteListener) int64 {
-	return tlsContextBytes + parsedCopies*textBytes(listener.ClientCABundle)
+// alternativeCertificatesBytes is what a listener's certificates after the first add to one filter chain.
+// Each counts as a chain of its own, which also limits CPU time: Envoy reloads all of them when one is renewed.
+func alternativeCertificatesBytes(listener lb.RouteListener) int64 {
+	alternatives := int64(max(len(listener.Certificates)-1, 0))
+	return alternatives * (tlsChainBytes + parsedCopies*textBytes(listener.ClientCABundle))
 }
 
 // listenerKey identifies a listener on a LoadBalancer.
@@ -33,7 +34,8 @@ func terminationsOf(route *lb.Route, ports Ports) map[listenerKey]termination {
 			_, tls := ports.copies(listener.ListenerID)
 			key := listenerKey{loadBalancer, listener.ListenerID}
 			t := terminations[key]
-			t.bytesPerHost += tls * int64(len(listener.Certificates)) * contextBytes(listener)
+			t.bytesPerHost += tls * (tlsContextBytes + parsedCopies*textBytes(listener.ClientCABundle))
+			t.bytesPerHost += tls * alternativeCertificatesBytes(listener)
 			terminations[key] = t
 		}
 	}

@@ -398,6 +398,9 @@ type RouteRule struct {
 // MaxCABundle is the maximum length of a bundle of CA certificates, in bytes.
 const MaxCABundle = 64 << 10
 
+// MaxListenerCertificates is the maximum length of RouteListener.Certificates.
+const MaxListenerCertificates = 16
+
 // ListenerReference identifies a listener of a LoadBalancer.
 type ListenerReference struct {
 	// port is a port of the LoadBalancer with mode HTTP or HTTPS.
@@ -419,7 +422,7 @@ type RouteListener struct {
 	// certificates lists the names of RouteCertificates in the same namespace. A client gets one that
 	// covers its server name, or else the first.
 	// +optional
-	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=set
 	Certificates []string `json:"certificates,omitempty"`

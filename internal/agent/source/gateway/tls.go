@@ -36,6 +36,10 @@ func (m *model) setServerCertificates(l *listener, refs []gwv1.SecretObjectRefer
 	if len(refs) == 0 {
 		l.unresolved = problemf(reason, "tls.certificateRefs is empty; add a Secret")
 	}
+	if len(refs) > v1alpha1.MaxListenerCertificates {
+		refs = refs[:v1alpha1.MaxListenerCertificates]
+		l.unresolved = problemf(reason, "only the first %d of tls.certificateRefs are used; add listeners for the others", len(refs))
+	}
 
 	for _, ref := range refs {
 		name, problem := m.addCertificate(l.parent, ref, reason)

@@ -118,9 +118,25 @@ func (l *listener) wantedChains() hostChains {
 	for h, encoded := range l.hosts {
 		if l.handshakeProblem(h) == "" {
 			chains[h] = encoded.chain
+		} else if len(h.AlternativeCertificates) > 0 {
+			chains[h] = l.chainWithUsableCertificates(h)
 		}
 	}
 	return chains
+}
+
+// chainWithUsableCertificates keeps one unusable certificate from closing a Gateway's whole listener. It
+// returns nil if none is left.
+func (l *listener) chainWithUsableCertificates(h *lb.Host) *filterChain {
+	usable := slices.DeleteFunc(h.Certificates(), func(id lb.CertificateID) bool { return l.unusable[id] != "" })
+	if len(usable) == 0 {
+		return nil
+	}
+
+	reduced := *h
+	reduced.Certificate = usable[0]
+	reduced.AlternativeCertificates = usable[1:]
+	return l.chain(&reduced)
 }
 
 func (l *listener) assembleTLS(previous *listener, paced map[lb.TenantID]bool) {
@@ -181,7 +197,7 @@ func (l *listener) addChain(chain *filterChain) *filterChain {
 // addProblems reports the Routes that are not served on a host.
 func (l *listener) addProblems(h *lb.Host) {
 	if cause := l.handshakeProblem(h); cause != "" {
-		message := fmt.Sprintf("the certificate for host %q cannot be used, because %.300s; replace it", h.Name, cause)
+		message := fmt.Sprintf("%s for host %q cannot be used, because %.300s; replace it", l.describeUnusableCertificate(h), h.Name, cause)
 		l.problems = append(l.problems, l.hostProblems(h, message)...)
 		return
 	}
@@ -192,6 +208,16 @@ func (l *listener) addProblems(h *lb.Host) {
 			l.problems = appendInvalid(l.problems, part.route, message)
 		}
 	}
+}
+
+// describeUnusableCertificate names the certificate if h has several. The name starts with that of its Secret.
+func (l *listener) describeUnusableCertificate(h *lb.Host) string {
+	for _, id := range h.Certificates() {
+		if l.unusable[id] != "" && len(h.AlternativeCertificates) > 0 {
+			return "the certificate " + id.Name
+		}
+	}
+	return "the certificate"
 }
 
 // hostProblems returns a problem for each Route of a host.

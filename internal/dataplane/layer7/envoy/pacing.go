@@ -101,7 +101,7 @@ func (c *filterChain) bytes() int {
 	if len(c.certificates) == 0 {
 		return passthroughChainBytes
 	}
-	// This overestimates a further certificate, which needs no connection manager of its own.
+	// As in package budget, each certificate counts as a chain.
 	return len(c.certificates) * max(decryptingChainBytes, parsedCopies*len(c.Resource.Value))
 }
 

@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"os/exec"
+	"strings"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
@@ -69,6 +70,15 @@ func testListenerCertificates(e *env) {
 	e.apply(host)
 	e.equal("the renewed certificate", e.expect("web", "https://a.news.test/").commonName(), "*.news.test")
 	ping()
+
+	weakKey, err := rsa.GenerateKey(rand.Reader, 1024)
+	check(e.T, err)
+	add("blogs", "*.news.test", weakKey)
+	problems := e.try(e.config(host))
+	if len(problems) == 0 || !strings.Contains(problems[0].Message, "the certificate blogs") {
+		e.Errorf("Apply returned %+v, want a problem that names the weak certificate", problems)
+	}
+	e.equal("the certificate beside a weak one", e.expect("web", "https://shop.test/").commonName(), "shop.test")
 }
 
 func testVerifyBackend(e *env) {

@@ -6,7 +6,7 @@ spec:
   loadBalancer: ingress-edge
   precedence: a
   listeners:
-  - {port: 443, hostname: shop.example.com, certificate: shop, passthrough: true, clientCABundle: a, allowUnverifiedClients: true}
+  - {port: 443, hostname: shop.example.com, certificates: [shop], passthrough: true, clientCABundle: a, allowUnverifiedClients: true}
   clientAuth: {mode: Optional, caBundle: a, crl: a, maxIntermediates: 1, subject: a, forwardCertificate: true, errorURL: a}
   virtualHosts:
   - listener: {port: 443, hostname: shop.example.com}
