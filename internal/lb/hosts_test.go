@@ -135,3 +135,25 @@ func TestUnmatchedRequestsBelongToTheOnlyRouteOfAHost(t *testing.T) {
 		}
 	}
 }
+
+func TestListenerUsesAvailableCertificatesInOrder(t *testing.T) {
+	listener := lb.RouteListener{ListenerID: lb.ListenerID{Port: 443}, Certificates: []string{"missing", "b", "a"}}
+	gateway := lb.Attachment{Tenant: "prod", Route: &lb.Route{Listeners: []lb.RouteListener{listener}}}
+	port := lb.HTTPPort{Number: 443, TLS: true, HasCertificate: func(id lb.CertificateID) bool { return id.Name != "missing" }}
+
+	got := lb.MergeHosts([]lb.Attachment{gateway}, port)[0].Certificates()
+	if want := []lb.CertificateID{{Tenant: "prod", Name: "b"}, {Tenant: "prod", Name: "a"}}; !slices.Equal(got, want) {
+		t.Errorf("got the certificates %v, want %v", got, want)
+	}
+}
+
+func TestTerminatingListenerWithoutItsCertificatesForwardsNothing(t *testing.T) {
+	id := lb.ListenerID{Port: 443}
+	gateway := attach("prod", "1", lb.VirtualHost{Listener: id, Passthrough: []lb.Share{{Weight: 1}}})
+	gateway.Route.Listeners = []lb.RouteListener{{ListenerID: id, Passthrough: true, Certificates: []string{"missing"}}}
+	port := lb.HTTPPort{Number: 443, TLS: true, HasCertificate: func(lb.CertificateID) bool { return false }}
+
+	if host := lb.MergeHosts([]lb.Attachment{gateway}, port)[0]; len(host.Passthrough) > 0 {
+		t.Errorf("got the backends %v for encrypted connections, want none", host.Passthrough)
+	}
+}
