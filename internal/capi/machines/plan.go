@@ -161,11 +161,14 @@ type position struct {
 // readiness is unknown, for example while the Cluster is unreachable, an existing target keeps its
 // value and a new one is not ready.
 func (m *Machine) ready(p position) *bool {
-	no := false
+	// An address from the InfraMachine or an annotation can precede the Machine's first status.
+	hasNoStatus := m.Ready == "" && len(m.Addresses) == 0
+	isUnknown := m.Ready == "Unknown" || hasNoStatus
+
 	switch {
-	case m.Ready == "False", m.Ready == "Unknown" && p.group == nil:
-		return &no
-	case m.Ready == "Unknown":
+	case m.Ready == "False", isUnknown && p.group == nil:
+		return new(false)
+	case isUnknown:
 		return p.group.Object.Spec.Targets[p.at].Ready
 	}
 	return nil

@@ -35,3 +35,16 @@ func TestReadyTargets(t *testing.T) {
 		}
 	}
 }
+
+// An InfraMachine can report its address before Cluster API has written any status to the Machine.
+func TestMachineWithoutStatusIsNotReady(t *testing.T) {
+	f := newInput(activeMachine("1"))
+	f.Machines[0].Infra.Addresses = f.Machines[0].Addresses
+	f.Machines[0].Addresses = nil
+	f.NoHealthChecks = true
+	f.Groups[0].Object.Spec.Targets = nil
+
+	if ready := NewPlan(f).Groups[0][0].Ready; ready == nil || *ready {
+		t.Error("the new target is ready, want it to wait for the Machine's conditions")
+	}
+}
