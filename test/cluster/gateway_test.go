@@ -39,7 +39,7 @@ func TestGatewayAPI(t *testing.T) {
 		t.Fatal(err)
 	}
 	g := guide{env: tenant, text: string(text), variables: "export KUBECONFIG=" + tenant.Kubeconfig + "\ncd " + t.TempDir() + "\nln -sfn \"$OLDPWD/examples\" .\n"}
-	for _, heading := range []string{"Create a GatewayClass", "Route HTTP requests", "Add HTTPS and a TCP port", "Clean up"} {
+	for _, heading := range []string{"Create a GatewayClass", "Route HTTP requests", "Add HTTPS and a TCP port", "Add a second certificate", "Clean up"} {
 		g.run(heading)
 	}
 }

@@ -265,6 +265,26 @@ func TestGatewayHasAddressBeforeCertificateIsIssued(t *testing.T) {
 	})
 }
 
+func TestListenerReportsCertificatesBeyondTheLimit(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		var refs []string
+		for i := range v1alpha1.MaxListenerCertificates + 1 {
+			name := fmt.Sprintf("tls-%d", i)
+			s.create(&v1.Secret{}, name, certificateFields(i))
+			refs = append(refs, "{name: "+name+"}")
+		}
+
+		s.patch(s.gateway, `spec: {listeners: [{name: https, protocol: HTTPS, port: 443, tls: {certificateRefs: [`+strings.Join(refs, ", ")+`]}}]}`)
+
+		s.expectGateway("Programmed", "True/Programmed")
+		s.expectCondition(s.gateway.Status.Listeners[0].Conditions, "ResolvedRefs", "False/InvalidCertificateRef", []string{"only the first 16"})
+		if got := s.hubRoute("Gateway/shop/edge").Spec.Listeners[0].Certificates; len(got) != v1alpha1.MaxListenerCertificates {
+			s.Errorf("got %d certificates in the hub, want %d", len(got), v1alpha1.MaxListenerCertificates)
+		}
+	})
+}
+
 func TestRouteCopiesMultiClusterConsent(t *testing.T) {
 	run(t, func(f *fixture) {
 		s := newShop(f)

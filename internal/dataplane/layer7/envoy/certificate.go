@@ -2,9 +2,14 @@ package envoy
 
 import (
 	"crypto/ecdsa"
+	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/asn1"
+	"encoding/pem"
+	"fmt"
+	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
@@ -36,10 +41,44 @@ func newSecret(name string, chain, key []byte) *resource {
 	}}))
 }
 
-// invalidSecret overwrites a secret that Envoy has rejected. Envoy remembers such a secret, and would
-// accept it unchecked if it were sent again. The next listener that used it would then be rejected.
-func invalidSecret(name string) *resource {
-	return newSecret(name, []byte("invalid"), []byte("invalid"))
+// keyPair is a certificate and its private key, in PEM format.
+type keyPair struct {
+	chain, key []byte
+}
+
+// selfSignedSecret returns a secret that is valid for no hostname. All such secrets share one key.
+func (s *session) selfSignedSecret(name string) (*resource, error) {
+	pair, err := s.selfSigned()
+	if err != nil {
+		return nil, fmt.Errorf("generating a self-signed certificate: %w", err)
+	}
+	return newSecret(name, pair.chain, pair.key), nil
+}
+
+// generateSelfSigned uses RSA, because many clients without SNI are too old for ECDSA.
+func generateSelfSigned() (keyPair, error) {
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		return keyPair{}, err
+	}
+
+	template := &x509.Certificate{
+		Subject:     pkix.Name{CommonName: "Fairlead generated certificate"},
+		DNSNames:    []string{"fairlead.invalid"},
+		NotBefore:   time.Now().AddDate(0, 0, -1),
+		NotAfter:    time.Now().AddDate(10, 0, 0),
+		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	if err != nil {
+		return keyPair{}, err
+	}
+
+	return keyPair{
+		chain: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
+		key:   pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}),
+	}, nil
 }
 
 // checkCertificate applies the rules that Envoy is known to have, which gives a clearer message and

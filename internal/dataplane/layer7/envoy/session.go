@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
@@ -33,6 +34,8 @@ type session struct {
 	clientCAs map[lb.CertificateID]string
 	// generated is the generatedCertificate, once a listener has needed it.
 	generated *certificate
+	// selfSigned generates its result on the first call.
+	selfSigned func() (keyPair, error)
 	// collectorRejection is Envoy's objection to the collector's cluster, or "".
 	collectorRejection string
 
@@ -42,7 +45,14 @@ type session struct {
 }
 
 func newSession(stream *stream, admin *admin, reporting reporting) *session {
-	return &session{stream: stream, admin: admin, reporting: reporting, pacer: newPacer(), wake: make(chan struct{}, 1)}
+	return &session{
+		stream:     stream,
+		admin:      admin,
+		wake:       make(chan struct{}, 1),
+		reporting:  reporting,
+		pacer:      newPacer(),
+		selfSigned: sync.OnceValues(generateSelfSigned),
+	}
 }
 
 // sync updates Envoy in an order in which no resource ever refers to a missing one.
@@ -69,7 +79,11 @@ func (s *session) sync(ctx context.Context, c *layer7.Config) ([]lb.Problem, err
 		if err := s.updateListeners(ctx, c); err != nil {
 			return nil, err
 		}
-		if newlyRejected := s.markRejectedSecrets(); newlyRejected == 0 {
+		newlyRejected, err := s.replaceRejectedSecrets()
+		if err != nil {
+			return nil, err
+		}
+		if newlyRejected == 0 {
 			break
 		}
 	}
@@ -150,7 +164,9 @@ func (s *session) updateListeners(ctx context.Context, c *layer7.Config) error {
 	if err := s.stream.settle(ctx); err != nil {
 		return err
 	}
-	s.markRejectedSecrets()
+	if _, err := s.replaceRejectedSecrets(); err != nil {
+		return err
+	}
 	if err := s.buildListeners(ctx, c); err != nil {
 		return err
 	}
@@ -197,18 +213,27 @@ func (s *session) usableSecrets() (secrets []*resource) {
 	return secrets
 }
 
-// markRejectedSecrets makes the certificates unusable that Envoy has rejected since the last call, and
+// replaceRejectedSecrets makes the certificates unusable that Envoy has rejected since the last call, and
 // returns their number.
-func (s *session) markRejectedSecrets() (count int) {
+//
+// Envoy remembers a rejected secret. It would accept it unchecked if it were sent again, and would reject
+// updates to the other secrets of its filter chain, even while that drains. A valid secret overwrites it.
+func (s *session) replaceRejectedSecrets() (count int, err error) {
 	for _, cert := range s.certificates {
 		message, rejected := s.stream.secrets.rejected[cert.secret.Name]
-		if rejected && cert.problem == "" {
-			cert.problem = "Envoy rejected it: " + message
-			s.stream.offer(s.stream.secrets, invalidSecret(cert.secret.Name))
-			count++
+		if !rejected || cert.problem != "" {
+			continue
 		}
+
+		placeholder, err := s.selfSignedSecret(cert.secret.Name)
+		if err != nil {
+			return 0, err
+		}
+		cert.problem = "Envoy rejected it: " + message
+		s.stream.offer(s.stream.secrets, placeholder)
+		count++
 	}
-	return count
+	return count, nil
 }
 
 // buildListeners encodes the hosts that have changed, and waits for Envoy to validate their rules.

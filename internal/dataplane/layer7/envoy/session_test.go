@@ -334,7 +334,8 @@ func TestRenewedCertificateDoesNotInheritLateRejection(t *testing.T) {
 
 	config.Certificates[id] = golden.Certificate()
 	s.buildSecrets(config)
-	s.markRejectedSecrets()
+	_, err := s.replaceRejectedSecrets()
+	must(t, err)
 
 	if problem := s.certificates[id].problem; problem != "" {
 		t.Errorf("got the problem %q for the renewed certificate, want none", problem)

@@ -1,14 +1,7 @@
 package envoy
 
 import (
-	"crypto/rand"
-	"crypto/rsa"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
-	"fmt"
 	"slices"
-	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
@@ -52,37 +45,12 @@ func (s *session) addGeneratedCertificate(c *layer7.Config) error {
 	}
 
 	if s.generated == nil {
-		secret, err := selfSignedSecret(secretName(generatedCertificate()))
+		secret, err := s.selfSignedSecret(secretName(generatedCertificate()))
 		if err != nil {
-			return fmt.Errorf("generating a certificate for clients without SNI: %w", err)
+			return err
 		}
 		s.generated = &certificate{secret: secret}
 	}
 	s.certificates[generatedCertificate()] = s.generated
 	return nil
-}
-
-// selfSignedSecret uses RSA, because many clients without SNI are too old for ECDSA.
-func selfSignedSecret(name string) (*resource, error) {
-	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	if err != nil {
-		return nil, err
-	}
-
-	template := &x509.Certificate{
-		Subject:     pkix.Name{CommonName: "Fairlead generated certificate"},
-		DNSNames:    []string{"fairlead.invalid"},
-		NotBefore:   time.Now().AddDate(0, 0, -1),
-		NotAfter:    time.Now().AddDate(10, 0, 0),
-		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		return nil, err
-	}
-
-	chainPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
-	return newSecret(name, chainPEM, keyPEM), nil
 }

@@ -75,6 +75,9 @@ func testInjection(e *env) {
 	}
 }
 
+// damagedCertificate is ignored by a Go server if it follows a valid certificate.
+const damagedCertificate = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+
 // testBadRoute uses input that some data planes accept. Each Route must either work or be reported.
 func testBadRoute(e *env) {
 	weakKey, err := rsa.GenerateKey(rand.Reader, 1024)
@@ -89,8 +92,7 @@ func testBadRoute(e *env) {
 	weak, odd := e.host("weak.test", e.all("weak")), e.host("odd.test", e.all("odd"))
 	hosts := []*lb.Host{e.host("a.test", append(rules, e.rule(lb.PathExact, "/after", "good"))...), e.host("b.test", e.all("good")), weak, odd}
 	e.certificates[weak.Certificate] = e.certificate("weak", weakKey)
-	// Go ignores the damaged second certificate.
-	e.certificates[odd.Certificate].ChainPEM = append(e.certificates[odd.Certificate].ChainPEM, "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"...)
+	e.certificates[odd.Certificate].ChainPEM = append(e.certificates[odd.Certificate].ChainPEM, damagedCertificate...)
 
 	for range 2 {
 		// The Server must reject the certificate again if it does not recognize the pointer.

@@ -79,6 +79,17 @@ func testListenerCertificates(e *env) {
 		e.Errorf("Apply returned %+v, want a problem that names the weak certificate", problems)
 	}
 	e.equal("the certificate beside a weak one", e.expect("web", "https://shop.test/").commonName(), "shop.test")
+
+	// Only Envoy notices the damage. The draining filter chain of the WebSocket still uses both certificates.
+	damaged := e.certificates[add("blogs", "*.news.test", nil)]
+	damaged.ChainPEM = append(damaged.ChainPEM, damagedCertificate...)
+	if problems := e.try(e.config(host)); len(problems) == 0 {
+		e.Error("Apply reported no problem for a damaged chain")
+	}
+	add("shop", "renewed.test", nil)
+	e.try(e.config(host))
+	e.equal("the certificate renewed beside a damaged one", e.expect("web", "https://renewed.test/").commonName(), "renewed.test")
+	ping()
 }
 
 func testVerifyBackend(e *env) {
