@@ -87,7 +87,7 @@ func (c *chooser) requested() []netip.Addr {
 // keeps that address unless a different address or pool is requested and available.
 func (c *chooser) keepOrReplace(allocated []Entry) ([]Step, *diag.Problem) {
 	requested := c.requested()
-	kept := allocated[max(0, slices.IndexFunc(allocated, func(e Entry) bool { return !c.isMisplaced(e) }))]
+	kept := c.preferred(allocated)
 	for _, e := range allocated {
 		if c.satisfies(requested, e) {
 			kept = e
@@ -125,6 +125,22 @@ func (c *chooser) keepOrReplace(allocated []Entry) ([]Step, *diag.Problem) {
 		problem = diag.Problemf(rejection.Reason, "%s Meanwhile, the load balancer keeps %s.", rejection.Message, c.describeAddress(kept))
 	}
 	return s, problem
+}
+
+// preferred returns the best of the LoadBalancer's addresses, and the oldest among equals. An address of
+// its own proxies comes first, because a compromised proxy of another pool can claim one in its name.
+func (c *chooser) preferred(allocated []Entry) Entry {
+	placed := slices.DeleteFunc(slices.Clone(allocated), c.isMisplaced)
+	if len(placed) == 0 {
+		return allocated[0]
+	}
+
+	for _, e := range placed {
+		if e.ProxyPool == c.ProxyPool {
+			return e
+		}
+	}
+	return placed[0]
 }
 
 // satisfies reports whether e provides one of the requested addresses.

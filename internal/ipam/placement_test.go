@@ -3,6 +3,7 @@ package ipam
 import (
 	"net/netip"
 	"testing"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -110,5 +111,30 @@ func TestEditsThatKeepTheAddress(t *testing.T) {
 		if d := l.Decide(n, nil); addressesOf(d) != "192.0.2.0" || d.Reason != c.reason {
 			t.Errorf("%s: got %+v, want 192.0.2.0 and reason %q", name, d, c.reason)
 		}
+	}
+}
+
+func TestAddressClaimedByOtherProxiesDoesNotReplaceTheCurrentOne(t *testing.T) {
+	l := New()
+	l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/29"), pool(t, "other", 2, "192.0.2.8/29")})
+	victim := newRequest("a", "web", 443)
+	own := decide(l, victim).Entry
+	own.Created = time.Unix(2, 0)
+	l.Set(own)
+
+	address := netip.MustParseAddr("192.0.2.9")
+	l.Set(Entry{
+		Name:      AddressName(address),
+		Address:   address,
+		Pool:      "other",
+		ProxyPool: "compromised",
+		Phase:     Allocated,
+		Created:   time.Unix(1, 0),
+		Holders:   []Holder{{Ref: victim.Ref, Ports: victim.Ports}},
+	})
+
+	d := l.Decide(victim, nil)
+	if addressesOf(d) != own.Address.String() || len(d.Surplus) != 1 || d.Surplus[0].Address != address {
+		t.Errorf("got %+v, want to keep %s and release %s", d, own.Address, address)
 	}
 }

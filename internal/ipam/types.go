@@ -264,6 +264,8 @@ type Request struct {
 	Pools []string
 	// PoolsRequested is true if a Service's owner chose Pools. An address from another pool is then replaced.
 	PoolsRequested bool
+	// ForeignPools lists those of Pools that are meant for other proxies. They provide no new address.
+	ForeignPools []string
 	// Families lists the families that each need an address, primary first. If it is empty, one
 	// address of either family is allocated.
 	Families []Family

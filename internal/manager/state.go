@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -20,11 +21,13 @@ import (
 	"fairlead.dev/fairlead/internal/manager/controller/targetgroup"
 	"fairlead.dev/fairlead/internal/manager/controller/tenant"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/policy"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
 	toolscache "k8s.io/client-go/tools/cache"
+	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -55,7 +58,8 @@ func newState(m *setup.Manager, o Options) *state {
 	s.runner = s.tracker.Runner(proxytracker.Source{Cache: m.GetCache(), Watcher: o.Watcher})
 	s.allocator = allocator.New(allocator.Options{
 		Logger: o.Logger.With("part", "allocator"), Client: m.Client, Reader: m.GetAPIReader(),
-		Applied: s.addressesApplied, OutOfSync: s.tracker.OutOfSync, PoolsOf: s.poolsOf, Enqueue: enqueue, UsageChanged: s.usageChanged,
+		Applied: s.addressesApplied, OutOfSync: s.tracker.OutOfSync, PoolsOf: s.poolsOf, ProxyPoolsOf: s.proxyPoolsOf,
+		Enqueue: enqueue, UsageChanged: s.usageChanged,
 	})
 	s.addresses = address.New(address.Options{
 		Logger: s.logger("address"), Client: m.Client, Reader: m.GetAPIReader(),
@@ -200,19 +204,33 @@ func (s *state) addressesApplied(proxyPool string, addresses ack.Version) bool {
 	return true
 }
 
-// poolsOf returns the AddressPools of all classes that use a proxy pool.
-func (s *state) poolsOf(proxyPool string) []string {
+// classes returns the cached LoadBalancerClasses, which the caller must not change.
+func (s *state) classes() []v1alpha1.LoadBalancerClass {
 	list := &v1alpha1.LoadBalancerClassList{}
 	if err := s.mgr.GetCache().List(context.Background(), list, client.UnsafeDisableDeepCopy); err != nil {
 		s.Logger.Error("failed to list LoadBalancerClasses", "err", err)
 	}
-	var out []string
-	for i := range list.Items {
-		if p := list.Items[i].Spec.Proxy; p != nil && p.Pool == proxyPool {
-			out = append(out, list.Items[i].Spec.AddressPools...)
+	return list.Items
+}
+
+// poolsOf returns the AddressPools of all classes that use a proxy pool.
+func (s *state) poolsOf(proxyPool string) (pools []string) {
+	for class := range policy.Items(s.classes()) {
+		if p := class.Spec.Proxy; p != nil && p.Pool == proxyPool {
+			pools = append(pools, class.Spec.AddressPools...)
 		}
 	}
-	return out
+	return pools
+}
+
+// proxyPoolsOf implements allocator.Options.ProxyPoolsOf.
+func (s *state) proxyPoolsOf(addressPool string) (proxyPools []string) {
+	for class := range policy.Items(s.classes()) {
+		if slices.Contains(class.Spec.AddressPools, addressPool) {
+			proxyPools = append(proxyPools, ptr.Deref(class.Spec.Proxy, v1alpha1.ClassProxy{}).Pool)
+		}
+	}
+	return proxyPools
 }
 
 func (s *state) usageChanged(pools, namespaces []string) {

@@ -108,10 +108,26 @@ func (k *Allocator) Allocate(ctx context.Context, n ipam.Request) (Result, error
 	return Result{}, fmt.Errorf("allocating an address for %s: %w", n.Ref, errTooManyConflicts)
 }
 
+// foreignPools returns the AddressPools of a Tenant's request that only classes with other proxies list.
+// The Tenant could otherwise use up the addresses of classes that it may not use.
+func (k *Allocator) foreignPools(n ipam.Request) (foreign []string) {
+	if n.Owner.Tenant == "" || k.ProxyPoolsOf == nil {
+		return nil
+	}
+	for _, pool := range n.Pools {
+		users := k.ProxyPoolsOf(pool)
+		if len(users) > 0 && !slices.Contains(users, n.ProxyPool) {
+			foreign = append(foreign, pool)
+		}
+	}
+	return foreign
+}
+
 // decide chooses addresses for request n. If several namespaces may share an address, it allocates
 // more ports on that address only after all proxies have applied the latest version of the Address
 // object.
 func (k *Allocator) decide(n ipam.Request) ipam.Decision {
+	n.ForeignPools = k.foreignPools(n)
 	n.Denied = k.denied[n.Ref]
 	n.Denied = k.allocations.Denied(n)
 	if len(n.Denied) > 0 {

@@ -49,6 +49,27 @@ func newRequest(i int) ipam.Request {
 	}
 }
 
+func TestTenantGetsNoAddressFromThePoolOfOtherProxies(t *testing.T) {
+	for name, c := range map[string]struct {
+		proxyPools []string
+		reason     string
+	}{
+		"in no class":              {},
+		"also in a class of edge":  {proxyPools: []string{"edge-2", "edge"}},
+		"only in other classes":    {proxyPools: []string{"edge-2"}, reason: clusterv1.ReasonPoolNotAllowed},
+		"in a class of a provider": {proxyPools: []string{""}, reason: clusterv1.ReasonPoolNotAllowed},
+	} {
+		k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.0/29")
+		k.ProxyPoolsOf = func(string) []string { return c.proxyPools }
+
+		got, err := k.Allocate(t.Context(), newRequest(1))
+
+		if err != nil || got.Reason != c.reason || (len(got.Entries) == 0) != (c.reason != "") {
+			t.Errorf("%s: got %+v, %v, want reason %q", name, got, err, c.reason)
+		}
+	}
+}
+
 func TestConcurrentAllocations(t *testing.T) {
 	s := newStore(1, 0)
 	one, two := newAllocator(t, s, ignore, "192.0.2.0/24"), newAllocator(t, s, ignore, "192.0.2.0/24")
