@@ -91,3 +91,32 @@ func TestForwardingHostsPayForTheTLSSettingsOfTheirListener(t *testing.T) {
 		}
 	}
 }
+
+func TestHostsPayForTheirCopiesOfTheSourceRanges(t *testing.T) {
+	verifying := prefixes(1)
+	verifying[0].ClientAuth = &lb.ClientAuth{CABundle: "ca"}
+	listeners := candidate("route", 1, nil)
+	for _, v := range subdomains(100, lb.VirtualHost{}) {
+		listeners.Route.Listeners = append(listeners.Route.Listeners, lb.RouteListener{ListenerID: lb.ListenerID{Port: 443, Hostname: v.Name}})
+	}
+
+	for name, c := range map[string]struct {
+		route Candidate
+		fits  bool
+	}{
+		"shared table":        {route: candidate("route", 1, subdomains(100, lb.VirtualHost{Rules: prefixes(1)})), fits: true},
+		"passthrough":         {route: candidate("route", 1, subdomains(100, lb.VirtualHost{Passthrough: []lb.Share{{Weight: 1}}}))},
+		"client certificates": {route: candidate("route", 1, subdomains(100, lb.VirtualHost{Rules: verifying}))},
+		"listeners":           {route: listeners},
+	} {
+		if rejection := decide(32<<20, c.route).Verdict("route").Rejection; rejection != "" {
+			t.Errorf("%s: got the rejection %q without source ranges", name, rejection)
+		}
+
+		c.route.Ports.SourceRanges = 2000
+		rejection := decide(32<<20, c.route).Verdict("route").Rejection
+		if fits := rejection == ""; fits != c.fits {
+			t.Errorf("%s: got the rejection %q, want the hosts to fit: %t", name, rejection, c.fits)
+		}
+	}
+}

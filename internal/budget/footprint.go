@@ -55,7 +55,13 @@ type Ports struct {
 	Plain, TLS int
 	// Addresses is the number of addresses. Each has its own copy of every port.
 	Addresses int
+	// SourceRanges is the number of the LoadBalancer's source ranges.
+	SourceRanges int
 }
+
+// sourceBytes is one copy of the source ranges. Each route table has one, and so does each filter chain
+// that forwards connections.
+func (p Ports) sourceBytes() int64 { return int64(p.SourceRanges) * itemBytes }
 
 // copies returns on how many sockets a virtual host is served, and how many of those may use TLS.
 func (p Ports) copies(listener lb.ListenerID) (all, tls int64) {
@@ -151,7 +157,7 @@ func measure(route *lb.Route, ports Ports) *footprint {
 	}
 	for _, listener := range route.Listeners {
 		all, tls := ports.copies(listener.ListenerID)
-		f.fixedBytes += all*ruleBytes + tls*(tlsChainBytes+textBytes(listener.ClientCABundle))
+		f.fixedBytes += all*ruleBytes + tls*(tlsChainBytes+textBytes(listener.ClientCABundle)+ports.sourceBytes())
 		f.fixedBytes += tls * alternativeCertificatesBytes(listener)
 		f.listeners += int(tls)
 	}
@@ -216,10 +222,14 @@ func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, por
 	if v.Listener == (lb.ListenerID{}) || len(v.Passthrough) > 0 {
 		f.fixedBytes += tls * (tlsHostBytes + textBytes(v.HSTS))
 	}
+	if len(v.Passthrough) > 0 {
+		f.fixedBytes += tls * ports.sourceBytes()
+	}
 	if v.Listener == (lb.ListenerID{}) && len(v.Passthrough) == 0 {
 		chain := reservation{hostKey: keyOf(route, ""), certificate: v.Certificate, bytes: tls * tlsChainBytes}
 		if slices.ContainsFunc(v.Rules, verifiesClients) {
 			chain.hostKey = key
+			chain.bytes += tls * ports.sourceBytes()
 		}
 		f.reserved = append(f.reserved, chain)
 	}

@@ -56,6 +56,7 @@ func httpPorts(l *clusterv1.LoadBalancer) (ports budget.Ports) {
 		}
 	}
 
+	ports.SourceRanges = len(l.Spec.SourceRanges)
 	ports.Addresses = max(len(l.Spec.IPFamilies), 1)
 	if l.Spec.IPFamilyPolicy != "" && l.Spec.IPFamilyPolicy != clusterv1.SingleStack {
 		ports.Addresses = 2

@@ -11,6 +11,10 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
+// maxSourceRanges limits the source ranges of all HTTP ports of a tenant together. A Server has a copy for
+// each port, and this many need about 50 MiB in Envoy.
+const maxSourceRanges = 200_000
+
 // compiler builds Configs. It reuses the unchanged parts of the previous one.
 type compiler struct {
 	// proxy is the proxy's name. It selects the subsets of nodes.
@@ -82,6 +86,7 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 	}
 
 	attached := map[lb.FrontendID][]lb.Attachment{}
+	sourceRanges := map[lb.TenantID]int{}
 	for _, f := range frontends {
 		bind, ok := c.socket(f.ID)
 		if !ok {
@@ -91,6 +96,12 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 			problems = append(problems, c.trustedProxiesProblem(f))
 			continue
 		}
+		if sourceRanges[f.ID.Tenant]+len(f.Sources) > maxSourceRanges {
+			problems = append(problems, sourceRangesProblem(f))
+			continue
+		}
+
+		sourceRanges[f.ID.Tenant] += len(f.Sources)
 		attached[f.ID] = routesOf[parent{f.ID.Tenant, f.ID.LoadBalancer, f.Class}]
 		listener := c.listener(f, bind, attached[f.ID], in)
 		out.Listeners = append(out.Listeners, listener)
@@ -140,6 +151,12 @@ func (c *compiler) trustedProxiesProblem(f *lb.Frontend) lb.Problem {
 	message := fmt.Sprintf("the port is not served because the %s data plane does not support trusted proxies; ask the hub administrator "+
 		"to use Envoy (Helm value ingress.enabled), or to remove spec.ingress.trustedProxies from the class %q", c.support.Dataplane, f.Class)
 	return (&Listener{ID: f.ID}).Problem("NotSupported", message)
+}
+
+func sourceRangesProblem(f *lb.Frontend) lb.Problem {
+	message := fmt.Sprintf("the port is not served because the tenant's HTTP ports together have more than %d source ranges; "+
+		"remove ports or source ranges", maxSourceRanges)
+	return (&Listener{ID: f.ID}).Problem("QuotaExceeded", message)
 }
 
 // listener returns the listener for a frontend. It is the previous one if nothing has changed.

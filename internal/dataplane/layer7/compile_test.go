@@ -234,3 +234,28 @@ func TestChangeReplacesOnlyItsOwnHost(t *testing.T) {
 		t.Errorf("got hosts %q and %d backends after the deletion, want one of each", describe(after), len(after.Backends))
 	}
 }
+
+func TestPortsBeyondTheSourceRangesOfTheirTenantAreNotServed(t *testing.T) {
+	half := make([]netip.Prefix, maxSourceRanges/2)
+	port := func(tenant lb.TenantID, number uint16, sources []netip.Prefix) *lb.Frontend {
+		id := lb.FrontendID{Tenant: tenant, Address: netip.MustParseAddr("192.0.2.1"), Port: number}
+		return &lb.Frontend{ID: id, Mode: lb.ModeHTTP, Sources: sources}
+	}
+	config := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{
+		"a": {HTTPFrontends: []*lb.Frontend{port("a", 1, half), port("a", 2, half), port("a", 3, half), port("a", 4, nil)}},
+		"b": {HTTPFrontends: []*lb.Frontend{port("b", 5, half)}},
+	}}
+
+	compiled, problems := testCompiler(0).compile(compileInput{config: config})
+
+	var served []uint16
+	for _, l := range compiled.Listeners {
+		served = append(served, l.ID.Port)
+	}
+	if diff := cmp.Diff([]uint16{1, 2, 4, 5}, served); diff != "" {
+		t.Errorf("served ports (-want +got):\n%s", diff)
+	}
+	if len(problems) != 1 || problems[0].Object.Port != 3 || problems[0].Reason != "QuotaExceeded" {
+		t.Errorf("got %+v, want QuotaExceeded for port 3", problems)
+	}
+}
