@@ -101,6 +101,12 @@ func checkCertificate(c *layer7.Certificate) string {
 	if leaf.Subject.CommonName == "" && len(leaf.DNSNames)+len(leaf.IPAddresses)+len(leaf.URIs)+len(leaf.EmailAddresses) == 0 {
 		return "it has neither a common name nor a subject alternative name"
 	}
+	commonName := asn1.ObjectIdentifier{2, 5, 4, 3}
+	for _, attribute := range leaf.Subject.Names {
+		if attribute.Type.Equal(commonName) && attribute.Value == "" {
+			return "its subject has an empty common name"
+		}
+	}
 	tlsFeature := asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 1, 24}
 	for _, extension := range leaf.Extensions {
 		if extension.Id.Equal(tlsFeature) {

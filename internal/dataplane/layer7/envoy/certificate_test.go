@@ -25,6 +25,7 @@ func TestCheckCertificateNamesWhatEnvoyRejects(t *testing.T) {
 	must(t, err)
 	names := []string{"a.test"}
 	mustStaple := []pkix.Extension{{Id: asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 1, 24}, Value: []byte{0x30, 3, 2, 1, 5}}}
+	emptyName := pkix.Name{ExtraNames: []pkix.AttributeTypeAndValue{{Type: asn1.ObjectIdentifier{2, 5, 4, 3}, Value: ""}}}
 
 	for want, test := range map[string]struct {
 		key      crypto.Signer
@@ -33,6 +34,7 @@ func TestCheckCertificateNamesWhatEnvoyRejects(t *testing.T) {
 		"":                                      {good, x509.Certificate{DNSNames: names}},
 		"its RSA key has fewer than 2048 bits":  {weakRSA, x509.Certificate{DNSNames: names}},
 		"its ECDSA key has fewer than 256 bits": {weakECDSA, x509.Certificate{DNSNames: names}},
+		"its subject has an empty common name":  {good, x509.Certificate{DNSNames: names, Subject: emptyName}},
 		"it requires OCSP stapling":             {good, x509.Certificate{DNSNames: names, ExtraExtensions: mustStaple}},
 		"it has neither a common name nor a subject alternative name": {good, x509.Certificate{}},
 	} {

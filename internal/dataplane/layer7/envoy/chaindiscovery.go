@@ -30,14 +30,16 @@ type filterChain struct {
 	certificates []lb.CertificateID
 	// shared is true if the chain uses the shared table of its tenant.
 	shared bool
+	// sentWith is the result of secretVersions when the chain was last sent.
+	sentWith []string
 }
 
 // sendRequestedChains returns once Envoy has accepted or rejected the chains that it is waiting for.
 func (s *session) sendRequestedChains(ctx context.Context) error {
 	var missing []*filterChain
 	for _, l := range s.listeners {
-		for name, chain := range l.chains {
-			if s.stream.chains.held[name] != chain.Version && s.stream.chains.subscribed[name] {
+		for _, chain := range l.chains {
+			if s.needsChain(chain) {
 				missing = append(missing, chain)
 			}
 		}
@@ -49,6 +51,28 @@ func (s *session) sendRequestedChains(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// needsChain omits a rejected chain until Envoy requests it again or one of its certificates changes.
+// Otherwise, one tenant's invalid chains would delay every update.
+func (s *session) needsChain(chain *filterChain) bool {
+	chains := s.stream.chains
+	held, answered := chains.held[chain.Name]
+	if !chains.subscribed[chain.Name] || held == chain.Version {
+		return false
+	}
+
+	_, rejected := chains.rejected[chain.Name]
+	return !answered || !rejected || !slices.Equal(chain.sentWith, s.secretVersions(chain))
+}
+
+func (s *session) secretVersions(chain *filterChain) (versions []string) {
+	for _, id := range chain.certificates {
+		if cert := s.certificates[id]; cert != nil {
+			versions = append(versions, cert.secret.Version)
+		}
+	}
+	return versions
 }
 
 func (s *session) sendChains(ctx context.Context, chains []*filterChain) error {
@@ -73,6 +97,7 @@ func (s *session) sendChains(ctx context.Context, chains []*filterChain) error {
 	}
 
 	for _, chain := range chains {
+		chain.sentWith = s.secretVersions(chain)
 		xds.offer(xds.chains, chain.resource)
 	}
 	xds.remove(xds.clusters, slices.Collect(maps.Keys(loaders)))

@@ -125,10 +125,12 @@ func (l *listener) wantedChains() hostChains {
 	return chains
 }
 
+func (l *listener) isUnusable(id lb.CertificateID) bool { return l.unusable[id] != "" }
+
 // chainWithUsableCertificates keeps one unusable certificate from closing a Gateway's whole listener. It
 // returns nil if none is left.
 func (l *listener) chainWithUsableCertificates(h *lb.Host) *filterChain {
-	usable := slices.DeleteFunc(h.Certificates(), func(id lb.CertificateID) bool { return l.unusable[id] != "" })
+	usable := slices.DeleteFunc(h.Certificates(), l.isUnusable)
 	if len(usable) == 0 {
 		return nil
 	}

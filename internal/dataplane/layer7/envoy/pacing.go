@@ -6,12 +6,14 @@ import (
 	"slices"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
 // Envoy keeps each replaced version of a listener, and each removed filter chain, for drainTime. That
 // memory counts as the debt of the tenants that made the change. The debts shrink at a fixed total rate,
-// and a tenant whose debt exceeds its share is paced: its changes to TLS listeners wait.
+// and a tenant whose debt exceeds its share is paced: its new listeners, and its changes to TLS
+// listeners, wait.
 
 const (
 	// drainTime is the default of Envoy's --drain-time-s.
@@ -21,12 +23,14 @@ const (
 	// drainingFraction is the part of Envoy's memory limit by which the debts shrink in drainTime.
 	drainingFraction = 1.0 / 8
 
+	// listenerBytes is Envoy's memory for a listener without hosts, rounded up.
+	listenerBytes = 104 << 10
 	// These are Envoy's memory for an entry of chainMatcher, and for the kinds of filter chains.
 	exactNameBytes        = 1536
 	wildcardNameBytes     = 8 << 10
 	passthroughChainBytes = 11 << 10
 	decryptingChainBytes  = 104 << 10
-	// parsedCopies multiplies the size of a chain with large CA bundles or revocation lists.
+	// parsedCopies multiplies the size of a chain with large CA bundles, revocation lists or source ranges.
 	parsedCopies = 9
 )
 
@@ -99,7 +103,7 @@ func (p *pacer) chargeUpdate(previous, next *listener) {
 
 func (c *filterChain) bytes() int {
 	if len(c.certificates) == 0 {
-		return passthroughChainBytes
+		return max(passthroughChainBytes, parsedCopies*len(c.Resource.Value))
 	}
 	// As in package budget, each certificate counts as a chain.
 	return len(c.certificates) * max(decryptingChainBytes, parsedCopies*len(c.Resource.Value))
@@ -218,23 +222,23 @@ func (l *listener) selectChains(previous *listener, paced map[lb.TenantID]bool) 
 		if narrowed[h.Name] && len(h.Passthrough) > 0 {
 			chains[h] = nil // It has no route table that could refuse the clients of the new name.
 		} else {
-			chains[h] = previous.interimChain(h.Name, chain)
+			chains[h] = l.interimChain(previous, h.Name, chain)
 		}
 		if chains[h] == nil || previous.selection[h.Name] != wanted[h.Name] {
 			l.reportDelay(h)
 		}
 	}
 	if l.delayed[l.source.ID.Tenant] && withoutSNI != nil {
-		withoutSNI = previous.interimChain(unnamedHost, l.chainWithoutSNI(chains))
+		withoutSNI = l.interimChain(previous, unnamedHost, l.chainWithoutSNI(chains))
 	}
 	return chains, withoutSNI
 }
 
-// interimChain returns the current chain of a server name if it differs from the wanted one at most in
-// its certificate. Otherwise it returns nil.
-func (l *listener) interimChain(serverName string, wanted *filterChain) *filterChain {
-	current := l.chains[l.selection[serverName].name]
-	if current == nil || wanted == nil {
+// interimChain returns the previous chain of a server name if it is usable, and differs from the wanted one
+// at most in its certificate. Otherwise it returns nil.
+func (l *listener) interimChain(previous *listener, serverName string, wanted *filterChain) *filterChain {
+	current := previous.chains[previous.selection[serverName].name]
+	if current == nil || wanted == nil || slices.ContainsFunc(current.certificates, l.isUnusable) {
 		return nil
 	}
 
@@ -289,11 +293,39 @@ func (s *session) chargeUpdates(next map[string]*listener) {
 			continue // The hub administrator has replaced every chain.
 		}
 
-		_, rejected := s.stream.listeners.rejected[name]
-		if previous.source.TLS && previous != successor && !rejected {
+		if _, rejected := s.stream.listeners.rejected[name]; rejected {
+			continue
+		}
+
+		if successor == nil || successor.source.TLS != previous.source.TLS {
+			s.pacer.charge(previous.source.ID.Tenant, listenerBytes)
+		}
+		if previous.source.TLS && previous != successor {
 			s.pacer.chargeUpdate(previous, successor)
 		}
 	}
+}
+
+// withoutDelayedListeners returns a copy of c that lacks the new listeners of paced tenants, and sets
+// s.delayedListeners. A listener that changes its mode counts as new.
+func (s *session) withoutDelayedListeners(c *layer7.Config) *layer7.Config {
+	served := *c
+	served.Listeners = nil
+	s.delayedListeners = nil
+
+	for _, source := range c.Listeners {
+		if s.paced[source.ID.Tenant] && !s.hasListener(source) {
+			s.delayedListeners = append(s.delayedListeners, source)
+		} else {
+			served.Listeners = append(served.Listeners, source)
+		}
+	}
+	return &served
+}
+
+func (s *session) hasListener(source *layer7.Listener) bool {
+	current := s.listeners[listenerName(source)]
+	return current != nil && current.source.TLS == source.TLS
 }
 
 func (s *session) hasDelayedChanges() bool {
@@ -302,5 +334,5 @@ func (s *session) hasDelayedChanges() bool {
 			return true
 		}
 	}
-	return false
+	return len(s.delayedListeners) > 0
 }

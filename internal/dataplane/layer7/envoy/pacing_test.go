@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/golden"
 )
 
 func TestPacerBoundsDrainingMemory(t *testing.T) {
@@ -59,6 +61,52 @@ func TestDelayedHostIsServedOnceEnvoyHasFreedTheMemory(t *testing.T) {
 		t.Errorf("got %+v after the drain, want no problems", problems)
 	}
 	f.expect("filter chains", withoutHashes(f.names(chainType)), secureName+"/b.test")
+}
+
+func TestReplacedPortsPaceTheirTenant(t *testing.T) {
+	f := newFixture(t)
+	f.apply()
+	p := f.server.newest().pacer
+	p.memoryLimit = listenerBytes
+	withPort := func(port uint16, tls bool) *layer7.Config {
+		c := f.config()
+		c.Listeners[1].Bind = netip.AddrPortFrom(c.Listeners[1].Bind.Addr(), port)
+		c.Listeners[1].TLS = tls
+		return c
+	}
+	applyAndWait(t, f.server, withPort(9000, false))
+
+	for _, config := range []*layer7.Config{withPort(9000, true), withPort(9001, false)} {
+		if problems := applyAndWait(t, f.server, config); len(problems) != 1 || problems[0].Reason != "Pending" {
+			t.Errorf("got %+v, want a pending port", problems)
+		}
+		f.expect("listeners of a paced tenant", f.names(listenerType), plainName)
+	}
+
+	p.advance(time.Now().Add(drainTime))
+	if problems := applyAndWait(t, f.server, withPort(9001, false)); len(problems) > 0 {
+		t.Errorf("got %+v after the drain, want no problems", problems)
+	}
+	f.expect("listeners after the drain", f.names(listenerType), plainName, "127.0.0.1:9001")
+}
+
+func TestPacedHostDoesNotKeepRejectedCertificate(t *testing.T) {
+	f := newFixture(t)
+	shared := func(name string, certificate lb.CertificateID) *lb.Host {
+		return &lb.Host{Name: name, Tenant: "blue", Certificate: certificate, SharesConnections: true}
+	}
+	old := f.host("old").Certificate
+	next := f.host("next").Certificate
+	f.apply(shared("a.test", old), shared("b.test", old))
+	f.server.newest().pacer.charge("blue", defaultMemoryLimit)
+
+	f.certificates[old] = golden.Certificate()
+	f.certificates[old].ChainPEM = []byte("refused!")
+	f.apply(shared("a.test", next), shared("b.test", old))
+
+	if chains := withoutHashes(f.names(chainType)); slices.Contains(chains, secureName+"/_old") {
+		t.Errorf("got the chains %q, want none with the placeholder of the rejected certificate", chains)
+	}
 }
 
 func TestPacedPassthroughWildcardDoesNotKeepReservedName(t *testing.T) {

@@ -25,6 +25,8 @@ type session struct {
 	pacer *pacer
 	// paced holds the tenants that are paced during the current update.
 	paced map[lb.TenantID]bool
+	// delayedListeners lists the new listeners of those tenants.
+	delayedListeners []*layer7.Listener
 
 	// These hold the resources of the last update, by the pointer that they were built from.
 	backends     map[backendUse]*backend
@@ -58,6 +60,7 @@ func newSession(stream *stream, admin *admin, reporting reporting) *session {
 // sync updates Envoy in an order in which no resource ever refers to a missing one.
 func (s *session) sync(ctx context.Context, c *layer7.Config) ([]lb.Problem, error) {
 	s.paced = s.pacer.advance(time.Now())
+	c = s.withoutDelayedListeners(c)
 	s.buildBackends(c)
 	if err := s.addClusters(ctx); err != nil {
 		return nil, err
@@ -79,7 +82,7 @@ func (s *session) sync(ctx context.Context, c *layer7.Config) ([]lb.Problem, err
 		if err := s.updateListeners(ctx, c); err != nil {
 			return nil, err
 		}
-		newlyRejected, err := s.replaceRejectedSecrets()
+		newlyRejected, err := s.replaceRejectedSecrets(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -164,7 +167,7 @@ func (s *session) updateListeners(ctx context.Context, c *layer7.Config) error {
 	if err := s.stream.settle(ctx); err != nil {
 		return err
 	}
-	if _, err := s.replaceRejectedSecrets(); err != nil {
+	if _, err := s.replaceRejectedSecrets(ctx); err != nil {
 		return err
 	}
 	if err := s.buildListeners(ctx, c); err != nil {
@@ -218,22 +221,57 @@ func (s *session) usableSecrets() (secrets []*resource) {
 //
 // Envoy remembers a rejected secret. It would accept it unchecked if it were sent again, and would reject
 // updates to the other secrets of its filter chain, even while that drains. A valid secret overwrites it.
-func (s *session) replaceRejectedSecrets() (count int, err error) {
+func (s *session) replaceRejectedSecrets(ctx context.Context) (count int, err error) {
+	var rejected []*certificate
 	for _, cert := range s.certificates {
-		message, rejected := s.stream.secrets.rejected[cert.secret.Name]
-		if !rejected || cert.problem != "" {
-			continue
+		if _, isRejected := s.stream.secrets.rejected[cert.secret.Name]; isRejected && cert.problem == "" {
+			rejected = append(rejected, cert)
 		}
-
-		placeholder, err := s.selfSignedSecret(cert.secret.Name)
-		if err != nil {
+	}
+	for _, cert := range rejected {
+		if err := s.replaceSecret(cert); err != nil {
 			return 0, err
 		}
-		cert.problem = "Envoy rejected it: " + message
-		s.stream.offer(s.stream.secrets, placeholder)
-		count++
+	}
+
+	for _, cert := range rejected {
+		// One of the others may have been the cause.
+		if len(rejected) > 1 && s.stream.secrets.subscribed[cert.secret.Name] {
+			if err := s.retrySecret(ctx, cert); err != nil {
+				return 0, err
+			}
+		}
+		if cert.problem != "" {
+			count++
+		}
 	}
 	return count, nil
+}
+
+// replaceSecret records why Envoy has rejected cert, and sends a placeholder.
+func (s *session) replaceSecret(cert *certificate) error {
+	placeholder, err := s.selfSignedSecret(cert.secret.Name)
+	if err != nil {
+		return err
+	}
+	cert.problem = "Envoy rejected it: " + s.stream.secrets.rejected[cert.secret.Name]
+	s.stream.offer(s.stream.secrets, placeholder)
+	return nil
+}
+
+// retrySecret sends a replaced certificate again, and makes it usable if Envoy accepts it.
+func (s *session) retrySecret(ctx context.Context, cert *certificate) error {
+	xds := s.stream
+	xds.offer(xds.secrets, cert.secret)
+	if err := xds.settle(ctx); err != nil {
+		return err
+	}
+
+	if _, rejected := xds.secrets.rejected[cert.secret.Name]; rejected {
+		return s.replaceSecret(cert)
+	}
+	cert.problem = ""
+	return nil
 }
 
 // buildListeners encodes the hosts that have changed, and waits for Envoy to validate their rules.
@@ -386,6 +424,10 @@ func (s *session) collectProblems(c *layer7.Config) (problems []lb.Problem) {
 		for _, p := range slices.Concat(l.problems, s.chainProblems(l)) {
 			report(p)
 		}
+	}
+	for _, source := range s.delayedListeners {
+		report(source.Problem("Pending", "the port is delayed, because the tenant's HTTP ports or TLS hosts have changed too often; "+
+			"wait for up to ten minutes"))
 	}
 	for use, b := range s.backends {
 		if b.rejected {

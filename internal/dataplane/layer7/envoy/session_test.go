@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
@@ -212,6 +213,35 @@ func TestRejectedChainAffectsOnlyItsHost(t *testing.T) {
 	f.expect("filter chains", withoutHashes(f.names(chainType)), secureName+"/a.test")
 }
 
+func TestRejectedChainIsSentAgainOnlyWithAnotherCertificate(t *testing.T) {
+	f := newFixture(t)
+	var rejections atomic.Int32
+	f.refuse = func(m proto.Message) bool {
+		refused := bytes.Contains(encode(m), []byte("refused!"))
+		if refused {
+			rejections.Add(1)
+		}
+		return refused
+	}
+	bad := f.host("a.test", f.rule("bad", "/"))
+	bad.Listener = &lb.RouteListener{ListenerID: lb.ListenerID{Hostname: bad.Name}, ClientCABundle: "refused!"}
+	f.apply(bad)
+	rejections.Store(0)
+
+	f.rule("unrelated", "/")
+	f.expect("rejected Routes", f.apply(bad), "bad")
+	if got := rejections.Load(); got != 0 {
+		t.Errorf("Envoy got the chain %d times for an unrelated change, want 0", got)
+	}
+
+	f.certificates[bad.Certificate] = golden.Certificate()
+	f.certificates[bad.Certificate].ChainPEM = []byte("renewed")
+	f.apply(bad)
+	if got := rejections.Load(); got != 1 {
+		t.Errorf("Envoy got the chain %d times after a renewal, want 1", got)
+	}
+}
+
 func TestNewHostsSendOnlyTheChainsOfNewCertificates(t *testing.T) {
 	f := newFixture(t)
 	a, b, c := sharingHost(f.host("a.test"), "blue"), sharingHost(f.host("b.test"), "blue"), sharingHost(f.host("c.test"), "blue")
@@ -334,7 +364,7 @@ func TestRenewedCertificateDoesNotInheritLateRejection(t *testing.T) {
 
 	config.Certificates[id] = golden.Certificate()
 	s.buildSecrets(config)
-	_, err := s.replaceRejectedSecrets()
+	_, err := s.replaceRejectedSecrets(t.Context())
 	must(t, err)
 
 	if problem := s.certificates[id].problem; problem != "" {

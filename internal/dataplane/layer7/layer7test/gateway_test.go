@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -37,6 +38,21 @@ func testListeners(e *env) {
 		client := e.client(false)
 		client.TLSClientConfig.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil }
 		e.equal("the client is served", send(client, e.request(http.MethodGet, "https://x.private.a.test/", nil)).String() == "private", allowed)
+	}
+
+	// A filter chain that Envoy has rejected must not delay later versions of its listener.
+	damaged := e.host(private.Hostname, e.all("private"))
+	damaged.Depth = lb.AnyLabels
+	damaged.Listener = &lb.RouteListener{ListenerID: private.ListenerID, ClientCABundle: damagedCertificate}
+	hosts[2] = damaged
+	for _, name := range []string{"b.test", "c.test"} {
+		added := e.host(name, e.all("public"))
+		added.Listener = &lb.RouteListener{ListenerID: lb.ListenerID{Hostname: name}}
+		hosts = append(hosts, added)
+		if problems := e.try(e.config(hosts...)); len(problems) == 0 {
+			e.Error("Apply reported no problem for a damaged CA bundle")
+		}
+		e.expect("public", "https://"+name+"/")
 	}
 }
 
@@ -81,14 +97,29 @@ func testListenerCertificates(e *env) {
 	e.equal("the certificate beside a weak one", e.expect("web", "https://shop.test/").commonName(), "shop.test")
 
 	// Only Envoy notices the damage. The draining filter chain of the WebSocket still uses both certificates.
-	damaged := e.certificates[add("blogs", "*.news.test", nil)]
-	damaged.ChainPEM = append(damaged.ChainPEM, damagedCertificate...)
+	damage := func(name string) {
+		c := e.certificates[add(name, "damaged.test", nil)]
+		c.ChainPEM = append(c.ChainPEM, damagedCertificate...)
+	}
+	damage("blogs")
 	if problems := e.try(e.config(host)); len(problems) == 0 {
 		e.Error("Apply reported no problem for a damaged chain")
 	}
 	add("shop", "renewed.test", nil)
 	e.try(e.config(host))
 	e.equal("the certificate renewed beside a damaged one", e.expect("web", "https://renewed.test/").commonName(), "renewed.test")
+
+	// The secrets of one update reach Envoy in any order.
+	for i := range 8 {
+		add("blogs", "*.news.test", nil)
+		e.apply(host)
+
+		name := fmt.Sprintf("shop-%d.test", i)
+		add("shop", name, nil)
+		damage("blogs")
+		e.try(e.config(host))
+		e.equal("the certificate renewed together with a damaged one", e.expect("web", "https://"+name+"/").commonName(), name)
+	}
 	ping()
 }
 
