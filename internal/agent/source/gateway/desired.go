@@ -26,12 +26,15 @@ type desired struct {
 	postponed map[client.Object]time.Duration
 	// nodePortWait returns when to check a closed node port again, or 0.
 	nodePortWait func(*syncer.NodePort) time.Duration
+	// earlier is from the previous passes.
+	earlier postponements
 }
 
 // desired returns the hub objects. The Service ports must have been resolved.
-func (m *model) desired(nodePortWait func(*syncer.NodePort) time.Duration) *desired {
+func (m *model) desired(nodePortWait func(*syncer.NodePort) time.Duration, earlier postponements) *desired {
 	d := &desired{
 		nodePortWait:  nodePortWait,
+		earlier:       earlier,
 		loadBalancers: map[string]*clusterv1.LoadBalancer{},
 		routes:        map[string]*v1alpha1.Route{},
 		postponed:     map[client.Object]time.Duration{},
@@ -184,7 +187,7 @@ func (d *desired) addRoute(name, kind string, origin client.Object, g *gateway) 
 // still be closed. portsInUse holds the target ports of o in the hub, for which waiting gains nothing.
 func (d *desired) postponeUntilReady(o client.Object, port *servicePort, portsInUse []int32) {
 	var wait time.Duration
-	if !slices.Contains(portsInUse, port.routeBackend().Port) {
+	if !slices.Contains(portsInUse, port.routeBackend().Port) && !d.earlier.isOverdue(o) {
 		wait = d.nodePortWait(port.NodePort)
 	}
 	if !port.resolved || wait > 0 {

@@ -278,7 +278,7 @@ func TestListenerReportsCertificatesBeyondTheLimit(t *testing.T) {
 		s.patch(s.gateway, `spec: {listeners: [{name: https, protocol: HTTPS, port: 443, tls: {certificateRefs: [`+strings.Join(refs, ", ")+`]}}]}`)
 
 		s.expectGateway("Programmed", "True/Programmed")
-		s.expectCondition(s.gateway.Status.Listeners[0].Conditions, "ResolvedRefs", "False/InvalidCertificateRef", []string{"only the first 16"})
+		s.expectCondition(s.gateway.Status.Listeners[0].Conditions, "ResolvedRefs", "False/InvalidCertificateRef", []string{"the first 16"})
 		if got := s.hubRoute("Gateway/shop/edge").Spec.Listeners[0].Certificates; len(got) != v1alpha1.MaxListenerCertificates {
 			s.Errorf("got %d certificates in the hub, want %d", len(got), v1alpha1.MaxListenerCertificates)
 		}

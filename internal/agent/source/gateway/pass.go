@@ -57,7 +57,8 @@ func (s *source) newPass(ctx context.Context, hubReader client.Reader) (*pass, e
 
 	p := &pass{source: s, outcome: outcome{agenda: &s.agenda, subject: allGateways}}
 	p.resolvePorts(ctx)
-	p.desired = s.model.desired(s.KubeProxyWait)
+	p.desired = s.model.desired(s.KubeProxyWait, s.postponements)
+	s.postponements.update(p.desired)
 	for o, wait := range p.desired.postponed {
 		result := p.about(subjectOf(o)).outcome
 		result.markIncomplete()

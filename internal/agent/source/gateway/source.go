@@ -35,9 +35,10 @@ type source struct {
 	// passMu allows one pass at a time, and protects the remaining fields.
 	passMu sync.Mutex
 	// model is nil if the next pass must build a new one.
-	model       *model
-	modelNumber int
-	agenda      agenda
+	model         *model
+	modelNumber   int
+	agenda        agenda
+	postponements postponements
 	// previousServices holds the Services of the previous pass's model.
 	previousServices map[syncer.Key]*usedService
 	// unusedSince holds the time since which each certificate, TargetGroup or companion is unused, by subject.
@@ -51,11 +52,12 @@ type source struct {
 func NewSource(env *syncer.Env) syncer.Source {
 	writer := syncer.NewWriter(env)
 	return &source{
-		Env:         env,
-		writer:      writer,
-		resolver:    routing.NewResolver(env, writer),
-		agenda:      agenda{followUps: map[reference]followUp{}},
-		unusedSince: map[reference]map[types.UID]time.Time{},
+		Env:           env,
+		writer:        writer,
+		resolver:      routing.NewResolver(env, writer),
+		agenda:        agenda{followUps: map[reference]followUp{}},
+		postponements: postponements{},
+		unusedSince:   map[reference]map[types.UID]time.Time{},
 	}
 }
 

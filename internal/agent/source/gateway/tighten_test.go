@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -38,6 +39,28 @@ func TestRouteThatTightensAccessDoesNotWaitForNodePort(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRouteCannotKeepItsBackendByWaitingForEverNewNodePorts(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		keepsPreviousBackend := func() bool { return s.servedRoute().Spec.Backends[0].Name == "shop/web:80" }
+
+		for second := range 33 {
+			name := fmt.Sprint("new-", second)
+			s.createNow(&v1.Service{}, name, serviceWithoutNodePort)
+			s.patchNow(s.route, `spec: {rules: [{backendRefs: [{name: `+name+`, port: 81}]}]}`)
+			s.advance(time.Second)
+
+			if second == 20 && !keepsPreviousBackend() {
+				s.Fatal("the Route did not wait for a node port")
+			}
+		}
+
+		if keepsPreviousBackend() {
+			s.Error("the Route still has its previous backend")
+		}
+	})
 }
 
 func TestRouteIsProgrammedOnceNodePortIsOpen(t *testing.T) {
