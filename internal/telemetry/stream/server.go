@@ -85,7 +85,9 @@ func (s *Server) HTTPHandler(ctx context.Context, active func() bool) http.Handl
 			backoff.Sleep(ctx, failureDelay)
 			return true
 		}
-		socket, err := websocket.Accept(w, r, &websocket.AcceptOptions{OnPingReceived: delayPing})
+		reads := rate.NewLimiter(clientBytesPerSecond, 2*maxRequestBytes)
+		throttled := throttledWriter{ResponseWriter: w, ctx: ctx, limiter: reads}
+		socket, err := websocket.Accept(throttled, r, &websocket.AcceptOptions{OnPingReceived: delayPing})
 		if err != nil {
 			return // Accept has answered the client.
 		}
@@ -93,15 +95,15 @@ func (s *Server) HTTPHandler(ctx context.Context, active func() bool) http.Handl
 		socket.SetReadLimit(maxRequestBytes)
 
 		conn := &Conn{socket: socket}
-		err = s.serve(ctx, conn, r)
+		err = s.serve(ctx, conn, r, reads)
 		// This fails if the client has left.
 		_ = conn.Send(ctx, Message{Error: &Error{Message: err.Error(), Refused: IsRefused(err)}})
 	})
 	return mux
 }
 
-// serve returns the reason why the stream has ended.
-func (s *Server) serve(ctx context.Context, conn *Conn, upgrade *http.Request) error {
+// serve returns the reason why the stream has ended. reads limits the bytes from the client.
+func (s *Server) serve(ctx context.Context, conn *Conn, upgrade *http.Request, reads *rate.Limiter) error {
 	nonce := rand.Text()
 	request, access, err := s.handshake(ctx, conn, upgrade, nonce)
 	if err != nil {
@@ -121,6 +123,7 @@ func (s *Server) serve(ctx context.Context, conn *Conn, upgrade *http.Request) e
 
 	reader := &sessionReader{server: s, conn: conn, audience: access.audienceWith(nonce), decode: decodeFromClient, expiry: expiry}
 	if request.Type == TypeProxy {
+		reads.SetLimit(rate.Inf)
 		conn.socket.SetReadLimit(maxMessageBytes)
 		reader.decode = decodeFromProxy
 		reader.incoming = make(chan Message)

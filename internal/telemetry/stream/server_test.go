@@ -93,6 +93,25 @@ func TestOnlyValidTokenExtendsStream(t *testing.T) {
 	}
 }
 
+func TestClientCannotFloodServerWithEmptyFragments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const fragmentBytes = 6
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		message, err := startServer(t)("shop").socket.Writer(ctx, websocket.MessageText)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		for range (1 << 20) / fragmentBytes {
+			if _, err := message.Write(nil); err != nil {
+				return
+			}
+		}
+		t.Error("the server read 1 MiB of empty fragments within five seconds")
+	})
+}
+
 func TestNamespaceCannotUseAllStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		open := startServer(t)

@@ -271,7 +271,8 @@ func (r *Reconciler) observeAgent(ctx context.Context, t *v1alpha1.Tenant) (agen
 		if err == nil {
 			a.epoch, a.hasEpoch = epoch, true
 		} else {
-			r.Logger.Warn("cannot tell whether the agent has resynchronized after a hub restore: its Lease has an invalid epoch annotation", "tenant", t.Name, "err", err)
+			// A tenant controls the value, which err quotes, and how often this runs.
+			r.Logger.Debug("cannot tell whether the agent has resynchronized after a hub restore: its Lease has an invalid epoch annotation", "tenant", t.Name)
 		}
 	}
 	renewal := ""
