@@ -165,6 +165,7 @@ func (c *compiler) listener(f *lb.Frontend, bind netip.AddrPort, routes []lb.Att
 		ID:      f.ID,
 		Bind:    bind,
 		TLS:     f.Mode == lb.ModeHTTPS,
+		Class:   f.Class,
 		Shared:  f.Shared,
 		Sources: f.Sources,
 
@@ -176,7 +177,7 @@ func (c *compiler) listener(f *lb.Frontend, bind netip.AddrPort, routes []lb.Att
 		})
 	}
 	previous := c.lastListener(f.ID)
-	samePort := previous.ID == f.ID && previous.Bind == next.Bind && previous.TLS == next.TLS
+	samePort := previous.ID == f.ID && previous.Bind == next.Bind && previous.TLS == next.TLS && previous.Class == next.Class
 	sameCertificates := !next.TLS || !in.certificatesChanged
 	sameDefault := previous.DefaultCertificateWithoutSNI == next.DefaultCertificateWithoutSNI
 

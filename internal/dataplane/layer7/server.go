@@ -67,6 +67,8 @@ type Listener struct {
 	// one, so whatever clients or backends see must use ID.Port.
 	Bind netip.AddrPort
 	TLS  bool
+	// Class is the LoadBalancerClass, from which TrustedProxies comes.
+	Class string
 	// Shared is true if the listener can have hosts of other tenants. It never changes for an ID.
 	Shared bool
 	// Sources lists the allowed clients. Connections of others are closed or get status 403. If it is

@@ -30,8 +30,6 @@ type filterChain struct {
 	certificates []lb.CertificateID
 	// shared is true if the chain uses the shared table of its tenant.
 	shared bool
-	// sentWith is the result of secretVersions when the chain was last sent.
-	sentWith []string
 }
 
 // sendRequestedChains returns once Envoy has accepted or rejected the chains that it is waiting for.
@@ -62,8 +60,8 @@ func (s *session) needsChain(chain *filterChain) bool {
 		return false
 	}
 
-	_, rejected := chains.rejected[chain.Name]
-	return !answered || !rejected || !slices.Equal(chain.sentWith, s.secretVersions(chain))
+	versions, rejected := s.rejectedWith[chain.Name]
+	return !answered || !rejected || !slices.Equal(versions, s.secretVersions(chain))
 }
 
 func (s *session) secretVersions(chain *filterChain) (versions []string) {
@@ -97,11 +95,21 @@ func (s *session) sendChains(ctx context.Context, chains []*filterChain) error {
 	}
 
 	for _, chain := range chains {
-		chain.sentWith = s.secretVersions(chain)
 		xds.offer(xds.chains, chain.resource)
 	}
 	xds.remove(xds.clusters, slices.Collect(maps.Keys(loaders)))
-	return xds.settle(ctx)
+	if err := xds.settle(ctx); err != nil {
+		return err
+	}
+
+	for _, chain := range chains {
+		if _, rejected := xds.chains.rejected[chain.Name]; rejected {
+			s.rejectedWith[chain.Name] = s.secretVersions(chain)
+		} else {
+			delete(s.rejectedWith, chain.Name)
+		}
+	}
+	return nil
 }
 
 // secretLoader returns a cluster that makes Envoy request a certificate. No route refers to it.

@@ -289,16 +289,14 @@ func (s *session) assemblePaced(l *listener) {
 func (s *session) chargeUpdates(next map[string]*listener) {
 	for name, previous := range s.listeners {
 		successor := next[name]
-		if successor != nil && !previous.source.TrustedProxies.Equal(successor.source.TrustedProxies) {
-			continue // The hub administrator has replaced every chain.
-		}
-
 		if _, rejected := s.stream.listeners.rejected[name]; rejected {
 			continue
 		}
 
-		if successor == nil || successor.source.TLS != previous.source.TLS {
+		if successor == nil || isReplacedByOwner(previous.source, successor.source) {
 			s.pacer.charge(previous.source.ID.Tenant, listenerBytes)
+		} else if !previous.source.TrustedProxies.Equal(successor.source.TrustedProxies) {
+			continue // The hub administrator has replaced every chain.
 		}
 		if previous.source.TLS && previous != successor {
 			s.pacer.chargeUpdate(previous, successor)
@@ -306,15 +304,21 @@ func (s *session) chargeUpdates(next map[string]*listener) {
 	}
 }
 
-// withoutDelayedListeners returns a copy of c that lacks the new listeners of paced tenants, and sets
-// s.delayedListeners. A listener that changes its mode counts as new.
+// isReplacedByOwner reports whether the owner's choice of a mode or class replaces the whole listener.
+func isReplacedByOwner(previous, next *layer7.Listener) bool {
+	choseOtherProxies := previous.Class != next.Class && !previous.TrustedProxies.Equal(next.TrustedProxies)
+	return previous.TLS != next.TLS || choseOtherProxies
+}
+
+// withoutDelayedListeners returns a copy of c that lacks the new and replaced listeners of paced tenants,
+// and sets s.delayedListeners. A shared listener is never delayed, because its guests would suffer.
 func (s *session) withoutDelayedListeners(c *layer7.Config) *layer7.Config {
 	served := *c
 	served.Listeners = nil
 	s.delayedListeners = nil
 
 	for _, source := range c.Listeners {
-		if s.paced[source.ID.Tenant] && !s.hasListener(source) {
+		if s.paced[source.ID.Tenant] && !source.Shared && !s.hasListener(source) {
 			s.delayedListeners = append(s.delayedListeners, source)
 		} else {
 			served.Listeners = append(served.Listeners, source)
@@ -325,7 +329,7 @@ func (s *session) withoutDelayedListeners(c *layer7.Config) *layer7.Config {
 
 func (s *session) hasListener(source *layer7.Listener) bool {
 	current := s.listeners[listenerName(source)]
-	return current != nil && current.source.TLS == source.TLS
+	return current != nil && !isReplacedByOwner(current.source, source)
 }
 
 func (s *session) hasDelayedChanges() bool {

@@ -90,6 +90,32 @@ func TestReplacedPortsPaceTheirTenant(t *testing.T) {
 	f.expect("listeners after the drain", f.names(listenerType), plainName, "127.0.0.1:9001")
 }
 
+func TestSharedPortIsNotDelayed(t *testing.T) {
+	f := newFixture(t)
+	applyAndWait(t, f.server, &layer7.Config{})
+	f.server.newest().pacer.charge("blue", defaultMemoryLimit)
+	config := f.config()
+	config.Listeners[0].Shared = true
+
+	applyAndWait(t, f.server, config)
+
+	f.expect("listeners", f.names(listenerType), plainName)
+}
+
+func TestSwitchToClassWithOtherTrustedProxiesIsCharged(t *testing.T) {
+	f := newFixture(t)
+	f.apply()
+	config := f.config()
+	config.Listeners[0].Class = "cdn"
+	config.Listeners[0].TrustedProxies = &lb.TrustedProxies{Ranges: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}
+
+	applyAndWait(t, f.server, config)
+
+	if owed := f.server.newest().pacer.debts["blue"].bytes; owed != listenerBytes {
+		t.Errorf("got a debt of %.0f bytes, want %d", owed, listenerBytes)
+	}
+}
+
 func TestPacedHostDoesNotKeepRejectedCertificate(t *testing.T) {
 	f := newFixture(t)
 	shared := func(name string, certificate lb.CertificateID) *lb.Host {

@@ -34,6 +34,8 @@ type session struct {
 	listeners    map[string]*listener
 	// clientCAs holds Envoy's objection to each trustKey in use, or "".
 	clientCAs map[lb.CertificateID]string
+	// rejectedWith holds the secretVersions with which Envoy has rejected each filter chain, by its name.
+	rejectedWith map[string][]string
 	// generated is the generatedCertificate, once a listener has needed it.
 	generated *certificate
 	// selfSigned generates its result on the first call.
@@ -48,12 +50,13 @@ type session struct {
 
 func newSession(stream *stream, admin *admin, reporting reporting) *session {
 	return &session{
-		stream:     stream,
-		admin:      admin,
-		wake:       make(chan struct{}, 1),
-		reporting:  reporting,
-		pacer:      newPacer(),
-		selfSigned: sync.OnceValues(generateSelfSigned),
+		stream:       stream,
+		admin:        admin,
+		wake:         make(chan struct{}, 1),
+		reporting:    reporting,
+		pacer:        newPacer(),
+		rejectedWith: map[string][]string{},
+		selfSigned:   sync.OnceValues(generateSelfSigned),
 	}
 }
 
@@ -377,6 +380,7 @@ func (s *session) replaceListeners(ctx context.Context, c *layer7.Config) error 
 	// Open connections keep using the table of a removed host or listener until they are drained. Such a
 	// table must no longer route to its backends.
 	xds.retain(xds.chains, chains)
+	maps.DeleteFunc(s.rejectedWith, func(name string, _ []string) bool { return xds.chains.offered[name] == nil })
 	xds.retain(xds.routes, tables)
 	for name := range xds.routes.subscribed {
 		if xds.routes.offered[name] == nil && name != validationTable {

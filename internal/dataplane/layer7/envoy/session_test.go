@@ -228,7 +228,7 @@ func TestRejectedChainIsSentAgainOnlyWithAnotherCertificate(t *testing.T) {
 	f.apply(bad)
 	rejections.Store(0)
 
-	f.rule("unrelated", "/")
+	f.sources = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
 	f.expect("rejected Routes", f.apply(bad), "bad")
 	if got := rejections.Load(); got != 0 {
 		t.Errorf("Envoy got the chain %d times for an unrelated change, want 0", got)
