@@ -65,20 +65,22 @@ func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return result, errors.Join(errs...)
 }
 
-// expireDrains marks the proxies in nodes as drained once they have waited for drainTimeout.
+// expireDrains marks the proxies in nodes as drained once drainTimeout has passed since their handover.
+// A stray packet ends the phase HandedOver for a moment, but does not restart the wait.
 func (r *reconciler) expireDrains(nodes []placement.Node, now time.Time) {
 	deadlines := map[string]time.Time{}
 	for i, node := range nodes {
-		if node.State != placement.Draining || node.Proxy.Phase != placement.HandedOver {
+		deadline, known := r.deadlines[node.Name]
+		handedOver := node.Proxy.Phase == placement.HandedOver
+		if node.State != placement.Draining || !known && !handedOver {
 			continue
 		}
 
-		deadline, known := r.deadlines[node.Name]
 		if !known {
 			deadline = now.Add(drainTimeout)
 		}
 		deadlines[node.Name] = deadline
-		if now.After(deadline) {
+		if handedOver && now.After(deadline) {
 			nodes[i].Proxy.Phase = placement.Drained
 		}
 	}

@@ -30,6 +30,24 @@ func TestDrainExpiresOnlyAfterHandover(t *testing.T) {
 	}
 }
 
+func TestStrayPacketDoesNotRestartDrainTimeout(t *testing.T) {
+	r := &reconciler{}
+	start := time.Now()
+	phaseAfter := func(elapsed time.Duration, reported placement.Phase) placement.Phase {
+		nodes := []placement.Node{{Name: "surplus", State: placement.Draining, Proxy: placement.Proxy{Phase: reported}}}
+		r.expireDrains(nodes, start.Add(elapsed))
+		return nodes[0].Proxy.Phase
+	}
+
+	phaseAfter(0, placement.HandedOver)
+	if got := phaseAfter(2*drainTimeout, placement.NotServing); got != placement.NotServing {
+		t.Errorf("got phase %d while traffic arrives, want NotServing", got)
+	}
+	if got := phaseAfter(2*drainTimeout+time.Second, placement.HandedOver); got != placement.Drained {
+		t.Errorf("got phase %d after the traffic has stopped, want Drained", got)
+	}
+}
+
 func TestProxiesStayIfNetworkUsesTheirAddresses(t *testing.T) {
 	hub := &objects{}
 	hub.classes.Items = []v1alpha1.LoadBalancerClass{
