@@ -63,6 +63,7 @@ func DelegationsChanged(before, after *v1alpha1.Tenant) bool {
 	}
 	return before.UID != after.UID ||
 		before.InEffect() != after.InEffect() ||
+		before.Spec.Domain != after.Spec.Domain ||
 		HeldHostnamesChanged(before, after) ||
 		!slices.Equal(RequestedHostnames(before), RequestedHostnames(after)) ||
 		!slices.Equal(before.Spec.HostnameExceptions, after.Spec.HostnameExceptions)
