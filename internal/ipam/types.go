@@ -260,11 +260,13 @@ type Request struct {
 	Created time.Time
 	Owner   Owner
 	Ports   []Port
+	// Class is the name of the LoadBalancerClass.
+	Class string
 	// Pools lists the address pool names in order of preference.
 	Pools []string
 	// PoolsRequested is true if a Service's owner chose Pools. An address from another pool is then replaced.
 	PoolsRequested bool
-	// ForeignPools lists those of Pools that are meant for other proxies. They provide no new address.
+	// ForeignPools lists those of Pools that are meant for other proxies or providers. They provide no new address.
 	ForeignPools []string
 	// Families lists the families that each need an address, primary first. If it is empty, one
 	// address of either family is allocated.

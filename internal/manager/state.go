@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"slices"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -27,7 +26,6 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
 	toolscache "k8s.io/client-go/tools/cache"
-	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -58,7 +56,7 @@ func newState(m *setup.Manager, o Options) *state {
 	s.runner = s.tracker.Runner(proxytracker.Source{Cache: m.GetCache(), Watcher: o.Watcher})
 	s.allocator = allocator.New(allocator.Options{
 		Logger: o.Logger.With("part", "allocator"), Client: m.Client, Reader: m.GetAPIReader(),
-		Applied: s.addressesApplied, OutOfSync: s.tracker.OutOfSync, PoolsOf: s.poolsOf, ProxyPoolsOf: s.proxyPoolsOf,
+		Applied: s.addressesApplied, OutOfSync: s.tracker.OutOfSync, PoolsOf: s.poolsOf, Classes: s.classes,
 		Enqueue: enqueue, UsageChanged: s.usageChanged,
 	})
 	s.addresses = address.New(address.Options{
@@ -221,16 +219,6 @@ func (s *state) poolsOf(proxyPool string) (pools []string) {
 		}
 	}
 	return pools
-}
-
-// proxyPoolsOf implements allocator.Options.ProxyPoolsOf.
-func (s *state) proxyPoolsOf(addressPool string) (proxyPools []string) {
-	for class := range policy.Items(s.classes()) {
-		if slices.Contains(class.Spec.AddressPools, addressPool) {
-			proxyPools = append(proxyPools, ptr.Deref(class.Spec.Proxy, v1alpha1.ClassProxy{}).Pool)
-		}
-	}
-	return proxyPools
 }
 
 func (s *state) usageChanged(pools, namespaces []string) {

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/policy"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -108,15 +109,25 @@ func (k *Allocator) Allocate(ctx context.Context, n ipam.Request) (Result, error
 	return Result{}, fmt.Errorf("allocating an address for %s: %w", n.Ref, errTooManyConflicts)
 }
 
-// foreignPools returns the AddressPools of a Tenant's request that only classes with other proxies list.
-// The Tenant could otherwise use up the addresses of classes that it may not use.
+// foreignPools returns the AddressPools of a Tenant's request that only classes with other proxies or
+// providers list. The Tenant could otherwise use up the addresses of classes that it may not use.
 func (k *Allocator) foreignPools(n ipam.Request) (foreign []string) {
-	if n.Owner.Tenant == "" || k.ProxyPoolsOf == nil {
+	if n.Owner.Tenant == "" || k.Classes == nil {
 		return nil
 	}
+
+	var own, others []string
+	for class := range policy.Items(k.Classes()) {
+		sameProxies := class.Spec.Proxy != nil && class.Spec.Proxy.Pool == n.ProxyPool
+		if class.Name == n.Class || sameProxies {
+			own = append(own, class.Spec.AddressPools...)
+		} else {
+			others = append(others, class.Spec.AddressPools...)
+		}
+	}
+
 	for _, pool := range n.Pools {
-		users := k.ProxyPoolsOf(pool)
-		if len(users) > 0 && !slices.Contains(users, n.ProxyPool) {
+		if slices.Contains(others, pool) && !slices.Contains(own, pool) {
 			foreign = append(foreign, pool)
 		}
 	}

@@ -43,9 +43,8 @@ type Options struct {
 	OutOfSync func() *ack.Blockers
 	// PoolsOf returns the AddressPools of the classes that use a proxy pool.
 	PoolsOf func(proxyPool string) []string
-	// ProxyPoolsOf returns the proxy pool of each class that lists an AddressPool, or "" for a class without
-	// proxies. It may be nil.
-	ProxyPoolsOf func(addressPool string) []string
+	// Classes returns all LoadBalancerClasses. It may be nil.
+	Classes func() []v1alpha1.LoadBalancerClass
 	// Enqueue is called for each LoadBalancer whose allocation has changed or may now change.
 	Enqueue func(ipam.Ref)
 	// UsageChanged is called with the pools and namespaces whose number of allocations has changed,

@@ -50,22 +50,38 @@ func newRequest(i int) ipam.Request {
 }
 
 func TestTenantGetsNoAddressFromThePoolOfOtherProxies(t *testing.T) {
+	listing := func(name, proxyPool string) v1alpha1.LoadBalancerClass {
+		class := v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{AddressPools: []string{"public"}}}
+		class.Name = name
+		if proxyPool != "" {
+			class.Spec.Proxy = &v1alpha1.ClassProxy{Pool: proxyPool}
+		}
+		return class
+	}
+	type classes = []v1alpha1.LoadBalancerClass
+
 	for name, c := range map[string]struct {
-		proxyPools []string
-		reason     string
+		proxyPool string
+		classes   classes
+		allowed   bool
 	}{
-		"in no class":              {},
-		"also in a class of edge":  {proxyPools: []string{"edge-2", "edge"}},
-		"only in other classes":    {proxyPools: []string{"edge-2"}, reason: clusterv1.ReasonPoolNotAllowed},
-		"in a class of a provider": {proxyPools: []string{""}, reason: clusterv1.ReasonPoolNotAllowed},
+		"in no class":               {proxyPool: "edge", allowed: true},
+		"also for the same proxies": {proxyPool: "edge", classes: classes{listing("a", "edge-2"), listing("b", "edge")}, allowed: true},
+		"only for other proxies":    {proxyPool: "edge", classes: classes{listing("a", "edge-2")}},
+		"for the same provider":     {classes: classes{listing("a", ""), listing("own", "")}, allowed: true},
+		"only for another provider": {classes: classes{listing("a", "")}},
 	} {
 		k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.0/29")
-		k.ProxyPoolsOf = func(string) []string { return c.proxyPools }
+		k.Classes = func() classes { return c.classes }
+		request := newRequest(1)
+		request.Class = "own"
+		request.ProxyPool = c.proxyPool
 
-		got, err := k.Allocate(t.Context(), newRequest(1))
+		got, err := k.Allocate(t.Context(), request)
 
-		if err != nil || got.Reason != c.reason || (len(got.Entries) == 0) != (c.reason != "") {
-			t.Errorf("%s: got %+v, %v, want reason %q", name, got, err, c.reason)
+		refused := got.Reason == clusterv1.ReasonPoolNotAllowed
+		if err != nil || refused == c.allowed || refused != (len(got.Entries) == 0) {
+			t.Errorf("%s: got %+v, %v, want allowed: %t", name, got, err, c.allowed)
 		}
 	}
 }

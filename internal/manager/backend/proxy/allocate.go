@@ -97,6 +97,7 @@ func (b *Backend) AllocationRequest(req *backend.Request) ipam.Request {
 	}
 	n.Families, n.RequireAllFamilies = families(l)
 	if req.Class != nil {
+		n.Class = req.Class.Name
 		if len(n.Pools) == 0 {
 			n.Pools = req.Class.Spec.AddressPools
 		}
