@@ -73,3 +73,13 @@ func TestNamespaceBelongsToOldestTenantInEffect(t *testing.T) {
 		}
 	}
 }
+
+func TestClearingTheDomainChangesTheDelegations(t *testing.T) {
+	after := &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{Hostnames: []string{"*.example.com", "example.com"}}}
+	before := after.DeepCopy()
+	before.Spec.Domain = "example.com"
+
+	if !DelegationsChanged(before, after) {
+		t.Error("the Tenant gains its generated names, but the delegations count as unchanged")
+	}
+}
