@@ -173,17 +173,11 @@ func (f *fixture) emit(e syncer.Event) {
 // create creates an object in the namespace "shop", and lets the source settle.
 func (f *fixture) create(o client.Object, name, fields string) {
 	f.Helper()
-	f.createNow(o, name, fields)
-	f.advance(settleTime)
-}
-
-// createNow is like create, but lets no time pass.
-func (f *fixture) createNow(o client.Object, name, fields string) {
-	f.Helper()
 	f.must(yaml.UnmarshalStrict([]byte(fields), o))
 	o.SetNamespace("shop")
 	o.SetName(name)
 	f.must(f.tenant.Create(f.Context(), o))
+	f.advance(settleTime)
 }
 
 // patch applies a merge patch in YAML to a tenant object, and lets the source settle.

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
@@ -48,7 +49,7 @@ func TestRouteCannotKeepItsBackendByWaitingForEverNewNodePorts(t *testing.T) {
 
 		for second := range 33 {
 			name := fmt.Sprint("new-", second)
-			s.createNow(&v1.Service{}, name, serviceWithoutNodePort)
+			s.createNow(&v1.Service{}, client.ObjectKey{Namespace: "shop", Name: name}, serviceWithoutNodePort)
 			s.patchNow(s.route, `spec: {rules: [{backendRefs: [{name: `+name+`, port: 81}]}]}`)
 			s.advance(time.Second)
 
