@@ -6,6 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/lifecycle"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
@@ -21,8 +22,8 @@ type Machine struct {
 	Unhealthy bool
 	// Cause is set if the target should drain although no user requested it.
 	Cause lifecycle.Cause
-	// Ready is the status of the APIServerPodHealthy condition if there is one, and otherwise the
-	// Node's readiness. It is "True", "False", "Unknown", or "" if neither is reported.
+	// Ready is the status of the APIServerPodHealthy condition if there is or will be one, and otherwise
+	// the Node's readiness. It is "True", "False", "Unknown", or "" if neither is reported.
 	Ready string
 	// Infra describes the Machine's InfraMachine. Callers set it if Input.NeedsInfraMachine is true.
 	Infra InfraMachine
@@ -70,11 +71,20 @@ func Read(u *unstructured.Unstructured) Machine {
 			m.Unhealthy = m.Unhealthy || status == "False"
 		}
 	}
+	if apiServerHealthy == "" && expectsAPIServerCondition(u) {
+		apiServerHealthy = "Unknown" // A Node can be ready before its API server listens.
+	}
 	m.Ready = cmp.Or(apiServerHealthy, m.Ready)
 	if m.Annotations[lifecycle.EtcdLeavingAnnotation] == "true" {
 		m.Cause = lifecycle.LeavingEtcd
 	}
 	return m
+}
+
+// expectsAPIServerCondition reports whether the Machine's owner sets the condition APIServerPodHealthy.
+func expectsAPIServerCondition(u *unstructured.Unstructured) bool {
+	owner := metav1.GetControllerOf(u)
+	return owner != nil && owner.Kind == "KubeadmControlPlane"
 }
 
 // ReadAddresses returns status.addresses of a Machine or InfraMachine.

@@ -1,6 +1,11 @@
 package machines
 
-import "testing"
+import (
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+)
 
 // A target's ready field follows its Machine's readiness only if the backend runs no health checks.
 func TestReadyTargets(t *testing.T) {
@@ -46,5 +51,17 @@ func TestMachineWithoutStatusIsNotReady(t *testing.T) {
 
 	if ready := NewPlan(f).Groups[0][0].Ready; ready == nil || *ready {
 		t.Error("the new target is ready, want it to wait for the Machine's conditions")
+	}
+}
+
+func TestKubeadmMachineIsNotReadyJustBecauseItsNodeIs(t *testing.T) {
+	for owner, want := range map[string]string{"KubeadmControlPlane": "Unknown", "MachineSet": "True"} {
+		nodeReady := map[string]any{"type": "NodeReady", "status": "True"}
+		machine := &unstructured.Unstructured{Object: map[string]any{"status": map[string]any{"conditions": []any{nodeReady}}}}
+		machine.SetOwnerReferences([]metav1.OwnerReference{{Kind: owner, Name: "prod", Controller: new(true)}})
+
+		if got := Read(machine).Ready; got != want {
+			t.Errorf("Machine of a %s: got the readiness %q, want %q", owner, got, want)
+		}
 	}
 }
