@@ -173,6 +173,7 @@ func (f *Tracker) runLeaseExpiry(ctx context.Context) {
 // watch lags. It returns the time until the next check, at most an hour. It must not be called
 // concurrently.
 func (f *Tracker) ExpireLeases(ctx context.Context) (nextCheck time.Duration) {
+	started := f.now()
 	for _, name := range f.overdue() {
 		switch l, err := f.lease(ctx, name); {
 		case apierrors.IsNotFound(err):
@@ -189,9 +190,9 @@ func (f *Tracker) ExpireLeases(ctx context.Context) (nextCheck time.Duration) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	now := f.now()
-	if next, ok := f.liveness.NextExpiry(now); ok {
-		return min(time.Hour, next.Sub(now))
+	// Further Leases may have become overdue during the reads.
+	if next, ok := f.liveness.NextExpiry(started); ok {
+		return min(time.Hour, max(next.Sub(f.now()), 0))
 	}
 	return time.Hour
 }
