@@ -110,10 +110,12 @@ func (p *pollingMapper) RESTMapping(kind schema.GroupKind, versions ...string) (
 	}
 
 	mapping, err := p.refreshingMapper.RESTMapping(kind, versions...)
-	if meta.IsNoMatchError(err) {
-		p.missing.Add(key, err)
-	} else {
+	// After any other error, a missing kind stays missing, so that its lookups stay serialized.
+	switch {
+	case err == nil:
 		p.missing.Remove(key)
+	case meta.IsNoMatchError(err):
+		p.missing.Add(key, err)
 	}
 	return mapping, err
 }

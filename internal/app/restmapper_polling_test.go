@@ -1,6 +1,7 @@
 package app
 
 import (
+	"errors"
 	"testing"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -33,5 +34,44 @@ func TestMissingKindIsMappedOnceDiscoveryListsIt(t *testing.T) {
 	served.APIResources = []metav1.APIResource{{Kind: kind.Kind}}
 	if isMissing() {
 		t.Error("did not find the installed kind")
+	}
+}
+
+// failingMapper fails all lookups with err.
+type failingMapper struct {
+	meta.RESTMapper
+	err error
+}
+
+func (f *failingMapper) RESTMapping(schema.GroupKind, ...string) (*meta.RESTMapping, error) {
+	return nil, f.err
+}
+
+func TestLookupsOfMissingKindStaySerializedDuringOutage(t *testing.T) {
+	kind := schema.GroupKind{Group: "example.com", Kind: "Machine"}
+	unavailable := errors.New("the hub is unavailable")
+	embedded := &failingMapper{err: &meta.NoKindMatchError{GroupKind: kind}}
+	polls := 0
+	mapper := pollingMapper{
+		refreshingMapper: refreshingMapper{RESTMapper: embedded},
+		missing:          lru.New(1),
+		resources: func(string) (*metav1.APIResourceList, error) {
+			polls++
+			return nil, unavailable
+		},
+	}
+	if _, err := mapper.RESTMapping(kind, "v1"); !meta.IsNoMatchError(err) {
+		t.Fatalf("got %v, want a no-match error", err)
+	}
+
+	embedded.err = unavailable
+	for range 2 {
+		if _, err := mapper.RESTMapping(kind, "v1"); !errors.Is(err, unavailable) {
+			t.Fatalf("got %v, want the hub's error", err)
+		}
+	}
+
+	if polls != 2 {
+		t.Errorf("got %d serialized lookups, want 2", polls)
 	}
 }
