@@ -4,7 +4,9 @@ package survival
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"net"
 	"net/netip"
 	"strings"
@@ -14,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
+	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -31,13 +34,15 @@ func nodesWithoutKubeProxy(t *testing.T, w *fixture) {
 	web := &v1.Service{}
 	kubetest.Must(t, tenant.API.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: "web"}, web))
 	first := tenant.Nodes()[0].Address
-	var listeners []net.Listener
+	var listeners []*net.TCPListener
 	var ports []netip.AddrPort
-	open := func(at netip.AddrPort) net.Listener {
-		l, err := net.Listen("tcp", at.String())
+	open := func(at netip.AddrPort) *net.TCPListener {
+		var config net.ListenConfig
+		config.SetMultipathTCP(false) // Such a socket rejects the filter of closeAfterBacklog.
+		l, err := config.Listen(t.Context(), "tcp", at.String())
 		kubetest.Must(t, err)
 		t.Cleanup(fleet.NewRelay(l, netip.AddrPortFrom(first, at.Port())).Close)
-		return l
+		return l.(*net.TCPListener)
 	}
 	names := []string{"node-8", "node-9"}
 	for i := range names {
@@ -67,7 +72,7 @@ func nodesWithoutKubeProxy(t *testing.T, w *fixture) {
 		}
 	})
 	w.expectNoDisruption(t, w.allProxies(), [2]int{0, heldConns}, func() {
-		kubetest.Must(t, listeners[1].Close())
+		closeAfterBacklog(t, listeners[1])
 		w.waitForUnhealthy(t, tenant, names[1], len(w.Proxies))
 		m, err := w.TargetStatus(t.Context(), tenant, names[1])
 		kubetest.Must(t, err)
@@ -88,6 +93,54 @@ func nodesWithoutKubeProxy(t *testing.T, w *fixture) {
 			w.waitForTargetRemoval(t, tenant, name)
 		}
 	})
+}
+
+// closeAfterBacklog closes l once it has accepted its queued connections, which the kernel would
+// otherwise reset. A real node port has no such queue.
+func closeAfterBacklog(t *testing.T, l *net.TCPListener) {
+	t.Helper()
+	const (
+		flagsOffset = 13
+		synFlag     = 0x02
+	)
+	dropSYN := []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: flagsOffset},
+		{Code: unix.BPF_JMP | unix.BPF_JSET | unix.BPF_K, K: synFlag, Jf: 1},
+		{Code: unix.BPF_RET | unix.BPF_K, K: 0},
+		{Code: unix.BPF_RET | unix.BPF_K, K: math.MaxUint32},
+	}
+	program := &unix.SockFprog{Len: uint16(len(dropSYN)), Filter: &dropSYN[0]}
+	kubetest.Must(t, control(l, func(fd int) error {
+		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, program)
+	}))
+
+	poll.Eventually(t, time.Minute, "an empty accept queue", func(context.Context) error {
+		return control(l, checkAcceptQueueEmpty)
+	})
+	kubetest.Must(t, l.Close())
+}
+
+func checkAcceptQueueEmpty(fd int) error {
+	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+	if err != nil {
+		return err
+	}
+	// A listening socket reports the length of its queue in this field.
+	if info.Unacked > 0 {
+		return fmt.Errorf("%d connections are queued", info.Unacked)
+	}
+	return nil
+}
+
+// control calls use with the file descriptor of l.
+func control(l *net.TCPListener, use func(fd int) error) error {
+	socket, err := l.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var result error
+	err = socket.Control(func(fd uintptr) { result = use(int(fd)) })
+	return errors.Join(err, result)
 }
 
 // registerNode creates an unschedulable Node in a tenant cluster.
