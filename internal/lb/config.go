@@ -386,8 +386,9 @@ const PolicyCheck = "Policy"
 // its tenant's Snapshot.Rejected.
 type Config struct {
 	Tenants map[TenantID]*Snapshot
-	// Listeners has one entry per socket, sorted by address, protocol and port.
-	Listeners []Listener
+	// Listeners has one entry per socket, sorted by address, protocol and port. Each new or removed
+	// socket copies the slice, which pointers keep small.
+	Listeners []*Listener
 	Health    Health
 	// Permissions also covers tenants without a Snapshot, whose connections may still be draining.
 	Permissions map[TenantID]*Permission

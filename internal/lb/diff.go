@@ -99,20 +99,20 @@ func appendFrontends(to []FrontendChange, old, next []*Frontend) []FrontendChang
 	return to
 }
 
-func diffListeners(old, next []Listener) []ListenerChange {
+func diffListeners(old, next []*Listener) []ListenerChange {
 	if sameSlice(old, next) {
 		return nil
 	}
 	// Most listeners are usually unchanged, so first skip the common prefix and suffix with a cheap
 	// pointer comparison.
-	for len(old) > 0 && len(next) > 0 && old[0].isCopyOf(&next[0]) {
+	for len(old) > 0 && len(next) > 0 && old[0] == next[0] {
 		old, next = old[1:], next[1:]
 	}
-	for len(old) > 0 && len(next) > 0 && old[len(old)-1].isCopyOf(&next[len(next)-1]) {
+	for len(old) > 0 && len(next) > 0 && old[len(old)-1] == next[len(next)-1] {
 		old, next = old[:len(old)-1], next[:len(next)-1]
 	}
 	var out []ListenerChange
-	mergeValues(old, next,
+	merge(old, next,
 		func(a, b *Listener) int { return a.Socket.Compare(b.Socket) },
 		func(o, n *Listener) {
 			if !o.Equal(n) {
@@ -120,11 +120,6 @@ func diffListeners(old, next []Listener) []ListenerChange {
 			}
 		})
 	return out
-}
-
-// isCopyOf reports whether l is a shallow copy of o. It may return false for equal Listeners.
-func (l *Listener) isCopyOf(o *Listener) bool {
-	return l.Socket == o.Socket && sameSlice(l.Frontends, o.Frontends)
 }
 
 func diffTargets(old, next *Group) []TargetChange {
@@ -289,15 +284,11 @@ func (c *Changes) ApplyTo(old *Config) *Config {
 		return s
 	}
 	for _, ch := range c.Listeners {
-		next.Listeners = put(next.Listeners, ch.New, func(l Listener) int { return l.Socket.Compare(ch.Socket) })
+		next.Listeners = put(next.Listeners, ch.New, func(l *Listener) int { return l.Socket.Compare(ch.Socket) })
 	}
 	for _, ch := range c.Frontends {
 		s := snapshot(ch.ID.Tenant)
-		var n **Frontend
-		if ch.New != nil {
-			n = &ch.New
-		}
-		s.Frontends = put(s.Frontends, n, func(f *Frontend) int { return f.ID.Compare(ch.ID) })
+		s.Frontends = put(s.Frontends, ch.New, func(f *Frontend) int { return f.ID.Compare(ch.ID) })
 	}
 	for _, ch := range c.Pools {
 		set(snapshot(ch.Tenant).Pools, ch.ID, ch.New)
@@ -336,15 +327,15 @@ func (c *Changes) ApplyTo(old *Config) *Config {
 
 // put inserts or replaces the element of the sorted slice s for which compare returns 0. If v is
 // nil, put removes that element.
-func put[T any](s []T, v *T, compare func(T) int) []T {
-	i, found := slices.BinarySearchFunc(s, struct{}{}, func(e T, _ struct{}) int { return compare(e) })
+func put[T any](s []*T, v *T, compare func(*T) int) []*T {
+	i, found := slices.BinarySearchFunc(s, struct{}{}, func(e *T, _ struct{}) int { return compare(e) })
 	switch {
 	case found && v != nil:
-		s[i] = *v
+		s[i] = v
 	case found:
 		s = slices.Delete(s, i, i+1)
 	case v != nil:
-		s = slices.Insert(s, i, *v)
+		s = slices.Insert(s, i, v)
 	}
 	return s
 }

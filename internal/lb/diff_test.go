@@ -24,7 +24,9 @@ func flatten(p *Config) flatConfig {
 		Frontends: map[FrontendID]Frontend{}, Pools: map[TenantID]map[PoolID]Pool{},
 		Groups: map[TenantID]map[GroupID]Group{}, Health: map[Probe]HealthStatus{},
 	}
-	s.Listeners = append(s.Listeners, p.Listeners...)
+	for _, l := range p.Listeners {
+		s.Listeners = append(s.Listeners, *l)
+	}
 	for id, t := range p.Tenants {
 		s.Pools[id], s.Groups[id] = map[PoolID]Pool{}, map[GroupID]Group{}
 		for _, f := range t.Frontends {
@@ -135,7 +137,7 @@ func largeConfig(n int) (*Config, *Snapshot) {
 		f := &Frontend{ID: FrontendID{"t", name, a, TCP, 80}, Pool: PoolID(name)}
 		s.Frontends = append(s.Frontends, f)
 		s.Pools[f.Pool] = &Pool{ID: f.Pool, Group: "nodes", Port: 80}
-		p.Listeners = append(p.Listeners, Listener{f.ID.Socket(), []FrontendID{f.ID}})
+		p.Listeners = append(p.Listeners, &Listener{f.ID.Socket(), []FrontendID{f.ID}})
 	}
 	slices.SortFunc(s.Frontends, func(a, b *Frontend) int { return a.ID.Compare(b.ID) })
 	return p, s

@@ -80,13 +80,13 @@ func drawConfig(t *rapid.T) *Config {
 				ID: f.Pool, Group: "group-0", Port: uint16(rapid.IntRange(1, 2).Draw(t, "target")), Check: drawCheck(t),
 				Zone: rapid.SampledFrom([]string{"", "a"}).Draw(t, "pool zone"), PreserveSourceIP: rapid.Bool().Draw(t, "preserve source IP"),
 			}
-			p.Listeners = append(p.Listeners, Listener{f.ID.Socket(), []FrontendID{f.ID}})
+			p.Listeners = append(p.Listeners, &Listener{f.ID.Socket(), []FrontendID{f.ID}})
 		}
 		if len(s.Frontends)+len(s.Pools)+len(s.Groups) > 0 {
 			p.Tenants[id] = s
 		}
 	}
-	slices.SortFunc(p.Listeners, func(a, b Listener) int { return a.Socket.Compare(b.Socket) })
+	slices.SortFunc(p.Listeners, func(a, b *Listener) int { return a.Socket.Compare(b.Socket) })
 	for range rapid.IntRange(0, 4).Draw(t, "statuses") {
 		c := drawCheck(t)
 		if p.Health == nil {

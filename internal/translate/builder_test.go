@@ -1,10 +1,13 @@
 package translate
 
 import (
+	"fmt"
+	"runtime"
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -61,5 +64,40 @@ func TestObjectsArriveInAnyOrder(t *testing.T) {
 		if p := b.Config(); len(p.Listeners) != 2 || len(p.Tenants["shop"].Groups) != 1 {
 			t.Errorf("beginning with %T: %+v", objects[first], p)
 		}
+	}
+}
+
+// Garbage collections scan the whole heap, so what a change allocates determines its cost in a large pool.
+func TestNewLoadBalancerAllocatesLittleForOthers(t *testing.T) {
+	const (
+		tenants, perTenant = 20, 200
+		maxBytesPerOther   = 16
+	)
+	b := New(Options{ProxyPool: "edge"})
+	b.Set(proxytest.Class())
+	add := func(tenant, number int) {
+		l, a := proxytest.LoadBalancer(fmt.Sprint("tenant-", tenant), fmt.Sprint("web-", number), fmt.Sprintf("198.18.%d.%d", tenant, number+1))
+		b.Set(l)
+		b.Set(a)
+	}
+	for tenant := range tenants {
+		for number := range perTenant {
+			add(tenant, number)
+		}
+	}
+	add(tenants, 0)
+	others := len(b.Config().Listeners)
+	add(tenants, 1)
+
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	config := b.Config()
+	runtime.ReadMemStats(&after)
+
+	if got, want := len(config.Listeners), tenants*perTenant+2; got != want {
+		t.Fatalf("got %d listeners, want %d", got, want)
+	}
+	if got := int(after.TotalAlloc-before.TotalAlloc) / others; got > maxBytesPerOther {
+		t.Errorf("allocated %d bytes for each other listener, want at most %d", got, maxBytesPerOther)
 	}
 }

@@ -51,7 +51,7 @@ func appendEdits(to []edit, old, next *lb.Snapshot) []edit {
 
 // applyEdits returns a listener list that reflects the edits, each of which opens or closes one
 // listener. If a socket is both closed and opened, it belongs to the frontend that opened it.
-func applyEdits(old []lb.Listener, edits []edit) []lb.Listener {
+func applyEdits(old []*lb.Listener, edits []edit) []*lb.Listener {
 	if len(edits) == 0 {
 		return old
 	}
@@ -68,7 +68,7 @@ func applyEdits(old []lb.Listener, edits []edit) []lb.Listener {
 		}
 		return -1
 	})
-	out := make([]lb.Listener, 0, len(old)+len(edits))
+	out := make([]*lb.Listener, 0, len(old)+len(edits))
 	for i, e := range edits {
 		s := e.id.Socket()
 		if i+1 < len(edits) && edits[i+1].id.Socket() == s {
@@ -80,7 +80,7 @@ func applyEdits(old []lb.Listener, edits []edit) []lb.Listener {
 			old = old[1:]
 		}
 		if e.open {
-			out = append(out, lb.Listener{Socket: s, Frontends: []lb.FrontendID{e.id}})
+			out = append(out, &lb.Listener{Socket: s, Frontends: []lb.FrontendID{e.id}})
 		}
 	}
 	return append(out, old...)

@@ -27,9 +27,12 @@ type flatConfig struct {
 
 func flatten(p *lb.Config) flatConfig {
 	s := flatConfig{
-		Listeners: append([]lb.Listener{}, p.Listeners...), Frontends: map[string][]lb.Frontend{}, Pools: map[string]lb.Pool{},
+		Frontends: map[string][]lb.Frontend{}, Pools: map[string]lb.Pool{},
 		Groups: map[string]lb.Group{}, Problems: map[string][]lb.Problem{}, Rejected: map[string][]lb.Problem{}, Unresolved: map[string][]lb.UnresolvedTarget{},
 		Forbidden: map[string][]lb.ForbiddenTarget{},
+	}
+	for _, l := range p.Listeners {
+		s.Listeners = append(s.Listeners, *l)
 	}
 	for id, x := range p.Tenants {
 		n := string(id)

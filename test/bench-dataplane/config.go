@@ -81,7 +81,7 @@ func (s *configSpec) add(p *lb.Config, snap *lb.Snapshot, name string, at netip.
 	}
 	snap.Frontends = append(snap.Frontends, f)
 	snap.Pools[pool.ID] = pool
-	p.Listeners = append(p.Listeners, lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
+	p.Listeners = append(p.Listeners, &lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
 }
 
 // withDraining returns a shallow copy of p with the draining state of one target set.

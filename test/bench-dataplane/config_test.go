@@ -11,7 +11,7 @@ import (
 func TestChangesAffectOneObject(t *testing.T) {
 	s := configSpec{Frontends: 1000, Targets: targetAddresses(50), Service: targetAddresses(1)[0], TargetPort: identityPort}
 	p := s.config()
-	if !slices.IsSortedFunc(p.Listeners, func(a, b lb.Listener) int { return a.Socket.Compare(b.Socket) }) {
+	if !slices.IsSortedFunc(p.Listeners, func(a, b *lb.Listener) int { return a.Socket.Compare(b.Socket) }) {
 		t.Error("listeners are not sorted")
 	}
 	if !slices.IsSortedFunc(p.Tenants[tenant].Frontends, func(a, b *lb.Frontend) int { return a.ID.Compare(b.ID) }) {

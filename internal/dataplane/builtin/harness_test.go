@@ -136,7 +136,7 @@ func buildConfig(services ...service) *lb.Config {
 		snap.Frontends = append(snap.Frontends, &f)
 		snap.Pools[pool.ID] = &pool
 		snap.Groups[s.group] = &lb.Group{ID: s.group, Targets: s.targets}
-		p.Listeners = append(p.Listeners, lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
+		p.Listeners = append(p.Listeners, &lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
 	}
 	return p
 }

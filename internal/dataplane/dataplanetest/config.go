@@ -142,10 +142,10 @@ func rebuildListeners(p *lb.Config) {
 	for _, s := range p.Tenants {
 		slices.SortFunc(s.Frontends, func(a, b *lb.Frontend) int { return compareIDs(a.ID, b.ID) })
 		for _, f := range s.Frontends {
-			p.Listeners = append(p.Listeners, lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
+			p.Listeners = append(p.Listeners, &lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
 		}
 	}
-	slices.SortFunc(p.Listeners, func(a, b lb.Listener) int {
+	slices.SortFunc(p.Listeners, func(a, b *lb.Listener) int {
 		x, y := a.Socket, b.Socket
 		return cmp.Or(x.Address.Compare(y.Address), strings.Compare(string(x.Protocol), string(y.Protocol)), cmp.Compare(x.Port, y.Port))
 	})

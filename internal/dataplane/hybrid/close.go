@@ -51,7 +51,7 @@ func (d *Dataplane) serveUntilIdle(ctx context.Context) {
 	}
 }
 
-func (d *Dataplane) holdClients(listeners []lb.Listener) error {
+func (d *Dataplane) holdClients(listeners []*lb.Listener) error {
 	for _, l := range listeners {
 		d.ports.Hold(l.Socket)
 	}

@@ -116,11 +116,11 @@ func copyPools(to, from *lb.Snapshot, f *lb.Frontend) {
 }
 
 // splitListeners separates the listeners of the given tenants' frontends from the others.
-func splitListeners(all []lb.Listener, inUserSpace map[lb.TenantID]*lb.Snapshot) (kernel, userSpace []lb.Listener) {
+func splitListeners(all []*lb.Listener, inUserSpace map[lb.TenantID]*lb.Snapshot) (kernel, userSpace []*lb.Listener) {
 	var positions []int
 	for _, t := range inUserSpace {
 		for _, f := range t.Frontends {
-			i, found := slices.BinarySearchFunc(all, f.ID.Socket(), func(l lb.Listener, s lb.Socket) int { return l.Socket.Compare(s) })
+			i, found := slices.BinarySearchFunc(all, f.ID.Socket(), func(l *lb.Listener, s lb.Socket) int { return l.Socket.Compare(s) })
 			if found && all[i].Frontends[0] == f.ID {
 				positions = append(positions, i)
 			}
@@ -128,7 +128,7 @@ func splitListeners(all []lb.Listener, inUserSpace map[lb.TenantID]*lb.Snapshot)
 	}
 	slices.Sort(positions)
 
-	kernel = make([]lb.Listener, 0, len(all)-len(positions))
+	kernel = make([]*lb.Listener, 0, len(all)-len(positions))
 	start := 0
 	for _, i := range positions {
 		kernel = append(kernel, all[start:i]...)

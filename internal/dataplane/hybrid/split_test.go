@@ -34,7 +34,7 @@ func (s *split) with(tenants ...*lb.Snapshot) *split {
 	for _, t := range tenants {
 		for _, f := range t.Frontends {
 			next.Tenants[f.ID.Tenant] = t
-			next.Listeners = append(next.Listeners, lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
+			next.Listeners = append(next.Listeners, &lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
 		}
 	}
 	changes := lb.Diff(s.whole, next)

@@ -128,7 +128,7 @@ func (d *Dataplane) mayHaveConnections(address netip.Addr) bool {
 
 func (d *Dataplane) usedByLayer4(address netip.Addr) bool {
 	latest := d.latest.Load()
-	return latest != nil && slices.ContainsFunc(latest.Listeners, func(l lb.Listener) bool {
+	return latest != nil && slices.ContainsFunc(latest.Listeners, func(l *lb.Listener) bool {
 		return d.o.Bind(l.Socket.Address) == address
 	})
 }

@@ -39,8 +39,7 @@ func (d *Dataplane) Recover(_ context.Context, checkpoint *lb.Config) (dataplane
 				}
 			}
 		}
-		for i := range checkpoint.Listeners {
-			l := &checkpoint.Listeners[i]
+		for _, l := range checkpoint.Listeners {
 			wanted[l.Socket] = true
 			if s := d.sockets[l.Socket]; s == nil || s.have == nil || !s.have.isActive() {
 				drift.Missing += len(l.Frontends)

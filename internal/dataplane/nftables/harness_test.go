@@ -369,7 +369,7 @@ func (b *configBuilder) build() *lb.Config {
 	for _, s := range b.p.Tenants {
 		sortFrontends(s.Frontends)
 		for _, f := range s.Frontends {
-			b.p.Listeners = append(b.p.Listeners, lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
+			b.p.Listeners = append(b.p.Listeners, &lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
 		}
 	}
 	sortListeners(b.p.Listeners)

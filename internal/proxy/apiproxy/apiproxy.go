@@ -149,7 +149,7 @@ func config(listen netip.AddrPort, s servers, statuses lb.Health) *lb.Config {
 	id := lb.FrontendID{Tenant: name, LoadBalancer: name, Address: listen.Addr(), Protocol: lb.TCP, Port: listen.Port()}
 	return &lb.Config{
 		Health:    statuses,
-		Listeners: []lb.Listener{{Socket: id.Socket(), Frontends: []lb.FrontendID{id}}},
+		Listeners: []*lb.Listener{{Socket: id.Socket(), Frontends: []lb.FrontendID{id}}},
 		Tenants: map[lb.TenantID]*lb.Snapshot{name: {
 			Frontends: []*lb.Frontend{{ID: id, Pool: name}},
 			Pools:     map[lb.PoolID]*lb.Pool{name: {ID: name, Group: name, Port: s.Port, Check: s.check(), Hash: lb.HashFlow, FailOpen: true}},

@@ -75,7 +75,7 @@ func releasingSince(a *v1alpha1.Address) time.Time {
 // socket. The range starts at the socket from and ends before the first socket for which match
 // returns false. It also visits the matching HTTP frontends.
 func (s *State) forEachFrontend(from lb.Socket, match func(lb.Socket) bool, visit func(lb.FrontendID)) {
-	i, _ := slices.BinarySearchFunc(s.Config.Listeners, from, func(l lb.Listener, at lb.Socket) int { return l.Socket.Compare(at) })
+	i, _ := slices.BinarySearchFunc(s.Config.Listeners, from, func(l *lb.Listener, at lb.Socket) int { return l.Socket.Compare(at) })
 	for ; i < len(s.Config.Listeners) && match(s.Config.Listeners[i].Socket); i++ {
 		for _, f := range s.Config.Listeners[i].Frontends {
 			visit(f)

@@ -18,10 +18,10 @@ func TestPortsAreReleasedIndependently(t *testing.T) {
 	frontend := func(a netip.Addr, port uint16) lb.FrontendID {
 		return lb.FrontendID{Tenant: "shop", LoadBalancer: "web", Address: a, Protocol: lb.TCP, Port: port}
 	}
-	listener := func(f lb.FrontendID) lb.Listener {
-		return lb.Listener{Socket: f.Socket(), Frontends: []lb.FrontendID{f}}
+	listener := func(f lb.FrontendID) *lb.Listener {
+		return &lb.Listener{Socket: f.Socket(), Frontends: []lb.FrontendID{f}}
 	}
-	config := &lb.Config{Listeners: []lb.Listener{listener(frontend(at, 80)), listener(frontend(own, 20001))}}
+	config := &lb.Config{Listeners: []*lb.Listener{listener(frontend(at, 80)), listener(frontend(own, 20001))}}
 	for name, c := range map[string]struct {
 		address string
 		want    v1alpha1.ReportedState
@@ -86,7 +86,7 @@ func TestReleaseBlockers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := &State{Config: &lb.Config{}, HostAddresses: []netip.Addr{own}, Releasing: append([]*v1alpha1.Address{x}, c.releasing...), HostAllocations: c.beside}
 			if c.listens.Port != 0 {
-				s.Config.Listeners = []lb.Listener{{Socket: c.listens.Socket(), Frontends: []lb.FrontendID{c.listens}}}
+				s.Config.Listeners = []*lb.Listener{{Socket: c.listens.Socket(), Frontends: []lb.FrontendID{c.listens}}}
 			}
 			if c.closes.Address.IsValid() {
 				s.Observation.Closing = map[lb.FrontendID]int64{c.closes: 1}

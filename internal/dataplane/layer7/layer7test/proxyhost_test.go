@@ -255,7 +255,7 @@ func (h *proxyHost) config() *lb.Config {
 			f.Pool = hostIP6
 		}
 		tenant.Frontends = append(tenant.Frontends, f)
-		config.Listeners = append(config.Listeners, lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
+		config.Listeners = append(config.Listeners, &lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
 	}
 	return config
 }
