@@ -79,8 +79,8 @@ type poolDiagnosis struct {
 	// frontend is one of the load balancer ports that forward to this target pool. Ports that
 	// allow test connections are preferred.
 	frontend *lb.Frontend
-	// seen and due are values of diagnoser.round. seen is when the target pool was last found in the
-	// configuration, and due is when to open the next test connection.
+	// seen and due are values of diagnoser.round. seen is when the target pool was last found in a
+	// changed tenant, and due is when to open the next test connection.
 	seen, due int
 	// added is the round in which the target pool was first found.
 	added int
@@ -251,33 +251,57 @@ func (d *diagnoser) mayHaveFailure() bool {
 	return len(d.faults)+len(d.targetFailures)+len(d.layer4Refusals.limited)+len(d.httpRefusals.limited) > 0
 }
 
-// track starts a new round of diagnosis and updates d.pools to match the target pools in config.
+// track starts a new round of diagnosis and updates d.pools to match the target pools in config. It
+// visits only the tenants that have changed.
 func (d *diagnoser) track(config *lb.Config) {
 	d.round++
-	if config == d.config {
-		return
+	var previous map[lb.TenantID]*lb.Snapshot
+	if d.config != nil {
+		previous = d.config.Tenants
 	}
 	d.config = config
+
 	for id, t := range config.Tenants {
-		for _, f := range t.Frontends {
-			for _, s := range f.Shares() {
-				pool := t.Pools[s.Backend.Pool]
-				if pool == nil || t.Groups[pool.Group] == nil {
-					continue
-				}
-				ref := dataplane.PoolRef{Tenant: id, Pool: s.Backend.Pool}
-				p := d.pools[ref]
-				if p == nil {
-					p = &poolDiagnosis{added: d.round, due: d.round}
-					d.pools[ref] = p
-				}
-				if p.seen != d.round || allowsTestConnections(f) {
-					p.pool, p.group, p.frontend, p.seen = pool, t.Groups[pool.Group], f, d.round
-				}
+		if previous[id] != t {
+			d.trackPools(id, t)
+		}
+	}
+	for id, t := range previous {
+		if config.Tenants[id] != t {
+			d.forgetUnusedPools(id, t)
+		}
+	}
+}
+
+// trackPools adds or updates the pools that a tenant's frontends use.
+func (d *diagnoser) trackPools(id lb.TenantID, t *lb.Snapshot) {
+	for _, f := range t.Frontends {
+		for _, s := range f.Shares() {
+			pool := t.Pools[s.Backend.Pool]
+			if pool == nil || t.Groups[pool.Group] == nil {
+				continue
+			}
+			ref := dataplane.PoolRef{Tenant: id, Pool: s.Backend.Pool}
+			p := d.pools[ref]
+			if p == nil {
+				p = &poolDiagnosis{added: d.round, due: d.round}
+				d.pools[ref] = p
+			}
+			if p.seen != d.round || allowsTestConnections(f) {
+				p.pool, p.group, p.frontend, p.seen = pool, t.Groups[pool.Group], f, d.round
 			}
 		}
 	}
-	maps.DeleteFunc(d.pools, func(_ dataplane.PoolRef, p *poolDiagnosis) bool { return p.seen != d.round })
+}
+
+// forgetUnusedPools removes the pools of a tenant's previous snapshot that this round has not found.
+func (d *diagnoser) forgetUnusedPools(id lb.TenantID, previous *lb.Snapshot) {
+	for name := range previous.Pools {
+		ref := dataplane.PoolRef{Tenant: id, Pool: name}
+		if p := d.pools[ref]; p != nil && p.seen != d.round {
+			delete(d.pools, ref)
+		}
+	}
 }
 
 // allowsTestConnections reports whether the targets of f accept TCP connections on their pool's port. With

@@ -166,6 +166,36 @@ func twoNodeConfig(forwarding lb.Forwarding) *lb.Config {
 	}}}
 }
 
+func TestDiagnoserTestsOnlyCurrentPools(t *testing.T) {
+	web := twoNodeConfig(lb.ForwardNAT).Tenants["shop"]
+	withoutPorts := *web
+	withoutPorts.Frontends = nil
+	d := diagnoser{pools: map[dataplane.PoolRef]*poolDiagnosis{}}
+	var connects atomic.Int32
+	d.o.Probe = func(lb.Probe) error {
+		connects.Add(1)
+		return nil
+	}
+
+	for _, step := range []struct {
+		name    string
+		tenants map[lb.TenantID]*lb.Snapshot
+		want    int32
+	}{
+		{"three tenants", map[lb.TenantID]*lb.Snapshot{"a": web, "b": web, "c": web}, 3},
+		{"a tenant removes its port", map[lb.TenantID]*lb.Snapshot{"a": web, "b": web, "c": &withoutPorts}, 2},
+		{"a tenant leaves", map[lb.TenantID]*lb.Snapshot{"a": web, "c": &withoutPorts}, 1},
+		{"the port returns", map[lb.TenantID]*lb.Snapshot{"a": web, "c": web}, 2},
+	} {
+		for range connectRounds {
+			d.run(&lb.Config{Tenants: step.tenants}, time.Now())
+		}
+		if got := connects.Swap(0); got != step.want {
+			t.Errorf("%s: got %d test connections, want %d", step.name, got, step.want)
+		}
+	}
+}
+
 func TestPartialLossNamesTheTarget(t *testing.T) {
 	dp := &faultyDataplane{targets: []dataplane.TargetFault{{Address: netip.MustParseAddr("10.0.0.2"), Cause: "is silent"}}}
 	d := diagnoser{pools: map[dataplane.PoolRef]*poolDiagnosis{}}
