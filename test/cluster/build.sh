@@ -25,7 +25,7 @@ if ! type kubeadm kubelet kubectl kube-{apiserver,controller-manager,scheduler,p
 fi
 version=$(kubeadm version -o short | grep -oE '^v[0-9.]+')
 
-stamp=$({ type -P kubeadm; echo "$version"; cat test/cluster/{build.sh,testpod/*} hack/{kube/go.mod,envoy.sh}; } | cksum)
+stamp=$({ type -P kubeadm; echo "$version"; cat test/cluster/{build.sh,testdata/nginx.conf,testpod/*} hack/{kube/go.mod,envoy.sh}; } | cksum)
 [ "$(cat "$out/stamp" 2>/dev/null)" != "$stamp" ] || exit 0
 echo "building the images of Kubernetes $version"
 rm -rf "$out"
@@ -57,8 +57,14 @@ add "$out/bin/testpod"
 pack node pause 1 -entrypoint 'testpod pause' -user 65535
 add "$out/bin/testpod"
 pack node echo 1 -entrypoint 'testpod serve'
+
+# Like the official image, this one serves port 80 by default. Its master process looks up the workers' account.
 add nginx
-pack node nginx 1
+install -Dt "$root/etc/nginx" test/cluster/testdata/nginx.conf
+install -d -m 1777 "$root/tmp"
+echo 'nginx:x:101:101::/:' >"$root/etc/passwd"
+echo 'nginx:x:101:' >"$root/etc/group"
+pack node nginx 1 -entrypoint 'nginx -c /etc/nginx/nginx.conf -e stderr'
 
 add kube-proxy nft ip{,6}tables{,-save,-restore}
 (cd / && tar -c usr/lib/*/xtables etc/protocols) | tar -C "$root" -x
