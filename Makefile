@@ -100,7 +100,7 @@ bench-failover: build kube ## Measure failover beside keepalived, and the cost o
 	@hack/deps.sh nft ip conntrack bird keepalived
 	go run ./test/bench-failover $(ARGS); one=$$?; go run ./test/bench-dataplane -only relay && exit $$one
 
-bench-http: build kube envoy contour ## Measure Ingresses and Gateways beside plain Envoy and Contour (needs root); takes 19 minutes, or 5 with ARGS=-quick; ARGS=-isolation measures only a noisy tenant and the checks
+bench-http: build kube envoy contour ## Measure Ingresses and Gateways beside plain Envoy and Contour (needs root); takes up to 35 minutes, or 5 with ARGS=-quick; ARGS=-isolation measures only a noisy tenant and the checks
 	@hack/deps.sh ip nginx wrk
 	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench-http $(ARGS)
 
