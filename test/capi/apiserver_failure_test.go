@@ -50,7 +50,7 @@ func TestFakeAPIServerFailureModes(t *testing.T) {
 	get := func(path string, timeout time.Duration) (string, error) {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
-		return sendRequest(ctx, &tls.Config{RootCAs: roots}, "https://"+at.String()+path)
+		return sendRequest(ctx, nil, &tls.Config{RootCAs: roots}, "https://"+at.String()+path)
 	}
 	serves := func() {
 		t.Helper()

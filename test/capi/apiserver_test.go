@@ -178,8 +178,9 @@ func (c *gatedConn) Close() error {
 }
 
 // sendRequest sends one request on a new connection and returns the Machine that responded.
-func sendRequest(ctx context.Context, client *tls.Config, target string) (machine string, err error) {
-	transport := &http.Transport{TLSClientConfig: client, DisableKeepAlives: true}
+// dial may be nil.
+func sendRequest(ctx context.Context, dial dialFunc, client *tls.Config, target string) (machine string, err error) {
+	transport := &http.Transport{DialContext: dial, TLSClientConfig: client, DisableKeepAlives: true}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
 	if err != nil {
 		return "", err

@@ -3,6 +3,9 @@
 package capi_test
 
 import (
+	"context"
+	"math/rand/v2"
+	"net"
 	"net/netip"
 	"testing"
 	"time"
@@ -57,7 +60,7 @@ func (h *hub) startFooProvider() {
 // kube-proxy syncs at most once per second and does not report when it has, so the drain timeout
 // must be longer than kube-proxy's delay on a busy host.
 var service = dataPlane{
-	name: "service", machines: serviceMachineSubnet, drainTimeout: 10 * time.Second,
+	name: "service", machines: serviceMachineSubnet, drainTimeout: 10 * time.Second, dial: dialFromRandomAddress,
 	classSpec: func(*hub, string) v1alpha1.LoadBalancerClassSpec {
 		return v1alpha1.LoadBalancerClassSpec{Service: &v1alpha1.ClassService{Type: string(corev1.ServiceTypeClusterIP)}}
 	},
@@ -65,6 +68,18 @@ var service = dataPlane{
 
 // serviceMachineSubnet is outside 127.0.0.0/8 because EndpointSlices reject loopback addresses.
 const serviceMachineSubnet = "198.18.%d.0/24"
+
+// dialFromRandomAddress connects from one of the local addresses in 198.18.128.0/17, so that a new
+// connection does not have the source of an earlier one.
+//
+// After some resets, the kernel keeps a conntrack entry for five minutes, and kube-proxy does not
+// delete it. A connection with the same source follows that entry, even to a Machine that is gone.
+// The default drain timeout outlasts these entries, but the short one of these tests does not.
+func dialFromRandomAddress(ctx context.Context, network, address string) (net.Conn, error) {
+	source := net.IPv4(198, 18, byte(128+rand.N(128)), byte(1+rand.N(254)))
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: source}}
+	return dialer.DialContext(ctx, network, address)
+}
 
 // startKubeProxy registers this host as a Node and starts kube-proxy on it.
 func (h *hub) startKubeProxy() {

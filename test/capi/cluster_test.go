@@ -50,6 +50,8 @@ type cluster struct {
 	endpoint     netip.AddrPort
 	loadBalancer *clusterv1.LoadBalancer
 	targetMode
+	// dial is the dataPlane's.
+	dial dialFunc
 	// publishDelay is the time from the LoadBalancer being programmed to the Cluster having an
 	// endpoint. It is zero with manualTargets.
 	publishDelay time.Duration
@@ -243,7 +245,10 @@ func (c *cluster) startTraffic() *trafficClient {
 	if !roots.AppendCertsFromPEM(config.CAData) {
 		c.t.Fatal("the kubeconfig has no certificate authority")
 	}
-	return startTrafficClient(c.t, config.Host, &tls.Config{RootCAs: roots})
+
+	plan := defaultRequestPlan()
+	plan.dial = c.dial
+	return startTrafficClientWith(c.t, config.Host, &tls.Config{RootCAs: roots}, plan)
 }
 
 // delete deletes the Cluster and waits until it is gone.

@@ -46,6 +46,8 @@ type dataPlane struct {
 	machines string
 	// drainTimeout overrides defaultDrainTimeout if it is not zero.
 	drainTimeout time.Duration
+	// dial, if not nil, opens the connections of test clients.
+	dial dialFunc
 }
 
 var dataPlanes = []dataPlane{

@@ -268,7 +268,7 @@ func (l *lab) startClient(loadBalancer string) *trafficClient {
 	l.await(waitTimeout, "a response through "+loadBalancer, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		_, err := sendRequest(ctx, credentials, config.Host+plan.paths[0])
+		_, err := sendRequest(ctx, plan.dial, credentials, config.Host+plan.paths[0])
 		return err
 	})
 	return startTrafficClientWith(l.t, config.Host, credentials, plan)

@@ -90,6 +90,7 @@ func (w variant) start(h *hub) *cluster {
 		}
 		c = h.startCluster(machines, l, w.targetMode, nil)
 	}
+	c.dial = w.plane.dial
 	c.scale(3)
 	return c
 }

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -60,17 +61,25 @@ type failure struct {
 
 // startTrafficClient sends traffic to a fake API server at url until stop is called or the test ends.
 func startTrafficClient(t testing.TB, url string, client *tls.Config) *trafficClient {
-	return startTrafficClientWith(t, url, client, requestPlan{
-		paths:    []string{"/readyz", "/api"},
-		interval: *requestInterval,
-		timeout:  requestTimeout,
-	})
+	return startTrafficClientWith(t, url, client, defaultRequestPlan())
 }
 
 // requestPlan describes a client's requests. It requests the paths in turn.
 type requestPlan struct {
 	paths             []string
 	interval, timeout time.Duration
+	// dial opens the connections. If it is nil, the kernel chooses their source.
+	dial dialFunc
+}
+
+type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
+
+func defaultRequestPlan() requestPlan {
+	return requestPlan{
+		paths:    []string{"/readyz", "/api"},
+		interval: *requestInterval,
+		timeout:  requestTimeout,
+	}
 }
 
 // startTrafficClientWith is like startTrafficClient with other requests.
@@ -114,7 +123,7 @@ func (v *trafficClient) request(ctx context.Context, path string) {
 	ctx, cancel := context.WithTimeout(ctx, v.plan.timeout)
 	defer cancel()
 	start := time.Now()
-	machine, err := sendRequest(ctx, v.client, v.url+path)
+	machine, err := sendRequest(ctx, v.plan.dial, v.client, v.url+path)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.sent++
@@ -155,7 +164,7 @@ func (v *trafficClient) watchLoop(ctx context.Context) {
 // be opened, it returns "" and the error text.
 func (v *trafficClient) watch(ctx context.Context) (machine, end string) {
 	transport := &http.Transport{
-		TLSClientConfig: v.client, DisableKeepAlives: true,
+		DialContext: v.plan.dial, TLSClientConfig: v.client, DisableKeepAlives: true,
 		ResponseHeaderTimeout: v.plan.timeout, TLSHandshakeTimeout: v.plan.timeout,
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, v.url+"/api/v1/nodes?watch=true", nil)
