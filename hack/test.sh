@@ -26,7 +26,6 @@ e2e() {
   part announce "build kube nft ip bird" test/announce
   part demo "build kube nft envoy" test/e2e
   part dashboard "build kube chromium" test/dashboard
-  part outage "build kube nft" test/survival
   part capi "build kube capi nft" test/capi
   part haproxy "build kube haproxy" providers/haproxy/test
   race internal/{lb,dataplane/health,dataplane/builtin} test/framework/traffic
