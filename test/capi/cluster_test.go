@@ -50,7 +50,7 @@ type cluster struct {
 	endpoint     netip.AddrPort
 	loadBalancer *clusterv1.LoadBalancer
 	targetMode
-	// dial is the dataPlane's.
+	// dial opens the connections of test clients. If it is nil, the kernel chooses their source.
 	dial dialFunc
 	// publishDelay is the time from the LoadBalancer being programmed to the Cluster having an
 	// endpoint. It is zero with manualTargets.
