@@ -52,6 +52,7 @@ const (
 	tcpSynSent     = 1
 	tcpEstablished = 3
 	tcpTimeWait    = 7
+	tcpClose       = 8
 )
 
 // flow is a conntrack entry for a connection from a client to a load balancer address.
@@ -245,8 +246,16 @@ func (f *flow) delete(c *nl.Conn) error {
 	return err
 }
 
-// terminate sets markTerminated on the conntrack entry, which makes the rules reset the connection.
-func (f *flow) terminate(c *nl.Conn) error { return f.setMark(c, markTerminated, markTerminated, nil) }
+// terminate sets markTerminated on the entry of a TCP connection, which makes the rules reset it. It
+// also closes the entry, so that the kernel expires it, or replaces it if the client reuses its port.
+func (f *flow) terminate(c *nl.Conn) error {
+	tcp := closeInitiated()
+	tcp.U8(ctaTCPState, tcpClose)
+	changes := tcpInfo(tcp)
+	changes.U32(ctaTimeout, uint32(terminatedRetention.Seconds()))
+
+	return f.setMark(c, markTerminated, markTerminated, changes)
+}
 
 // setMark writes value to the entry's mark, changing only the bits in mask. more holds other changes to the entry.
 func (f *flow) setMark(c *nl.Conn, mask, value mark, more nl.Attrs) error {
@@ -262,9 +271,18 @@ func (f *flow) setMark(c *nl.Conn, mask, value mark, more nl.Attrs) error {
 
 // replaceWhenClosed returns the change that makes a SYN replace a TCP entry once it is closed. If the target
 // has reset the connection, the kernel would otherwise revive the entry with the same target.
-func replaceWhenClosed() nl.Attrs {
-	var tcp, info, a nl.Attrs
+func replaceWhenClosed() nl.Attrs { return tcpInfo(closeInitiated()) }
+
+// closeInitiated returns the TCP attribute that records that the client has closed the connection.
+func closeInitiated() nl.Attrs {
+	var tcp nl.Attrs
 	tcp.Bytes(ctaTCPOriginalFlags, []byte{tcpCloseInitiated, tcpCloseInitiated}) // The value and its mask.
+	return tcp
+}
+
+// tcpInfo nests TCP attributes in an attribute of a conntrack entry.
+func tcpInfo(tcp nl.Attrs) nl.Attrs {
+	var info, a nl.Attrs
 	info.Bytes(ctaProtoInfoTCP|unix.NLA_F_NESTED, tcp)
 	a.Bytes(ctaProtoInfo|unix.NLA_F_NESTED, info)
 	return a

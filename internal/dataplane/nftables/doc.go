@@ -53,7 +53,7 @@
 // A background goroutine scans conntrack for the connections of draining or removed targets and
 // frontends. When a drain timeout expires, it sets a bit in the connection's mark. The rules then
 // answer the client's next packet with a reset, or rewrite the target's next packet into a reset
-// for the client.
+// for the client. The scan also closes the entry, so a new connection from the same port replaces it.
 //
 // The scan also terminates connections that are no longer permitted, and deletes the entries of UDP
 // flows that contradict the configuration. It runs only after changes that can affect existing

@@ -109,7 +109,7 @@ type drainState struct {
 	// a conntrack scan shows which still have connections. The value is true if that process added
 	// the address to the host.
 	inherited map[netip.Addr]bool
-	// terminated lists the connections recently reset after a drain timeout. Only the background
+	// terminated lists the reset connections that wait for their second probe. Only the background
 	// goroutine accesses it.
 	terminated []terminatedFlow
 }

@@ -3,6 +3,7 @@
 package nftables_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -88,6 +89,36 @@ func TestReusedSourcePortAvoidsFailedTarget(t *testing.T) {
 			}
 			if err := open.echo(); err != nil {
 				t.Errorf("open connection to the unhealthy target: %v", err)
+			}
+		})
+	}
+}
+
+func TestReusedSourcePortConnectsAfterDrainTimeout(t *testing.T) {
+	t.Parallel()
+	for name, f := range families {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newTestEnv(t)
+			w.serve(8080, 11, 12)
+			at := net.JoinHostPort(f.vip, "80")
+			old, next := newTarget(11, f.ipv6), newTarget(12, f.ipv6)
+			w.apply(checkedWeb(at, nil, old))
+			reset, vanished := w.mustDial("", at), w.mustDial("", at)
+			w.vanish(vanished)
+
+			w.apply(checkedWeb(at, nil, newTarget(11, f.ipv6, draining(100*time.Millisecond)), next))
+			reset.SetReadDeadline(time.Now().Add(20 * time.Second))
+			if _, err := io.Copy(io.Discard, reset); !errors.Is(err, unix.ECONNRESET) {
+				t.Fatalf("got %v, want a reset", err)
+			}
+			reset.Close()
+			w.eventually("the target is drained", func() bool { return w.dp.Observe().Draining["acme"][old.Key()] == 0 })
+
+			for _, s := range []*session{reset, vanished} {
+				if got := w.redial(w.client, s); got != next.Address.String() {
+					t.Errorf("a new connection from %s went to %q, want %s", s.LocalAddr(), got, next.Address)
+				}
 			}
 		})
 	}

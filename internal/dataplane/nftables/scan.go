@@ -33,7 +33,7 @@ const (
 	// such segments at most every 500 ms.
 	reprobeDelay = 600 * time.Millisecond
 	// terminatedRetention is how long a terminated connection stays in conntrack, so that both ends
-	// receive a reset.
+	// receive a reset. After each packet, the kernel's timeout for closed connections applies instead.
 	terminatedRetention = 5 * time.Second
 	// terminateTimeout limits the time that one scan spends terminating connections, which takes one
 	// netlink request each. The next scan handles the rest.
@@ -43,11 +43,10 @@ const (
 	handshakeTimeout = 3 * time.Second
 )
 
-// terminatedFlow is a terminated connection whose conntrack entry has not been deleted yet.
+// terminatedFlow is a terminated connection whose target still needs a second probe.
 type terminatedFlow struct {
-	flow     flow
-	at       time.Time
-	reprobed bool
+	flow      flow
+	reprobeAt time.Time
 }
 
 // watch counts draining connections and reverts changes that other programs make to the nftables
@@ -147,7 +146,7 @@ type scanResult struct {
 	active, marksInUse, changed bool
 	// timedOut is true if the scan stopped before it had terminated all expired connections.
 	timedOut bool
-	// due is the earliest time at which a drain timeout expires, or at which expireTerminated has
+	// due is the earliest time at which a drain timeout expires, or at which reprobeTerminated has
 	// work to do.
 	due time.Time
 }
@@ -251,9 +250,6 @@ func (s *scan) visit(f *flow) {
 	m := f.mark.withoutState()
 	if f.mark.isTerminated() {
 		s.perMark[m]++
-		if s.fullScan {
-			s.toDelete = append(s.toDelete, f.clone())
-		}
 		return
 	}
 	sp := d.byMark[m]
@@ -401,7 +397,7 @@ func (s *scan) terminateQueued() {
 			s.d.log.Warn("failed to delete conntrack entry", "client", s.toDelete[i].client.String(), "err", err)
 		}
 	}
-	s.expireTerminated(end)
+	s.reprobeTerminated()
 	s.writeFailureMarks(s.toUnmark, 0, end)
 	s.writeFailureMarks(s.toMark, markTargetFailed, end)
 }
@@ -510,37 +506,25 @@ func (s *scan) record(t *connCount, open int64) {
 	t.record(open)
 }
 
-// expireTerminated finishes terminating TCP connections whose drain timeout expired. After
-// reprobeDelay it sends each target a TCP segment, so that the target's reply is answered with a
-// reset. After terminatedRetention it deletes the conntrack entry. Only the background goroutine
+// reprobeTerminated sends a second TCP segment to the target of each terminated connection after
+// reprobeDelay, so that the target's reply is answered with a reset. Only the background goroutine
 // uses drains.terminated, so no lock is needed.
-func (s *scan) expireTerminated(end time.Time) {
+func (s *scan) reprobeTerminated() {
 	l := &s.d.drains
 	for _, f := range s.toTerminate {
 		if f.protocol == unix.IPPROTO_TCP {
-			l.terminated = append(l.terminated, terminatedFlow{flow: f, at: s.now})
+			l.terminated = append(l.terminated, terminatedFlow{flow: f, reprobeAt: s.now.Add(reprobeDelay)})
 		}
 	}
+
 	kept := l.terminated[:0]
 	for _, c := range l.terminated {
-		if again := c.at.Add(reprobeDelay); again.After(s.now) {
-			s.result.scheduleBy(again)
-		} else if !c.reprobed {
-			s.d.probes.probe(c.flow.replyDestination, c.flow.replySource)
-			c.reprobed = true
-		}
-		if until := c.at.Add(terminatedRetention); until.After(s.now) {
+		if c.reprobeAt.After(s.now) {
 			kept = append(kept, c)
-			s.result.scheduleBy(until)
+			s.result.scheduleBy(c.reprobeAt)
 			continue
 		}
-		if s.shouldStop(end) {
-			kept = append(kept, c)
-			continue
-		}
-		if err := c.flow.delete(s.d.flows); err != nil {
-			s.d.log.Warn("failed to delete conntrack entry", "client", c.flow.client.String(), "err", err)
-		}
+		s.d.probes.probe(c.flow.replyDestination, c.flow.replySource)
 	}
 	clear(l.terminated[len(kept):])
 	l.terminated = kept
