@@ -28,6 +28,8 @@ const (
 	// hangDetectionTime is how long a proxy may take to mark an unresponsive node unhealthy: up to 2
 	// s until the first health check, two checks 2 s apart with 1 s timeouts, and jitter.
 	hangDetectionTime = 8 * time.Second
+	// inFlightTime is how long before a fault a request may have started and still fail because of it.
+	inFlightTime = time.Second
 )
 
 // scaled returns the full duration if FAIRLEAD_SURVIVAL is "full", and the short one otherwise.
@@ -187,9 +189,18 @@ func (w *fixture) checkOutage(t *testing.T, r *traffic.Report, from, to time.Tim
 	if !w.isConclusive(t, r) {
 		return
 	}
-	// Allow failures from one second earlier, because the fault also breaks requests that are in
-	// flight.
-	if problem := r.CheckOutage(from.Add(-time.Second), to); problem != "" {
+	if problem := r.CheckOutage(from.Add(-inFlightTime), to); problem != "" {
+		t.Error(problem)
+	}
+}
+
+// checkFailuresBetween is like checkOutage, but also passes if no request failed.
+func (w *fixture) checkFailuresBetween(t *testing.T, r *traffic.Report, from, to time.Time) {
+	t.Helper()
+	if !w.isConclusive(t, r) {
+		return
+	}
+	if problem := r.FailedOutside(from.Add(-inFlightTime), to); problem != "" {
 		t.Error(problem)
 	}
 }

@@ -64,13 +64,20 @@ func hangingNode(t *testing.T, w *fixture) {
 		pause(t, hangDetectionTime)
 		w.waitForUnhealthy(t, tenant, node.Name, len(w.Proxies))
 	})
-	w.checkOutage(t, &reports[0], hung, hung.Add(hangDetectionTime))
+
+	// No request fails if the proxies detect the fault before a client retransmits its SYN. Only the
+	// node's open connections always show that it was unreachable.
+	w.checkFailuresBetween(t, &reports[0], hung, hung.Add(hangDetectionTime))
+	if len(reports[0].Lost) == 0 {
+		t.Errorf("all %d connections stayed open, although %s was unreachable", heldConns, node.Name)
+	}
 	for _, lost := range reports[0].Lost {
 		if !strings.Contains(lost, "timeout") {
 			t.Errorf("a connection failed with an error other than a timeout: %s", lost)
 		}
 	}
 	w.checkNoFailures(t, &reports[1])
+
 	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
 		kubetest.Must(t, in.nft("delete table inet survival"))
 		w.waitForTargetState(t, tenant, node.Name, "", "")
