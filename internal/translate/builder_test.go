@@ -3,6 +3,7 @@ package translate
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -71,6 +72,8 @@ func TestObjectsArriveInAnyOrder(t *testing.T) {
 func TestNewLoadBalancerAllocatesLittleForOthers(t *testing.T) {
 	const (
 		tenants, perTenant = 20, 200
+		others             = tenants*perTenant + 1
+		changes            = 10
 		maxBytesPerOther   = 16
 	)
 	b := New(Options{ProxyPool: "edge"})
@@ -86,18 +89,26 @@ func TestNewLoadBalancerAllocatesLittleForOthers(t *testing.T) {
 		}
 	}
 	add(tenants, 0)
-	others := len(b.Config().Listeners)
-	add(tenants, 1)
+	b.Config()
 
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	config := b.Config()
-	runtime.ReadMemStats(&after)
+	// The lowest result excludes buffers that a library allocates again after a garbage collection has
+	// emptied its sync.Pool. That of package regexp is as large as the list of listeners.
+	var allocated []uint64
+	for number := 1; number <= changes; number++ {
+		add(tenants, number)
 
-	if got, want := len(config.Listeners), tenants*perTenant+2; got != want {
-		t.Fatalf("got %d listeners, want %d", got, want)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		config := b.Config()
+		runtime.ReadMemStats(&after)
+
+		if got, want := len(config.Listeners), others+number; got != want {
+			t.Fatalf("got %d listeners, want %d", got, want)
+		}
+		allocated = append(allocated, after.TotalAlloc-before.TotalAlloc)
 	}
-	if got := int(after.TotalAlloc-before.TotalAlloc) / others; got > maxBytesPerOther {
+
+	if got := slices.Min(allocated) / others; got > maxBytesPerOther {
 		t.Errorf("allocated %d bytes for each other listener, want at most %d", got, maxBytesPerOther)
 	}
 }
