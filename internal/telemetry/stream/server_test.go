@@ -46,7 +46,13 @@ func startServer(t *testing.T) (open func(namespace string) *Conn) {
 		}
 		t.Cleanup(func() { socket.CloseNow() })
 
+		// Wait for the nonce, as a real client does. If data arrives while the server hijacks the connection,
+		// bufconn can apply a read deadline that net/http has already cleared.
 		conn := &Conn{socket: socket}
+		if _, err := conn.receive(t.Context(), handshakeTimeout, decodeFromServer); err != nil {
+			t.Fatal(err)
+		}
+
 		request := &Request{Type: TypeRates, Selector: telemetry.Selector{Namespace: namespace}}
 		if err := conn.Send(t.Context(), Message{Request: request, Token: "valid"}); err != nil {
 			t.Fatal(err)
