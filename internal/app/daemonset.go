@@ -243,9 +243,24 @@ func (p *proxyPod) drain(ctx context.Context) {
 		if err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy); err != nil {
 			return
 		}
-		if a := proxy.Status.Announcement; a == nil || a.OpenConnections != nil && *a.OpenConnections == 0 || isLastAnnouncer(a, p.Name) {
+		if isDrainOver(proxy) {
 			return
 		}
+	}
+}
+
+// isDrainOver reports whether a draining proxy has nothing left to wait for.
+func isDrainOver(proxy *v1alpha1.Proxy) bool {
+	a := proxy.Status.Announcement
+	switch {
+	case a == nil:
+		return true
+	case a.OpenConnections != nil && *a.OpenConnections == 0:
+		return true
+	case proxy.Status.ObservedGeneration < proxy.Generation:
+		return false // A status from before the drain can lack a peer that has just joined.
+	default:
+		return isLastAnnouncer(a, proxy.Name)
 	}
 }
 

@@ -83,3 +83,22 @@ func TestOnlyDrainedOrIdleProxyIsDispensable(t *testing.T) {
 		}
 	}
 }
+
+func TestLastAnnouncerEndsDrainOnlyWithCurrentStatus(t *testing.T) {
+	proxy := &v1alpha1.Proxy{}
+	proxy.Name = "edge-1"
+	proxy.Generation = 2
+	proxy.Status.Announcement = &v1alpha1.ProxyAnnouncement{
+		Subnets: []v1alpha1.AnnouncementSubnet{{Announcers: []string{"edge-1"}}},
+	}
+
+	proxy.Status.ObservedGeneration = 1
+	if isDrainOver(proxy) {
+		t.Error("a status from before the drain ended it")
+	}
+
+	proxy.Status.ObservedGeneration = 2
+	if !isDrainOver(proxy) {
+		t.Error("the last announcer keeps waiting, although no proxy can take over")
+	}
+}
