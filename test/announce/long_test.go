@@ -4,6 +4,7 @@ package announce_test
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -51,5 +52,23 @@ func TestDecommissionKeepsOtherConnections(t *testing.T) {
 			})
 			e.shell(owner.Host, "! nft list tables | grep fairlead")
 		})
+	}
+}
+
+// TestDrainProxiesInTurn drains each proxy directly after the other returns to service, as a
+// maintenance script does.
+func TestDrainProxiesInTurn(t *testing.T) {
+	e := start(t, "nftables")
+	e.must(e.RemoveLastProxy(e.ctx))
+	routes := e.expose(e.Router, "web", "className: layer2")
+
+	for _, p := range slices.Repeat(e.Proxies, 2) {
+		if out, err := e.fairlead("drain", "proxy", p.Name()); err != nil {
+			t.Fatalf("draining %s: %v\n%s", p.Name(), err, out)
+		}
+		e.owner(routes[0], isNot(p))
+		if out, err := e.fairlead("drain", "proxy", p.Name(), "--undo"); err != nil {
+			t.Fatalf("returning %s to service: %v\n%s", p.Name(), err, out)
+		}
 	}
 }

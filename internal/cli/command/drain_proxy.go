@@ -21,6 +21,9 @@ func newDrainProxyCommand() *cobra.Command {
 spec.draining. Open TCP connections continue through this host. The command waits until they have
 closed. If it is interrupted or times out, the drain continues.
 
+If no other proxy is ready to take over, the command waits up to 15 seconds for one, and then
+rejects the drain.
+
 The exit code is 0 on success, 1 if the drain was rejected or timed out, and 2 for other errors.`,
 		Example: `  # Drain edge-1, and return it to service after the maintenance
   fairlead drain proxy edge-1
@@ -55,14 +58,28 @@ func (o *drainFlags) drainProxy(cmd *cobra.Command, name string) (*drain.ProxyRe
 	if o.undo {
 		return &drain.ProxyResult{Proxy: name, State: drain.Undone}, drain.SetProxyDraining(ctx, hub, name, false)
 	}
-	plan := func(force bool) (*drain.ProxyResult, error) {
+
+	start, shown := time.Now(), ""
+	showProgress := func(message string) {
+		if o.output == "" && message != shown {
+			shown = message
+			fmt.Fprintf(cmd.OutOrStdout(), "%5s  … %s\n", time.Since(start).Round(time.Second), message)
+		}
+	}
+	readProgress := func() (*drain.ProxyResult, error) {
 		objects, err := hub.ReadProxies(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return drain.PlanProxy(objects, name, force)
+		return drain.PlanProxy(objects, name, true)
 	}
-	d, err := plan(o.force)
+
+	var d *drain.ProxyResult
+	if o.force {
+		d, err = readProgress()
+	} else {
+		d, err = drain.WaitForTakeover(ctx, hub.ReadProxies, name, func() { showProgress("waiting for another proxy to become ready") })
+	}
 	switch {
 	case err != nil || d.State == drain.Rejected:
 		return d, err
@@ -73,13 +90,11 @@ func (o *drainFlags) drainProxy(cmd *cobra.Command, name string) (*drain.ProxyRe
 	if err := drain.SetProxyDraining(ctx, hub, name, true); err != nil {
 		return nil, err
 	}
-	for start, shown := time.Now(), ""; o.wait && d.State == drain.Draining && ctx.Err() == nil; {
-		if o.output == "" && d.Message != shown {
-			shown = d.Message
-			fmt.Fprintf(cmd.OutOrStdout(), "%5s  … %s\n", time.Since(start).Round(time.Second), shown)
-		}
+
+	for o.wait && d.State == drain.Draining && ctx.Err() == nil {
+		showProgress(d.Message)
 		backoff.Sleep(ctx, drainPollInterval)
-		if next, err := plan(true); err == nil {
+		if next, err := readProgress(); err == nil {
 			d = next
 		} else if ctx.Err() == nil {
 			d.Message = err.Error()

@@ -5,13 +5,26 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
+	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
+
+const (
+	// takeoverTimeout is how long a drain waits for another proxy to become ready. A proxy that has
+	// just started or returned to service needs time to join its peers and to report that.
+	takeoverTimeout      = 15 * time.Second
+	takeoverPollInterval = 500 * time.Millisecond
+)
+
+// ProxyReader returns the current Proxies and their Leases, as inspect.Hub.ReadProxies does.
+type ProxyReader func(context.Context) (*inspect.Objects, error)
 
 // ProxyResult is the plan or the result of draining a proxy.
 type ProxyResult struct {
@@ -59,10 +72,49 @@ func PlanProxy(o *inspect.Objects, name string, force bool) (*ProxyResult, error
 	return d, nil
 }
 
+// WaitForTakeover waits until another proxy can take over from the named one, and returns the plan.
+// The state is Rejected at once if the pool has no other proxy in service, and otherwise after
+// takeoverTimeout or when ctx is done. It calls onWait once if it has to wait.
+func WaitForTakeover(ctx context.Context, read ProxyReader, name string, onWait func()) (*ProxyResult, error) {
+	deadline := time.Now().Add(takeoverTimeout)
+	onWait = sync.OnceFunc(onWait)
+
+	for {
+		o, err := read(ctx)
+		if err != nil {
+			return nil, err
+		}
+		d, err := PlanProxy(o, name, false)
+		if err != nil {
+			return nil, err
+		}
+		if d.State != Rejected || !hasPeerInService(o, o.Proxy(name)) || !time.Now().Before(deadline) {
+			return d, nil
+		}
+
+		onWait()
+		if !backoff.Sleep(ctx, takeoverPollInterval) {
+			return d, nil
+		}
+	}
+}
+
+func hasPeerInService(o *inspect.Objects, p *v1alpha1.Proxy) bool {
+	return slices.ContainsFunc(o.Proxies, func(other *v1alpha1.Proxy) bool { return isPeerInService(o, p, other) })
+}
+
+// isPeerInService reports whether other is in the pool of p, and is not draining, fenced or decommissioned.
+func isPeerInService(o *inspect.Objects, p, other *v1alpha1.Proxy) bool {
+	if other == p || other.Spec.Pool != p.Spec.Pool {
+		return false
+	}
+	return !other.Spec.Draining && !inspect.ProxyView(o, other).OutOfService
+}
+
 func canTakeOver(o *inspect.Objects, p, other *v1alpha1.Proxy) bool {
 	state, _, _ := inspect.ProxyState(o, inspect.ProxyView(o, other))
 	a := other.Status.Announcement
-	if other == p || other.Spec.Pool != p.Spec.Pool || other.Spec.Draining || state != output.OK || a == nil {
+	if !isPeerInService(o, p, other) || state != output.OK || a == nil {
 		return false
 	}
 	established := func(s v1alpha1.BGPSession) bool { return s.Established }
