@@ -79,30 +79,30 @@ golden: ## Write the expected output of the cases in test/golden; review the dif
 
 bench: build kube ## Benchmark one tenant, then 50 tenants with 10,000 LoadBalancers
 	@test "$$(id -u)" != 0 || hack/deps.sh nft
-	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench $(ARGS); one=$$?; go run ./test/bench -scale $(ARGS) && exit $$one
+	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench/hub $(ARGS); one=$$?; go run ./test/bench/hub -scale $(ARGS) && exit $$one
 
 .PHONY: bench-fleet
 bench-fleet: QUICK = $(filter -quick,$(ARGS))
 bench-fleet: build kube envoy contour ## Measure 1,000 tenants in 10 pools, 100 hub nodes and 5,000 HTTPS hosts (needs root); ARGS=-quick uses small sizes
 	@hack/deps.sh nft ip nginx wrk
 	@export PATH="$$PATH:/usr/sbin:/sbin"; status=0; \
-	go run ./test/bench -fleet -results bin/bench-fleet.json $(ARGS) || status=1; \
-	go run ./test/bench -nodes || status=1; \
-	go run ./test/bench-http -parts https,httproute,throughput $(QUICK) || status=1; \
-	go run ./test/bench-dataplane -only connections $(QUICK) || status=1; \
+	go run ./test/bench/hub -fleet -results bin/bench-fleet.json $(ARGS) || status=1; \
+	go run ./test/bench/hub -nodes || status=1; \
+	go run ./test/bench/http -parts https,httproute,throughput $(QUICK) || status=1; \
+	go run ./test/bench/dataplane -only connections $(QUICK) || status=1; \
 	exit $$status
 
 bench-dataplane: ## Compare the data planes with plain nftables and HAProxy (needs root); takes 22 minutes, or 3 with ARGS=-quick
 	@hack/deps.sh nft haproxy
-	go run ./test/bench-dataplane $(ARGS)
+	go run ./test/bench/dataplane $(ARGS)
 
 bench-failover: build kube ## Measure failover beside keepalived, and the cost of the relay (needs root); takes 30 minutes
 	@hack/deps.sh nft ip conntrack bird keepalived
-	go run ./test/bench-failover $(ARGS); one=$$?; go run ./test/bench-dataplane -only relay && exit $$one
+	go run ./test/bench/failover $(ARGS); one=$$?; go run ./test/bench/dataplane -only relay && exit $$one
 
 bench-http: build kube envoy contour ## Measure Ingresses and Gateways beside plain Envoy and Contour (needs root); takes up to 35 minutes, or 5 with ARGS=-quick; ARGS=-isolation measures only a noisy tenant and the checks
 	@hack/deps.sh ip nginx wrk
-	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench-http $(ARGS)
+	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench/http $(ARGS)
 
 build: ## Build bin/fairlead
 	@mkdir -p bin

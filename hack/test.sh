@@ -24,7 +24,7 @@ e2e() {
     internal/app test/framework/{netns,traffic}
   part http "envoy nginx nft ip openssl" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
-  part demo "build kube nft envoy" test/e2e
+  part demo "build kube nft envoy" test/demo
   part dashboard "build kube chromium" test/dashboard
   part capi "build kube capi nft" test/capi
   part haproxy "build kube haproxy" providers/haproxy/test
@@ -32,13 +32,14 @@ e2e() {
 }
 
 long() {
-  part faults "build kube nft" test/survival
+  part faults "build kube nft" test/faults
   part announce "build kube nft conntrack ip bird vtysh" test/announce
   part limits "build kube" test/limits
   part upgrade "build kube nft" test/upgrade
   part capi "cluster-images kube capi clusterctl conntrack haproxy openssl" test/capi
-  part demo "build kube nft envoy" test/e2e
-  part install "build kube metallb contour envoy nft conntrack" test/{install,differential}
+  part demo "build kube nft envoy" test/demo
+  part install "build kube nft" test/install
+  part differential "build kube metallb contour envoy nft conntrack" test/differential
   part bootstrap "cluster-images bootstrap named conntrack" test/bootstrap
   part clouds "kube moto" bootstrap/test
   part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns
@@ -52,7 +53,7 @@ long() {
   part providers "build kube" test/providers
   part haproxy "build kube haproxy" providers/haproxy/test
   part aws "build kube moto helm" providers/aws/test
-  part schema "kube kubectl" test/api
+  part schema "kube kubectl" test/schema
   part simulation "" test/simulation
   # Not in CI: Go's race detector crashes in the synctest bubbles of resolve once in 500 runs.
   race internal/dataplane/{resolve,nftables}

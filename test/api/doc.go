@@ -1,3 +1,0 @@
-// Package api tests the CRDs on a real API server: accepted and rejected manifests, validation
-// messages and printer columns.
-package api

@@ -1,0 +1,2 @@
+// Package demo tests the demo with real API servers, processes and traffic.
+package demo

@@ -1,0 +1,97 @@
+package schema_test
+
+import (
+	"errors"
+	"io"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"fairlead.dev/fairlead/config/crd"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/testkit"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/util/yaml"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const chartValues = "--set=image=test.invalid/fairlead,ingress.enabled=true"
+
+// TestCharts has its own API server, because the charts' admission policies would affect other tests.
+func TestCharts(t *testing.T) {
+	c := kubetest.StartCluster(t, testkit.Options{Name: "charts", PriorityAndFairness: true}, crd.Install)
+
+	t.Run("template output installs without hooks", func(t *testing.T) {
+		applyTemplate(t, c, "fairlead", "--set=addresses={192.0.2.0/28}", "--namespace=fairlead-system")
+		applyTemplate(t, c, "fairlead-agent")
+	})
+
+	t.Run("uninstall keeps the CRD of RoutePolicies", func(t *testing.T) {
+		const namespace = "--namespace=fairlead-system"
+		helm(t, c, "install", "agent", "../../charts/fairlead-agent", namespace, chartValues, "--take-ownership")
+		if hooks := helm(t, c, "get", "hooks", "agent", namespace); !strings.Contains(hooks, "uninstall-agent") {
+			t.Errorf("the release has no uninstall hook:\n%s", hooks)
+		}
+
+		helm(t, c, "uninstall", "agent", namespace, "--no-hooks") // The cluster has no nodes to run Jobs.
+
+		definition := kubetest.Parse(t, read(t, "../../config/rbac/ingress/gateway.fairlead.dev_routepolicies.yaml"))
+		c.Get(t, definition)
+		if definition.GetDeletionTimestamp() != nil {
+			t.Error("the CRD is being deleted")
+		}
+	})
+}
+
+func helm(t *testing.T, c *kubetest.Cluster, args ...string) string {
+	t.Helper()
+	var stderr strings.Builder
+	command := exec.CommandContext(t.Context(), "../../bin/helm", append(args, "--kubeconfig="+c.Kubeconfig())...)
+	command.Stderr = &stderr
+	out, err := command.Output()
+	if err != nil {
+		t.Fatalf("helm %s: %v\n%s", args[0], err, &stderr)
+	}
+	return string(out)
+}
+
+// applyTemplate applies the output of "helm template" in its order, as kubectl does.
+func applyTemplate(t *testing.T, c *kubetest.Cluster, chart string, flags ...string) {
+	t.Helper()
+	args := append([]string{"template", chart, "../../charts/" + chart, chartValues, "--set=serviceMonitor.enabled=true"}, flags...)
+
+	for _, o := range decodeManifests(t, helm(t, c, args...)) {
+		if event := o.GetAnnotations()["helm.sh/hook"]; event != "" {
+			t.Fatalf("the output of chart %s has the %s hook %s", chart, event, o.GetName())
+		}
+		if o.GetKind() == "ServiceMonitor" {
+			continue // The Prometheus Operator is not installed.
+		}
+		if err := c.API.Apply(t.Context(), client.ApplyConfigurationFromUnstructured(&o), client.FieldOwner("helm")); err != nil {
+			t.Fatalf("applying %s %s of chart %s: %v", o.GetKind(), o.GetName(), chart, err)
+		}
+	}
+}
+
+// decodeManifests returns the objects in a YAML stream, including the items of Lists.
+func decodeManifests(t *testing.T, text string) []unstructured.Unstructured {
+	t.Helper()
+	var objects []unstructured.Unstructured
+	decoder := yaml.NewYAMLToJSONDecoder(strings.NewReader(text))
+	for {
+		var u unstructured.Unstructured
+		err := decoder.Decode(&u.Object)
+		if errors.Is(err, io.EOF) {
+			return objects
+		}
+		kubetest.Must(t, err)
+
+		if u.IsList() {
+			list, err := u.ToList()
+			kubetest.Must(t, err)
+			objects = append(objects, list.Items...)
+		} else if len(u.Object) > 0 {
+			objects = append(objects, u)
+		}
+	}
+}
