@@ -6,6 +6,13 @@ export CGO_ENABLED := 0
 # BIG speeds up large builds by trading memory for less garbage collection.
 BIG := GOGC=off GOMEMLIMIT=3GiB
 
+# Stop before the first build, which would fail with compiler errors.
+ifneq ($(filter demo test test-% bench%,$(MAKECMDGOALS)),)
+ifneq ($(shell uname -s),Linux)
+$(error The demo and the tests need Linux. Open this folder in its development container, as "macOS and Windows" in CONTRIBUTING.md describes)
+endif
+endif
+
 help: ## List the targets
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
@@ -13,7 +20,7 @@ demo: build kube ## Run a hub, two tenant clusters and two proxies locally; ARGS
 	$(BIG) go build -ldflags=-s -o bin/fairlead-demo ./cmd/fairlead-demo
 	bin/fairlead-demo $(ARGS)
 
-test: build kube helm ## Run the unit and API server tests
+test: build kube ## Run the unit and API server tests
 	@hack/test.sh unit
 
 # hack/test.sh lists the parts of these two tiers and builds what each part needs.

@@ -5,15 +5,19 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 export CGO_ENABLED=0
 tier=$1 PART=${PART:-} RUN=${RUN:-}
+# Results are never cached, because the cache does not track the programs that tests start.
+# make check runs vet.
+flags=(-count=1 -vet=off -timeout 45m)
 
+# unit [FLAG...] runs the tests without a build tag in all modules.
 unit() {
   # These tests mostly wait, so run more of them than there are cores and start the slowest first.
   # GOGC trades memory for CPU time in the linker and the API servers.
-  GOGC=300 gotest . -p 4 -parallel 4 ./test/integration ./internal/{agent,cli,proxy} ./...
-  gotest api ./...
-  gotest hack/kube ./...
-  gotest providers/aws ./...
-  gotest bootstrap ./...
+  GOGC=300 module . -p 4 -parallel 4 "$@" ./test/integration ./internal/{agent,cli,proxy}
+  local dir
+  for dir in api hack/kube providers/aws bootstrap; do
+    module "$dir" "$@"
+  done
 }
 
 # Parts run one after the other, each with the machine to itself. The columns are the name, the
@@ -25,6 +29,7 @@ e2e() {
   part http "envoy nginx nft ip openssl" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
   part demo "build kube nft envoy" test/demo
+  part schema "kube helm" test/schema
   part dashboard "build kube chromium" test/dashboard
   part capi "build kube capi nft" test/capi
   part haproxy "build kube haproxy" providers/haproxy/test
@@ -55,14 +60,23 @@ long() {
   part aws "build kube moto helm" providers/aws/test
   part schema "kube kubectl" test/schema
   part simulation "" test/simulation
-  # Not in CI: Go's race detector crashes in the synctest bubbles of resolve once in 500 runs.
-  race internal/dataplane/{resolve,nftables}
+  race internal/dataplane/nftables && race_unit && race_tour
 }
 
-# gotest MODULE ARGS... runs go test. Results are never cached, because the cache does not track
-# the programs that tests start. make check runs vet.
+# module DIR ARGS... runs a module's packages that have tests, and prints each as it finishes.
+# Plain go test would print them in order, and so nothing until the slowest has finished.
+module() {
+  local packages gotestsum
+  packages=$(go -C "$1" list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...) || exit
+  gotestsum=$(CGO_ENABLED=0 go -C hack/tools tool -n gotestsum) || exit
+  echo "Testing $(grep -c . <<<"$packages") packages of $(go -C "$1" list -m)"
+  "$gotestsum" --format standard-quiet --raw-command -- go -C "$1" test -json "${flags[@]}" "${@:2}" $packages 2>&1 |
+    tee -a "$log" || status=1
+}
+
+# gotest MODULE ARGS... runs go test.
 gotest() {
-  go -C "$1" test -count=1 -vet=off -timeout 45m "${@:2}" 2>&1 |
+  go -C "$1" test "${flags[@]}" "${@:2}" 2>&1 |
     sed -u '/\[no test files\]$/d' | tee -a "$log" || status=1
 }
 
@@ -101,11 +115,29 @@ part() {
   done
 }
 
-# race DIR... runs all tests of these packages under the race detector. RUN alone does not select it.
+# race DIR... runs all tests of these packages under the race detector, including those that need
+# root. It returns false if the part is not selected. RUN alone does not select it.
 race() {
   selected race && [[ -z $RUN || $PART ]] || return
   prepare gcc nft ip conntrack ethtool
   CGO_ENABLED=1 gotest . -v -race -tags e2e -run "$RUN" "${@/#/./}"
+}
+
+race_unit() {
+  prepare build kube
+  CGO_ENABLED=1 unit -race -run "$RUN"
+}
+
+# race_tour runs the demo's tour with the race detector in the manager, agents, proxies and CLI.
+race_tour() {
+  [[ -z $RUN ]] || return
+  local dir=$PWD/bin/race
+  rm -f "$dir"/report.*
+  CGO_ENABLED=1 go build -race -ldflags=-w -o "$dir/" ./cmd/fairlead ./cmd/fairlead-demo || exit
+  GORACE="log_path='$dir/report'" "$dir/fairlead-demo" --check || fail "the tour failed under the race detector"
+  if cat "$dir"/report.* 2>/dev/null; then
+    fail "the tour has data races; the reports are in $dir"
+  fi
 }
 
 fail() {

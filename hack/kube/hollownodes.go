@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -23,15 +21,17 @@ func runHollowNodes(ctx context.Context, args []string) error {
 	cluster := fs.String("cluster-name", "", "cluster name that Pods include in their responses")
 	specs := fs.StringArray("node", nil, "NAME=IPv4[,IPv6][,zone=ZONE]; repeat for each node, always in the same order")
 	heartbeat := fs.Duration("heartbeat", 10*time.Second, "interval between node Lease renewals")
+	healthzPort := fs.Uint16("healthz-port", 10256, "port of each node's kube-proxy health endpoint")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
 	nodes := []hollow.NodeSpec{}
 	for _, s := range *specs {
-		n, err := parseNode(s)
+		n, err := hollow.ParseNodeSpec(s)
 		if err != nil {
 			return err
 		}
+		n.HealthzPort = *healthzPort
 		nodes = append(nodes, n)
 	}
 	cfg, err := clientcmd.BuildConfigFromFlags("", *kubeconfig)
@@ -53,29 +53,4 @@ func runHollowNodes(ctx context.Context, args []string) error {
 		Heartbeat: *heartbeat,
 		Log:       slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
-}
-
-// parseNode parses a --node value of the form NAME=IPv4[,IPv6][,zone=ZONE].
-func parseNode(s string) (hollow.NodeSpec, error) {
-	errInvalid := fmt.Errorf("--node %q: want NAME=IPv4[,IPv6][,zone=ZONE]", s)
-	name, rest, _ := strings.Cut(s, "=")
-	fields := strings.Split(rest, ",")
-	address, err := netip.ParseAddr(fields[0])
-	if name == "" || err != nil || !address.Is4() {
-		return hollow.NodeSpec{}, errInvalid
-	}
-	n := hollow.NodeSpec{Name: name, Address: address}
-	for _, field := range fields[1:] {
-		zone, isZone := strings.CutPrefix(field, "zone=")
-		address, err := netip.ParseAddr(field)
-		switch {
-		case isZone && n.Zone == "":
-			n.Zone = zone
-		case err == nil && address.Is6() && !address.Is4In6() && !n.Address6.IsValid():
-			n.Address6 = address
-		default:
-			return hollow.NodeSpec{}, errInvalid
-		}
-	}
-	return n, nil
 }

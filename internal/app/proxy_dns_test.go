@@ -11,6 +11,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/test/framework/loopback"
 	"fairlead.dev/fairlead/test/framework/poll"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -52,21 +53,21 @@ func (h *hub) allocate(t *testing.T, at netip.Addr, holders map[string]string) {
 func TestProxyResolvesTargetNames(t *testing.T) {
 	h := startHub(t)
 	h.startProxy(t, "edge-1", app.ProxyOptions{StateDir: t.TempDir(), Zone: "east"})
-	v4 := h.Address(101)
+	v4, port := h.Address(101), loopback.Port(8080)
 	in := func(protocol clusterv1.Protocol, port, target int32) clusterv1.Port {
 		return clusterv1.Port{Protocol: protocol, Port: port, TargetPort: target}
 	}
 	h.createTargetGroup(t, "named", "localhost")
 	h.createCustomLoadBalancer(t, "named", func(s *clusterv1.LoadBalancerSpec) {
-		s.Ports = []clusterv1.Port{in("TCP", 8080, int32(h.echo.Port()))}
+		s.Ports = []clusterv1.Port{in("TCP", int32(port), int32(h.echo.Port()))}
 	})
-	h.allocate(t, v4, map[string]string{"named": "TCP/8080"})
-	poll.Eventually(t, waitTimeout, "a response from the DNS target", func(context.Context) error { return checkEcho(netip.AddrPortFrom(v4, 8080)) })
+	h.allocate(t, v4, map[string]string{"named": fmt.Sprintf("TCP/%d", port)})
+	poll.Eventually(t, waitTimeout, "a response from the DNS target", func(context.Context) error { return checkEcho(netip.AddrPortFrom(v4, port)) })
 
 	// The proxy reports a target whose DNS name does not resolve.
 	h.createTargetGroup(t, "lost", "lost.invalid")
-	h.createCustomLoadBalancer(t, "lost", func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{in("TCP", 9090, 80)} })
-	h.allocate(t, h.Address(102), map[string]string{"lost": "TCP/9090"})
+	h.createCustomLoadBalancer(t, "lost", func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{in("TCP", int32(port), 80)} })
+	h.allocate(t, h.Address(102), map[string]string{"lost": fmt.Sprintf("TCP/%d", port)})
 	poll.Eventually(t, waitTimeout, "the unresolved name to be reported", func(ctx context.Context) error {
 		r, err := h.report(ctx, "edge-1")
 		if err == nil && !slices.ContainsFunc(r.Targets, func(m v1alpha1.ReportedTarget) bool {

@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/test/framework/loopback"
 	"fairlead.dev/fairlead/test/framework/poll"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -34,7 +35,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	})
 
 	// The proxy serves a new LoadBalancer and acknowledges it.
-	one := netip.AddrPortFrom(h.Address(101), 8080)
+	one := netip.AddrPortFrom(h.Address(101), loopback.Port(8080))
 	start := time.Now()
 	h.createLoadBalancer(t, "web", one)
 	poll.Eventually(t, waitTimeout, "an answer through the listener", func(context.Context) error { return checkEcho(one) })
@@ -62,7 +63,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	}
 
 	// The proxy reports a port that is in use, and binds it once it is free.
-	two := netip.AddrPortFrom(h.Address(102), 8081)
+	two := netip.AddrPortFrom(h.Address(102), loopback.Port(8081))
 	conflicting, err := net.Listen("tcp", two.String())
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +72,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	poll.Eventually(t, waitTimeout, "the rejected port to be reported", func(ctx context.Context) error {
 		r, err := h.report(ctx, "edge-1")
 		if err == nil && !slices.ContainsFunc(r.Rejected, func(f v1alpha1.FrontendProblem) bool {
-			return f.LoadBalancer == "stolen" && f.Port == 8081 && f.Problem.Reason == clusterv1.ReasonPortInUse
+			return f.LoadBalancer == "stolen" && f.Port == int32(two.Port()) && f.Problem.Reason == clusterv1.ReasonPortInUse
 		}) {
 			err = fmt.Errorf("rejected: %+v", r.Rejected)
 		}

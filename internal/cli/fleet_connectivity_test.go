@@ -2,6 +2,7 @@ package cli_test
 
 import (
 	"bufio"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -14,7 +15,8 @@ import (
 
 // testCheckConnectivity relies on simulated Pods answering with their name, which is the nonce.
 func testCheckConnectivity(t *testing.T, s *testEnv) {
-	args := s.hubArgs("check", "--connectivity", "--tenant-kubeconfig", s.tenant.Kubeconfig())
+	port := fmt.Sprint(s.Network.Port(8081))
+	args := s.hubArgs("check", "--connectivity", "--port", port, "--tenant-kubeconfig", s.tenant.Kubeconfig())
 	expect := func(out string, code, wantCode int, wantText ...string) {
 		t.Helper()
 		for _, text := range wantText {

@@ -147,7 +147,7 @@ func (s *testEnv) databases(names ...string) (group, balancer *unstructured.Unst
 		"metadata": map[string]any{"namespace": s.tenant.Name(), "name": "db"},
 		"spec": map[string]any{
 			"selector": map[string]any{"matchLabels": map[string]any{"app": "db"}},
-			"ports":    []any{map[string]any{"port": int64(5432), "targetPort": int64(10256)}},
+			"ports":    []any{map[string]any{"port": int64(s.Network.Port(5432)), "targetPort": int64(s.tenant.KubeProxyPort())}},
 		},
 	}}
 	return group, balancer

@@ -87,7 +87,7 @@ func startTestEnv(t *testing.T) *testEnv {
 	service := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: privateService},
 		Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, Selector: map[string]string{"app": "web"},
-			Ports: []corev1.ServicePort{{Name: "http", Port: 9443, TargetPort: intstr.FromInt32(8080)}}},
+			Ports: []corev1.ServicePort{{Name: "http", Port: int32(s.Network.Port(9443)), TargetPort: intstr.FromInt32(8080)}}},
 	}
 	kubetest.Must(t, s.other.API.Create(t.Context(), service))
 	s.address(t, s.tenant, "web")
@@ -257,7 +257,7 @@ func testTenantIsolation(t *testing.T, s *testEnv) {
 	service := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "wanting", Annotations: map[string]string{v1alpha1.AnnotationAddresses: theirs}},
 		Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, Selector: map[string]string{"app": "web"},
-			Ports: []corev1.ServicePort{{Name: "http", Port: 9443}}},
+			Ports: []corev1.ServicePort{{Name: "http", Port: int32(s.Network.Port(9443))}}},
 	}
 	kubetest.Must(t, s.tenant.API.Create(t.Context(), service))
 	mine := func(args ...string) []string {

@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -19,14 +18,13 @@ import (
 	"fairlead.dev/fairlead/provider"
 	"fairlead.dev/fairlead/provider/providertest"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/loopback"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"github.com/go-logr/logr"
 	"k8s.io/client-go/rest"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
-
-const targetPort = 9000
 
 func TestFooProvider(t *testing.T) {
 	t.Parallel()
@@ -68,9 +66,10 @@ type network struct {
 // localNetwork starts three targets on loopback addresses.
 func localNetwork(t *testing.T, hub *kubetest.Cluster) network {
 	t.Helper()
-	p := network{port: targetPort, first: netip.AddrPortFrom(hub.Address(101), 7443)}
+	targetPort := loopback.Port(9000)
+	p := network{port: int32(targetPort), first: netip.AddrPortFrom(hub.Address(101), loopback.Port(7443))}
 	for n := byte(240); n < 243; n++ {
-		p.targets = append(p.targets, listen(t, hub.Address(n)))
+		p.targets = append(p.targets, listen(t, hub.Address(n), targetPort))
 	}
 	return p
 }
@@ -121,9 +120,9 @@ spec:
 `
 
 // listen accepts connections on a until the test ends.
-func listen(t *testing.T, a netip.Addr) string {
+func listen(t *testing.T, a netip.Addr, port uint16) string {
 	t.Helper()
-	l, err := net.Listen("tcp", net.JoinHostPort(a.String(), strconv.Itoa(targetPort)))
+	l, err := net.Listen("tcp", netip.AddrPortFrom(a, port).String())
 	kubetest.Must(t, err)
 	t.Cleanup(func() { l.Close() })
 	go func() {

@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/loopback"
 	"fairlead.dev/fairlead/test/framework/poll"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -24,33 +25,34 @@ import (
 func testHostPorts(h *hub) {
 	h.startManager(app.LeaderElection{})
 	pool := &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
-	pool.Spec.ProxyHosts = &v1alpha1.ProxyHostsSource{Pool: h.name, Ports: "20000-20009"}
+	pool.Spec.ProxyHosts = &v1alpha1.ProxyHostsSource{Pool: h.name, Ports: "1024-65535"}
 	h.Create(h.t, pool, h.newClass())
 	h.createTenant(func(t *v1alpha1.Tenant) { t.Spec.TargetCIDRs = []string{"127.0.0.1/32"} })
 	h.Create(h.t, h.newTargetGroup("127.0.0.1"))
 	target := h.startGreeter()
 	one, two := h.loopbackAddr(201), h.loopbackAddr(202)
-	want := func(name string, port int32) *clusterv1.LoadBalancer {
-		l := h.newLoadBalancer(name, port)
+	want := func(name string, port uint16) *clusterv1.LoadBalancer {
+		l := h.newLoadBalancer(name, int32(port))
 		l.Spec.Ports[0].TargetPort = int32(target.Port())
 		h.Create(h.t, l)
 		return l
 	}
-	web := want("web", 20001)
+	port := loopback.Port(20001)
+	web := want("web", port)
 	h.waitFor(web, "AddressAllocated=True", "Programmed=False/NoProxies")
 	h.runProxy("one", one)
 	h.waitFor(web, "Programmed=True", "Ready=True", "Degraded=False")
 	h.waitForAddresses(web, one)
-	open := h.dial(one, 20001)
+	open := h.dial(one, port)
 
-	clash := want("clash", 20001)
+	clash := want("clash", port)
 	h.waitFor(clash, "AddressAllocated=False/PortInUse")
 	low := want("low", 80)
 	h.waitFor(low, "AddressAllocated=False/PortNotPermitted")
 
 	leave := h.runProxy("two", two)
 	h.waitForAddresses(web, one, two)
-	h.dial(two, 20001)
+	h.dial(two, port)
 	h.waitFor(web, "Programmed=True", "Ready=True")
 
 	leave()
@@ -67,7 +69,7 @@ func testHostPorts(h *hub) {
 		h.t.Error(err)
 	}
 	h.waitFor(clash, "AddressAllocated=True", "Programmed=True", "Ready=True")
-	h.dial(one, 20001)
+	h.dial(one, port)
 }
 
 // loopbackAddr returns the nth address of this test's loopback subnet.

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/loopback"
 	"fairlead.dev/fairlead/test/framework/poll"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -20,7 +21,7 @@ import (
 // testShards checks that a proxy receives and may read only what its pool serves, while a Tenant moves
 // between two pools of real proxies.
 func testShards(h *hub) {
-	const port = 20021
+	port := loopback.Port(20021)
 	h.startManager(app.LeaderElection{})
 	from := &hub{Cluster: h.Cluster, t: h.t, name: h.name + "-from"}
 	to := &hub{Cluster: h.Cluster, t: h.t, name: h.name + "-to"}
@@ -33,7 +34,7 @@ func testShards(h *hub) {
 		t.Spec.TargetCIDRs = []string{"127.0.0.1/32"}
 		t.Spec.Classes = []string{from.name}
 	})
-	l := h.newLoadBalancer("web", port)
+	l := h.newLoadBalancer("web", int32(port))
 	l.Spec.ClassName = from.name
 	l.Spec.Ports[0].TargetPort = int32(h.startGreeter().Port())
 	secret := &v1alpha1.RouteCertificate{

@@ -11,6 +11,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/test/framework/loopback"
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
@@ -35,20 +36,22 @@ func testAddressSharing(h *hub) {
 		x.Create(x.t, l)
 		return x.waitFor(l, "AddressAllocated=True", "Programmed=True", "Degraded=False")
 	}
-	mine := serve(h, "mine", clusterv1.Port{Name: "web", Port: 20011, TargetPort: tcp, Protocol: clusterv1.ProtocolTCP})
-	theirs := serve(other, "theirs", clusterv1.Port{Name: "web", Port: 20012, TargetPort: tcp, Protocol: clusterv1.ProtocolTCP},
-		clusterv1.Port{Name: "dns", Port: 20011, TargetPort: udp, Protocol: clusterv1.ProtocolUDP})
+	a, b := loopback.Port(20011), loopback.Port(20012)
+	low, high := min(a, b), max(a, b)
+	mine := serve(h, "mine", clusterv1.Port{Name: "web", Port: int32(low), TargetPort: tcp, Protocol: clusterv1.ProtocolTCP})
+	theirs := serve(other, "theirs", clusterv1.Port{Name: "web", Port: int32(high), TargetPort: tcp, Protocol: clusterv1.ProtocolTCP},
+		clusterv1.Port{Name: "dns", Port: int32(low), TargetPort: udp, Protocol: clusterv1.ProtocolUDP})
 	if addressOf(mine) != at.String() || addressOf(theirs) != at.String() {
 		h.t.Errorf("got addresses %s and %s, want both to be the shared address", addressOf(mine), addressOf(theirs))
 	}
-	h.waitForHolders(at.String(), fmt.Sprintf("%s/mine TCP/20011, %s/theirs UDP/20011 TCP/20012", h.name, other.name))
-	h.dial(at, 20011)
-	open := h.dial(at, 20012)
-	h.waitForEcho(at, 20011)
+	h.waitForHolders(at.String(), fmt.Sprintf("%s/mine TCP/%d, %s/theirs UDP/%d TCP/%d", h.name, low, other.name, low, high))
+	h.dial(at, low)
+	open := h.dial(at, high)
+	h.waitForEcho(at, low)
 	h.Delete(h.t, mine)
 	h.WaitDeleted(h.t, mine)
 	poll.Eventually(h.t, waitTimeout, "the released port to be closed", func(ctx context.Context) error {
-		c, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", netip.AddrPortFrom(at, 20011).String())
+		c, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", netip.AddrPortFrom(at, low).String())
 		if err != nil {
 			return nil
 		}
@@ -57,7 +60,7 @@ func testAddressSharing(h *hub) {
 	if err := ping(open); err != nil {
 		h.t.Errorf("the other tenant's connection failed: %v", err)
 	}
-	h.waitForEcho(at, 20011)
+	h.waitForEcho(at, low)
 	other.waitFor(theirs, "Programmed=True", "Degraded=False")
 	if err := open.Close(); err != nil {
 		h.t.Error(err)
@@ -69,10 +72,11 @@ func testAddressSharing(h *hub) {
 func testDualStack(h *hub) {
 	h.startManager(app.LeaderElection{})
 	subnet := h.Subnet().Addr().As4()
-	number := 20000 + (uint16(subnet[1])<<8+uint16(subnet[2]))%9000 // all tests share ::1, so derive the port from this test's subnet
+	// All tests share ::1, so derive the port from this test's subnet.
+	number := loopback.Port(20000 + (uint16(subnet[1])<<8+uint16(subnet[2]))%9000)
 	pool := &v1alpha1.AddressPool{}
 	pool.Name = h.name
-	pool.Spec.ProxyHosts = &v1alpha1.ProxyHostsSource{Pool: h.name, Ports: "20000-29999"}
+	pool.Spec.ProxyHosts = &v1alpha1.ProxyHostsSource{Pool: h.name, Ports: "1024-65535"}
 	h.Create(h.t, pool, h.newClass())
 	h.createTenant(func(t *v1alpha1.Tenant) { t.Spec.TargetCIDRs = []string{"127.0.0.1/32", "::1/128"} })
 	g := h.newTargetGroup("127.0.0.1")

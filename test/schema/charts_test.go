@@ -1,8 +1,8 @@
+//go:build e2e
+
 package schema_test
 
 import (
-	"errors"
-	"io"
 	"os/exec"
 	"strings"
 	"testing"
@@ -10,8 +10,6 @@ import (
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/util/yaml"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -69,29 +67,6 @@ func applyTemplate(t *testing.T, c *kubetest.Cluster, chart string, flags ...str
 		}
 		if err := c.API.Apply(t.Context(), client.ApplyConfigurationFromUnstructured(&o), client.FieldOwner("helm")); err != nil {
 			t.Fatalf("applying %s %s of chart %s: %v", o.GetKind(), o.GetName(), chart, err)
-		}
-	}
-}
-
-// decodeManifests returns the objects in a YAML stream, including the items of Lists.
-func decodeManifests(t *testing.T, text string) []unstructured.Unstructured {
-	t.Helper()
-	var objects []unstructured.Unstructured
-	decoder := yaml.NewYAMLToJSONDecoder(strings.NewReader(text))
-	for {
-		var u unstructured.Unstructured
-		err := decoder.Decode(&u.Object)
-		if errors.Is(err, io.EOF) {
-			return objects
-		}
-		kubetest.Must(t, err)
-
-		if u.IsList() {
-			list, err := u.ToList()
-			kubetest.Must(t, err)
-			objects = append(objects, list.Items...)
-		} else if len(u.Object) > 0 {
-			objects = append(objects, u)
 		}
 	}
 }

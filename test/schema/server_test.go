@@ -2,6 +2,8 @@ package schema_test
 
 import (
 	"context"
+	"errors"
+	"io"
 	"strings"
 	"testing"
 
@@ -12,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/util/yaml"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -114,4 +117,27 @@ func parseAll(t *testing.T, text string) []*unstructured.Unstructured {
 		out = append(out, kubetest.Parse(t, part))
 	}
 	return out
+}
+
+// decodeManifests returns the objects in a YAML stream, including the items of Lists.
+func decodeManifests(t *testing.T, text string) []unstructured.Unstructured {
+	t.Helper()
+	var objects []unstructured.Unstructured
+	decoder := yaml.NewYAMLToJSONDecoder(strings.NewReader(text))
+	for {
+		var u unstructured.Unstructured
+		err := decoder.Decode(&u.Object)
+		if errors.Is(err, io.EOF) {
+			return objects
+		}
+		kubetest.Must(t, err)
+
+		if u.IsList() {
+			list, err := u.ToList()
+			kubetest.Must(t, err)
+			objects = append(objects, list.Items...)
+		} else if len(u.Object) > 0 {
+			objects = append(objects, u)
+		}
+	}
 }

@@ -104,17 +104,18 @@ func printInstructions(out *screen, f *fleet.Fleet, ingress fleet.Ingress) {
 	if path := f.ClientsNamespace(f.Proxies[0]); path != "" {
 		curl = "nsenter --net=" + path + " curl"
 	}
+	port := f.Network.Port(fleet.WebPort)
 	out.printf(`
 Try this in another terminal:
   export KUBECONFIG=%s
   kubectl scale deployment web --replicas=6
-  kubectl expose deployment web --name=store --type=LoadBalancer --port=8080
+  kubectl expose deployment web --name=store --type=LoadBalancer --port=%d --target-port=8080
   kubectl describe service store
-  %s http://ADDRESS:8080/
+  %s http://ADDRESS:%d/
 
 Request the Ingress "shop" over HTTPS:
   %s %s
-`, f.Tenants[0].Kubeconfig(), curl, curl, strings.Join(ingress.CurlArgs(), " "))
+`, f.Tenants[0].Kubeconfig(), port, curl, port, curl, strings.Join(ingress.CurlArgs(), " "))
 }
 
 // view sends requests to every load balancer and displays the results as a table.

@@ -25,6 +25,8 @@ type tour struct {
 	eu, us *fleet.Tenant
 	// web is the address of each tenant's Service "web".
 	web map[*fleet.Tenant]netip.Addr
+	// webPort is the port of those Services.
+	webPort uint16
 }
 
 // Tour verifies the main features and prints one line per step. It stops at the first step that
@@ -35,7 +37,13 @@ func Tour(ctx context.Context, o Options) error {
 	start, out := time.Now(), &screen{out: o.Out}
 	onCrash := func(message string) { cancel(errors.New(message)) }
 	return withFleet(ctx, o, out, onCrash, func(f *fleet.Fleet) error {
-		t := &tour{Fleet: f, eu: f.Tenants[0], us: f.Tenants[1], web: map[*fleet.Tenant]netip.Addr{}}
+		t := &tour{
+			Fleet:   f,
+			eu:      f.Tenants[0],
+			us:      f.Tenants[1],
+			web:     map[*fleet.Tenant]netip.Addr{},
+			webPort: f.Network.Port(fleet.WebPort),
+		}
 		steps := []struct {
 			name string
 			run  func(context.Context) (summary string, err error)
@@ -125,7 +133,8 @@ func (t *tour) serveTCPAndUDP(ctx context.Context) (string, error) {
 		return "", err
 	}
 	address, err := t.verifyService(ctx, t.us, "echo")
-	return fmt.Sprintf("Service echo responds at %s on 5353/UDP, 5353/TCP and 9153/TCP", address), err
+	echo, admin := t.Network.Port(5353), t.Network.Port(9153)
+	return fmt.Sprintf("Service echo responds at %s on %d/UDP, %d/TCP and %d/TCP", address, echo, echo, admin), err
 }
 
 func (t *tour) shareAddress(ctx context.Context) (string, error) {
@@ -135,15 +144,16 @@ func (t *tour) shareAddress(ctx context.Context) (string, error) {
 	octets := t.Network.PoolRange().Addr().As4()
 	octets[3] = 210 // The only address in shared-pool.yaml.
 	address := netip.AddrFrom4(octets)
+	ports := []uint16{t.webPort, t.Network.Port(fleet.WebPort + 1)}
 	for i, tenant := range t.Tenants {
 		service := fleet.WebService("shared", "shared")
 		service.Annotations = map[string]string{v1alpha1.AnnotationAddresses: address.String()}
-		service.Spec.Ports[0].Port += int32(i)
+		service.Spec.Ports[0].Port = int32(ports[i])
 		if err := tenant.API.Create(ctx, service); err != nil {
 			return "", err
 		}
 	}
-	return fmt.Sprintf("%s sends port 8080 to %s and port 8081 to %s", address, t.eu.Name(), t.us.Name()),
+	return fmt.Sprintf("%s sends port %d to %s and port %d to %s", address, ports[0], t.eu.Name(), ports[1], t.us.Name()),
 		errors.Join(t.verifyServiceAt(ctx, t.eu, "shared", address), t.verifyServiceAt(ctx, t.us, "shared", address))
 }
 
@@ -200,7 +210,9 @@ func (t *tour) stopHub(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := t.eu.API.Create(ctx, fleet.WebService("late", "")); err != nil {
+	late := fleet.WebService("late", "")
+	late.Spec.Ports[0].Port = int32(t.webPort)
+	if err := t.eu.API.Create(ctx, late); err != nil {
 		return "", err
 	}
 	if err := t.Hub.StartAPIServer(ctx); err != nil {
@@ -217,7 +229,7 @@ func (t *tour) deleteService(ctx context.Context) (string, error) {
 	address := t.web[t.us]
 	err := waitFor(ctx, "the release of "+address.String(), func(ctx context.Context) error {
 		for _, proxy := range t.Proxies {
-			route := proxy.Route(address, fleet.WebPort)
+			route := proxy.Route(address, t.webPort)
 			if _, err := route.Request(ctx, "/"); traffic.KindOf(err) != traffic.FailureRefused {
 				return fmt.Errorf("%s does not refuse connections", proxy.Name)
 			}

@@ -52,7 +52,7 @@ func (t *tour) reachPods(ctx context.Context, tenant *fleet.Tenant, replicas int
 		var requestErr error
 		err := waitFor(ctx, fmt.Sprintf("%d Pods to respond through %s", replicas, proxy.Name), func(ctx context.Context) error {
 			var response traffic.Response
-			response, requestErr = tenant.Request(ctx, proxy.Route(t.web[tenant], fleet.WebPort), v1.ProtocolTCP, "web")
+			response, requestErr = tenant.Request(ctx, proxy.Route(t.web[tenant], t.webPort), v1.ProtocolTCP, "web")
 			if requestErr != nil {
 				return nil
 			}
@@ -77,7 +77,7 @@ func (t *tour) underTraffic(ctx context.Context, connections int, action func(co
 	defer generator.Stop()
 	for _, tenant := range t.Tenants {
 		generator.Add(ctx, traffic.Service{
-			Name: tenant.Name(), Routes: t.Routes(t.web[tenant], fleet.WebPort),
+			Name: tenant.Name(), Routes: t.Routes(t.web[tenant], t.webPort),
 			Rate: 100, Held: connections, Allow: tenant.Pods.Allow("web"),
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"strings"
 	"sync"
 	"time"
 
@@ -37,6 +38,33 @@ type NodeSpec struct {
 	Address6 netip.Addr
 	// Zone, if not empty, becomes the label topology.kubernetes.io/zone.
 	Zone string
+	// HealthzPort is the port of kube-proxy's health endpoint.
+	HealthzPort uint16
+}
+
+// ParseNodeSpec parses a --node value of the form NAME=IPv4[,IPv6][,zone=ZONE].
+func ParseNodeSpec(s string) (NodeSpec, error) {
+	errInvalid := fmt.Errorf("--node %q: want NAME=IPv4[,IPv6][,zone=ZONE]", s)
+	name, rest, _ := strings.Cut(s, "=")
+	fields := strings.Split(rest, ",")
+	address, err := netip.ParseAddr(fields[0])
+	if name == "" || err != nil || !address.Is4() {
+		return NodeSpec{}, errInvalid
+	}
+	n := NodeSpec{Name: name, Address: address}
+	for _, field := range fields[1:] {
+		zone, isZone := strings.CutPrefix(field, "zone=")
+		address, err := netip.ParseAddr(field)
+		switch {
+		case isZone && n.Zone == "":
+			n.Zone = zone
+		case err == nil && address.Is6() && !address.Is4In6() && !n.Address6.IsValid():
+			n.Address6 = address
+		default:
+			return NodeSpec{}, errInvalid
+		}
+	}
+	return n, nil
 }
 
 // addresses returns the node's addresses, IPv4 first.

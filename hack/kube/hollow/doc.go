@@ -3,7 +3,7 @@
 //
 // Each Node has its own IP addresses and renews its Lease and Ready condition. Each Pod is an
 // in-process HTTP and UDP echo server (see Response). Node ports, health check node ports and
-// :10256/healthz listen on the node's addresses.
+// kube-proxy's /healthz listen on the node's addresses.
 //
 // Endpoints are selected by kube-proxy's own libraries, with one instance per node and IP family.
 // Only forwarding is simulated: an accepted connection is passed directly to the selected Pod's

@@ -16,16 +16,17 @@ import (
 	"k8s.io/kubernetes/pkg/proxy/healthcheck"
 )
 
-// healthChecks serves a node's :10256/healthz and the healthCheckNodePorts of Services. Only the
+// healthChecks serves a node's /healthz and the healthCheckNodePorts of Services. Only the
 // goroutine of nodeProxy.run may use it.
 //
 // It returns the same responses as kube-proxy but cannot reuse its servers. ServiceHealthServer
 // listens only on addresses assigned to an interface, which excludes most loopback addresses, and
 // ProxyHealthServer.Run cannot be stopped.
 type healthChecks struct {
-	address netip.Addr
-	proxy   *healthcheck.ProxyHealthServer
-	log     *slog.Logger
+	address     netip.Addr
+	healthzPort uint16
+	proxy       *healthcheck.ProxyHealthServer
+	log         *slog.Logger
 
 	desired map[types.NamespacedName]uint16 // healthCheckNodePort by Service
 	local   map[types.NamespacedName]*atomic.Int64
@@ -39,15 +40,16 @@ type healthPort struct {
 	server *http.Server
 }
 
-func newHealthChecks(address netip.Addr, proxy *healthcheck.ProxyHealthServer, log *slog.Logger) *healthChecks {
+func newHealthChecks(address netip.Addr, healthzPort uint16, proxy *healthcheck.ProxyHealthServer, log *slog.Logger) *healthChecks {
 	return &healthChecks{
-		address: address,
-		proxy:   proxy,
-		log:     log,
-		desired: map[types.NamespacedName]uint16{},
-		local:   map[types.NamespacedName]*atomic.Int64{},
-		changed: map[types.NamespacedName]bool{},
-		open:    map[types.NamespacedName]*healthPort{},
+		address:     address,
+		healthzPort: healthzPort,
+		proxy:       proxy,
+		log:         log,
+		desired:     map[types.NamespacedName]uint16{},
+		local:       map[types.NamespacedName]*atomic.Int64{},
+		changed:     map[types.NamespacedName]bool{},
+		open:        map[types.NamespacedName]*healthPort{},
 	}
 }
 
@@ -116,7 +118,7 @@ func (h *healthChecks) sync(alive bool) bool {
 	case alive && h.healthz == nil:
 		mux := http.NewServeMux()
 		mux.HandleFunc("/healthz", h.serveHealthz)
-		p, err := h.listen(healthzPort, mux)
+		p, err := h.listen(h.healthzPort, mux)
 		if err != nil {
 			h.log.Error("failed to open healthz port", "err", err)
 			return false

@@ -16,7 +16,6 @@ import (
 )
 
 const (
-	healthzPort = 10256
 	// healthTimeout is how long an update can be pending before /healthz fails. It matches
 	// kube-proxy's default.
 	healthTimeout = time.Minute
@@ -60,18 +59,18 @@ func newNodeProxies(n *node, pods podFinder, log *slog.Logger) []*nodeProxy {
 	health := healthcheck.NewProxyHealthServer("", healthTimeout, n)
 	all := []*nodeProxy{}
 	for _, a := range n.spec.addresses() {
-		all = append(all, newNodeProxy(n.spec.Name, a, health, pods, log))
+		all = append(all, newNodeProxy(n.spec, a, health, pods, log))
 	}
 	return all
 }
 
-func newNodeProxy(node string, address netip.Addr, health *healthcheck.ProxyHealthServer, pods podFinder, log *slog.Logger) *nodeProxy {
+func newNodeProxy(node NodeSpec, address netip.Addr, health *healthcheck.ProxyHealthServer, pods podFinder, log *slog.Logger) *nodeProxy {
 	family := v1.IPv6Protocol
 	if address.Is4() {
 		family = v1.IPv4Protocol
 	}
 	p := &nodeProxy{
-		node:          node,
+		node:          node.Name,
 		address:       address,
 		family:        family,
 		pods:          pods,
@@ -83,9 +82,9 @@ func newNodeProxy(node string, address netip.Addr, health *healthcheck.ProxyHeal
 		dirty:         map[proxy.ServicePortName]bool{},
 		nodePorts:     map[proxy.ServicePortName]*nodePort{},
 	}
-	p.checks = newHealthChecks(address, p.health, log)
+	p.checks = newHealthChecks(address, node.HealthzPort, p.health, log)
 	p.services = proxy.NewServiceChangeTracker(family, nil, p.serviceChanged)
-	p.endpoints = proxy.NewEndpointsChangeTracker(family, node, nil, p.endpointsChanged)
+	p.endpoints = proxy.NewEndpointsChangeTracker(family, node.Name, nil, p.endpointsChanged)
 	return p
 }
 

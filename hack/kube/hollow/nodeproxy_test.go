@@ -26,16 +26,19 @@ type fixture struct {
 	t     *testing.T
 	proxy *nodeProxy
 	pods  map[string]*pod
+
+	nodePort, otherNodePort, healthCheckNodePort, healthzPort int32
 }
 
 func (w *fixture) podByIP(ip string) *pod { return w.pods[ip] }
 
 func newFixture(t *testing.T, address string) *fixture {
 	w := &fixture{t: t, pods: map[string]*pod{}}
+	choosePorts(t, address, &w.nodePort, &w.otherNodePort, &w.healthCheckNodePort, &w.healthzPort)
 	// The informer is never started, so this client sends no requests.
 	none := kubernetes.NewForConfigOrDie(&rest.Config{})
 	n := &node{
-		spec:   NodeSpec{Name: "here", Address: netip.MustParseAddr(address)},
+		spec:   NodeSpec{Name: "here", Address: netip.MustParseAddr(address), HealthzPort: uint16(w.healthzPort)},
 		lister: informers.NewSharedInformerFactory(none, 0).Core().V1().Nodes().Lister(),
 	}
 	w.proxy = newNodeProxies(n, w, slog.New(slog.DiscardHandler))[0]
@@ -43,6 +46,26 @@ func newFixture(t *testing.T, address string) *fixture {
 	w.proxy.setNode(true, nil)
 	w.sync()
 	return w
+}
+
+// choosePorts sets each port to a different one that is free on the address. They lie below the
+// ephemeral range, so that the kernel does not give them to another program.
+func choosePorts(t *testing.T, address string, ports ...*int32) {
+	t.Helper()
+	var err error
+	for port := int32(32767); port >= 1024 && len(ports) > 0; port-- {
+		var l net.Listener
+		l, err = net.Listen("tcp", fmt.Sprintf("%s:%d", address, port))
+		if err != nil {
+			continue
+		}
+		l.Close()
+		*ports[0] = port
+		ports = ports[1:]
+	}
+	if len(ports) > 0 {
+		t.Fatalf("no port is free: %v", err)
+	}
 }
 
 func (w *fixture) sync() {
@@ -136,59 +159,59 @@ func TestNodePortFollowsServiceAndEndpoints(t *testing.T) {
 	w.runPod("a", "10.244.1.1")
 	w.runPod("b", "10.244.1.2")
 
-	svc := newService("web", 30001)
+	svc := newService("web", w.nodePort)
 	w.proxy.onService(nil, svc)
 	w.sync()
-	w.want(30001, "refused") // no endpoint yet
+	w.want(w.nodePort, "refused") // no endpoint yet
 
 	w.proxy.onSlice(newSlice("web", "10.244.1.1 here"), false)
 	w.sync()
-	w.want(30001, "a")
+	w.want(w.nodePort, "a")
 
 	w.proxy.onSlice(newSlice("web", "10.244.1.2 there"), false)
 	w.sync()
-	w.want(30001, "b")
+	w.want(w.nodePort, "b")
 
-	moved := newService("web", 30002)
+	moved := newService("web", w.otherNodePort)
 	w.proxy.onService(svc, moved)
 	w.sync()
-	w.want(30001, "refused")
-	w.want(30002, "b")
+	w.want(w.nodePort, "refused")
+	w.want(w.otherNodePort, "b")
 
 	w.proxy.onService(moved, nil)
 	w.sync()
-	w.want(30002, "refused")
+	w.want(w.otherNodePort, "refused")
 }
 
 func TestPolicyLocalUsesLocalEndpointsOnly(t *testing.T) {
 	w := newFixture(t, "127.30.0.2")
 	w.runPod("a", "10.244.1.1")
 	w.runPod("b", "10.244.1.2")
-	svc := newService("web", 30001)
+	svc := newService("web", w.nodePort)
 	svc.Spec.ExternalTrafficPolicy = v1.ServiceExternalTrafficPolicyLocal
-	svc.Spec.HealthCheckNodePort = 30100
+	svc.Spec.HealthCheckNodePort = w.healthCheckNodePort
 	w.proxy.onService(nil, svc)
 	w.proxy.onSlice(newSlice("web", "10.244.1.2 there"), false)
 	w.sync()
-	w.want(30001, "refused")
-	if s := w.status(30100); s != http.StatusServiceUnavailable {
+	w.want(w.nodePort, "refused")
+	if s := w.status(w.healthCheckNodePort); s != http.StatusServiceUnavailable {
 		t.Errorf("without a local endpoint: got status %d, want 503", s)
 	}
 
 	w.proxy.onSlice(newSlice("web", "10.244.1.1 here", "10.244.1.2 there"), false)
 	w.sync()
 	for range 10 {
-		w.want(30001, "a")
+		w.want(w.nodePort, "a")
 	}
-	if s := w.status(30100); s != http.StatusOK {
+	if s := w.status(w.healthCheckNodePort); s != http.StatusOK {
 		t.Errorf("with a local endpoint: got status %d, want 200", s)
 	}
 
 	// The only local endpoint is terminating. It still serves traffic, but the health check fails.
 	w.proxy.onSlice(newSlice("web", "10.244.1.1 here terminating", "10.244.1.2 there"), false)
 	w.sync()
-	w.want(30001, "a")
-	if s := w.status(30100); s != http.StatusServiceUnavailable {
+	w.want(w.nodePort, "a")
+	if s := w.status(w.healthCheckNodePort); s != http.StatusServiceUnavailable {
 		t.Errorf("with a terminating local endpoint: got status %d, want 503", s)
 	}
 }
@@ -196,22 +219,22 @@ func TestPolicyLocalUsesLocalEndpointsOnly(t *testing.T) {
 func TestDeadNodeClosesAllItsPortsAndReopensThem(t *testing.T) {
 	w := newFixture(t, "127.30.0.3")
 	w.runPod("a", "10.244.1.1")
-	svc := newService("web", 30001)
+	svc := newService("web", w.nodePort)
 	svc.Spec.ExternalTrafficPolicy = v1.ServiceExternalTrafficPolicyLocal
-	svc.Spec.HealthCheckNodePort = 30100
+	svc.Spec.HealthCheckNodePort = w.healthCheckNodePort
 	w.proxy.onService(nil, svc)
 	w.proxy.onSlice(newSlice("web", "10.244.1.1 here"), false)
 	w.sync()
-	w.want(30001, "a")
+	w.want(w.nodePort, "a")
 	w.proxy.setNode(false, nil)
 	w.sync()
-	for _, port := range []int32{30001, 30100, 10256} {
+	for _, port := range []int32{w.nodePort, w.healthCheckNodePort, w.healthzPort} {
 		w.want(port, "refused")
 	}
 	w.proxy.setNode(true, nil)
 	w.sync()
-	w.want(30001, "a")
-	if s := w.status(30100); s != http.StatusOK {
+	w.want(w.nodePort, "a")
+	if s := w.status(w.healthCheckNodePort); s != http.StatusOK {
 		t.Errorf("health check node port: got status %d, want 200", s)
 	}
 }
@@ -220,26 +243,26 @@ func TestPortMovesToAnotherServiceInOneStep(t *testing.T) {
 	w := newFixture(t, "127.30.0.4")
 	w.runPod("a", "10.244.1.1")
 	w.runPod("b", "10.244.1.2")
-	first, second := newService("first", 30001), newService("second", 30001)
+	first, second := newService("first", w.nodePort), newService("second", w.nodePort)
 	w.proxy.onService(nil, first)
 	w.proxy.onSlice(newSlice("first", "10.244.1.1 here"), false)
 	w.sync()
-	w.want(30001, "a")
+	w.want(w.nodePort, "a")
 	w.proxy.onSlice(newSlice("second", "10.244.1.2 here"), false)
 	w.proxy.onService(nil, second)
 	w.proxy.onService(first, nil)
 	w.sync()
-	w.want(30001, "b")
+	w.want(w.nodePort, "b")
 }
 
 func TestNodePortRetriesAfterBindFailure(t *testing.T) {
 	w := newFixture(t, "127.30.0.5")
 	w.runPod("a", "10.244.1.1")
-	taken, err := net.Listen("tcp", "127.30.0.5:30001")
+	taken, err := net.Listen("tcp", fmt.Sprintf("127.30.0.5:%d", w.nodePort))
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.proxy.onService(nil, newService("web", 30001))
+	w.proxy.onService(nil, newService("web", w.nodePort))
 	w.proxy.onSlice(newSlice("web", "10.244.1.1 here"), false)
 	if w.proxy.sync() {
 		t.Error("sync succeeded although the port is in use")
@@ -248,7 +271,7 @@ func TestNodePortRetriesAfterBindFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.sync()
-	w.want(30001, "a")
+	w.want(w.nodePort, "a")
 }
 
 func TestPodDoesNotListenOnOtherPorts(t *testing.T) {
@@ -256,24 +279,24 @@ func TestPodDoesNotListenOnOtherPorts(t *testing.T) {
 	w.runPod("a", "10.244.1.1")
 	slice := newSlice("web", "10.244.1.1 here")
 	slice.Ports[0].Port = ptr.To[int32](9999)
-	w.proxy.onService(nil, newService("web", 30001))
+	w.proxy.onService(nil, newService("web", w.nodePort))
 	w.proxy.onSlice(slice, false)
 	w.sync()
-	w.want(30001, "reset")
+	w.want(w.nodePort, "reset")
 }
 
 func TestClientAffinity(t *testing.T) {
 	w := newFixture(t, "127.30.0.7")
 	w.runPod("a", "10.244.1.1")
 	w.runPod("b", "10.244.1.2")
-	svc := newService("web", 30001)
+	svc := newService("web", w.nodePort)
 	svc.Spec.SessionAffinity = v1.ServiceAffinityClientIP
 	svc.Spec.SessionAffinityConfig = &v1.SessionAffinityConfig{ClientIP: &v1.ClientIPConfig{TimeoutSeconds: ptr.To[int32](600)}}
 	w.proxy.onService(nil, svc)
 	w.proxy.onSlice(newSlice("web", "10.244.1.1 here", "10.244.1.2 here"), false)
 	w.sync()
-	first := w.request(30001)
+	first := w.request(w.nodePort)
 	for range 20 {
-		w.want(30001, first)
+		w.want(w.nodePort, first)
 	}
 }

@@ -29,7 +29,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// ConnectivityPort is the port of the connectivity check's Pod and Service.
+// ConnectivityPort is the port of the connectivity check's Pod, and the default for its Service.
 const ConnectivityPort = 8080
 
 const (
@@ -43,6 +43,8 @@ const (
 type ConnectivityOptions struct {
 	// Image overrides the agent's image. Class overrides the tenant's default LoadBalancerClass.
 	Image, Class string
+	// Port is the port of the Service.
+	Port uint16
 	// Timeout limits the check, excluding cleanup.
 	Timeout  time.Duration
 	Progress func(string)
@@ -126,7 +128,7 @@ func (c *connectivityCheck) run(ctx context.Context, pod *corev1.Pod) {
 	host := cmp.Or(svc.Status.LoadBalancer.Ingress[0].IP, svc.Status.LoadBalancer.Ingress[0].Hostname)
 	c.add(output.OK, "Service", "has address "+host, "")
 
-	url := "http://" + net.JoinHostPort(host, strconv.Itoa(ConnectivityPort))
+	url := "http://" + net.JoinHostPort(host, strconv.Itoa(int(c.Port)))
 	requests, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if err := c.wait(requests, "a response from "+url, func() error { return requestNonce(requests, url, c.nonce) }); err != nil {
@@ -170,7 +172,11 @@ func (c *connectivityCheck) pod(agent corev1.PodSpec) *corev1.Pod {
 func (c *connectivityCheck) service() *corev1.Service {
 	s := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "check"},
-		Spec:       corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, Selector: map[string]string{"app": "check"}, Ports: []corev1.ServicePort{{Name: "http", Port: ConnectivityPort}}},
+		Spec: corev1.ServiceSpec{
+			Type:     corev1.ServiceTypeLoadBalancer,
+			Selector: map[string]string{"app": "check"},
+			Ports:    []corev1.ServicePort{{Name: "http", Port: int32(c.Port), TargetPort: intstr.FromInt32(ConnectivityPort)}},
+		},
 	}
 	if strings.Contains(c.Class, "/") { // The agent has a custom class prefix.
 		s.Spec.LoadBalancerClass = &c.Class

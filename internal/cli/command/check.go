@@ -36,7 +36,7 @@ With --tenant and --tenant-kubeconfig, also check that tenant's cluster. Add --m
 Cluster API management cluster.
 
 With --connectivity, also run a Pod in a temporary namespace of the tenant cluster (default: the
-hub), expose it with a Service of type LoadBalancer, and request it from this machine on port 8080.
+hub), expose it with a Service of type LoadBalancer, and request it from this machine on --port.
 The Pod uses the agent's image and a copy of its pull secrets. The namespace is deleted afterward,
 even after a failure or Ctrl-C. This needs no --tenant, and raises the default --timeout to 3m.
 
@@ -81,6 +81,7 @@ Exit codes:
 	c.Flags().BoolVar(&o.connectivity, "connectivity", false, "also send a request through a temporary load balancer")
 	c.Flags().StringVar(&o.workload.Class, "class", "", "LoadBalancerClass for --connectivity, as NAME or PREFIX/NAME (default: the tenant's default class)")
 	c.Flags().StringVar(&o.workload.Image, "image", "", "Fairlead image for --connectivity (default: the agent's image)")
+	c.Flags().Uint16Var(&o.workload.Port, "port", check.ConnectivityPort, "load balancer port for --connectivity; the AddressPool and your firewalls must allow it")
 	return withUsageExitCode(c)
 }
 
@@ -106,8 +107,11 @@ func (o *checkFlags) check(ctx context.Context, hub *inspect.Hub) (check.Report,
 	if err != nil {
 		return check.Report{}, err
 	}
-	if !o.connectivity && o.workload.Class+o.workload.Image != "" {
-		return check.Report{}, errors.New("--class and --image require --connectivity")
+	if !o.connectivity && (o.workload.Class+o.workload.Image != "" || o.workload.Port != check.ConnectivityPort) {
+		return check.Report{}, errors.New("--port, --class and --image require --connectivity")
+	}
+	if o.workload.Port == 0 {
+		return check.Report{}, errors.New("--port must be between 1 and 65535")
 	}
 	if o.connectivity && o.tenant == "" {
 		cluster = nil // The other checks of a tenant cluster need the name of its Tenant.

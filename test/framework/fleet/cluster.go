@@ -152,8 +152,8 @@ func startCluster(ctx context.Context, o testkit.Options) (*Cluster, error) {
 	return c, nil
 }
 
-// Example reads an example manifest and replaces its placeholder IP addresses with those of the
-// test network.
+// Example reads an example manifest and replaces its placeholder IP addresses and its Service ports
+// with those of the test network.
 func (w *Network) Example(name string) ([]*unstructured.Unstructured, error) {
 	text, err := fs.ReadFile(examples.Manifests, name)
 	if err != nil {
@@ -162,6 +162,9 @@ func (w *Network) Example(name string) ([]*unstructured.Unstructured, error) {
 	objects, err := parseManifest([]byte(w.rewriteAddresses(string(text))))
 	if err != nil {
 		return nil, fmt.Errorf("reading example %s: %w", name, err)
+	}
+	for _, o := range objects {
+		w.rewritePorts(o)
 	}
 	if w.topology != nil {
 		for _, o := range objects {

@@ -15,13 +15,12 @@ import (
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/util/cert"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// portOffset moves the HTTP ports of the example to 8080 and 8443, which need no privileges.
-const portOffset = 8000
+// ingressPort returns the port that replaces port 80 or 443 of the example, and needs no privileges.
+func (w *Network) ingressPort(example uint16) uint16 { return w.Port(8000 + example) }
 
 // Ingress describes how to reach an Ingress over HTTPS.
 type Ingress struct {
@@ -50,11 +49,7 @@ func (f *Fleet) applySharedIngress(ctx context.Context) error {
 		return err
 	}
 	for _, o := range objects {
-		field, _, _ := unstructured.NestedFieldNoCopy(o.Object, "spec", "ports")
-		ports, _ := field.([]any)
-		for _, port := range ports {
-			port.(map[string]any)["port"] = port.(map[string]any)["port"].(float64) + portOffset
-		}
+		mapPorts(o, f.Network.ingressPort)
 	}
 	chain, key, err := cert.GenerateSelfSignedCertKey(ingressHostname(tenantNames[0]), nil, []string{ingressHostname(tenantNames[1])})
 	if err != nil {
@@ -88,7 +83,7 @@ func (f *Fleet) ServeIngress(ctx context.Context, t *Tenant) (Ingress, error) {
 		if err != nil {
 			return err
 		}
-		out.Address = netip.AddrPortFrom(address, 443+portOffset)
+		out.Address = netip.AddrPortFrom(address, f.Network.ingressPort(443))
 		out.Routes = nil
 		for _, route := range f.Routes(address, out.Address.Port()) {
 			secure := route.HTTPS(out.Hostname, trusted)

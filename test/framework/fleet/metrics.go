@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"fairlead.dev/fairlead/test/framework/loopback"
 )
 
 // sample is one line of a Prometheus text exposition.
@@ -38,7 +40,7 @@ func (p *Proxy) metric(ctx context.Context, name string) ([]sample, error) {
 
 // SumMetric scrapes the agent and returns the sum of all series of one metric.
 func (t *Tenant) SumMetric(ctx context.Context, name string) (float64, error) {
-	address := netip.AddrPortFrom(t.Agent.Debug.Addr(), metricsPort)
+	address := netip.AddrPortFrom(t.Agent.Debug.Addr(), loopback.Port(metricsPort))
 	samples, err := t.Agent.scrape(ctx, http.DefaultClient, address, name)
 	sum := 0.0
 	for _, s := range samples {

@@ -1,10 +1,14 @@
 package fleet
 
 import (
+	"errors"
 	"fmt"
-	"net"
+	"io"
 	"net/netip"
 	"strings"
+
+	"fairlead.dev/fairlead/test/framework/loopback"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
 // Network is the address plan of a fleet.
@@ -24,7 +28,7 @@ import (
 //	10.80.0.0/24, fd00:80::/120  load balancer addresses, bound by both proxies
 type Network struct {
 	number   int
-	claim    net.Listener
+	claim    io.Closer
 	topology *topology // nil if the fleet uses loopback addresses
 }
 
@@ -34,21 +38,21 @@ var (
 	nodeRange6 = netip.MustParsePrefix("fd00:20::/32")
 )
 
-const (
-	maxNetworks = 16
-	claimPort   = 6442
-)
+const maxNetworks = 16
 
-// claimNetwork reserves loopback address ranges that no other test or demo uses. The reservation is
-// a listening socket, so the kernel releases it when this process exits.
+// claimNetwork reserves loopback address ranges that no other test or demo uses.
 func claimNetwork() (*Network, error) {
 	for n := range maxNetworks {
 		w := &Network{number: n}
-		l, err := net.Listen("tcp4", netip.AddrPortFrom(w.PoolRange().Addr().Next(), claimPort).String())
-		if err == nil {
-			w.claim = l
-			return w, nil
+		claim, err := loopback.Claim(w.PoolRange())
+		if errors.Is(err, loopback.ErrClaimed) {
+			continue
 		}
+		if err != nil {
+			return nil, err
+		}
+		w.claim = claim
+		return w, nil
 	}
 	return nil, fmt.Errorf("all %d loopback networks are in use by other demos or tests", maxNetworks)
 }
@@ -71,6 +75,32 @@ func (w *Network) firstOctet() byte {
 // PoolRange returns the range that contains the example AddressPools.
 func (w *Network) PoolRange() netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{w.firstOctet(), 80, byte(w.number), 0}), 24)
+}
+
+// Port returns the port on which the proxies serve a load balancer port of the examples. It differs
+// from the example's only if another program occupies that one.
+func (w *Network) Port(example uint16) uint16 {
+	if w.topology != nil {
+		return example
+	}
+	return loopback.Port(example)
+}
+
+// rewritePorts applies Port to an example Service of type LoadBalancer. It ignores other objects.
+func (w *Network) rewritePorts(o *unstructured.Unstructured) {
+	if serviceType, _, _ := unstructured.NestedString(o.Object, "spec", "type"); serviceType == "LoadBalancer" {
+		mapPorts(o, w.Port)
+	}
+}
+
+// mapPorts replaces each port number in spec.ports.
+func mapPorts(o *unstructured.Unstructured, replace func(uint16) uint16) {
+	field, _, _ := unstructured.NestedFieldNoCopy(o.Object, "spec", "ports")
+	ports, _ := field.([]any)
+	for _, entry := range ports {
+		port := entry.(map[string]any)
+		port["port"] = float64(replace(uint16(port["port"].(float64))))
+	}
 }
 
 // node returns the address of node n of tenant t. Both numbers start at 1.

@@ -12,6 +12,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
+	"fairlead.dev/fairlead/test/framework/loopback"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	"golang.org/x/sys/unix"
@@ -42,8 +43,8 @@ func (f *Fleet) subnetAddress(host int) netip.Addr {
 // subnet.
 func (f *Fleet) start(name string, host int, c testkit.Command, args ...string) (*Component, error) {
 	address := f.subnetAddress(host)
-	args = append(args, "--metrics-address="+netip.AddrPortFrom(address, metricsPort).String())
-	debug := netip.AddrPortFrom(address, debugPort)
+	args = append(args, "--metrics-address="+netip.AddrPortFrom(address, loopback.Port(metricsPort)).String())
+	debug := netip.AddrPortFrom(address, loopback.Port(debugPort))
 	if f.options.Profiles {
 		args = append(args, "--debug-address="+debug.String())
 	}
@@ -74,7 +75,7 @@ func (f *Fleet) publishTraffic(ctx context.Context, c *Cluster, endpoint stream.
 	if !f.options.Traffic {
 		return nil, nil
 	}
-	address := netip.AddrPortFrom(f.subnetAddress(host), trafficPort)
+	address := netip.AddrPortFrom(f.subnetAddress(host), loopback.Port(trafficPort))
 	err = c.API.Create(ctx, TrafficService(endpoint, address))
 	return []string{"--traffic-address=" + address.String()}, client.IgnoreAlreadyExists(err)
 }
@@ -132,6 +133,9 @@ func (f *Fleet) startAgent(ctx context.Context, t *Tenant, number int) error {
 	if f.options.Ingress {
 		args = append(args, "--ingress")
 	}
+	if port := t.KubeProxyPort(); port != testkit.DefaultKubeProxyPort {
+		args = append(args, fmt.Sprintf("--kube-proxy-health-port=%d", port))
+	}
 	trafficFlags, err := f.publishTraffic(ctx, t.Cluster, stream.Agent, agentHost+number)
 	if err != nil {
 		return err
@@ -179,7 +183,7 @@ func (f *Fleet) startProxy(ctx context.Context, number int, bindAddress func(net
 		return err
 	}
 	f.Proxies = append(f.Proxies, &Proxy{
-		Component: p, Metrics: netip.AddrPortFrom(f.subnetAddress(proxyHost+number), metricsPort),
+		Component: p, Metrics: netip.AddrPortFrom(f.subnetAddress(proxyHost+number), loopback.Port(metricsPort)),
 		hostAddress: hostAddress, bindAddress: bindAddress, relay: relay, host: c.Host, dial: dial,
 	})
 	return nil
@@ -225,7 +229,7 @@ func (f *Fleet) relayToHub(number int) (*Relay, error) {
 	if w := f.Network.topology; w != nil {
 		return w.relayToProxy(number, f.Hub.APIServerAddress())
 	}
-	at := netip.AddrPortFrom(f.subnetAddress(proxyHost+number), relayPort)
+	at := netip.AddrPortFrom(f.subnetAddress(proxyHost+number), loopback.Port(relayPort))
 	l, err := net.Listen("tcp4", at.String())
 	if err != nil {
 		return nil, fmt.Errorf("relaying %s to the hub: %w", at, err)

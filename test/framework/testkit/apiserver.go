@@ -1,6 +1,7 @@
 package testkit
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 )
@@ -52,10 +53,10 @@ func (c *ControlPlane) apiServerFlags() []string {
 	plugins := unusedPlugins
 	address := c.subnet.host(1).String()
 	flags := []string{
-		"--etcd-servers=" + c.url("http", etcdPort),
+		"--etcd-servers=" + c.url("http", c.ports.etcd),
 		"--bind-address=" + address,
 		"--advertise-address=" + address, // needed where there is no default route
-		"--secure-port=" + strconv.Itoa(apiServerPort),
+		"--secure-port=" + strconv.Itoa(int(c.ports.apiServer)),
 		"--tls-cert-file=" + c.path("apiserver.crt"),
 		"--tls-private-key-file=" + c.path("apiserver.key"),
 		"--client-ca-file=" + c.path("ca.crt"),
@@ -64,6 +65,7 @@ func (c *ControlPlane) apiServerFlags() []string {
 		"--service-account-signing-key-file=" + c.path("sa.key"),
 		"--service-account-issuer=https://kubernetes.default.svc",
 		"--service-cluster-ip-range=" + c.serviceRanges(),
+		fmt.Sprintf("--service-node-port-range=%d-%d", c.ports.firstNodePort, c.ports.lastNodePort),
 		"--endpoint-reconciler-type=none",
 	}
 	if !c.options.PriorityAndFairness {

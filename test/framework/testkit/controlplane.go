@@ -29,6 +29,7 @@ type ControlPlane struct {
 	dir     string
 	temp    *tempDir // nil if Options.Dir is set
 	subnet  *subnet
+	ports   ports
 	ca      *authority
 	config  *rest.Config
 	http    *http.Client // authenticates as the administrator
@@ -69,7 +70,7 @@ func Start(ctx context.Context, o Options) (*ControlPlane, error) {
 var errExited = errors.New("exited before it was ready")
 
 func startOnce(ctx context.Context, o Options, kube string) (_ *ControlPlane, err error) {
-	c := &ControlPlane{options: o, kube: kube}
+	c := &ControlPlane{options: o, kube: kube, ports: choosePorts(o)}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Stop(context.WithoutCancel(ctx)))
@@ -117,8 +118,8 @@ func (c *ControlPlane) startEtcd() (err error) {
 	c.etcd, err = c.startComponent("etcd", []string{
 		"etcd",
 		"--data-dir=" + c.path("etcd"),
-		"--listen-client-url=" + c.url("http", etcdPort),
-		"--listen-peer-url=" + c.url("http", etcdPeerPort),
+		"--listen-client-url=" + c.url("http", c.ports.etcd),
+		"--listen-peer-url=" + c.url("http", c.ports.etcdPeer),
 		"--unsafe-no-fsync",
 		"--heartbeat-ms=25", // starts faster than the default, for 0.1 s more CPU per minute
 	})
@@ -201,7 +202,7 @@ func (c *ControlPlane) Subnet() netip.Prefix { return c.subnet.prefix }
 
 // APIServerAddress returns the address on which the API server listens.
 func (c *ControlPlane) APIServerAddress() netip.AddrPort {
-	return netip.AddrPortFrom(c.subnet.host(1), apiServerPort)
+	return netip.AddrPortFrom(c.subnet.host(1), c.ports.apiServer)
 }
 
 // Kubeconfig returns the path of a self-contained kubeconfig for the user admin in the group

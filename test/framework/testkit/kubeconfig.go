@@ -99,7 +99,7 @@ func (c *ControlPlane) writeUserKubeconfig(file, user string, groups ...string) 
 func (c *ControlPlane) writeKubeconfig(file string, auth *clientcmdapi.AuthInfo, namespace string) error {
 	name := c.options.Name
 	cfg := clientcmdapi.NewConfig()
-	cfg.Clusters[name] = &clientcmdapi.Cluster{Server: c.url("https", apiServerPort), CertificateAuthorityData: c.ca.pem}
+	cfg.Clusters[name] = &clientcmdapi.Cluster{Server: c.url("https", c.ports.apiServer), CertificateAuthorityData: c.ca.pem}
 	cfg.AuthInfos[name] = auth
 	cfg.Contexts[name] = &clientcmdapi.Context{Cluster: name, AuthInfo: name, Namespace: namespace}
 	cfg.CurrentContext = name

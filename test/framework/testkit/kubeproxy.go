@@ -62,7 +62,7 @@ func (c *ControlPlane) StartKubeProxy(ctx context.Context, k KubeProxy) (*Proces
 			end(errExited)
 			return errExited
 		}
-		return request(ctx, healthClient, http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d/healthz", kubeProxyPort), nil, nil)
+		return request(ctx, healthClient, http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d/healthz", DefaultKubeProxyPort), nil, nil)
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("starting kube-proxy on node %s: %w; log tail:\n%s", k.Node, err, p.LogTail()), p.Kill())
@@ -85,7 +85,7 @@ func (c *ControlPlane) writeKubeProxyConfig(k KubeProxy, kubeconfig string) (str
 		"clientConnection":   map[string]any{"kubeconfig": kubeconfig},
 		"nodePortAddresses":  []string{"primary"},
 		"nftables":           map[string]any{"minSyncPeriod": cmp.Or(k.MinSyncPeriod, time.Second).String()},
-		"healthzBindAddress": fmt.Sprintf("0.0.0.0:%d", kubeProxyPort),
+		"healthzBindAddress": fmt.Sprintf("0.0.0.0:%d", DefaultKubeProxyPort),
 		// Zero values keep kube-proxy from changing the host's conntrack limits and timeouts.
 		"conntrack": map[string]any{"maxPerCore": 0, "min": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
 	}

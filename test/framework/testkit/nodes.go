@@ -16,7 +16,6 @@ import (
 const (
 	nodeStateAnnotation = "hollow.fairlead.dev/state"
 	nodeTimeout         = 2 * time.Minute
-	kubeProxyPort       = 10256
 )
 
 // Response is the JSON body that a simulated Pod returns for every HTTP request. GET /hold returns
@@ -48,7 +47,12 @@ func (c *ControlPlane) StartNodes(ctx context.Context, specs []NodeSpec) (*Proce
 	if err != nil {
 		return nil, err
 	}
-	args := []string{"hollow-nodes", "--kubeconfig=" + c.path("nodes.kubeconfig"), "--cluster-name=" + c.Name()}
+	args := []string{
+		"hollow-nodes",
+		"--kubeconfig=" + c.path("nodes.kubeconfig"),
+		"--cluster-name=" + c.Name(),
+		fmt.Sprintf("--healthz-port=%d", c.ports.kubeProxy),
+	}
 	for _, n := range nodes {
 		arg := "--node=" + n.Name + "=" + n.Address.String()
 		if n.Address6.IsValid() {
@@ -124,7 +128,7 @@ func (c *ControlPlane) waitNodes(ctx context.Context, p *Process, nodes []NodeSp
 			}
 			for _, condition := range obj.Status.Conditions {
 				if condition.Type == v1.NodeReady && condition.Status == v1.ConditionTrue {
-					return request(ctx, healthClient, http.MethodGet, "http://"+netip.AddrPortFrom(n.Address, kubeProxyPort).String()+"/healthz", nil, nil)
+					return request(ctx, healthClient, http.MethodGet, "http://"+netip.AddrPortFrom(n.Address, c.ports.kubeProxy).String()+"/healthz", nil, nil)
 				}
 			}
 			return errors.New("node is not Ready")

@@ -81,7 +81,7 @@ func (c *ControlPlane) restartWithData(ctx context.Context, operation string, wr
 func (c *ControlPlane) bumpRevision(ctx context.Context, n int) error {
 	put := func(ctx context.Context) error {
 		body := bytes.NewReader([]byte(`{"key":"YnVtcA==","value":""}`)) // The key is "bump", which the API server does not use.
-		req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url("http", etcdPort)+"/v3/kv/put", body)
+		req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url("http", c.ports.etcd)+"/v3/kv/put", body)
 		if err != nil {
 			return err
 		}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net/netip"
 	"testing"
+
+	"fairlead.dev/fairlead/test/framework/loopback"
 )
 
 func TestClaimSubnet(t *testing.T) {
@@ -11,7 +13,7 @@ func TestClaimSubnet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := claimSubnet(first.prefix); !errors.Is(err, errSubnetInUse) {
+	if _, err := claimSubnet(first.prefix); !errors.Is(err, loopback.ErrClaimed) {
 		t.Errorf("second claim: got %v, want an in-use error", err)
 	}
 	first.release()

@@ -19,6 +19,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/test/framework/loopback"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -108,7 +109,7 @@ func newPool(t *testing.T) (a, b, c *node) {
 	}
 
 	for _, n := range nodes {
-		n.config = Config{Port: testPort, Addresses: []netip.Prefix{netip.PrefixFrom(n.address, 24)}, ForwardsDirectly: true}
+		n.config = Config{Port: loopback.Port(testPort), Addresses: []netip.Prefix{netip.PrefixFrom(n.address, 24)}, ForwardsDirectly: true}
 		for _, other := range nodes {
 			if other != n {
 				p := Peer{Name: other.name, PublicKey: other.key.PublicKey().Bytes(), Addresses: []netip.Addr{other.address}}
@@ -148,7 +149,7 @@ func (n *node) expectLearned(from *node, want []dataplane.Flow) {
 	})
 }
 
-func (n *node) endpoint() string { return netip.AddrPortFrom(n.address, testPort).String() }
+func (n *node) endpoint() string { return netip.AddrPortFrom(n.address, n.config.Port).String() }
 
 // occupyPort opens the node's port without answering on it.
 func (n *node) occupyPort() net.Listener {
