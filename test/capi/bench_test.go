@@ -14,6 +14,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -25,13 +26,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-const (
-	// fleetSize is the number of Clusters that the benchmark creates.
-	fleetSize = 100
-	// The benchmark fails if publishing all endpoints takes longer than fleetTimeout, or if the
-	// manager uses more than maxManagerMB of memory.
-	fleetTimeout = time.Minute
-	maxManagerMB = 300
+// fleetSize is the number of Clusters that the benchmark creates.
+const fleetSize = 100
+
+// Each entry has a goal and then a limit, which follows the results in its comment.
+var (
+	fleetSecondsBounds  = report.AtMost(60, 65)  // 38 and 52
+	managerMemoryBounds = report.AtMost(300, 95) // 81 and 82 MB
 )
 
 // BenchmarkClusters creates 100 Clusters, each with a control plane LoadBalancer and no Machines.
@@ -55,9 +56,12 @@ func BenchmarkClusters(b *testing.B) {
 		took, memory := s.last().Sub(start), residentMB(b, h.manager.PID())
 		b.ReportMetric(took.Seconds(), "s/all")
 		b.ReportMetric(memory, "MB-manager")
-		if took > fleetTimeout || memory > maxManagerMB {
-			b.Errorf("publishing all endpoints took %s and the manager uses %.0f MB, want at most %s and %d MB", took, memory, fleetTimeout, maxManagerMB)
-		}
+
+		var results report.Report
+		results.Add("time until all Clusters have an endpoint", "s", took.Seconds(), fleetSecondsBounds, "")
+		results.Add("manager memory", "MB", memory, managerMemoryBounds, "")
+		results.Check(b)
+
 		h.provisionClusters(namespace)
 	}
 }

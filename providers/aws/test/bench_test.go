@@ -13,9 +13,16 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/provider"
 	"fairlead.dev/fairlead/providers/aws/api"
+	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// Each entry has a goal and then a limit, which follows the result in its comment.
+var (
+	idleCallsBounds  = report.AtMost(2, 2)    // 1.81 per second
+	idleMemoryBounds = report.AtMost(150, 75) // 64 MB
 )
 
 // BenchmarkIdle measures the provider's binary with 200 idle load balancers, half of each kind, that
@@ -63,7 +70,9 @@ func BenchmarkIdle(b *testing.B) {
 	peak *= 1024 / 1e6
 	b.ReportMetric(rate, "calls/s")
 	b.ReportMetric(peak, "peak-MB")
-	if rate == 0 || rate > 2 || peak >= 150 {
-		b.Errorf("got %.2f calls per second and %.0f MB, want 0 < calls <= 2 and less than 150 MB", rate, peak)
-	}
+
+	var results report.Report
+	results.Add("AWS calls", "per second", rate, idleCallsBounds, "")
+	results.Add("peak memory", "MB", peak, idleMemoryBounds, "")
+	results.Check(b)
 }

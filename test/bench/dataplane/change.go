@@ -9,7 +9,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"fairlead.dev/fairlead/test/framework/stats"
+	"fairlead.dev/fairlead/test/bench/report"
+	"fairlead.dev/fairlead/test/bench/stats"
 )
 
 // Every kind of change is measured with every combination of frontend and target count.
@@ -311,8 +312,7 @@ func (b *bench) changesTable(t *tabwriter.Writer) {
 	t.Flush()
 }
 
-// evaluateChanges summarizes the measured cost of configuration changes and checks it against the
-// benchmark's thresholds.
+// evaluateChanges adds the rows of the part changes, if it has run.
 func (b *bench) evaluateChanges() {
 	for _, plane := range []string{nftablesPlane, builtinPlane} {
 		var worst, load time.Duration
@@ -343,15 +343,16 @@ func (b *bench) evaluateChanges() {
 			continue
 		}
 		smallest, largest := frontendSizes[0], frontendSizes[len(frontendSizes)-1]
-		b.atMost(fmt.Sprintf("%s: time for a change to take effect with %d frontends", plane, largest), "ms", milliseconds(worst), 20,
+		b.results.Add(fmt.Sprintf("%s: time for a change to take effect with %d frontends", plane, largest), "ms", milliseconds(worst), slowestChangeBounds,
 			fmt.Sprintf("maximum of %d samples; median %s", len(effects), stats.Median(effects).Round(10*time.Microsecond)))
-		b.atMost(fmt.Sprintf("%s: CPU time of Apply with %d frontends, relative to %d frontends", plane, largest, smallest), "",
-			float64(stats.Median(cpu[largest]))/float64(stats.Median(cpu[smallest])), 2,
+		b.results.Add(fmt.Sprintf("%s: CPU time of Apply with %d frontends, relative to %d frontends", plane, largest, smallest), "",
+			float64(stats.Median(cpu[largest]))/float64(stats.Median(cpu[smallest])), applyCPUGrowthBounds,
 			fmt.Sprintf("medians over all kinds of change: %s and %s", stats.Median(cpu[largest]).Round(time.Microsecond), stats.Median(cpu[smallest]).Round(time.Microsecond)))
-		b.note(fmt.Sprintf("%s: CPU time of Diff and Apply per change with %d frontends", plane, largest), "ms", milliseconds(stats.Median(both[largest])),
+		b.results.Note(fmt.Sprintf("%s: CPU time of Diff and Apply per change with %d frontends", plane, largest), "ms", milliseconds(stats.Median(both[largest])),
 			fmt.Sprintf("%s with %d frontends", stats.Median(both[smallest]).Round(time.Microsecond), smallest))
-		b.atMost(fmt.Sprintf("%s: initial load of %d frontends", plane, largest), "s", load.Seconds(), 3, "until Apply returns and the last frontend responds; maximum over all target counts")
-		b.atMost(plane+": connections that used the old configuration after a change took effect", "", float64(relapses), 0, first)
+		b.results.Add(fmt.Sprintf("%s: initial load of %d frontends", plane, largest), "s", load.Seconds(), loadSecondsBounds[plane],
+			"until Apply returns and the last frontend responds; maximum over all target counts")
+		b.results.Add(plane+": connections that used the old configuration after a change took effect", "", float64(relapses), report.None(), first)
 	}
 }
 

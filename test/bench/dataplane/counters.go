@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/telemetry"
-	"fairlead.dev/fairlead/test/framework/stats"
+	"fairlead.dev/fairlead/test/bench/report"
+	"fairlead.dev/fairlead/test/bench/stats"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -44,12 +45,12 @@ func (b *bench) measureCounterCost(ctx context.Context, name string) error {
 	}
 
 	return b.withTraffic(ctx, []string{name, name + withoutCounters}, func(t *traffic) error {
-		x, failed, err := t.compare(ctx, name, name+withoutCounters, workloads[0], n, featureGoal())
+		x, failed, err := t.compare(ctx, name, name+withoutCounters, workloads[0], n, counterCostBounds[name])
 		if err != nil {
 			return err
 		}
-		b.addRatio("counters: new connections through "+name+", with relative to without", x, featureGoal(), "")
-		b.atMost("counters: failed requests through "+name, "", float64(failed), 0, "")
+		b.results.AddRatio("counters: new connections through "+name+", with relative to without", x, counterCostBounds[name], "")
+		b.results.Add("counters: failed requests through "+name, "", float64(failed), report.None(), "")
 		return nil
 	})
 }
@@ -92,7 +93,7 @@ func (b *bench) measureCounterAccuracy(ctx context.Context, name string) error {
 	compare := func(what string, counted, actual uint64) {
 		deviation := 100 * math.Abs(float64(counted)/float64(actual)-1)
 		details := fmt.Sprintf("counted %d, the client saw %d", counted, actual)
-		b.atMost(fmt.Sprintf("counters: error in %s across a restart of %s", what, name), "%", deviation, 1, details)
+		b.results.Add(fmt.Sprintf("counters: error in %s across a restart of %s", what, name), "%", deviation, counterErrorPercentBounds, details)
 	}
 	compare("connections", counted.Connections, a.actual.Connections)
 	compare("received bytes", counted.ReceivedBytes, a.actual.ReceivedBytes)
@@ -252,7 +253,7 @@ func (b *bench) measureCounterReads(ctx context.Context, name string) error {
 		cpuTimes = append(cpuTimes, reading.CPU)
 	}
 	title := fmt.Sprintf("counters: reading %d load balancers from %s", readLoadBalancers, name)
-	b.note(title, "ms", 1000*stats.Median(durations).Seconds(), fmt.Sprintf("median of %d reads of %d series", b.repeats, len(reading.Samples)))
-	b.note(title+", CPU time", "ms", 1000*stats.Median(cpuTimes).Seconds(), "")
+	b.results.Note(title, "ms", 1000*stats.Median(durations).Seconds(), fmt.Sprintf("median of %d reads of %d series", b.repeats, len(reading.Samples)))
+	b.results.Note(title+", CPU time", "ms", 1000*stats.Median(cpuTimes).Seconds(), "")
 	return nil
 }

@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/test/framework/stats"
+	"fairlead.dev/fairlead/test/bench/report"
+	"fairlead.dev/fairlead/test/bench/stats"
 )
 
 const (
@@ -247,12 +248,11 @@ func inTurn(proxies []*replayProxy, round int) []*replayProxy {
 func (b *bench) measureDirectPackets(ctx context.Context, proxies []*replayProxy) error {
 	var connection, ack comparison
 	var data []float64
-	connectionGoal, downloadGoal := stats.AtMost(0.5), stats.AtMost(0.1)
 	planned := b.flows * roundsPerFlowsFlag
-	verdicts := func() []stats.Verdict {
-		return []stats.Verdict{connection.judge(connectionGoal), downloadCost(ack, data, 2).judge(downloadGoal)}
+	verdicts := func() []report.Verdict {
+		return []report.Verdict{connection.judge(directConnectionBounds), downloadCost(ack, data, 2).judge(directDownloadBounds)}
 	}
-	for round := 0; stats.NeedsRound(len(data), planned, verdicts()...); round++ {
+	for round := 0; report.NeedsRound(len(data), planned, verdicts()...); round++ {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -275,20 +275,20 @@ func (b *bench) measureDirectPackets(ctx context.Context, proxies []*replayProxy
 		data = append(data, control.packet[serverSide]-base.packet[serverSide])
 	}
 
-	b.note("direct forwarding: replayed connections per round", "", packetsPerBatch,
+	b.results.Note("direct forwarding: replayed connections per round", "", packetsPerBatch,
 		"thread CPU time of the packets that pass the proxy, minus that of a proxy that discards them; excludes drivers and the expiry of flows")
 	ratio, details := connection.summary("ns")
-	b.addRatio("direct forwarding: proxy CPU time per connection, relative to masquerading", ratio, connectionGoal, details)
+	b.results.AddRatio("direct forwarding: proxy CPU time per connection, relative to masquerading", ratio, directConnectionBounds, details)
 	ratio, details = ack.summary("ns")
-	b.note("direct forwarding: proxy CPU time per ACK, relative to masquerading", "", ratio.Median, details)
+	b.results.AddRatio("direct forwarding: proxy CPU time per ACK, relative to masquerading", ratio, report.Bounds{}, details)
 
 	// A direct download costs the proxy only its ACKs, so the result depends on how often the client sends one.
 	// TCP recommends one for every second segment. Clients with receive offload send far fewer.
 	const perByte = "direct forwarding: proxy CPU time per downloaded byte with %d segments per ACK, relative to masquerading"
 	ratio, details = downloadCost(ack, data, 2).summary("ns/kB")
-	b.addRatio(fmt.Sprintf(perByte, 2), ratio, downloadGoal, details)
+	b.results.AddRatio(fmt.Sprintf(perByte, 2), ratio, directDownloadBounds, details)
 	ratio, details = downloadCost(ack, data, 16).summary("ns/kB")
-	b.note(fmt.Sprintf(perByte, 16), "", ratio.Median, details)
+	b.results.AddRatio(fmt.Sprintf(perByte, 16), ratio, report.Bounds{}, details)
 	return nil
 }
 
@@ -305,9 +305,8 @@ func downloadCost(ack comparison, data []float64, segmentsPerACK float64) (c com
 func (b *bench) measureDirectChanges(ctx context.Context, proxies []*replayProxy) error {
 	elapsed, cpu := make([]comparison, len(changeKinds)), make([]comparison, len(changeKinds))
 	microseconds := func(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
-	goal := stats.AtMost(2)
-	verdicts := make([]stats.Verdict, len(changeKinds))
-	for round := 0; stats.NeedsRound(round, max(b.repeats, minChangeRounds), verdicts...); round++ {
+	verdicts := make([]report.Verdict, len(changeKinds))
+	for round := 0; report.NeedsRound(round, max(b.repeats, minChangeRounds), verdicts...); round++ {
 		for i, kind := range changeKinds {
 			results := map[proxyMode]applyResult{}
 			for _, p := range inTurn(proxies, round) {
@@ -325,16 +324,16 @@ func (b *bench) measureDirectChanges(ctx context.Context, proxies []*replayProxy
 			forwarded, control := results[directForwarding], results[masquerading]
 			elapsed[i].add(microseconds(forwarded.Diff+forwarded.Apply), microseconds(control.Diff+control.Apply))
 			cpu[i].add(microseconds(forwarded.CPU), microseconds(control.CPU))
-			verdicts[i] = elapsed[i].judge(goal)
+			verdicts[i] = elapsed[i].judge(directChangeBounds[kind])
 		}
 	}
 
 	for i, kind := range changeKinds {
 		name := fmt.Sprintf("direct forwarding: %s among %d frontends", kind, directFrontends)
 		ratio, details := elapsed[i].summary("µs")
-		b.addRatio(name+", time of Diff and Apply relative to masquerading", ratio, goal, details)
+		b.results.AddRatio(name+", time of Diff and Apply relative to masquerading", ratio, directChangeBounds[kind], details)
 		ratio, details = cpu[i].summary("µs")
-		b.note(name+", CPU time of Apply relative to masquerading", "", ratio.Median, details)
+		b.results.AddRatio(name+", CPU time of Apply relative to masquerading", ratio, report.Bounds{}, details)
 	}
 	return nil
 }
@@ -347,12 +346,11 @@ func (c *comparison) add(forwarded, control float64) {
 	c.control = append(c.control, control)
 }
 
-func (c comparison) judge(goal stats.Goal) stats.Verdict {
-	return goal.JudgeRatios(c.direct, c.control)
+func (c comparison) judge(bounds report.Bounds) report.Verdict {
+	return bounds.JudgeRatios(c.direct, c.control)
 }
 
 func (c comparison) summary(unit string) (ratio stats.Interval, details string) {
 	x := stats.IntervalOf(stats.Ratios(c.direct, c.control))
-	return x, fmt.Sprintf("%.0f against %.0f %s; median of %d paired ratios, confidence interval %.3f to %.3f",
-		stats.Median(c.direct), stats.Median(c.control), unit, len(c.direct), x.Low, x.High)
+	return x, fmt.Sprintf("%.0f against %.0f %s", stats.Median(c.direct), stats.Median(c.control), unit)
 }

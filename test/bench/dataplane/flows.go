@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"fairlead.dev/fairlead/test/framework/stats"
+	"fairlead.dev/fairlead/test/bench/stats"
 	"golang.org/x/sys/unix"
 )
 
@@ -93,9 +93,9 @@ func (b *bench) measureFlows(ctx context.Context) error {
 			overhead[i] = costs[nftablesPlane][i] - costs[handwritten][i]
 		}
 		x := stats.IntervalOf(overhead)
-		b.note(kind.name+": CPU time without a load balancer", "ns", stats.IntervalOf(costs[direct]).Median, "")
-		b.note(kind.name+": CPU time with handwritten rules", "ns", stats.IntervalOf(costs[handwritten]).Median, "")
-		b.note(kind.name+": extra CPU time of nftables over handwritten rules", "ns", x.Median,
+		b.results.Note(kind.name+": CPU time without a load balancer", "ns", stats.IntervalOf(costs[direct]).Median, "")
+		b.results.Note(kind.name+": CPU time with handwritten rules", "ns", stats.IntervalOf(costs[handwritten]).Median, "")
+		b.results.Note(kind.name+": extra CPU time of nftables over handwritten rules", "ns", x.Median,
 			fmt.Sprintf("median of %d paired batches of %d packets, confidence interval %.0f to %.0f", len(overhead), packetsPerBatch, x.Low, x.High))
 	}
 	return nil

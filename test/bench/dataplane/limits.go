@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"fairlead.dev/fairlead/test/framework/stats"
+	"fairlead.dev/fairlead/test/bench/report"
+	"fairlead.dev/fairlead/test/bench/stats"
 )
 
 const (
@@ -39,7 +40,7 @@ func (t *traffic) compareLimits(ctx context.Context, name string) error {
 	if err := t.planes[with].call(ctx, "usage", false, &before); err != nil {
 		return err
 	}
-	x, failed, err := t.compare(ctx, with, without, workloads[0], limitRounds, featureGoal())
+	x, failed, err := t.compare(ctx, with, without, workloads[0], limitRounds, featureBounds)
 	if err != nil {
 		return err
 	}
@@ -50,25 +51,22 @@ func (t *traffic) compareLimits(ctx context.Context, name string) error {
 	if name == nftablesPlane {
 		// Counting runs in the background and slows both variants, so the ratio alone would hide it.
 		share := float64(after.CPU-before.CPU) / float64(after.At-before.At) / float64(len(t.cpus))
-		t.note("limits: CPU time that nftables spends counting", "%", 100*share, "of all CPUs; deducted from the ratio")
+		t.results.Note("limits: CPU time that nftables spends counting", "%", 100*share, "of all CPUs; deducted from the ratio")
 		left -= share
 	}
 	x.Median *= left
 	x.Low *= left
 	x.High *= left
-	t.addRatio("limits: new connections through "+name+", with relative to without", x, featureGoal(), "")
-	t.atMost("limits: failed requests through "+name, "", float64(failed), 0, "")
+	t.results.AddRatio("limits: new connections through "+name+", with relative to without", x, featureBounds, "")
+	t.results.Add("limits: failed requests through "+name, "", float64(failed), report.None(), "")
 	return nil
 }
 
-// featureGoal applies to the rate with a feature, relative to that without it.
-func featureGoal() stats.Goal { return stats.AtLeast(0.97) }
-
-// compare measures two variants in n interleaved rounds, or more if the goal is undecided. It returns
+// compare measures two variants in n interleaved rounds, or more if the result is undecided. It returns
 // the ratio of a to b, and the number of failed requests.
-func (t *traffic) compare(ctx context.Context, a, b string, m workload, n int, goal stats.Goal) (x stats.Interval, failed int, err error) {
+func (t *traffic) compare(ctx context.Context, a, b string, m workload, n int, bounds report.Bounds) (x stats.Interval, failed int, err error) {
 	order, results := []string{a, b}, rounds{}
-	for stats.NeedsRound(x.Count, n, goal.Judge(x)) {
+	for report.NeedsRound(x.Count, n, bounds.Judge(x)) {
 		samples := map[string][]loadResult{}
 		for range limitSamples {
 			for _, variant := range order {

@@ -1,19 +1,24 @@
-// Command bench-dataplane measures Fairlead's data planes on the local machine. It creates network
+// Command dataplane measures Fairlead's data planes on the local machine. It creates network
 // namespaces for a client, the load balancers and two backends, and requires root, nft and haproxy.
 // Everything runs on two CPUs, and measurements that are compared are interleaved.
 //
-// The benchmark has seven parts:
+// `make bench-dataplane` runs these parts:
 //   - flows: the CPU time needed to forward one packet.
 //   - traffic: HTTP performance, compared with HAProxy and handwritten nftables rules.
 //   - changes: the time for a change to take effect with 10, 1,000 and 10,000 frontends.
 //   - open: the cost of counting 50,000 open connections while a target drains.
 //   - direct: the CPU time and the time for a change with direct forwarding, compared with masquerading.
 //   - limits: the cost of the per-tenant connection limits. Alone, it takes two minutes.
-//   - counters: the cost and accuracy of the traffic counters. It takes two minutes, and runs only with -only.
+//   - counters: the cost and accuracy of the traffic counters. It takes two minutes.
+//
+// These run only with -only:
+//   - relay: the cost of the relay rules, for `make bench-failover`.
+//   - connections: the first comparison of the part traffic, for `make bench-fleet`.
 package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -23,11 +28,12 @@ import (
 	"syscall"
 	"time"
 
+	"fairlead.dev/fairlead/test/bench/report"
 	"golang.org/x/sys/unix"
 )
 
 type options struct {
-	output         string
+	output         report.Format
 	quick          bool
 	profile        string
 	only           string
@@ -46,7 +52,7 @@ type bench struct {
 	cpus    []int
 	traffic map[string]rounds
 	changes []*changeCase
-	results []benchResult
+	results report.Report
 }
 
 func main() {
@@ -59,10 +65,10 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	var o options
-	flag.StringVar(&o.output, "o", "table", "output format: table or json (JSON has durations in nanoseconds, memory in bytes and latencies in microseconds)")
-	flag.BoolVar(&o.quick, "quick", false, "run a shorter benchmark with fewer samples; explicitly set flags take precedence")
+	flag.Var(&o.output, "o", report.FormatUsage+"; JSON samples have durations in nanoseconds, memory in bytes and latencies in microseconds")
+	flag.BoolVar(&o.quick, "quick", false, "make a trial run with fewer samples, to which most limits do not apply; explicitly set flags take precedence")
 	flag.StringVar(&o.profile, "profile", "", "directory to write CPU profiles of Fairlead's data planes to")
-	flag.StringVar(&o.only, "only", "flows,traffic,changes,open,direct,limits,counters", "comma-separated parts of the benchmark to run")
+	flag.StringVar(&o.only, "only", "flows,traffic,changes,open,direct,limits,counters", "comma-separated parts to run; the others are relay and connections")
 	flag.IntVar(&o.flows, "flows", 20, fmt.Sprintf("number of times to send %d batches of packets, or %d of connections, through each load balancer", batchesPerFlush, roundsPerFlowsFlag))
 	flag.IntVar(&o.rounds, "rounds", 21, "number of rounds of the traffic measurement")
 	flag.IntVar(&o.samples, "turns", 8, "number of traffic samples per load balancer and workload in each round")
@@ -82,8 +88,6 @@ func main() {
 
 // shorten implements -quick by using smaller values for the flags that the user did not set.
 func (o *options) shorten() {
-	set := map[string]bool{}
-	flag.Visit(func(f *flag.Flag) { set[f.Name] = true })
 	for name, do := range map[string]func(){
 		"only":    func() { o.only = "flows,traffic,changes,open,direct" },
 		"flows":   func() { o.flows = 5 },
@@ -92,16 +96,13 @@ func (o *options) shorten() {
 		"repeats": func() { o.repeats = 5 },
 		"period":  func() { o.period = 10 * time.Second },
 	} {
-		if !set[name] {
+		if !report.IsAnyFlagSet(name) {
 			do()
 		}
 	}
 }
 
 func run(ctx context.Context, o options) (err error) {
-	if o.output != "table" && o.output != "json" {
-		return fmt.Errorf("-o %q: must be table or json", o.output)
-	}
 	only := strings.Split(o.only, ",")
 	for _, part := range only {
 		if !slices.Contains([]string{"flows", "traffic", "changes", "open", "direct", "limits", "counters", "relay", "connections"}, part) {
@@ -112,6 +113,8 @@ func run(ctx context.Context, o options) (err error) {
 		return fmt.Errorf("-rounds, -turns, -turn, -repeats, -period, -flows and -frontends must be positive")
 	}
 	b := &bench{options: o, traffic: map[string]rounds{}}
+	b.results.Progress = os.Stderr
+	b.results.IsTrial = o.quick || report.IsAnyFlagSet("flows", "rounds", "turns", "turn", "frontends", "repeats", "hold", "period")
 	if b.cpus, err = pinToTwoCPUs(); err != nil {
 		return err
 	}
@@ -139,7 +142,10 @@ func run(ctx context.Context, o options) (err error) {
 		}
 	}
 	logf("%6s done", time.Since(began).Round(time.Second))
-	return b.report(os.Stdout, o.output)
+
+	b.evaluateTraffic()
+	b.evaluateChanges()
+	return errors.Join(b.print(os.Stdout), b.results.Err())
 }
 
 // pinToTwoCPUs restricts this process and its future children to the first two CPUs in its affinity
@@ -177,6 +183,6 @@ func pinToTwoCPUs() ([]int, error) {
 func logf(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
 
 func fatal(err error) {
-	fmt.Fprintln(os.Stderr, "bench-dataplane:", err)
+	fmt.Fprintln(os.Stderr, "bench/dataplane:", err)
 	os.Exit(1)
 }

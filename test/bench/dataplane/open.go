@@ -62,7 +62,7 @@ func (b *bench) measureOpen(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.note(fmt.Sprintf("%s: CPU usage with %d open connections and no draining target", nftablesPlane, total), "% of a core", idle, fmt.Sprintf("over %s", b.period/3))
+	b.results.Note(fmt.Sprintf("%s: CPU usage with %d open connections and no draining target", nftablesPlane, total), "% of a core", idle, fmt.Sprintf("over %s", b.period/3))
 	target := s.spec.Targets[1]
 	if err := s.plane.call(ctx, "change", changeParams{targetDrained, target}, nil); err != nil {
 		return err
@@ -71,12 +71,12 @@ func (b *bench) measureOpen(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.note(fmt.Sprintf("%s: time to count the %d connections of a draining target", nftablesPlane, open[target]), "s", took.Seconds(), "until the count equals that of the clients")
+	b.results.Note(fmt.Sprintf("%s: time to count the %d connections of a draining target", nftablesPlane, open[target]), "s", took.Seconds(), "until the count equals that of the clients")
 	counting, err := b.sampleCPUPercent(ctx, s.plane, b.period)
 	if err != nil {
 		return err
 	}
-	b.atMost(fmt.Sprintf("%s: CPU usage while counting %d open connections", nftablesPlane, total), "% of a core", counting, 5,
+	b.results.Add(fmt.Sprintf("%s: CPU usage while counting %d open connections", nftablesPlane, total), "% of a core", counting, countingCPUPercentBounds,
 		fmt.Sprintf("user and system time of the process over %s, with one of %d targets draining", b.period, len(s.spec.Targets)))
 
 	var dropped int
@@ -86,7 +86,7 @@ func (b *bench) measureOpen(ctx context.Context) error {
 	if took, err = s.waitForConnectionCount(ctx, target, open[target]-int64(dropped)); err != nil {
 		return err
 	}
-	b.note(fmt.Sprintf("%s: time to detect that %d connections were closed", nftablesPlane, dropped), "s", took.Seconds(), "")
+	b.results.Note(fmt.Sprintf("%s: time to detect that %d connections were closed", nftablesPlane, dropped), "s", took.Seconds(), "")
 	return nil
 }
 

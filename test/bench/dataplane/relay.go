@@ -5,6 +5,7 @@ import (
 	"net/netip"
 
 	"fairlead.dev/fairlead/internal/proxy/announce/relay"
+	"fairlead.dev/fairlead/test/bench/report"
 )
 
 const (
@@ -30,12 +31,12 @@ func (b *balancer) installRelay(addresses int) error {
 func (b *bench) measureRelay(ctx context.Context) error {
 	return b.withTraffic(ctx, []string{nftablesPlane + withRelay, nftablesPlane}, func(t *traffic) error {
 		for _, m := range workloads {
-			x, failed, err := t.compare(ctx, nftablesPlane+withRelay, nftablesPlane, m, relayRounds, featureGoal())
+			x, failed, err := t.compare(ctx, nftablesPlane+withRelay, nftablesPlane, m, relayRounds, featureBounds)
 			if err != nil {
 				return err
 			}
-			t.addRatio("relay: "+m.name+", with relative to without", x, featureGoal(), "")
-			t.atMost("relay: failed requests, "+m.name, "", float64(failed), 0, "")
+			t.results.AddRatio("relay: "+m.name+", with relative to without", x, featureBounds, "")
+			t.results.Add("relay: failed requests, "+m.name, "", float64(failed), report.None(), "")
 		}
 		return nil
 	})

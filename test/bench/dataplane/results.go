@@ -1,86 +1,23 @@
 package main
 
 import (
-	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
 	"text/tabwriter"
 
-	"fairlead.dev/fairlead/test/framework/stats"
+	"fairlead.dev/fairlead/test/bench/report"
+	"fairlead.dev/fairlead/test/bench/stats"
 )
 
-// benchResult is a measured value and the threshold that it must meet.
-type benchResult struct {
-	Name     string  `json:"name"`
-	Measured float64 `json:"measured"`
-	Unit     string  `json:"unit"`
-	// Operator says how the result must compare with Bound: "≥" or "≤". It is empty for
-	// informational results.
-	Operator string  `json:"must,omitempty"`
-	Bound    float64 `json:"bound"`
-	// Details explains how Bound was chosen or how Measured was computed.
-	Details string `json:"because,omitempty"`
-	Pass    bool   `json:"pass"`
-}
-
-// note records an informational result, which has no pass or fail threshold.
-func (b *bench) note(name, unit string, measured float64, details string) {
-	b.results = append(b.results, benchResult{Name: name, Measured: measured, Unit: unit, Details: details, Pass: true})
-}
-
-func (b *bench) atLeast(name, unit string, measured, bound float64, details string) {
-	b.results = append(b.results, benchResult{name, measured, unit, "≥", bound, details, measured >= bound})
-}
-
-func (b *bench) atMost(name, unit string, measured, bound float64, details string) {
-	b.results = append(b.results, benchResult{name, measured, unit, "≤", bound, details, measured <= bound})
-}
-
-// addRatio records a ratio from interleaved rounds. details may be empty.
-func (b *bench) addRatio(name string, x stats.Interval, goal stats.Goal, details string) {
-	result := benchResult{Name: name, Measured: x.Median, Operator: "≥", Bound: goal.Bound}
-	if goal.IsMaximum {
-		result.Operator = "≤"
+func (b *bench) print(w io.Writer) error {
+	if b.output != report.JSON {
+		b.printSamples(w)
 	}
-	interval := fmt.Sprintf("median of %d interleaved rounds, %.1f%% confidence interval %.3f to %.3f",
-		x.Count, 100*x.Confidence, x.Low, x.High)
-	result.Details = cmp.Or(details, interval)
-
-	verdict := goal.Judge(x)
-	result.Pass = verdict == stats.Met
-	if verdict == stats.Undecided {
-		result.Details += "; undecided"
-	}
-	b.results = append(b.results, result)
+	return b.results.Print(w, b.output, map[string]any{"traffic": b.traffic, "changes": b.changes})
 }
 
-// report prints all measurements. It returns an error if any result misses its threshold.
-func (b *bench) report(w io.Writer, format string) error {
-	b.evaluateTraffic()
-	b.evaluateChanges()
-	var missed []string
-	for _, f := range b.results {
-		if !f.Pass {
-			missed = append(missed, f.Name)
-		}
-	}
-	var err error
-	if format == "json" {
-		e := json.NewEncoder(w)
-		e.SetIndent("", "  ")
-		err = e.Encode(map[string]any{"traffic": b.traffic, "changes": b.changes, "figures": b.results})
-	} else {
-		err = b.tables(w)
-	}
-	if err == nil && len(missed) > 0 {
-		err = fmt.Errorf("%d results violate their bounds: %q", len(missed), missed)
-	}
-	return err
-}
-
-func (b *bench) tables(w io.Writer) error {
+func (b *bench) printSamples(w io.Writer) {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	if len(b.traffic) > 0 {
 		fmt.Fprintf(w, "Traffic: each value is the median of %d interleaved samples of %s. Fairlead's data planes serve %d frontends.\n\n", b.samples, b.sampleDuration, b.frontends)
@@ -90,18 +27,6 @@ func (b *bench) tables(w io.Writer) error {
 	if len(b.changes) > 0 {
 		b.changesTable(t)
 	}
-	fmt.Fprintln(t, "RESULT\tMEASURED\tBOUND\t\tDETAILS")
-	for _, f := range b.results {
-		bound, status := "", ""
-		if f.Operator != "" {
-			bound, status = fmt.Sprintf("%s %.4g %s", f.Operator, f.Bound, f.Unit), "met"
-			if !f.Pass {
-				status = "MISSED"
-			}
-		}
-		fmt.Fprintf(t, "%s\t%.4g %s\t%s\t%s\t%s\n", f.Name, f.Measured, f.Unit, bound, status, f.Details)
-	}
-	return t.Flush()
 }
 
 func (b *bench) roundsTable(t *tabwriter.Writer) {
@@ -144,28 +69,20 @@ func (b *bench) summaryTable(t *tabwriter.Writer) {
 	t.Flush()
 }
 
-// trafficGoals returns the goals for nftables and builtin under the workload with the given index.
-func trafficGoals(index int) (toHandwritten, toHAProxy stats.Goal) {
-	builtinBounds := []float64{0.6, 0.7, 0.9}
-	return stats.AtLeast(0.95), stats.AtLeast(builtinBounds[index])
-}
-
-func (b *bench) trafficVerdicts() (verdicts []stats.Verdict) {
-	for i, m := range workloads {
+func (b *bench) trafficVerdicts() (verdicts []report.Verdict) {
+	for _, m := range workloads {
 		r := b.traffic[m.name]
-		toHandwritten, toHAProxy := trafficGoals(i)
 		verdicts = append(verdicts,
-			toHandwritten.JudgeRatios(r.values(nftablesPlane), r.values(handwritten)),
-			toHAProxy.JudgeRatios(r.values(builtinPlane), r.values(haproxy)))
+			nftablesBounds[m.name].JudgeRatios(r.values(nftablesPlane), r.values(handwritten)),
+			builtinBounds[m.name].JudgeRatios(r.values(builtinPlane), r.values(haproxy)))
 	}
 	return verdicts
 }
 
-// evaluateTraffic summarizes the traffic measurements and checks them against the benchmark's
-// thresholds.
+// evaluateTraffic adds the rows of the part traffic, if it has run.
 func (b *bench) evaluateTraffic() {
 	failed, requests := 0, ""
-	for i, m := range workloads {
+	for _, m := range workloads {
 		r := b.traffic[m.name]
 		if len(r) == 0 {
 			return
@@ -179,15 +96,15 @@ func (b *bench) evaluateTraffic() {
 			}
 		}
 		x := stats.IntervalOf(stats.Ratios(r.values(nftablesPlane), r.values(handwritten)))
-		toHandwritten, toHAProxy := trafficGoals(i)
-		b.addRatio(m.name+": nftables relative to handwritten rules", x, toHandwritten, "")
-		b.atLeast(m.name+": nftables relative to handwritten rules, upper confidence limit", "", x.High, 0.98, "")
+		b.results.AddRatio(m.name+": nftables relative to handwritten rules", x, nftablesBounds[m.name], "")
+		upperEnd := report.AtLeast(upperEndGoal, nftablesBounds[m.name].Limit)
+		b.results.Add(m.name+": nftables relative to handwritten rules, upper end of the interval", "", x.High, upperEnd, "")
 		for _, c := range []string{nftablesPlane, handwritten} {
 			x := stats.IntervalOf(stats.Ratios(r.values(c), r.values(direct)))
-			b.note(fmt.Sprintf("%s: %s relative to a direct connection", m.name, c), "", x.Median, fmt.Sprintf("confidence interval %.3f to %.3f", x.Low, x.High))
+			b.results.Note(fmt.Sprintf("%s: %s relative to a direct connection", m.name, c), "", x.Median, fmt.Sprintf("confidence interval %.3f to %.3f", x.Low, x.High))
 		}
 		x = stats.IntervalOf(stats.Ratios(r.values(builtinPlane), r.values(haproxy)))
-		b.addRatio(m.name+": builtin relative to HAProxy in TCP mode", x, toHAProxy, "")
+		b.results.AddRatio(m.name+": builtin relative to HAProxy in TCP mode", x, builtinBounds[m.name], "")
 	}
-	b.atMost("failed requests under load", "", float64(failed), 0, requests)
+	b.results.Add("failed requests under load", "", float64(failed), report.None(), requests)
 }

@@ -12,7 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/test/framework/stats"
+	"fairlead.dev/fairlead/test/bench/report"
+	"fairlead.dev/fairlead/test/bench/stats"
 )
 
 // Names of the two baselines: direct connections without a load balancer, and HAProxy.
@@ -35,10 +36,17 @@ type workload struct {
 	value       func(loadResult) float64
 }
 
+// Names of the workloads.
+const (
+	newConnections    = "new connections"
+	keepAliveRequests = "keep-alive requests"
+	throughput        = "throughput"
+)
+
 var workloads = []workload{
-	{"new connections", "/s", closePath, true, 32, perSecond},
-	{"keep-alive requests", "/s", smallPath, false, 32, perSecond},
-	{"throughput", "MB/s", bigPath, false, 8, func(r loadResult) float64 { return float64(r.Bytes) / r.Seconds / 1e6 }},
+	{newConnections, "/s", closePath, true, 32, perSecond},
+	{keepAliveRequests, "/s", smallPath, false, 32, perSecond},
+	{throughput, "MB/s", bigPath, false, 8, func(r loadResult) float64 { return float64(r.Bytes) / r.Seconds / 1e6 }},
 }
 
 func perSecond(r loadResult) float64 { return float64(r.Requests) / r.Seconds }
@@ -75,7 +83,7 @@ type traffic struct {
 // measureTraffic sends the same workloads through each load balancer variant in interleaved rounds.
 func (b *bench) measureTraffic(ctx context.Context) error {
 	return b.withTraffic(ctx, variants, func(t *traffic) error {
-		for round := 0; stats.NeedsRound(round, b.rounds, b.trafficVerdicts()...); round++ {
+		for round := 0; report.NeedsRound(round, b.rounds, b.trafficVerdicts()...); round++ {
 			if err := t.runRound(ctx, round); err != nil {
 				return err
 			}
@@ -90,13 +98,13 @@ func (b *bench) measureTraffic(ctx context.Context) error {
 // measureConnections repeats one comparison of measureTraffic, in a fraction of its time.
 func (b *bench) measureConnections(ctx context.Context) error {
 	return b.withTraffic(ctx, []string{nftablesPlane, handwritten}, func(t *traffic) error {
-		goal := stats.AtLeast(0.95)
-		x, failed, err := t.compare(ctx, nftablesPlane, handwritten, workloads[0], b.rounds, goal)
+		bounds := nftablesBounds[newConnections]
+		x, failed, err := t.compare(ctx, nftablesPlane, handwritten, workloads[0], b.rounds, bounds)
 		if err != nil {
 			return err
 		}
-		b.addRatio("new connections: nftables relative to handwritten rules", x, goal, "")
-		b.atMost("new connections: failed requests", "", float64(failed), 0, "")
+		b.results.AddRatio("new connections: nftables relative to handwritten rules", x, bounds, "")
+		b.results.Add("new connections: failed requests", "", float64(failed), report.None(), "")
 		return nil
 	})
 }

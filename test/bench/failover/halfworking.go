@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
+	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/lan"
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
 const (
-	recoveryGoal    = 5 * time.Second
 	podNetworkDelay = 25 * time.Second
 
 	pauses                      = 30
@@ -25,35 +25,30 @@ func (b *bench) faults() {
 	p := b.Proxies[0]
 
 	b.addFailback(p, b.ownedBy(p, 1))
-	b.addRecovery("one load balancer's target unreachable", p, lan.UnreachableTarget())
-	b.addRecovery("all targets of the tenant unreachable", p, lan.Firewall("postrouting", "ip daddr 10.2.0.0/20 drop"))
-	b.addRecovery("firewall drops forwarded packets", p, lan.Firewall("forward", "drop"))
-	b.addRecovery("IP forwarding turned off", p, lan.Sysctls("ipv4/ip_forward"))
+	b.addRecovery("one load balancer's target unreachable", p, lan.UnreachableTarget(), targetUnreachableBounds)
+	b.addRecovery("all targets of the tenant unreachable", p, lan.Firewall("postrouting", "ip daddr 10.2.0.0/20 drop"), tenantUnreachableBounds)
+	b.addRecovery("firewall drops forwarded packets", p, lan.Firewall("forward", "drop"), firewallBounds)
+	b.addRecovery("IP forwarding turned off", p, lan.Sysctls("ipv4/ip_forward"), forwardingOffBounds)
 }
 
 // addRecovery adds a row with the time for which a fault of the owner interrupts new connections.
-func (b *bench) addRecovery(event string, p *lan.Proxy, fault lan.Fault) {
+func (b *bench) addRecovery(event string, p *lan.Proxy, fault lan.Fault, bounds report.Bounds) {
 	var gaps []time.Duration
 	for range b.rounds {
 		routes := b.ownedBy(p, 1) // A new address each time, because repeated faults delay its return.
 		b.waitForOwner(routes[0], p)
-		report := b.measure(routes, 0, func() {
+		measured := b.measure(routes, 0, func() {
 			time.Sleep(rand.N(time.Second)) // Vary the position within the interval of the checks.
 			value(lan.Shell(p.Host, fault.Cause))
 			b.waitForOwner(routes[0], b.Proxies[1])
 		})[0]
-		gaps = append(gaps, report.LongestGap)
+		gaps = append(gaps, measured.LongestGap)
 
 		value(lan.Shell(p.Host, fault.Repair))
 		b.waitForOwner(routes[0], p)
 	}
 
-	b.add(row{
-		Event:  event,
-		Result: describeGaps(gaps),
-		Goal:   fmt.Sprint("at most ", recoveryGoal),
-		Missed: slices.Max(gaps) > recoveryGoal,
-	})
+	b.results.Add(event+": longest gap", "s", slices.Max(gaps).Seconds(), bounds, describeGaps(gaps))
 }
 
 // addFailback reboots a host whose path to the target returns late.
@@ -63,28 +58,19 @@ func (b *bench) addFailback(p *lan.Proxy, routes []traffic.Route) {
 	must(lan.WaitForResponses(b.ctx, routes))
 	value(lan.Shell(p.Host, fault.Cause))
 
-	report := b.measure(routes, 0, func() {
+	measured := b.measure(routes, 0, func() {
 		must(b.PowerOn(p))
 		time.Sleep(podNetworkDelay)
 		value(lan.Shell(p.Host, fault.Repair))
 		b.waitForOwner(routes[0], p)
 	})[0]
-	b.add(row{
-		Event:  fmt.Sprintf("reboot with the target network %s late", podNetworkDelay),
-		Result: fmt.Sprintf("%d of %d new connections failed", report.Failed, report.Sent),
-		Goal:   "0 failed",
-		Missed: report.Failed > 0,
-	})
+	name := fmt.Sprintf("reboot with the target network %s late: failed connections", podNetworkDelay)
+	b.results.AddFailures(name, measured.Failed, measured.Sent, report.None(), "")
 
 	control := b.measure(routes, 0, func() {
 		value(lan.Shell(p.Host, fault.Cause+"; sleep 3; "+fault.Repair))
 	})[0]
-	b.add(row{
-		Event:  "control: the same fault for 3s on the owner",
-		Result: fmt.Sprintf("%d of %d new connections failed", control.Failed, control.Sent),
-		Goal:   "some failed",
-		Missed: control.Failed == 0,
-	})
+	b.results.AddFailures("control: the same fault for 3s on the owner", control.Failed, control.Sent, report.Control(1), "")
 }
 
 // pauses interrupts one of two proxies, and counts the connections that the other one loses.
@@ -112,9 +98,9 @@ func (b *bench) pauses() {
 	}
 
 	event := fmt.Sprintf("the other host pauses %d times, for %s to %s", pauses, shortestPause, longestPause)
-	b.addLosses(event, false, routes, pause(pauses))
+	b.addLosses(event, report.None(), routes, pause(pauses))
 
 	must(b.Apply(b.ctx, `{kind: ProxyPool, metadata: {name: edge}, spec: {}}`))
 	b.disableRelay()
-	b.addLosses("control: 6 such pauses without the relay", true, routes, pause(6))
+	b.addLosses("control: 6 such pauses without the relay", report.Control(1), routes, pause(6))
 }

@@ -1,11 +1,10 @@
-// Command bench-failover measures how long a failover interrupts new connections, beside keepalived,
+// Command failover measures how long a failover interrupts new connections, beside keepalived,
 // and how many open connections planned events lose. It needs root. Run it with
 // `make bench-failover`.
 package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -17,12 +16,12 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"text/tabwriter"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/lan"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
@@ -34,23 +33,17 @@ import (
 )
 
 const (
-	held      = 500
-	addresses = 1000
+	held          = 500
+	addresses     = 1000
+	defaultRounds = 5
 )
-
-type row struct {
-	Event  string `json:"event"`
-	Result string `json:"result"`
-	Goal   string `json:"goal,omitempty"`
-	Missed bool   `json:"missed,omitempty"`
-}
 
 type bench struct {
 	*lan.Lab
 	ctx      context.Context
 	rounds   int
 	saturate time.Duration
-	rows     []row
+	results  report.Report
 	// exposed is the number in the name of the next LoadBalancer.
 	exposed int
 }
@@ -74,13 +67,17 @@ func main() {
 	defer stop()
 	ctrllog.SetLogger(logr.Discard()) // Without a logger, controller-runtime prints a stack trace.
 	b := &bench{ctx: ctx}
-	flag.IntVar(&b.rounds, "rounds", 5, "number of failovers per row")
+	flag.IntVar(&b.rounds, "rounds", defaultRounds, "number of failovers per row; with fewer than the default, the limits of gaps do not apply")
 	flag.DurationVar(&b.saturate, "saturate", 10*time.Minute, "duration of the part cpu")
 	parts := flag.String("parts", "gaps,faults,pauses,planned,bgp,direct,cpu", "comma-separated parts to run")
-	output := flag.String("o", "table", "output format: table or json")
+	var output report.Format
+	flag.Var(&output, "o", report.FormatUsage)
 	flag.Parse()
-	if err := errors.Join(b.run(strings.Split(*parts, ",")), b.print(*output)); err != nil {
-		fmt.Fprintln(os.Stderr, "bench-failover:", err)
+	b.results = report.Report{IsTrial: b.rounds < defaultRounds, Progress: os.Stderr}
+
+	runErr := b.run(strings.Split(*parts, ","))
+	if err := errors.Join(runErr, b.results.Print(os.Stdout, output, nil), b.results.Err()); err != nil {
+		fmt.Fprintln(os.Stderr, "bench/failover:", err)
 		os.Exit(1)
 	}
 }
@@ -119,32 +116,6 @@ func (b *bench) run(parts []string) (err error) {
 	return nil
 }
 
-func (b *bench) add(r row) {
-	fmt.Fprintf(os.Stderr, "%s: %s\n", r.Event, r.Result)
-	b.rows = append(b.rows, r)
-}
-
-func (b *bench) print(format string) (err error) {
-	if format == "json" {
-		err = json.NewEncoder(os.Stdout).Encode(b.rows)
-	} else {
-		w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(w, "\tEVENT\tRESULT\tGOAL")
-		for _, r := range b.rows {
-			verdict := ""
-			if r.Missed {
-				verdict = "MISSED"
-			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", verdict, r.Event, r.Result, r.Goal)
-		}
-		err = w.Flush()
-	}
-	if slices.ContainsFunc(b.rows, func(r row) bool { return r.Missed }) {
-		return errors.New("a goal was missed")
-	}
-	return err
-}
-
 // measure opens 100 connections per second on each route during event, and holds others open.
 func (b *bench) measure(routes []traffic.Route, held int, event func()) []traffic.Report {
 	g := traffic.NewGenerator()
@@ -170,23 +141,19 @@ func (b *bench) unplug(p *lan.Proxy, routes []traffic.Route) (gaps []time.Durati
 	return gaps
 }
 
-func describeGaps(gaps []time.Duration) string {
-	median := slices.Sorted(slices.Values(gaps))[len(gaps)/2]
-	return fmt.Sprintf("gap %.2f s (%.2f to %.2f in %d rounds)",
-		median.Seconds(), slices.Min(gaps).Seconds(), slices.Max(gaps).Seconds(), len(gaps))
+// medianSeconds returns the upper median.
+func medianSeconds(gaps []time.Duration) float64 {
+	return slices.Sorted(slices.Values(gaps))[len(gaps)/2].Seconds()
 }
 
-// addGaps adds a row and returns the median. A factor of 0 means that there is no goal.
-func (b *bench) addGaps(event string, gaps []time.Duration, factor float64, baseline time.Duration) time.Duration {
-	slices.Sort(gaps)
-	median := gaps[len(gaps)/2]
-	r := row{Event: event, Result: describeGaps(gaps)}
-	if factor > 0 {
-		ratio := float64(median) / float64(baseline)
-		r.Goal, r.Missed = fmt.Sprintf("%.2f times %.2f s; at most %g", ratio, baseline.Seconds(), factor), ratio > factor
-	}
-	b.add(r)
-	return median
+func describeGaps(gaps []time.Duration) string {
+	return fmt.Sprintf("median %.2f s (%.2f to %.2f in %d rounds)",
+		medianSeconds(gaps), slices.Min(gaps).Seconds(), slices.Max(gaps).Seconds(), len(gaps))
+}
+
+// addGapRatio adds a row with the ratio of two median gaps.
+func (b *bench) addGapRatio(name string, gaps, baseline []time.Duration, bounds report.Bounds) {
+	b.results.Add(name, "", medianSeconds(gaps)/medianSeconds(baseline), bounds, describeGaps(gaps))
 }
 
 // ownedBy exposes further LoadBalancers until n have addresses that belong to p.
@@ -237,16 +204,16 @@ func (b *bench) gaps() {
 		gaps := b.unplug(p, routes)
 		own, standard, fast = append(own, gaps[0]), append(standard, gaps[1]), append(fast, gaps[2])
 	}
-	baseline := b.addGaps("link lost, keepalived at 1 s (default)", standard, 0, 0)
-	b.addGaps("link lost, keepalived at 100 ms", fast, 0, 0)
-	one := b.addGaps("link lost, Fairlead", own, 0.2, baseline)
+	b.results.Note("link lost: gap of keepalived at 1 s (default)", "s", medianSeconds(standard), describeGaps(standard))
+	b.results.Note("link lost: gap of keepalived at 100 ms", "s", medianSeconds(fast), describeGaps(fast))
+	b.addGapRatio("link lost: gap of Fairlead, relative to keepalived's default", own, standard, linkLostBounds)
 
 	must(b.Hub.StopAPIServer(b.ctx))
 	for range b.rounds {
 		b.waitForOwner(routes[0], p)
 		hubDown = append(hubDown, b.unplug(p, routes[:1])[0])
 	}
-	b.addGaps("link lost, hub down", hubDown, 2, one)
+	b.addGapRatio("link lost: gap without the hub, relative to that with it", hubDown, own, hubDownBounds)
 	must(b.Hub.StartAPIServer(b.ctx))
 
 	var g errgroup.Group
@@ -262,27 +229,21 @@ func (b *bench) gaps() {
 		b.waitForOwner(routes[0], p)
 		many = append(many, slices.Max(b.unplug(p, routes)))
 	}
-	b.addGaps(fmt.Sprintf("link lost, %d addresses (worst of %d)", addresses, len(routes)), many, 2, one)
+	name := fmt.Sprintf("link lost: gap with %d addresses (worst of %d), relative to one address", addresses, len(routes))
+	b.addGapRatio(name, many, own, manyAddressesBounds)
 }
 
-// addLosses runs event and adds a row. A control must lose connections.
-func (b *bench) addLosses(name string, control bool, routes []traffic.Route, event func()) {
+// addLosses runs event and adds a row with the open connections that it loses.
+func (b *bench) addLosses(name string, bounds report.Bounds, routes []traffic.Route, event func()) {
 	var lost, failed, sent int
 	for _, r := range b.measure(routes, held, event) {
 		lost, failed, sent = lost+len(r.Lost), failed+r.Failed, sent+r.Sent
-		if !control && len(r.Lost)+r.Failed > 0 {
+		if bounds == report.None() && len(r.Lost)+r.Failed > 0 {
 			fmt.Fprintln(os.Stderr, r.String(), r.Lost)
 		}
 	}
 
-	goal := "0 lost"
-	if control {
-		goal = "some lost"
-	}
-	b.add(row{
-		Event: name, Result: fmt.Sprintf("%d of %d open connections lost; %d of %d new ones failed", lost, held, failed, sent),
-		Goal: goal, Missed: lost > 0 != control,
-	})
+	b.results.AddFailures(name+": lost connections", lost, held, bounds, fmt.Sprintf("%d of %d new ones failed", failed, sent))
 }
 
 func (b *bench) drainAndReturn(p *lan.Proxy) func() {
@@ -312,18 +273,18 @@ func (b *bench) disableRelay() {
 func (b *bench) planned() {
 	p := b.Proxies[0]
 	routes := b.ownedBy(p, 1)
-	b.addLosses("drain and return", false, routes, b.drainAndReturn(p))
-	b.addLosses("process killed, back after 1 s", false, routes, restart(p.Process, time.Second))
-	b.addLosses("process killed, back after 5 s", false, routes, restart(p.Process, 5*time.Second))
+	b.addLosses("drain and return", report.None(), routes, b.drainAndReturn(p))
+	b.addLosses("process killed, back after 1 s", report.None(), routes, restart(p.Process, time.Second))
+	b.addLosses("process killed, back after 5 s", report.None(), routes, restart(p.Process, 5*time.Second))
 	b.Switch.Down(p.Port)
 	must(lan.WaitForResponses(b.ctx, routes))
-	b.addLosses("host returns", false, routes, func() {
+	b.addLosses("host returns", report.None(), routes, func() {
 		b.Switch.Up(p.Port)
 		b.waitForOwner(routes[0], p)
 	})
 	must(b.Apply(b.ctx, `{kind: ProxyPool, metadata: {name: edge}, spec: {}}`))
 	b.disableRelay()
-	b.addLosses("control: drain without the relay", true, routes, b.drainAndReturn(p))
+	b.addLosses("control: drain without the relay", report.Control(1), routes, b.drainAndReturn(p))
 }
 
 func (b *bench) bgp() {
@@ -331,10 +292,10 @@ func (b *bench) bgp() {
 	must(b.StartBIRD(b.ctx, lan.BGPPassword, false))
 	routes := value(b.Expose(b.ctx, b.Remote, "web", "className: bgp, "+lan.DualStack))
 	must(b.WaitForPaths(b.ctx, 6))
-	b.addLosses("BGP withdrawal and return", false, routes, b.drainAndReturn(p))
-	b.addLosses("BGP graceful restart", false, routes, restart(p.Process, time.Second))
+	b.addLosses("BGP withdrawal and return", report.None(), routes, b.drainAndReturn(p))
+	b.addLosses("BGP graceful restart", report.None(), routes, restart(p.Process, time.Second))
 	b.disableRelay()
-	b.addLosses("control: BGP withdrawal without the relay", true, routes, b.drainAndReturn(p))
+	b.addLosses("control: BGP withdrawal without the relay", report.Control(1), routes, b.drainAndReturn(p))
 }
 
 func (b *bench) cpu() {
@@ -353,8 +314,8 @@ func (b *bench) cpu() {
 	for i := range 4 * runtime.NumCPU() {
 		value(b.Run(nil, fmt.Sprint("load-", i), "/bin/sh", "-c", "while :; do :; done"))
 	}
-	b.addLosses(fmt.Sprintf("all cores saturated for %s", b.saturate), false, routes, func() { backoff.Sleep(b.ctx, b.saturate) })
+	b.addLosses(fmt.Sprintf("all cores saturated for %s", b.saturate), report.None(), routes, func() { backoff.Sleep(b.ctx, b.saturate) })
 	during := slices.DeleteFunc(moves(), func(line string) bool { return slices.Contains(before, line) })
 	fmt.Fprint(os.Stderr, strings.Join(during, ""))
-	b.add(row{Event: "changes of the announcing proxies during saturation", Result: fmt.Sprint(len(during))})
+	b.results.Note("changes of the announcing proxies during saturation", "", float64(len(during)), "")
 }

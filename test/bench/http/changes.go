@@ -14,6 +14,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/test/bench/report"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -133,11 +134,11 @@ func (b *bench) addFailures(name string, control bool, urls []string, event func
 		fmt.Fprintln(os.Stderr, "first failure:", first)
 	}
 
-	goal := "0"
+	bounds := report.None()
 	if control {
-		goal = "some"
+		bounds = report.Control(1)
 	}
-	b.add(row{Name: "failed requests: " + name, Result: fmt.Sprintf("%d of %d", failed, sent), Goal: goal, Missed: failed > 0 != control})
+	b.results.AddFailures("failed requests: "+name, failed, sent, bounds, "")
 }
 
 // deploy returns when only Pods of the given revision exist. They have the recommended preStop hook.

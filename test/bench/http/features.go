@@ -39,11 +39,12 @@ func (b *bench) authentication() {
 	hash := value(bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.DefaultCost))
 	must(b.apply(b.tenant.Cluster, `{apiVersion: v1, kind: Secret, metadata: {name: users}, stringData: {auth: "user:%s"}}`, hash))
 
+	open := &variant{name: "none", host: b.applyProtected("open")}
 	variants := []*variant{
-		{name: "none", host: b.applyProtected("open")},
-		{name: "basic, with bcrypt", host: b.applyProtected("basic", "auth-type", "basic", "auth-secret", "users")},
-		{name: "external", host: b.applyProtected("external", "auth-url", "http://static-1.default.svc/check")},
-		{name: "none, with a rate limit", host: b.applyProtected("limited", "limit-rps", "100000")},
+		open,
+		{name: "basic, with bcrypt", host: b.applyProtected("basic", "auth-type", "basic", "auth-secret", "users"), baseline: open, bounds: basicAuthBounds},
+		{name: "external", host: b.applyProtected("external", "auth-url", "http://static-1.default.svc/check"), baseline: open, bounds: externalAuthBounds},
+		{name: "none, with a rate limit", host: b.applyProtected("limited", "limit-rps", "100000"), baseline: open, bounds: rateLimitBounds},
 	}
 	for _, v := range variants {
 		v.url = fmt.Sprintf("http://%s:%d/", b.address(), httpPort)
@@ -52,11 +53,10 @@ func (b *bench) authentication() {
 	}
 	b.sampleInRounds(variants)
 	for _, v := range variants {
-		result := compare(v.rates, variants[0].rates, "requests/s")
-		b.add(row{Name: "authentication: " + v.name, Result: result})
+		b.addRates("authentication: "+v.name, v, open)
 	}
 
-	b.clientCertificates(variants[0].host)
+	b.clientCertificates(open.host)
 }
 
 // clientCertificates compares Envoy's CPU time for a TLS connection with one request. A client
@@ -96,8 +96,7 @@ func (b *bench) clientCertificates(openHost string) {
 	if _, err := post(b.ctx, newClient(protectedHost, false), url, protectedHost); err == nil {
 		must(errors.New("a client without a certificate was served"))
 	}
-	result := compare(protected, open, "µs per connection")
-	b.add(row{Name: "authentication: client certificate, CPU time", Result: result})
+	b.addRatio("authentication: client certificate, CPU time", protected, open, "µs per connection", clientCertificateBounds)
 }
 
 // regression compares a route without annotations with the same route in another build of Fairlead.
@@ -125,10 +124,9 @@ func (b *bench) regression() {
 		})
 	}
 	previous, current := variants[0], variants[1]
-	current.mustReach(0.97, previous)
+	current.compareWith(previous, previousBuildBounds)
 	b.sampleInRounds(variants)
 
 	b.addRates("throughput relative to the previous build", current, previous)
-	result := compare(current.costs, previous.costs, "µs per request")
-	b.add(row{Name: "CPU time relative to the previous build", Result: result})
+	b.addCosts("CPU time relative to the previous build", current.costs, previous.costs)
 }

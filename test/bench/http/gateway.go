@@ -52,12 +52,13 @@ func (b *bench) gateway() {
 	for i := range b.attached {
 		b.await(url, hostname(routeName(i)))
 	}
-	b.add(row{Name: fmt.Sprintf("%d HTTPRoutes: created, counted, served", b.attached), Result: fmt.Sprintf("%.1f s, %.1f s, %.1f s", created.Seconds(), counted.Seconds(), time.Since(start).Seconds())})
+	details := fmt.Sprintf("created after %.1f s, counted after %.1f s", created.Seconds(), counted.Seconds())
+	b.results.Note(fmt.Sprintf("%d HTTPRoutes: time until all are served", b.attached), "s", time.Since(start).Seconds(), details)
 	b.settle()
 	writes, _, err := b.tenant.Writes(offset)
 	must(err)
 	writes = slices.DeleteFunc(writes, func(w testkit.Write) bool { return w.Resource != "gateways/status" })
-	b.add(row{Name: fmt.Sprintf("Gateway status writes for %d HTTPRoutes", b.attached), Result: fmt.Sprint(len(writes)), Goal: "1 to 200", Missed: len(writes) == 0 || len(writes) > 200})
+	b.results.Add(fmt.Sprintf("Gateway status writes for %d HTTPRoutes", b.attached), "", float64(len(writes)), gatewayWritesBounds, "")
 
 	host := hostname("shop")
 	b.deploy("blue", 0)

@@ -11,8 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fairlead.dev/fairlead/test/bench/report"
+	"fairlead.dev/fairlead/test/bench/stats"
 	"fairlead.dev/fairlead/test/framework/noisy"
-	"fairlead.dev/fairlead/test/framework/stats"
 )
 
 const (
@@ -36,6 +37,7 @@ type attack struct {
 	holdsConnections, submitsObjects bool
 	// latencies holds the quiet tenant's 99th percentile in each round, in microseconds.
 	latencies []float64
+	bounds    report.Bounds
 }
 
 // noisy measures one tenant's latency while another attacks their shared Envoy.
@@ -59,24 +61,29 @@ func (b *bench) noisy() {
 	baseline := &attack{name: "plain requests", requests: []noisy.Request{tenant.PlainRequest()}}
 	attacks := []*attack{
 		baseline,
-		{name: "oversized objects and requests", requests: tenant.RejectedRequests(), holdsConnections: true, submitsObjects: true},
+		{
+			name:             "oversized objects and requests",
+			requests:         tenant.RejectedRequests(),
+			holdsConnections: true,
+			submitsObjects:   true,
+			bounds:           oversizedBounds,
+		},
 	}
-	for _, request := range value(tenant.ServeCostliest(b.ctx)) {
+	for i, request := range value(tenant.ServeCostliest(b.ctx)) {
 		name := "the costliest accepted rule, " + request.Description
-		attacks = append(attacks, &attack{name: name, requests: []noisy.Request{request}, holdsConnections: true})
+		attacks = append(attacks, &attack{name: name, requests: []noisy.Request{request}, holdsConnections: true, bounds: costliestRuleBounds[i]})
 	}
 
-	goal := stats.AtMost(3)
-	verdicts := func() (all []stats.Verdict) {
+	verdicts := func() (all []report.Verdict) {
 		for _, a := range attacks {
-			all = append(all, goal.JudgeRatios(a.latencies, baseline.latencies))
+			all = append(all, a.bounds.JudgeRatios(a.latencies, baseline.latencies))
 		}
 		return all
 	}
 
 	var sent, failed int
 	order := slices.Clone(attacks)
-	for stats.NeedsRound(len(baseline.latencies), b.rounds, verdicts()...) {
+	for report.NeedsRound(len(baseline.latencies), b.rounds, verdicts()...) {
 		for _, a := range order {
 			latencies, failures := b.sampleAttack(tenant, a, url, host)
 			slices.Sort(latencies)
@@ -87,19 +94,14 @@ func (b *bench) noisy() {
 		slices.Reverse(order) // This cancels a drift in the machine's speed.
 	}
 
-	b.add(row{Name: "99th percentile beside " + baseline.name, Result: fmt.Sprintf("%.0f µs", stats.Median(baseline.latencies))})
+	b.results.Note("99th percentile beside "+baseline.name, "µs", stats.Median(baseline.latencies), "")
 	for _, a := range attacks[1:] {
-		b.addRatio("99th percentile beside "+a.name, a.latencies, baseline.latencies, "µs", goal)
+		b.addRatio("99th percentile beside "+a.name, a.latencies, baseline.latencies, "µs", a.bounds)
 	}
-	b.add(row{Name: "failed requests beside a noisy tenant", Result: fmt.Sprintf("%d of %d", failed, sent), Goal: "0", Missed: failed > 0})
+	b.results.AddFailures("failed requests beside a noisy tenant", failed, sent, report.None(), "")
 
 	peak := value(noisy.PeakMemory(b.envoy.PID()))
-	b.add(row{
-		Name:   "Envoy's peak memory with a noisy tenant",
-		Result: fmt.Sprintf("%d MiB", peak>>20),
-		Goal:   fmt.Sprintf("at most %d MiB", envoyMemory>>20),
-		Missed: peak > envoyMemory,
-	})
+	b.results.Add("Envoy's peak memory with a noisy tenant", "MiB", float64(peak)/(1<<20), envoyNoisyMemoryBounds, "")
 }
 
 // sampleAttack returns the latencies of the quiet tenant's requests during an attack, and how many failed.
@@ -217,14 +219,13 @@ func (b *bench) checks() {
 	for _, v := range variants {
 		v.headers = browserHeaders
 		if v != baseline {
-			v.mustReach(0.95, baseline)
+			v.compareWith(baseline, checksBounds)
 		}
 	}
 	b.sampleInRounds(variants)
 
 	for _, v := range variants {
 		b.addRates("cost of the checks: "+v.name, v, baseline)
-		result := compare(v.costs, baseline.costs, "µs per request")
-		b.add(row{Name: "CPU time: " + v.name, Result: result})
+		b.addCosts("CPU time: "+v.name, v.costs, baseline.costs)
 	}
 }

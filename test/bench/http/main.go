@@ -1,4 +1,4 @@
-// Command bench-http measures Ingresses and Gateways: requests per second beside a handwritten Envoy
+// Command http measures Ingresses and Gateways: requests per second beside a handwritten Envoy
 // configuration, the time until a new Ingress answers beside Contour, failed requests during changes,
 // status writes, memory, and the isolation of tenants. It needs root. Run it with `make bench-http`.
 //
@@ -8,19 +8,17 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"os/signal"
-	"slices"
 	"strings"
 	"syscall"
-	"text/tabwriter"
 	"time"
 
+	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
@@ -28,12 +26,7 @@ import (
 // isolatedEnv is set once the program runs in its own network namespace.
 const isolatedEnv = "FAIRLEAD_BENCH_ISOLATED"
 
-type row struct {
-	Name   string `json:"name"`
-	Result string `json:"result"`
-	Goal   string `json:"goal,omitempty"`
-	Missed bool   `json:"missed,omitempty"`
-}
+const defaultRounds = 15
 
 type bench struct {
 	ctx context.Context
@@ -45,7 +38,7 @@ type bench struct {
 	// attached is the number of HTTPRoutes.
 	attached      int
 	loadBalancers int
-	rows          []row
+	results       report.Report
 
 	// These fields belong to the current part.
 	*fleet.Fleet
@@ -74,15 +67,16 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	b := &bench{ctx: ctx, checkout: value(testkit.ModuleRoot()), rounds: 15, routes: 3000, hosts: 5000, requests: 10_000, attached: 1000}
+	b := &bench{ctx: ctx, checkout: value(testkit.ModuleRoot()), rounds: defaultRounds, routes: 3000, hosts: 5000, requests: 10_000, attached: 1000}
 	b.loadBalancers = 10_000
 	parts := flag.String("parts", "throughput,metrics,authentication,accuracy,top,changes,scale,gateway,"+isolationParts,
 		"comma-separated parts to run; the others are https, httproute and regression")
 	isolation := flag.Bool("isolation", false, "run only the parts that measure the isolation of tenants: "+isolationParts)
-	quick := flag.Bool("quick", false, "use a tenth of the routes and requests, and fewer rounds; the results prove no goal")
+	quick := flag.Bool("quick", false, "make a trial run with a tenth of the routes and requests and fewer rounds, to which most limits do not apply")
 	flag.IntVar(&b.rounds, "rounds", b.rounds, "number of interleaved rounds for each ratio; an undecided one gets up to four times as many")
 	flag.IntVar(&b.hosts, "hosts", b.hosts, "number of hosts for the parts scale, https and httproute")
-	output := flag.String("o", "table", "output format: table or json")
+	var output report.Format
+	flag.Var(&output, "o", report.FormatUsage)
 	flag.StringVar(&b.dir, "dir", "", "new directory in which to keep the logs")
 	flag.StringVar(&b.previous, "previous", "", "an older checkout in which 'make build' has run, for the part regression")
 	flag.Parse()
@@ -93,8 +87,11 @@ func main() {
 		b.loadBalancers /= 10
 		b.rounds, b.routes, b.hosts, b.requests, b.attached = 6, b.routes/10, b.hosts/10, b.requests/10, b.attached/10
 	}
-	if err := errors.Join(b.run(strings.Split(*parts, ",")), b.print(*output)); err != nil {
-		fmt.Fprintln(os.Stderr, "bench-http:", err)
+	b.results = report.Report{IsTrial: *quick || b.rounds < defaultRounds || report.IsAnyFlagSet("hosts"), Progress: os.Stderr}
+
+	runErr := b.run(strings.Split(*parts, ","))
+	if err := errors.Join(runErr, b.results.Print(os.Stdout, output, nil), b.results.Err()); err != nil {
+		fmt.Fprintln(os.Stderr, "bench/http:", err)
 		os.Exit(1)
 	}
 }
@@ -106,7 +103,7 @@ func isolate() int {
 	c.Env, c.Stdout, c.Stderr = append(os.Environ(), isolatedEnv+"=1"), os.Stdout, os.Stderr
 	c.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGTERM}
 	if err := c.Run(); c.ProcessState == nil {
-		fmt.Fprintf(os.Stderr, "bench-http: failed to create a network namespace: %v; run as root\n", err)
+		fmt.Fprintf(os.Stderr, "bench/http: failed to create a network namespace: %v; run as root\n", err)
 		return 1
 	}
 	return c.ProcessState.ExitCode()
@@ -154,30 +151,4 @@ func (b *bench) run(parts []string) (err error) {
 
 func progress(format string, args ...any) {
 	fmt.Fprintln(os.Stderr, time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
-}
-
-func (b *bench) add(r row) {
-	fmt.Fprintf(os.Stderr, "%s: %s\n", r.Name, r.Result)
-	b.rows = append(b.rows, r)
-}
-
-func (b *bench) print(format string) (err error) {
-	if format == "json" {
-		err = json.NewEncoder(os.Stdout).Encode(b.rows)
-	} else {
-		w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(w, "\tMEASUREMENT\tRESULT\tGOAL")
-		for _, r := range b.rows {
-			verdict := ""
-			if r.Missed {
-				verdict = "MISSED"
-			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", verdict, r.Name, r.Result, r.Goal)
-		}
-		err = w.Flush()
-	}
-	if slices.ContainsFunc(b.rows, func(r row) bool { return r.Missed }) {
-		return errors.New("a goal was missed")
-	}
-	return err
 }

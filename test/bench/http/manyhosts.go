@@ -17,7 +17,8 @@ import (
 	"syscall"
 	"time"
 
-	"fairlead.dev/fairlead/test/framework/stats"
+	"fairlead.dev/fairlead/test/bench/report"
+	"fairlead.dev/fairlead/test/bench/stats"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -66,10 +67,9 @@ func (b *bench) https() {
 		held = append(held, conn)
 	}
 
-	growth := stats.AtMost(2)
 	var few, many []float64
 	var closed int
-	for stats.NeedsRound(len(many), min(b.rounds, changeRounds), growth.JudgeRatios(many, few)) {
+	for report.NeedsRound(len(many), min(b.rounds, changeRounds), httpsGrowthBounds.JudgeRatios(many, few)) {
 		round := len(many)
 		b.settle()
 		few = append(few, small.timeHTTPSHost(smallAddress, fewHosts+round, small.addHTTPSHost))
@@ -78,26 +78,21 @@ func (b *bench) https() {
 		progress("round %d: %.0f ms among %d, %.0f ms among %d", round+1, few[round], fewHosts, many[round], b.hosts)
 	}
 
-	b.addRatio(fmt.Sprintf("new HTTPS host among %d, relative to %d", b.hosts, fewHosts), many, few, "ms", growth)
-	b.add(row{
-		Name:   "failed requests on open connections to other hosts",
-		Result: fmt.Sprintf("%d of %d", closed, len(held)*len(many)),
-		Goal:   "0",
-		Missed: closed > 0,
-	})
+	b.addRatio(fmt.Sprintf("new HTTPS host among %d, relative to %d", b.hosts, fewHosts), many, few, "ms", httpsGrowthBounds)
+	b.results.AddFailures("failed requests on open connections to other hosts", closed, len(held)*len(many), report.None(), "")
 
 	control := value(dialHost(b.ctx, smallAddress, hostname(routeName(0))))
 	defer control.Close()
 	small.stop()
 	closed = countClosed([]*tls.Conn{control})
-	b.add(row{Name: "control: the same after Envoy is killed", Result: fmt.Sprintf("%d of 1", closed), Goal: "some", Missed: closed == 0})
+	b.results.AddFailures("control: the same after Envoy is killed", closed, 1, report.Control(1), "")
 
 	b.compareHTTPSWithContour(address, b.hosts+len(many))
 
 	for i := range b.hosts {
 		b.awaitHTTPS(address, i) // Envoy completes a cluster on its first request.
 	}
-	b.addMemory("Envoy with HTTPS", b.envoy, 400, "MiB", 1<<20)
+	b.addMemory("Envoy with HTTPS", b.envoy, envoyHTTPSMemoryBounds, "MiB", 1<<20)
 }
 
 // compareHTTPSWithContour adds hosts from the number first on. Contour is paused until Fairlead serves each
@@ -106,9 +101,9 @@ func (b *bench) compareHTTPSWithContour(address string, first int) {
 	contour := b.startContourForIngresses()
 	resume := func(int) error { return syscall.Kill(contour.PID(), syscall.SIGCONT) }
 
-	goal := stats.AtMost(0.25)
+	bounds := httpsToContourBounds
 	var own, theirs []float64
-	for stats.NeedsRound(len(own), min(b.rounds, changeRounds), goal.JudgeRatios(own, theirs)) {
+	for report.NeedsRound(len(own), min(b.rounds, changeRounds), bounds.JudgeRatios(own, theirs)) {
 		round := len(own)
 		b.settle()
 		must(syscall.Kill(contour.PID(), syscall.SIGSTOP))
@@ -116,11 +111,12 @@ func (b *bench) compareHTTPSWithContour(address string, first int) {
 		theirs = append(theirs, b.timeHTTPSHost(contourTLSAddress, first+round, resume))
 		progress("round %d: %.0f ms, Contour %.0f ms", round+1, own[round], theirs[round])
 
-		if len(own) >= clearRounds && stats.AtMost(goal.Bound/2).JudgeRatios(own, theirs) == stats.Met {
+		ratio := stats.IntervalOf(stats.Ratios(own, theirs))
+		if len(own) >= clearRounds && ratio.High <= min(bounds.Goal/2, bounds.Limit) {
 			break
 		}
 	}
-	b.addRatio(fmt.Sprintf("new HTTPS host among %d, relative to Contour", b.hosts), own, theirs, "ms", goal)
+	b.addRatio(fmt.Sprintf("new HTTPS host among %d, relative to Contour", b.hosts), own, theirs, "ms", bounds)
 }
 
 // addHTTPSHosts returns the address that serves them.
@@ -266,16 +262,15 @@ func (b *bench) httpRoute() {
 	smallURL := small.addHTTPRoutes()
 	url := b.addHTTPRoutes()
 
-	growth := stats.AtMost(2)
 	var few, many []float64
-	for stats.NeedsRound(len(many), min(b.rounds, changeRounds), growth.JudgeRatios(many, few)) {
+	for report.NeedsRound(len(many), min(b.rounds, changeRounds), httpRouteGrowthBounds.JudgeRatios(many, few)) {
 		round := len(many)
 		b.settle()
 		few = append(few, small.timePathChange(smallURL, round))
 		many = append(many, b.timePathChange(url, round))
 		progress("round %d: %.0f ms among %d, %.0f ms among %d", round+1, few[round], fewHosts, many[round], b.hosts)
 	}
-	b.addRatio(fmt.Sprintf("HTTPRoute change among %d, relative to %d", b.hosts, fewHosts), many, few, "ms", growth)
+	b.addRatio(fmt.Sprintf("HTTPRoute change among %d, relative to %d", b.hosts, fewHosts), many, few, "ms", httpRouteGrowthBounds)
 }
 
 // addHTTPRoutes returns the URL that serves them.

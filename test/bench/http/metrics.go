@@ -62,11 +62,10 @@ func (b *bench) metricsThroughput(without, with *meteredEnvoy) {
 		}
 	})
 
-	with.mustReach(0.95, &without.variant)
+	with.compareWith(&without.variant, metricsRateBounds)
 	b.sampleInRounds([]*variant{&without.variant, &with.variant})
 	b.addRates("metrics: throughput relative to none", &with.variant, &without.variant)
-	result := compare(with.costs, without.costs, "µs per request")
-	b.add(row{Name: "metrics: CPU time relative to none", Result: result})
+	b.addCosts("metrics: CPU time relative to none", with.costs, without.costs)
 }
 
 func (b *bench) metricsMemory(without, with *meteredEnvoy) {
@@ -93,8 +92,8 @@ func (b *bench) metricsMemory(without, with *meteredEnvoy) {
 	})
 
 	kB := (with.heapBytes() - without.heapBytes()) / float64(routes) / 1000
-	b.add(row{Name: "metrics: memory per route with a TLS host", Result: fmt.Sprintf("%.1f kB", kB), Goal: "at most 20 kB", Missed: kB > 20})
-	b.add(row{Name: fmt.Sprintf("metrics: Envoy's CPU time to read %d active routes", routes), Result: readTime.Round(time.Millisecond).String()})
+	b.results.Add("metrics: memory per route with a TLS host", "kB", kB, metricsMemoryBounds, "")
+	b.results.Note(fmt.Sprintf("metrics: Envoy's CPU time to read %d active routes", routes), "ms", 1000*readTime.Seconds(), "")
 }
 
 func countLatencies(samples []telemetry.Sample) (n int) {

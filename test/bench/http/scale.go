@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/fleet"
-	"fairlead.dev/fairlead/test/framework/stats"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"golang.org/x/sync/errgroup"
 	v1 "k8s.io/api/core/v1"
@@ -47,14 +47,12 @@ func (b *bench) scale() {
 			b.await(url, hostname(routeName(i)))
 		})
 	}
-	goal := stats.AtMost(1)
-	for stats.NeedsRound(len(own), b.rounds, goal.JudgeRatios(own, theirs)) {
+	for report.NeedsRound(len(own), b.rounds, ingressToContourBounds.JudgeRatios(own, theirs)) {
 		i := b.routes + len(own)
 		own = append(own, measure(b.addIngress, url, i))
 		theirs = append(theirs, measure(b.addHTTPProxy, contourURL, i))
 	}
-	b.add(row{Name: fmt.Sprintf("new HTTPProxy answers, %d routes: Contour", b.routes), Result: fmt.Sprintf("%.0f ms", stats.IntervalOf(theirs).Median)})
-	b.addRatio(fmt.Sprintf("new Ingress answers, %d routes: Fairlead", b.routes), own, theirs, "ms", goal)
+	b.addRatio(fmt.Sprintf("new Ingress answers, %d routes, relative to an HTTPProxy of Contour", b.routes), own, theirs, "ms", ingressToContourBounds)
 	for _, p := range contour {
 		must(p.Kill())
 	}
@@ -63,8 +61,8 @@ func (b *bench) scale() {
 	for i := range b.hosts {
 		b.await(url, hostname(routeName(i))) // Envoy completes a cluster on its first request.
 	}
-	b.addMemory("Envoy", b.envoy, 350, "MiB", 1<<20)
-	b.addMemory("fairlead proxy", b.Proxies[0].Process, 300, "MB", 1e6)
+	b.addMemory("Envoy", b.envoy, envoyHTTPMemoryBounds, "MiB", 1<<20)
+	b.addMemory("fairlead proxy", b.Proxies[0].Process, proxyMemoryBounds, "MB", 1e6)
 }
 
 // settle waits until the previous change is complete: the processes that handle routes have used at
@@ -84,15 +82,13 @@ func (b *bench) settle() {
 	})
 }
 
-func (b *bench) addMemory(name string, p *testkit.Process, goal float64, unit string, bytes float64) {
+func (b *bench) addMemory(name string, p *testkit.Process, bounds report.Bounds, unit string, bytes float64) {
 	status := value(os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID())))
 	field := func(name string) float64 {
 		return value(strconv.ParseFloat(string(regexp.MustCompile(name + `:\s+(\d+) kB`).FindSubmatch(status)[1]), 64)) * 1024 / bytes
 	}
-	b.add(row{
-		Name: fmt.Sprintf("resident memory, %d hosts: %s", b.hosts, name), Result: fmt.Sprintf("%.0f %s (peak %.0f)", field("VmRSS"), unit, field("VmHWM")),
-		Goal: fmt.Sprintf("at most %g %s", goal, unit), Missed: field("VmRSS") > goal,
-	})
+	title := fmt.Sprintf("resident memory, %d hosts: %s", b.hosts, name)
+	b.results.Add(title, unit, field("VmRSS"), bounds, fmt.Sprintf("peak %.0f", field("VmHWM")))
 }
 
 // raiseRouteMemory makes room for all hosts in one tenant. They need more than the default quota.

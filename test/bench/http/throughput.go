@@ -8,7 +8,8 @@ import (
 	"strconv"
 	"strings"
 
-	"fairlead.dev/fairlead/test/framework/stats"
+	"fairlead.dev/fairlead/test/bench/report"
+	"fairlead.dev/fairlead/test/bench/stats"
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
@@ -83,40 +84,41 @@ type variant struct {
 	// rates holds requests per second. costs holds Envoy's CPU time per request in microseconds, which
 	// other load on the machine affects less.
 	rates, costs []float64
-	// If baseline is set, goal applies to the ratio of the rates.
+	// If baseline is set, bounds applies to the ratio of the rates.
 	baseline *variant
-	goal     stats.Goal
+	bounds   report.Bounds
 }
 
-func (v *variant) mustReach(ratio float64, baseline *variant) {
+func (v *variant) compareWith(baseline *variant, bounds report.Bounds) {
 	v.baseline = baseline
-	v.goal = stats.AtLeast(ratio)
+	v.bounds = bounds
 }
 
-func verdictsOf(variants []*variant) (verdicts []stats.Verdict) {
+func verdictsOf(variants []*variant) (verdicts []report.Verdict) {
 	for _, v := range variants {
 		if v.baseline != nil {
-			verdicts = append(verdicts, v.goal.JudgeRatios(v.rates, v.baseline.rates))
+			verdicts = append(verdicts, v.bounds.JudgeRatios(v.rates, v.baseline.rates))
 		}
 	}
 	return verdicts
 }
 
-// withGoals returns the variants that have a goal, and their baselines.
-func withGoals(variants []*variant) []*variant {
+// withBounds returns the variants that have bounds, and their baselines.
+func withBounds(variants []*variant) []*variant {
 	return slices.DeleteFunc(slices.Clone(variants), func(v *variant) bool {
 		isBaseline := slices.ContainsFunc(variants, func(other *variant) bool { return other.baseline == v })
 		return v.baseline == nil && !isBaseline
 	})
 }
 
-// addRates reports the requests per second of v, with its goal if it has one.
+// addRates reports the requests per second of v, with its bounds if it has any.
 func (b *bench) addRates(name string, v, baseline *variant) {
-	if v.baseline == nil {
-		b.add(row{Name: name, Result: compare(v.rates, baseline.rates, "requests/s")})
-		return
-	}
-	b.addRatio(name, v.rates, baseline.rates, "requests/s", v.goal)
+	b.addRatio(name, v.rates, baseline.rates, "requests/s", v.bounds)
+}
+
+// addCosts reports Envoy's CPU time per request.
+func (b *bench) addCosts(name string, costs, baseline []float64) {
+	b.addRatio(name, costs, baseline, "µs per request", report.Bounds{})
 }
 
 // sample sends requests on 32 keep-alive connections for one second.
@@ -144,10 +146,10 @@ func (b *bench) sampleInRounds(variants []*variant) {
 		b.sample(&variant{url: v.url, host: v.host, headers: v.headers, envoy: v.envoy})
 	}
 	order := slices.Clone(variants)
-	for round := 0; stats.NeedsRound(round, b.rounds, verdictsOf(variants)...); round++ {
+	for round := 0; report.NeedsRound(round, b.rounds, verdictsOf(variants)...); round++ {
 		progress("round %d", round+1)
 		if round == b.rounds {
-			order = withGoals(order)
+			order = withBounds(order)
 		}
 		for _, v := range order {
 			b.sample(v)
@@ -176,45 +178,39 @@ func (b *bench) throughput() {
 	baseline := b.startHandwritten("Envoy by hand", handwritten, 9001, "", host)
 	own := &variant{name: "Fairlead with Envoy", url: proxy(0), envoy: b.envoy}
 	equipped := b.startHandwritten("Envoy by hand, with the same features", withFeatures(handwritten), 9003, "", host)
-	variants := []*variant{
-		equipped,
-		b.startHandwritten("Envoy by hand, with its default access log", handwritten, 9002, defaultAccessLog, host), baseline, own,
-		{name: "Fairlead with Envoy, shared TLS listener", url: fmt.Sprintf("https://%s:%d/", host, httpsPort), envoy: b.envoy},
-		{name: "Fairlead with builtin", url: proxy(1)},
-		{name: "Fairlead with nginx", url: proxy(2)},
-	}
+	logging := b.startHandwritten("Envoy by hand, with its default access log", handwritten, 9002, defaultAccessLog, host)
+	sharedTLS := &variant{name: "Fairlead with Envoy, shared TLS listener", url: fmt.Sprintf("https://%s:%d/", host, httpsPort), envoy: b.envoy}
+	builtin := &variant{name: "Fairlead with builtin", url: proxy(1)}
+	nginx := &variant{name: "Fairlead with nginx", url: proxy(2)}
+	variants := []*variant{equipped, logging, baseline, own, sharedTLS, builtin, nginx}
 	b.resolve(host, address.String())
 	for _, v := range variants {
 		v.host = host
 	}
-	own.mustReach(0.95, equipped)
+	own.compareWith(equipped, sameFeaturesBounds)
 	b.sampleInRounds(variants)
 	b.addRates("throughput: Fairlead relative to "+equipped.name, own, equipped)
-	b.add(row{Name: "CPU time: Fairlead relative to " + equipped.name, Result: compare(own.costs, equipped.costs, "µs per request")})
+	b.addCosts("CPU time: Fairlead relative to "+equipped.name, own.costs, equipped.costs)
 
+	bounds := map[*variant]report.Bounds{
+		own:       envoyRateBounds,
+		sharedTLS: sharedTLSRateBounds,
+		builtin:   builtinRateBounds,
+		nginx:     nginxRateBounds,
+	}
 	slices.SortFunc(variants, func(a, b *variant) int { return cmp.Compare(a.name, b.name) })
 	for _, v := range variants {
-		b.add(row{Name: "throughput: " + v.name, Result: compare(v.rates[:b.rounds], baseline.rates, "requests/s")})
+		b.addRatio("throughput: "+v.name, v.rates[:b.rounds], baseline.rates, "requests/s", bounds[v])
 		if v.envoy != nil {
-			result := compare(v.costs[:b.rounds], baseline.costs, "µs per request")
-			b.add(row{Name: "CPU time: " + v.name, Result: result})
+			b.addCosts("CPU time: "+v.name, v.costs[:b.rounds], baseline.costs)
 		}
 	}
 }
 
-// compare describes the median of values, and of their ratios to a baseline from the same rounds.
-func compare(values, baseline []float64, unit string) string {
-	x := stats.IntervalOf(stats.Ratios(values, baseline))
-	return fmt.Sprintf("%.0f %s; ratio %.2f (%.2f to %.2f)", stats.IntervalOf(values).Median, unit, x.Median, x.Low, x.High)
-}
-
-func (b *bench) addRatio(name string, values, baseline []float64, unit string, goal stats.Goal) {
-	result := compare(values, baseline, unit)
-	verdict := goal.JudgeRatios(values, baseline)
-	if verdict == stats.Undecided {
-		result += fmt.Sprintf("; undecided after %d rounds", len(values))
-	}
-	b.add(row{Name: name, Result: result, Goal: "ratio " + goal.String(), Missed: verdict != stats.Met})
+// addRatio reports the ratios of values to a baseline from the same rounds.
+func (b *bench) addRatio(name string, values, baseline []float64, unit string, bounds report.Bounds) {
+	details := fmt.Sprintf("%.0f against %.0f %s", stats.IntervalOf(values).Median, stats.IntervalOf(baseline).Median, unit)
+	b.results.AddRatio(name, stats.IntervalOf(stats.Ratios(values, baseline)), bounds, details)
 }
 
 // resolve adds host to /etc/hosts in this program's mount namespace. wrk takes the TLS server name

@@ -18,8 +18,8 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/telemetry"
+	"fairlead.dev/fairlead/test/bench/stats"
 	"fairlead.dev/fairlead/test/framework/fleet"
-	"fairlead.dev/fairlead/test/framework/stats"
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -70,12 +70,9 @@ func (b *bench) accuracy() {
 
 	for _, target := range targets {
 		counted := b.settledSum(target.metric) - target.before
-		b.add(row{
-			Name:   "accuracy: " + target.name + " across a proxy restart",
-			Result: fmt.Sprintf("the agent counted %.0f of %.0f", counted, target.answered),
-			Goal:   "within 1%",
-			Missed: target.answered == 0 || math.Abs(counted-target.answered) > 0.01*target.answered,
-		})
+		deviation := 100 * math.Abs(counted/target.answered-1)
+		details := fmt.Sprintf("the agent counted %.0f of %.0f", counted, target.answered)
+		b.results.Add("accuracy: error in "+target.name+" across a proxy restart", "%", deviation, countErrorPercentBounds, details)
 	}
 }
 
@@ -132,12 +129,9 @@ func (b *bench) top() {
 		waitFor(func(s telemetry.Snapshot) bool { return slices.ContainsFunc(s.Objects, busy) })
 		delays = append(delays, time.Since(started).Seconds())
 	}
-	b.add(row{
-		Name:   fmt.Sprintf("top: time to show a change among %d load balancers", len(urls)),
-		Result: fmt.Sprintf("median %.1f s, slowest of %d %.1f s", stats.IntervalOf(delays).Median, len(delays), slices.Max(delays)),
-		Goal:   "at most 3 s",
-		Missed: slices.Max(delays) > 3,
-	})
+	name := fmt.Sprintf("top: longest time to show a change among %d load balancers", len(urls))
+	details := fmt.Sprintf("median of %d changes: %.1f s", len(delays), stats.IntervalOf(delays).Median)
+	b.results.Add(name, "s", slices.Max(delays), topSecondsBounds, details)
 }
 
 func loadBalancerName(i int) string { return fmt.Sprint("web-", i) }

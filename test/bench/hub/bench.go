@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"golang.org/x/time/rate"
@@ -30,11 +32,6 @@ const (
 	otherClass = "example.com/other"
 	// waitTimeout keeps a broken run from hanging. It is not a performance bound.
 	waitTimeout = 3 * time.Minute
-	// maxWritesPerChange bounds the API writes caused by a single change of a node or Service.
-	maxWritesPerChange = 10
-	// maxBurstCPUPercent limits Fairlead's share of the CPU time used when many Services are created
-	// at once.
-	maxBurstCPUPercent = 25
 	// realTenantAddresses is the part of the address range that simulated tenants do not use.
 	realTenantAddresses = 1024
 )
@@ -55,12 +52,13 @@ type bench struct {
 	occasionally rate.Sometimes
 	// auditEnd is how far the audit logs have been read.
 	auditEnd offsets
-	results  []result
+	results  report.Report
 	samples  []fleetSample
 }
 
 func newBench(ctx context.Context, f *fleet.Fleet, o options) (*bench, error) {
 	b := &bench{Fleet: f, options: o, tenant: f.Tenants[0], started: time.Now()}
+	b.results = report.Report{IsTrial: o.isTrial(), Progress: os.Stderr}
 	b.occasionally.Interval = progressInterval
 	b.auditEnd = make(offsets, len(b.controlPlanes()))
 

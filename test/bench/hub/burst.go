@@ -64,22 +64,22 @@ func (b *bench) measureBurst(ctx context.Context, clients int) error {
 		return err
 	}
 	baseline := (before + after) / 2
-	b.add(name+": time until all are reachable through every proxy", "s", s.reachable.Sub(start).Seconds(), 0, "")
-	b.add(name+": time until reachable, relative to the baseline", "times", s.reachable.Sub(start).Seconds()/baseline.Seconds(), 0,
+	b.results.Note(name+": time until all are reachable through every proxy", "s", s.reachable.Sub(start).Seconds(), "")
+	b.results.Note(name+": time until reachable, relative to the baseline", "times", s.reachable.Sub(start).Seconds()/baseline.Seconds(),
 		fmt.Sprintf("baseline: creating %d Services that Fairlead ignores took %.2f s before and %.2f s after the burst", n, before.Seconds(), after.Seconds()))
-	b.add(name+": time until all are created", "s", s.created.Sub(start).Seconds(), 0, "")
-	b.add(name+": time until all have an address in their status", "s", s.published.Sub(start).Seconds(), 0, "")
-	b.add(name+": failed requests after the address was published", "", float64(s.failed), 0, "one request per Service and proxy")
-	b.add(name+": API writes per Service", "", float64(counted.total())/float64(n), 9, counted.formatPer(n))
-	b.add(name+": CPU time until all are reachable", "s", cpuAnswered.total().Seconds(), 0, cpuAnswered.String())
-	b.add(name+": CPU time until all have an address", "s", cpuBurst.total().Seconds(), 0,
+	b.results.Note(name+": time until all are created", "s", s.created.Sub(start).Seconds(), "")
+	b.results.Note(name+": time until all have an address in their status", "s", s.published.Sub(start).Seconds(), "")
+	b.results.Note(name+": failed requests after the address was published", "", float64(s.failed), "one request per Service and proxy")
+	b.results.Add(name+": API writes per Service", "", float64(counted.total())/float64(n), burstWritesBounds, counted.formatPer(n))
+	b.results.Note(name+": CPU time until all are reachable", "s", cpuAnswered.total().Seconds(), cpuAnswered.String())
+	b.results.Note(name+": CPU time until all have an address", "s", cpuBurst.total().Seconds(),
 		fmt.Sprintf("out of %.2f s available on %d CPUs: %s", s.published.Sub(start).Seconds()*float64(runtime.NumCPU()), runtime.NumCPU(), cpuBurst))
-	b.add(name+": mean CPU time of the baseline", "s", (cpuBefore.total()+cpuAfter.total()).Seconds()/2, 0, cpuAfter.String())
+	b.results.Note(name+": mean CPU time of the baseline", "s", (cpuBefore.total()+cpuAfter.total()).Seconds()/2, cpuAfter.String())
 	own := cpuTimes{}
 	for _, p := range b.fairleadProcesses() {
 		own[p.Name()] = cpuBurst[p.Name()]
 	}
-	b.add(name+": Fairlead's share of the CPU time", "%", 100*own.total().Seconds()/cpuBurst.total().Seconds(), maxBurstCPUPercent,
+	b.results.Add(name+": Fairlead's share of the CPU time", "%", 100*own.total().Seconds()/cpuBurst.total().Seconds(), burstCPUPercentBounds,
 		fmt.Sprintf("out of %.2f s used until all Services have an address: %s", cpuBurst.total().Seconds(), own))
 	return nil
 }

@@ -26,8 +26,6 @@ const (
 	slowThreshold = 500 * time.Millisecond
 	// Failover is considered complete once no request has hit the failed node for quietPeriod.
 	quietPeriod = 4 * time.Second
-	// maxFailoverTime bounds how long a dead node gets new connections with the default settings.
-	maxFailoverTime = 2 * time.Second
 )
 
 // checkFailoverPrerequisites returns an error if measureFailovers cannot run on this machine.
@@ -120,7 +118,8 @@ func (b *bench) measureFailover(ctx context.Context, plane string) (err error) {
 	if hits.lastTime().Before(failedAt) {
 		return errors.New("invalid measurement: no request hit the failed node")
 	}
-	b.add("node failure ("+plane+"): time until the node gets no new connections", "s", hits.lastTime().Sub(failedAt).Seconds(), maxFailoverTime.Seconds(), fmt.Sprintf("%d requests hit the node", hits.count))
+	b.results.Add("node failure ("+plane+"): time until the node gets no new connections", "s", hits.lastTime().Sub(failedAt).Seconds(),
+		deadNodeSecondsBounds, fmt.Sprintf("%d requests hit the node", hits.count))
 	return nil
 }
 

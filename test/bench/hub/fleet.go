@@ -8,23 +8,16 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/bench/report"
+	"fairlead.dev/fairlead/test/bench/stats"
 	"fairlead.dev/fairlead/test/framework/fleet"
-	"fairlead.dev/fairlead/test/framework/stats"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Bounds of the -fleet benchmark.
-const (
-	// goalLoadBalancers is the size to which results are extrapolated.
-	goalLoadBalancers = 100_000
-	maxManagerMemory  = 1 << 30 // bytes, with goalLoadBalancers
-	// maxLatencyGrowth limits the time until a new Service answers, as a multiple of that in a small hub.
-	maxLatencyGrowth = 2
-	// maxProxyMemoryGrowth allows for garbage collection while other pools double the hub's size.
-	maxProxyMemoryGrowth = 1.15
-)
+// goalLoadBalancers is the size to which results are extrapolated.
+const goalLoadBalancers = 100_000
 
 // fleetPlan describes how the fleet grows. The first pool gets half of the LoadBalancers, and is
 // measured alone. The other pools then join, and grow in three steps.
@@ -114,6 +107,7 @@ func (b *bench) measureFleet(ctx context.Context) error {
 	} {
 		b.progress("%s", step.description)
 		err := step.do(ctx)
+		b.saveProgress()
 		if err == nil {
 			continue
 		}
@@ -149,7 +143,7 @@ func (f *fleetBench) measureFirstPool(ctx context.Context) (err error) {
 		return err
 	}
 
-	f.add(fmt.Sprintf("proxy memory, %d LoadBalancers in its pool", size), "MB", f.alone.ProxyMemory, maxProxyMemory>>20,
+	f.results.Add(fmt.Sprintf("proxy memory, %d LoadBalancers in its pool", size), "MB", f.alone.ProxyMemory, firstPoolMemoryBounds,
 		fmt.Sprintf("resident set size, of which %.0f MB map the executable", f.alone.ProxyExecutable))
 	return nil
 }
@@ -205,16 +199,16 @@ func (f *fleetBench) growOtherPools(ctx context.Context) (samples []fleetSample,
 
 func (f *fleetBench) reportLargest(last fleetSample) {
 	size := last.LoadBalancers
-	f.add(fmt.Sprintf("fleet of %d tenants in %d pools: programmed LoadBalancers", last.Tenants, last.Pools), "", float64(size), 0, "")
+	f.results.Note(fmt.Sprintf("fleet of %d tenants in %d pools: programmed LoadBalancers", last.Tenants, last.Pools), "", float64(size), "")
 
 	name := fmt.Sprintf("new Service, %d LoadBalancers: time until it answers, relative to %d", size, f.small.LoadBalancers)
 	details := fmt.Sprintf("%.1f against %.1f ms; the tenant's API server alone took %.1f against %.1f ms",
 		last.NewService.Median, f.small.NewService.Median, last.Baseline.Median, f.small.Baseline.Median)
-	f.record(ratioResult(name, f.latencyGrowth(last.NewService), maxLatencyGrowth, details))
+	f.results.AddRatio(name, f.latencyGrowth(last.NewService), latencyGrowthBounds, details)
 
-	f.add(fmt.Sprintf("proxy memory, %d more LoadBalancers in other pools", size-f.alone.LoadBalancers), "MB", last.ProxyMemory,
-		min(maxProxyMemory>>20, maxProxyMemoryGrowth*f.alone.ProxyMemory), fmt.Sprintf("%.0f MB without them", f.alone.ProxyMemory))
-	f.add(fmt.Sprintf("manager memory, %d LoadBalancers", size), "MB", last.ManagerMemory, 0, "resident set size")
+	f.results.Add(fmt.Sprintf("proxy memory, %d more LoadBalancers in other pools", size-f.alone.LoadBalancers), "MB", last.ProxyMemory,
+		fleetProxyMemoryBounds(f.alone.ProxyMemory), fmt.Sprintf("%.0f MB without them", f.alone.ProxyMemory))
+	f.results.Add(fmt.Sprintf("manager memory, %d LoadBalancers", size), "MB", last.ManagerMemory, fleetManagerMemoryBounds, "resident set size")
 }
 
 // latencyGrowth divides a latency by that in the small hub. One hub cannot alternate between two sizes,
@@ -234,21 +228,17 @@ func (f *fleetBench) needsSample(latencies []float64) bool {
 	if f.created < f.plan.loadBalancers || f.isOutOfTime() {
 		return len(latencies) < f.plan.samples
 	}
-	verdict := stats.AtMost(maxLatencyGrowth).Judge(f.latencyGrowth(stats.IntervalOf(latencies)))
-	return stats.NeedsRound(len(latencies), f.plan.samples, verdict)
+	verdict := latencyGrowthBounds.Judge(f.latencyGrowth(stats.IntervalOf(latencies)))
+	return report.NeedsRound(len(latencies), f.plan.samples, verdict)
 }
 
 func (f *fleetBench) reportExtrapolations(samples []fleetSample) {
 	latency := extrapolate(samples, func(s fleetSample) float64 { return s.NewService.Median })
-	f.add(fmt.Sprintf("new Service, extrapolated to %d LoadBalancers", goalLoadBalancers), "ms", latency, 0,
-		"has no bound, because extrapolation multiplies the noise of the medians")
+	f.results.Note(fmt.Sprintf("new Service, extrapolated to %d LoadBalancers", goalLoadBalancers), "ms", latency,
+		"has no limit, because extrapolation multiplies the noise of the medians")
 
 	memory := extrapolate(samples, func(s fleetSample) float64 { return s.ManagerMemory })
-	bound := float64(maxManagerMemory >> 20)
-	if f.options.quick {
-		bound = 0 // The sizes are too close together.
-	}
-	f.add(fmt.Sprintf("manager memory, extrapolated to %d LoadBalancers", goalLoadBalancers), "MB", memory, bound,
+	f.results.Add(fmt.Sprintf("manager memory, extrapolated to %d LoadBalancers", goalLoadBalancers), "MB", memory, extrapolatedMemoryBounds,
 		fmt.Sprintf("least squares over %d sizes from %d to %d", len(samples), samples[0].LoadBalancers, f.created))
 }
 
@@ -344,9 +334,9 @@ func (f *fleetBench) measureIdleFleet(ctx context.Context) error {
 	}
 
 	name := fmt.Sprintf("idle, %d tenants: ", len(f.tenants))
-	f.add(name+"requests of an agent per minute", "", float64(requests)/float64(len(f.tenants))/period.Minutes(), 0, "")
-	f.add(name+"CPU usage of the manager", "cores", used[f.Manager.Name].Seconds()/period.Seconds(), 0, "")
-	f.add(name+"CPU usage of the hub's API server", "cores", used[f.Hub.APIServer().Name()].Seconds()/period.Seconds(), 0,
+	f.results.Note(name+"requests of an agent per minute", "", float64(requests)/float64(len(f.tenants))/period.Minutes(), "")
+	f.results.Note(name+"CPU usage of the manager", "cores", used[f.Manager.Name].Seconds()/period.Seconds(), "")
+	f.results.Note(name+"CPU usage of the hub's API server", "cores", used[f.Hub.APIServer().Name()].Seconds()/period.Seconds(),
 		fmt.Sprintf("CPU seconds in %s: %s", period, used))
 	return nil
 }

@@ -38,10 +38,10 @@ func (h *tenantSimulator) measureFlood(ctx context.Context) error {
 	if accepted == 0 {
 		return fmt.Errorf("invalid measurement: the hub accepted no writes from the flooding tenant")
 	}
-	h.add(fmt.Sprintf("new Service during another tenant's write flood, %d LoadBalancers: time until reachable, median of %d", h.options.loadBalancers, floodSamples), "ms",
-		milliseconds(flooded), 0, fmt.Sprintf("without the flood: %.1f ms, %s; with the flood: %s; %d clients sent %.0f updates per second",
+	h.results.Note(fmt.Sprintf("new Service during another tenant's write flood, %d LoadBalancers: time until reachable, median of %d", h.options.loadBalancers, floodSamples), "ms",
+		milliseconds(flooded), fmt.Sprintf("without the flood: %.1f ms, %s; with the flood: %s; %d clients sent %.0f updates per second",
 			milliseconds(baseline), baselineSteps, floodedSteps, concurrency, float64(accepted)/time.Since(start).Seconds()))
-	h.add("new Service during a flood: ratio to no flood", "times", flooded.Seconds()/baseline.Seconds(), 0, "")
+	h.results.Note("new Service during a flood: ratio to no flood", "times", flooded.Seconds()/baseline.Seconds(), "")
 	return nil
 }
 

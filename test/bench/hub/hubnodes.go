@@ -13,8 +13,9 @@ import (
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/placement"
+	"fairlead.dev/fairlead/test/bench/report"
+	"fairlead.dev/fairlead/test/bench/stats"
 	"fairlead.dev/fairlead/test/framework/lan"
-	"fairlead.dev/fairlead/test/framework/stats"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
@@ -26,7 +27,6 @@ import (
 
 const (
 	hubNodeRounds = 10
-	hubNodeBound  = 2
 	// hubNodeSettleTime covers the status updates that follow a change.
 	hubNodeSettleTime = 3 * time.Second
 	hubNodeIdleTime   = 10 * time.Second
@@ -71,11 +71,13 @@ func measureHubNodes(ctx context.Context, o options) error {
 		}
 	}
 
-	goal := stats.AtMost(hubNodeBound)
-	verdicts := func() []stats.Verdict {
-		return []stats.Verdict{goal.JudgeRatios(large.writes, small.writes), goal.JudgeRatios(large.idleCPU, small.idleCPU)}
+	verdicts := func() []report.Verdict {
+		return []report.Verdict{
+			hubNodeWritesBounds.JudgeRatios(large.writes, small.writes),
+			hubNodeCPUBounds.JudgeRatios(large.idleCPU, small.idleCPU),
+		}
 	}
-	for round := 0; stats.NeedsRound(round, hubNodeRounds, verdicts()...); round++ {
+	for round := 0; report.NeedsRound(round, hubNodeRounds, verdicts()...); round++ {
 		logf("measuring both hubs, round %d of at least %d", round+1, hubNodeRounds)
 		if err := measureHubRound(ctx, hubs, fmt.Sprint("web-", round)); err != nil {
 			return err
@@ -86,16 +88,16 @@ func measureHubNodes(ctx context.Context, o options) error {
 	}
 
 	b := &bench{options: o}
-	b.add("100 eligible nodes: proxies", "", float64(len(large.Proxies)), 0, "")
-	b.record(hubNodeRatio("API writes per new LoadBalancer", "", large.writes, small.writes))
-	b.record(hubNodeRatio("idle CPU per proxy", "% of a core", large.idleCPU, small.idleCPU))
-	return errors.Join(small.checkProxies(ctx), large.checkProxies(ctx), errors.Join(b.failures...))
+	b.results.Note("100 eligible nodes: proxies", "", float64(len(large.Proxies)), "")
+	b.addHubNodeRatio("API writes per new LoadBalancer", "", large.writes, small.writes, hubNodeWritesBounds)
+	b.addHubNodeRatio("idle CPU per proxy", "% of a core", large.idleCPU, small.idleCPU, hubNodeCPUBounds)
+	return errors.Join(small.checkProxies(ctx), large.checkProxies(ctx), b.results.Print(os.Stdout, o.output, nil), b.saveResults(), b.results.Err())
 }
 
-func hubNodeRatio(name, unit string, large, small []float64) result {
+func (b *bench) addHubNodeRatio(name, unit string, large, small []float64, bounds report.Bounds) {
 	ratio := stats.IntervalOf(stats.Ratios(large, small))
 	details := fmt.Sprintf("%.3g against %.3g%s", stats.Median(large), stats.Median(small), unit)
-	return ratioResult("100 eligible nodes: "+name+", relative to 3 nodes", ratio, hubNodeBound, details)
+	b.results.AddRatio("100 eligible nodes: "+name+", relative to 3 nodes", ratio, bounds, details)
 }
 
 func (h *sizedHub) start(ctx context.Context, dir string) (err error) {

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/node"
 	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"k8s.io/client-go/discovery"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -17,8 +18,6 @@ import (
 const (
 	// hubOutage is long enough for the manager to lose its leadership, which ends all traffic streams.
 	hubOutage = 15 * time.Second
-	// maxRecovery bounds the time from the API server's readiness until all agents are current.
-	maxRecovery = 60 * time.Second
 	// One in changedTenantRatio tenants loses a Node during the outage.
 	changedTenantRatio = 10
 )
@@ -52,12 +51,8 @@ func (h *tenantSimulator) measureHubRestart(ctx context.Context) error {
 		return err
 	}
 
-	h.record(result{
-		Name:     fmt.Sprintf("API server restart: failed requests of %d", during.Sent),
-		Measured: float64(during.Failed),
-		Details:  fmt.Sprintf("must be 0; by cause: %v; in the control, which stops a proxy, %d of %d failed", during.Failures, control.Failed, control.Sent),
-		Pass:     during.Failed == 0 && control.Failed > 0,
-	})
+	h.results.AddFailures("API server restart: failed requests", during.Failed, during.Sent, report.None(), fmt.Sprintf("by cause: %v", during.Failures))
+	h.results.AddFailures("control: failed requests when a proxy stops", control.Failed, control.Sent, report.Control(1), "")
 	return nil
 }
 
@@ -95,13 +90,13 @@ func (h *tenantSimulator) measureRecovery(ctx context.Context) error {
 	if err := h.awaitEach(ctx, changed, func(t *simulatedTenant) error { return h.checkTargets(ctx, t, hollowNodes-1) }); err != nil {
 		return err
 	}
-	h.add(fmt.Sprintf("API server restart: time until %d agents are current", len(h.tenants)), "s", time.Since(ready).Seconds(), maxRecovery.Seconds(),
+	h.results.Add(fmt.Sprintf("API server restart: time until %d agents are current", len(h.tenants)), "s", time.Since(ready).Seconds(), recoverySecondsBounds,
 		fmt.Sprintf("watches in sync, Leases renewed and %d Node changes written, in %d API requests; CPU seconds: %s",
 			len(changed), h.countRequests()-requestsBefore, h.readCPUTimes().since(before)))
 
 	err := h.awaitTrafficStreams(ctx, h.tenants)
 	if err == nil {
-		h.add("API server restart: time until they also have traffic metrics", "s", time.Since(ready).Seconds(), 0, "includes the manager's election")
+		h.results.Note("API server restart: time until they also have traffic metrics", "s", time.Since(ready).Seconds(), "includes the manager's election")
 	}
 	return errors.Join(err, done())
 }

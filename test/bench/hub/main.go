@@ -1,6 +1,5 @@
-// Command bench measures Fairlead's control plane on the local machine, using real API servers, two
-// proxies and one tenant with three nodes. It prints each result and its bound as text or JSON, and
-// fails if a bound is exceeded.
+// Command hub measures Fairlead's control plane on the local machine, using real API servers, two
+// proxies and one tenant with three nodes. Run it with `make bench` or `make bench-fleet`.
 //
 // Latencies are reported next to a baseline from the same run: the time that the API server needs
 // to create Services that Fairlead ignores. This makes results comparable across machines and under
@@ -11,6 +10,8 @@
 //
 // With -fleet, it grows the hub to 1,000 hollow tenants in 10 proxy pools, extrapolates from three
 // sizes, and restarts the hub's API server.
+//
+// With -nodes, it compares the default installation on 100 nodes with that on 3.
 package main
 
 import (
@@ -28,6 +29,7 @@ import (
 	"syscall"
 	"time"
 
+	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"github.com/go-logr/logr"
@@ -44,7 +46,7 @@ const (
 )
 
 type options struct {
-	output  string
+	output  report.Format
 	profile string
 	kube    string
 	parts   string
@@ -71,7 +73,7 @@ func main() {
 	defer stop()
 	klog.SetLogger(logr.Discard()) // The informers of simulated tenants log every outage.
 	o := options{}
-	flag.StringVar(&o.output, "o", "text", "output format, one line per result: text or json")
+	flag.Var(&o.output, "o", report.FormatUsage)
 	flag.StringVar(&o.profile, "profile", "", "directory to write CPU and heap profiles of Fairlead and the API servers to; omit restarts from -parts when profiling")
 	flag.StringVar(&o.kube, "kube", "", "path of the kube binary (default: $FAIRLEAD_KUBE, else bin/kube)")
 	flag.StringVar(&o.parts, "parts", "", "comma-separated measurements to run; death (node failure) requires root and nft (default "+parts+", or "+scaleParts+" with -scale)")
@@ -85,7 +87,7 @@ func main() {
 	flag.BoolVar(&o.fleet, "fleet", false, "measure a fleet with several proxy pools; changes the defaults to 1000 tenants and 20000 LoadBalancers")
 	flag.IntVar(&o.pools, "pools", 10, "number of proxy pools with -fleet")
 	flag.DurationVar(&o.growFor, "grow-for", 0, "with -fleet, stop filling the other pools this long after the start, and measure the size reached (default: no limit)")
-	flag.BoolVar(&o.quick, "quick", false, "with -fleet, use a small fleet and few samples; the results prove no goal")
+	flag.BoolVar(&o.quick, "quick", false, "with -fleet, make a trial run with a small fleet and few samples, to which most limits do not apply")
 	flag.StringVar(&o.results, "results", "", "file to write all results to, as JSON")
 	nodes := flag.Bool("nodes", false, "only compare the default installation on 100 nodes with that on 3; requires root and nft")
 	isClient := flag.Bool("client", false, "run as the client process that -fleet starts")
@@ -107,7 +109,7 @@ func main() {
 		measure = runResponder
 	}
 	if err := measure(ctx, o); err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
+		fmt.Fprintln(os.Stderr, "bench/hub:", err)
 		os.Exit(1)
 	}
 }
@@ -122,6 +124,11 @@ func (o *options) setFleetDefaults() {
 		o.loadBalancers = 1000
 		o.idlePeriod = 10 * time.Second
 	}
+}
+
+// isTrial reports whether the flags change the conditions for which the limits were set.
+func (o *options) isTrial() bool {
+	return o.fleet && o.quick || report.IsAnyFlagSet("burst", "in-place", "singles", "tenants", "load-balancers", "pools", "rest", "profile")
 }
 
 func (o *options) fleetOptions(binary, dir string) fleet.Options {
@@ -146,9 +153,6 @@ func (o *options) fleetOptions(binary, dir string) fleet.Options {
 }
 
 func run(ctx context.Context, o options) (err error) {
-	if o.output != "text" && o.output != "json" {
-		return fmt.Errorf("-o %q: must be text or json", o.output)
-	}
 	if o.tenants < 1 || o.tenants > maxTenants || o.loadBalancers < o.tenants {
 		return fmt.Errorf("-tenants %d, -load-balancers %d: need 1 to %d tenants and at least one LoadBalancer per tenant", o.tenants, o.loadBalancers, maxTenants)
 	}
@@ -210,7 +214,7 @@ func run(ctx context.Context, o options) (err error) {
 	if crashes := f.TakeCrashes(); len(crashes) > 0 {
 		b.failures = append(b.failures, fmt.Errorf("processes exited unexpectedly: %v", crashes))
 	}
-	return errors.Join(err, b.printTable(), b.saveResults(), errors.Join(b.failures...))
+	return errors.Join(err, b.results.Print(os.Stdout, o.output, b.samples), b.saveResults(), b.results.Err(), errors.Join(b.failures...))
 }
 
 // measureParts runs the measurements that -parts and -scale select.
@@ -235,6 +239,7 @@ func (b *bench) measureParts(ctx context.Context) error {
 		if err := part.do(ctx); err != nil {
 			return fmt.Errorf("%s: %w", part.description, err)
 		}
+		b.saveProgress()
 	}
 	return nil
 }

@@ -14,13 +14,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-const (
-	// manyNodes is the number of Nodes added to the tenant cluster. They have no kubelets, so
-	// Kubernetes marks them as not ready after 50s.
-	manyNodes = 1000
-	// maxGroupSize bounds the targets per TargetGroup, which keeps the write for a node update small.
-	maxGroupSize = 100
-)
+// manyNodes is the number of Nodes added to the tenant cluster. They have no kubelets, so
+// Kubernetes marks them as not ready after 50s.
+const manyNodes = 1000
 
 // measureManyNodes adds many Nodes to a tenant cluster without Services, and counts the API writes
 // caused by updating one Node.
@@ -75,8 +71,8 @@ func (b *bench) measureManyNodes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.add(fmt.Sprintf("%d nodes: time until all are synced to the hub", manyNodes), "s", time.Since(start).Seconds(), 0, "measured from the creation of the first node")
-	b.add(fmt.Sprintf("%d nodes: size of the largest TargetGroup", manyNodes), "", float64(largest), maxGroupSize, "")
+	b.results.Note(fmt.Sprintf("%d nodes: time until all are synced to the hub", manyNodes), "s", time.Since(start).Seconds(), "measured from the creation of the first node")
+	b.results.Add(fmt.Sprintf("%d nodes: size of the largest TargetGroup", manyNodes), "", float64(largest), groupSizeBounds, "")
 	if err := b.settle(ctx, time.Second); err != nil {
 		return err
 	}
@@ -100,6 +96,6 @@ func (b *bench) measureManyNodes(ctx context.Context) error {
 	if groups == 0 {
 		return fmt.Errorf("invalid measurement: excluding a Node from load balancing did not update any TargetGroup")
 	}
-	b.add(fmt.Sprintf("one of %d nodes excluded: TargetGroup writes", manyNodes), "", float64(groups), 1, w.formatPer(1))
+	b.results.Add(fmt.Sprintf("one of %d nodes excluded: TargetGroup writes", manyNodes), "", float64(groups), groupWritesBounds, w.formatPer(1))
 	return nil
 }

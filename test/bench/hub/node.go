@@ -39,8 +39,8 @@ func (b *bench) measureNode(ctx context.Context) error {
 		if groups == 0 {
 			return fmt.Errorf("invalid measurement: %s, but no TargetGroup was written", change.what)
 		}
-		b.add(fmt.Sprintf("%s, %d Services: TargetGroup writes", change.what, b.serviceCount), "", float64(groups), 1, "")
-		b.add(fmt.Sprintf("%s, %d Services: total API writes", change.what, b.serviceCount), "", float64(w.total()), maxWritesPerChange, w.formatPer(1))
+		b.results.Add(fmt.Sprintf("%s, %d Services: TargetGroup writes", change.what, b.serviceCount), "", float64(groups), groupWritesBounds, "")
+		b.results.Add(fmt.Sprintf("%s, %d Services: total API writes", change.what, b.serviceCount), "", float64(w.total()), nodeWritesBounds, w.formatPer(1))
 	}
 	return nil
 }

@@ -10,18 +10,13 @@ import (
 	"strings"
 	"time"
 
+	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// Bounds and parameters of the -scale benchmark.
+// Parameters of the -scale benchmark.
 const (
-	maxMemory      = 300 << 20 // bytes, for the manager
-	maxProxyMemory = 150 << 20 // bytes
-	maxIdleCPU     = 0.03      // cores, for the manager, agent and proxies combined
-	// maxCPUGrowth limits the CPU time of adding a Service to a hub with many LoadBalancers, as a
-	// multiple of that time on a nearly empty hub.
-	maxCPUGrowth = 1.5
 	// scaleSamples is the number of Services timed per measurement, enough to average out garbage
 	// collections.
 	scaleSamples = 20
@@ -94,9 +89,10 @@ func (h *tenantSimulator) measureSizes(ctx context.Context) error {
 	}
 	if len(costs) == 2 {
 		each := func(w writes) float64 { return float64(w.total()) / scaleSamples }
-		h.add(fmt.Sprintf("new Service, %d LoadBalancers: CPU time of manager, agent and proxies", full), "ms", milliseconds(costs[1]), maxCPUGrowth*milliseconds(costs[0]),
-			fmt.Sprintf("the bound is %.2g times the cost with %d LoadBalancers, %.1f ms; includes deletion, excludes idle usage", maxCPUGrowth, small, milliseconds(costs[0])))
-		h.add(fmt.Sprintf("new Service, %d LoadBalancers: API writes", full), "", each(written[1]), maxWritesPerChange,
+		h.results.Add(fmt.Sprintf("new Service, %d LoadBalancers: CPU time of manager, agent and proxies, relative to %d", full, small), "",
+			costs[1].Seconds()/costs[0].Seconds(), serviceCPUGrowthBounds,
+			fmt.Sprintf("%.1f against %.1f ms; includes deletion, excludes idle usage", milliseconds(costs[1]), milliseconds(costs[0])))
+		h.results.Add(fmt.Sprintf("new Service, %d LoadBalancers: API writes", full), "", each(written[1]), serviceWritesBounds,
 			fmt.Sprintf("with %d LoadBalancers: %.1f; %s", small, each(written[0]), written[1].formatPer(scaleSamples)))
 	}
 	for name, p := range h.fairleadProcesses() {
@@ -107,11 +103,11 @@ func (h *tenantSimulator) measureSizes(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		bound := maxProxyMemory
+		bounds := proxyMemoryBounds
 		if p == h.Manager.Process {
-			bound = maxMemory
+			bounds = managerMemoryBounds
 		}
-		h.add(fmt.Sprintf("%s, %d LoadBalancers: memory", name, full), "MB", float64(rss)/(1<<20), float64(bound>>20), "resident set size")
+		h.results.Add(fmt.Sprintf("%s, %d LoadBalancers: memory", name, full), "MB", float64(rss)/(1<<20), bounds, "resident set size")
 	}
 	return nil
 }
@@ -120,21 +116,23 @@ func (h *tenantSimulator) measureSizes(ctx context.Context) error {
 // The cost per LoadBalancer must stay close to that of the first batch, before[0], if there is one.
 func (b *bench) addFill(size int, f *fillResult, before []*fillResult) {
 	name := fmt.Sprintf("%d tenants, from %d to %d LoadBalancers", b.options.tenants, size-f.count, size)
-	b.add(name+": time until all are programmed", "s", f.elapsed.Seconds(), 0, fmt.Sprintf("simulated tenants without API servers; CPU seconds: %s", f.used))
+	b.results.Note(name+": time until all are programmed", "s", f.elapsed.Seconds(), fmt.Sprintf("simulated tenants without API servers; CPU seconds: %s", f.used))
 	for what, processes := range map[string][]string{"manager": {"manager"}, "both proxies": {b.Proxies[0].Name, b.Proxies[1].Name}} {
-		bound, details := 0.0, ""
+		title := name + ": CPU time of " + what + " per LoadBalancer"
+		cost := milliseconds(f.cpuPerLoadBalancer(processes...))
+		b.results.Note(title, "ms", cost, "")
 		if len(before) > 0 {
 			first := milliseconds(before[0].cpuPerLoadBalancer(processes...))
-			bound, details = maxCPUGrowth*first, fmt.Sprintf("the bound is %.2g times the mean of the first %d LoadBalancers, %.2f ms", maxCPUGrowth, before[0].count, first)
+			b.results.Add(title+", relative to the first batch", "", cost/first, fillCPUGrowthBounds, "")
 		}
-		b.add(name+": CPU time of "+what+" per LoadBalancer", "ms", milliseconds(f.cpuPerLoadBalancer(processes...)), bound, details)
 	}
-	bound, details := 0.0, f.writes.formatPer(f.count)
+
+	written := float64(f.writes.total()) / float64(f.count)
+	b.results.Note(name+": API writes per LoadBalancer", "", written, f.writes.formatPer(f.count))
 	if len(before) > 0 {
 		first := float64(before[0].writes.total()) / float64(before[0].count)
-		bound, details = first+0.5, fmt.Sprintf("the bound is 0.5 above the mean of the first %d LoadBalancers, %.1f; %s", before[0].count, first, details)
+		b.results.Add(name+": API writes per LoadBalancer, minus those of the first batch", "", written-first, fillExtraWritesBounds, "")
 	}
-	b.add(name+": API writes per LoadBalancer", "", float64(f.writes.total())/float64(f.count), bound, details)
 }
 
 // fairleadProcesses returns the manager, agent and proxy processes by name.
@@ -202,8 +200,8 @@ func (b *bench) measureSinglesAtScale(ctx context.Context, size int) (cpu time.D
 		return 0, nil, err
 	}
 	baseline := quantile(baselines, 0.5)
-	b.add(fmt.Sprintf("new Service, %d LoadBalancers: time until reachable through every proxy, median of %d", size, scaleSamples), "ms", milliseconds(quantile(latencies, 0.5)),
-		2*milliseconds(baseline)+50, fmt.Sprintf("the bound is twice the API server's median create-to-watch latency of %.1f ms, plus 50 ms", milliseconds(baseline)))
+	b.results.Add(fmt.Sprintf("new Service, %d LoadBalancers: time until reachable through every proxy, median of %d", size, scaleSamples), "ms", milliseconds(quantile(latencies, 0.5)),
+		newServiceBounds(baseline), fmt.Sprintf("the limit is twice the API server's median create-to-watch latency of %.1f ms, plus 50 ms", milliseconds(baseline)))
 	return cpu / scaleSamples, counted, nil
 }
 
@@ -228,8 +226,9 @@ func (h *tenantSimulator) measureIdle(ctx context.Context) error {
 		return err
 	}
 	name := fmt.Sprintf("idle, %d LoadBalancers", h.created)
-	h.record(result{name + ": API writes excluding Leases", float64(w.total()), 0, "", "must be 0; " + w.formatPer(1), w.total() == 0})
-	h.add(name+": CPU usage of manager, agent and proxies", "cores", share, maxIdleCPU, fmt.Sprintf("CPU seconds in %s: %s", h.options.idlePeriod, all))
+	h.results.Add(name+": API writes excluding Leases", "", float64(w.total()), report.None(), w.formatPer(1))
+	h.results.Add(name+": CPU usage of manager, agent and proxies", "% of a core", 100*share, idleCPUPercentBounds,
+		fmt.Sprintf("CPU seconds in %s: %s", h.options.idlePeriod, all))
 	return nil
 }
 
@@ -265,6 +264,6 @@ func (h *tenantSimulator) measureRestart(ctx context.Context) error {
 			return err
 		}
 	}
-	h.add(fmt.Sprintf("cold start of %s, %d LoadBalancers: time until it accepts connections", proxy.Name, h.options.loadBalancers), "s", time.Since(start).Seconds(), 0, "sampled on three LoadBalancers")
+	h.results.Note(fmt.Sprintf("cold start of %s, %d LoadBalancers: time until it accepts connections", proxy.Name, h.options.loadBalancers), "s", time.Since(start).Seconds(), "sampled on three LoadBalancers")
 	return nil
 }

@@ -34,14 +34,13 @@ func (b *bench) measureSingles(ctx context.Context) error {
 	}
 	n := b.options.singles
 	baseline := quantile(baselines, 0.5)
-	bound := 2*milliseconds(baseline) + 50
-	b.add(fmt.Sprintf("new Service, %d existing: time until reachable through every proxy, median of %d", b.serviceCount, n), "ms", milliseconds(quantile(latencies, 0.5)), bound,
-		fmt.Sprintf("the bound is twice the API server's median create-to-watch latency of %.1f ms, plus 50 ms", milliseconds(baseline)))
-	b.add("new Service: time until reachable, 90th percentile", "ms", milliseconds(quantile(latencies, 0.9)), 0, fmt.Sprintf("create-to-watch latency: %.1f ms", milliseconds(quantile(baselines, 0.9))))
-	b.add("new Service: time until its status has an address, median", "ms", milliseconds(quantile(statuses, 0.5)), 0, "")
-	b.add("new Service: time until its status has an address, 90th percentile", "ms", milliseconds(quantile(statuses, 0.9)), 0, "")
-	b.add("new Service: API writes, mean", "", float64(counted.total())/float64(n), maxWritesPerChange, counted.formatPer(n))
-	b.add("new Service: API writes, maximum", "", float64(largest.total()), maxWritesPerChange, largest.formatPer(1))
+	b.results.Add(fmt.Sprintf("new Service, %d existing: time until reachable through every proxy, median of %d", b.serviceCount, n), "ms", milliseconds(quantile(latencies, 0.5)),
+		newServiceBounds(baseline), fmt.Sprintf("the limit is twice the API server's median create-to-watch latency of %.1f ms, plus 50 ms", milliseconds(baseline)))
+	b.results.Note("new Service: time until reachable, 90th percentile", "ms", milliseconds(quantile(latencies, 0.9)), fmt.Sprintf("create-to-watch latency: %.1f ms", milliseconds(quantile(baselines, 0.9))))
+	b.results.Note("new Service: time until its status has an address, median", "ms", milliseconds(quantile(statuses, 0.5)), "")
+	b.results.Note("new Service: time until its status has an address, 90th percentile", "ms", milliseconds(quantile(statuses, 0.9)), "")
+	b.results.Add("new Service: API writes, mean", "", float64(counted.total())/float64(n), serviceWritesBounds, counted.formatPer(n))
+	b.results.Add("new Service: API writes, maximum", "", float64(largest.total()), serviceWritesBounds, largest.formatPer(1))
 	return nil
 }
 

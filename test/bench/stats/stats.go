@@ -25,12 +25,16 @@ func Median[T cmp.Ordered](values []T) (m T) {
 	return slices.Sorted(slices.Values(values))[(len(values)-1)/2]
 }
 
-// IntervalOf returns the median of values with its confidence interval.
+// IntervalOf returns the median of values with its confidence interval. One NaN makes them all NaN.
 func IntervalOf(values []float64) Interval {
 	n := len(values)
 	if n == 0 {
 		return Interval{}
 	}
+	if slices.ContainsFunc(values, math.IsNaN) {
+		return Interval{Median: math.NaN(), Low: math.NaN(), High: math.NaN(), Count: n}
+	}
+
 	s := slices.Sorted(slices.Values(values))
 	median := (s[(n-1)/2] + s[n/2]) / 2
 	// Exclude the k smallest and k largest values, for the largest k that keeps the two-sided tail

@@ -1,0 +1,25 @@
+package main
+
+import "fairlead.dev/fairlead/test/bench/report"
+
+// Each entry has a goal and then a limit. Its comment gives the recorded results that the limit
+// follows. Read "Run benchmarks" in CONTRIBUTING.md before you change one.
+
+// The median gap after a lost link. The first is relative to keepalived's, and the others to the first.
+// A gap varies from 0.3 to 0.4 s with its position in the heartbeat interval.
+var (
+	linkLostBounds      = report.AtMost(0.2, 0.15) // 0.10
+	hubDownBounds       = report.AtMost(2, 1.5)    // 1.11
+	manyAddressesBounds = report.AtMost(2, 1.6)    // 1.22
+)
+
+// The longest gap after a partial fault, in seconds. A fault starts at a random time within a second.
+var (
+	targetUnreachableBounds = report.AtMost(5, 3)   // 2.0 and 2.1
+	tenantUnreachableBounds = report.AtMost(5, 5)   // 3.6 and 4.2
+	firewallBounds          = report.AtMost(5, 4.3) // 3.4 twice
+	forwardingOffBounds     = report.AtMost(5, 3.4) // 2.4 and 2.5
+)
+
+// The connections that are lost if a host dies deathDelay after a change of the targets.
+var lostAfterChangeBounds = report.AtMost(5, 2).AllowingZero().AtEverySize() // 0 twice

@@ -1,0 +1,61 @@
+package main
+
+import "fairlead.dev/fairlead/test/bench/report"
+
+// Each entry has a goal and then a limit. Its comment gives the recorded results that the limit
+// follows. Read "Run benchmarks" in CONTRIBUTING.md before you change one.
+
+// Requests per second, relative to Envoy configured by hand.
+var (
+	sameFeaturesBounds  = report.AtLeast(0.95, 0.86)          // 0.95 and 0.93 (0.88 to 0.97)
+	checksBounds        = report.AtLeast(0.95, 0.79)          // 0.88 (0.82 to 0.94)
+	envoyRateBounds     = report.AtLeast(report.NoGoal, 0.77) // 0.87 (0.82 to 0.96)
+	sharedTLSRateBounds = report.AtLeast(report.NoGoal, 0.54) // 0.64 (0.58 to 0.69)
+	builtinRateBounds   = report.AtLeast(report.NoGoal, 0.72) // 0.93 (0.77 to 1.15)
+	nginxRateBounds     = report.AtLeast(report.NoGoal, 2)    // 2.33 (2.18 to 2.70)
+)
+
+// A route with a feature, relative to one without it.
+var (
+	basicAuthBounds         = report.AtLeast(report.NoGoal, 0.31) // 0.39 and 0.36 (0.33 to 0.40)
+	externalAuthBounds      = report.AtLeast(report.NoGoal, 0.19) // 0.26 and 0.21 (0.20 to 0.23)
+	rateLimitBounds         = report.AtLeast(report.NoGoal, 0.3)  // 0.45 and 0.40 (0.32 to 0.44)
+	clientCertificateBounds = report.AtMost(report.NoGoal, 1.35)  // 1.17 (1.12 to 1.28)
+	metricsRateBounds       = report.AtLeast(0.95, 0.89)          // 0.97 (0.92 to 1.01)
+	previousBuildBounds     = report.AtLeast(0.97, 0.92)          // 0.98 (0.94 to 1.01)
+)
+
+// The time for a change, relative to Contour's or to that among a few hosts.
+var (
+	ingressToContourBounds = report.AtMost(1, 1.5)     // 1.23 (1.06 to 1.40)
+	httpsToContourBounds   = report.AtMost(0.25, 0.16) // 0.11 (0.08 to 0.15)
+	httpsGrowthBounds      = report.AtMost(2, 26)      // 14.9 and 17.9 (12.5 to 25.1)
+	httpRouteGrowthBounds  = report.AtMost(2, 23)      // 14.6 and 17.1 (8.4 to 22.0)
+)
+
+// The 99th percentile beside a noisy tenant, relative to that beside plain requests.
+var (
+	oversizedBounds = report.AtMost(3, 6.7) // 4.1 (3.2 to 6.4)
+
+	// These are in the order of noisy.Tenant.ServeCostliest.
+	costliestRuleBounds = []report.Bounds{
+		report.AtMost(3, 6.3), // an expression: 4.3 (3.2 to 6.0)
+		report.AtMost(3, 1.8), // a rewrite: 1.4 (1.0 to 1.6)
+	}
+)
+
+// Memory.
+var (
+	envoyHTTPMemoryBounds  = report.AtMost(350, 375)             // 356 MiB
+	envoyHTTPSMemoryBounds = report.AtMost(400, 1000)            // 944 and 956 MiB
+	envoyNoisyMemoryBounds = report.AtMost(envoyMemory>>20, 115) // 102 and 103 MiB
+	proxyMemoryBounds      = report.AtMost(300, 225)             // 201 MB
+	metricsMemoryBounds    = report.AtMost(20, 9).AllowingZero() // 5.3 and 8.1 kB; the difference of two heaps
+)
+
+// Status and traffic metrics.
+var (
+	gatewayWritesBounds     = report.AtMost(200, 10)                             // 6 twice
+	topSecondsBounds        = report.AtMost(3, 2.5)                              // 2.0
+	countErrorPercentBounds = report.AtMost(1, 0.2).AllowingZero().AtEverySize() // 0 twice
+)

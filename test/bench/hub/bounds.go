@@ -1,0 +1,56 @@
+package main
+
+import (
+	"time"
+
+	"fairlead.dev/fairlead/test/bench/report"
+)
+
+// Each entry has a goal and then a limit. Its comment gives the recorded results that the limit
+// follows. Read "Run benchmarks" in CONTRIBUTING.md before you change one.
+
+// One tenant.
+var (
+	burstWritesBounds     = report.AtMost(9, 9)                 // no recent result
+	burstCPUPercentBounds = report.AtMost(25, 25)               // no recent result
+	deadNodeSecondsBounds = report.AtMost(2, 2)                 // no recent result
+	serviceWritesBounds   = report.AtMost(10, 10).AtEverySize() // mean 8.06 and 9.08
+	nodeWritesBounds      = report.AtMost(10, 9).AtEverySize()  // 7
+	groupWritesBounds     = report.AtMost(1, 1).AtEverySize()   // 1
+)
+
+// -scale. Growth is relative to a hub with 1,000 LoadBalancers.
+var (
+	serviceCPUGrowthBounds = report.AtMost(1.5, 3.2)                // 2.6 to 3.0
+	fillCPUGrowthBounds    = report.AtMost(1.5, 1.5)                // no recent result
+	fillExtraWritesBounds  = report.AtMost(0.5, 0.5).AllowingZero() // no recent result
+	idleCPUPercentBounds   = report.AtMost(3, 8)                    // 6.6; 5.0 and 5.2 with -fleet
+	managerMemoryBounds    = report.AtMost(300, 190)                // 168 and 169 at this size with -fleet
+	proxyMemoryBounds      = report.AtMost(150, 160)                // 142 to 150.4
+	groupSizeBounds        = report.AtMost(100, 100).AtEverySize()  // 100
+)
+
+// -fleet and -nodes.
+var (
+	latencyGrowthBounds      = report.AtMost(2, 2.5)             // 1.50 (0.99 to 1.99) and 1.97; not interleaved
+	firstPoolMemoryBounds    = report.AtMost(150, 165)           // 155
+	fleetManagerMemoryBounds = report.AtMost(report.NoGoal, 360) // 301 and 327
+	extrapolatedMemoryBounds = report.AtMost(1024, 920)          // 740 to 828
+	recoverySecondsBounds    = report.AtMost(60, 175)            // 133 and 140
+	hubNodeWritesBounds      = report.AtMost(2, 1.5)             // 1.33 (1.23 to 1.42)
+	hubNodeCPUBounds         = report.AtMost(2, 1.4)             // 1.22 (1.09 to 1.30)
+)
+
+// fleetProxyMemoryBounds applies after other pools have doubled the hub's size. alone is the proxy's
+// memory before that. The factor allows for garbage collection.
+func fleetProxyMemoryBounds(alone float64) report.Bounds {
+	grown := 1.15 * alone
+	return report.AtMost(min(150, grown), min(175, grown)) // 163, after 155
+}
+
+// newServiceBounds applies to the milliseconds until a Service answers. It follows the speed of the
+// machine through the API server's create-to-watch latency.
+func newServiceBounds(baseline time.Duration) report.Bounds {
+	bound := 2*milliseconds(baseline) + 50
+	return report.AtMost(bound, bound) // 42 and 51 with -fleet
+}
