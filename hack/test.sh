@@ -37,10 +37,10 @@ e2e() {
 }
 
 long() {
-  part faults "build kube nft" test/faults
+  part faults "build kube nft envoy" test/faults
   part announce "build kube nft conntrack ip bird vtysh" test/announce
   part limits "build kube" test/limits
-  part upgrade "build kube nft" test/upgrade
+  part upgrade "build kube nft envoy" test/upgrade
   part capi "cluster-images kube capi clusterctl conntrack haproxy openssl" test/capi
   part demo "build kube nft envoy" test/demo
   part install "build kube nft" test/install

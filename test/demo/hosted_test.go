@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/envoytest"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
@@ -95,7 +96,7 @@ func startHosting(t *testing.T) *hosting {
 		HTTPDataplanes: []string{"envoy"},
 		Tenants:        1,
 	})
-	startEnvoy(t, f, 1<<30)
+	envoytest.Start(t, f, envoytest.Options{MemoryBytes: 1 << 30})
 	h := &hosting{T: t, cluster: f.Tenants[0], proxy: f.Proxies[0]}
 
 	kubetest.Must(t, testkit.InstallGatewayAPI(t.Context(), h.cluster.RESTConfig()))

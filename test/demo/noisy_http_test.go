@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/envoytest"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/noisy"
@@ -98,7 +99,7 @@ func startNoisyHTTP(t *testing.T) *noisyHTTP {
 	n.must(err)
 	n.fleet = f
 	n.proxy = f.Proxies[0]
-	n.envoy = startEnvoy(t, f, envoyMemory)
+	n.envoy = envoytest.Start(t, f, envoytest.Options{MemoryBytes: envoyMemory})[0]
 
 	ingresses := make([]fleet.Ingress, len(f.Tenants))
 	errs := make([]error, len(f.Tenants))

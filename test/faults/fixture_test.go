@@ -10,8 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/envoytest"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
@@ -49,6 +51,9 @@ type fixture struct {
 	web []netip.Addr
 	// inconclusive is set if the machine was too busy to reach the required request rate.
 	inconclusive bool
+	// envoys and ingress are set only by newIngressFixture.
+	envoys  []*testkit.Process
+	ingress *envoytest.Ingress
 }
 
 // maxAttempts limits how often a scenario runs if its measurements are inconclusive.
@@ -66,7 +71,10 @@ type scenario struct {
 
 // runScenarios runs scenarios in order on one fleet and stops at the first failure.
 func runScenarios(t *testing.T, options fleet.Options, scenarios []scenario) {
-	w := newFixture(t, options)
+	newFixture(t, options).run(t, scenarios)
+}
+
+func (w *fixture) run(t *testing.T, scenarios []scenario) {
 	for _, s := range scenarios {
 		w.inconclusive = true
 		for try := 1; w.inconclusive; try++ {
@@ -89,10 +97,17 @@ func runScenarios(t *testing.T, options fleet.Options, scenarios []scenario) {
 
 func newFixture(t *testing.T, o fleet.Options) *fixture {
 	t.Helper()
+	w := startFixture(t, o)
+	w.serveWeb(t)
+	return w
+}
+
+// startFixture returns a fixture that has no Services yet.
+func startFixture(t *testing.T, o fleet.Options) *fixture {
+	t.Helper()
 	w := &fixture{binary: kubetest.Build(t, "cmd/fairlead")}
 	o.Binary, o.Tenants = w.binary, 2
 	w.Fleet = kubetest.StartFleet(t, o)
-	w.serveWeb(t)
 	return w
 }
 

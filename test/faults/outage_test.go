@@ -2,12 +2,8 @@
 
 package faults
 
-import (
-	"testing"
-
-	"fairlead.dev/fairlead/test/framework/fleet"
-)
+import "testing"
 
 func TestHubOutage(t *testing.T) {
-	runScenarios(t, fleet.Options{Dataplane: "nftables", Namespaces: true}, []scenario{{name: "APIServerDown", run: hubOutage}})
+	newIngressFixture(t).run(t, []scenario{{name: "APIServerDown", run: withIngress(hubOutage)}})
 }

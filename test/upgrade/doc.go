@@ -1,5 +1,6 @@
 // Package upgrade tests that components can be upgraded and rolled back by one version, in any
-// order, without disrupting traffic. It also tests decommissioning a proxy.
+// order, without disrupting traffic to Services, or to an HTTPS Ingress with a password on Envoy.
+// It also tests decommissioning a proxy.
 //
 // The old version is built from the commit in the file named baseline, or from
 // FAIRLEAD_UPGRADE_FROM if set. The new version is built from the working tree.

@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/envoytest"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
+	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -36,13 +38,15 @@ const (
 	minRequests = 10_000
 )
 
-// fixture is a running hub with proxies and one tenant, which has a Service named web.
+// fixture is a running hub with proxies and one tenant, which has a Service named web and an
+// Ingress with a password.
 type fixture struct {
 	*fleet.Fleet
 	t                    *testing.T
 	dataplane            string
 	tenant               *fleet.Tenant
 	web                  netip.Addr
+	ingress              *envoytest.Ingress
 	commit               string
 	oldBinary, newBinary string
 	services             int
@@ -58,18 +62,30 @@ func start(t *testing.T, dataplane string) *fixture {
 	t.Helper()
 	s := &fixture{t: t, dataplane: dataplane}
 	s.commit, s.oldBinary, s.newBinary = buildBinaries(t)
-	f := kubetest.StartFleet(t, fleet.Options{
+	f := kubetest.StartFleet(t, envoytest.Enable(fleet.Options{
 		Binary: s.oldBinary, Dataplane: dataplane, Namespaces: dataplane == "nftables", HostAddresses: true, Tenants: 1,
 		OnCrash: func(what string) { t.Error(what) },
-	})
+	}))
 	s.Fleet = f
+	s.startEnvoys()
 	s.tenant = f.Tenants[0]
 	kubetest.Must(s.t, s.installOld(t.Context()))
 	objects, err := f.Network.Example("web.yaml")
 	kubetest.Must(t, err)
 	kubetest.Must(t, s.tenant.Apply(t.Context(), objects...))
 	s.web = s.mustWaitForService(t.Context(), "web")
+	s.ingress = envoytest.ServeIngress(t, f, s.tenant)
 	return s
+}
+
+// startEnvoys uses the old version's bootstrap configuration, because an upgrade does not restart Envoy.
+func (s *fixture) startEnvoys() {
+	s.t.Helper()
+	root, err := testkit.ModuleRoot()
+	kubetest.Must(s.t, err)
+	bootstrap, err := run(root, "git", "show", s.commit+":config/proxy-envoy/envoy.json")
+	kubetest.Must(s.t, err)
+	envoytest.Start(s.t, s.Fleet, envoytest.Options{Bootstrap: bootstrap})
 }
 
 func (s *fixture) poll(ctx context.Context, what string, f func(context.Context) error) error {

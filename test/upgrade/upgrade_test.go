@@ -45,15 +45,16 @@ func TestSequenceCoversAllCombinations(t *testing.T) {
 // TestUpgradeBuiltin upgrades and rolls back each component while proxies forward in user space.
 // A restart closes the connections of such a proxy, so the traffic uses one that keeps its version,
 // as if the others were drained. The sequence runs once for each version of that proxy.
+// Envoy outlives a proxy, so the requests to the Ingress use all proxies.
 func TestUpgradeBuiltin(t *testing.T) {
 	s := start(t, "builtin")
 	s.pinned = s.Proxies[0]
-	s.testSequence()
+	s.ingress.ExpectNoDisruption(t, s.testSequence)
 	kubetest.Must(t, s.changeProxy(t.Context(), s.pinned, s.newBinary))
-	s.testSequence()
+	s.ingress.ExpectNoDisruption(t, s.testSequence)
 	s.pinned = nil
 
-	s.testCheckpoints(t.Context())
+	s.ingress.ExpectNoDisruption(t, func() { s.testCheckpoints(t.Context()) })
 	s.testDisruptionIsDetected()
 	s.testDecommission()
 }
@@ -61,12 +62,12 @@ func TestUpgradeBuiltin(t *testing.T) {
 // TestUpgradeNftables upgrades and rolls back each component while proxies forward with nftables.
 func TestUpgradeNftables(t *testing.T) {
 	s := start(t, "nftables")
-	s.testSequence()
+	s.ingress.ExpectNoDisruption(t, s.testSequence)
 	s.testDisruptionIsDetected()
 	s.testDecommission()
 }
 
-// testSequence checks that runSequence disrupts no traffic.
+// testSequence checks that runSequence disrupts no traffic to Services.
 func (s *fixture) testSequence() {
 	t := s.t
 	report := s.measure(s.runSequence)
@@ -116,6 +117,9 @@ func (s *fixture) step(ctx context.Context, versions map[component]string, p com
 	}
 	combination := fmt.Sprintf("manager %s, agent %s, proxies %s", s.versionName(versions[manager]), s.versionName(versions[agent]), s.versionName(versions[proxies]))
 	if err := s.checkServiceLifecycle(ctx); err != nil {
+		return fmt.Errorf("%s: %w", combination, err)
+	}
+	if err := s.ingress.CheckNewIngress(ctx); err != nil {
 		return fmt.Errorf("%s: %w", combination, err)
 	}
 	s.t.Logf("%s: passed after %s", combination, time.Since(began).Round(10*time.Millisecond))

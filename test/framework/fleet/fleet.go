@@ -51,8 +51,8 @@ type Options struct {
 	HostAddresses bool
 	// Ingress makes the agents serve Ingresses on one shared address. See Fleet.ServeIngress.
 	Ingress bool
-	// HTTPDataplanes, if set, replaces the two proxies with one for each entry. It does not support
-	// Namespaces. The caller runs Envoy; see Fleet.RuntimeDir.
+	// HTTPDataplanes, if set, replaces the two proxies with one for each entry. Namespaces allows at
+	// most two. The caller runs Envoy; see package envoytest.
 	HTTPDataplanes []string
 	// Traffic makes the manager and the agents serve traffic metrics and access logs. It does not
 	// support Namespaces.
