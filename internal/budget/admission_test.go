@@ -233,3 +233,87 @@ func TestHostsPayOnceForEachCertificate(t *testing.T) {
 		t.Error("hosts with their own certificates were admitted")
 	}
 }
+
+func TestAdmissionDecidesAgainOnlyIfAVerdictCanChange(t *testing.T) {
+	route := func(name string, created int64) Candidate {
+		return candidate(name, created, onHost(name+".test", prefixes(10)))
+	}
+	roomForOne := ledgerWith(route("a", 1).Route).totalBytes()
+	roomForTwo := ledgerWith(route("a", 1).Route, route("b", 2).Route).totalBytes()
+
+	edited := route("a", 1)
+	edited.Standing = Edited
+	onMorePorts := route("a", 1)
+	onMorePorts.Ports.Plain++
+	grown := candidate("a", 1, onHost("a.test", prefixes(11)))
+
+	// Each case starts with the Routes a and b. It applies newLimit, deleted and set in that order.
+	for name, c := range map[string]struct {
+		limit, newLimit int64
+		deleted         string
+		set             Candidate
+		changed         []string
+	}{
+		"same Route":               {limit: roomForOne, set: route("a", 1)},
+		"same limit":               {limit: roomForOne, newLimit: roomForOne},
+		"unknown Route deleted":    {limit: roomForOne, deleted: "c"},
+		"winner deleted":           {limit: roomForOne, deleted: "a", changed: []string{"b"}},
+		"winner edited":            {limit: roomForOne, set: edited, changed: []string{"a", "b"}},
+		"winner recreated":         {limit: roomForOne, set: route("a", 3), changed: []string{"a", "b"}},
+		"winner on more ports":     {limit: roomForOne, set: onMorePorts, changed: []string{"a", "b"}},
+		"winner grown":             {limit: roomForOne, set: grown, changed: []string{"a", "b"}},
+		"second loser":             {limit: roomForOne, set: route("c", 3), changed: []string{"c"}},
+		"higher limit, same Route": {limit: roomForOne, newLimit: roomForTwo, set: route("a", 1), changed: []string{"b"}},
+		"one byte less":            {limit: roomForTwo, newLimit: roomForTwo - 1, changed: []string{"b"}},
+		"first loser":              {limit: roomForTwo, set: route("c", 3), changed: []string{"c"}},
+		"reordered while all fit":  {limit: roomForTwo, set: edited},
+		"replaced while all fit":   {limit: roomForTwo, deleted: "a", set: route("c", 3)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := decide(c.limit, route("a", 1), route("b", 2))
+			before := a.ledger
+			if c.newLimit != 0 {
+				a.SetLimit(c.newLimit)
+			}
+			if c.deleted != "" {
+				a.Delete(c.deleted)
+			}
+			if c.set.Route != nil {
+				a.Set(c.set)
+			}
+
+			stale := a.stale
+			if got := slices.Sorted(slices.Values(a.Decide())); !slices.Equal(got, c.changed) {
+				t.Errorf("got new verdicts for %q, want %q", got, c.changed)
+			}
+			if len(c.changed) == 0 && (stale || a.ledger != before) {
+				t.Error("all Routes were computed again")
+			}
+		})
+	}
+}
+
+func TestDeletedRouteHasNoVerdict(t *testing.T) {
+	a := decide(DefaultBytes, candidate("web", 1, nil))
+	a.Delete("web")
+	if got := a.Verdict("web"); got != (Verdict{}) || !a.Empty() {
+		t.Errorf("got %+v, want no verdict and no Routes", got)
+	}
+}
+
+func TestRejectedRoutesExhaustADecision(t *testing.T) {
+	a := NewAdmission()
+	a.SetLimit(1 << 20)
+	d := &decision{ledger: newLedger(), wastedHosts: maxWastedHosts}
+
+	for i, step := range []struct {
+		rules int
+		want  string
+	}{{1, ""}, {1, ""}, {256, "MiB"}, {1, "too many other routes"}} {
+		route := routeWith(lb.VirtualHost{Name: "a.test", Rules: prefixes(step.rules)})
+		got := a.admitUnlessExhausted(d, &entry{footprint: measure(route, bothPorts)})
+		if (got == "") != (step.want == "") || !strings.Contains(got, step.want) {
+			t.Errorf("Route %d: got the rejection %q, want %q", i, got, step.want)
+		}
+	}
+}

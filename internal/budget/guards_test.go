@@ -143,3 +143,69 @@ func TestLedgerBoundsTheStepsOfRandomRoutes(t *testing.T) {
 		}
 	}
 }
+
+func TestHostPaysForGuardsIfItsRulesHaveSeveralAudiences(t *testing.T) {
+	// The guard for this path is larger than everything else on a host.
+	deep := lb.Match{PathType: lb.PathPrefix, Path: "/a/b/c/d/e/f/g/h"}
+	private := forwarding(lb.Rule{Match: deep, Sources: oneRange})
+	asksOwnHost := forwarding(lb.Rule{Match: deep, ExternalAuth: &lb.ExternalAuth{}})
+	open := forwarding(lb.Rule{})
+	host := func(name string, rule *lb.Rule) lb.VirtualHost {
+		return lb.VirtualHost{Name: name, Rules: []*lb.Rule{rule}}
+	}
+	listenerDefault := lb.VirtualHost{Listener: httpsListener, Rules: []*lb.Rule{open}}
+	openAlias := lb.VirtualHost{Name: "a.net", AliasOf: new("a.test"), Rules: []*lb.Rule{open}}
+	unrelated := host("b.net", open)
+
+	for name, c := range map[string]struct {
+		host, other lb.VirtualHost
+		want        bool
+	}{
+		"same allow list":                  {host("a.test", private), host("*.test", private), false},
+		"allow list and open rule":         {host("a.test", private), host("a.test", open), true},
+		"denial and open rule":             {host("a.test", private.Denied()), host("a.test", open), true},
+		"open wildcard":                    {host("a.test", private), host("*.test", open), true},
+		"open default of a listener":       {host("a.test", private), listenerDefault, true},
+		"open unlisted hosts":              {host("a.test", private), host("", open), false},
+		"wildcard and open unlisted hosts": {host("*.test", private), host("", open), true},
+		"open alias of a restricted host":  {openAlias, host("a.test", private), true},
+		"authenticator on a host":          {host("a.test", asksOwnHost), unrelated, false},
+		"authenticator on a wildcard":      {host("*.test", asksOwnHost), unrelated, true},
+		"authenticator on unlisted hosts":  {host("", asksOwnHost), unrelated, false},
+	} {
+		if got := mergedBytes(c.host, c.other) > dfaCacheBytes; got != c.want {
+			t.Errorf("%s: the host pays for guards: %t, want %t", name, got, c.want)
+		}
+	}
+}
+
+func TestSearchForAudiencesEndsAtTheSecond(t *testing.T) {
+	three := slices.Concat(prefixes(1), denials(1), allowListed(prefixes(1)))
+	l := ledgerWith(routeWith(lb.VirtualHost{Name: "a.test", Rules: three}))
+
+	found := map[audience]bool{}
+	l.collectAudiences(found, keyFor("a.test"), keyFor("a.test"))
+	if len(found) != 2 {
+		t.Errorf("got %v, want two audiences", found)
+	}
+}
+
+func TestDenialsNeedTheSameGuardsAsTheirRules(t *testing.T) {
+	for name, list := range map[string][]*lb.Rule{"open": prefixes(2), "restricted": allowListed(prefixes(2))} {
+		own, copied := emptyMeasurer().loads(&lb.VirtualHost{Rules: list})
+		if own.guards != copied.guards {
+			t.Errorf("%s: got %+v for the rules, and %+v for their denials", name, own.guards, copied.guards)
+		}
+	}
+}
+
+func TestGuardWithALargeDFAPaysForTheWholeCache(t *testing.T) {
+	m := emptyMeasurer()
+	for text, large := range map[string]bool{"/admin": false, "/[ab]*a[ab]{16}c": true, "(invalid": true} {
+		for kind, got := range map[string]expression{"capture": m.guardExpression(text), "spelling": m.spellingExpression(text)} {
+			if (got.bytes == dfaCacheBytes) != large || (got.match > dfaStepTime) != large {
+				t.Errorf("%s guard %s: got %+v, want it to be large and slow: %t", kind, text, got, large)
+			}
+		}
+	}
+}
