@@ -47,10 +47,14 @@ func (f *fixture) passwords(id lb.TenantID, text string) Policy {
 	return Policy{Tenant: id, Basic: &lb.BasicAuth{Realm: "shop", Credentials: "users"}}
 }
 
-// serve starts the server of authBackend.
+// serve starts the server of authBackend. It supports HTTP2 only without TLS.
 func (f *fixture) serve(options lb.Backend, handler http.HandlerFunc) *httptest.Server {
 	server := httptest.NewUnstartedServer(handler)
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	if options.HTTP2 {
+		server.Config.Protocols = new(http.Protocols)
+		server.Config.Protocols.SetUnencryptedHTTP2(true)
+	}
 	if options.TLS {
 		server.StartTLS()
 	} else {
@@ -70,6 +74,25 @@ func (f *fixture) decide(p Policy, r Request) Decision {
 
 func (f *fixture) ask(auth lb.ExternalAuth, r Request) Decision {
 	return f.decide(Policy{Tenant: blue, External: &auth}, r)
+}
+
+// newCheck returns the state with which ask starts, for the tests of a single step.
+func (f *fixture) newCheck(auth lb.ExternalAuth, r Request) *check {
+	return &check{
+		Request:  r,
+		policy:   Policy{Tenant: blue, External: &auth},
+		config:   f.config,
+		tenant:   f.checker.tenant(blue),
+		log:      f.checker.log,
+		listener: f.config.Listeners[0],
+	}
+}
+
+func (f *fixture) must(err error) {
+	f.Helper()
+	if err != nil {
+		f.Fatal(err)
+	}
 }
 
 func (f *fixture) equal(what string, got, want any) {
@@ -166,5 +189,68 @@ func TestCacheIsBounded(t *testing.T) {
 	}
 	if _, ok := cache.get(99); !ok || len(cache.entries) != 10 {
 		t.Errorf("got %v, want 10 entries, including the last", cache.entries)
+	}
+}
+
+func TestUpdateKeepsNothingForTenantsWithoutRequests(t *testing.T) {
+	f := newFixture(t)
+	f.checker.tenant(blue)
+	f.config.Listeners[0].Hosts = []*lb.Host{{Rules: []*lb.Rule{{Tenant: blue}, {Tenant: green}}}}
+	f.checker.Update(f.config)
+	f.equal("tenants", len(f.checker.tenants), 1)
+}
+
+func TestAllowListReplacesThePasswordOnlyWithSatisfyAny(t *testing.T) {
+	f := newFixture(t)
+	rule := &lb.Rule{Tenant: blue, Sources: nearby, BasicAuth: f.passwords(blue, "").Basic}
+	policy := PolicyOf(rule)
+	f.equal("all: exempt clients", policy.Exempt, "[]")
+	policy.Exempt = nearby
+	f.equal("all: status", f.decide(policy, newRequest()).Status, http.StatusUnauthorized)
+
+	rule.SatisfyAny = true
+	f.equal("any: status", f.decide(PolicyOf(rule), newRequest()).Status, 0)
+}
+
+func TestDecisionNamesTheCheckThatFailed(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		request       Request
+		authenticator int
+		satisfyAny    bool
+		want          string
+	}{
+		{"allowed", login("ann", "secret"), 200, false, ""},
+		{"no password", newRequest(), 200, false, layer7.ReasonNoPassword},
+		{"wrong password", login("ann", "wrong"), 200, false, layer7.ReasonWrongPassword},
+		{"unknown user", login("bob", "secret"), 200, false, layer7.ReasonWrongPassword},
+		{"authenticator denies", login("ann", "secret"), 401, false, layer7.ReasonAuthenticatorDenied},
+		{"authenticator fails", login("ann", "secret"), 500, false, layer7.ReasonAuthenticatorFailed},
+		{"any: authenticator denies", newRequest(), 401, true, layer7.ReasonNoPassword},
+		{"any: authenticator fails", newRequest(), 500, true, layer7.ReasonAuthenticatorFailed},
+	} {
+		f := newFixture(t)
+		f.serve(lb.Backend{}, answer(c.authenticator))
+		policy := f.passwords(blue, "ann:{PLAIN}secret")
+		policy.External = &lb.ExternalAuth{Backend: authBackend, ResponseHeaders: []string{"authorization"}}
+		policy.Any = c.satisfyAny
+
+		decision := f.decide(policy, c.request)
+		f.equal(c.name, decision.Reason, c.want)
+		f.equal(c.name+": changes the request", len(decision.RemoveHeaders) > 0, decision.Allowed())
+	}
+}
+
+func TestRequestBelongsToTheListenerOnItsSocket(t *testing.T) {
+	f := newFixture(t)
+	for bind, want := range map[string]bool{
+		"127.0.0.1:8443": true,
+		"0.0.0.0:8443":   true,
+		"127.0.0.2:8443": false,
+		"127.0.0.1:8080": false,
+		"0.0.0.0:8080":   false,
+	} {
+		f.config.Listeners[0].Bind = netip.MustParseAddrPort(bind)
+		f.equal(bind, listenerAt(f.config, localAddress) == f.config.Listeners[0], want)
 	}
 }

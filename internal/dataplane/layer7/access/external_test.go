@@ -196,6 +196,7 @@ func TestResponseHeadersReplaceTheClients(t *testing.T) {
 	}{
 		{"none", lb.ExternalAuth{}, "[]", "[]"},
 		{"listed", lb.ExternalAuth{ResponseHeaders: []string{"x-user", "x-role"}}, "[X-User]", "[X-Role X_user]"},
+		{"listed, forwarded", lb.ExternalAuth{Forward: true, ResponseHeaders: []string{"x-team"}}, "[X-Team]", "[]"},
 		{"all", lb.ExternalAuth{Forward: true}, "[Date X-Team X-User]", "[X_user]"},
 	} {
 		f := newFixture(t)
@@ -217,6 +218,7 @@ func TestForwardedBody(t *testing.T) {
 	}{
 		{"not wanted", "1", "9", 0, 418, "[0] "},
 		{"within the limit", "1234", "4", 4, 418, "[4] 1234"},
+		{"invalid length", "1", "one", 4, 413, ""},
 		{"too large", "12345", "", 4, 413, ""},
 		{"not read, as for an upgrade", "", "3", 4, 413, ""},
 	} {
@@ -267,6 +269,8 @@ func TestAuthenticatorBehindARule(t *testing.T) {
 	}{
 		{"own host", "shop.test", "${host}", func(*lb.Rule) {}, 0},
 		{"other host", "sso.test", "sso.test", func(*lb.Rule) {}, 0},
+		{"own host behind a wildcard", "*.test", "${host}", func(*lb.Rule) {}, 0},
+		{"unknown host", "shop.test", "sso.test", func(*lb.Rule) {}, 500},
 		{"only a wildcard", "*.test", "sso.test", func(*lb.Rule) {}, 500},
 		{"other path", "shop.test", "${host}", func(r *lb.Rule) { r.Path = "/oauth" }, 500},
 		{"other tenant", "shop.test", "${host}", func(r *lb.Rule) { r.Tenant = green }, 500},
@@ -282,5 +286,106 @@ func TestAuthenticatorBehindARule(t *testing.T) {
 		f.config.Listeners[0].Hosts = []*lb.Host{{Name: c.listed, Depth: lb.AnyLabels, Tenant: blue, Rules: []*lb.Rule{rule}}}
 
 		f.equal(c.name, f.ask(lb.ExternalAuth{Host: lb.Template(c.asked), Path: "/oauth2/auth"}, newRequest()).Status, c.want)
+	}
+}
+
+func TestOnlyFinalStatusesAreForwardedToTheClient(t *testing.T) {
+	f := newFixture(t)
+	c := f.newCheck(lb.ExternalAuth{Forward: true}, newRequest())
+	for status, want := range map[int]int{0: 500, 199: 500, 201: 201, 599: 599, 600: 500} {
+		f.equal(fmt.Sprint(status), c.interpret(&http.Response{StatusCode: status}, "").Status, want)
+	}
+}
+
+func TestInvalidTemplateDenies(t *testing.T) {
+	f := newFixture(t)
+	f.serve(lb.Backend{}, answer(401))
+	for name, auth := range map[string]lb.ExternalAuth{
+		"host":        {Host: "${unknown}"},
+		"path":        {Path: "/${unknown}"},
+		"header":      {SetHeaders: []lb.Header{{Name: "a", Value: "${unknown}", Template: true}}},
+		"sign-in URL": {SignInURL: "/${unknown}"},
+	} {
+		auth.Backend = authBackend
+		f.equal(name, f.ask(auth, newRequest()).Status, http.StatusInternalServerError)
+	}
+}
+
+func TestSettingsSelectTheMethodAndURLForTheAuthenticator(t *testing.T) {
+	f := newFixture(t)
+	for want, auth := range map[string]lb.ExternalAuth{
+		"GET shop.test/":                   {},
+		"POST sso.test/check?id=1":         {Method: http.MethodPost, Host: "sso.test", Path: "/check?${query}"},
+		"DELETE shop.test/check/cart?id=1": {Forward: true, Path: "/check/"},
+	} {
+		request, err := f.newCheck(auth, newRequest()).authenticatorRequest()
+		f.must(err)
+		f.equal("request", request.Method+" "+request.Host+request.URL.RequestURI(), want)
+	}
+}
+
+func TestOnlyForwardedRequestDeclaresItsEmptyBody(t *testing.T) {
+	f := newFixture(t)
+	for _, method := range []string{http.MethodGet, http.MethodDelete, http.MethodPost, http.MethodPut, http.MethodPatch} {
+		for forward, want := range map[bool]int{true: 1, false: 0} {
+			r := newRequest()
+			r.Method = method
+			request, err := f.newCheck(lb.ExternalAuth{Forward: forward}, r).authenticatorRequest()
+			f.must(err)
+
+			var sent strings.Builder
+			f.must(request.Write(&sent))
+			f.equal("lengths in "+sent.String(), strings.Count(strings.ToLower(sent.String()), "content-length: 0"), want)
+		}
+	}
+}
+
+func TestPathForTheAuthenticatorCannotSelectAnotherHandler(t *testing.T) {
+	for uri, valid := range map[string]bool{
+		"/check/a b":          true,
+		"/check/a..b":         true,
+		"/check?next=/../a":   true,
+		"/check/../a":         false,
+		"/check/%2e%2e%2fa":   false,
+		`/check\..\a`:         false,
+		"/check/..;/a":        false,
+		"/check/%zz":          false,
+		"http://other.test/a": false,
+		"*":                   false,
+	} {
+		if _, err := parseURI(uri); (err == nil) != valid {
+			t.Errorf("%s: got the error %v, want it to be valid: %t", uri, err, valid)
+		}
+	}
+}
+
+func TestSettingsSelectTheHeadersForTheAuthenticator(t *testing.T) {
+	f := newFixture(t)
+	r := newRequest("Authorization", "token", "Cookie", "a=1", "User-Agent", "curl", "Ssl-Client-Verify", "SUCCESS")
+	own := []lb.Header{{Name: "literal", Value: "${host}"}, {Name: "expanded", Value: "${host}", Template: true}}
+
+	for _, c := range []struct {
+		name   string
+		auth   lb.ExternalAuth
+		header string
+		want   []string
+	}{
+		{"subrequest", lb.ExternalAuth{}, "User-Agent", []string{"curl"}},
+		{"subrequest", lb.ExternalAuth{}, "Ssl-Client-Verify", []string{"SUCCESS"}},
+		{"subrequest", lb.ExternalAuth{}, "Ssl-Client-Cert", nil},
+		{"forwarded", lb.ExternalAuth{Forward: true}, "Authorization", []string{"token"}},
+		{"forwarded", lb.ExternalAuth{Forward: true}, "Cookie", nil},
+		{"forwarded", lb.ExternalAuth{Forward: true}, "X-Original-URL", nil},
+		{"without Go's default", lb.ExternalAuth{Forward: true}, "User-Agent", []string{""}},
+		{"listed", lb.ExternalAuth{Forward: true, AllowedHeaders: []string{"cookie"}}, "Cookie", []string{"a=1"}},
+		{"gRPC", lb.ExternalAuth{GRPC: true}, "X-Original-URL", nil},
+		{"set", lb.ExternalAuth{SetHeaders: own}, "Literal", []string{"${host}"}},
+		{"set", lb.ExternalAuth{SetHeaders: own}, "Expanded", []string{"shop.test"}},
+	} {
+		header, err := f.newCheck(c.auth, r).authenticatorHeader()
+		f.must(err)
+		if got := header.Values(c.header); !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %s %q, want %q", c.name, c.header, got, c.want)
+		}
 	}
 }

@@ -3,7 +3,9 @@ package access
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
+	"net/http"
 	"net/netip"
 	"testing"
 
@@ -62,6 +64,7 @@ func TestGRPCAnswerDecides(t *testing.T) {
 	challenge := &authv3.CheckResponse_DeniedResponse{DeniedResponse: &authv3.DeniedHttpResponse{
 		Status: &typev3.HttpStatus{Code: typev3.StatusCode_Unauthorized},
 	}}
+	failure := &authv3.CheckResponse_ErrorResponse{ErrorResponse: &authv3.DeniedHttpResponse{}}
 	for _, c := range []struct {
 		name     string
 		response *authv3.CheckResponse
@@ -71,6 +74,7 @@ func TestGRPCAnswerDecides(t *testing.T) {
 		{"denied", &authv3.CheckResponse{Status: denied}, 403},
 		{"denied with a status", &authv3.CheckResponse{Status: denied, HttpResponse: challenge}, 401},
 		{"contradiction", &authv3.CheckResponse{Status: ok, HttpResponse: challenge}, 401},
+		{"reported error", &authv3.CheckResponse{Status: ok, HttpResponse: failure}, 500},
 		{"empty", &authv3.CheckResponse{}, 500},
 		{"failed call", nil, 500},
 	} {
@@ -110,4 +114,73 @@ func TestGRPCAuthenticatorSeesTheRequest(t *testing.T) {
 
 	_, seen = f.askGRPC(lb.ExternalAuth{MaxBodyBytes: 4, AllowedHeaders: []string{"cookie"}}, r, nil)
 	f.equal("allowed headers", seen.GetRequest().GetHttp().GetHeaders(), "map[cookie:a=1]")
+}
+
+func TestGRPCQuestionOmitsEmptyHeadersAndInvalidText(t *testing.T) {
+	f := newFixture(t)
+	r := newRequest("Empty", "", "Binary", "a\xff")
+	r.Body = []byte{0xff}
+
+	_, seen := f.askGRPC(lb.ExternalAuth{MaxBodyBytes: 1}, r, nil)
+	got := seen.GetRequest().GetHttp()
+	_, hasEmpty := got.GetHeaders()["empty"]
+	f.equal("has the empty header", hasEmpty, false)
+	f.equal("binary header", got.GetHeaders()["binary"], "a\uFFFD")
+	f.equal("body as text", got.GetBody(), "")
+	f.equal("body as bytes", got.GetRawBody(), r.Body)
+}
+
+// approvalFrame holds a CheckResponse with the status OK.
+const approvalFrame = "\x00\x00\x00\x00\x02" + "\x0a\x00"
+
+// serveFrame starts an authenticator that can violate the gRPC protocol.
+func (f *fixture) serveFrame(httpStatus int, grpcStatus, frame string) {
+	f.serve(lb.Backend{HTTP2: true}, func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		w.Header().Set("Grpc-Status", grpcStatus)
+		w.WriteHeader(httpStatus)
+		_, _ = io.WriteString(w, frame)
+	})
+}
+
+func TestMalformedGRPCApprovalDenies(t *testing.T) {
+	for _, c := range []struct {
+		name              string
+		httpStatus        int
+		grpcStatus, frame string
+		want              int
+	}{
+		{"well-formed", 200, "0", approvalFrame, 0},
+		{"HTTP error", 502, "0", approvalFrame, 500},
+		{"gRPC error", 200, "13", approvalFrame, 500},
+		{"no gRPC status", 200, "", approvalFrame, 500},
+		{"no message", 200, "0", "", 500},
+		{"compressed", 200, "0", "\x01\x00\x00\x00\x02" + "\x0a\x00", 500},
+		{"truncated", 200, "0", "\x00\x00\x00\x00\x03" + "\x0a\x00", 500},
+		{"invalid field after the status", 200, "0", "\x00\x00\x00\x00\x03" + "\x0a\x00\xff", 500},
+	} {
+		f := newFixture(t)
+		f.serveFrame(c.httpStatus, c.grpcStatus, c.frame)
+		f.equal(c.name, f.ask(lb.ExternalAuth{Backend: authBackend, GRPC: true}, newRequest()).Status, c.want)
+	}
+}
+
+func TestInvalidTemplateDeniesWithGRPC(t *testing.T) {
+	f := newFixture(t)
+	f.serveFrame(200, "0", approvalFrame)
+	for name, auth := range map[string]lb.ExternalAuth{
+		"host":   {Host: "${unknown}"},
+		"header": {SetHeaders: []lb.Header{{Name: "a", Value: "${unknown}", Template: true}}},
+	} {
+		auth.GRPC, auth.Backend = true, authBackend
+		f.equal(name, f.ask(auth, newRequest()).Status, http.StatusInternalServerError)
+	}
+}
+
+func TestGRPCDenialHasAFinalStatus(t *testing.T) {
+	for code, want := range map[typev3.StatusCode]int{199: 403, 200: 200, 599: 599, 600: 403} {
+		if got := grpcDenial(&authv3.DeniedHttpResponse{Status: &typev3.HttpStatus{Code: code}}).Status; got != want {
+			t.Errorf("%d: got %d, want %d", code, got, want)
+		}
+	}
 }

@@ -2,6 +2,7 @@ package access
 
 import (
 	"net/netip"
+	"strconv"
 	"testing"
 	"time"
 
@@ -65,4 +66,54 @@ func TestClientTableIsBoundedAndKeepsActiveClients(t *testing.T) {
 	f.equal("during the first request", f.admitted(limits, clientAddress, now), 0)
 	finish()
 	f.equal("after it", f.admitted(limits, clientAddress, now), 1)
+}
+
+// busyClients returns a table in which each client has a request in progress.
+func busyClients(count int) *clientTable {
+	table := &clientTable{clients: map[clientKey]*clientState{}}
+	for i := range count {
+		table.clients[clientKey{route: strconv.Itoa(i)}] = &clientState{active: 1}
+	}
+	return table
+}
+
+func TestTableFullOfBusyClientsRefusesOnlyNewOnes(t *testing.T) {
+	table := busyClients(maxClients - 1)
+	for _, step := range []struct {
+		client string
+		want   bool
+	}{{"last", true}, {"one too many", false}, {"last", true}} {
+		if _, ok := table.admit(clientKey{route: step.client}, lb.ClientLimits{}, time.Now()); ok != step.want {
+			t.Errorf("%s: got admitted: %t, want %t", step.client, ok, step.want)
+		}
+	}
+}
+
+func TestEvictionForgetsTheIdleClientFarthestFromItsLimits(t *testing.T) {
+	const idle = evictionSample / 2
+	table := busyClients(evictionSample)
+	now := time.Now()
+	for i := range idle {
+		table.clients[clientKey{route: strconv.Itoa(i)}] = &clientState{perMinute: now.Add(time.Duration(i) * time.Second)}
+	}
+
+	for i := range idle {
+		if !table.evict() || table.clients[clientKey{route: strconv.Itoa(i)}] != nil {
+			t.Fatalf("client %d was not the next to be forgotten", i)
+		}
+	}
+	if table.evict() {
+		t.Error("a client with a request in progress was forgotten")
+	}
+}
+
+func TestEvictionDoesNotSearchTheWholeTable(t *testing.T) {
+	table := busyClients(100 * evictionSample)
+	for i := range 100 { // One in 100 samples has the idle client.
+		table.clients[clientKey{route: "idle" + strconv.Itoa(i)}] = &clientState{}
+		if !table.evict() {
+			return
+		}
+	}
+	t.Error("every search found the only idle client")
 }

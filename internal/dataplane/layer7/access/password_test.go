@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -107,5 +108,76 @@ func TestExhaustedBudgetAffectsOnlyNewPasswordsOfItsTenant(t *testing.T) {
 
 		time.Sleep(time.Minute) // fake clock
 		f.equal("later", f.decide(own, login("bob", "secret")).Status, 0)
+	})
+}
+
+func TestMalformedHashMatchesNoPassword(t *testing.T) {
+	for _, hash := range []string{"{SHA}AAAA", "{SSHA}gVK8WC9YyFT1gMsQHTGCgT3sSv5zYWx0!", "*"} {
+		if matchesHash(hash, "secret") {
+			t.Errorf("%s matches", hash)
+		}
+	}
+}
+
+func TestPasswordLengthIsLimited(t *testing.T) {
+	f := newFixture(t)
+	for length, want := range map[int]int{maxPasswordBytes: 0, maxPasswordBytes + 1: http.StatusUnauthorized} {
+		password := strings.Repeat("a", length)
+		f.equal("status", f.decide(f.passwords(blue, "ann:{PLAIN}"+password), login("ann", password)).Status, want)
+	}
+}
+
+func TestWrongPasswordIsNotRemembered(t *testing.T) {
+	f := newFixture(t)
+	policy := f.passwords(blue, "ann:{PLAIN}secret")
+	for _, attempt := range []string{"first", "second"} {
+		f.equal(attempt, f.decide(policy, login("ann", "wrong")).Status, http.StatusUnauthorized)
+	}
+}
+
+func TestBusyCheckerAnswersOnlyTheRequestsThatNeedNoHashing(t *testing.T) {
+	for name, occupy := range map[string]func(*passwordChecker){
+		"full waiting room": func(p *passwordChecker) { p.waiting.taken.Store(maxChecks) },
+		"slow hash":         func(p *passwordChecker) { p.turn <- struct{}{} },
+		"no free thread": func(p *passwordChecker) {
+			for range cap(p.threads) {
+				p.threads <- struct{}{}
+			}
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t)
+			policy := f.passwords(blue, "ann:{PLAIN}secret\nbob:{PLAIN}other")
+			f.equal(name+": first request", f.decide(policy, login("ann", "secret")).Status, 0)
+			occupy(&f.checker.tenant(blue).passwords)
+
+			f.equal(name+": remembered password", f.decide(policy, login("ann", "secret")).Status, 0)
+			f.equal(name+": unknown user", f.decide(policy, login("eve", "secret")).Status, http.StatusUnauthorized)
+			for range 2 { // A refused request must not free what another one holds.
+				f.equal(name+": new password", f.decide(policy, login("bob", "other")).Reason, layer7.ReasonAuthenticationBusy)
+			}
+		})
+	}
+}
+
+func TestSimultaneousRequestsNeedOneHash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.checker.hashing = make(chan struct{}, 1)
+		policy := f.passwords(blue, "ann:{PLAIN}secret")
+
+		f.checker.hashing <- struct{}{}
+		statuses := make(chan int)
+		for range 2 {
+			go func() { statuses <- f.decide(policy, login("ann", "secret")).Status }()
+		}
+		synctest.Wait()
+
+		// Another tenant takes the only thread after the first request, and keeps it.
+		go func() { f.checker.hashing <- struct{}{} }()
+		synctest.Wait()
+		<-f.checker.hashing
+
+		f.equal("statuses", []int{<-statuses, <-statuses}, "[0 0]")
 	})
 }
