@@ -81,6 +81,14 @@ func startServer(t *testing.T, o Options, initial *layer7.Config) (*Server, stri
 	return server, dir
 }
 
+// expectEqual compares the printed forms of two values.
+func expectEqual(t *testing.T, what string, got, want any) {
+	t.Helper()
+	if fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Errorf("%s: got %v, want %v", what, got, want)
+	}
+}
+
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -271,6 +279,16 @@ func visit(root proto.Message, f func(proto.Message)) {
 		}
 		return nil
 	})
+}
+
+// findAll returns the messages of one type that visit finds.
+func findAll[M proto.Message](root proto.Message) (found []M) {
+	visit(root, func(m proto.Message) {
+		if typed, ok := m.(M); ok {
+			found = append(found, typed)
+		}
+	})
+	return found
 }
 
 // validate runs the generated validators, which do not look into Any fields by themselves. It also
