@@ -96,7 +96,7 @@ func TestHostsShareUnencryptedConnections(t *testing.T) {
 	f.equal("transports", len(f.checker.tenant(blue).transports.entries), 1)
 }
 
-func TestClientsHostIsNotTheServerName(t *testing.T) {
+func TestServerNameNeedsBothAHostAndABackend(t *testing.T) {
 	f := newFixture(t)
 	f.serve(lb.Backend{TLS: true, ConnectTimeout: time.Minute}, func(_ http.ResponseWriter, r *http.Request) {
 		f.equal("server name", r.TLS.ServerName, "")
