@@ -175,7 +175,7 @@ func TestRemovedFrontendKeepsConnections(t *testing.T) {
 func (w *testEnv) hasElements() bool {
 	out := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
 	out, _, _ = strings.Cut(out, "set forward_attempted") // Ignore this set and those after it, whose elements expire on their own.
-	return slotLists.MatchString(out) || elementLists.MatchString(out)
+	return strings.Contains(out, "elements = {")
 }
 
 func TestTargetPortChangeDrainsOldConnections(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/segment"
+	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
 )
 
@@ -28,6 +29,15 @@ func (d *Dataplane) TerminateAfterClose(n int) int {
 	}
 	s.terminateQueued()
 	return len(s.toTerminate)
+}
+
+// StartSYNProxy protects ports as if they were flooded.
+func (d *Dataplane) StartSYNProxy(ports ...lb.Socket) error {
+	p := newSYNProxy(d)
+	if err := p.createTable(); err != nil {
+		return err
+	}
+	return p.renew(ports, nil)
 }
 
 // BuildSYN returns an IP packet with a TCP SYN.

@@ -3,48 +3,36 @@
 package nftables_test
 
 import (
-	"flag"
 	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
-	"strings"
 	"testing"
+	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/nftgolden"
 )
-
-var update = flag.Bool("update", false, "rewrite testdata")
-
-// slotLists matches the elements of the nftables maps slots4 and slots6, which are too long for
-// golden files.
-var slotLists = regexp.MustCompile(`(?s)(map slots[46] \{\n\t\ttypeof [^\n]*\n)\t\telements = \{.*?\}\n`)
-
-// elementLists matches element lists, which nft prints in random order.
-var elementLists = regexp.MustCompile(`(?s)\t\telements = \{ .*?\}\n`)
-
-func sortElements(s string) string {
-	s = strings.TrimSuffix(strings.TrimPrefix(s, "\t\telements = { "), " }\n")
-	elements := strings.Split(strings.Join(strings.Fields(s), " "), ", ")
-	slices.Sort(elements)
-	return "\t\telements = { " + strings.Join(elements, ",\n\t\t\t     ") + " }\n"
-}
 
 // layoutVersion matches the version hash in the table's comment, which changes whenever the rules
 // do.
 var layoutVersion = regexp.MustCompile(`layout [0-9a-f]{16}`)
-
-// counterEpoch matches the random comment of a traffic counter.
-var counterEpoch = regexp.MustCompile(`comment "[0-9a-f]{8}"`)
 
 func goldenConfigs() map[string]*lb.Config {
 	client := func(p *lb.Pool) { p.Hash = lb.HashClientIP }
 	keep := func(p *lb.Pool) { p.PreserveSourceIP = true }
 	limited := func(f *lb.Frontend) {
 		f.Sources = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("10.1.0.0/16"), netip.MustParsePrefix("192.0.2.7/32"), netip.MustParsePrefix("2001:db8::/32")}
+	}
+	split := func(f *lb.Frontend) {
+		f.Split = []lb.Share{
+			{Backend: lb.BackendID{Tenant: "acme", Pool: "blue"}, Weight: 3},
+			{Backend: lb.BackendID{Tenant: "acme", Pool: "green"}, Weight: 1},
+		}
+		f.IdleTimeout = time.Hour
+		f.AssignAddress = true
 	}
 	return map[string]*lb.Config{
 		"empty": newConfigBuilder().build(),
@@ -62,6 +50,12 @@ func goldenConfigs() map[string]*lb.Config {
 			frontend("acme", "web", lb.TCP, "[2001:db8::1]:80", "web6", limited).
 			frontend("globex", "m3ua", lb.SCTP, "198.18.0.1:2905", "m3ua").
 			build(),
+		"split": newConfigBuilder().
+			group("acme", "nodes", newTarget(11, false)).
+			pool("acme", "blue", "nodes", 8080).
+			pool("acme", "green", "nodes", 8081).
+			frontend("acme", "web", lb.TCP, "198.18.0.1:80", "", split).
+			build(),
 	}
 }
 
@@ -74,26 +68,21 @@ func TestTableMatchesGolden(t *testing.T) {
 			w.apply(p)
 			listed := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
 			w.reload(listed)
-
-			got := slotLists.ReplaceAllString(listed, "$1\t\telements = { … }\n")
-			got = elementLists.ReplaceAllStringFunc(got, sortElements)
-			got = layoutVersion.ReplaceAllString(got, "layout …")
-			got = counterEpoch.ReplaceAllString(got, `comment "…"`)
-			path := filepath.Join("testdata", name+".nft")
-			if *update {
-				if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-					t.Fatal(err)
-				}
-			}
-			want, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got != string(want) {
-				t.Errorf("the table differs from %s (-update rewrites it):\n%s", path, got)
-			}
+			nftgolden.Check(t, w.host, "inet fairlead", name)
 		})
 	}
+}
+
+func TestSYNProxyTableMatchesGolden(t *testing.T) {
+	w := newTestEnv(t)
+	err := w.dp.StartSYNProxy(
+		lb.Socket{Address: netip.MustParseAddr("198.18.0.1"), Protocol: lb.TCP, Port: 80},
+		lb.Socket{Address: netip.MustParseAddr("2001:db8::1"), Protocol: lb.TCP, Port: 443},
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	nftgolden.Check(t, w.host, "inet fairlead_synproxy", "synproxy")
 }
 
 // reload loads the output of `nft list` into a new network namespace and verifies that nft prints

@@ -22,6 +22,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/nftgolden"
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
@@ -69,7 +70,7 @@ func newTestEnv(t *testing.T) *testEnv {
 	w.options.Logger = slog.New(slog.NewTextHandler(&lockedWriter{to: w.log}, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	t.Cleanup(func() {
 		if t.Failed() {
-			rules := slotLists.ReplaceAllString(w.run(w.host, "nft", "list", "ruleset"), "$1")
+			rules := nftgolden.Normalize(w.run(w.host, "nft", "list", "ruleset"))
 			rules, _, _ = strings.Cut(rules, "chain no_target")
 			t.Logf("log:\n%s\nrules:\n%s", w.log, rules)
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/framework/nftgolden"
 )
 
 func TestRestartLeavesTableUnchanged(t *testing.T) {
@@ -265,7 +266,7 @@ func TestDriftCheckRepairsModifiedTable(t *testing.T) {
 			t.Fatal(err)
 		}
 		if after := list(); unordered(after) != unordered(before) {
-			t.Errorf("table was not repaired after %s:\n%s", command, slotLists.ReplaceAllString(after, "$1"))
+			t.Errorf("table was not repaired after %s:\n%s", command, nftgolden.Normalize(after))
 		}
 	}
 	w.mustDial("", vip6)
