@@ -6,9 +6,9 @@ import (
 	"log/slog"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/host/returnpath"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/dataplane/returnpath"
 	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 )
 

@@ -11,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/credential"
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/proxy/announcer"

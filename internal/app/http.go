@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
-	"fairlead.dev/fairlead/internal/dataplane/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	httpbuiltin "fairlead.dev/fairlead/internal/dataplane/layer7/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"

@@ -14,10 +14,10 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/health"
-	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
-	"fairlead.dev/fairlead/internal/dataplane/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/host/returnpath"
 	"fairlead.dev/fairlead/internal/dataplane/resolve"
-	"fairlead.dev/fairlead/internal/dataplane/returnpath"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/lb"

@@ -11,7 +11,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
-	"fairlead.dev/fairlead/internal/dataplane/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/hybrid"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"github.com/prometheus/client_golang/prometheus"

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/dataplane/nft"
-	"fairlead.dev/fairlead/internal/dataplane/portcount"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"fairlead.dev/fairlead/internal/lb"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"

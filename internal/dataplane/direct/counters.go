@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/dataplane/nft"
-	"fairlead.dev/fairlead/internal/dataplane/nl"
-	"fairlead.dev/fairlead/internal/dataplane/portcount"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/telemetry"
 	"golang.org/x/sys/unix"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/nft"
-	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/wake"
 )

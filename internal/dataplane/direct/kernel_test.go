@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/nft"
-	"fairlead.dev/fairlead/internal/dataplane/nl"
-	"fairlead.dev/fairlead/internal/dataplane/portcount"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"github.com/vishvananda/netlink"

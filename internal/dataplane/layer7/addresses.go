@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
 	"fairlead.dev/fairlead/internal/lb"
 )
 

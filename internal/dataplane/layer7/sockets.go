@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"golang.org/x/sys/unix"
 )
 

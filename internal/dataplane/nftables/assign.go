@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
 	"fairlead.dev/fairlead/internal/wake"
 )
 

@@ -1,7 +1,7 @@
 package nftables
 
 import (
-	"fairlead.dev/fairlead/internal/dataplane/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/nft"
-	"fairlead.dev/fairlead/internal/dataplane/nl"
-	"fairlead.dev/fairlead/internal/dataplane/portcount"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"fairlead.dev/fairlead/internal/telemetry"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/segment"
 	"fairlead.dev/fairlead/internal/lb"
 	"github.com/google/nftables/expr"

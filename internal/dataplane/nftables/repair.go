@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/wake"
 	"github.com/google/nftables/expr"

@@ -3,8 +3,8 @@ package nftables
 import (
 	"slices"
 
-	"fairlead.dev/fairlead/internal/dataplane/nft"
-	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )

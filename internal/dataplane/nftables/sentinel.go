@@ -7,7 +7,7 @@ import (
 	"runtime"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"

@@ -3,7 +3,7 @@ package nftables
 import (
 	"slices"
 
-	"fairlead.dev/fairlead/internal/dataplane/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/lb"
 	"github.com/google/nftables/expr"
 )

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"github.com/mdlayher/arp"
 	"github.com/mdlayher/ethernet"
 )

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
-	"fairlead.dev/fairlead/internal/dataplane/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/nftgolden"

@@ -16,7 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 )
 
 const macLength = 6

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/nft"
-	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/telemetry"
 	"golang.org/x/sys/unix"

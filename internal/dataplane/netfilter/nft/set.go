@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"golang.org/x/sys/unix"
 )
 

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"golang.org/x/sys/unix"
 )
 

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
 	"fairlead.dev/fairlead/test/framework/netns"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
 	"fairlead.dev/fairlead/test/framework/netns"
 )
 

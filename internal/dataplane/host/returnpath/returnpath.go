@@ -13,7 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/time/rate"
 
-	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
 	"fairlead.dev/fairlead/internal/lb"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
-	"fairlead.dev/fairlead/internal/dataplane/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
 )
