@@ -21,7 +21,7 @@ type Builder struct {
 	tenants     map[string]*v1alpha1.Tenant
 	namespaces  map[string]*namespace
 	allocations *allocationIndex
-	guard       targetGuard
+	targetRules targetRules
 	// delegations caches the hostname delegations. It is nil if they must be computed.
 	delegations policy.Delegations
 	// dirty holds the namespaces that the next call to Config must rebuild.
@@ -41,8 +41,8 @@ func New(opts Options) *Builder {
 	return &Builder{
 		opts: opts, classes: map[string]*v1alpha1.LoadBalancerClass{}, tenants: map[string]*v1alpha1.Tenant{},
 		namespaces: map[string]*namespace{}, allocations: newAllocationIndex(opts.ProxyPool, opts.Addresses), dirty: map[string]*namespace{},
-		guard:  targetGuard{addresses: map[string]netip.Addr{}, allocated: map[netip.Addr]int{}, users: map[netip.Addr][]*namespace{}, stale: map[string]*namespace{}},
-		config: &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}, dirtyPermissions: map[string]bool{},
+		targetRules: targetRules{addresses: map[string]netip.Addr{}, allocated: map[netip.Addr]int{}, users: map[netip.Addr][]*namespace{}, stale: map[string]*namespace{}},
+		config:      &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}, dirtyPermissions: map[string]bool{},
 	}
 }
 
@@ -80,7 +80,7 @@ func (b *Builder) update(o metav1.Object, deleted bool) {
 		if o == nil {
 			return
 		}
-		b.guard.setAddress(o.Name, nilIf(deleted, o), b.opts.Addresses)
+		b.targetRules.setAddress(o.Name, nilIf(deleted, o), b.opts.Addresses)
 		for h := range b.allocations.set(o.Name, nilIf(deleted, o)) {
 			if n := b.namespaces[h.namespace]; n != nil && n.loadBalancers[h.name] != nil {
 				n.dirty[h.name] = true
@@ -169,7 +169,7 @@ func (b *Builder) setTenant(name string, t *v1alpha1.Tenant) {
 		n.setTenant(now, b.names)
 		b.dirty[n.name] = n
 		if system := b.namespaces[v1alpha1.SystemNamespace]; system != nil {
-			b.guard.stale[system.name] = system // It may have copies of the Tenant's targets.
+			b.targetRules.stale[system.name] = system // It may have copies of the Tenant's targets.
 		}
 	}
 }
@@ -206,9 +206,9 @@ func (b *Builder) Config() *lb.Config {
 	changed := false
 	for _, n := range b.dirty {
 		b.syncNamespace(n)
-		b.guard.updateClaims(n)
+		b.targetRules.updateClaims(n)
 	}
-	for name, n := range b.guard.stale {
+	for name, n := range b.targetRules.stale {
 		before := n.served
 		n.served = b.permitted(n)
 		if n.served != before {
@@ -230,7 +230,7 @@ func (b *Builder) Config() *lb.Config {
 		}
 	}
 	clear(b.dirty)
-	clear(b.guard.stale)
+	clear(b.targetRules.stale)
 	if permissions, differ := b.syncPermissions(); changed || differ {
 		b.config = &lb.Config{Tenants: tenants, Listeners: applyEdits(b.config.Listeners, edits), Permissions: permissions}
 	}

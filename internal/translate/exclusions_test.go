@@ -10,7 +10,7 @@ import (
 
 func TestBroadRangeOmitsExcludedRanges(t *testing.T) {
 	const excluded = "status: {excludedTargetCIDRs: [10.96.0.0/12, 10.2.0.0/16], allowedHubNodeAddresses: [10.2.0.9]}"
-	f := newGuardFixture(t)
+	f := newTargetRulesFixture(t)
 	f.SetNames(map[string][]netip.Addr{"api.example": {netip.MustParseAddr("10.96.0.1")}})
 	f.Set(proxytest.Tenant("shop", 0, 0))
 	f.serve("shop", "192.0.2.1", "ports: [{port: 80, targetPort: 30080}]")
@@ -40,7 +40,7 @@ func TestTenantCannotReachControlPlanePorts(t *testing.T) {
 		"ports: [{port: 80, targetPort: 10250}]":                                         nil,
 	} {
 		t.Run(spec, func(t *testing.T) {
-			f := newGuardFixture(t)
+			f := newTargetRulesFixture(t)
 			f.serve("shop", "192.0.2.1", spec)
 			f.setTargets("shop", "", node, hub)
 			f.expect("shop", "", node, hub) // The rules apply only to Tenants.
@@ -59,7 +59,7 @@ func TestTenantCannotReachControlPlanePorts(t *testing.T) {
 
 func TestTenantInHubSubnetCannotReachHubNodes(t *testing.T) {
 	const status = "status: {excludedTargetCIDRs: [10.0.0.2/32, 10.0.0.3/32], hubControlPlaneAddresses: [10.0.0.2]}"
-	f := newGuardFixture(t)
+	f := newTargetRulesFixture(t)
 	f.Set(withYAML(t, proxytest.Tenant("shop", 0, 0), status))
 	f.serve("shop", "192.0.2.1", "ports: [{port: 80, targetPort: 30080}]")
 	f.setTargets("shop", "", "10.0.0.1", "10.0.0.2", "10.0.0.3")

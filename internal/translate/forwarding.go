@@ -86,7 +86,7 @@ func (b *Builder) exposesHostPort(n *namespace, f *lb.Frontend, hosts []netip.Ad
 	assigns := func(other *lb.Frontend) bool {
 		return other.ID.Address == f.ID.Address && (other.AssignAddress || other.ProxyProtocol != 0)
 	}
-	hostHasAddress := b.guard.local.Contains(f.ID.Address) ||
+	hostHasAddress := b.targetRules.local.Contains(f.ID.Address) ||
 		slices.ContainsFunc(n.snapshot.Frontends, assigns) || slices.ContainsFunc(n.snapshot.HTTPFrontends, assigns)
 	return hostHasAddress && !b.isHostPortAllowed(n.tenant != nil, f.ID.Protocol, f.ID.Port, hosts)
 }

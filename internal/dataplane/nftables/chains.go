@@ -55,7 +55,7 @@ func (l *layout) regularChains(w *ruleWriter) []nft.Chain {
 	}
 	invalid := nft.Chain{Name: chainInvalid, Rules: [][]expr.Any{
 		join(hasPacketMark(synProxyMark), verdict(expr.VerdictAccept)),
-		// Let this host reset a target's half-open connection after floodGuard has deleted its entry.
+		// Let this host reset a target's half-open connection after floodProtection has deleted its entry.
 		// The target would otherwise ignore the next connection from the same source port.
 		join(tcpFlags(flagSyn|flagAck, flagSyn|flagAck, expr.CmpOpEq), destinationIsLocal(expr.CmpOpEq), []expr.Any{goTo(chainStraySYNACK)}),
 	}}

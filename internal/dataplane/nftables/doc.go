@@ -72,7 +72,7 @@
 // # SYN floods
 //
 // A port with thousands of incomplete handshakes gets the kernel's SYN proxy, in a second table. See
-// floodGuard and synProxy.
+// floodProtection and synProxy.
 //
 // # Traffic counters
 //

@@ -23,12 +23,12 @@ const (
 	evictionPauseFactor, handshakePauseFactor = 3, 50
 )
 
-// floodGuard keeps load balancer ports available during a SYN flood.
+// floodProtection keeps load balancer ports available during a SYN flood.
 //
 // Each forwarded SYN takes a conntrack entry and a source port for a minute, even if its sender does
-// not exist. The guard counts incomplete handshakes, and turns on the SYN proxy for the ports that
+// not exist. floodProtection counts incomplete handshakes, and turns on the SYN proxy for the ports that
 // have too many. It also deletes the entries that a fast flood has created before that.
-type floodGuard struct {
+type floodProtection struct {
 	d     *Dataplane
 	proxy *synProxy
 	// next is the earliest time for the next count.
@@ -42,61 +42,61 @@ type handshakeID struct{ client, vip netip.AddrPort }
 // handshakes holds one tenant's incomplete handshakes.
 type handshakes []handshakeID
 
-func newFloodGuard(d *Dataplane) *floodGuard {
-	return &floodGuard{d: d, proxy: newSYNProxy(d)}
+func newFloodProtection(d *Dataplane) *floodProtection {
+	return &floodProtection{d: d, proxy: newSYNProxy(d)}
 }
 
 // step does the work that is due, given the current size of the conntrack table.
-func (g *floodGuard) step(entries int) error {
+func (p *floodProtection) step(entries int) error {
 	var flooded []lb.Socket
 	var countErr error
-	if entries >= floodHandshakes && time.Now().After(g.next) {
-		flooded, countErr = g.findFloodedPorts()
+	if entries >= floodHandshakes && time.Now().After(p.next) {
+		flooded, countErr = p.findFloodedPorts()
 	}
-	return errors.Join(countErr, g.proxy.sync(flooded))
+	return errors.Join(countErr, p.proxy.sync(flooded))
 }
 
-func (g *floodGuard) findFloodedPorts() ([]lb.Socket, error) {
+func (p *floodProtection) findFloodedPorts() ([]lb.Socket, error) {
 	began := threadCPUTime()
-	byTenant, stalled, err := g.countHandshakes()
+	byTenant, stalled, err := p.countHandshakes()
 	if err != nil {
 		return nil, err
 	}
 	took := threadCPUTime() - began
 
 	for i := range stalled {
-		if err := stalled[i].delete(g.d.evictions); err != nil {
+		if err := stalled[i].delete(p.d.evictions); err != nil {
 			return nil, fmt.Errorf("deleting a stalled handshake: %w", err)
 		}
 	}
 
 	var flooded []lb.Socket
-	g.suspects = map[handshakeID]bool{}
+	p.suspects = map[handshakeID]bool{}
 	for _, all := range byTenant {
 		flooded = append(flooded, all.floodedPorts()...)
 		if len(all) >= evictionHandshakes {
 			for _, id := range all {
-				g.suspects[id] = true
+				p.suspects[id] = true
 			}
 		}
 	}
 
-	if len(g.suspects) > 0 {
-		g.next = time.Now().Add(max(limitInterval, evictionPauseFactor*took))
+	if len(p.suspects) > 0 {
+		p.next = time.Now().Add(max(limitInterval, evictionPauseFactor*took))
 	} else {
-		g.next = time.Now().Add(handshakePauseFactor * took)
+		p.next = time.Now().Add(handshakePauseFactor * took)
 	}
 	return flooded, nil
 }
 
 // countHandshakes returns the incomplete handshakes. It returns the suspects among them separately,
 // because those have made no progress since the last count.
-func (g *floodGuard) countHandshakes() (byTenant map[lb.TenantID]handshakes, stalled []flow, err error) {
-	tenants := g.d.tenantsByMark()
+func (p *floodProtection) countHandshakes() (byTenant map[lb.TenantID]handshakes, stalled []flow, err error) {
+	tenants := p.d.tenantsByMark()
 	byTenant = map[lb.TenantID]handshakes{}
-	err = dumpHandshakes(g.d.counts, func(f *flow) {
+	err = dumpHandshakes(p.d.counts, func(f *flow) {
 		id := handshakeID{client: f.client, vip: f.vip}
-		if g.suspects[id] {
+		if p.suspects[id] {
 			stalled = append(stalled, f.clone())
 			return
 		}

@@ -35,7 +35,7 @@ const (
 // refuses new connections.
 type limiter struct {
 	d     *Dataplane
-	flood *floodGuard
+	flood *floodProtection
 	// open holds each tenant's connections at the last count. used is their sum plus the entries of
 	// other programs.
 	open map[lb.TenantID]int
@@ -80,7 +80,7 @@ func (d *Dataplane) enforceLimits() {
 	runtime.LockOSThread() // CPU time is measured per thread.
 	defer runtime.UnlockOSThread()
 	l, errorLog := limiter{d: d, counted: time.Now()}, rate.Sometimes{Interval: time.Minute}
-	l.flood = newFloodGuard(d)
+	l.flood = newFloodProtection(d)
 	tick := time.NewTicker(limitInterval)
 	defer tick.Stop()
 	for {
@@ -182,7 +182,7 @@ func (d *Dataplane) tenantsByMark() map[mark]lb.TenantID {
 
 // count counts each tenant's open connections. Closed connections do not count, but their entries
 // take up space, so in a crowded table a tenant keeps only enough of them to fill a twentieth.
-// Incomplete handshakes do not count either, because anyone can forge them. floodGuard limits those.
+// Incomplete handshakes do not count either, because anyone can forge them. floodProtection limits those.
 func (l *limiter) count(capacity int, crowded bool) error {
 	began := threadCPUTime()
 	defer func() { l.counted, l.took = time.Now(), threadCPUTime()-began }()

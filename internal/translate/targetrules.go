@@ -15,9 +15,9 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// targetGuard holds the inputs of the target rules that depend on the proxy's host or on other
+// targetRules holds the inputs of the target rules that depend on the proxy's host or on other
 // namespaces. The manager cannot evaluate these rules, so the proxy reports their results.
-type targetGuard struct {
+type targetRules struct {
 	local lb.LocalAddresses
 	// addresses maps the Address objects, also those of other pools, to their IPs. allocated counts them by IP.
 	addresses map[string]netip.Addr
@@ -44,60 +44,60 @@ func (c targetClaim) excludes(o targetClaim) bool {
 		cmp.Or(cmp.Compare(c.firstSeen, o.firstSeen), cmp.Compare(c.tenantCreated, o.tenantCreated), strings.Compare(c.tenant, o.tenant)) < 0
 }
 
-func (g *targetGuard) touch(a netip.Addr) {
-	for _, n := range g.users[a] {
-		g.stale[n.name] = n
+func (rules *targetRules) touch(a netip.Addr) {
+	for _, n := range rules.users[a] {
+		rules.stale[n.name] = n
 	}
 }
 
 // touchExcluded marks the namespaces whose right to use a changes when a claim on it changes.
-func (g *targetGuard) touchExcluded(a netip.Addr, old, next targetClaim) {
-	for _, n := range g.users[a] {
+func (rules *targetRules) touchExcluded(a netip.Addr, old, next targetClaim) {
+	for _, n := range rules.users[a] {
 		if c := n.claims[a]; old.excludes(c) != next.excludes(c) || n.name == v1alpha1.SystemNamespace { // See claimant.
-			g.stale[n.name] = n
+			rules.stale[n.name] = n
 		}
 	}
 }
 
 // SetLocalAddresses sets the addresses that the proxy's host delivers to itself.
 func (b *Builder) SetLocalAddresses(local lb.LocalAddresses) {
-	for a := range b.guard.users {
-		if old := b.guard.local; old.Contains(a) != local.Contains(a) || old.IPs[a] != local.IPs[a] {
-			b.guard.touch(a)
+	for a := range b.targetRules.users {
+		if old := b.targetRules.local; old.Contains(a) != local.Contains(a) || old.IPs[a] != local.IPs[a] {
+			b.targetRules.touch(a)
 		}
 	}
 
 	isAffected := func(f *lb.Frontend) bool { // See exposesHostPort.
-		return f.Forwarding != lb.ForwardNAT && b.guard.local.Contains(f.ID.Address) != local.Contains(f.ID.Address)
+		return f.Forwarding != lb.ForwardNAT && b.targetRules.local.Contains(f.ID.Address) != local.Contains(f.ID.Address)
 	}
 	for _, n := range b.namespaces {
 		if n.snapshot != nil && slices.ContainsFunc(n.snapshot.Frontends, isAffected) {
-			b.guard.stale[n.name] = n
+			b.targetRules.stale[n.name] = n
 		}
 	}
-	b.guard.local = local
+	b.targetRules.local = local
 }
 
 // setAddress updates an Address, or removes it if o is nil.
-func (g *targetGuard) setAddress(name string, o *v1alpha1.Address, hostAddrs []netip.Addr) {
+func (rules *targetRules) setAddress(name string, o *v1alpha1.Address, hostAddrs []netip.Addr) {
 	count := func(a netip.Addr, n int) {
-		g.allocated[a] += n
-		if g.allocated[a] == 0 {
-			delete(g.allocated, a)
+		rules.allocated[a] += n
+		if rules.allocated[a] == 0 {
+			delete(rules.allocated, a)
 		}
 		for _, at := range listenAddresses(a, hostAddrs) {
-			g.touch(at)
+			rules.touch(at)
 		}
 	}
-	if a, ok := g.addresses[name]; ok {
-		delete(g.addresses, name)
+	if a, ok := rules.addresses[name]; ok {
+		delete(rules.addresses, name)
 		count(a, -1)
 	}
 	if o == nil {
 		return
 	}
 	if a, err := netip.ParseAddr(o.Spec.Address); err == nil {
-		g.addresses[name] = a.Unmap()
+		rules.addresses[name] = a.Unmap()
 		count(a.Unmap(), 1)
 	}
 }
@@ -117,19 +117,19 @@ func (b *Builder) updateOtherRanges() {
 		}
 	}
 
-	if !slices.Equal(ranges, b.guard.otherRanges) {
-		b.guard.otherRanges = ranges
-		maps.Copy(b.guard.stale, b.namespaces)
+	if !slices.Equal(ranges, b.targetRules.otherRanges) {
+		b.targetRules.otherRanges = ranges
+		maps.Copy(b.targetRules.stale, b.namespaces)
 	}
 }
 
 // isLoadBalancerAddress reports whether a is allocated, or is reserved for another proxy pool.
-func (g *targetGuard) isLoadBalancerAddress(a netip.Addr) bool {
-	return g.allocated[a] > 0 || slices.ContainsFunc(g.otherRanges, func(r ipam.Range) bool { return r.Contains(a) })
+func (rules *targetRules) isLoadBalancerAddress(a netip.Addr) bool {
+	return rules.allocated[a] > 0 || slices.ContainsFunc(rules.otherRanges, func(r ipam.Range) bool { return r.Contains(a) })
 }
 
 // updateClaims indexes the targets in n.snapshot and marks the namespaces that this affects.
-func (g *targetGuard) updateClaims(n *namespace) {
+func (rules *targetRules) updateClaims(n *namespace) {
 	next := make(map[netip.Addr]targetClaim, len(n.claims))
 	for _, group := range cmp.Or(n.snapshot, &lb.Snapshot{}).Groups {
 		for _, m := range group.Targets {
@@ -147,22 +147,22 @@ func (g *targetGuard) updateClaims(n *namespace) {
 		if _, ok := next[a]; ok {
 			continue
 		}
-		g.users[a] = slices.DeleteFunc(g.users[a], func(o *namespace) bool { return o == n })
-		if len(g.users[a]) == 0 {
-			delete(g.users, a)
+		rules.users[a] = slices.DeleteFunc(rules.users[a], func(o *namespace) bool { return o == n })
+		if len(rules.users[a]) == 0 {
+			delete(rules.users, a)
 		}
-		g.touchExcluded(a, old, targetClaim{})
+		rules.touchExcluded(a, old, targetClaim{})
 	}
 	for a, c := range next {
 		old, ok := n.claims[a]
 		if !ok {
-			g.users[a] = append(g.users[a], n)
+			rules.users[a] = append(rules.users[a], n)
 		}
 		if old != c {
-			g.touchExcluded(a, old, c)
+			rules.touchExcluded(a, old, c)
 		}
 	}
-	n.claims, g.stale[n.name] = next, n
+	n.claims, rules.stale[n.name] = next, n
 }
 
 // classAllowlist returns the ranges that a class gives to a namespace without a Tenant.
@@ -200,7 +200,7 @@ func (b *Builder) claimant(n *namespace, m lb.Target) (string, targetClaim) {
 
 // isOwnAddress reports whether a identifies the proxy's host, even if it is also in an AddressPool.
 func (b *Builder) isOwnAddress(a netip.Addr) bool {
-	return b.guard.local.IPs[a] || slices.Contains(b.opts.Addresses, a)
+	return b.targetRules.local.IPs[a] || slices.Contains(b.opts.Addresses, a)
 }
 
 // isHostPortAllowed reports whether a port of the proxy's host may receive traffic or health checks.
@@ -260,14 +260,14 @@ func (b *Builder) checkGroup(n *namespace, g *lb.Group, use groupUse) checkedGro
 		a, reason, why := m.Address, clusterv1.ReasonTargetNotAllowed, ""
 		user, claim := b.claimant(n, m)
 		forTenant := n.tenant != nil || user != n.name
-		isLocal := b.isOwnAddress(a) || b.guard.local.Contains(a)
+		isLocal := b.isOwnAddress(a) || b.targetRules.local.Contains(a)
 		switch {
 		case !forTenant && !ranges.allows(a):
 			why = "is outside the ranges allowed for this namespace; ask the hub administrator to add it to the class's spec.proxy.targetRanges"
-		case slices.ContainsFunc(b.guard.users[a], func(o *namespace) bool { return o.name != user && o.claims[a].excludes(claim) }):
+		case slices.ContainsFunc(b.targetRules.users[a], func(o *namespace) bool { return o.name != user && o.claims[a].excludes(claim) }):
 			reason, why = clusterv1.ReasonTargetInUse, "is already used by another cluster; give each cluster its own Node and Pod ranges, or ask the hub administrator to allow sharing (spec.shareTargets)"
 		case slices.ContainsFunc(b.opts.AllowTargets, func(p netip.Prefix) bool { return p.Contains(a) }):
-		case b.guard.isLoadBalancerAddress(a) && !b.isOwnAddress(a):
+		case b.targetRules.isLoadBalancerAddress(a) && !b.isOwnAddress(a):
 			why = "belongs to a load balancer; use another address, or ask the hub administrator to allow it (--allow-targets)"
 		case isSensitive(a):
 			if !forTenant && ranges.unrestricted { // Otherwise, an allowed range names it explicitly.

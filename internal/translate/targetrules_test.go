@@ -14,14 +14,14 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// guardFixture builds the configuration of a proxy on the host 10.0.0.9.
-type guardFixture struct {
+// targetRulesFixture builds the configuration of a proxy on the host 10.0.0.9.
+type targetRulesFixture struct {
 	*Builder
 	t *testing.T
 }
 
-func newGuardFixture(t *testing.T) guardFixture {
-	f := guardFixture{New(Options{ProxyPool: "edge", Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.9")}}), t}
+func newTargetRulesFixture(t *testing.T) targetRulesFixture {
+	f := targetRulesFixture{New(Options{ProxyPool: "edge", Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.9")}}), t}
 	f.Set(proxytest.Class())
 	return f
 }
@@ -34,13 +34,13 @@ func withYAML[T any](t *testing.T, o *T, fields string) *T {
 	return o
 }
 
-func (f guardFixture) serve(namespace, address, spec string) {
+func (f targetRulesFixture) serve(namespace, address, spec string) {
 	l, a := proxytest.LoadBalancer(namespace, "web", address)
 	f.Set(withYAML(f.t, l, "spec: {"+spec+"}"))
 	f.Set(a)
 }
 
-func (f guardFixture) setTargets(namespace, status string, addresses ...string) {
+func (f targetRulesFixture) setTargets(namespace, status string, addresses ...string) {
 	g := withYAML(f.t, proxytest.TargetGroup(namespace), "status: {"+status+"}")
 	for i, a := range addresses {
 		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: fmt.Sprint("n", i), UID: fmt.Sprint(i), Addresses: []string{a}})
@@ -49,7 +49,7 @@ func (f guardFixture) setTargets(namespace, status string, addresses ...string) 
 }
 
 // expect checks the targets of a namespace, and the reasons that the proxy reports to the hub.
-func (f guardFixture) expect(namespace, reasons string, want ...string) {
+func (f targetRulesFixture) expect(namespace, reasons string, want ...string) {
 	f.t.Helper()
 	s := f.Config().Tenants[lb.TenantID(namespace)]
 	var got, reported []string
@@ -67,7 +67,7 @@ func (f guardFixture) expect(namespace, reasons string, want ...string) {
 }
 
 func TestNamespaceWithoutTenantIsRestricted(t *testing.T) {
-	f := newGuardFixture(t)
+	f := newTargetRulesFixture(t)
 	f.SetNames(map[string][]netip.Addr{"metadata.example": {netip.MustParseAddr("169.254.169.254")}})
 	f.serve("dev", "192.0.2.1", "")
 	f.setTargets("dev", "", "10.1.0.1", "10.2.0.1", "127.0.0.1", "168.63.129.16", "metadata.example")
@@ -77,7 +77,7 @@ func TestNamespaceWithoutTenantIsRestricted(t *testing.T) {
 }
 
 func TestRejectedUpdateKeepsFrontendWithForbiddenTarget(t *testing.T) {
-	f := guardFixture{New(Options{ProxyPool: "edge", Check: rejectIdleTimeouts}), t}
+	f := targetRulesFixture{New(Options{ProxyPool: "edge", Check: rejectIdleTimeouts}), t}
 	f.Set(proxytest.Class())
 	f.serve("dev", "192.0.2.1", "")
 	f.setTargets("dev", "", "10.1.0.1", "127.0.0.1")
@@ -90,7 +90,7 @@ func TestRejectedUpdateKeepsFrontendWithForbiddenTarget(t *testing.T) {
 }
 
 func TestLoadBalancerAddressIsNotATarget(t *testing.T) {
-	f := newGuardFixture(t)
+	f := newTargetRulesFixture(t)
 	f.Set(proxytest.Tenant("shop", 0, 0))
 	f.serve("shop", "10.80.0.1", "")
 	f.setTargets("shop", "", "10.80.0.1", "10.80.0.2")
@@ -104,7 +104,7 @@ func TestLoadBalancerAddressIsNotATarget(t *testing.T) {
 }
 
 func TestRangeOfAnotherPoolIsNotATarget(t *testing.T) {
-	f := newGuardFixture(t)
+	f := newTargetRulesFixture(t)
 	f.Set(proxytest.Tenant("shop", 0, 0))
 	f.serve("shop", "10.80.0.1", "")
 	f.setTargets("shop", "", "10.81.0.1", "10.82.0.1")
@@ -126,7 +126,7 @@ func TestProxyHostIsATargetOnlyAsANode(t *testing.T) {
 		"ports: [{port: 80, targetPort: 31000}]":                                         false,
 	} {
 		t.Run(spec, func(t *testing.T) {
-			f := newGuardFixture(t)
+			f := newTargetRulesFixture(t)
 			f.serve("shop", "192.0.2.1", spec)
 			f.setTargets("shop", "", "10.0.0.1", "10.0.0.9")
 			f.Config()
@@ -142,7 +142,7 @@ func TestProxyHostIsATargetOnlyAsANode(t *testing.T) {
 }
 
 func TestTargetAddressStaysWithFirstTenant(t *testing.T) {
-	f := newGuardFixture(t)
+	f := newTargetRulesFixture(t)
 	setTenant := func(name string, share bool) {
 		f.Set(withYAML(t, proxytest.Tenant(name, 0, 0), fmt.Sprintf("spec: {shareTargets: %t}", share)))
 	}
@@ -165,7 +165,7 @@ func TestTargetAddressStaysWithFirstTenant(t *testing.T) {
 }
 
 func TestTargetsOfMissingTenantAreNotServed(t *testing.T) {
-	f := newGuardFixture(t)
+	f := newTargetRulesFixture(t)
 	f.serve("shop", "192.0.2.1", "")
 	f.setTargets("shop", "tenant: shop", "10.0.0.1", "172.16.0.1")
 	f.expect("shop", "")
@@ -174,7 +174,7 @@ func TestTargetsOfMissingTenantAreNotServed(t *testing.T) {
 }
 
 func TestLocalRouteProtectsHostUnlessAllowed(t *testing.T) {
-	f := newGuardFixture(t)
+	f := newTargetRulesFixture(t)
 	f.opts.AllowTargets = parsePrefixes([]string{"10.80.0.2/32"})
 	f.serve("shop", "192.0.2.1", "")
 	f.setTargets("shop", "", "10.80.0.1", "10.80.0.2")
@@ -184,7 +184,7 @@ func TestLocalRouteProtectsHostUnlessAllowed(t *testing.T) {
 }
 
 func TestTenantCannotReachHostAPIServer(t *testing.T) {
-	f := newGuardFixture(t)
+	f := newTargetRulesFixture(t)
 	f.Set(proxytest.Tenant("shop", 0, 0))
 	f.serve("shop", "192.0.2.1", "ports: [{port: 80, targetPort: 6443}], role: ControlPlane")
 	f.setTargets("shop", "", "10.0.0.1", "10.0.0.9")
@@ -193,7 +193,7 @@ func TestTenantCannotReachHostAPIServer(t *testing.T) {
 
 func TestCopiedTargetHasTheRightsOfItsTenant(t *testing.T) {
 	const system = v1alpha1.SystemNamespace
-	f := newGuardFixture(t)
+	f := newTargetRulesFixture(t)
 	f.Set(withYAML(t, proxytest.Class(), "spec: {proxy: {targetRanges: [{cidrs: [172.16.0.0/12]}]}}"))
 	for i, name := range []string{"us", "eu"} {
 		f.Set(withYAML(t, proxytest.Tenant(name, 0, 0), "spec: {shareTargets: false}"))
@@ -214,7 +214,7 @@ func TestCopiedTargetHasTheRightsOfItsTenant(t *testing.T) {
 }
 
 func TestForbiddenTargetDoesNotDrain(t *testing.T) {
-	f := newGuardFixture(t)
+	f := newTargetRulesFixture(t)
 	f.serve("dev", "192.0.2.1", "")
 	f.setTargets("dev", "", "10.1.0.1", "10.2.0.1")
 	for _, allowed := range []string{"10.1.0.1", "10.2.0.1"} {
