@@ -14,7 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/proxy"
-	"fairlead.dev/fairlead/internal/proxy/announcer"
+	announcecontroller "fairlead.dev/fairlead/internal/proxy/announce/controller"
 	"fairlead.dev/fairlead/internal/proxy/certificates"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
@@ -88,7 +88,7 @@ func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 		return nil
 	}
 	return errors.Join(
-		os.RemoveAll(announcer.StateFile(o.StateDir, o.Name)),
+		os.RemoveAll(announcecontroller.StateFile(o.StateDir, o.Name)),
 		os.RemoveAll(proxy.DataplaneFile(o.StateDir, o.Name)),
 	)
 }

@@ -23,7 +23,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/proxy/announce"
-	"fairlead.dev/fairlead/internal/proxy/announcer"
+	announcecontroller "fairlead.dev/fairlead/internal/proxy/announce/controller"
 	"fairlead.dev/fairlead/internal/proxy/certificates"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
@@ -135,7 +135,7 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 	var announcements proxy.Announcer
 	if o.Announce {
 		flows, _ := dp.(dataplane.FlowSharer)
-		announcements = announcer.New(announcer.Options{
+		announcements = announcecontroller.New(announcecontroller.Options{
 			Name:      o.Name,
 			Pool:      o.Pool,
 			Zone:      o.Zone,

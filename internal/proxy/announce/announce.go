@@ -9,6 +9,8 @@
 // Every proxy serves every address, so a failover changes only who announces it. The hub takes no
 // part in a failover. Membership, relay and ARP or NDP are separate for each subnet.
 // With direct forwarding, a flowsync.Exchange also shares displaced flows with the whole pool.
+//
+// This package neither reads the hub nor knows the proxy's main loop. Its subpackage controller does.
 package announce
 
 import (
@@ -19,9 +21,9 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 )
 
-// Announcer tells the network to send the traffic for an address to this host. Calls to Announce
+// Protocol tells the network to send the traffic for an address to this host. Calls to Announce
 // and Withdraw alternate for each address.
-type Announcer interface {
+type Protocol interface {
 	Announce(netip.Addr) error
 	Withdraw(netip.Addr) error
 }

@@ -265,7 +265,7 @@ func (c *Coordinator) close() error {
 	c.socket = nil
 	for _, r := range c.routes {
 		r.subnet = nil
-		r.announcer = nil
+		r.protocol = nil
 	}
 
 	if c.departure == leavingPool {

@@ -78,7 +78,7 @@ func (c *Coordinator) probePeers(s *subnet) {
 
 // isYielded reports whether this proxy leaves a route to peers that serve it better.
 func (r *route) isYielded() bool {
-	if r.Mode == lb.AnnounceBGP && r.announcer != nil {
+	if r.Mode == lb.AnnounceBGP && r.protocol != nil {
 		return false // No fitter peer has a session.
 	}
 	return r.frontends > 0 && r.subnet.isUsable() && r.subnet.group.Yields(r.Address)

@@ -34,7 +34,7 @@ type host interface {
 
 // responder has the methods of layer2.Responder.
 type responder interface {
-	Announcer
+	Protocol
 	Repeat()
 	Tick()
 	Probe(netip.Addr) (sent bool)
@@ -51,7 +51,7 @@ type socket interface {
 
 // speaker has the methods of bgp.Speaker.
 type speaker interface {
-	Announcer
+	Protocol
 	Global() bgp.Global
 	SetPeers([]bgp.Peer) error
 	SetCommunities([]uint32) error

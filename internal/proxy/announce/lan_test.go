@@ -203,7 +203,7 @@ func (l *lan) advance(d time.Duration) {
 	synctest.Wait()
 }
 
-// syncHub passes each proxy's status to its peers, as package announcer does through the hub.
+// syncHub passes each proxy's status to its peers, as package controller does through the hub.
 func (l *lan) syncHub() {
 	for _, n := range l.nodes {
 		if n.process != nil && !n.hubUnreachable && n.status() != nil {

@@ -137,7 +137,7 @@ func (c *Coordinator) probeAnnouncedForDuplicates() {
 		if budget == 0 {
 			return
 		}
-		if r.Mode == lb.AnnounceLayer2 && r.announcer != nil && !r.probe.foundDuplicate() {
+		if r.Mode == lb.AnnounceLayer2 && r.protocol != nil && !r.probe.foundDuplicate() {
 			r.subnet.responder.Probe(r.Address)
 			budget--
 		}

@@ -18,8 +18,8 @@ type route struct {
 	assigned int
 	// subnet is where the route is announced and relayed. It is nil if there is none.
 	subnet *subnet
-	// announcer is set while this proxy announces the route.
-	announcer Announcer
+	// protocol is set while this proxy announces the route.
+	protocol Protocol
 	// probe is used only in layer 2 mode.
 	probe probe
 }
@@ -209,8 +209,8 @@ func (c *Coordinator) decideAll() {
 
 // decide announces or withdraws a route, as the current state requires.
 func (c *Coordinator) decide(r *route) {
-	want := c.announcerFor(r)
-	if want == r.announcer {
+	want := c.protocolFor(r)
+	if want == r.protocol {
 		return
 	}
 
@@ -220,13 +220,13 @@ func (c *Coordinator) decide(r *route) {
 	}
 }
 
-// announcerFor returns the Announcer that should announce a route now, or nil.
-func (c *Coordinator) announcerFor(r *route) Announcer {
+// protocolFor returns the Protocol that should announce a route now, or nil.
+func (c *Coordinator) protocolFor(r *route) Protocol {
 	if !c.active || c.isStoppedOn(r.subnet) {
 		return nil
 	}
 	if r.frontends == 0 {
-		return r.announcer // Keep the remaining connections reachable.
+		return r.protocol // Keep the remaining connections reachable.
 	}
 	if slices.Contains(c.failed, r.Address) {
 		return nil
@@ -292,26 +292,26 @@ func (c *Coordinator) unmonitoredPeerAdvertises(s *subnet) bool {
 // attractsTraffic reports whether routers send traffic to the peer.
 func (p Peer) attractsTraffic() bool { return p.Advertises && !p.Fenced }
 
-func (c *Coordinator) announce(r *route, announcer Announcer) {
-	if err := announcer.Announce(r.Address); err != nil {
+func (c *Coordinator) announce(r *route, protocol Protocol) {
+	if err := protocol.Announce(r.Address); err != nil {
 		c.announceErr = err
 		return
 	}
 
-	r.announcer = announcer
+	r.protocol = protocol
 	c.statusOutdated = true
 	c.options.Metrics.announced.WithLabelValues(r.Address.String(), string(r.Mode)).Set(1)
 }
 
 func (c *Coordinator) withdraw(r *route) {
-	if r.announcer == nil {
+	if r.protocol == nil {
 		return
 	}
-	if err := r.announcer.Withdraw(r.Address); err != nil {
+	if err := r.protocol.Withdraw(r.Address); err != nil {
 		c.log.Warn("failed to withdraw an address", "address", r.Address.String(), "err", err)
 	}
 
-	r.announcer = nil
+	r.protocol = nil
 	c.statusOutdated = true
 	c.options.Metrics.announced.DeleteLabelValues(r.Address.String(), string(r.Mode))
 }

@@ -72,7 +72,7 @@ func (c *Coordinator) computeStatus() *Status {
 	var announced int32
 	serving := false
 	for _, r := range c.routes {
-		if r.announcer == nil {
+		if r.protocol == nil {
 			continue
 		}
 		announced++

@@ -1,4 +1,4 @@
-package announcer
+package controller
 
 import (
 	"context"

@@ -20,7 +20,7 @@ const (
 )
 
 // Announcer attracts traffic to the proxy's host. It is safe for concurrent use.
-// *announcer.Announcer implements it.
+// Package announce/controller implements it.
 type Announcer interface {
 	// Start starts announcing. hubTrusted reports false while the hub may have been restored or
 	// replaced. The caller must call stop before the data plane stops accepting connections.

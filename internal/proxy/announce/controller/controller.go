@@ -1,6 +1,7 @@
-// Package announcer connects package announce to the hub and to the proxy's main loop. It saves the
-// proxy's key, peers and pool settings, so that failover also works after a start without the hub.
-package announcer
+// Package controller connects an announce.Coordinator to the hub and to the proxy's main loop.
+// It saves the proxy's key, peers and pool settings, so that failover also works after a start
+// without the hub.
+package controller
 
 import (
 	"bytes"
@@ -60,7 +61,7 @@ type HTTPDataplane interface {
 	dataplane.ClientDrainer
 }
 
-// Options configures an Announcer.
+// Options configures a Controller.
 type Options struct {
 	Name, Pool, Zone string
 	// StateDir may be empty. The proxy then has a new key after every start.
@@ -84,8 +85,8 @@ type saved struct {
 	Leases []dhcp.Lease
 }
 
-// Announcer implements proxy.Announcer.
-type Announcer struct {
+// Controller implements proxy.Announcer.
+type Controller struct {
 	o           Options
 	coordinator *announce.Coordinator
 	fitness     *fitness.Monitor
@@ -103,11 +104,11 @@ type Announcer struct {
 	synced atomic.Bool
 }
 
-// New returns an Announcer. Call it before the hub client starts watching.
-func New(o Options) *Announcer {
+// New returns a Controller. Call it before the hub client starts watching.
+func New(o Options) *Controller {
 	paths, _ := o.Dataplane.(dataplane.PathMonitor)
 	monitor := fitness.New(fitness.Options{Probe: o.Probe, Paths: paths, Logger: o.Logger})
-	a := &Announcer{
+	c := &Controller{
 		fitness:    monitor,
 		o:          o,
 		hubChanged: make(chan struct{}, 1),
@@ -121,10 +122,10 @@ func New(o Options) *Announcer {
 			Flows:            o.Flows,
 		}),
 	}
-	a.proxies = o.Hub.Mirror("proxies", "spec.pool="+o.Pool, &v1alpha1.Proxy{}, &v1alpha1.ProxyList{}, a.hubChanged)
-	a.pools = o.Hub.Mirror("proxypools", "metadata.name="+o.Pool, &v1alpha1.ProxyPool{}, &v1alpha1.ProxyPoolList{}, a.hubChanged)
-	a.dhcpPools = o.Hub.Mirror("addresspools", "spec.dhcp.proxyPool="+o.Pool, &v1alpha1.AddressPool{}, &v1alpha1.AddressPoolList{}, a.hubChanged)
-	return a
+	c.proxies = o.Hub.Mirror("proxies", "spec.pool="+o.Pool, &v1alpha1.Proxy{}, &v1alpha1.ProxyList{}, c.hubChanged)
+	c.pools = o.Hub.Mirror("proxypools", "metadata.name="+o.Pool, &v1alpha1.ProxyPool{}, &v1alpha1.ProxyPoolList{}, c.hubChanged)
+	c.dhcpPools = o.Hub.Mirror("addresspools", "spec.dhcp.proxyPool="+o.Pool, &v1alpha1.AddressPool{}, &v1alpha1.AddressPoolList{}, c.hubChanged)
+	return c
 }
 
 // StateFile returns the path of the file with a proxy's key, settings, DHCP leases and BGP
@@ -132,31 +133,31 @@ func New(o Options) *Announcer {
 func StateFile(dir, name string) string { return filepath.Join(dir, name+".announce") }
 
 // Start implements proxy.Announcer.
-func (a *Announcer) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
+func (c *Controller) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 	ctx, cancel := context.WithCancelCause(context.Background())
-	state, key := a.load()
+	state, key := c.load()
 	if state.Config != nil {
-		a.coordinator.Configure(state.Config)
+		c.coordinator.Configure(state.Config)
 	}
-	a.dhcp.Hold(ctx, state.Leases)
+	c.dhcp.Hold(ctx, state.Leases)
 
-	settings := &follower{Announcer: a, hubTrusted: hubTrusted, state: state}
+	settings := &follower{Controller: c, hubTrusted: hubTrusted, state: state}
 	claims := &claimChecker{
-		name:        a.o.Name,
-		coordinator: a.coordinator,
-		getProxy:    a.o.Hub.GetProxy,
-		followsHub:  func() bool { return a.synced.Load() && hubTrusted() },
-		logger:      a.o.Logger,
+		name:        c.o.Name,
+		coordinator: c.coordinator,
+		getProxy:    c.o.Hub.GetProxy,
+		followsHub:  func() bool { return c.synced.Load() && hubTrusted() },
+		logger:      c.o.Logger,
 	}
 
 	var wg sync.WaitGroup
 	wg.Go(func() { settings.run(ctx) })
-	wg.Go(func() { a.watchStatus(ctx) })
+	wg.Go(func() { c.watchStatus(ctx) })
 	wg.Go(func() { claims.run(ctx) })
-	wg.Go(func() { a.fitness.Run(ctx) })
+	wg.Go(func() { c.fitness.Run(ctx) })
 	wg.Go(func() {
-		if err := a.coordinator.Run(ctx, key); err != nil {
-			a.fail(err.Error())
+		if err := c.coordinator.Run(ctx, key); err != nil {
+			c.fail(err.Error())
 		}
 	})
 	return func(exit proxy.Exit) {
@@ -166,37 +167,37 @@ func (a *Announcer) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 			cancel(nil)
 		}
 		wg.Wait()
-		a.dhcp.Wait()
+		c.dhcp.Wait()
 	}
 }
 
-func (a *Announcer) fail(message string) {
-	previous := a.failure.Swap(&message)
+func (c *Controller) fail(message string) {
+	previous := c.failure.Swap(&message)
 	if previous == nil {
-		a.o.Logger.Error("cannot announce addresses", "err", message)
-		wake.Signal(a.changed)
+		c.o.Logger.Error("cannot announce addresses", "err", message)
+		wake.Signal(c.changed)
 	}
 }
 
 // load reads the state file. If there is no usable one, it creates a key.
-func (a *Announcer) load() (saved, *ecdh.PrivateKey) {
-	s, key, err := a.readStateFile()
-	if err == nil && s.Pool == a.o.Pool {
+func (c *Controller) load() (saved, *ecdh.PrivateKey) {
+	s, key, err := c.readStateFile()
+	if err == nil && s.Pool == c.o.Pool {
 		return s, key
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		a.o.Logger.Warn("ignoring the unreadable file with the heartbeat key and the pool's settings", "err", err)
+		c.o.Logger.Warn("ignoring the unreadable file with the heartbeat key and the pool's settings", "err", err)
 	}
 
 	key, _ = ecdh.X25519().GenerateKey(rand.Reader) // The system's random source never fails.
-	return saved{Pool: a.o.Pool, Key: key.Bytes()}, key
+	return saved{Pool: c.o.Pool, Key: key.Bytes()}, key
 }
 
-func (a *Announcer) readStateFile() (saved, *ecdh.PrivateKey, error) {
-	if a.o.StateDir == "" {
+func (c *Controller) readStateFile() (saved, *ecdh.PrivateKey, error) {
+	if c.o.StateDir == "" {
 		return saved{}, nil, fs.ErrNotExist
 	}
-	content, err := os.ReadFile(StateFile(a.o.StateDir, a.o.Name))
+	content, err := os.ReadFile(StateFile(c.o.StateDir, c.o.Name))
 	if err != nil {
 		return saved{}, nil, err
 	}
@@ -209,21 +210,21 @@ func (a *Announcer) readStateFile() (saved, *ecdh.PrivateKey, error) {
 	return s, key, err
 }
 
-func (a *Announcer) writeStateFile(s saved) error {
-	if a.o.StateDir == "" {
+func (c *Controller) writeStateFile(s saved) error {
+	if c.o.StateDir == "" {
 		return nil
 	}
 	content, err := json.Marshal(s)
 	if err != nil {
 		return err
 	}
-	return checkpoint.ReplaceFile(checkpoint.OS{}, StateFile(a.o.StateDir, a.o.Name), content, checkpoint.Synced)
+	return checkpoint.ReplaceFile(checkpoint.OS{}, StateFile(c.o.StateDir, c.o.Name), content, checkpoint.Synced)
 }
 
 // follower passes the hub's settings to the coordinator and saves them. It ignores a hub that may have
 // been restored or replaced, because missing objects would stop BGP and failover.
 type follower struct {
-	*Announcer
+	*Controller
 	hubTrusted func() bool
 	state      saved
 	// unsaved is true if state differs from the state file.
@@ -319,32 +320,32 @@ func leasesOf(pools []any) (out []dhcp.Lease) {
 }
 
 // fromHub returns the configuration without passwords, or nil if it has not been read yet.
-func (a *Announcer) fromHub() *announce.Config {
-	proxies, listedProxies := a.proxies.List()
-	pools, listedPools := a.pools.List()
+func (c *Controller) fromHub() *announce.Config {
+	proxies, listedProxies := c.proxies.List()
+	pools, listedPools := c.pools.List()
 	if !listedProxies || !listedPools {
 		return nil
 	}
 
-	c := &announce.Config{}
+	config := &announce.Config{}
 	for _, o := range pools {
-		c.Pool = *o.(*v1alpha1.ProxyPool).Spec.DeepCopy()
+		config.Pool = *o.(*v1alpha1.ProxyPool).Spec.DeepCopy()
 	}
-	if bgp := c.Pool.BGP; bgp != nil {
-		bgp.Peers = slices.DeleteFunc(bgp.Peers, func(p v1alpha1.BGPPeer) bool { return p.Zone != "" && p.Zone != a.o.Zone })
+	if bgp := config.Pool.BGP; bgp != nil {
+		bgp.Peers = slices.DeleteFunc(bgp.Peers, func(p v1alpha1.BGPPeer) bool { return p.Zone != "" && p.Zone != c.o.Zone })
 	}
 
 	for _, o := range proxies {
 		p := o.(*v1alpha1.Proxy)
 		switch {
-		case p.Name == a.o.Name:
-			c.Draining = p.Spec.Draining
+		case p.Name == c.o.Name:
+			config.Draining = p.Spec.Draining
 		case p.Status.Phase != v1alpha1.ProxyDecommissioned:
-			c.Peers = append(c.Peers, peerOf(p))
+			config.Peers = append(config.Peers, peerOf(p))
 		}
 	}
-	slices.SortFunc(c.Peers, func(a, b announce.Peer) int { return strings.Compare(a.Name, b.Name) })
-	return c
+	slices.SortFunc(config.Peers, func(a, b announce.Peer) int { return strings.Compare(a.Name, b.Name) })
+	return config
 }
 
 func peerOf(p *v1alpha1.Proxy) announce.Peer {
@@ -368,27 +369,27 @@ func peerOf(p *v1alpha1.Proxy) announce.Peer {
 
 // readPasswords returns the passwords of the BGP peers. A peer keeps its previous password if the
 // Secret cannot be read.
-func (a *Announcer) readPasswords(ctx context.Context, c *announce.Config) map[string][]byte {
-	if c.Pool.BGP == nil {
+func (c *Controller) readPasswords(ctx context.Context, config *announce.Config) map[string][]byte {
+	if config.Pool.BGP == nil {
 		return nil
 	}
 	out, secrets := map[string][]byte{}, map[string]map[string][]byte{}
-	for _, p := range c.Pool.BGP.Peers {
+	for _, p := range config.Pool.BGP.Peers {
 		ref := p.PasswordSecretRef
 		if ref == nil {
 			continue
 		}
 		if _, read := secrets[ref.Name]; !read {
-			data, err := a.o.Hub.SecretData(ctx, ref.Name)
+			data, err := c.o.Hub.SecretData(ctx, ref.Name)
 			if err != nil {
-				a.o.Logger.Debug("failed to read a BGP password", "secret", ref.Name, "err", err)
+				c.o.Logger.Debug("failed to read a BGP password", "secret", ref.Name, "err", err)
 			}
 			secrets[ref.Name] = data
 		}
 
 		if password := bytes.TrimRight(secrets[ref.Name][ref.Key], "\r\n"); len(password) > 0 && len(password) <= maxPassword {
 			out[p.Address] = password
-		} else if previous, ok := c.Passwords[p.Address]; ok {
+		} else if previous, ok := config.Passwords[p.Address]; ok {
 			out[p.Address] = previous
 		}
 	}
@@ -396,7 +397,7 @@ func (a *Announcer) readPasswords(ctx context.Context, c *announce.Config) map[s
 }
 
 // watchStatus forwards the coordinator's changes, and counts the connections of a drained proxy.
-func (a *Announcer) watchStatus(ctx context.Context) {
+func (c *Controller) watchStatus(ctx context.Context) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	drainedTicks := 0
@@ -404,52 +405,52 @@ func (a *Announcer) watchStatus(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-a.coordinator.Changed():
-			if !a.coordinator.Status().Drained {
+		case <-c.coordinator.Changed():
+			if !c.coordinator.Status().Drained {
 				drainedTicks = 0
-				a.open.Store(nil)
-				a.o.HTTP.SetDraining(false)
+				c.open.Store(nil)
+				c.o.HTTP.SetDraining(false)
 			}
-			wake.Signal(a.changed)
+			wake.Signal(c.changed)
 		case <-tick.C:
-			if s := a.coordinator.Status(); s == nil || !s.Drained {
+			if s := c.coordinator.Status(); s == nil || !s.Drained {
 				continue
 			}
 			drainedTicks++
 			if drainedTicks >= drainSettleTicks {
-				a.o.HTTP.SetDraining(true) // Clients that reconnect now reach the new owners.
-				a.countConnections()
+				c.o.HTTP.SetDraining(true) // Clients that reconnect now reach the new owners.
+				c.countConnections()
 			}
 		}
 	}
 }
 
-func (a *Announcer) countConnections() {
-	counter, ok := a.o.Dataplane.(dataplane.ConnectionCounter)
+func (c *Controller) countConnections() {
+	counter, ok := c.o.Dataplane.(dataplane.ConnectionCounter)
 	if !ok {
 		return
 	}
 	layer4, layer4Err := counter.CountConnections()
-	http, httpErr := a.o.HTTP.CountConnections()
+	http, httpErr := c.o.HTTP.CountConnections()
 	if err := errors.Join(layer4Err, httpErr); err != nil {
-		a.o.Logger.Warn("failed to count open connections", "err", err)
+		c.o.Logger.Warn("failed to count open connections", "err", err)
 		return
 	}
 
 	open := layer4 + http
-	previous := a.open.Swap(&open)
+	previous := c.open.Swap(&open)
 	if previous == nil || *previous != open {
-		wake.Signal(a.changed)
+		wake.Signal(c.changed)
 	}
 }
 
 // Changed implements proxy.Announcer.
-func (a *Announcer) Changed() <-chan struct{} { return a.changed }
+func (c *Controller) Changed() <-chan struct{} { return c.changed }
 
 // Apply implements proxy.Announcer.
-func (a *Announcer) Apply(changes []lb.FrontendChange, s *report.State, versions watch.Versions) {
-	a.synced.Store(s.FromHub)
-	a.fitness.Update(s.Config, s.Rejected)
+func (c *Controller) Apply(changes []lb.FrontendChange, s *report.State, versions watch.Versions) {
+	c.synced.Store(s.FromHub)
+	c.fitness.Update(s.Config, s.Rejected)
 
 	d := announce.Dataplane{
 		Stopped:  s.Fence != nil,
@@ -462,11 +463,11 @@ func (a *Announcer) Apply(changes []lb.FrontendChange, s *report.State, versions
 		v, _ := strconv.ParseUint(text, 10, 64) // A missing version counts as 0.
 		d.Version.ResourceVersion = max(d.Version.ResourceVersion, v)
 	}
-	a.coordinator.Apply(changes, d)
+	c.coordinator.Apply(changes, d)
 }
 
 // Suspect implements proxy.Announcer.
-func (a *Announcer) Suspect(pools []dataplane.PoolRef) { a.fitness.Suspect(pools) }
+func (c *Controller) Suspect(pools []dataplane.PoolRef) { c.fitness.Suspect(pools) }
 
 // servedByPeers reports whether this proxy yields every address of a LoadBalancer with which it has a fault.
 // yielded is announce.Status.Yielded.
@@ -491,20 +492,20 @@ func servedByPeers(c *lb.Config, loadBalancer lb.ObjectRef, yielded map[netip.Ad
 }
 
 // Failures implements proxy.Announcer.
-func (a *Announcer) Failures(c *lb.Config, diagnosed map[lb.ObjectRef]lb.Problem) map[lb.ObjectRef]lb.Problem {
-	s := a.coordinator.Status()
+func (c *Controller) Failures(config *lb.Config, diagnosed map[lb.ObjectRef]lb.Problem) map[lb.ObjectRef]lb.Problem {
+	s := c.coordinator.Status()
 	if s == nil || len(s.Unreachable)+len(s.YieldedAddresses) == 0 {
 		return diagnosed
 	}
 
 	out := map[lb.ObjectRef]lb.Problem{}
 	maps.Copy(out, diagnosed)
-	maps.DeleteFunc(out, func(object lb.ObjectRef, _ lb.Problem) bool { return servedByPeers(c, object, s.Yielded) })
-	for id, t := range c.Tenants {
+	maps.DeleteFunc(out, func(object lb.ObjectRef, _ lb.Problem) bool { return servedByPeers(config, object, s.Yielded) })
+	for id, t := range config.Tenants {
 		for _, f := range slices.Concat(t.Frontends, t.HTTPFrontends) {
 			if p, ok := s.Unreachable[announce.Route{Address: f.ID.Address, Mode: f.Announce}]; ok {
 				object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(id), Name: f.ID.LoadBalancer}
-				out[object] = lb.Problem{Object: object, Effect: lb.Degraded, Reason: p.Reason, Message: "proxy " + a.o.Name + " " + p.Message}
+				out[object] = lb.Problem{Object: object, Effect: lb.Degraded, Reason: p.Reason, Message: "proxy " + c.o.Name + " " + p.Message}
 			}
 		}
 	}
@@ -512,29 +513,29 @@ func (a *Announcer) Failures(c *lb.Config, diagnosed map[lb.ObjectRef]lb.Problem
 }
 
 // Describe implements proxy.Announcer.
-func (a *Announcer) Describe(status *v1alpha1.ProxyStatus) {
-	c := metav1.Condition{Type: v1alpha1.ConditionAnnouncing, Status: metav1.ConditionFalse}
-	for _, l := range a.dhcp.Leases() {
+func (c *Controller) Describe(status *v1alpha1.ProxyStatus) {
+	condition := metav1.Condition{Type: v1alpha1.ConditionAnnouncing, Status: metav1.ConditionFalse}
+	for _, l := range c.dhcp.Leases() {
 		l.Error = diag.Truncate(l.Error, 500)
 		status.DHCPLeases = append(status.DHCPLeases, l.DHCPLease)
 	}
-	s, failure := a.coordinator.Status(), a.failure.Load()
+	s, failure := c.coordinator.Status(), c.failure.Load()
 	switch {
 	case s == nil && failure == nil:
 		return
 	case s == nil:
-		c.Reason, c.Message = v1alpha1.ReasonAnnouncementFailed, *failure
+		condition.Reason, condition.Message = v1alpha1.ReasonAnnouncementFailed, *failure
 	case s.Problem.Reason != "":
-		c.Reason, c.Message = s.Problem.Reason, diag.Truncate(s.Problem.Message, 1024)
+		condition.Reason, condition.Message = s.Problem.Reason, diag.Truncate(s.Problem.Message, 1024)
 	case s.Drained:
-		c.Reason, c.Message = v1alpha1.ReasonProxyDraining, "the proxy announces no addresses because spec.draining is set"
+		condition.Reason, condition.Message = v1alpha1.ReasonProxyDraining, "the proxy announces no addresses because spec.draining is set"
 	default:
-		c.Status, c.Reason = metav1.ConditionTrue, clusterv1.ReasonAsExpected
+		condition.Status, condition.Reason = metav1.ConditionTrue, clusterv1.ReasonAsExpected
 	}
-	meta.SetStatusCondition(&status.Conditions, c)
+	meta.SetStatusCondition(&status.Conditions, condition)
 
 	if s != nil {
 		status.Announcement = s.ProxyAnnouncement.DeepCopy()
-		status.Announcement.OpenConnections = a.open.Load()
+		status.Announcement.OpenConnections = c.open.Load()
 	}
 }
