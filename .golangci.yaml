@@ -74,6 +74,19 @@ linters:
             - pkg: sigs.k8s.io
             - pkg: fairlead.dev/fairlead/api
             - pkg: fairlead.dev/fairlead/internal/translate
+        # Only package nft encodes nftables messages, and it needs only the library's expressions.
+        nftables-encoder:
+          files:
+            - "${base-path}/internal/**"
+            - "!${base-path}/internal/dataplane/netfilter/nft/**"
+          deny:
+            - pkg: github.com/google/nftables
+            - pkg: sigs.k8s.io/knftables
+        nftables-expressions:
+          files:
+            - "${base-path}/internal/dataplane/netfilter/nft/**"
+          deny:
+            - pkg: github.com/google/nftables$
         # Only package app names data plane implementations.
         dataplane-registry:
           files:

@@ -14,15 +14,15 @@ import (
 )
 
 // countAs counts the packet for its frontend. The rule ends if the frontend has just been removed.
-func (f *family) countAs(kind portcount.Kind) rule {
-	return join(f.ownFlow().socket(), isIn(f.counters[kind]))
+func (f *family) countAs(kind portcount.Kind) nft.Rule {
+	return f.ownFlow().socket().In(f.counters[kind])
 }
 
 // countFlowChain counts a new flow whose node has been chosen.
 func (l *layout) countFlowChain(f *family) nft.Chain {
 	return f.newChain(f.chain("count_flow"),
-		join(packetMark().is(markRefuse.bytes()...), f.countAs(portcount.Rejected), leaveChain()),
-		join(packetMark().is(markUnreachable.bytes()...), f.countAs(portcount.Rejected), leaveChain()),
+		nft.Join(nft.PacketMark().Is(markRefuse.bytes()...), f.countAs(portcount.Rejected), nft.Return()),
+		nft.Join(nft.PacketMark().Is(markUnreachable.bytes()...), f.countAs(portcount.Rejected), nft.Return()),
 		f.countAs(portcount.Accepted),
 	)
 }
@@ -30,9 +30,9 @@ func (l *layout) countFlowChain(f *family) nft.Chain {
 // denyChain drops a packet, and counts it as a rejection if it would have started a flow.
 func (l *layout) denyChain(f *family) nft.Chain {
 	return f.newChain(f.chain("deny"),
-		join(isSYN(), f.countAs(portcount.Rejected)),
-		join(isUDP(), f.countAs(portcount.Rejected)),
-		drop(),
+		nft.Join(isSYN(), f.countAs(portcount.Rejected)),
+		nft.Join(nft.IsUDP(), f.countAs(portcount.Rejected)),
+		nft.Drop(),
 	)
 }
 
@@ -46,7 +46,7 @@ func (l *layout) writeCounters(t *transaction, front *frontend) {
 		return
 	}
 
-	key := socketKey(front.ID.Socket())
+	key := nft.SocketKey(front.ID.Socket())
 	port := t.savedCounters[string(key)]
 	if port == nil || port.Owner() != owner {
 		port = portcount.NewPort(owner)

@@ -1,7 +1,6 @@
 package direct
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -281,14 +280,6 @@ func (f *Forwarder) readHost() (*host, error) {
 		}
 	}
 	return f.sockets.readHost()
-}
-
-// ignoreInterrupted returns nil for an error that only says that a dump may have skipped entries.
-func ignoreInterrupted(err error) error {
-	if errors.Is(err, nl.ErrInterrupted) {
-		return nil
-	}
-	return err
 }
 
 func sortedFaults(faults map[netip.Addr]string) (sorted []dataplane.TargetFault) {

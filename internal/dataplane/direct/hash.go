@@ -5,6 +5,7 @@ import (
 	"math/bits"
 	"net/netip"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -12,7 +13,7 @@ import (
 func slotOf(hash lb.Hash, client netip.AddrPort) int {
 	key := client.Addr().AsSlice()
 	if hash != lb.HashClientIP {
-		key = appendPort(key, client.Port())
+		key = nft.AppendPort(key, client.Port())
 	}
 	return int(uint64(jenkins(key, hashSeed)) * slotCount >> 32)
 }

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -204,7 +205,7 @@ func (s *sockets) send(device int, mac net.HardwareAddr, etherType uint16, packe
 	return unix.Sendto(s.packets, packet, 0, to)
 }
 
-func networkOrder(value uint16) uint16 { return binary.NativeEndian.Uint16(bigEndian(value)) }
+func networkOrder(value uint16) uint16 { return binary.NativeEndian.Uint16(nft.Network16(value)) }
 
 func toAddr(ip net.IP) netip.Addr {
 	address, _ := netip.AddrFromSlice(ip)

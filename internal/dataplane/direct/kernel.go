@@ -136,15 +136,13 @@ func (f *Forwarder) retire() error {
 
 func (f *Forwarder) deleteTable() error {
 	handle, err := f.layout.Handle(f.o.Writes)
-	if err == nil && handle != 0 {
-		var b nl.Batch
-		f.layout.Delete(&b)
-		err = f.o.Writes.Commit(&b)
-	}
 	if err != nil {
 		return fmt.Errorf("deleting nftables table netdev %s: %w", f.layout.Name, err)
 	}
-	return nil
+	if handle == 0 {
+		return nil
+	}
+	return f.layout.Purge(f.o.Writes)
 }
 
 // rebuild replaces the table in one transaction, and keeps its flows and traffic counters.
@@ -302,7 +300,7 @@ func (l *layout) writeNodes(t *transaction, added, removed []*node) {
 	for _, n := range added {
 		t.add(l.familyOf(n.address).nodes, nft.Element{Key: n.mark.bytes(), Value: n.address.AsSlice()})
 		if n.device != 0 {
-			t.add(l.devices, nft.Element{Key: n.mark.bytes(), Value: binary.NativeEndian.AppendUint32(nil, uint32(n.device))})
+			t.add(l.devices, nft.Element{Key: n.mark.bytes(), Value: nft.Host32(uint32(n.device))})
 		}
 	}
 	for _, n := range removed {
@@ -319,7 +317,7 @@ func (l *layout) writeFrontend(t *transaction, front *frontend) {
 		want = front.profile.mark
 	}
 
-	family, key := l.familyOf(front.ID.Address), socketKey(front.ID.Socket())
+	family, key := l.familyOf(front.ID.Address), nft.SocketKey(front.ID.Socket())
 	t.replace(family.frontends, key, front.installed, want)
 	front.installed = want
 }
@@ -392,7 +390,7 @@ func (l *layout) writeSlot(t *transaction, p *profile, slot int, now time.Time) 
 func (p *profile) sourceElements() (elements []nft.Element) {
 	id := binary.BigEndian.AppendUint32(nil, uint32(p.mark))
 	for _, prefix := range p.sources {
-		if prefix.Addr().Is4() != p.cache.family.isIPv4() {
+		if prefix.Addr().Is4() != p.cache.family.Is4() {
 			continue
 		}
 		last := prefix.Addr().AsSlice()
@@ -417,7 +415,7 @@ type savedFlow struct {
 // saveFlows reads the flows of all caches. It relies only on the table, which another process may have written.
 func (f *Forwarder) saveFlows() (flows []savedFlow, err error) {
 	read := func(s *nft.Set, visit func(nft.Element)) {
-		err = errors.Join(err, ignoreInterrupted(f.layout.Elements(f.o.Writes, s, visit)))
+		err = errors.Join(err, nl.IgnoreInterrupted(f.layout.Elements(f.o.Writes, s, visit)))
 	}
 
 	for _, family := range f.layout.families() {

@@ -260,8 +260,8 @@ func (b *testbed) wantedSets() map[*nft.Set]map[string]string {
 
 	for socket, front := range b.frontends {
 		p := front.profile
-		sets[v4.frontends][string(socketKey(socket))] = string(p.mark.bytes())
-		sets[v4.counters[portcount.Accepted]][string(socketKey(socket))] = ""
+		sets[v4.frontends][string(nft.SocketKey(socket))] = string(p.mark.bytes())
+		sets[v4.counters[portcount.Accepted]][string(nft.SocketKey(socket))] = ""
 		sets[v4.caches][string(p.cache.mark.bytes())] = p.cache.name("packet") + "\x00"
 		for _, e := range p.sourceElements() {
 			sets[v4.sources][string(e.Key)] = ""

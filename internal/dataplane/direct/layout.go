@@ -70,20 +70,13 @@ const (
 	firstNodeMark   mark = 2
 )
 
-func (m mark) bytes() []byte { return binary.NativeEndian.AppendUint32(nil, uint32(m)) }
+func (m mark) bytes() []byte { return nft.Host32(uint32(m)) }
 
 func decodeMark(b []byte) mark { return mark(binary.NativeEndian.Uint32(b)) }
 
-// family holds the header layout and the shared sets of IPv4 or IPv6.
+// family holds the shared sets of IPv4 or IPv6.
 type family struct {
-	suffix    string
-	nfproto   uint32
-	etherType uint16
-	icmp      byte
-
-	addressType, addressLen uint32
-	// source, destination, protocol and ttl are offsets in the IP header, which has headerLen bytes.
-	source, destination, protocol, ttl, headerLen uint32
+	nft.IP
 
 	// frontends maps a socket to the mark of its profile.
 	frontends *nft.Set
@@ -124,16 +117,8 @@ type layout struct {
 
 func newLayout(table string) *layout {
 	l := &layout{Table: nft.Table{Family: unix.NFPROTO_NETDEV, Name: table}}
-	l.v4 = l.addFamily(family{
-		suffix: "4", nfproto: unix.NFPROTO_IPV4, etherType: unix.ETH_P_IP, icmp: unix.IPPROTO_ICMP,
-		addressType: nft.TypeIPv4, addressLen: 4,
-		source: 12, destination: 16, protocol: 9, ttl: 8, headerLen: 20,
-	})
-	l.v6 = l.addFamily(family{
-		suffix: "6", nfproto: unix.NFPROTO_IPV6, etherType: unix.ETH_P_IPV6, icmp: unix.IPPROTO_ICMPV6,
-		addressType: nft.TypeIPv6, addressLen: 16,
-		source: 8, destination: 24, protocol: 6, ttl: 7, headerLen: 40,
-	})
+	l.v4 = l.addFamily(nft.IPv4())
+	l.v6 = l.addFamily(nft.IPv6())
 
 	l.devices = l.add(byMark("devices", nft.TypeInterface, 4, nft.HostOrder))
 
@@ -154,32 +139,33 @@ func newLayout(table string) *layout {
 	return l
 }
 
-func (l *layout) addFamily(f family) *family {
-	f.frontends = l.add(toMark("frontends"+f.suffix, f.socketType(), f.socketLen()))
-	f.counters = portcount.NewSets(f.frontends, f.suffix, portcount.Received)
+func (l *layout) addFamily(ip nft.IP) *family {
+	f := family{IP: ip}
+	f.frontends = l.add(toMark("frontends"+f.Suffix, f.SocketType(), f.SocketLen()))
+	f.counters = portcount.NewSets(f.frontends, f.Suffix, portcount.Received)
 	for _, s := range f.counters {
 		l.add(s)
 	}
 
-	f.caches = l.add(byMark("caches"+f.suffix, unix.NFT_DATA_VERDICT, 0, nft.OrderOfFields))
-	f.errorCaches = l.add(byMark("error_caches"+f.suffix, unix.NFT_DATA_VERDICT, 0, nft.OrderOfFields))
+	f.caches = l.add(byMark("caches"+f.Suffix, unix.NFT_DATA_VERDICT, 0, nft.OrderOfFields))
+	f.errorCaches = l.add(byMark("error_caches"+f.Suffix, unix.NFT_DATA_VERDICT, 0, nft.OrderOfFields))
 	f.sources = l.add(&nft.Set{
-		Name:     "sources" + f.suffix,
-		KeyType:  nft.Concat(nft.TypeMark, f.addressType),
-		KeyLen:   4 + f.addressLen,
-		Interval: []uint32{4, f.addressLen},
+		Name:     "sources" + f.Suffix,
+		KeyType:  nft.Concat(nft.TypeMark, f.AddressType),
+		KeyLen:   4 + f.AddressLen,
+		Interval: []uint32{4, f.AddressLen},
 	})
-	f.nodes = l.add(byMark("nodes"+f.suffix, f.addressType, f.addressLen, nft.NetworkOrder))
-	f.syns = l.add(&nft.Set{Name: "syns" + f.suffix, KeyType: f.flowType(), KeyLen: f.flowLen(), Timeout: synTimeout})
+	f.nodes = l.add(byMark("nodes"+f.Suffix, f.AddressType, f.AddressLen, nft.NetworkOrder))
+	f.syns = l.add(&nft.Set{Name: "syns" + f.Suffix, KeyType: f.flowType(), KeyLen: f.flowLen(), Timeout: synTimeout})
 	f.saturated = l.add(&nft.Set{
-		Name:     "saturated" + f.suffix,
-		KeyType:  f.addressType,
-		KeyLen:   f.addressLen,
+		Name:     "saturated" + f.Suffix,
+		KeyType:  f.AddressType,
+		KeyLen:   f.AddressLen,
 		Timeout:  saturationTimeout,
 		Userdata: nft.ByteOrders(nft.NetworkOrder, nft.OrderOfFields),
 	})
 
-	f.fragments = l.add(toMark("fragments"+f.suffix, nft.Concat(f.addressType, f.addressType, nft.TypeMark), 2*f.addressLen+4))
+	f.fragments = l.add(toMark("fragments"+f.Suffix, nft.Concat(f.AddressType, f.AddressType, nft.TypeMark), 2*f.AddressLen+4))
 	f.fragments.Timeout = fragmentTimeout
 	return &f
 }
@@ -230,15 +216,10 @@ func recentMarks(name string, timeout time.Duration) *nft.Set {
 	return s
 }
 
-// The key of a socket is its address, protocol and port. The key of a flow is its socket, followed by the
-// client's address and port.
+// The key of a flow is its socket, followed by the client's address and port.
 
-func (f *family) socketType() uint32 {
-	return nft.Concat(f.addressType, nft.TypeProtocol, nft.TypePort)
-}
-func (f *family) socketLen() uint32 { return f.addressLen + 8 }
-func (f *family) flowType() uint32  { return nft.Concat(f.socketType(), f.addressType, nft.TypePort) }
-func (f *family) flowLen() uint32   { return f.socketLen() + f.addressLen + 4 }
+func (f *family) flowType() uint32 { return nft.Concat(f.SocketType(), f.AddressType, nft.TypePort) }
+func (f *family) flowLen() uint32  { return f.SocketLen() + f.AddressLen + 4 }
 
 // flowKey identifies a flow.
 type flowKey struct {
@@ -246,38 +227,22 @@ type flowKey struct {
 	client netip.AddrPort
 }
 
-func (k flowKey) bytes() []byte { return appendAddrPort(socketKey(k.socket), k.client) }
+func (k flowKey) bytes() []byte { return appendAddrPort(nft.SocketKey(k.socket), k.client) }
 
 func (f *family) decodeFlowKey(b []byte) flowKey {
-	client := b[f.socketLen():]
-	address, _ := netip.AddrFromSlice(client[:f.addressLen])
-	return flowKey{f.decodeSocket(b), netip.AddrPortFrom(address, binary.BigEndian.Uint16(client[f.addressLen:]))}
+	client := b[f.SocketLen():]
+	address, _ := netip.AddrFromSlice(client[:f.AddressLen])
+	return flowKey{f.decodeSocket(b), netip.AddrPortFrom(address, binary.BigEndian.Uint16(client[f.AddressLen:]))}
 }
 
-func socketKey(s lb.Socket) []byte {
-	var protocol byte = unix.IPPROTO_TCP
-	if s.Protocol == lb.UDP {
-		protocol = unix.IPPROTO_UDP
-	}
-	key := append(s.Address.AsSlice(), protocol, 0, 0, 0)
-	return appendPort(key, s.Port)
-}
-
-func (f *family) decodeSocket(b []byte) lb.Socket {
-	s := lb.Socket{Protocol: lb.TCP, Port: binary.BigEndian.Uint16(b[f.addressLen+4:])}
-	s.Address, _ = netip.AddrFromSlice(b[:f.addressLen])
-	if b[f.addressLen] == unix.IPPROTO_UDP {
-		s.Protocol = lb.UDP
-	}
+// decodeSocket returns the socket at the start of a key.
+func (f *family) decodeSocket(key []byte) lb.Socket {
+	s, _ := nft.DecodeSocket(key[:f.SocketLen()])
 	return s
 }
 
 func appendAddrPort(b []byte, a netip.AddrPort) []byte {
-	return appendPort(append(b, a.Addr().AsSlice()...), a.Port())
-}
-
-func appendPort(b []byte, port uint16) []byte {
-	return append(binary.BigEndian.AppendUint16(b, port), 0, 0)
+	return nft.AppendPort(append(b, a.Addr().AsSlice()...), a.Port())
 }
 
 func slotKey(profile mark, slot int) []byte {

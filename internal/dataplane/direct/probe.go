@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/dataplane/segment"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/wake"
@@ -197,7 +198,7 @@ func (f *Forwarder) probe(s *sockets) time.Duration {
 		answeredAt[binary.BigEndian.Uint16(e.Key)] = time.Now().Add(e.Expires - answerTimeout)
 	})
 	macs, neighborsErr := s.readNeighbors()
-	if err := errors.Join(ignoreInterrupted(answersErr), neighborsErr); err != nil {
+	if err := errors.Join(nl.IgnoreInterrupted(answersErr), neighborsErr); err != nil {
 		f.o.Logger.Debug("failed to read the results of probes", "err", err)
 		return maintenanceInterval
 	}
@@ -344,10 +345,10 @@ func (f *Forwarder) sendProbe(s *sockets, n node, mac net.HardwareAddr) error {
 
 	from := netip.AddrPortFrom(n.source, n.probePort())
 	to := netip.AddrPortFrom(lb.DirectProbeAddress(n.address.Is6()), lb.DirectProbePort)
-	etherType := f.layout.familyOf(n.address).etherType
+	etherType := f.layout.familyOf(n.address).EtherType
 	return errors.Join(
-		s.send(n.device, mac, etherType, segment.Build(from, to, flagSYN, 0)),
-		s.send(n.device, mac, etherType, segment.Build(from, to, flagRST, 1)),
+		s.send(n.device, mac, etherType, segment.Build(from, to, nft.SYN, 0)),
+		s.send(n.device, mac, etherType, segment.Build(from, to, nft.RST, 1)),
 	)
 }
 

@@ -129,7 +129,7 @@ func (f *Forwarder) scan(c *cache, began time.Time) {
 	var entries []entry
 	var err error
 	for _, s := range sets {
-		err = errors.Join(err, ignoreInterrupted(f.layout.Elements(f.o.Reads, s, func(e nft.Element) {
+		err = errors.Join(err, nl.IgnoreInterrupted(f.layout.Elements(f.o.Reads, s, func(e nft.Element) {
 			entries = append(entries, entry{s, c.family.decodeFlowKey(e.Key), decodeMark(e.Value)})
 		})))
 	}

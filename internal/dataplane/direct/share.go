@@ -172,7 +172,7 @@ func (f *Forwarder) peerFlowsOf(c *cache) (flows []dataplane.Flow) {
 // target is or recently was one of the frontend's.
 func (f *Forwarder) learnableNode(c *cache, flow dataplane.Flow, now time.Time) *node {
 	front := f.frontends[flow.Frontend]
-	if front == nil || front.profile.cache != c || flow.Client.Addr().Is4() != c.family.isIPv4() {
+	if front == nil || front.profile.cache != c || flow.Client.Addr().Is4() != c.family.Is4() {
 		return nil
 	}
 	if g := front.profile.group; g == nil || !g.serving[flow.Target] && g.drains[flow.Target] == nil {

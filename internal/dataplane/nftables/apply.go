@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -69,7 +70,7 @@ func (d *Dataplane) ensureStarted() error {
 	if err := d.loadHostAddresses(); err != nil {
 		return err
 	}
-	id, err := generation(d.tables)
+	id, err := nft.Generation(d.tables)
 	if err != nil {
 		return err
 	}

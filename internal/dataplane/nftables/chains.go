@@ -1,14 +1,12 @@
 package nftables
 
 import (
+	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )
 
 const (
-	flagFin, flagSyn, flagRst, flagAck = 0x01, 0x02, 0x04, 0x10
-
 	chainNoTarget          = "no_target"
 	chainOverLimit         = "over_limit"
 	chainDenied            = "denied"
@@ -19,119 +17,96 @@ const (
 	chainSourceNAT         = "source_nat"
 )
 
-func reset() *expr.Reject {
-	return &expr.Reject{Type: unix.NFT_REJECT_TCP_RST}
-}
-
 // regularChains returns the chains that have no hook and are only reached from other chains.
 func (l *layout) regularChains(w *ruleWriter) []nft.Chain {
-	out := []nft.Chain{
-		// Reject connections to a port that no load balancer uses or that has no targets.
-		{Name: chainNoTarget, Rules: [][]expr.Any{
-			{jump(chainCountRejected)},
-			join([]expr.Any{count(counterNoTarget)}, isTCP(), []expr.Any{reset()}),
-			{&expr.Reject{Type: unix.NFT_REJECT_ICMPX_UNREACH, Code: unix.NFT_REJECT_ICMPX_PORT_UNREACH}},
-		}},
-		{Name: chainOverLimit, Rules: [][]expr.Any{
-			{jump(chainCountRejected)},
-			join(isTCP(), []expr.Any{reset()}),
-			verdict(expr.VerdictDrop),
-		}},
-		{Name: chainDenied, Rules: [][]expr.Any{
-			{jump(chainCountRejected)},
-			{count(counterDenied), &expr.Verdict{Kind: expr.VerdictDrop}},
-		}},
-		// Reset TCP connections whose conntrack entry was deleted or has expired.
-		{Name: chainUnknownConnection, Rules: [][]expr.Any{
-			{jump(chainCountRejected)},
-			join([]expr.Any{count(counterUnknownConnection)}, isTCP(), []expr.Any{reset()}),
-		}},
-		{Name: chainTerminate, Rules: terminateRules()},
-		l.reusedPortChain(),
-		// Masquerade Fairlead's connections, so that targets see this host's address as the source.
-		{Name: chainSourceNAT, Rules: [][]expr.Any{
-			join(markBits(markMask|markPreserveSource, markBase, expr.CmpOpEq), []expr.Any{&expr.Masq{}}),
-		}},
+	// Masquerade Fairlead's connections, so that targets see this host's address as the source.
+	sourceNAT := nft.Chain{Name: chainSourceNAT}
+	sourceNAT.Add(markBitsAre(markMask|markPreserveSource, markBase), nft.Masquerade())
+
+	chains := append(rejectChains(), terminateChain(), l.reusedPortChain(), sourceNAT)
+	chains = append(chains, l.invalidChains()...)
+	for _, f := range l.families() {
+		chains = append(chains, l.vipChain(w, f), l.selectTargetChain(w, f), l.translateChain(f), f.dnatChain(w))
 	}
-	invalid := nft.Chain{Name: chainInvalid, Rules: [][]expr.Any{
-		join(hasPacketMark(synProxyMark), verdict(expr.VerdictAccept)),
-		// Let this host reset a target's half-open connection after floodProtection has deleted its entry.
-		// The target would otherwise ignore the next connection from the same source port.
-		join(tcpFlags(flagSyn|flagAck, flagSyn|flagAck, expr.CmpOpEq), destinationIsLocal(expr.CmpOpEq), []expr.Any{goTo(chainStraySYNACK)}),
-	}}
+	return chains
+}
+
+// rejectChains returns a chain for each reason to refuse a connection.
+func rejectChains() []nft.Chain {
+	// No load balancer uses the port, or it has no targets.
+	noTarget := nft.Chain{Name: chainNoTarget}
+	noTarget.Add(nft.Jump(chainCountRejected))
+	noTarget.Add(nft.Count(counterNoTarget), nft.IsTCP(), nft.RejectWithReset())
+	noTarget.Add(nft.RejectAsUnreachable())
+
+	overLimit := nft.Chain{Name: chainOverLimit}
+	overLimit.Add(nft.Jump(chainCountRejected))
+	overLimit.Add(nft.IsTCP(), nft.RejectWithReset())
+	overLimit.Add(nft.Drop())
+
+	denied := nft.Chain{Name: chainDenied}
+	denied.Add(nft.Jump(chainCountRejected))
+	denied.Add(nft.Count(counterDenied), nft.Drop())
+
+	// The conntrack entry was deleted or has expired.
+	unknown := nft.Chain{Name: chainUnknownConnection}
+	unknown.Add(nft.Jump(chainCountRejected))
+	unknown.Add(nft.Count(counterUnknownConnection), nft.IsTCP(), nft.RejectWithReset())
+
+	return []nft.Chain{noTarget, overLimit, denied, unknown}
+}
+
+// invalidChains drop the packets of load balancers and targets that conntrack considers invalid.
+func (l *layout) invalidChains() []nft.Chain {
+	invalid := nft.Chain{Name: chainInvalid}
+	invalid.Add(hasPacketMark(netfilter.PacketMarkSYNProxy), nft.Accept())
+	// Let this host reset a target's half-open connection after floodProtection has deleted its entry.
+	// The target would otherwise ignore the next connection from the same source port.
+	invalid.Add(nft.TCPFlagsAre(nft.SYN|nft.ACK, nft.SYN|nft.ACK), nft.DestinationIsLocal(), nft.Goto(chainStraySYNACK))
+
 	straySYNACK := nft.Chain{Name: chainStraySYNACK}
 	for _, f := range l.families() {
-		straySYNACK.Rules = append(straySYNACK.Rules, f.destinationIn(f.assigned, &expr.Verdict{Kind: expr.VerdictDrop}))
+		straySYNACK.Add(f.DestinationIn(f.assigned), nft.Drop())
+
+		invalid.Add(f.DestinationIn(f.assigned), nft.Drop())
+		invalid.Add(nft.DestinationIsNotLocal(), f.DestinationIn(f.vips), nft.Drop())
+		// If the destination is one of the host's own addresses, drop invalid packets only on load
+		// balancer ports. Before Linux 6.5, a rule cannot test whether a map has a key. As a
+		// workaround, these rules set the destination port from the maps of load balancer ports, which
+		// stops the rule if the packet's port is not in the map.
+		splitPort := f.splitPorts.Lookup(f.bucketKey(f.Socket(), markHashClientIP))
+		invalid.Add(nft.IsTCP(), f.Match(), nft.SetDestinationPort(f.ports.Lookup(f.Socket())), nft.Drop())
+		invalid.Add(nft.IsTCP(), f.Match(), nft.SetDestinationPort(splitPort), nft.Drop())
+		invalid.Add(f.SourceIn(f.targetAddrs), nft.Drop())
 	}
-	for _, f := range l.families() {
-		invalid.Rules = append(invalid.Rules,
-			f.destinationIn(f.assigned, &expr.Verdict{Kind: expr.VerdictDrop}),
-			join(destinationIsLocal(expr.CmpOpNeq), f.destinationIn(f.vips, &expr.Verdict{Kind: expr.VerdictDrop})),
-			// If the destination is one of the host's own addresses, drop invalid packets only on load
-			// balancer ports. Before Linux 6.5, a rule cannot test whether a map has a key. As a
-			// workaround, this rule sets the destination port from the map of load balancer ports, which
-			// stops the rule if the packet's port is not in the map.
-			join(isTCP(), f.match(), f.loadFrontendKey(), f.setDestinationPort(), verdict(expr.VerdictDrop)),
-			join(isTCP(), f.match(), f.loadFrontendKey(), f.lookUpBucket(f.splitPorts, false), []expr.Any{writeDestinationPort()}, verdict(expr.VerdictDrop)),
-			f.sourceIn(f.targetAddrs, &expr.Verdict{Kind: expr.VerdictDrop}))
-	}
-	out = append(out, invalid, straySYNACK)
-	for _, f := range l.families() {
-		out = append(out, l.vipChain(w, f), l.selectTargetChain(w, f), l.translateChain(f), f.dnatChain(w))
-	}
-	return out
+	return []nft.Chain{invalid, straySYNACK}
 }
 
-// isMidStream matches any TCP segment other than an initial SYN.
-func isMidStream() []expr.Any {
-	return tcpFlags(flagFin|flagSyn|flagRst|flagAck, flagSyn, expr.CmpOpNeq)
-}
-
-// unrestrictedRule returns the rule that matches connections to load balancer ports without source
-// ranges. The rule comes first in its chain because it matches most new connections.
-func (f *family) unrestrictedRule() []expr.Any { return f.markBy(f.frontends) }
-
-// markBy returns a rule that looks up the packet's destination in map s and stores the result as
-// the conntrack mark. The next chain uses that mark to select a target.
-func (f *family) markBy(s *nft.Set) []expr.Any {
-	return join(f.match(), f.loadFrontendKey(), []expr.Any{
-		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: s.Name},
-		&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true}, goTo(f.selectChain),
-	})
+// markFrom sets the conntrack mark to the value that a map has for the packet's socket.
+func (f *family) markFrom(s *nft.Set) nft.Rule {
+	return nft.Join(f.Match(), nft.SetConntrackMark(s.Lookup(f.Socket())))
 }
 
 // vipChain handles connections to a load balancer address whose port is not open to all clients. It
 // enforces the port's source ranges, or rejects the connection if no load balancer uses the port.
 func (l *layout) vipChain(w *ruleWriter, f *family) nft.Chain {
-	others := w.protocols()
-	others.Invert = true
-	c := nft.Chain{Name: f.vip, Rules: [][]expr.Any{{l4proto(1), others, &expr.Verdict{Kind: expr.VerdictReturn}}}}
-	c.Rules = append(c.Rules,
-		// nft cannot express a lookup whose key is the result of another, so the ID of the source list
-		// passes through the conntrack mark. The next rule overwrites it.
-		join(f.match(), f.loadFrontendKey(), []expr.Any{
-			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.restricted.Name},
-			&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true},
-			&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
-			&expr.Byteorder{SourceRegister: 1, DestRegister: 1, Op: expr.ByteorderHton, Len: 4, Size: 4},
-			network(9, f.saddr, f.addrLen),
-			&expr.Lookup{SourceRegister: 1, SetName: f.sources.Name, Invert: true}, goTo(chainDenied),
-		}),
-		f.markBy(f.restrictedFrontends),
-		// No load balancer uses this port. If Fairlead added the address to the host, reject the
-		// connection so that it cannot reach host services such as SSH.
-		f.destinationIn(f.assigned, goTo(chainNoTarget)),
-		// Also reject incoming packets if the address is only routed to this host, because forwarding
-		// would send them back to the router in a loop. Traffic to the host's own addresses, and
-		// traffic that the host sends, is left alone.
-		join([]expr.Any{&expr.Meta{Key: expr.MetaKeyIIF, Register: 1}, unequal(u32le(0)...)},
-			destinationIsLocal(expr.CmpOpNeq), []expr.Any{goTo(chainNoTarget)}))
-	return c
-}
+	c := nft.Chain{Name: f.vip}
+	c.Add(nft.TransportProtocol().NotIn(w.protocols()), nft.Return())
 
-// isInitialSYN matches the first segment of a TCP connection.
-func isInitialSYN() []expr.Any {
-	return tcpFlags(flagFin|flagSyn|flagRst|flagAck, flagSyn, expr.CmpOpEq)
+	// nft cannot express a lookup whose key is the result of another, so the ID of the source list
+	// passes through the conntrack mark. The next rule overwrites it.
+	listAndClient := nft.Key(nft.ConntrackMark().InNetworkOrder(), f.Source())
+	c.Add(f.markFrom(f.restricted), listAndClient.NotIn(f.sources), nft.Goto(chainDenied))
+	c.Add(f.markFrom(f.restrictedFrontends), nft.Goto(f.selectChain))
+
+	// No load balancer uses this port. If Fairlead added the address to the host, reject the
+	// connection so that it cannot reach host services such as SSH.
+	c.Add(f.DestinationIn(f.assigned), nft.Goto(chainNoTarget))
+	// Also reject incoming packets if the address is only routed to this host, because forwarding
+	// would send them back to the router in a loop. Traffic to the host's own addresses, and
+	// traffic that the host sends, is left alone.
+	c.Add(isIncoming(), nft.DestinationIsNotLocal(), nft.Goto(chainNoTarget))
+	return c
 }
 
 // selectTargetChain checks the tenant's limit, sets the connection's idle timeout and chooses its
@@ -141,104 +116,129 @@ func isInitialSYN() []expr.Any {
 // because it hashes to the same target. A masqueraded connection would change its source address,
 // so it is reset.
 func (l *layout) selectTargetChain(w *ruleWriter, f *family) nft.Chain {
-	rules := [][]expr.Any{{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, equal(markKey(markForKubeProxy)...), &expr.Verdict{Kind: expr.VerdictAccept}}}
-	rules = append(rules, f.splitRules()...)
+	c := nft.Chain{Name: f.selectChain}
+	c.Add(nft.ConntrackMark().Is(markKey(markForKubeProxy)...), nft.Accept())
+	c.Add(f.selectBackend(markHashFlow))
+	c.Add(f.selectBackend(markHashClientIP))
 	if !l.disableLimits {
-		rules = append(rules, []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, lookup(l.limited), goTo(chainOverLimit)})
+		c.Add(nft.ConntrackMark().In(l.limited), nft.Goto(chainOverLimit))
 	}
-	return nft.Chain{Name: f.selectChain, Rules: append(rules, [][]expr.Any{
-		join(f.match(), f.loadFrontendKey(), []expr.Any{&expr.Lookup{SourceRegister: 1, DestRegister: unix.NFT_REG_VERDICT, IsDestRegSet: true, SetName: f.idleTimeouts.Name}}),
-		join(markBits(markHashClientIP, 0, expr.CmpOpEq), f.selectTarget(isInitialSYN(), true)),
-		join(markBits(markPreserveSource, 0, expr.CmpOpEq), isMidStream(), []expr.Any{goTo(chainUnknownConnection)}),
-		join(markBits(markHashClientIP, 0, expr.CmpOpEq), f.selectTarget(w.isSupportedProtocol(), true)),
-		f.selectTarget(w.isSupportedProtocol(), false),
-		{goTo(chainNoTarget)},
-	}...)}
+	c.Add(f.Match(), f.idleTimeouts.Dispatch(f.Socket()))
+
+	hashesFlow := markBitsAre(markHashClientIP, markHashFlow)
+	c.Add(hashesFlow, isInitialSYN(), f.selectTarget(markHashFlow))
+	c.Add(markBitsAre(markPreserveSource, 0), isMidStream(), nft.Goto(chainUnknownConnection))
+	c.Add(hashesFlow, w.isSupportedProtocol(), f.selectTarget(markHashFlow))
+	c.Add(w.isSupportedProtocol(), f.selectTarget(markHashClientIP))
+	c.Add(nft.Goto(chainNoTarget))
+	return c
 }
 
-// terminateRules returns the rules that end a connection whose drain timeout has expired. A packet
+// terminateChain returns the chain that ends a connection whose drain timeout has expired. A packet
 // from the client is answered with a TCP reset. A packet from the target is rewritten into a reset
 // for the client or, if the client already got one, answered with a reset.
-func terminateRules() [][]expr.Any {
+func terminateChain() nft.Chain {
 	setClientReset := setMarkBits(markClientReset, markClientReset)
-	return [][]expr.Any{
-		{l4proto(1), unequal(unix.IPPROTO_TCP), &expr.Verdict{Kind: expr.VerdictDrop}},
-		join([]expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equal(0)}, setClientReset),
-		join(isTCP(), markBits(markClientReset, markClientReset, expr.CmpOpEq), []expr.Any{reset()}),
-		setClientReset,
-		join(isTCP(), []expr.Any{
-			transport(1, 12, 2),
-			masked([]byte{0xff, 0}, []byte{0, flagRst}),
-			&expr.Payload{
-				OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseTransportHeader,
-				Offset: 12, Len: 2, CsumType: expr.CsumTypeInet, CsumOffset: 16,
-			},
-		}),
+
+	c := nft.Chain{Name: chainTerminate}
+	c.Add(nft.TransportProtocol().IsNot(unix.IPPROTO_TCP), nft.Drop())
+	c.Add(nft.IsOriginal(), setClientReset)
+	c.Add(nft.IsTCP(), markBitsAre(markClientReset, markClientReset), nft.RejectWithReset())
+	c.Add(setClientReset)
+	c.Add(nft.IsTCP(), nft.SetTCPFlags(nft.RST))
+	return c
+}
+
+// baseChains returns the chains that attach to netfilter hooks.
+func (l *layout) baseChains(w *ruleWriter) []nft.Chain {
+	// Disable connection tracking for the packets that this process sends to provoke a reply on an
+	// idle connection that must be reset (see prober).
+	probe := nft.FilterChain("probe", unix.NF_INET_LOCAL_OUT, netfilter.PriorityRaw)
+	probe.Add(hasPacketMark(netfilter.PacketMarkProbe), nft.NoTrack())
+
+	return []nft.Chain{
+		l.preroutingFilterChain(),
+		l.outputFilterChain(),
+		l.preroutingChain(),
+		l.outputChain(),
+		l.postroutingChain(),
+		probe,
+		l.localChain(w, "prerouting_local", unix.NF_INET_PRE_ROUTING),
+		l.localChain(w, "output_local", unix.NF_INET_LOCAL_OUT),
 	}
 }
 
-// baseChains returns the chains that attach to netfilter hooks. Chains of type nat see only the
-// first packet of a connection.
-func (l *layout) baseChains(w *ruleWriter) []nft.Chain {
-	filter := nft.Chain{Name: "prerouting_filter", Kind: "filter", Hook: unix.NF_INET_PRE_ROUTING, Priority: -110, Rules: [][]expr.Any{
-		// Accept packets of tracked connections early, unless a scan has marked the connection.
-		join(markBits(markTerminated|markTargetFailed, 0, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}),
-		join(hasState(expr.CtStateBitINVALID), []expr.Any{goTo(chainInvalid)}),
-		join(markBits(markMask|markTerminated, markBase|markTerminated, expr.CmpOpEq), []expr.Any{goTo(chainTerminate)}),
-		reusedPortRule(),
-	}}
-	outputFilter := nft.Chain{Name: "output_filter", Kind: "filter", Hook: unix.NF_INET_LOCAL_OUT, Priority: -110, Rules: [][]expr.Any{
-		reusedPortRule(),
-	}}
-
-	ours := markBits(markMask, markBase, expr.CmpOpEq)
-	filter = l.withCounting(filter,
+func (l *layout) preroutingFilterChain() nft.Chain {
+	c := nft.FilterChain("prerouting_filter", unix.NF_INET_PRE_ROUTING, netfilter.PriorityMainFilter)
+	if !l.disableCounters {
 		// Most packets need none of the other rules.
-		join(markBits(markMask|markTerminated|markTargetFailed, markBase, expr.CmpOpEq), []expr.Any{goTo(chainCount)}),
-		join(ours, []expr.Any{jump(chainCount)}),
-	)
-	outputFilter = l.withCounting(outputFilter, join(ours, []expr.Any{jump(chainCountLocal)}))
+		c.Add(markBitsAre(markMask|markTerminated|markTargetFailed, markBase), nft.Goto(chainCount))
+		c.Add(markBitsAre(markMask, markBase), nft.Jump(chainCount))
+	}
 
-	prerouting := nft.Chain{Name: "prerouting", Kind: "nat", Hook: unix.NF_INET_PRE_ROUTING, Priority: beforeKubeProxy}
-	output := nft.Chain{Name: "output", Kind: "nat", Hook: unix.NF_INET_LOCAL_OUT, Priority: beforeKubeProxy, Rules: [][]expr.Any{
-		// Let TCP resets pass unchanged. Fairlead's reject rules generate them for clients on this
-		// host.
-		join(tcpFlags(flagRst, flagRst, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictReturn}}),
-	}}
-	for _, find := range []func(*family) []expr.Any{
-		(*family).unrestrictedRule,
-		func(f *family) []expr.Any { return f.destinationIn(f.vips, goTo(f.vip)) },
-	} {
-		for _, f := range l.families() {
-			prerouting.Rules = append(prerouting.Rules, find(f))
-			output.Rules = append(output.Rules, find(f))
-		}
+	// Accept packets of tracked connections early, unless a scan has marked the connection.
+	c.Add(markBitsAre(markTerminated|markTargetFailed, 0), nft.Accept())
+	c.Add(nft.HasState(nft.StateInvalid), nft.Goto(chainInvalid))
+	c.Add(markBitsAre(markMask|markTerminated, markBase|markTerminated), nft.Goto(chainTerminate))
+	c.Add(reusedPortRule())
+	return c
+}
+
+func (l *layout) outputFilterChain() nft.Chain {
+	c := nft.FilterChain("output_filter", unix.NF_INET_LOCAL_OUT, netfilter.PriorityMainFilter)
+	if !l.disableCounters {
+		c.Add(markBitsAre(markMask, markBase), nft.Jump(chainCountLocal))
+	}
+	c.Add(reusedPortRule())
+	return c
+}
+
+func (l *layout) preroutingChain() nft.Chain {
+	c := nft.NATChain("prerouting", unix.NF_INET_PRE_ROUTING, netfilter.PriorityMainDNAT)
+	l.addFrontendRules(&c)
+
+	// When a connection fails over from another proxy, this host has no conntrack entry for it.
+	// Drop the target's packets until a packet from the client has created the entry.
+	isFromTargetPort := nft.Key(nft.TransportProtocol(), nft.SourcePort()).In(l.targetPorts)
+	for _, f := range l.families() {
+		c.Add(f.SourceIn(f.targetAddrs), isMidStream(), isFromTargetPort, nft.Drop())
+	}
+	return c
+}
+
+func (l *layout) outputChain() nft.Chain {
+	c := nft.NATChain("output", unix.NF_INET_LOCAL_OUT, netfilter.PriorityMainDNAT)
+	// Let TCP resets pass unchanged. Fairlead's reject rules generate them for clients on this host.
+	c.Add(nft.TCPFlagsAre(nft.RST, nft.RST), nft.Return())
+	l.addFrontendRules(&c)
+	return c
+}
+
+// addFrontendRules adds the rules that find a connection's load balancer. Ports without source ranges
+// come first, because they get most new connections.
+func (l *layout) addFrontendRules(c *nft.Chain) {
+	for _, f := range l.families() {
+		c.Add(f.markFrom(f.frontends), nft.Goto(f.selectChain))
 	}
 	for _, f := range l.families() {
-		// When a connection fails over from another proxy, this host has no conntrack entry for it.
-		// Drop the target's packets until a packet from the client has created the entry.
-		prerouting.Rules = append(prerouting.Rules, join(f.sourceIn(f.targetAddrs, nil), isMidStream(),
-			[]expr.Any{l4proto(1), transport(9, 0, 2), lookup(l.targetPorts), &expr.Verdict{Kind: expr.VerdictDrop}}))
+		c.Add(f.DestinationIn(f.vips), nft.Goto(f.vip))
 	}
-	// Priority 101 runs after kube-proxy's postrouting chain, so that kube-proxy can still clear its
-	// own packet mark.
-	postrouting := nft.Chain{Name: "postrouting", Kind: "nat", Hook: unix.NF_INET_POST_ROUTING, Priority: 101, Rules: [][]expr.Any{
-		join(markBits(markMask|markPreserveSource, markBase|markPreserveSource, expr.CmpOpNeq), []expr.Any{goTo(chainSourceNAT)}),
-	}}
-	for _, f := range l.families() { // Masquerade hairpin traffic, where the client is itself a target.
-		postrouting.Rules = append(postrouting.Rules, f.sourceIn(f.targetAddrs, &expr.Masq{}))
-	}
-	// Masquerade locally generated packets (no input interface) whose source is a load balancer
-	// address, because replies to that address may reach another proxy.
-	postrouting.Rules = append(postrouting.Rules, []expr.Any{&expr.Meta{Key: expr.MetaKeyIIF, Register: 1}, unequal(u32le(0)...), &expr.Verdict{Kind: expr.VerdictAccept}})
+}
+
+func (l *layout) postroutingChain() nft.Chain {
+	c := nft.NATChain("postrouting", unix.NF_INET_POST_ROUTING, netfilter.PriorityMainSNAT)
+	c.Add(markBitsAreNot(markMask|markPreserveSource, markBase|markPreserveSource), nft.Goto(chainSourceNAT))
+
+	// Masquerade hairpin traffic, where the client is itself a target.
 	for _, f := range l.families() {
-		postrouting.Rules = append(postrouting.Rules, f.sourceIn(f.vips, &expr.Masq{}))
+		c.Add(f.SourceIn(f.targetAddrs), nft.Masquerade())
 	}
-	// Disable connection tracking for the packets that this process sends to provoke a reply on an
-	// idle connection that must be reset (see prober).
-	probe := nft.Chain{Name: "probe", Kind: "filter", Hook: unix.NF_INET_LOCAL_OUT, Priority: beforeConntrack, Rules: [][]expr.Any{
-		join(hasPacketMark(probeMark), []expr.Any{&expr.Notrack{}}),
-	}}
-	return []nft.Chain{filter, outputFilter, prerouting, output, postrouting, probe,
-		l.localChain(w, "prerouting_local", unix.NF_INET_PRE_ROUTING), l.localChain(w, "output_local", unix.NF_INET_LOCAL_OUT)}
+
+	// Masquerade locally generated packets whose source is a load balancer address, because replies to
+	// that address may reach another proxy.
+	c.Add(isIncoming(), nft.Accept())
+	for _, f := range l.families() {
+		c.Add(f.SourceIn(f.vips), nft.Masquerade())
+	}
+	return c
 }

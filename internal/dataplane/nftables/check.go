@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -48,7 +49,7 @@ func validateFrontend(f *frontend) string {
 	switch id := f.f.ID; {
 	case !id.Address.IsValid() || id.Address.Is4In6() || id.Address.Zone() != "":
 		return fmt.Sprintf("%s is not a valid IP address, is IPv4-mapped, or has an IPv6 zone", id.Address)
-	case protocolNumber(id.Protocol) == 0:
+	case nft.ProtocolNumber(id.Protocol) == 0:
 		return fmt.Sprintf("protocol %q is not TCP, UDP or SCTP", id.Protocol)
 	case id.Port == 0:
 		return "port 0 is invalid"

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
@@ -81,7 +82,7 @@ type flow struct {
 }
 
 func (f *flow) socket() lb.Socket {
-	return lb.Socket{Address: f.vip.Addr(), Protocol: protocolOf(f.protocol), Port: f.vip.Port()}
+	return lb.Socket{Address: f.vip.Addr(), Protocol: nft.ProtocolOf(f.protocol), Port: f.vip.Port()}
 }
 
 // isClosed reports whether f is a closed TCP connection whose conntrack entry has not expired yet.
@@ -130,7 +131,7 @@ func protocolFilter(number byte) nl.Attrs {
 	var protocol, original, flags, a nl.Attrs
 	protocol.U8(ctaProtoNum, number)
 	original.Bytes(ctaTupleProto|unix.NLA_F_NESTED, protocol)
-	flags.Bytes(ctaFilterOrigFlags, u32le(ctaFilterProtoNum))
+	flags.Bytes(ctaFilterOrigFlags, nft.Host32(ctaFilterProtoNum))
 	a.Bytes(ctaTupleOrig|unix.NLA_F_NESTED, original)
 	a.Bytes(ctaFilter|unix.NLA_F_NESTED, flags)
 	return a

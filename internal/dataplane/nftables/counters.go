@@ -11,8 +11,6 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"fairlead.dev/fairlead/internal/telemetry"
-	"github.com/google/nftables/expr"
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -25,41 +23,33 @@ const (
 // countChains returns the chains that count traffic. Each packet costs one lookup: the first packet of a
 // connection has no conntrack mark yet, so it counts only as accepted or rejected.
 func (l *layout) countChains() []nft.Chain {
-	leave := verdict(expr.VerdictReturn)
-
-	packet := nft.Chain{Name: chainCount, Rules: [][]expr.Any{join(isReply(), []expr.Any{goTo(chainCountSent)})}}
+	packet := nft.Chain{Name: chainCount}
+	packet.Add(nft.IsReply(), nft.Goto(chainCountSent))
 	rejected := nft.Chain{Name: chainCountRejected}
 	for _, f := range l.families() {
-		packet.Rules = append(packet.Rules, join(f.match(), f.loadFrontendKey(), f.countAs(portcount.Received), leave))
-		rejected.Rules = append(rejected.Rules, join(f.match(), f.loadFrontendKey(), f.countAs(portcount.Rejected)))
+		packet.Add(f.Match(), f.countAs(portcount.Received, f.Socket()), nft.Return())
+		rejected.Add(f.Match(), f.countAs(portcount.Rejected, f.Socket()))
 	}
 
 	// nft can parse the original port only in a rule that names the protocol.
 	sent := nft.Chain{Name: chainCountSent}
 	for _, p := range ipProtocols {
 		for _, f := range l.families() {
-			key := []expr.Any{f.originalDestination(), l4proto(f.registers.proto), loadOriginal(unix.NFT_CT_PROTO_DST, f.registers.port)}
-			sent.Rules = append(sent.Rules, join(isProtocol(p), key, f.countAs(portcount.Sent), leave))
+			socket := nft.Key(f.OriginalDestination(), nft.TransportProtocol(), nft.OriginalPort())
+			sent.Add(nft.IsProtocol(p), f.countAs(portcount.Sent, socket), nft.Return())
 		}
 	}
 
 	// A reply from this host to itself is counted when it arrives.
-	local := nft.Chain{Name: chainCountLocal, Rules: [][]expr.Any{
-		join(isReply(), destinationIsLocal(expr.CmpOpEq), leave),
-		{goTo(chainCount)},
-	}}
+	local := nft.Chain{Name: chainCountLocal}
+	local.Add(nft.IsReply(), nft.DestinationIsLocal(), nft.Return())
+	local.Add(nft.Goto(chainCount))
 	return []nft.Chain{sent, packet, local, rejected}
 }
 
-// countAs counts the packet for the port whose key has just been loaded.
-func (f *family) countAs(kind portcount.Kind) []expr.Any { return []expr.Any{lookup(f.counters[kind])} }
-
-// withCounting puts rules that only count at the start of a chain.
-func (l *layout) withCounting(c nft.Chain, rules ...[]expr.Any) nft.Chain {
-	if !l.disableCounters {
-		c.Rules = append(rules, c.Rules...)
-	}
-	return c
+// countAs counts the packet for the port at a socket.
+func (f *family) countAs(kind portcount.Kind, socket nft.Field) nft.Rule {
+	return socket.In(f.counters[kind])
 }
 
 // counterElements describes the elements of one port in the counter sets. It is comparable.
@@ -89,7 +79,7 @@ func (s *socket) appendCounterDiff(c *change, f *family, want, have counterEleme
 		return
 	}
 
-	key, port := frontendKey(s.key), portcount.NewPort(want.owner)
+	key, port := nft.SocketKey(s.key), portcount.NewPort(want.owner)
 	for kind, set := range f.counters {
 		if have.exists[kind] {
 			c.delete(set, owner{socket: s}, key)
@@ -151,7 +141,7 @@ func (d *Dataplane) readCounters() ([]telemetry.Sample, error) {
 			if !p.HasTraffic() {
 				continue
 			}
-			at, _ := socketOf([]byte(key))
+			at, _ := nft.DecodeSocket([]byte(key))
 			sample := p.Sample(at)
 			// Add the first packet of each connection; see countChains.
 			sample.Counters.ReceivedPackets += sample.Counters.Connections

@@ -4,7 +4,7 @@ import (
 	"maps"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -13,7 +13,7 @@ import (
 
 // markForKubeProxy replaces the mark of a slot table if this host is one of the frontend's nodes. The rules then
 // leave the connection to kube-proxy, like those of any other node.
-const markForKubeProxy = mark(hostports.KubeProxyMark)
+const markForKubeProxy = mark(netfilter.ConntrackMarkKubeProxy)
 
 // directTable returns the name of the table for direct forwarding.
 func directTable(table string) string { return table + "_direct" }

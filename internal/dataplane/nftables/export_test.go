@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/segment"
 	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
@@ -41,4 +42,4 @@ func (d *Dataplane) StartSYNProxy(ports ...lb.Socket) error {
 }
 
 // BuildSYN returns an IP packet with a TCP SYN.
-func BuildSYN(from, to netip.AddrPort) []byte { return segment.Build(from, to, flagSyn, 0) }
+func BuildSYN(from, to netip.AddrPort) []byte { return segment.Build(from, to, nft.SYN, 0) }

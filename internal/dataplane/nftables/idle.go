@@ -9,7 +9,6 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/lb"
-	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )
 
@@ -59,7 +58,7 @@ func (d *Dataplane) idleTimeoutOf(f *lb.Frontend) idleTimeout {
 	for timeout > 100*unit {
 		unit *= 10
 	}
-	return idleTimeout{protocolNumber(f.ID.Protocol), uint32((timeout + unit - 1).Truncate(unit) / time.Second)}
+	return idleTimeout{nft.ProtocolNumber(f.ID.Protocol), uint32((timeout + unit - 1).Truncate(unit) / time.Second)}
 }
 
 // addTo creates the object and the chain. Both may already exist.
@@ -76,7 +75,7 @@ func (t idleTimeout) addTo(b *nl.Batch, table nft.Table) {
 	}
 	data.End(policy)
 	table.AddObject(b, t.chain(), objectTimeout, data)
-	table.ReplaceChain(b, nft.Chain{Name: t.chain(), Rules: [][]expr.Any{{&expr.Objref{Type: objectTimeout, Name: t.chain()}}}})
+	table.ReplaceChain(b, nft.Chain{Name: t.chain(), Rules: []nft.Rule{nft.UseObject(t.chain(), objectTimeout)}})
 }
 
 // supportsTimeouts reports whether the kernel has ct timeout objects. It sends an empty one, which

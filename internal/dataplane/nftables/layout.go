@@ -10,7 +10,6 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
-	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
 )
 
@@ -21,14 +20,9 @@ const (
 	hashSeed = 0x5eed
 )
 
-// family holds the sets, chain names and header offsets for IPv4 or IPv6.
+// family holds the sets and chain names for IPv4 or IPv6.
 type family struct {
-	suffix           string
-	nfproto          byte
-	addrType         uint32
-	addrLen          int
-	saddr            uint32 // offset of the source address in the network header
-	daddr            uint32
+	nft.IP
 	typeofAddress    []byte
 	frontends, ports *nft.Set
 	slots            *nft.Set
@@ -48,15 +42,7 @@ type family struct {
 	counters portcount.Sets
 	// idleTimeouts maps a port to the chain that sets its conntrack timeout.
 	idleTimeouts                *nft.Set
-	registers                   registers
 	vip, selectChain, translate string // chain names
-}
-
-// registers holds the register numbers that the nft command would choose. With other numbers, nft
-// cannot print the rules.
-type registers struct {
-	proto, port          uint32 // registers for the protocol and port in a multi-field set key that starts in register 1
-	hashSource, hashPort uint32
 }
 
 // layout describes the static part of the table: its sets, chains and rules, without set elements.
@@ -87,14 +73,12 @@ func inetTable(name string) nft.Table { return nft.Table{Family: unix.NFPROTO_IN
 func newLayout(table string) *layout {
 	l := &layout{table: inetTable(table)}
 	l.v4 = l.newFamily(family{
-		suffix: "4", nfproto: unix.NFPROTO_IPV4, addrType: nft.TypeIPv4, addrLen: 4, saddr: 12, daddr: 16,
+		IP:            nft.IPv4(),
 		typeofAddress: typeofPayload(0x0c, 0x0c), vip: "vip4", selectChain: "select_target4", translate: "translate4",
-		registers: registers{proto: 9, port: 10, hashSource: 14, hashPort: 15},
 	})
 	l.v6 = l.newFamily(family{
-		suffix: "6", nfproto: unix.NFPROTO_IPV6, addrType: nft.TypeIPv6, addrLen: 16, saddr: 8, daddr: 24,
+		IP:            nft.IPv6(),
 		typeofAddress: typeofPayload(0x0d, 0x09), vip: "vip6", selectChain: "select_target6", translate: "translate6",
-		registers: registers{proto: 2, port: 13, hashSource: 14, hashPort: 18},
 	})
 	l.targetPorts = l.add(&nft.Set{Name: "target_ports", KeyType: nft.Concat(nft.TypeProtocol, nft.TypePort), KeyLen: 8})
 	l.marks = l.add(&nft.Set{Name: "marks", KeyType: nft.TypeMark, KeyLen: 4, Userdata: userdataHost})
@@ -118,23 +102,23 @@ func (l *layout) add(s *nft.Set) *nft.Set {
 }
 
 func (l *layout) newFamily(f family) *family {
-	frontend := nft.Concat(f.addrType, nft.TypeProtocol, nft.TypePort)
-	length := uint32(f.addrLen) + 8
-	f.frontends = l.add(&nft.Set{Name: "frontends" + f.suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Counter: true, Userdata: userdataHostData})
-	f.ports = l.add(&nft.Set{Name: "ports" + f.suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypePort, DataLen: 2, Userdata: userdataNetData})
-	f.slots = l.add(&nft.Set{Name: "slots" + f.suffix, KeyType: nft.Concat(nft.TypeMark, nft.TypeInteger), KeyLen: 8, DataType: f.addrType, DataLen: uint32(f.addrLen), Userdata: userdataTypeof(userdataNetData, f.typeofAddress, typeofMark, typeofHash)})
-	f.vips = l.add(&nft.Set{Name: "vips" + f.suffix, KeyType: f.addrType, KeyLen: uint32(f.addrLen), Userdata: userdataNet})
-	f.assigned = l.add(&nft.Set{Name: "assigned" + f.suffix, KeyType: f.addrType, KeyLen: uint32(f.addrLen), Userdata: userdataNet})
-	f.targetAddrs = l.add(&nft.Set{Name: "targets" + f.suffix, KeyType: f.addrType, KeyLen: uint32(f.addrLen), Userdata: userdataNet})
-	f.restrictedFrontends = l.add(&nft.Set{Name: "restricted_frontends" + f.suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Counter: true, Userdata: userdataHostData})
-	f.restricted = l.add(&nft.Set{Name: "restricted" + f.suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Userdata: userdataHostData})
-	f.sources = l.add(&nft.Set{Name: "sources" + f.suffix, KeyType: nft.Concat(nft.TypeMark, f.addrType), KeyLen: 4 + uint32(f.addrLen), Interval: []uint32{4, uint32(f.addrLen)}})
-	f.idleTimeouts = l.add(&nft.Set{Name: "idle_timeouts" + f.suffix, KeyType: frontend, KeyLen: length, DataType: unix.NFT_DATA_VERDICT})
+	frontend := f.SocketType()
+	length := f.SocketLen()
+	f.frontends = l.add(&nft.Set{Name: "frontends" + f.Suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Counter: true, Userdata: userdataHostData})
+	f.ports = l.add(&nft.Set{Name: "ports" + f.Suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypePort, DataLen: 2, Userdata: userdataNetData})
+	f.slots = l.add(&nft.Set{Name: "slots" + f.Suffix, KeyType: nft.Concat(nft.TypeMark, nft.TypeInteger), KeyLen: 8, DataType: f.AddressType, DataLen: f.AddressLen, Userdata: userdataTypeof(userdataNetData, f.typeofAddress, typeofMark, typeofHash)})
+	f.vips = l.add(&nft.Set{Name: "vips" + f.Suffix, KeyType: f.AddressType, KeyLen: f.AddressLen, Userdata: userdataNet})
+	f.assigned = l.add(&nft.Set{Name: "assigned" + f.Suffix, KeyType: f.AddressType, KeyLen: f.AddressLen, Userdata: userdataNet})
+	f.targetAddrs = l.add(&nft.Set{Name: "targets" + f.Suffix, KeyType: f.AddressType, KeyLen: f.AddressLen, Userdata: userdataNet})
+	f.restrictedFrontends = l.add(&nft.Set{Name: "restricted_frontends" + f.Suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Counter: true, Userdata: userdataHostData})
+	f.restricted = l.add(&nft.Set{Name: "restricted" + f.Suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Userdata: userdataHostData})
+	f.sources = l.add(&nft.Set{Name: "sources" + f.Suffix, KeyType: nft.Concat(nft.TypeMark, f.AddressType), KeyLen: 4 + f.AddressLen, Interval: []uint32{4, f.AddressLen}})
+	f.idleTimeouts = l.add(&nft.Set{Name: "idle_timeouts" + f.Suffix, KeyType: frontend, KeyLen: length, DataType: unix.NFT_DATA_VERDICT})
 	bucket, key := nft.Concat(frontend, nft.TypeInteger), [][]byte{f.typeofAddress, typeofProtocol, typeofPort, typeofHash}
-	f.splitMarks = l.add(&nft.Set{Name: "split_marks" + f.suffix, KeyType: bucket, KeyLen: length + 4, DataType: nft.TypeMark, DataLen: 4, Userdata: userdataTypeof(userdataHostData, typeofMark, key...)})
-	f.splitPorts = l.add(&nft.Set{Name: "split_ports" + f.suffix, KeyType: bucket, KeyLen: length + 4, DataType: nft.TypePort, DataLen: 2, Userdata: userdataTypeof(userdataNetData, typeofPort, key...)})
+	f.splitMarks = l.add(&nft.Set{Name: "split_marks" + f.Suffix, KeyType: bucket, KeyLen: length + 4, DataType: nft.TypeMark, DataLen: 4, Userdata: userdataTypeof(userdataHostData, typeofMark, key...)})
+	f.splitPorts = l.add(&nft.Set{Name: "split_ports" + f.Suffix, KeyType: bucket, KeyLen: length + 4, DataType: nft.TypePort, DataLen: 2, Userdata: userdataTypeof(userdataNetData, typeofPort, key...)})
 
-	f.counters = portcount.NewSets(f.frontends, f.suffix, portcount.Sent)
+	f.counters = portcount.NewSets(f.frontends, f.Suffix, portcount.Sent)
 	for _, s := range f.counters {
 		l.add(s)
 	}
@@ -157,69 +141,26 @@ func (l *layout) familyOf(a netip.Addr) *family {
 // ipProtocols lists the IP protocol numbers that can be load balanced.
 var ipProtocols = []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP, unix.IPPROTO_SCTP}
 
-func protocolNumber(p lb.Protocol) byte {
-	switch p {
-	case lb.TCP:
-		return unix.IPPROTO_TCP
-	case lb.UDP:
-		return unix.IPPROTO_UDP
-	case lb.SCTP:
-		return unix.IPPROTO_SCTP
-	}
-	return 0
-}
-
-func protocolOf(n byte) lb.Protocol {
-	switch n {
-	case unix.IPPROTO_TCP:
-		return lb.TCP
-	case unix.IPPROTO_UDP:
-		return lb.UDP
-	case unix.IPPROTO_SCTP:
-		return lb.SCTP
-	}
-	return ""
-}
-
 // Each field of a multi-field set key is padded to a multiple of 4 bytes. Conntrack marks and hash
 // bucket numbers use host byte order, and all other fields use network byte order.
 
-func frontendKey(s lb.Socket) []byte {
-	k := append(make([]byte, 0, 40), s.Address.AsSlice()...)
-	k = append(k, protocolNumber(s.Protocol), 0, 0, 0)
-	return append(binary.BigEndian.AppendUint16(k, s.Port), 0, 0)
-}
-
-func socketOf(key []byte) (lb.Socket, bool) {
-	n := len(key) - 8
-	a, ok := netip.AddrFromSlice(key[:max(n, 0)])
-	if !ok {
-		return lb.Socket{}, false
-	}
-	return lb.Socket{Address: a, Protocol: protocolOf(key[n]), Port: binary.BigEndian.Uint16(key[n+4:])}, true
-}
-
-func markKey(m mark) []byte { return binary.NativeEndian.AppendUint32(nil, uint32(m)) }
+func markKey(m mark) []byte { return nft.Host32(uint32(m)) }
 
 func slotKey(m mark, slot int) []byte {
 	return binary.NativeEndian.AppendUint32(binary.NativeEndian.AppendUint32(make([]byte, 0, 8), uint32(m)), uint32(slot))
 }
 
 func targetPortKey(p uint16) []byte {
-	return append(binary.BigEndian.AppendUint16([]byte{unix.IPPROTO_TCP, 0, 0, 0}, p), 0, 0)
+	return nft.AppendPort([]byte{unix.IPPROTO_TCP, 0, 0, 0}, p)
 }
-
-func portValue(p uint16) []byte { return binary.BigEndian.AppendUint16(nil, p) }
-
-func u32le(v uint32) []byte { return binary.NativeEndian.AppendUint32(nil, v) }
 
 // The nft command needs this user data to print a set. It encodes byte orders and `typeof`
 // expressions.
 var (
-	userdataNet      = append([]byte{0, 4}, u32le(2)...)
-	userdataHost     = append([]byte{0, 4}, u32le(1)...)
-	userdataHostData = append([]byte{0, 4, 0, 0, 0, 0, 1, 4}, u32le(1)...)
-	userdataNetData  = append([]byte{0, 4, 0, 0, 0, 0, 1, 4}, u32le(2)...)
+	userdataNet      = nft.KeyOrder(nft.NetworkOrder)
+	userdataHost     = nft.KeyOrder(nft.HostOrder)
+	userdataHostData = nft.ByteOrders(nft.OrderOfFields, nft.HostOrder)
+	userdataNetData  = nft.ByteOrders(nft.OrderOfFields, nft.NetworkOrder)
 	// These values are parts of a `typeof` declaration: "ct mark", "meta l4proto", "th dport" and
 	// "numgen random mod 256". The rules use jhash, but nft 1.0.6 cannot parse jhash in a type, so
 	// numgen stands in for it.
@@ -237,9 +178,9 @@ func userdataItem(kind int, value []byte) []byte {
 func typeofExpr(kind uint32, attributes ...uint32) []byte {
 	var nested []byte
 	for i, a := range attributes {
-		nested = append(nested, userdataItem(i, u32le(a))...)
+		nested = append(nested, userdataItem(i, nft.Host32(a))...)
 	}
-	return append(userdataItem(0, u32le(kind)), userdataItem(1, nested)...)
+	return append(userdataItem(0, nft.Host32(kind)), userdataItem(1, nested)...)
 }
 
 func typeofPayload(header, field uint32) []byte { return typeofExpr(0x07, header, field) }
@@ -251,6 +192,6 @@ func userdataTypeof(byteOrders, value []byte, key ...[]byte) []byte {
 	for i, k := range key {
 		fields = append(fields, userdataItem(i, k)...)
 	}
-	return slices.Concat(byteOrders, userdataItem(3, append(userdataItem(0, u32le(concatenation)), userdataItem(1, fields)...)),
-		userdataItem(4, value), userdataItem(6, u32le(0)))
+	return slices.Concat(byteOrders, userdataItem(3, append(userdataItem(0, nft.Host32(concatenation)), userdataItem(1, fields)...)),
+		userdataItem(4, value), userdataItem(6, nft.Host32(0)))
 }

@@ -1,9 +1,11 @@
 package nftables
 
+import "fairlead.dev/fairlead/internal/dataplane/netfilter"
+
 // mark is a conntrack mark (ct mark). It identifies a connection as Fairlead's, and holds flags and
 // the ID of the slot table (the map from client hash to target) that routed the connection:
 //
-//	bits 31-24  0x1b (markBase)
+//	bits 31-24  markBase
 //	bit  23     markTerminated
 //	bit  22     markClientReset
 //	bit  21     markPreserveSource
@@ -16,8 +18,8 @@ package nftables
 type mark uint32
 
 const (
-	markBase mark = 0x1b000000
-	markMask mark = 0xff000000
+	markBase mark = netfilter.ConntrackMarkMain
+	markMask mark = netfilter.ConntrackMarkMask
 	// markTerminated makes the nftables rules answer the next packet from the client or the target
 	// with a reset.
 	markTerminated mark = 1 << 23
@@ -28,6 +30,8 @@ const (
 	markPreserveSource mark = 1 << 21
 	// markHashClientIP selects the target by the client's address only, without its port.
 	markHashClientIP mark = 1 << 20
+	// markHashFlow is the absence of markHashClientIP.
+	markHashFlow mark = 0
 	// markDelegated means that the target is a node port on this host, so kube-proxy performs the
 	// DNAT.
 	markDelegated mark = 1 << 19

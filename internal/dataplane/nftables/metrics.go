@@ -160,7 +160,7 @@ func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.S
 	seen := make(map[lb.FrontendID]frontendCounter, len(served))
 	for _, set := range m.d.layout.frontends() {
 		err := m.d.layout.table.Elements(m.d.reads, set, func(e nft.Element) {
-			at, ok := socketOf(e.Key)
+			at, ok := nft.DecodeSocket(e.Key)
 			id, known := served[at]
 			if !ok || !known || markOf(e.Value) == markForKubeProxy { // Package direct has counted these.
 				return

@@ -224,11 +224,11 @@ func (d *Dataplane) Purge() error {
 		return err
 	}
 	if r.exists {
-		if err := deleteTable(d.tables, d.layout.table); err != nil {
+		if err := d.layout.table.Purge(d.tables); err != nil {
 			return err
 		}
 	}
-	if err := deleteTable(d.tables, synProxyTable(d.layout.table)); err != nil {
+	if err := synProxyTable(d.layout.table).Purge(d.tables); err != nil {
 		return err
 	}
 	if err := d.direct.Purge(); err != nil {

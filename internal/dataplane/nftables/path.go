@@ -4,17 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/segment"
 	"fairlead.dev/fairlead/internal/lb"
-	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )
 
@@ -51,42 +50,34 @@ func (l *layout) newForwardCheck() pathCheck {
 // newReplyCheck returns the check for missing replies. Its keys are a conntrack mark and a target address.
 func (l *layout) newReplyCheck(f *family) pathCheck {
 	targets := func(name string) *nft.Set {
-		return l.add(&nft.Set{Name: name + f.suffix, KeyType: nft.Concat(nft.TypeMark, f.addrType), KeyLen: 4 + uint32(f.addrLen), Timeout: pathTimeout})
+		return l.add(&nft.Set{Name: name + f.Suffix, KeyType: nft.Concat(nft.TypeMark, f.AddressType), KeyLen: 4 + f.AddressLen, Timeout: pathTimeout})
 	}
 	return pathCheck{attempted: targets("reply_attempted"), succeeded: targets("reply_succeeded"), lag: replyLag}
 }
 
-// recordTarget adds the conntrack mark and the address at an offset of the network header to s, or
-// renews their timeout.
-func (f *family) recordTarget(s *nft.Set, offset uint32) []expr.Any {
-	return join(f.match(), []expr.Any{
-		&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
-		network(9, offset, f.addrLen),
-		&expr.Dynset{SrcRegKey: 1, SetName: s.Name, Operation: unix.NFT_DYNSET_OP_UPDATE},
-	})
+// recordTarget adds the conntrack mark and a target's address to s, or renews their timeout.
+func (f *family) recordTarget(s *nft.Set, target nft.Field) nft.Rule {
+	return nft.Join(f.Match(), s.Record(nft.Key(nft.ConntrackMark(), target)))
 }
 
 // pathChains returns two chains that run before and after all other forward chains, including those
 // of iptables-legacy. A packet that reaches only the first was dropped by the host's firewall.
 func (l *layout) pathChains() []nft.Chain {
-	isNew := hasState(expr.CtStateBitNEW)
-	ours := markBits(markMask, markBase, expr.CmpOpEq)
-	hidesSource := markBits(markMask|markPreserveSource, markBase|markPreserveSource, expr.CmpOpNeq)
+	isNew := nft.HasState(nft.StateNew)
+	ours := markBitsAre(markMask, markBase)
+	hidesSource := markBitsAreNot(markMask|markPreserveSource, markBase|markPreserveSource)
 
-	first := nft.Chain{Name: "forward_first", Kind: "filter", Hook: unix.NF_INET_FORWARD, Priority: math.MinInt16, Rules: [][]expr.Any{
-		join(isNew, ours, recordMark(l.forward.attempted)),
-	}}
-	last := nft.Chain{Name: "forward_last", Kind: "filter", Hook: unix.NF_INET_FORWARD, Priority: math.MaxInt16, Rules: [][]expr.Any{
-		join(isNew, ours, recordMark(l.forward.succeeded)),
-		join(hidesSource, verdict(expr.VerdictAccept)),
-		// Most packets can skip the remaining rules.
-		join(tcpFlags(flagSyn|flagRst, 0, expr.CmpOpEq), verdict(expr.VerdictAccept)),
-	}}
+	first := nft.FilterChain("forward_first", unix.NF_INET_FORWARD, netfilter.PriorityForwardFirst)
+	first.Add(isNew, ours, l.forward.attempted.Record(nft.ConntrackMark()))
+
+	last := nft.FilterChain("forward_last", unix.NF_INET_FORWARD, netfilter.PriorityForwardLast)
+	last.Add(isNew, ours, l.forward.succeeded.Record(nft.ConntrackMark()))
+	last.Add(hidesSource, nft.Accept())
+	// Most packets can skip the remaining rules.
+	last.Add(nft.LacksTCPFlag(nft.SYN|nft.RST), nft.Accept())
 	for _, f := range l.families() {
-		last.Rules = append(last.Rules,
-			join(isNew, isInitialSYN(), f.recordTarget(f.reply.attempted, f.daddr)),
-			join(isReply(), tcpFlags(flagSyn|flagRst, 0, expr.CmpOpNeq), f.recordTarget(f.reply.succeeded, f.saddr)),
-		)
+		last.Add(isNew, isInitialSYN(), f.recordTarget(f.reply.attempted, f.Destination()))
+		last.Add(nft.IsReply(), nft.HasTCPFlag(nft.SYN|nft.RST), f.recordTarget(f.reply.succeeded, f.Source()))
 	}
 	return []nft.Chain{first, last}
 }
@@ -295,8 +286,8 @@ func (d *Dataplane) ProbePath(local, peer netip.Addr, port netip.AddrPort) error
 	// Linux gives its own connections lower ports by default.
 	const firstPort, ports = 61000, 4000
 	from := netip.AddrPortFrom(local, firstPort+rand.N[uint16](ports))
-	if err := d.probes.send(segment.Build(from, port, flagSyn, 0), peer); err != nil {
+	if err := d.probes.send(segment.Build(from, port, nft.SYN, 0), peer); err != nil {
 		return err
 	}
-	return d.probes.send(segment.Build(from, port, flagRst, 1), peer)
+	return d.probes.send(segment.Build(from, port, nft.RST, 1), peer)
 }

@@ -5,12 +5,11 @@ import (
 	"fmt"
 	"net/netip"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/segment"
 	"golang.org/x/sys/unix"
 )
-
-// probeMark is the packet mark that exempts the packets sent by prober from connection tracking.
-const probeMark = 0x1bfa17ed
 
 // prober wakes up idle TCP connections whose drain timeout has expired. The nftables rules can
 // reset a connection only in response to a packet. To provoke one, prober sends a segment with an
@@ -35,7 +34,7 @@ func rawSocket(family int) (int, error) {
 	if err != nil {
 		return -1, err
 	}
-	err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_MARK, probeMark)
+	err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_MARK, netfilter.PacketMarkProbe)
 	if err == nil && family == unix.AF_INET6 {
 		err = unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_HDRINCL, 1)
 	}
@@ -60,7 +59,7 @@ func (p *prober) probe(from, to netip.AddrPort) error {
 	if from.Addr().Is4() != to.Addr().Is4() || !from.IsValid() || !to.IsValid() {
 		return errors.New("source and destination must be valid addresses of the same IP family")
 	}
-	return p.send(segment.Build(from, to, flagAck, 0), to.Addr())
+	return p.send(segment.Build(from, to, nft.ACK, 0), to.Addr())
 }
 
 // send routes an IP packet as if its destination were via.

@@ -149,7 +149,7 @@ func (r *kernelState) recorder(l *layout, s *nft.Set) func(nft.Element) {
 
 func (r *kernelState) familyRecorder(f *family, set *nft.Set) func(nft.Element) {
 	withSocket := func(e nft.Element, record func(*kernelSocket)) {
-		if at, ok := socketOf(e.Key); ok {
+		if at, ok := nft.DecodeSocket(e.Key); ok {
 			record(r.socket(at))
 		}
 	}

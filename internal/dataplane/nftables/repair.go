@@ -1,16 +1,15 @@
 package nftables
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/lb"
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -39,17 +38,6 @@ type driftState struct {
 	lastRead time.Time
 }
 
-func generation(c *nl.Conn) (id uint32, err error) {
-	err = c.Get(nl.Tables<<8|unix.NFT_MSG_GETGEN, nl.Header(unix.AF_UNSPEC, 0), nil, nl.HeaderLen, func(_ []byte, a nl.Attrs) {
-		for t, v := range a.All() {
-			if t == 1 && len(v) == 4 {
-				id = binary.BigEndian.Uint32(v)
-			}
-		}
-	})
-	return id, err
-}
-
 // commit applies c and records whether another program has changed the ruleset in the meantime.
 func (d *Dataplane) commit(c *change) error {
 	if c.empty() {
@@ -58,7 +46,7 @@ func (d *Dataplane) commit(c *change) error {
 	if err := c.commit(d.tables); err != nil {
 		return err
 	}
-	id, err := generation(d.tables)
+	id, err := nft.Generation(d.tables)
 	if err != nil {
 		return fmt.Errorf("reading the nftables ruleset generation: %w", err)
 	}
@@ -180,7 +168,7 @@ func (r *route) matches(s *kernelSocket) bool {
 // if another program deleted it. It returns true if it is time to compare the whole table with its
 // expected content.
 func (d *Dataplane) checkGeneration(now time.Time) (full bool, err error) {
-	id, err := generation(d.tables)
+	id, err := nft.Generation(d.tables)
 	if err != nil {
 		return false, err
 	}

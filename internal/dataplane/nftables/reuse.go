@@ -7,7 +7,6 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/wake"
-	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )
 
@@ -21,17 +20,17 @@ const (
 
 // reusedPortRule matches a new connection that would follow the conntrack entry of an earlier one to a
 // failed target.
-func reusedPortRule() []expr.Any {
-	targetFailed := markBits(markMask|markTargetFailed, markBase|markTargetFailed, expr.CmpOpEq)
-	return join(targetFailed, isInitialSYN(), []expr.Any{goTo(chainReusedPort)})
+func reusedPortRule() nft.Rule {
+	targetFailed := markBitsAre(markMask|markTargetFailed, markBase|markTargetFailed)
+	return nft.Join(targetFailed, isInitialSYN(), nft.Goto(chainReusedPort))
 }
 
 // reusedPortChain drops the SYN and requests a scan, because a rule cannot delete a conntrack entry.
 func (l *layout) reusedPortChain() nft.Chain {
-	return nft.Chain{Name: chainReusedPort, Rules: [][]expr.Any{
+	return nft.Chain{Name: chainReusedPort, Rules: []nft.Rule{
 		setMarkBits(markClientReset, markClientReset),
-		recordMark(l.reused),
-		verdict(expr.VerdictDrop),
+		l.reused.Record(nft.ConntrackMark()),
+		nft.Drop(),
 	}}
 }
 

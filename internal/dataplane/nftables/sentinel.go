@@ -103,7 +103,7 @@ func (d *Dataplane) flowsBySentinel() (map[sentinel][]flow, error) {
 		}
 	}
 	for f := range d.familiesWithUDP() {
-		err := dumpFiltered(d.flows, f.nfproto, filter, visit)
+		err := dumpFiltered(d.flows, f.Family, filter, visit)
 		if err != nil && !errors.Is(err, nl.ErrInterrupted) {
 			return nil, err
 		}

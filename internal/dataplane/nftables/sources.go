@@ -83,7 +83,7 @@ func (all *sourceLists) ensure(f *family, prefixes []netip.Prefix) *sourceList {
 func sourceRangesOf(f *family, prefixes []netip.Prefix) sourceRanges {
 	var matching []netip.Prefix
 	for _, p := range prefixes {
-		if p.IsValid() && p.Addr().BitLen() == 8*f.addrLen {
+		if p.IsValid() && p.Addr().BitLen() == 8*int(f.AddressLen) {
 			matching = append(matching, p.Masked())
 		}
 	}
@@ -141,7 +141,7 @@ func (all *sourceLists) appendDiff(c *change, sockets map[*socket]struct{}) {
 		if l.installed {
 			update = c.deleteRange
 		}
-		id, n := binary.BigEndian.AppendUint32(nil, l.id), l.family.addrLen
+		id, n := binary.BigEndian.AppendUint32(nil, l.id), int(l.family.AddressLen)
 		for r := range slices.Chunk([]byte(l.bounds), 2*n) {
 			update(l.family.sources, owner{socket: owners[l]}, slices.Concat(id, r[:n]), slices.Concat(id, r[n:]))
 		}

@@ -5,7 +5,6 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/lb"
-	"github.com/google/nftables/expr"
 )
 
 // splitSeed differs from hashSeed, so that the choice of a target is independent of the choice of
@@ -69,7 +68,7 @@ func (d *Dataplane) recoverBackends(r *route) {
 func (s *socket) appendBucketDiff(c *change, f *family, want, have []bucket) {
 	o := owner{socket: s}
 	for i := range max(len(want), len(have)) {
-		want, have, key := slotAt(want, i), slotAt(have, i), append(frontendKey(s.key), u32le(uint32(i))...)
+		want, have, key := slotAt(want, i), slotAt(have, i), append(nft.SocketKey(s.key), nft.Host32(uint32(i))...)
 		if want == have {
 			continue
 		}
@@ -79,30 +78,18 @@ func (s *socket) appendBucketDiff(c *change, f *family, want, have []bucket) {
 		}
 		if want != (bucket{}) {
 			c.add(f.splitMarks, o, key, markKey(want.mark), "")
-			c.add(f.splitPorts, o, key, portValue(want.port), "")
+			c.add(f.splitPorts, o, key, nft.Network16(want.port), "")
 		}
 	}
 }
 
-// lookUpBucket hashes the client and loads its bucket's value in map s into register 1. The
-// frontend's key must already be loaded.
-func (f *family) lookUpBucket(s *nft.Set, byFlow bool) []expr.Any {
-	const source = 16 // The first register after the longest key.
-	length := uint32(f.addrLen)
-	load := []expr.Any{network(source, f.saddr, f.addrLen)}
-	if byFlow {
-		load, length = append(load, transport(source+length/4, 0, 2)), length+4
-	}
-	return append(load,
-		&expr.Hash{SourceRegister: source, DestRegister: 10 + uint32(f.addrLen)/4, Length: length, Modulus: slots, Seed: splitSeed, Type: expr.HashTypeJenkins},
-		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: s.Name})
+// bucketKey is the key of the client's bucket in splitMarks and splitPorts.
+func (f *family) bucketKey(socket nft.Field, by mark) nft.Field {
+	return nft.Key(socket, f.hashClient(nft.Hash{Modulus: slots, Seed: splitSeed, Scratch: 32}, by))
 }
 
-// splitRules returns the rules that replace a mark without a slot table ID by that of a backend.
-func (f *family) splitRules() [][]expr.Any {
-	rule := func(hash mark) []expr.Any {
-		return join(markBits(markHashClientIP|(markIDs-1), hash, expr.CmpOpEq), f.match(), f.loadFrontendKey(), f.lookUpBucket(f.splitMarks, hash == 0),
-			[]expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true}})
-	}
-	return [][]expr.Any{rule(0), rule(markHashClientIP)}
+// selectBackend returns a rule that replaces a mark without a slot table ID by that of a backend.
+func (f *family) selectBackend(by mark) nft.Rule {
+	ofBackend := f.splitMarks.Lookup(f.bucketKey(f.Socket(), by))
+	return nft.Join(markBitsAre(markHashClientIP|(markIDs-1), by), f.Match(), nft.SetConntrackMark(ofBackend))
 }

@@ -36,7 +36,7 @@ func (s *scan) queueUntranslated() (err error) {
 	filters := map[filter]bool{}
 	for f := range s.flushes {
 		if protocol, ok := map[lb.Protocol]byte{lb.UDP: unix.IPPROTO_UDP, lb.TCP: unix.IPPROTO_TCP}[f.opened.Protocol]; ok && f.opened.Address.IsValid() {
-			filters[filter{s.d.layout.familyOf(f.opened.Address).nfproto, protocol}] = true
+			filters[filter{s.d.layout.familyOf(f.opened.Address).Family, protocol}] = true
 		}
 	}
 	for by := range filters {

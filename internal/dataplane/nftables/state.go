@@ -233,7 +233,7 @@ func slotAt[T any](s []T, i int) (zero T) {
 }
 
 func (s *socket) appendDiff(c *change, l *layout) {
-	f, o, key := l.familyOf(s.key.Address), owner{socket: s}, frontendKey(s.key)
+	f, o, key := l.familyOf(s.key.Address), owner{socket: s}, nft.SocketKey(s.key)
 	want, have := s.want, s.have
 	if want == nil {
 		want = &route{}
@@ -258,7 +258,7 @@ func (s *socket) appendDiff(c *change, l *layout) {
 			c.delete(f.ports, o, key)
 		}
 		if want.hasPort {
-			c.add(f.ports, o, key, portValue(want.port), "")
+			c.add(f.ports, o, key, nft.Network16(want.port), "")
 		}
 	}
 	s.appendCounterDiff(c, f, want.counters, have.counters)
@@ -268,7 +268,7 @@ func (s *socket) appendDiff(c *change, l *layout) {
 			c.delete(f.restricted, o, key)
 		}
 		if want.sources != nil {
-			c.add(f.restricted, o, key, u32le(want.sources.id), "")
+			c.add(f.restricted, o, key, nft.Host32(want.sources.id), "")
 		}
 	}
 	if have.idle != want.idle {

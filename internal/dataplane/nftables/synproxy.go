@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/lb"
-	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )
 
@@ -25,18 +25,11 @@ const (
 	// A flood continues while unansweredCookies more SYNs arrive than connections open, within half of
 	// synProxyTimeout. Such a flood would reach floodHandshakes before its entries expire.
 	unansweredCookies = floodHandshakes / 4
-	// synProxyMark is the packet mark of an ACK that the SYN proxy is about to check.
-	synProxyMark = 0x1bfa1000
 
 	// synProxyMSS is the only TCP option that the SYN proxy offers, because it answers before it knows the
 	// target's. Every IPv6 path supports this segment size. Window scaling would need timestamps, which
 	// the kernel rewrites. A target that sends SYN cookies itself would read a random scale from them.
 	synProxyMSS = 1220
-
-	// afterRelay is a hook priority between the relay's chain and prerouting_filter.
-	afterRelay = -140
-	// beforeConntrack is the hook priority that nft calls raw.
-	beforeConntrack = -300
 )
 
 // synProxy makes the kernel answer the SYNs for flooded ports with SYN cookies. The kernel opens a
@@ -81,7 +74,7 @@ func newSYNProxy(d *Dataplane) *synProxy {
 	for _, f := range d.layout.families() {
 		ports := func(name string, timeout time.Duration) *nft.Set {
 			return p.layout.add(&nft.Set{
-				Name:    name + f.suffix,
+				Name:    name + f.Suffix,
 				KeyType: f.frontends.KeyType,
 				KeyLen:  f.frontends.KeyLen,
 				Timeout: timeout,
@@ -104,43 +97,36 @@ func newSYNProxy(d *Dataplane) *synProxy {
 //     forward checks the cookie.
 //  3. The kernel sends a new SYN in the client's name, which count_opened counts.
 func (p *synProxy) chains() []nft.Chain {
-	untrackSYNs := nft.Chain{Name: "untrack_syns", Kind: "filter", Hook: unix.NF_INET_PRE_ROUTING, Priority: beforeConntrack}
-	markACKs := nft.Chain{Name: "mark_acks", Kind: "filter", Hook: unix.NF_INET_PRE_ROUTING, Priority: afterRelay}
-	skipNAT := nft.Chain{Name: "skip_nat", Kind: "nat", Hook: unix.NF_INET_PRE_ROUTING, Priority: afterRelay}
-	countOpened := nft.Chain{Name: "count_opened", Kind: "filter", Hook: unix.NF_INET_LOCAL_OUT, Priority: beforeConntrack}
+	untrackSYNs := nft.FilterChain("untrack_syns", unix.NF_INET_PRE_ROUTING, netfilter.PriorityRaw)
+	markACKs := nft.FilterChain("mark_acks", unix.NF_INET_PRE_ROUTING, netfilter.PrioritySYNProxyMark)
+	skipNAT := nft.NATChain("skip_nat", unix.NF_INET_PRE_ROUTING, netfilter.PrioritySYNProxySkipNAT)
+	countOpened := nft.FilterChain("count_opened", unix.NF_INET_LOCAL_OUT, netfilter.PriorityRaw)
 	// A load balancer address may or may not be assigned to the host.
-	input := nft.Chain{Name: "input", Kind: "filter", Hook: unix.NF_INET_LOCAL_IN, Priority: beforeConntrack}
-	forward := nft.Chain{Name: "forward", Kind: "filter", Hook: unix.NF_INET_FORWARD, Priority: beforeConntrack}
+	input := nft.FilterChain("input", unix.NF_INET_LOCAL_IN, netfilter.PriorityRaw)
+	forward := nft.FilterChain("forward", unix.NF_INET_FORWARD, netfilter.PriorityRaw)
 
-	isPlainACK := tcpFlags(flagFin|flagSyn|flagRst|flagAck, flagAck, expr.CmpOpEq)
-	setMark := []expr.Any{
-		&expr.Immediate{Register: 1, Data: u32le(synProxyMark)},
-		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true},
-	}
-	proxy := []expr.Any{&expr.SynProxy{Mss: synProxyMSS}}
+	isPlainACK := nft.TCPFlagsAre(controlFlags, nft.ACK)
+	hasNoConnection := nft.HasState(nft.StateNew | nft.StateInvalid)
+	setMark := nft.SetPacketMark(nft.Constant(nft.Host32(netfilter.PacketMarkSYNProxy)...))
+	isMarked := hasPacketMark(netfilter.PacketMarkSYNProxy)
+	proxy := nft.SYNProxy(synProxyMSS)
 
 	for _, f := range p.d.layout.families() {
 		sets := p.sets[f]
-		portIn := func(s *nft.Set) []expr.Any { return join(f.match(), f.loadFrontendKey(), []expr.Any{lookup(s)}) }
+		untrackSYNs.Add(isInitialSYN(), f.SocketIn(sets.syns), nft.NoTrack())
+		markACKs.Add(hasNoConnection, isPlainACK, f.SocketIn(sets.cookies), setMark)
 		// Only the first NAT chain that translates a connection applies, even if it changes nothing.
-		keepDestination := []expr.Any{
-			network(1, f.daddr, f.addrLen),
-			&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f.nfproto), RegAddrMin: 1},
-		}
-		hasNoConnection := hasState(expr.CtStateBitNEW | expr.CtStateBitINVALID)
-		answerSYN := join(hasState(expr.CtStateBitUNTRACKED), isInitialSYN(), portIn(sets.cookies), proxy)
+		skipNAT.Add(isMarked, f.Match(), f.DNAT(f.Destination()))
+		countOpened.Add(isInitialSYN(), f.SocketIn(sets.opened))
 
-		untrackSYNs.Rules = append(untrackSYNs.Rules, join(isInitialSYN(), portIn(sets.syns), []expr.Any{&expr.Notrack{}}))
-		markACKs.Rules = append(markACKs.Rules, join(hasNoConnection, isPlainACK, portIn(sets.cookies), setMark))
-		skipNAT.Rules = append(skipNAT.Rules, join(hasPacketMark(synProxyMark), f.match(), keepDestination))
-		countOpened.Rules = append(countOpened.Rules, join(isInitialSYN(), portIn(sets.opened)))
-		input.Rules = append(input.Rules, answerSYN)
-		forward.Rules = append(forward.Rules, answerSYN)
+		answerSYN := nft.Join(nft.HasState(nft.StateUntracked), isInitialSYN(), f.SocketIn(sets.cookies), proxy)
+		input.Add(answerSYN)
+		forward.Add(answerSYN)
 	}
 
-	checkCookie := join(hasPacketMark(synProxyMark), isTCP(), proxy)
-	input.Rules = append(input.Rules, checkCookie)
-	forward.Rules = append(forward.Rules, checkCookie)
+	checkCookie := nft.Join(isMarked, nft.IsTCP(), proxy)
+	input.Add(checkCookie)
+	forward.Add(checkCookie)
 	return []nft.Chain{untrackSYNs, markACKs, skipNAT, countOpened, input, forward}
 }
 
@@ -168,7 +154,7 @@ func (p *synProxy) sync(flooded []lb.Socket) error {
 	case !exists && len(renew) > 0:
 		err = p.createTable()
 	case exists && len(ports)+len(renew) == 0:
-		err = deleteTable(p.d.counts, p.layout.table)
+		err = p.layout.table.Purge(p.d.counts)
 	}
 	if err != nil {
 		return err
@@ -190,7 +176,7 @@ func (p *synProxy) read() (map[lb.Socket]protectedPort, error) {
 	var errs []error
 	readSet := func(s *nft.Set, update func(*protectedPort, nft.Element)) {
 		errs = append(errs, p.layout.table.Elements(p.d.counts, s, func(e nft.Element) {
-			at, _ := socketOf(e.Key)
+			at, _ := nft.DecodeSocket(e.Key)
 			port := ports[at]
 			update(&port, e)
 			ports[at] = port
@@ -244,12 +230,7 @@ func (p *synProxy) hasRoute(at lb.Socket) bool {
 
 func (p *synProxy) createTable() error {
 	b := &nl.Batch{}
-	p.layout.table.Add(b, "")
-	for _, s := range p.layout.sets {
-		p.layout.table.AddSet(b, s)
-	}
-	p.layout.table.AddChains(b, p.chains()...)
-
+	p.layout.table.Create(b, p.layout.sets, p.chains())
 	if err := p.d.counts.Commit(b); err != nil {
 		return fmt.Errorf("creating nftables table inet %s (requires the kernel module nft_synproxy): %w", p.layout.table.Name, err)
 	}
@@ -266,7 +247,7 @@ func (p *synProxy) renew(ports []lb.Socket, existing map[lb.Socket]protectedPort
 	c := newChange(p.layout)
 	for _, at := range ports {
 		sets := p.sets[p.d.layout.familyOf(at.Address)]
-		key := frontendKey(at)
+		key := nft.SocketKey(at)
 		port, hasCookies := existing[at]
 		if hasCookies {
 			c.delete(sets.cookies, owner{}, key)
@@ -291,14 +272,4 @@ func (d *Dataplane) serves(at lb.Socket) bool {
 	defer d.mu.Unlock()
 	s := d.sockets[at]
 	return s != nil && s.have != nil
-}
-
-// deleteTable deletes a table. It returns nil if the table does not exist.
-func deleteTable(c *nl.Conn, table nft.Table) error {
-	b := &nl.Batch{}
-	table.Delete(b)
-	if err := c.Commit(b); err != nil && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("deleting nftables table inet %s: %w", table.Name, err)
-	}
-	return nil
 }

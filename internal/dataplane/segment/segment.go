@@ -6,13 +6,14 @@ import (
 	"net/netip"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"golang.org/x/sys/unix"
 )
 
 // Build returns an IP packet with an empty TCP segment whose acknowledgment number is zero. The addresses must
 // have the same IP family.
 func Build(from, to netip.AddrPort, flags byte, sequence uint32) []byte {
-	const headerLen, ttl = 20, 64
+	const headerLen, ttl = 20, netfilter.TTLProbe
 	source, destination := from.Addr().AsSlice(), to.Addr().AsSlice()
 
 	tcp := make([]byte, headerLen)

@@ -7,11 +7,11 @@
 //
 // A new connection passes these chains. The first NAT chain that translates it is the last one.
 //
-//	nat -103  redirect  public port ─▶ private port
-//	nat -102            the nftables data plane
-//	nat -101  close     reject what is left for an added address
-//	nat -100            kube-proxy's node ports
-//	filter    input     deliver only redirected packets, and never to a wildcard socket
+//	nat     redirect  public port ─▶ private port
+//	nat               the nftables data plane
+//	nat     close     reject what is left for an added address
+//	nat               kube-proxy's node ports
+//	filter  input     deliver only redirected packets, and never to a wildcard socket
 //
 // The last chain makes a redirect safe while no listener holds its private port, for example while
 // Envoy restarts.

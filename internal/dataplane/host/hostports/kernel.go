@@ -5,22 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
-	"strings"
 
-	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-const (
-	tablePrefix = "fairlead_ports_"
-	// elementsPerMessage keeps a list of set elements within the size limit of a netlink attribute.
-	elementsPerMessage = 500
-)
+const tablePrefix = "fairlead_ports_"
 
 // contents is the variable part of a table.
 type contents struct {
@@ -33,14 +27,14 @@ type contents struct {
 
 // kernel reads and writes one nftables table.
 type kernel struct {
-	table  *nftables.Table
+	table  nft.Table
 	v4, v6 *family
-	conn   *nftables.Conn
+	conn   nft.Conn
 }
 
 func newKernel(name string) *kernel {
-	table := &nftables.Table{Name: name, Family: nftables.TableFamilyINet}
-	return &kernel{table: table, v4: newIPv4(table), v6: newIPv6(table)}
+	table := nft.Table{Family: unix.NFPROTO_INET, Name: name}
+	return &kernel{table: table, v4: newFamily(nft.IPv4()), v6: newFamily(nft.IPv6())}
 }
 
 func (k *kernel) families() []*family { return []*family{k.v4, k.v6} }
@@ -52,54 +46,34 @@ func (k *kernel) familyOf(a netip.Addr) *family {
 	return k.v6
 }
 
-// connect opens a socket that stays open, because closing one waits for an RCU grace period.
-func (k *kernel) connect() (err error) {
-	if k.conn == nil {
-		k.conn, err = nftables.New(nftables.AsLasting(), nftables.WithSockOptions(nl.GrowBuffers))
-	}
-	return err
-}
-
-func (k *kernel) disconnect() {
-	if k.conn != nil {
-		k.conn.CloseLasting()
-	}
-	k.conn = nil
-}
-
 func (k *kernel) read() (c contents, exists bool, err error) {
-	if err := k.connect(); err != nil {
+	exists, err = k.conn.Exists(k.table)
+	if err != nil || !exists {
 		return c, false, err
-	}
-	tables, err := k.conn.ListTablesOfFamily(k.table.Family)
-	if err != nil {
-		return c, false, err
-	}
-	if !slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == k.table.Name }) {
-		return c, false, nil
 	}
 
 	c.ports = map[lb.Socket]uint16{}
 	for _, f := range k.families() {
-		redirects, err := k.conn.GetSetElements(f.redirects)
+		redirects, err := k.conn.Elements(k.table, f.redirects)
 		if err != nil {
 			return c, true, err
 		}
 		for _, e := range redirects {
-			c.ports[f.decodeSocket(e.Key)] = binary.BigEndian.Uint16(e.Val[f.addressLength:])
+			s, _ := nft.DecodeSocket(e.Key)
+			c.ports[s] = binary.BigEndian.Uint16(e.Value[f.AddressLen:])
 		}
 
-		public, err := k.conn.GetSetElements(f.public)
+		public, err := k.conn.Elements(k.table, f.public)
 		if err != nil {
 			return c, true, err
 		}
 		for _, e := range public {
-			if s := f.decodeSocket(e.Key); c.ports[s] == 0 {
+			if s, _ := nft.DecodeSocket(e.Key); c.ports[s] == 0 {
 				c.held = append(c.held, s)
 			}
 		}
 
-		addresses, err := k.conn.GetSetElements(f.addresses)
+		addresses, err := k.conn.Elements(k.table, f.addresses)
 		if err != nil {
 			return c, true, err
 		}
@@ -111,101 +85,50 @@ func (k *kernel) read() (c contents, exists bool, err error) {
 	return c, true, nil
 }
 
-func (k *kernel) hasRules() bool {
-	if k.connect() != nil {
-		return false
-	}
-	rules, err := k.conn.GetRules(k.table, &nftables.Chain{Name: chainRedirect})
-	return err == nil && len(rules) > 0
-}
+func (k *kernel) hasRules() bool { return k.conn.HasRules(k.table, chainRedirect) }
 
 // replace recreates the table in one transaction.
 func (k *kernel) replace(c contents) error {
-	if err := k.connect(); err != nil {
-		return err
-	}
-	k.conn.AddTable(k.table) // Deleting a missing table would fail the transaction.
-	k.conn.DelTable(k.table)
-	k.conn.AddTable(k.table)
-	for _, f := range k.families() {
-		for _, set := range f.sets() {
-			if err := k.conn.AddSet(set, nil); err != nil {
-				return err
-			}
-		}
-	}
-
-	for _, chain := range k.chains() {
-		chain.Table = k.table
-		k.conn.AddChain(&chain.Chain)
-		for _, rule := range chain.rules {
-			k.conn.AddRule(&nftables.Rule{Table: k.table, Chain: &chain.Chain, Exprs: rule})
-		}
-	}
-	return k.update(contents{}, c)
+	var b nl.Batch
+	k.table.Replace(&b, k.sets(), k.chains())
+	k.addElements(&b, c)
+	return k.conn.Commit(&b)
 }
 
 // update changes the set elements in one transaction.
 func (k *kernel) update(removed, added contents) error {
-	if err := k.connect(); err != nil {
-		return err
+	var b nl.Batch
+	for set, elements := range k.elements(removed) {
+		k.table.DeleteElements(&b, set, elements)
 	}
-	if err := k.queue(k.conn.SetDeleteElements, removed); err != nil {
-		return err
-	}
-	if err := k.queue(k.conn.SetAddElements, added); err != nil {
-		return err
-	}
-	return k.conn.Flush()
+	k.addElements(&b, added)
+	return k.conn.Commit(&b)
 }
 
-func (k *kernel) queue(operation func(*nftables.Set, []nftables.SetElement) error, c contents) error {
-	elements := map[*nftables.Set][]nftables.SetElement{}
-	add := func(set *nftables.Set, key, value []byte) {
-		elements[set] = append(elements[set], nftables.SetElement{Key: key, Val: value})
+func (k *kernel) addElements(b *nl.Batch, c contents) {
+	for set, elements := range k.elements(c) {
+		k.table.EnsureElements(b, set, elements)
+	}
+}
+
+func (k *kernel) elements(c contents) map[*nft.Set][]nft.Element {
+	elements := map[*nft.Set][]nft.Element{}
+	add := func(set *nft.Set, key, value []byte) {
+		elements[set] = append(elements[set], nft.Element{Key: key, Value: value})
 	}
 	for public, port := range c.ports {
 		f := k.familyOf(public.Address)
-		add(f.redirects, encodeSocket(public), slices.Concat(public.Address.AsSlice(), encodePort(port)))
-		add(f.public, encodeSocket(public), nil)
-		add(f.private, encodeSocket(withPort(public, port)), nil)
+		add(f.redirects, nft.SocketKey(public), nft.AppendPort(public.Address.AsSlice(), port))
+		add(f.public, nft.SocketKey(public), nil)
+		add(f.private, nft.SocketKey(withPort(public, port)), nil)
 	}
 	for _, public := range c.held {
-		add(k.familyOf(public.Address).public, encodeSocket(public), nil)
+		add(k.familyOf(public.Address).public, nft.SocketKey(public), nil)
 	}
 	for _, a := range c.addresses {
 		add(k.familyOf(a).addresses, a.AsSlice(), nil)
 	}
-
-	for set, all := range elements {
-		for part := range slices.Chunk(all, elementsPerMessage) {
-			if err := operation(set, part); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// Each field of a concatenation is padded to 4 bytes.
-
-func encodePort(port uint16) []byte { return append(binary.BigEndian.AppendUint16(nil, port), 0, 0) }
-
-func encodeSocket(s lb.Socket) []byte {
-	protocol := []byte{unix.IPPROTO_TCP, 0, 0, 0}
-	if s.Protocol == lb.UDP {
-		protocol[0] = unix.IPPROTO_UDP
-	}
-	return slices.Concat(s.Address.AsSlice(), protocol, encodePort(s.Port))
-}
-
-func (f *family) decodeSocket(key []byte) lb.Socket {
-	address, _ := netip.AddrFromSlice(key[:f.addressLength])
-	s := lb.Socket{Address: address, Protocol: lb.TCP, Port: binary.BigEndian.Uint16(key[f.addressLength+4:])}
-	if key[f.addressLength] == unix.IPPROTO_UDP {
-		s.Protocol = lb.UDP
-	}
-	return s
+	return elements
 }
 
 // Purge deletes the table of a proxy. It first removes the addresses that the table closes, because they
@@ -216,21 +139,21 @@ func Purge(proxy string) error {
 
 // PurgeAll is like Purge for the tables of all proxies.
 func PurgeAll() error {
-	tables, err := new(nftables.Conn).ListTablesOfFamily(nftables.TableFamilyINet)
+	var conn nft.Conn
+	defer conn.Close()
+	tables, err := conn.Tables(unix.NFPROTO_INET, tablePrefix)
 	if hostaddr.IsPermission(err) {
 		return nil
 	}
 	for _, t := range tables {
-		if strings.HasPrefix(t.Name, tablePrefix) {
-			err = errors.Join(err, purge(t.Name))
-		}
+		err = errors.Join(err, purge(t.Name))
 	}
 	return err
 }
 
 func purge(name string) error {
 	k := newKernel(name)
-	defer k.disconnect()
+	defer k.conn.Close()
 	c, exists, err := k.read()
 	if err != nil && !hostaddr.IsPermission(err) {
 		return fmt.Errorf("reading nftables table %s: %w", name, err)
@@ -253,9 +176,5 @@ func purge(name string) error {
 		}
 	}
 
-	k.conn.DelTable(k.table)
-	if err := k.conn.Flush(); err != nil {
-		return fmt.Errorf("deleting nftables table %s: %w", name, err)
-	}
-	return nil
+	return k.table.Purge(&k.conn)
 }

@@ -109,7 +109,7 @@ func (t *Table) Close() {
 	t.stop()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.kernel.disconnect()
+	t.kernel.conn.Close()
 }
 
 // Reserve returns the socket that the listener for a public socket must bind. Clients reach it after the
@@ -383,7 +383,7 @@ func (t *Table) commit() error {
 	}
 	if err != nil {
 		t.state = outdated
-		t.kernel.disconnect()
+		t.kernel.conn.Close()
 		const needs = "the kernel needs nf_tables with NAT, nft_fib_inet and nft_socket"
 		return fmt.Errorf("writing nftables table %s (%s): %w", t.kernel.table.Name, needs, err)
 	}

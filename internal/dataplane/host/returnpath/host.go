@@ -2,7 +2,6 @@ package returnpath
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -70,7 +69,7 @@ func destinationOf(r netlink.Route) netip.Prefix {
 // listRoutes returns the unicast routes of the paths' tables, and those of all other tables.
 func (f family) listRoutes() (own, others []netlink.Route, err error) {
 	allTables := &netlink.Route{Table: unix.RT_TABLE_UNSPEC}
-	err = netlink.RouteListFilteredIter(f.number, allTables, netlink.RT_FILTER_TABLE, func(r netlink.Route) bool {
+	err = netlink.RouteListFilteredIter(int(f.Family), allTables, netlink.RT_FILTER_TABLE, func(r netlink.Route) bool {
 		switch {
 		case r.Type != unix.RTN_UNICAST || r.Dst == nil || r.Encap != nil:
 		case r.Table >= firstTable && r.Table < firstTable+maxPaths:
@@ -162,8 +161,6 @@ func setSourceValidMark(index int, value uint32) error {
 	}
 	return nil
 }
-
-func u32(v uint32) []byte { return binary.NativeEndian.AppendUint32(nil, v) }
 
 func ipNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -88,7 +89,7 @@ func (p *poller) poll(config *lb.Config) error {
 	if config != p.config {
 		p.config, p.addresses = config, t.addressesOf(config)
 		if t.installed != nil {
-			if err := t.commitAddresses(p.addresses); err != nil {
+			if err := t.commitAddresses(&nl.Batch{}, p.addresses); err != nil {
 				return err
 			}
 		}
@@ -125,7 +126,7 @@ func Purge() error {
 	var errs []error
 	for _, f := range families() {
 		t := newTable(f)
-		err := t.connect()
+		err := t.load()
 		if err == nil {
 			err = t.purge()
 		}

@@ -8,20 +8,16 @@ import (
 	"net/netip"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
 const (
 	maxPaths = 32
-	// A path's ID is added to firstTable and firstLabel.
+	// A path's ID is added to firstTable.
 	firstTable = 79800
-	firstLabel = 96
-	// The marks fit in markBits, which kube-proxy and Calico do not use. They are compared under the wider
-	// markMask, to tell them from the marks of other programs.
-	firstMark = 0x40
-	markBits  = 0x7f
-	markMask  = 0xfff
 	// oneNIC is set in the mark if the target is behind the same interface as the client.
 	oneNIC = 1
 	// rulePriority and the next priority come just before the main table.
@@ -30,17 +26,15 @@ const (
 
 // family describes IPv4 or IPv6.
 type family struct {
-	// number is both the address family and the nftables family.
-	number                          int
-	sourceOffset, destinationOffset uint32
+	nft.IP
 	// placeholders has a gateway address for each path.
 	placeholders netip.Prefix
 }
 
 func families() []family {
 	return []family{
-		{number: unix.AF_INET, sourceOffset: 12, destinationOffset: 16, placeholders: netip.MustParsePrefix("169.254.79.128/27")},
-		{number: unix.AF_INET6, sourceOffset: 8, destinationOffset: 24, placeholders: netip.MustParsePrefix("fe80::1bfa:0/123")},
+		{IP: nft.IPv4(), placeholders: netip.MustParsePrefix("169.254.79.128/27")},
+		{IP: nft.IPv6(), placeholders: netip.MustParsePrefix("fe80::1bfa:0/123")},
 	}
 }
 
@@ -70,7 +64,9 @@ type path struct {
 	hasRival bool
 }
 
-func (p path) mark() uint32 { return uint32(firstMark + 2*p.id) }
+func (p path) mark() uint32 { return uint32(netfilter.FirstReturnMark + 2*p.id) }
+
+func (p path) label() int { return netfilter.FirstReturnLabel + p.id }
 
 // syncRouting makes the neighbor entries, routes and routing rules match paths.
 func (f family) syncRouting(paths []path) error {
@@ -78,7 +74,7 @@ func (f family) syncRouting(paths []path) error {
 }
 
 func (f family) syncNeighbors(paths []path) error {
-	have, err := netlink.NeighList(0, f.number)
+	have, err := netlink.NeighList(0, int(f.Family))
 	if err != nil {
 		return fmt.Errorf("listing neighbors: %w", err)
 	}
@@ -134,20 +130,20 @@ func (f family) syncRoutes(paths []path) error {
 }
 
 func (f family) syncRules(paths []path) error {
-	have, err := netlink.RuleList(f.number)
+	have, err := netlink.RuleList(int(f.Family))
 	if err != nil {
 		return fmt.Errorf("listing routing rules: %w", err)
 	}
 	have = slices.DeleteFunc(have, func(r netlink.Rule) bool {
 		ownPriority := r.Priority == rulePriority || r.Priority == rulePriority+1
-		return !ownPriority || r.Mark < firstMark || r.Mark > markBits
+		return !ownPriority || r.Mark < netfilter.FirstReturnMark || r.Mark > netfilter.ReturnMarkBits
 	})
 
 	var want []netlink.Rule
 	for _, p := range paths {
-		toTarget := f.newRule(rulePriority, p.mark(), markMask, unix.RT_TABLE_MAIN)
+		toTarget := f.newRule(rulePriority, p.mark(), netfilter.ReturnMarkMask, unix.RT_TABLE_MAIN)
 		toTarget.IifName = p.nic.name
-		toClient := f.newRule(rulePriority+1, p.mark(), markMask&^oneNIC, firstTable+p.id)
+		toClient := f.newRule(rulePriority+1, p.mark(), netfilter.ReturnMarkMask&^oneNIC, firstTable+p.id)
 		want = append(want, toTarget, toClient)
 	}
 	describe := func(r netlink.Rule) string {
@@ -158,7 +154,7 @@ func (f family) syncRules(paths []path) error {
 
 func (f family) newRule(priority int, mark, mask uint32, table int) netlink.Rule {
 	r := netlink.NewRule()
-	r.Family = f.number
+	r.Family = int(f.Family)
 	r.Priority = priority
 	r.Mark, r.Mask = mark, &mask
 	r.Table = table

@@ -4,222 +4,129 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/google/nftables"
-	"github.com/google/nftables/expr"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"golang.org/x/sys/unix"
 )
 
 const (
-	// labelPriority is after the relay, and before the chains that reject or translate a connection.
-	labelPriority = -145
-	// markPriority is after DNAT, and before the reverse path filter of firewalld.
-	markPriority = -90
-	// unmarkPriority is before all other chains.
-	unmarkPriority = -400
-
 	chainUnmarkInput = "unmark_input"
 	// pathChain is the name of a path's chain. It records the ID and the entrance for the next process.
 	pathChain = "path_%d_%d_%x"
-
-	directionOriginal, directionReply = 0, 1
 )
 
-type rule = []expr.Any
+// chains returns all chains. The first path that matches a packet applies.
+func (t *table) chains(paths []path) []nft.Chain {
+	label := nft.FilterChain("label_connections", unix.NF_INET_PRE_ROUTING, netfilter.PriorityReturnLabel)
+	label.Add(nft.HasState(nft.StateRelated), nft.Accept()) // ICMP errors can come from the target's side.
+	label.Add(nft.IsReply(), nft.Accept())
+	mark := nft.FilterChain("mark_incoming", unix.NF_INET_PRE_ROUTING, netfilter.PriorityReturnMark)
 
-type chain struct {
-	nftables.Chain
-	rules []rule
-}
-
-func (c *chain) add(parts ...rule) { c.rules = append(c.rules, slices.Concat(parts...)) }
-
-func regular(name string) *chain { return &chain{Chain: nftables.Chain{Name: name}} }
-
-func hooked(name string, hook *nftables.ChainHook, priority nftables.ChainPriority) *chain {
-	return &chain{Chain: nftables.Chain{Name: name, Type: nftables.ChainTypeFilter, Hooknum: hook, Priority: &priority}}
-}
-
-// chains returns all chains. Each refers only to earlier ones. The first path that matches a packet applies.
-func (f family) chains(paths []path) []*chain {
-	label := hooked("label_connections", nftables.ChainHookPrerouting, labelPriority)
-	label.add(hasState(expr.CtStateBitRELATED), accept()) // ICMP errors can come from the target's side.
-	label.add(hasDirection(directionReply), accept())
-	mark := hooked("mark_incoming", nftables.ChainHookPrerouting, markPriority)
-
-	var chains []*chain
+	var chains []nft.Chain
 	for _, p := range paths {
-		own := p.markChain()
+		own := t.markChain(p)
 		chains = append(chains, own)
 
-		arrives := slices.Concat(p.matchEntrance(), f.isLoadBalancer(f.destinationOffset))
+		arrives := nft.Join(p.matchEntrance(), t.Destination().In(t.addressSet))
 		if p.isLearned() {
-			arrives = append(arrives, recordRouter()...)
+			arrives = nft.Join(arrives, t.recordRouter())
 		}
-		label.add(arrives, p.setLabel(), accept())
-		mark.add(p.hasLabel(), goTo(own.Name))
+		label.Add(arrives, nft.SetLabel(p.label()), nft.Accept())
+		mark.Add(nft.HasLabel(p.label()), nft.Goto(own.Name))
 		// The SYN proxy's handshakes have no conntrack entry.
-		hasNoEntry := hasState(expr.CtStateBitINVALID | expr.CtStateBitUNTRACKED)
+		hasNoEntry := nft.HasState(nft.StateInvalid | nft.StateUntracked)
 		if p.hasRival {
-			mark.add(hasNoEntry, arrives, f.recordClient(p))
+			mark.Add(hasNoEntry, arrives, t.clientSet(p).Record(t.Source()))
 		}
-		mark.add(hasNoEntry, arrives, goTo(own.Name))
+		mark.Add(hasNoEntry, arrives, nft.Goto(own.Name))
 	}
-	return slices.Concat(chains, []*chain{label, mark}, f.outputChains(paths), unmarkChains(paths))
+	return slices.Concat(chains, []nft.Chain{label, mark}, t.outputChains(paths), unmarkChains(paths))
 }
 
 // markChain marks the incoming packets of a path's connections, unless the host's own routes suffice.
-func (p path) markChain() *chain {
-	c := regular(fmt.Sprintf(pathChain, p.id, p.index, p.router))
-	isNIC := rule{equal(u32(uint32(p.index))...)}
-	isOtherNIC := rule{unequal(u32(uint32(p.index))...)}
-	toSource := rule{&expr.Fib{Register: 1, FlagSADDR: true, ResultOIF: true}}
-	toDestination := rule{&expr.Fib{Register: 1, FlagDADDR: true, ResultOIF: true}}
-	isReply := hasDirection(directionReply)
+func (t *table) markChain(p path) nft.Chain {
+	c := nft.Chain{Name: fmt.Sprintf(pathChain, p.id, p.index, p.router)}
+	c.Add(nft.IsReply(), p.isNIC(nft.InterfaceToDestination()), nft.Accept())
+	c.Add(nft.IsReply(), p.isNIC(nft.InputInterface()), setMark(p.mark()|oneNIC), nft.Accept())
+	c.Add(nft.IsReply(), setMark(p.mark()), nft.Accept())
 
-	c.add(isReply, toDestination, isNIC, accept())
-	c.add(isReply, meta(expr.MetaKeyIIF), isNIC, setMark(p.mark()|oneNIC), accept())
-	c.add(isReply, setMark(p.mark()), accept())
-
-	c.add(meta(expr.MetaKeyIIF), isOtherNIC, accept())
-	c.add(toSource, isNIC, accept())
-	c.add(setMark(p.mark()))
-	c.add(toDestination, isNIC, setMark(p.mark()|oneNIC))
+	c.Add(p.isOtherNIC(nft.InputInterface()), nft.Accept())
+	c.Add(p.isNIC(nft.InterfaceToSource()), nft.Accept())
+	c.Add(setMark(p.mark()))
+	c.Add(p.isNIC(nft.InterfaceToDestination()), setMark(p.mark()|oneNIC))
 	if !p.isLearned() && !p.nic.hasDefault {
-		toSourceWithMark := rule{&expr.Fib{Register: 1, FlagSADDR: true, FlagMARK: true, ResultOIF: true}}
-		c.add(hasState(expr.CtStateBitNEW|expr.CtStateBitUNTRACKED), toSourceWithMark, isOtherNIC, recordRouter())
+		c.Add(nft.HasState(nft.StateNew|nft.StateUntracked), p.isOtherNIC(nft.InterfaceToSourceWithMark()), t.recordRouter())
 	}
 	return c
 }
 
 // outputChains mark the replies that the host itself sends.
-func (f family) outputChains(paths []path) []*chain {
-	output := hooked("mark_outgoing", nftables.ChainHookOutput, markPriority)
-	output.Type = nftables.ChainTypeRoute
-	output.add(hasDirection(directionOriginal), accept())
+func (t *table) outputChains(paths []path) []nft.Chain {
+	output := nft.Chain{Name: "mark_outgoing", Kind: "route", Hook: unix.NF_INET_LOCAL_OUT, Priority: netfilter.PriorityReturnMark}
+	output.Add(nft.IsOriginal(), nft.Accept())
 	// The replies of the SYN proxy have no label, so they leave through the NIC in whose subnet their source is.
 	// Any neighbor can pose as a router, so among several, each gets only the replies to its own clients.
-	bySubnet := regular("mark_by_subnet")
+	bySubnet := nft.Chain{Name: "mark_by_subnet"}
 
-	leavesThrough := func(p path) rule { return append(meta(expr.MetaKeyOIF), equal(u32(uint32(p.index))...)) }
-	markIf := func(c *chain, match rule, p path) {
-		c.add(match, leavesThrough(p), accept())
-		c.add(match, setMark(p.mark()), accept())
+	markIf := func(c *nft.Chain, match nft.Rule, p path) {
+		c.Add(match, p.isNIC(nft.OutputInterface()), nft.Accept())
+		c.Add(match, setMark(p.mark()), nft.Accept())
 	}
 	for _, p := range paths {
-		markIf(output, p.hasLabel(), p)
+		markIf(&output, nft.HasLabel(p.label()), p)
 		if p.hasRival {
-			markIf(bySubnet, f.isForClientOf(p), p)
+			markIf(&bySubnet, t.Destination().In(t.clientSet(p)), p)
 			continue
 		}
 		for _, subnet := range p.nic.subnets {
 			n := ipNet(subnet)
-			markIf(bySubnet, rule{f.loadAddress(f.sourceOffset), mask(n.Mask), equal(n.IP...)}, p)
+			markIf(&bySubnet, t.Source().Masked(n.Mask...).Is(n.IP...), p)
 		}
 	}
 	for _, p := range paths {
 		if !p.isLearned() {
-			output.add(leavesThrough(p), f.isLoadBalancer(f.sourceOffset), goTo(bySubnet.Name))
+			output.Add(p.isNIC(nft.OutputInterface()), t.Source().In(t.addressSet), nft.Goto(bySubnet.Name))
 		}
 	}
-	return []*chain{bySubnet, output}
+	return []nft.Chain{bySubnet, output}
 }
 
 // unmarkChains hide the marks from other rules, and from the outer packets of tunnels.
-func unmarkChains(paths []path) []*chain {
-	chains := []*chain{
-		hooked(chainUnmarkInput, nftables.ChainHookInput, unmarkPriority),
-		hooked("unmark_forward", nftables.ChainHookForward, unmarkPriority),
-		hooked("unmark_postrouting", nftables.ChainHookPostrouting, unmarkPriority),
+func unmarkChains(paths []path) []nft.Chain {
+	chains := []nft.Chain{
+		nft.FilterChain(chainUnmarkInput, unix.NF_INET_LOCAL_IN, netfilter.PriorityReturnUnmark),
+		nft.FilterChain("unmark_forward", unix.NF_INET_FORWARD, netfilter.PriorityReturnUnmark),
+		nft.FilterChain("unmark_postrouting", unix.NF_INET_POST_ROUTING, netfilter.PriorityReturnUnmark),
 	}
-	for _, c := range chains {
+	pathMark := nft.PacketMark().Masked(nft.Host32(netfilter.ReturnMarkMask &^ oneNIC)...)
+	for i := range chains {
 		for _, p := range paths {
-			c.add(meta(expr.MetaKeyMARK), rule{mask(u32(markMask &^ oneNIC)), equal(u32(p.mark())...)}, setMark(0))
+			chains[i].Add(pathMark.Is(nft.Host32(p.mark())...), setMark(0))
 		}
 	}
 	return chains
 }
 
-func (p path) matchEntrance() rule {
-	match := append(meta(expr.MetaKeyIIF), equal(u32(uint32(p.index))...))
+func (p path) isNIC(index nft.Field) nft.Rule { return index.Is(nft.Host32(uint32(p.index))...) }
+
+func (p path) isOtherNIC(index nft.Field) nft.Rule {
+	return index.IsNot(nft.Host32(uint32(p.index))...)
+}
+
+func (p path) matchEntrance() nft.Rule {
+	match := p.isNIC(nft.InputInterface())
 	if p.isLearned() {
-		match = slices.Concat(match, isEthernet(), rule{loadSender(1), equal(p.router[:]...)})
+		// Every NIC is an Ethernet interface, but nft needs that match to print an Ethernet address.
+		match = nft.Join(match, nft.IsEthernet(), nft.EtherSource().Is(p.router[:]...))
 	}
 	return match
 }
 
-func (p path) label() []byte {
-	bits, n := make([]byte, nftables.TypeCTLabel.Bytes), firstLabel+p.id
-	bits[n/8] = 1 << (n % 8)
-	return bits
+func (t *table) recordRouter() nft.Rule {
+	return nft.Join(nft.IsEthernet(), t.routerSet.Record(nft.Key(nft.InputInterface(), nft.EtherSource())))
 }
 
-func (p path) setLabel() rule {
-	return rule{&expr.Immediate{Register: 1, Data: p.label()}, &expr.Ct{Key: expr.CtKeyLABELS, Register: 1, SourceRegister: true}}
+func setMark(value uint32) nft.Rule {
+	otherBits := nft.Host32(^uint32(netfilter.ReturnMarkBits))
+	return nft.SetPacketMark(nft.PacketMark().Bitwise(otherBits, nft.Host32(value)))
 }
-
-func (p path) hasLabel() rule { return hasBits(expr.CtKeyLABELS, p.label()) }
-
-func recordRouter() rule {
-	const secondField = unix.NFT_REG32_01
-	update := &expr.Dynset{SrcRegKey: 1, SetName: setRouters, Operation: unix.NFT_DYNSET_OP_UPDATE}
-	return slices.Concat(isEthernet(), meta(expr.MetaKeyIIF), rule{loadSender(secondField), update})
-}
-
-func (p path) clientSetName() string { return fmt.Sprint("clients_", p.id) }
-
-func (f family) recordClient(p path) rule {
-	update := &expr.Dynset{SrcRegKey: 1, SetName: p.clientSetName(), Operation: unix.NFT_DYNSET_OP_UPDATE}
-	return rule{f.loadAddress(f.sourceOffset), update}
-}
-
-func (f family) isForClientOf(p path) rule {
-	return rule{f.loadAddress(f.destinationOffset), &expr.Lookup{SourceRegister: 1, SetName: p.clientSetName()}}
-}
-
-// isEthernet is always true on a NIC, but nft needs it to print an Ethernet address.
-func isEthernet() rule {
-	return append(meta(expr.MetaKeyIIFTYPE), equal(u32(unix.ARPHRD_ETHER)[:2]...))
-}
-
-func loadSender(register uint32) expr.Any {
-	return &expr.Payload{DestRegister: register, Base: expr.PayloadBaseLLHeader, Offset: macLength, Len: macLength}
-}
-
-func (f family) loadAddress(offset uint32) expr.Any {
-	return &expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: uint32(f.addressBits() / 8)}
-}
-
-func (f family) isLoadBalancer(offset uint32) rule {
-	return rule{f.loadAddress(offset), &expr.Lookup{SourceRegister: 1, SetName: setAddresses}}
-}
-
-func setMark(value uint32) rule {
-	return append(meta(expr.MetaKeyMARK),
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: u32(^uint32(markBits)), Xor: u32(value)},
-		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true},
-	)
-}
-
-func hasDirection(d byte) rule {
-	return rule{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equal(d)}
-}
-
-func hasState(bits uint32) rule { return hasBits(expr.CtKeySTATE, u32(bits)) }
-
-func hasBits(key expr.CtKey, bits []byte) rule {
-	return rule{&expr.Ct{Key: key, Register: 1}, mask(bits), unequal(make([]byte, len(bits))...)}
-}
-
-func meta(key expr.MetaKey) rule { return rule{&expr.Meta{Key: key, Register: 1}} }
-
-func mask(bits []byte) expr.Any {
-	return &expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: uint32(len(bits)), Mask: bits, Xor: make([]byte, len(bits))}
-}
-
-func equal(data ...byte) expr.Any { return &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: data} }
-
-func unequal(data ...byte) expr.Any { return &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: data} }
-
-func accept() rule { return rule{&expr.Verdict{Kind: expr.VerdictAccept}} }
-
-func goTo(chain string) rule { return rule{&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain}} }

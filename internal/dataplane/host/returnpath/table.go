@@ -11,17 +11,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/google/nftables"
-	"github.com/google/nftables/binaryutil"
-	"golang.org/x/sys/unix"
-
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 )
 
 const (
-	tableName    = "fairlead_return"
-	setAddresses = "addresses"
-	setRouters   = "routers"
+	tableName = "fairlead_return"
 
 	maxRouters = 16
 	// routerTimeout is how long a learned router is kept after its last packet.
@@ -30,17 +25,17 @@ const (
 	// a handshake with the SYN proxy. maxClients limits these clients for each router.
 	clientTimeout = 2 * time.Second
 	maxClients    = 1 << 17
-	// elementsPerMessage keeps a list of set elements within the size limit of a netlink attribute.
-	elementsPerMessage = 1000
 )
 
 // table manages the nftables table and the routing of one IP family.
 type table struct {
 	family
-	nft                                 *nftables.Table
-	addressSet, routerSet, interfaceSet *nftables.Set
-	conn                                *nftables.Conn
+	kernel                              nft.Table
+	addressSet, routerSet, interfaceSet *nft.Set
+	conn                                nft.Conn
 
+	// loaded is true from load until disconnect.
+	loaded bool
 	// exists is true if the host may have state that purge would remove.
 	exists bool
 	// ids keeps the IDs of former paths for as long as possible, because connections carry their labels.
@@ -48,70 +43,61 @@ type table struct {
 	// changedSysctl holds the interfaces on which src_valid_mark was enabled.
 	changedSysctl map[int]bool
 	// These describe the table in the kernel. installed is nil if it has to be replaced.
-	installed []*chain
+	installed []nft.Chain
 	addresses map[netip.Addr]bool
 	routers   []entrance
 }
 
 func newTable(f family) *table {
-	nft := &nftables.Table{Name: tableName, Family: nftables.TableFamily(f.number)}
-	addressType := nftables.TypeIP6Addr
-	if f.number == unix.AF_INET {
-		addressType = nftables.TypeIPAddr
-	}
 	return &table{
 		family:     f,
-		nft:        nft,
-		addressSet: &nftables.Set{Table: nft, Name: setAddresses, KeyType: addressType},
-		routerSet: &nftables.Set{
-			Table:      nft,
-			Name:       setRouters,
-			KeyType:    nftables.MustConcatSetType(nftables.TypeIFIndex, nftables.TypeEtherAddr),
-			Dynamic:    true,
-			HasTimeout: true,
-			Timeout:    routerTimeout,
-			Size:       maxRouters,
+		kernel:     nft.Table{Family: f.Family, Name: tableName},
+		addressSet: f.AddressSet("addresses"),
+		routerSet: &nft.Set{
+			Name:    "routers",
+			KeyType: nft.Concat(nft.TypeInterface, nft.TypeEthernet),
+			KeyLen:  12,
+			Timeout: routerTimeout,
+			Size:    maxRouters,
 		},
-		interfaceSet: &nftables.Set{
-			Table:        nft,
-			Name:         "src_valid_mark",
-			KeyType:      nftables.TypeIFIndex,
-			KeyByteOrder: binaryutil.NativeEndian,
+		interfaceSet: &nft.Set{
+			Name:     "src_valid_mark",
+			KeyType:  nft.TypeInterface,
+			KeyLen:   4,
+			Userdata: nft.KeyOrder(nft.HostOrder),
 		},
 		ids:           map[entrance]int{},
 		changedSysctl: map[int]bool{},
 	}
 }
 
-// connect opens a socket unless one is open, and reads the state that a previous process has left.
-func (t *table) connect() (err error) {
-	if t.conn != nil {
+// load reads the state that a previous process has left, once for each connection.
+func (t *table) load() error {
+	if t.loaded {
 		return nil
 	}
-	t.conn, err = nftables.New(nftables.AsLasting(), nftables.WithSockOptions(nl.GrowBuffers))
-	if err != nil {
-		return err
-	}
-	tables, err := t.conn.ListTablesOfFamily(t.nft.Family)
-	if err != nil || !slices.ContainsFunc(tables, func(other *nftables.Table) bool { return other.Name == tableName }) {
+	t.loaded = true
+
+	exists, err := t.conn.Exists(t.kernel)
+	if err != nil || !exists {
 		return err
 	}
 	t.exists = true
 
-	chains, err := t.conn.ListChainsOfTableFamily(t.nft.Family)
+	chains, err := t.conn.Chains(t.kernel)
 	if err != nil {
 		return err
 	}
-	for _, c := range chains {
+	for _, name := range chains {
 		var id, index int
 		var router []byte
-		_, err := fmt.Sscanf(c.Name, pathChain, &id, &index, &router)
-		if err == nil && c.Table.Name == tableName && len(router) == macLength {
+		_, err := fmt.Sscanf(name, pathChain, &id, &index, &router)
+		if err == nil && len(router) == macLength {
 			t.ids[entrance{index: index, router: [macLength]byte(router)}] = id
 		}
 	}
 
-	interfaces, err := t.conn.GetSetElements(t.interfaceSet)
+	interfaces, err := t.conn.Elements(t.kernel, t.interfaceSet)
 	for _, e := range interfaces {
 		t.changedSysctl[int(binary.NativeEndian.Uint32(e.Key))] = true
 	}
@@ -120,19 +106,18 @@ func (t *table) connect() (err error) {
 }
 
 func (t *table) disconnect() {
-	if t.conn != nil {
-		t.conn.CloseLasting()
-	}
-	t.conn, t.installed = nil, nil
+	t.conn.Close()
+	t.loaded = false
+	t.installed = nil
 }
 
 // readRouters keeps the known routers if another program has deleted the table.
 func (t *table) readRouters() (changed bool) {
-	elements, err := t.conn.GetSetElements(t.routerSet)
+	elements, err := t.conn.Elements(t.kernel, t.routerSet)
 	if err != nil {
 		return false
 	}
-	slices.SortFunc(elements, func(a, b nftables.SetElement) int { return bytes.Compare(a.Key, b.Key) })
+	slices.SortFunc(elements, func(a, b nft.Element) int { return bytes.Compare(a.Key, b.Key) })
 
 	var routers []entrance
 	for _, e := range elements {
@@ -145,7 +130,7 @@ func (t *table) readRouters() (changed bool) {
 
 // sync reads the host's interfaces and routes, and installs or repairs the paths.
 func (t *table) sync(addresses map[netip.Addr]bool) error {
-	if err := t.connect(); err != nil {
+	if err := t.load(); err != nil {
 		return err
 	}
 	nics, err := t.listNICs()
@@ -202,7 +187,7 @@ func (t *table) freeID(paths []path) (id int) {
 
 func (t *table) syncSysctls(nics []*nic) error {
 	for _, n := range nics {
-		if t.number != unix.AF_INET || !filterIgnoresMarks(n.name) {
+		if !t.Is4() || !filterIgnoresMarks(n.name) {
 			continue
 		}
 		if err := setSourceValidMark(n.index, 1); err != nil {
@@ -217,90 +202,64 @@ func (t *table) syncSysctls(nics []*nic) error {
 // syncChains replaces the table in one transaction, unless it is up to date.
 func (t *table) syncChains(paths []path, addresses map[netip.Addr]bool) error {
 	chains := t.chains(paths)
-	if reflect.DeepEqual(chains, t.installed) && t.hasRules() {
+	if reflect.DeepEqual(chains, t.installed) && t.conn.HasRules(t.kernel, chainUnmarkInput) {
 		return nil
 	}
 
-	var routers, interfaces []nftables.SetElement
+	var routers, interfaces []nft.Element
 	for _, p := range paths {
 		if p.isLearned() {
 			padding := []byte{0, 0}
-			routers = append(routers, nftables.SetElement{Key: slices.Concat(u32(uint32(p.index)), p.router[:], padding)})
+			routers = append(routers, nft.Element{Key: slices.Concat(nft.Host32(uint32(p.index)), p.router[:], padding)})
 		}
 	}
 	for index := range t.changedSysctl {
-		interfaces = append(interfaces, nftables.SetElement{Key: u32(uint32(index))})
+		interfaces = append(interfaces, nft.Element{Key: nft.Host32(uint32(index))})
 	}
 
-	t.queueDeletion()
-	t.conn.AddTable(t.nft)
-	err := errors.Join(t.conn.AddSet(t.addressSet, nil), t.conn.AddSet(t.routerSet, routers), t.conn.AddSet(t.interfaceSet, interfaces))
+	var b nl.Batch
+	t.kernel.Replace(&b, t.sets(paths), chains)
+	t.kernel.EnsureElements(&b, t.routerSet, routers)
+	t.kernel.EnsureElements(&b, t.interfaceSet, interfaces)
+	t.installed, t.addresses = chains, nil
+	return t.commitAddresses(&b, addresses)
+}
+
+func (t *table) sets(paths []path) []*nft.Set {
+	sets := []*nft.Set{t.addressSet, t.routerSet, t.interfaceSet}
 	for _, p := range paths {
 		if p.hasRival {
-			err = errors.Join(err, t.conn.AddSet(t.clientSet(p), nil))
+			sets = append(sets, t.clientSet(p))
 		}
 	}
-	if err != nil {
-		return err
-	}
-	for _, c := range chains {
-		header := c.Chain
-		header.Table = t.nft
-		t.conn.AddChain(&header)
-		for _, r := range c.rules {
-			t.conn.AddRule(&nftables.Rule{Table: t.nft, Chain: &header, Exprs: r})
-		}
-	}
-	t.installed, t.addresses = chains, nil
-	return t.commitAddresses(addresses)
+	return sets
 }
 
-func (t *table) clientSet(p path) *nftables.Set {
-	return &nftables.Set{
-		Table:      t.nft,
-		Name:       p.clientSetName(),
-		KeyType:    t.addressSet.KeyType,
-		Dynamic:    true,
-		HasTimeout: true,
-		Timeout:    clientTimeout,
-		Size:       maxClients,
-	}
+func (t *table) clientSet(p path) *nft.Set {
+	s := t.AddressSet(fmt.Sprint("clients_", p.id))
+	s.Timeout = clientTimeout
+	s.Size = maxClients
+	return s
 }
 
-func (t *table) hasRules() bool {
-	rules, err := t.conn.GetRules(t.nft, &nftables.Chain{Name: chainUnmarkInput})
-	return err == nil && len(rules) > 0
-}
-
-// commitAddresses adds an update of the addresses to the transaction, and commits it.
-func (t *table) commitAddresses(addresses map[netip.Addr]bool) error {
-	var errs []error
-	for part := range slices.Chunk(difference(t.addresses, addresses), elementsPerMessage) {
-		errs = append(errs, t.conn.SetDeleteElements(t.addressSet, part))
-	}
-	for part := range slices.Chunk(difference(addresses, t.addresses), elementsPerMessage) {
-		errs = append(errs, t.conn.SetAddElements(t.addressSet, part))
-	}
-	errs = append(errs, t.conn.Flush())
-	if err := errors.Join(errs...); err != nil {
+// commitAddresses adds an update of the addresses to a batch, and commits it.
+func (t *table) commitAddresses(b *nl.Batch, addresses map[netip.Addr]bool) error {
+	t.kernel.DeleteElements(b, t.addressSet, difference(t.addresses, addresses))
+	t.kernel.EnsureElements(b, t.addressSet, difference(addresses, t.addresses))
+	if err := t.conn.Commit(b); err != nil {
 		return fmt.Errorf("writing nftables table %s (the kernel needs conntrack labels): %w", tableName, err)
 	}
 	t.addresses = addresses
 	return nil
 }
 
-func difference(all, except map[netip.Addr]bool) (elements []nftables.SetElement) {
+func difference(all, except map[netip.Addr]bool) (elements []nft.Element) {
 	for a := range all {
 		if !except[a] {
-			elements = append(elements, nftables.SetElement{Key: a.AsSlice()})
+			elements = append(elements, nft.Element{Key: a.AsSlice()})
 		}
 	}
 	return elements
-}
-
-func (t *table) queueDeletion() {
-	t.conn.AddTable(t.nft) // Deleting a missing table would fail the transaction.
-	t.conn.DelTable(t.nft)
 }
 
 func (t *table) purge() error {
@@ -309,8 +268,7 @@ func (t *table) purge() error {
 		errs = append(errs, setSourceValidMark(index, 0))
 	}
 	if t.exists {
-		t.queueDeletion()
-		errs = append(errs, t.conn.Flush())
+		errs = append(errs, t.kernel.Purge(&t.conn))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err

@@ -4,7 +4,22 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+	"slices"
 )
+
+// Rule is a rule, or a part of one. It ends at the first match that fails.
+type Rule []expr.Any
+
+// Join concatenates the parts of a rule.
+func Join(parts ...Rule) Rule { return slices.Concat(parts...) }
+
+// ReadsNetworkHeader reports whether the rule uses the IP header.
+func (r Rule) ReadsNetworkHeader() bool {
+	return slices.ContainsFunc(r, func(e expr.Any) bool {
+		payload, ok := e.(*expr.Payload)
+		return ok && payload.Base == expr.PayloadBaseNetworkHeader
+	})
+}
 
 // Chain describes a chain. It is a base chain, with the policy accept, if Kind is set.
 type Chain struct {
@@ -15,8 +30,21 @@ type Chain struct {
 	Priority int32
 	// Device is the interface of a base chain in the netdev family.
 	Device string
-	Rules  [][]expr.Any
+	Rules  []Rule
 }
+
+// FilterChain returns a base chain that sees every packet. Package netfilter defines the priorities.
+func FilterChain(name string, hook uint32, priority int32) Chain {
+	return Chain{Name: name, Kind: "filter", Hook: hook, Priority: priority}
+}
+
+// NATChain returns a base chain that sees only the first packet of a connection.
+func NATChain(name string, hook uint32, priority int32) Chain {
+	return Chain{Name: name, Kind: "nat", Hook: hook, Priority: priority}
+}
+
+// Add appends one rule that consists of the given parts.
+func (c *Chain) Add(parts ...Rule) { c.Rules = append(c.Rules, Join(parts...)) }
 
 // AddChains creates chains and their rules. The rules can refer to any of the chains.
 func (t Table) AddChains(b *nl.Batch, chains ...Chain) {
@@ -78,7 +106,7 @@ func (t Table) ruleAttrs(chain string) (a nl.Attrs) {
 	return a
 }
 
-func (t Table) addRule(b *nl.Batch, chain string, rule []expr.Any) {
+func (t Table) addRule(b *nl.Batch, chain string, rule Rule) {
 	a := t.ruleAttrs(chain)
 	list := a.Begin(unix.NFTA_RULE_EXPRESSIONS)
 	for _, e := range rule {
@@ -92,21 +120,21 @@ func (t Table) addRule(b *nl.Batch, chain string, rule []expr.Any) {
 	b.Add(unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, t.Family, a)
 }
 
-// RawExpr is an expression with attributes that package expr cannot encode.
-type RawExpr struct {
+// rawExpr is an expression with attributes that package expr cannot encode.
+type rawExpr struct {
 	expr.Any // always nil; embedded only to satisfy expr.Any, which has unexported methods
-	Name     string
-	Attrs    nl.Attrs
+	name     string
+	attrs    nl.Attrs
 }
 
 func (t Table) marshal(e expr.Any) ([]byte, error) {
-	raw, ok := e.(RawExpr)
+	raw, ok := e.(rawExpr)
 	if !ok {
 		return expr.Marshal(t.Family, e)
 	}
 
 	var a nl.Attrs
-	a.String(unix.NFTA_EXPR_NAME, raw.Name)
-	a.Bytes(unix.NFTA_EXPR_DATA|unix.NLA_F_NESTED, raw.Attrs)
+	a.String(unix.NFTA_EXPR_NAME, raw.name)
+	a.Bytes(unix.NFTA_EXPR_DATA|unix.NLA_F_NESTED, raw.attrs)
 	return a, nil
 }

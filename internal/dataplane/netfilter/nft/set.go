@@ -2,6 +2,7 @@ package nft
 
 import (
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
@@ -24,6 +25,7 @@ const (
 	TypeInteger   = 4
 	TypeIPv4      = 7
 	TypeIPv6      = 8
+	TypeEthernet  = 9
 	TypeProtocol  = 12
 	TypePort      = 13
 	TypeMark      = 19
@@ -49,10 +51,12 @@ const (
 	NetworkOrder
 )
 
-// ByteOrders returns a value for Set.Userdata.
+// KeyOrder returns the Userdata of a set.
+func KeyOrder(key ByteOrder) []byte { return append([]byte{0, 4}, Host32(uint32(key))...) }
+
+// ByteOrders returns the Userdata of a map.
 func ByteOrders(key, value ByteOrder) []byte {
-	userdata := binary.NativeEndian.AppendUint32([]byte{0, 4}, uint32(key))
-	return binary.NativeEndian.AppendUint32(append(userdata, 1, 4), uint32(value))
+	return slices.Concat(KeyOrder(key), []byte{1, 4}, Host32(uint32(value)))
 }
 
 // AnonymousSet is the Name of a constant set that belongs to one rule. The batch that adds the set must also
@@ -72,8 +76,10 @@ type Set struct {
 	// Counter gives each element a packet counter.
 	Counter  bool
 	Userdata []byte
-	// Timeout is the lifetime of elements. Rules can change a set only if it has one.
+	// Timeout is the lifetime of elements. Rules can change a set only if it has one, or RuleTimeouts.
 	Timeout time.Duration
+	// RuleTimeouts means that each rule states the lifetime of the elements that it adds.
+	RuleTimeouts bool
 	// Size limits the number of elements. If it is 0, rules can add 65,535.
 	Size uint32
 }
@@ -94,7 +100,7 @@ func (s *Set) flags() (flags uint32) {
 	if s.Interval != nil {
 		flags |= unix.NFT_SET_INTERVAL | setFlagConcat
 	}
-	if s.Timeout > 0 {
+	if s.Timeout > 0 || s.RuleTimeouts {
 		flags |= unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL
 	}
 	return flags
@@ -179,6 +185,11 @@ type Position struct{ Message, Offset int }
 // AddElements adds elements that the set does not have yet, and returns their positions.
 func (t Table) AddElements(b *nl.Batch, s *Set, elements []Element) []Position {
 	return t.writeElements(b, unix.NFT_MSG_NEWSETELEM, unix.NLM_F_CREATE|unix.NLM_F_EXCL, s, elements)
+}
+
+// EnsureElements is like AddElements, but the set may already have them.
+func (t Table) EnsureElements(b *nl.Batch, s *Set, elements []Element) {
+	t.writeElements(b, unix.NFT_MSG_NEWSETELEM, unix.NLM_F_CREATE, s, elements)
 }
 
 // DeleteElements deletes existing elements, given by Key and Last, and returns their positions.

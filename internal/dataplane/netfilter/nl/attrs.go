@@ -3,6 +3,7 @@ package nl
 import (
 	"encoding/binary"
 	"iter"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -77,3 +78,16 @@ func (a Attrs) All() iter.Seq2[uint16, []byte] {
 		}
 	}
 }
+
+// Find returns the value of the first attribute of type t, or nil.
+func (a Attrs) Find(t uint16) Attrs {
+	for kind, value := range a.All() {
+		if kind == t {
+			return value
+		}
+	}
+	return nil
+}
+
+// FindString is like Find for a NUL-terminated string.
+func (a Attrs) FindString(t uint16) string { return strings.TrimRight(string(a.Find(t)), "\x00") }

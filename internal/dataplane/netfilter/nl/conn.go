@@ -25,7 +25,30 @@ type Conn struct {
 }
 
 // Dial opens a socket of a netlink family (unix.NETLINK_NETFILTER, …) in the network namespace of the calling thread.
+// A netfilter socket gets buffers for large batches, which requires CAP_NET_ADMIN outside of user namespaces.
 func Dial(family int) (*Conn, error) {
+	c, err := open(family)
+	if err != nil || family != unix.NETLINK_NETFILTER {
+		return c, err
+	}
+	if err := c.growBuffers(); err != nil {
+		c.Close()
+		return nil, fmt.Errorf("configuring a netlink socket: %w", err)
+	}
+	return c, nil
+}
+
+// DialNetfilterWithAnyBuffers is like Dial, but keeps the default buffers if it may not enlarge them.
+func DialNetfilterWithAnyBuffers() (*Conn, error) {
+	c, err := open(unix.NETLINK_NETFILTER)
+	if err != nil {
+		return nil, err
+	}
+	_ = c.growBuffers() // Small batches still work.
+	return c, nil
+}
+
+func open(family int) (*Conn, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, family)
 	if err != nil {
 		return nil, fmt.Errorf("opening a netlink socket: %w", err)
@@ -34,14 +57,14 @@ func Dial(family int) (*Conn, error) {
 	if family == unix.NETLINK_NETFILTER {
 		c.in = make([]byte, 256<<10)
 	}
-	if err := c.prepare(family); err != nil {
+	if err := c.prepare(); err != nil {
 		unix.Close(fd)
 		return nil, fmt.Errorf("configuring a netlink socket: %w", err)
 	}
 	return c, nil
 }
 
-func (c *Conn) prepare(family int) error {
+func (c *Conn) prepare() error {
 	if err := unix.Bind(c.fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return err
 	}
@@ -51,14 +74,11 @@ func (c *Conn) prepare(family int) error {
 		}
 	}
 	t := unix.NsecToTimeval(receiveTimeout.Nanoseconds())
-	if err := unix.SetsockoptTimeval(c.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &t); err != nil {
-		return err
-	}
-	if family != unix.NETLINK_NETFILTER {
-		return nil
-	}
-	// A batch is sent as a single datagram, so it must fit in the send buffer. All its replies must
-	// fit in the receive buffer.
+	return unix.SetsockoptTimeval(c.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &t)
+}
+
+// growBuffers makes room for a batch, which is sent as a single datagram, and for all its replies.
+func (c *Conn) growBuffers() error {
 	if err := unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 256<<20); err != nil {
 		return fmt.Errorf("increasing the send buffer size (requires CAP_NET_ADMIN): %w", err)
 	}
@@ -233,3 +253,11 @@ func (c *Conn) Dump(kind uint16, head []byte, attrs Attrs, headLen int, each fun
 
 // ErrInterrupted means that the data changed during a dump. The caller should retry.
 var ErrInterrupted = errors.New("netlink dump was interrupted by a concurrent change")
+
+// IgnoreInterrupted returns nil for an error that says that a dump may have skipped entries.
+func IgnoreInterrupted(err error) error {
+	if errors.Is(err, ErrInterrupted) {
+		return nil
+	}
+	return err
+}

@@ -1,11 +1,7 @@
 package relay
 
 import (
-	"slices"
-
-	"github.com/google/nftables"
-	"github.com/google/nftables/binaryutil"
-	"github.com/google/nftables/expr"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"golang.org/x/sys/unix"
 )
 
@@ -13,17 +9,14 @@ const arrivalsChain = "arrivals"
 
 // arrivalRules returns the rules that count what neighbors send to the addresses, apart from the segments
 // of open TCP connections, which the ring may have relayed.
-func (r *Ring) arrivalRules() [][]expr.Any {
-	fromNeighbor := []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyIIF, Register: 1},
-		compare(expr.CmpOpEq, binaryutil.NativeEndian.PutUint32(uint32(r.ifindex))...),
-	}
-	count := append(r.isRelayed(r.offsets().destination), &expr.Counter{})
+func (r *Ring) arrivalRules() []nft.Rule {
+	fromNeighbor := nft.InputInterface().Is(nft.Host32(uint32(r.ifindex))...)
+	count := nft.Join(r.ip.Destination().In(r.set), nft.CountInRule())
 
-	return [][]expr.Any{
-		slices.Concat(fromNeighbor, tcpFlags(flagSYN|flagACK, flagSYN), count),
-		slices.Concat(fromNeighbor, protocol(unix.IPPROTO_UDP), count),
-		slices.Concat(fromNeighbor, protocol(unix.IPPROTO_SCTP), count),
+	return []nft.Rule{
+		nft.Join(fromNeighbor, nft.TCPFlagsAre(nft.SYN|nft.ACK, nft.SYN), count),
+		nft.Join(fromNeighbor, nft.IsUDP(), count),
+		nft.Join(fromNeighbor, nft.IsProtocol(unix.IPPROTO_SCTP), count),
 	}
 }
 
@@ -33,19 +26,10 @@ func (r *Ring) Arrivals() uint64 {
 	if !r.installed {
 		return 0
 	}
-	rules, err := r.conn.GetRules(r.table, &nftables.Chain{Name: arrivalsChain})
+	packets, err := r.conn.Packets(r.table, arrivalsChain)
 	if err != nil {
 		r.Close() // The next Sync replaces the table, or reports the error.
 		return 0
-	}
-
-	var packets uint64
-	for _, rule := range rules {
-		for _, e := range rule.Exprs {
-			if counter, ok := e.(*expr.Counter); ok {
-				packets += counter.Packets
-			}
-		}
 	}
 	return packets
 }

@@ -1,12 +1,9 @@
-// Package nft encodes nftables objects as netlink messages, and reads them back. Unlike
-// github.com/google/nftables, whose expressions it uses, it can encode any expression and reads large
-// sets without copying them.
 package nft
 
 import (
 	"encoding/binary"
 	"errors"
-	"strings"
+	"fmt"
 
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"golang.org/x/sys/unix"
@@ -30,6 +27,17 @@ type Table struct {
 	Name   string
 }
 
+// String returns the family and name as the nft command expects them.
+func (t Table) String() string {
+	families := map[uint8]string{
+		unix.NFPROTO_INET:   "inet",
+		unix.NFPROTO_IPV4:   "ip",
+		unix.NFPROTO_IPV6:   "ip6",
+		unix.NFPROTO_NETDEV: "netdev",
+	}
+	return families[t.Family] + " " + t.Name
+}
+
 func (t Table) attrs() (a nl.Attrs) {
 	a.String(unix.NFTA_TABLE_NAME, t.Name)
 	return a
@@ -47,6 +55,48 @@ func (t Table) Add(b *nl.Batch, comment string) {
 
 // Delete deletes the table and its contents. The batch fails if the table does not exist.
 func (t Table) Delete(b *nl.Batch) { b.Add(unix.NFT_MSG_DELTABLE, 0, t.Family, t.attrs()) }
+
+// Create creates the table with chains and empty sets. It assigns the IDs of the sets.
+func (t Table) Create(b *nl.Batch, sets []*Set, chains []Chain) {
+	t.Add(b, "")
+	for i, s := range sets {
+		s.ID = uint32(i + 1)
+		t.AddSet(b, s)
+	}
+	t.AddChains(b, chains...)
+}
+
+// Replace is like Create, but first deletes the table if it exists.
+func (t Table) Replace(b *nl.Batch, sets []*Set, chains []Chain) {
+	t.Add(b, "") // Deleting a missing table would fail the batch.
+	t.Delete(b)
+	t.Create(b, sets, chains)
+}
+
+// Committer is a *Conn or an *nl.Conn.
+type Committer interface {
+	Commit(*nl.Batch) error
+}
+
+// Purge deletes the table at once. It returns nil if the table does not exist.
+func (t Table) Purge(c Committer) error {
+	var b nl.Batch
+	t.Delete(&b)
+	if err := c.Commit(&b); err != nil && !errors.Is(err, unix.ENOENT) {
+		return fmt.Errorf("deleting nftables table %s: %w", t, err)
+	}
+	return nil
+}
+
+// Generation returns a number that increases with each change to any table.
+func Generation(c *nl.Conn) (id uint32, err error) {
+	err = c.Get(nl.Tables<<8|unix.NFT_MSG_GETGEN, nl.Header(unix.AF_UNSPEC, 0), nil, nl.HeaderLen, func(_ []byte, a nl.Attrs) {
+		if value := a.Find(unix.NFTA_GEN_ID); len(value) == 4 {
+			id = binary.BigEndian.Uint32(value)
+		}
+	})
+	return id, err
+}
 
 // Handle returns the kernel's ID for the table, or 0 if the table does not exist. The ID changes if the
 // table is recreated.
@@ -67,18 +117,8 @@ func (t Table) Handle(c *nl.Conn) (id uint64, err error) {
 // Comment returns the table's comment, and whether the table exists.
 func (t Table) Comment(c *nl.Conn) (comment string, exists bool, err error) {
 	err = c.Dump(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Header(t.Family, 0), nil, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
-		var name string
-		var userdata []byte
-		for kind, value := range a.All() {
-			switch kind {
-			case unix.NFTA_TABLE_NAME:
-				name = strings.TrimRight(string(value), "\x00")
-			case attrTableUserdata:
-				userdata = value
-			}
-		}
-		if name == t.Name {
-			comment, exists = DecodeComment(userdata), true
+		if a.FindString(unix.NFTA_TABLE_NAME) == t.Name {
+			comment, exists = DecodeComment(a.Find(attrTableUserdata)), true
 		}
 		return nil
 	})
@@ -112,17 +152,8 @@ func (t Table) Counters(c *nl.Conn) (map[string]uint64, error) {
 
 	counts := map[string]uint64{}
 	err := c.Dump(nl.Tables<<8|unix.NFT_MSG_GETOBJ, nl.Header(t.Family, 0), filter, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
-		var name string
-		var packets uint64
-		for kind, value := range a.All() {
-			switch kind {
-			case unix.NFTA_OBJ_NAME:
-				name = strings.TrimRight(string(value), "\x00")
-			case unix.NFTA_OBJ_DATA:
-				packets, _ = decodeCounter(value)
-			}
-		}
-		counts[name] = packets
+		packets, _ := decodeCounter(a.Find(unix.NFTA_OBJ_DATA))
+		counts[a.FindString(unix.NFTA_OBJ_NAME)] = packets
 		return nil
 	})
 	return counts, err
