@@ -78,7 +78,7 @@ func install(ctx context.Context, client dynamic.Interface, c *unstructured.Unst
 // waitServed waits until c is Established and every version can be listed.
 func waitServed(ctx context.Context, client dynamic.Interface, c *unstructured.Unstructured) error {
 	var last error
-	err := wait.PollUntilContextCancel(ctx, 20*time.Millisecond, true, func(ctx context.Context) (bool, error) {
+	err := wait.PollUntilContextCancel(ctx, 200*time.Millisecond, false, func(ctx context.Context) (bool, error) {
 		last = checkServed(ctx, client, c)
 		return last == nil, nil
 	})

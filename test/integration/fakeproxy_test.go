@@ -2,8 +2,10 @@ package integration_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -38,9 +40,39 @@ type fakeProxy struct {
 	claims           []v1alpha1.AddressClaim // addresses that the proxy still serves after a hub restore
 	epoch            int64
 
+	// syncing guards the fields of this group.
+	syncing sync.Mutex
+	objects hubObjects
+	watches []*watchedList // one for each field of objects
+	// reported and status are the result of the last successful sync.
+	reported map[string]*v1alpha1.ProxyReport
+	status   v1alpha1.ProxyStatus
+
 	renewing sync.Mutex
 	// stopRenewing stops the periodic Lease renewal.
 	stopRenewing func()
+}
+
+// hubObjects holds the objects from which a proxy builds its configuration.
+type hubObjects struct {
+	balancers clusterv1.LoadBalancerList
+	groups    v1alpha1.TargetGroupList
+	addresses v1alpha1.AddressList
+	classes   v1alpha1.LoadBalancerClassList
+	tenants   v1alpha1.TenantList
+	routes    v1alpha1.RouteList
+}
+
+// lists returns the lists by their key in status.appliedResourceVersions.
+func (o *hubObjects) lists() map[string]client.ObjectList {
+	return map[string]client.ObjectList{
+		ack.LoadBalancers: &o.balancers,
+		ack.TargetGroups:  &o.groups,
+		ack.Addresses:     &o.addresses,
+		ack.Classes:       &o.classes,
+		ack.Tenants:       &o.tenants,
+		ack.Routes:        &o.routes,
+	}
 }
 
 const renewInterval = time.Second
@@ -50,6 +82,10 @@ func (h *hub) startFakeProxy(name string) *fakeProxy {
 	h.t.Helper()
 	name = h.name + "-" + name
 	s := &fakeProxy{hub: h, name: name, instanceID: rand.String(8), rejected: map[string][]v1alpha1.FrontendProblem{}}
+	for _, list := range s.objects.lists() {
+		s.watches = append(s.watches, h.watchList(list))
+	}
+
 	p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: h.name}}
 	h.Create(h.t, p)
 	poll.Eventually(h.t, waitTimeout, "the proxy instance to be registered", func(ctx ctx) error {
@@ -70,10 +106,6 @@ func (h *hub) startFakeProxy(name string) *fakeProxy {
 // fastInterval is the period of a fake proxy's optional background loops.
 const fastInterval = 100 * time.Millisecond
 
-// renewFrequently renews the Lease at fastInterval until the test ends, so that a new manager sees
-// a renewal quickly.
-func (s *fakeProxy) renewFrequently() { s.repeat(fastInterval, s.tryRenew) }
-
 func (s *fakeProxy) renew() {
 	s.t.Helper()
 	if err := s.tryRenew(s.t.Context()); err != nil {
@@ -84,12 +116,13 @@ func (s *fakeProxy) renew() {
 // renewOnRequest renews the Lease whenever a manager requests it, until the test ends.
 func (s *fakeProxy) renewOnRequest() {
 	answered := ""
+	own := &v1alpha1.ProxyList{}
+	watched := s.watchList(own, client.MatchingFields{"metadata.name": s.name})
 	s.repeat(fastInterval, func(ctx context.Context) error {
-		p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: s.name}}
-		if err := s.API.Get(ctx, client.ObjectKeyFromObject(p), p); err != nil {
+		if err := watched.update(ctx); err != nil || len(own.Items) == 0 {
 			return err
 		}
-		request := p.Annotations[v1alpha1.AnnotationRenewRequest]
+		request := own.Items[0].Annotations[v1alpha1.AnnotationRenewRequest]
 		if request == answered {
 			return nil
 		}
@@ -163,21 +196,51 @@ func (s *fakeProxy) repeat(interval time.Duration, f func(context.Context) error
 // conflicts.
 func (s *fakeProxy) catchUp() {
 	s.t.Helper()
-	poll.Eventually(s.t, waitTimeout, "fake proxy "+s.name+" to apply", s.apply)
+	poll.Eventually(s.t, waitTimeout, "fake proxy "+s.name+" to apply", func(ctx context.Context) error {
+		return s.sync(ctx, (*watchedList).reload)
+	})
 }
 
-func (s *fakeProxy) apply(ctx context.Context) error {
-	var lbs clusterv1.LoadBalancerList
-	var groups v1alpha1.TargetGroupList
-	var addresses v1alpha1.AddressList
-	var classes v1alpha1.LoadBalancerClassList
-	var tenants v1alpha1.TenantList
-	var routes v1alpha1.RouteList
-	for _, l := range []client.ObjectList{&lbs, &groups, &addresses, &classes, &tenants, &routes} {
-		if err := s.API.List(ctx, l); err != nil {
+// apply applies the changes that the proxy's watches have delivered.
+func (s *fakeProxy) apply(ctx context.Context) error { return s.sync(ctx, (*watchedList).update) }
+
+// sync reads each kind of object, and then writes the reports and the status if they have changed.
+func (s *fakeProxy) sync(ctx context.Context, read func(*watchedList, context.Context) error) error {
+	s.syncing.Lock()
+	defer s.syncing.Unlock()
+
+	// The API server delays each consistent list by up to 100 ms.
+	errs := make([]error, len(s.watches))
+	var reads sync.WaitGroup
+	for i, w := range s.watches {
+		reads.Go(func() { errs[i] = read(w, ctx) })
+	}
+	reads.Wait()
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+
+	reports, status := s.desiredReports(), s.desiredStatus()
+	status.ReportResourceVersion = s.status.ReportResourceVersion
+	if !reflect.DeepEqual(reports, s.reported) {
+		s.reported = nil
+		version, err := s.report(ctx, reports)
+		if err != nil {
+			return err
+		}
+		status.ReportResourceVersion = version
+	}
+	if !reflect.DeepEqual(status, s.status) {
+		if err := s.writeStatus(ctx, *status.DeepCopy()); err != nil {
 			return err
 		}
 	}
+	s.reported, s.status = reports, status
+	return nil
+}
+
+// desiredReports returns the proxy's reports by namespace.
+func (s *fakeProxy) desiredReports() map[string]*v1alpha1.ProxyReport {
 	want := map[string]*v1alpha1.ProxyReport{}
 	in := func(namespace string) *v1alpha1.ProxyReport {
 		if want[namespace] == nil {
@@ -186,17 +249,17 @@ func (s *fakeProxy) apply(ctx context.Context) error {
 		return want[namespace]
 	}
 	for namespace, refused := range s.rejected {
-		in(namespace).Rejected = refused
+		in(namespace).Rejected = slices.Clone(refused)
 	}
 	if len(s.unhealthy) > 0 {
 		in(s.hub.name).Targets = append(in(s.hub.name).Targets, s.unhealthy...)
 	}
 	for _, served := range s.claims {
-		if !isAllocated(addresses.Items, s.hub.name, served) {
+		if !isAllocated(s.objects.addresses.Items, s.hub.name, served) {
 			in(s.hub.name).AddressClaims = append(in(s.hub.name).AddressClaims, served)
 		}
 	}
-	for _, a := range addresses.Items {
+	for _, a := range s.objects.addresses.Items {
 		if a.Spec.Phase != v1alpha1.AddressReleasing || a.Spec.ProxyPool != s.hub.name {
 			continue
 		}
@@ -208,7 +271,7 @@ func (s *fakeProxy) apply(ctx context.Context) error {
 			in(h.Namespace).Addresses = append(in(h.Namespace).Addresses, e)
 		}
 	}
-	for _, g := range groups.Items {
+	for _, g := range s.objects.groups.Items {
 		if g.Namespace != s.hub.name && !slices.Contains(s.extraNamespaces, g.Namespace) {
 			continue
 		}
@@ -224,32 +287,29 @@ func (s *fakeProxy) apply(ctx context.Context) error {
 			}
 		}
 	}
-	reports, err := s.report(ctx, want)
-	if err != nil {
-		return err
+	return want
+}
+
+func (s *fakeProxy) desiredStatus() v1alpha1.ProxyStatus {
+	status := v1alpha1.ProxyStatus{InstanceID: s.instanceID, Phase: v1alpha1.ProxyServing, Epoch: s.epoch, ResyncedEpoch: s.epoch}
+	if s.hubChangedReason != "" {
+		meta.SetStatusCondition(&status.Conditions, metav1.Condition{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: s.hubChangedReason})
+		return status
 	}
+	status.AppliedResourceVersions = v1alpha1.ResourceVersions{}
+	for kind, list := range s.objects.lists() {
+		status.AppliedResourceVersions[kind] = list.GetResourceVersion()
+	}
+	return status
+}
+
+func (s *fakeProxy) writeStatus(ctx context.Context, status v1alpha1.ProxyStatus) error {
 	p := &v1alpha1.Proxy{}
 	if err := s.API.Get(ctx, client.ObjectKey{Name: s.name}, p); err != nil {
 		return err
 	}
-	next := v1alpha1.ProxyStatus{
-		InstanceID: s.instanceID, Sequence: p.Status.Sequence, Phase: v1alpha1.ProxyServing, ReportResourceVersion: reports,
-		AppliedResourceVersions: v1alpha1.ResourceVersions{
-			ack.LoadBalancers: lbs.ResourceVersion, ack.TargetGroups: groups.ResourceVersion, ack.Addresses: addresses.ResourceVersion,
-			ack.Classes: classes.ResourceVersion, ack.Tenants: tenants.ResourceVersion, ack.Routes: routes.ResourceVersion,
-		},
-	}
-	next.Epoch, next.ResyncedEpoch = s.epoch, s.epoch
-	if s.hubChangedReason != "" {
-		next.AppliedResourceVersions = nil
-		meta.SetStatusCondition(&next.Conditions, metav1.Condition{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: s.hubChangedReason})
-	}
-	wasChanged := meta.IsStatusConditionTrue(p.Status.Conditions, v1alpha1.ConditionHubChanged)
-	if wasChanged == (s.hubChangedReason != "") && maps.Equal(next.AppliedResourceVersions, p.Status.AppliedResourceVersions) && next.ReportResourceVersion == p.Status.ReportResourceVersion && p.Status.InstanceID == s.instanceID {
-		return nil
-	}
-	next.Sequence++
-	p.Status = next
+	status.Sequence = p.Status.Sequence + 1
+	p.Status = status
 	return s.API.Status().Update(ctx, p)
 }
 
@@ -275,6 +335,7 @@ func (s *fakeProxy) report(ctx context.Context, want map[string]*v1alpha1.ProxyR
 	if err := s.API.List(ctx, &list); err != nil {
 		return "", err
 	}
+	want = maps.Clone(want)
 	newest := ""
 	note := func(version string) {
 		if len(version) > len(newest) || len(version) == len(newest) && version > newest {
@@ -286,7 +347,7 @@ func (s *fakeProxy) report(ctx context.Context, want map[string]*v1alpha1.ProxyR
 		if have.Name != s.name {
 			continue
 		}
-		next := want[have.Namespace]
+		next := want[have.Namespace].DeepCopy()
 		delete(want, have.Namespace)
 		if next == nil {
 			if err := s.API.Delete(ctx, have); client.IgnoreNotFound(err) != nil {
@@ -300,7 +361,8 @@ func (s *fakeProxy) report(ctx context.Context, want map[string]*v1alpha1.ProxyR
 		}
 		note(next.ResourceVersion)
 	}
-	for _, next := range want {
+	for _, report := range want {
+		next := report.DeepCopy()
 		if err := s.API.Create(ctx, next); err != nil {
 			return "", fmt.Errorf("creating a report: %w", err)
 		}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -66,12 +67,14 @@ func (l *logBuffer) checkContains(s string) error {
 	return nil
 }
 
-// TestScenarios runs the scenarios on a shared API server. Each starts its own manager with the
+// scenarioHubs is the number of scenarios that run at once. Each needs a hub to itself, because a
+// hub has only one manager.
+const scenarioHubs = 3
+
+// TestScenarios runs the scenarios on a few shared API servers. Each starts its own manager with the
 // production RBAC rules. Scenario names are also used as object names.
 func TestScenarios(t *testing.T) {
 	t.Parallel()
-	shared := newHub(t)
-	ran := 0
 	scenarios := map[string]func(*hub){
 		"allocation":         testAllocation,
 		"proxy-membership":   testProxyMembership,
@@ -120,17 +123,41 @@ func TestScenarios(t *testing.T) {
 		"dns-zone":           testDNSZoneStatus,
 		"multi-cluster":      testMultiClusterAddresses,
 	}
+
+	var hubs []*hub
+	idle := make(chan *hub, scenarioHubs)
+	for range scenarioHubs {
+		h := newHub(t)
+		hubs = append(hubs, h)
+		idle <- h
+	}
+
+	var ran atomic.Int64
+	var running sync.WaitGroup
 	for name, scenario := range scenarios {
-		t.Run(name, func(t *testing.T) {
-			ran++
-			h := &hub{Cluster: shared.Cluster, t: t, name: name}
-			defer h.dumpOnFailure()
-			scenario(h)
+		shared := <-idle
+		running.Go(func() {
+			defer func() { idle <- shared }()
+			t.Run(name, func(t *testing.T) {
+				ran.Add(1)
+				h := &hub{Cluster: shared.Cluster, t: t, name: name}
+				defer h.dumpOnFailure()
+				scenario(h)
+			})
 		})
 	}
-	if ran == len(scenarios) && !t.Failed() {
-		shared.checkManagerRBAC("fairlead-manager")
+	running.Wait()
+	if int(ran.Load()) < len(scenarios) || t.Failed() {
+		return
 	}
+
+	var all []testkit.Write
+	for _, h := range hubs {
+		writes, _, err := h.Writes(0)
+		kubetest.Must(t, err)
+		all = append(all, writes...)
+	}
+	hubs[0].checkWritesMatchRole(all, "manager", "fairlead-manager")
 }
 
 func (h *hub) checkManagerRBAC(clusterRole string) {
@@ -144,6 +171,11 @@ func (h *hub) checkRBAC(component, clusterRole string) {
 	h.t.Helper()
 	all, _, err := h.Writes(0)
 	kubetest.Must(h.t, err)
+	h.checkWritesMatchRole(all, component, clusterRole)
+}
+
+func (h *hub) checkWritesMatchRole(all []testkit.Write, component, clusterRole string) {
+	h.t.Helper()
 	used := map[string]bool{}
 	for _, w := range all {
 		if !strings.HasSuffix(w.User, ":fairlead-"+component) {

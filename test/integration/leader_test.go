@@ -132,7 +132,7 @@ func testAPIServerOutage(h *hub) {
 	kubetest.Must(h.t, h.StopAPIServer(h.t.Context()))
 	poll.Eventually(h.t, waitTimeout, "the manager to restart its controllers", func(ctx) error { return h.log.checkContains("lost leadership; restarting controllers") })
 	kubetest.Must(h.t, h.StartAPIServer(h.t.Context()))
-	p.renewFrequently()
+	p.renewOnRequest()
 	two := h.createLoadBalancer("two", 80)
 	h.waitFor(two, "AddressAllocated=True")
 	p.catchUp()

@@ -52,7 +52,7 @@ func TestManagementCluster(t *testing.T) {
 			ClassName: remote.name, ClusterName: "prod", Ports: []clusterv1.Port{{Port: 6443, TargetPort: 6443, Protocol: clusterv1.ProtocolTCP}},
 		},
 	}}}
-	m.proxy.renewFrequently()
+	m.proxy.renewOnRequest()
 	here.Create(here.t, c, m.lb)
 	stop := m.testRollout(m.startAgentWithoutEndpointRBAC())
 	testLateAddresses(m.targetFixture)

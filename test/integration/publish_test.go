@@ -168,7 +168,7 @@ func (h *hub) testPublishing(stop func()) map[string]int {
 	of.Create(of.t, kubetest.Namespace(of.name), pool, of.newClass())
 	of.Create(of.t, schemalessCRD("controlplane.cluster.x-k8s.io", "v1beta2", "KubeadmControlPlane"))
 	f := &targetFixture{hub: of, proxy: of.startFakeProxy("edge")}
-	f.proxy.renewFrequently()
+	f.proxy.renewOnRequest()
 	poll.Eventually(f.t, waitTimeout, "the KubeadmControlPlane CRD to be established", func(ctx ctx) error {
 		l := &unstructured.UnstructuredList{}
 		l.SetAPIVersion("controlplane.cluster.x-k8s.io/v1beta2")

@@ -126,7 +126,7 @@ func testPendingOrder(h *hub) {
 	h.WaitDeleted(h.t, old)
 	stop()
 	p.run()
-	p.renewFrequently()
+	p.renewOnRequest()
 	before := h.recordWrites()
 	h.startManager(app.LeaderElection{})
 	h.waitFor(young, "AddressAllocated=True")

@@ -27,7 +27,7 @@ func (h *hub) newNodeFixture(addresses string) *targetFixture {
 	}}}
 	h.Create(h.t, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, pool, h.newClass())
 	f := &targetFixture{hub: h, proxy: h.startFakeProxy("edge"), lb: h.newNodeLoadBalancer(h.name)}
-	f.proxy.renewFrequently()
+	f.proxy.renewOnRequest()
 	h.Create(h.t, f.lb)
 	return f
 }

@@ -115,7 +115,7 @@ func (h *hub) newMachineFixture(addresses string, change ...func(*clusterv1.Load
 			ClassName: h.name, ClusterName: "prod", Ports: []clusterv1.Port{{Port: 6443, TargetPort: 6443, Protocol: clusterv1.ProtocolTCP}},
 		},
 	}}
-	f.proxy.renewFrequently()
+	f.proxy.renewOnRequest()
 	for _, x := range change {
 		x(f.lb)
 	}

@@ -14,10 +14,13 @@ import (
 // the description and f's last error. A success after ctx has ended is ignored, because a check
 // that expects a request to fail would otherwise pass when the request is canceled.
 func Until(ctx context.Context, interval time.Duration, description string, f func(context.Context) error) error {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
+	return until(ctx, func() time.Duration { return interval }, description, f)
+}
+
+func until(ctx context.Context, interval func() time.Duration, description string, f func(context.Context) error) error {
 	var last error
 	for {
+		next := time.After(interval())
 		err := f(ctx)
 		if ctx.Err() == nil {
 			if err == nil {
@@ -33,24 +36,33 @@ func Until(ctx context.Context, interval time.Duration, description string, f fu
 				return fmt.Errorf("waiting for %s: %w", description, context.Cause(ctx))
 			}
 			return fmt.Errorf("waiting for %s: %w (last: %w)", description, context.Cause(ctx), last)
-		case <-ticker.C:
+		case <-next:
 		}
 	}
 }
 
-// Eventually calls check until it returns nil, and fails the test after timeout.
+// Eventually calls check until it returns nil, and fails the test after timeout. It slows down
+// as the wait gets longer, because frequent checks take CPU time from the program under test. To
+// measure a duration, or to catch a brief state, use Every.
 func Eventually(t testing.TB, timeout time.Duration, description string, check func(context.Context) error) {
 	t.Helper()
-	Every(t, 50*time.Millisecond, timeout, description, check)
+	start := time.Now()
+	interval := func() time.Duration { return min(30*time.Millisecond+time.Since(start)/5, 500*time.Millisecond) }
+	wait(t, interval, timeout, description, check)
 }
 
-// Every is like Eventually with a custom interval.
+// Every is like Eventually with a fixed interval.
 func Every(t testing.TB, interval, timeout time.Duration, description string, check func(context.Context) error) {
+	t.Helper()
+	wait(t, func() time.Duration { return interval }, timeout, description, check)
+}
+
+func wait(t testing.TB, interval func() time.Duration, timeout time.Duration, description string, check func(context.Context) error) {
 	t.Helper()
 	// Cleanup functions also poll, and they run after the test's context is canceled.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), timeout)
 	defer cancel()
-	if err := Until(ctx, interval, description, check); err != nil {
+	if err := until(ctx, interval, description, check); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -21,6 +21,10 @@ import (
 // between the check that it is free and its use.
 const startAttempts = 3
 
+// componentEnv names a variable with space-separated NAME=VALUE pairs, which are added to the
+// environment of the Kubernetes components.
+const componentEnv = "FAIRLEAD_KUBE_ENV"
+
 // ControlPlane is a running etcd, API server and set of controllers. It is safe for concurrent use.
 // Methods that start or stop processes are serialized.
 type ControlPlane struct {
@@ -156,7 +160,7 @@ func (c *ControlPlane) startComponentOn(h Host, component string, args []string)
 		Name: c.options.Name + " " + component,
 		Path: c.kube,
 		Args: args,
-		Env:  c.options.Env,
+		Env:  append(strings.Fields(os.Getenv(componentEnv)), c.options.Env...),
 		Dir:  c.dir,
 		Log:  c.path(component + ".log"),
 	})
@@ -177,7 +181,7 @@ func (c *ControlPlane) waitReady(ctx context.Context) error {
 		}()
 	}
 	for _, path := range []string{"/readyz", "/api/v1/namespaces/default/serviceaccounts/default"} {
-		err := poll.Until(ctx, 100*time.Millisecond, path, func(ctx context.Context) error {
+		err := poll.Until(ctx, 200*time.Millisecond, path, func(ctx context.Context) error {
 			return c.call(ctx, http.MethodGet, path, nil, nil)
 		})
 		if err != nil && errors.Is(err, errExited) {
