@@ -5,6 +5,7 @@ import (
 	"embed"
 	"errors"
 	"fmt"
+	"io/fs"
 	"sync"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-//go:embed *.yaml
+//go:embed *.yaml tenant/*_*.yaml
 var files embed.FS
 
 var definitions = schema.GroupVersionResource{Group: "apiextensions.k8s.io", Version: "v1", Resource: "customresourcedefinitions"}
@@ -26,30 +27,35 @@ var definitions = schema.GroupVersionResource{Group: "apiextensions.k8s.io", Ver
 // FieldManager is the field manager that Install uses for server-side apply.
 const FieldManager = "fairlead-crd"
 
-// All returns the CustomResourceDefinitions, in the order of their file names.
+// All returns the hub's CustomResourceDefinitions, in the order of their file names.
 // The caller may change them.
-func All() ([]*unstructured.Unstructured, error) {
-	entries, err := files.ReadDir(".")
+func All() ([]*unstructured.Unstructured, error) { return read("*.yaml") }
+
+// Tenant is like [All], for a tenant cluster that serves Gateways.
+func Tenant() ([]*unstructured.Unstructured, error) { return read("tenant/*.yaml") }
+
+func read(pattern string) ([]*unstructured.Unstructured, error) {
+	names, err := fs.Glob(files, pattern)
 	if err != nil {
 		return nil, fmt.Errorf("listing the CRDs: %w", err)
 	}
 	var out []*unstructured.Unstructured
-	for _, e := range entries {
-		b, err := files.ReadFile(e.Name())
+	for _, name := range names {
+		b, err := files.ReadFile(name)
 		if err != nil {
-			return nil, fmt.Errorf("reading CRD %s: %w", e.Name(), err)
+			return nil, fmt.Errorf("reading CRD %s: %w", name, err)
 		}
 		u := &unstructured.Unstructured{}
 		if err := yaml.Unmarshal(b, &u.Object); err != nil {
-			return nil, fmt.Errorf("parsing CRD %s: %w", e.Name(), err)
+			return nil, fmt.Errorf("parsing CRD %s: %w", name, err)
 		}
 		out = append(out, u)
 	}
 	return out, nil
 }
 
-// Install applies all CRDs with server-side apply and waits until every version is served or ctx is
-// done. It is idempotent.
+// Install applies the hub's CRDs with server-side apply and waits until every version is served or
+// ctx is done. It is idempotent.
 func Install(ctx context.Context, cfg *rest.Config) error {
 	crds, err := All()
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"fairlead.dev/fairlead/config/crd"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -49,7 +50,18 @@ func Management() ([]*unstructured.Unstructured, error) { return read("managemen
 func Tenant() ([]*unstructured.Unstructured, error) { return read("tenant") }
 
 // Ingress returns the objects that a tenant cluster with Ingresses needs in addition to [Tenant].
-func Ingress() ([]*unstructured.Unstructured, error) { return read("ingress") }
+// Like the kustomization, it includes the CRDs of [crd.Tenant].
+func Ingress() ([]*unstructured.Unstructured, error) {
+	objects, err := read("ingress")
+	if err != nil {
+		return nil, err
+	}
+	definitions, err := crd.Tenant()
+	if err != nil {
+		return nil, err
+	}
+	return append(objects, definitions...), nil
+}
 
 func read(dir string) ([]*unstructured.Unstructured, error) {
 	entries, err := files.ReadDir(dir)
@@ -123,7 +135,13 @@ func InstallManagement(ctx context.Context, cfg *rest.Config) error {
 
 // InstallIngress applies the IngressClass, the CRD of RoutePolicy and the permissions for an agent that
 // serves Ingresses and Gateways.
-func InstallIngress(ctx context.Context, cfg *rest.Config) error { return install(ctx, cfg, "ingress") }
+func InstallIngress(ctx context.Context, cfg *rest.Config) error {
+	objects, err := Ingress()
+	if err != nil {
+		return err
+	}
+	return apply(ctx, cfg, objects)
+}
 
 // InstallTenant applies the objects from [Tenant].
 func InstallTenant(ctx context.Context, cfg *rest.Config) error { return install(ctx, cfg, "tenant") }
@@ -133,6 +151,10 @@ func install(ctx context.Context, cfg *rest.Config, dir string) error {
 	if err != nil {
 		return err
 	}
+	return apply(ctx, cfg, objects)
+}
+
+func apply(ctx context.Context, cfg *rest.Config, objects []*unstructured.Unstructured) error {
 	client, err := dynamic.NewForConfig(cfg)
 	if err != nil {
 		return fmt.Errorf("installing roles: %w", err)

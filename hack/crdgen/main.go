@@ -26,7 +26,7 @@ const (
 	// The CRDs of tenantGroup are for tenant clusters. Every installation of an agent that serves Gateways
 	// applies the manifests in tenantCRDDir.
 	tenantGroup  = "gateway.fairlead.dev"
-	tenantCRDDir = "config/rbac/ingress"
+	tenantCRDDir = "config/crd/tenant"
 )
 
 func main() {
@@ -170,5 +170,6 @@ func staleFiles(files map[string][]byte) []string {
 // extraCRDs returns the CRD files of kinds that no longer exist.
 func extraCRDs(files map[string][]byte) []string {
 	present, _ := filepath.Glob(crdDir + "/*.yaml") // fails only on a malformed pattern
-	return slices.DeleteFunc(present, func(p string) bool { _, ok := files[p]; return ok })
+	tenant, _ := filepath.Glob(tenantCRDDir + "/*_*.yaml")
+	return slices.DeleteFunc(append(present, tenant...), func(p string) bool { _, ok := files[p]; return ok })
 }

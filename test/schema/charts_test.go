@@ -24,6 +24,12 @@ func TestCharts(t *testing.T) {
 		applyTemplate(t, c, "fairlead-agent")
 	})
 
+	t.Run("the hub's CRDs exclude that of RoutePolicies", func(t *testing.T) {
+		if strings.Contains(helm(t, c, "show", "crds", "../../charts/fairlead"), "name: routepolicies.") {
+			t.Error("the chart installs the CRD regardless of ingress.enabled")
+		}
+	})
+
 	t.Run("uninstall keeps the CRD of RoutePolicies", func(t *testing.T) {
 		const namespace = "--namespace=fairlead-system"
 		helm(t, c, "install", "agent", "../../charts/fairlead-agent", namespace, chartValues, "--take-ownership")
@@ -33,7 +39,7 @@ func TestCharts(t *testing.T) {
 
 		helm(t, c, "uninstall", "agent", namespace, "--no-hooks") // The cluster has no nodes to run Jobs.
 
-		definition := kubetest.Parse(t, read(t, "../../config/rbac/ingress/gateway.fairlead.dev_routepolicies.yaml"))
+		definition := kubetest.Parse(t, read(t, "../../config/crd/tenant/gateway.fairlead.dev_routepolicies.yaml"))
 		c.Get(t, definition)
 		if definition.GetDeletionTimestamp() != nil {
 			t.Error("the CRD is being deleted")

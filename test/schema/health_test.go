@@ -24,7 +24,7 @@ func expectHealth(t *testing.T, what string, u *unstructured.Unstructured, want 
 
 // Without a default status, kstatus reports an object as Current before its controller has seen it.
 func TestNewObjectsOfEveryCRDAreInProgress(t *testing.T) {
-	for _, directory := range []string{"config/crd", "config/rbac/ingress", "providers/*/config"} {
+	for _, directory := range []string{"config/crd", "config/crd/tenant", "providers/*/config"} {
 		files, err := filepath.Glob("../../" + directory + "/*.*_*.yaml")
 		kubetest.Must(t, err)
 		if len(files) == 0 {

@@ -1,6 +1,7 @@
 {{ include "fairlead.files" (dict "root" . "glob" "config/rbac/tenant/*.yaml" "skip" list) }}
 {{- if .Values.ingress.enabled }}
 {{ include "fairlead.files" (dict "root" . "glob" "config/rbac/ingress/*.yaml" "skip" list) }}
+{{ include "fairlead.files" (dict "root" . "glob" "config/crd/tenant/*.yaml" "skip" list) }}
 {{- end }}
 {{- $annotations := dict }}
 {{- with .Values.joinToken | trim }}

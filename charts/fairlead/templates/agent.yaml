@@ -5,6 +5,7 @@
 {{- if .Values.ingress.enabled }}
 {{- $args = append $args "--ingress" }}
 {{ include "fairlead.files" (dict "root" . "glob" "config/rbac/ingress/*.yaml" "skip" list) }}
+{{ include "fairlead.files" (dict "root" . "glob" "config/crd/tenant/*.yaml" "skip" list) }}
 {{- end }}
 {{- if eq (include "fairlead.defaultController" .) "false" }}{{ $args = append $args "--default-controller=false" }}{{ end }}
 {{ include "fairlead.files" (dict "root" . "glob" "config/agent/service.yaml" "skip" list) }}

@@ -1,3 +1,3 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [agent.yaml, class.yaml, gateway.fairlead.dev_routepolicies.yaml]
+resources: [agent.yaml, class.yaml, ../../crd/tenant]
