@@ -30,8 +30,7 @@ func reasonFiles() []string {
 	return []string{
 		"api/cluster/v1beta1/conditions.go",
 		"api/fairlead/v1alpha1/conditions.go",
-		"internal/agent/source/ingress/names.go",
-		"internal/agent/source/service/condition.go",
+		"internal/agent/feedback/reasons.go",
 		"internal/agent/syncer/errors.go",
 		"internal/proxy/report/status.go",
 	}

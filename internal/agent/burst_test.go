@@ -8,7 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -49,7 +50,7 @@ func TestBurstWriteCount(t *testing.T) {
 		waiting := services
 		for i := range list.Items {
 			s := &list.Items[i]
-			if len(s.Status.LoadBalancer.Ingress) > 0 && meta.IsStatusConditionTrue(s.Status.Conditions, service.ConditionProgrammed) && service.IsClaimed(s, service.InStatus) {
+			if len(s.Status.LoadBalancer.Ingress) > 0 && meta.IsStatusConditionTrue(s.Status.Conditions, feedback.ConditionProgrammed) && serviceclaim.IsClaimed(s, serviceclaim.InStatus) {
 				waiting--
 			}
 		}

@@ -11,10 +11,10 @@ import (
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	infrav1 "fairlead.dev/fairlead/api/infrastructure/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/source/node"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
-	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -107,7 +107,7 @@ func tenantCache(ingress bool) cache.Options {
 		DefaultUnsafeDisableDeepCopy: &disableDeepCopy,
 		ByObject: map[client.Object]cache.ByObject{
 			&v1.Node{}: {Transform: node.Trim},
-			&v1.Pod{}:  {Transform: service.TrimPod},
+			&v1.Pod{}:  {Transform: podtargets.TrimPod},
 			// Controllers in a management cluster modify objects of these kinds after reading them, so
 			// the cache must return deep copies.
 			&clusterv1.LoadBalancer{}:              {UnsafeDisableDeepCopy: new(bool)},

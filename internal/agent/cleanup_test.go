@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	v1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -22,11 +23,11 @@ func TestCleanupWithoutHub(t *testing.T) {
 	for _, name := range []string{"stays", "goes"} {
 		w.waitForReason(name, clusterv1.ReasonProgrammed)
 	}
-	w.create("foreign", class("example.com/theirs"), func(s *v1.Service) { s.Finalizers = []string{service.Finalizer} })
+	w.create("foreign", class("example.com/theirs"), func(s *v1.Service) { s.Finalizers = []string{serviceclaim.Finalizer} })
 	w.must(w.hub.api.Delete(t.Context(), &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: v1alpha1.AgentServiceAccount}}))
 	w.delete("goes")
 	w.stop()
-	if s, err := w.get(t.Context(), "goes"); err != nil || !service.HasSharedFinalizer(s) {
+	if s, err := w.get(t.Context(), "goes"); err != nil || !serviceclaim.HasSharedFinalizer(s) {
 		t.Fatalf("Service lost its finalizer before cleanup: %v", err)
 	}
 	left, err := service.Cleanup(t.Context(), w.tenant.api, w.filter, w.log)
@@ -39,10 +40,10 @@ func TestCleanupWithoutHub(t *testing.T) {
 	})
 	s, err := w.get(t.Context(), "stays")
 	w.must(err)
-	if len(s.Finalizers) > 0 || len(s.Status.LoadBalancer.Ingress) > 0 || len(s.Status.Conditions) > 0 || service.HasOwnerAnnotation(s) {
+	if len(s.Finalizers) > 0 || len(s.Status.LoadBalancer.Ingress) > 0 || len(s.Status.Conditions) > 0 || serviceclaim.HasOwnerAnnotation(s) {
 		t.Errorf("cleanup is incomplete: %+v, %+v", s.ObjectMeta, s.Status)
 	}
-	if s, err = w.get(t.Context(), "foreign"); errors.Join(err) != nil || !service.HasSharedFinalizer(s) {
+	if s, err = w.get(t.Context(), "foreign"); errors.Join(err) != nil || !serviceclaim.HasSharedFinalizer(s) {
 		t.Errorf("another controller's Service was touched: %v, %q", err, s.Finalizers)
 	}
 	w.patch("foreign", `{"metadata":{"finalizers":null}}`)
@@ -51,7 +52,7 @@ func TestCleanupWithoutHub(t *testing.T) {
 // Cleanup must not remove a finalizer or address that a cloud controller put on a Service.
 func TestCleanupKeepsCloudFields(t *testing.T) {
 	w := newCloudEnv(t)
-	clouds := func(s *v1.Service) { s.Finalizers = []string{service.Finalizer} }
+	clouds := func(s *v1.Service) { s.Finalizers = []string{serviceclaim.Finalizer} }
 	w.create("asks", fronted, clouds)
 	w.create("quiet", clouds)
 	for _, name := range []string{"asks", "quiet"} {
@@ -64,11 +65,11 @@ func TestCleanupKeepsCloudFields(t *testing.T) {
 	w.stop()
 	own := w.filter
 	for _, run := range []struct {
-		f    service.Filter
+		f    serviceclaim.Filter
 		left int
 	}{
 		{own, 1}, {own, 0},
-		{service.Filter{ClassPrefix: own.ClassPrefix, ExposeLoadBalancers: true}, 0},
+		{serviceclaim.Filter{ClassPrefix: own.ClassPrefix, ExposeLoadBalancers: true}, 0},
 	} {
 		if left, err := service.Cleanup(t.Context(), w.tenant.api, run.f, w.log); err != nil || left != run.left {
 			t.Errorf("%+v: %d Services, %v", run.f, left, err)
@@ -78,7 +79,7 @@ func TestCleanupKeepsCloudFields(t *testing.T) {
 		}
 	}
 	w.patch("goes", `{"metadata":{"finalizers":null}}`)
-	if left, err := service.Cleanup(t.Context(), w.tenant.api, service.Filter{ClassPrefix: own.ClassPrefix, Unclassed: true}, w.log); err != nil || left != 0 {
+	if left, err := service.Cleanup(t.Context(), w.tenant.api, serviceclaim.Filter{ClassPrefix: own.ClassPrefix, Unclassed: true}, w.log); err != nil || left != 0 {
 		t.Errorf("cleaned %d non-terminating Services (error %v), want 0", left, err)
 	}
 	for _, name := range []string{"asks", "quiet"} {
@@ -110,7 +111,7 @@ func TestAdoptedAddressOutlivesAgent(t *testing.T) {
 			release(w)
 
 			s := w.waitForService("legacy", "is released", func(s *v1.Service) error {
-				if len(s.Finalizers) > 0 || s.Annotations[v1alpha1.AnnotationAdoptedAddresses] != "" || service.HasCondition(s) {
+				if len(s.Finalizers) > 0 || s.Annotations[v1alpha1.AnnotationAdoptedAddresses] != "" || serviceclaim.HasCondition(s) {
 					return errors.New("it has the agent's fields")
 				}
 				return nil

@@ -16,8 +16,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
-	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
@@ -90,7 +90,7 @@ type testEnv struct {
 	manager                 *fakeManager
 	agentHub, agentTenant   *rest.Config
 	writing                 sync.RWMutex // See writeBarrier.
-	filter                  service.Filter
+	filter                  serviceclaim.Filter
 	nodePorts               syncertest.NodePorts
 	nodeAddressType         v1.NodeAddressType
 	ingress                 bool // takes effect when the agent next starts
@@ -124,7 +124,7 @@ func newTestEnv(t testing.TB) *testEnv {
 	if len(name) > 50 {
 		name = name[:50]
 	}
-	w := &testEnv{TB: t, clusters: sharedClusters, hubNamespace: "hub-" + name, namespace: name, filter: service.Filter{ClassPrefix: app.DefaultClassPrefix, Unclassed: true}}
+	w := &testEnv{TB: t, clusters: sharedClusters, hubNamespace: "hub-" + name, namespace: name, filter: serviceclaim.Filter{ClassPrefix: app.DefaultClassPrefix, Unclassed: true}}
 	account := metav1.ObjectMeta{Namespace: w.hubNamespace, Name: v1alpha1.AgentServiceAccount}
 	for _, o := range []client.Object{
 		&v1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: w.hubNamespace}},

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
@@ -68,7 +68,7 @@ func newEvent(instance, clusterUID string, h syncer.Event) *eventsv1.Event {
 		Action:              eventAction,
 		Reason:              h.Reason,
 		Type:                v1.EventTypeNormal,
-		Note:                service.Truncate(h.Note),
+		Note:                feedback.Truncate(h.Note),
 		Regarding:           h.About,
 	}
 	if e.Namespace == "" {

@@ -10,7 +10,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 )
@@ -23,7 +24,7 @@ func exposed(s *v1.Service) {
 func (w *testEnv) waitForAddressAnnotation(name string) string {
 	w.Helper()
 	s := w.waitForService(name, "has the published-addresses annotation", func(s *v1.Service) error {
-		if s.Annotations[v1alpha1.AnnotationPublishedAddresses] == "" || !meta.IsStatusConditionTrue(s.Status.Conditions, service.ConditionProgrammed) || !service.IsClaimed(s, service.InAnnotation) {
+		if s.Annotations[v1alpha1.AnnotationPublishedAddresses] == "" || !meta.IsStatusConditionTrue(s.Status.Conditions, feedback.ConditionProgrammed) || !serviceclaim.IsClaimed(s, serviceclaim.InAnnotation) {
 			return fmt.Errorf("annotations %v", s.Annotations)
 		}
 		return nil
@@ -47,7 +48,7 @@ func TestExposeNodePortService(t *testing.T) {
 	w.must(err)
 	l, err := w.loadBalancer(t.Context(), "web")
 	w.must(err)
-	if len(s.Status.LoadBalancer.Ingress) > 0 || service.HasSharedFinalizer(s) || l.Status.Addresses[0].Value != address || l.Spec.Ports[0].TargetPort != s.Spec.Ports[0].NodePort {
+	if len(s.Status.LoadBalancer.Ingress) > 0 || serviceclaim.HasSharedFinalizer(s) || l.Status.Addresses[0].Value != address || l.Spec.Ports[0].TargetPort != s.Spec.Ports[0].NodePort {
 		t.Errorf("status %+v, finalizers %q, LoadBalancer %+v", s.Status, s.Finalizers, l.Spec)
 	}
 	if got := count.writes(); len(got) != 4 {
@@ -81,7 +82,7 @@ func TestExposeNodePortService(t *testing.T) {
 	w.manager.set(func(m *fakeManager) { m.keepFinalizers = true })
 	w.delete("web")
 	w.waitForLBTerminating("web")
-	if s, err := w.get(t.Context(), "web"); err != nil || !slices.Contains(s.Finalizers, service.OwnFinalizer) {
+	if s, err := w.get(t.Context(), "web"); err != nil || !slices.Contains(s.Finalizers, serviceclaim.OwnFinalizer) {
 		t.Errorf("Service was released before its LoadBalancer was deleted: error %v, finalizers %q", err, s.Finalizers)
 	}
 	w.manager.set(func(m *fakeManager) { m.keepFinalizers = false })
@@ -111,7 +112,7 @@ func TestTypeChangeKeepsAddress(t *testing.T) {
 	})
 	w.patch("web", `{"spec":{"type":"LoadBalancer"}}`)
 	s := w.waitForService("web", "is published only in its status", func(s *v1.Service) error {
-		if len(s.Status.LoadBalancer.Ingress) == 0 || s.Annotations[v1alpha1.AnnotationPublishedAddresses] != "" || !service.IsClaimed(s, service.InStatus) {
+		if len(s.Status.LoadBalancer.Ingress) == 0 || s.Annotations[v1alpha1.AnnotationPublishedAddresses] != "" || !serviceclaim.IsClaimed(s, serviceclaim.InStatus) {
 			return fmt.Errorf("annotations %v", s.Annotations)
 		}
 		return nil

@@ -9,7 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 )
@@ -40,7 +41,7 @@ func TestRapidTypeChangesConverge(t *testing.T) {
 		w.patch("stays", fmt.Sprintf(`{"spec":{"type":%q}}`, types[2*(i%2)]))
 	}
 	w.waitForService("loadbalancer", "is published only in its status", func(s *v1.Service) error {
-		if s.Spec.Type != v1.ServiceTypeLoadBalancer || len(s.Status.LoadBalancer.Ingress) != 1 || s.Annotations[v1alpha1.AnnotationPublishedAddresses] != "" || !slices.Equal(s.Finalizers, []string{service.Finalizer}) {
+		if s.Spec.Type != v1.ServiceTypeLoadBalancer || len(s.Status.LoadBalancer.Ingress) != 1 || s.Annotations[v1alpha1.AnnotationPublishedAddresses] != "" || !slices.Equal(s.Finalizers, []string{serviceclaim.Finalizer}) {
 			return fmt.Errorf("type %s, annotations %v", s.Spec.Type, s.Annotations)
 		}
 		return w.checkLoadBalancer(s, s.Status.LoadBalancer.Ingress[0].IP)
@@ -48,7 +49,7 @@ func TestRapidTypeChangesConverge(t *testing.T) {
 	w.waitForReleased("clusterip")
 	for _, name := range []string{"nodeport", "stays"} {
 		s := w.waitForService(name, "is published only in its annotation", func(s *v1.Service) error {
-			if len(s.Status.LoadBalancer.Ingress) > 0 || s.Annotations[v1alpha1.AnnotationPublishedAddresses] == "" || !slices.Equal(s.Finalizers, []string{service.OwnFinalizer}) {
+			if len(s.Status.LoadBalancer.Ingress) > 0 || s.Annotations[v1alpha1.AnnotationPublishedAddresses] == "" || !slices.Equal(s.Finalizers, []string{serviceclaim.OwnFinalizer}) {
 				return fmt.Errorf("type %s, annotations %v", s.Spec.Type, s.Annotations)
 			}
 			return w.checkLoadBalancer(s, s.Annotations[v1alpha1.AnnotationPublishedAddresses])
@@ -76,7 +77,7 @@ func (w *testEnv) checkLoadBalancer(s *v1.Service, address string) error {
 	switch {
 	case err != nil:
 		return err
-	case !meta.IsStatusConditionTrue(s.Status.Conditions, service.ConditionProgrammed):
+	case !meta.IsStatusConditionTrue(s.Status.Conditions, feedback.ConditionProgrammed):
 		return fmt.Errorf("got conditions %+v", s.Status.Conditions)
 	case l.DeletionTimestamp != nil:
 		return errors.New("the LoadBalancer is terminating")

@@ -8,6 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/lb"
@@ -71,7 +72,7 @@ func TestLocalServiceIsForwardedDirectly(t *testing.T) {
 
 	w.answerProbes(metav1.ConditionUnknown)
 	w.create("web", class("fairlead.dev/auto"), local)
-	if l := w.waitForForwarding("web", clusterv1.ForwardingProbeDirect); service.PodSet(&l.Spec) != "" {
+	if l := w.waitForForwarding("web", clusterv1.ForwardingProbeDirect); podtargets.SetOf(&l.Spec) != "" {
 		t.Error("the LoadBalancer has Pod targets, want Nodes")
 	}
 	w.eventually("the probe Service", func(ctx context.Context) error {
@@ -169,14 +170,14 @@ func TestHubServiceIsDirectWithoutNodePorts(t *testing.T) {
 
 	w.create("fallback", class("fairlead.dev/auto"), local, withoutNodePorts)
 	w.waitForIPMode("fallback", v1.LoadBalancerIPModeProxy)
-	if l := w.waitForForwarding("fallback", ""); service.PodSet(&l.Spec) == "" {
+	if l := w.waitForForwarding("fallback", ""); podtargets.SetOf(&l.Spec) == "" {
 		t.Errorf("got %+v after a failed probe, want Pod targets", l.Spec)
 	}
 
 	w.answerProbes(metav1.ConditionTrue)
 	w.create("web", class("fairlead.dev/auto"), local, withoutNodePorts)
 	w.waitForIPMode("web", v1.LoadBalancerIPModeVIP)
-	if l := w.waitForForwarding("web", clusterv1.ForwardingDirect); len(l.Spec.Ports) != 1 || service.PodSet(&l.Spec) != "" {
+	if l := w.waitForForwarding("web", clusterv1.ForwardingDirect); len(l.Spec.Ports) != 1 || podtargets.SetOf(&l.Spec) != "" {
 		t.Errorf("got %+v, want one port with Node targets", l.Spec)
 	}
 }

@@ -11,7 +11,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -65,10 +66,10 @@ func (w *testEnv) waitForBackendDeleted(name string) {
 func TestExposeCloudLoadBalancer(t *testing.T) {
 	w := newCloudEnv(t)
 	w.create("quiet")
-	s := w.create("web", fronted, func(s *v1.Service) { s.Finalizers = []string{service.Finalizer} }) // the cloud controller's finalizer
+	s := w.create("web", fronted, func(s *v1.Service) { s.Finalizers = []string{serviceclaim.Finalizer} }) // the cloud controller's finalizer
 	w.waitForBackend("web")
 	if note := w.waitForService("web", "waits for the cloud", func(s *v1.Service) error {
-		if len(s.Status.Conditions) == 0 || s.Status.Conditions[0].Reason != service.ReasonNoBackend || s.Status.Conditions[0].Status != metav1.ConditionFalse {
+		if len(s.Status.Conditions) == 0 || s.Status.Conditions[0].Reason != feedback.ReasonNoBackend || s.Status.Conditions[0].Status != metav1.ConditionFalse {
 			return errors.New("unexpected condition")
 		}
 		return nil
@@ -98,7 +99,7 @@ func TestExposeCloudLoadBalancer(t *testing.T) {
 	count := w.countWrites()
 	now, err := w.get(t.Context(), "web")
 	w.must(err)
-	if in := now.Status.LoadBalancer.Ingress; len(in) != 1 || in[0].Hostname != "lb-1.example.com" || !slices.Contains(now.Finalizers, service.Finalizer) || now.UID != s.UID {
+	if in := now.Status.LoadBalancer.Ingress; len(in) != 1 || in[0].Hostname != "lb-1.example.com" || !slices.Contains(now.Finalizers, serviceclaim.Finalizer) || now.UID != s.UID {
 		t.Errorf("the cloud controller's fields were modified: %+v, %q", in, now.Finalizers)
 	}
 	// When the cloud controller removes the Service's ingress IP, the agent removes the target for
@@ -106,7 +107,7 @@ func TestExposeCloudLoadBalancer(t *testing.T) {
 	w.setCloudIngress("web", `null`)
 	w.waitForBackend("web")
 	w.waitForService("web", "reports NoBackend", func(s *v1.Service) error {
-		if s.Status.Conditions[0].Reason != service.ReasonNoBackend {
+		if s.Status.Conditions[0].Reason != feedback.ReasonNoBackend {
 			return errors.New("unexpected condition")
 		}
 		return nil
@@ -146,7 +147,7 @@ func TestExposeCloudLoadBalancer(t *testing.T) {
 func (w *testEnv) waitForCloudOnly(name string) {
 	w.Helper()
 	w.waitForService(name, "has only the cloud controller's fields", func(s *v1.Service) error {
-		if !slices.Equal(s.Finalizers, []string{service.Finalizer}) || service.HasOwnerAnnotation(s) || s.Annotations[v1alpha1.AnnotationPublishedAddresses] != "" || len(s.Status.Conditions) > 0 || len(s.Status.LoadBalancer.Ingress) != 1 {
+		if !slices.Equal(s.Finalizers, []string{serviceclaim.Finalizer}) || serviceclaim.HasOwnerAnnotation(s) || s.Annotations[v1alpha1.AnnotationPublishedAddresses] != "" || len(s.Status.Conditions) > 0 || len(s.Status.LoadBalancer.Ingress) != 1 {
 			return fmt.Errorf("annotations %v", s.Annotations)
 		}
 		return nil
@@ -157,14 +158,14 @@ func (w *testEnv) waitForCloudOnly(name string) {
 // controller's finalizer.
 func TestAgentKeepsCloudFinalizer(t *testing.T) {
 	w := newCloudEnv(t)
-	clouds := func(s *v1.Service) { s.Finalizers = []string{service.Finalizer} }
-	const byHand = `{"metadata":{"finalizers":["` + service.Finalizer + `"]}}`
+	clouds := func(s *v1.Service) { s.Finalizers = []string{serviceclaim.Finalizer} }
+	const byHand = `{"metadata":{"finalizers":["` + serviceclaim.Finalizer + `"]}}`
 	w.create("waits", fronted, clouds)
 	w.create("web", fronted, clouds)
 	w.setCloudIngress("web", `[{"ip":"10.9.0.1"}]`)
 	w.waitForAddressAnnotation("web")
 	w.waitForService("waits", "is claimed by the agent", func(s *v1.Service) error {
-		if !service.HasCondition(s) || !service.IsClaimed(s, service.InAnnotation) {
+		if !serviceclaim.HasCondition(s) || !serviceclaim.IsClaimed(s, serviceclaim.InAnnotation) {
 			return errors.New("not claimed yet")
 		}
 		return nil
@@ -172,7 +173,7 @@ func TestAgentKeepsCloudFinalizer(t *testing.T) {
 	for _, name := range []string{"waits", "web"} {
 		w.patch(name, byHand)
 		w.waitForService(name, "has both finalizers", func(s *v1.Service) error {
-			if !slices.Contains(s.Finalizers, service.OwnFinalizer) || !slices.Contains(s.Finalizers, service.Finalizer) {
+			if !slices.Contains(s.Finalizers, serviceclaim.OwnFinalizer) || !slices.Contains(s.Finalizers, serviceclaim.Finalizer) {
 				return fmt.Errorf("got finalizers %q", s.Finalizers)
 			}
 			return nil
@@ -208,9 +209,9 @@ func TestNameConflictKeepsCloudFields(t *testing.T) {
 	w := newCloudEnv(t)
 	theirs := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: w.lbKey("web").Name}}
 	w.must(w.hub.api.Create(t.Context(), theirs))
-	w.create("web", fronted, func(s *v1.Service) { s.Finalizers = []string{service.Finalizer} }) // the cloud controller's finalizer
+	w.create("web", fronted, func(s *v1.Service) { s.Finalizers = []string{serviceclaim.Finalizer} }) // the cloud controller's finalizer
 	w.setCloudIngress("web", `[{"ip":"10.9.0.1"}]`)
-	w.waitForReason("web", service.ReasonNameConflict)
+	w.waitForReason("web", feedback.ReasonNameConflict)
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/expose-loadbalancer":null}}}`)
 	w.waitForService("web", "has no conditions", func(s *v1.Service) error {
 		if len(s.Status.Conditions) > 0 {
@@ -234,7 +235,7 @@ func TestMissingBackendIsRetained(t *testing.T) {
 	w.stop()
 	w.setCloudIngress("web", `null`)
 	w.start()
-	if note := w.waitForReason("web", service.ReasonBackendMissing); !strings.Contains(note, "10.9.0.1") {
+	if note := w.waitForReason("web", feedback.ReasonBackendMissing); !strings.Contains(note, "10.9.0.1") {
 		t.Errorf("unexpected event note %q", note)
 	}
 	g := w.waitForBackend("web", "10.9.0.1")
@@ -253,7 +254,7 @@ func TestMissingBackendIsRetained(t *testing.T) {
 	w.stop()
 	w.setCloudIngress("web", `null`)
 	w.start()
-	w.waitForReason("web", service.ReasonBackendMissing)
+	w.waitForReason("web", feedback.ReasonBackendMissing)
 	w.setRetainUntil(&v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: g.Namespace, Name: g.Name}}, time.Now())
 	w.waitForBackend("web")
 }
@@ -265,7 +266,7 @@ func TestBackendAvoidsConflictsAndLoops(t *testing.T) {
 	theirs := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: w.lbKey("web").Name}}
 	w.must(w.hub.api.Create(t.Context(), theirs))
 	w.create("web", fronted)
-	if note := w.waitForReason("web", service.ReasonNameConflict); !strings.Contains(note, theirs.Name) {
+	if note := w.waitForReason("web", feedback.ReasonNameConflict); !strings.Contains(note, theirs.Name) {
 		t.Errorf("unexpected event note %q", note)
 	}
 	w.must(w.hub.api.Delete(t.Context(), theirs))

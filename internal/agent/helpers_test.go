@@ -10,7 +10,8 @@ import (
 	"sync"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	v1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
@@ -59,7 +60,7 @@ func (w *testEnv) get(ctx context.Context, name string) (*v1.Service, error) {
 }
 
 func (w *testEnv) lbKey(name string) types.NamespacedName {
-	return types.NamespacedName{Namespace: w.hubNamespace, Name: service.Name(types.NamespacedName{Namespace: w.namespace, Name: name})}
+	return types.NamespacedName{Namespace: w.hubNamespace, Name: hubname.For(types.NamespacedName{Namespace: w.namespace, Name: name})}
 }
 
 func (w *testEnv) loadBalancer(ctx context.Context, name string) (*clusterv1.LoadBalancer, error) {
@@ -175,7 +176,7 @@ func (w *testEnv) waitForReason(name, reason string) string {
 func (w *testEnv) waitForCondition(name, reason string) *v1.Service {
 	w.Helper()
 	return w.waitForService(name, "has reason "+reason, func(s *v1.Service) error {
-		c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed)
+		c := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed)
 		if c == nil || c.Reason != reason {
 			return errors.New("unexpected condition")
 		}

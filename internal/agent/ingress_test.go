@@ -12,8 +12,10 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -72,7 +74,7 @@ func (w *testEnv) createIngress(name, backend string) (*networkingv1.Ingress, *v
 	ing := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Namespace: w.namespace, Name: name}, Spec: networkingv1.IngressSpec{IngressClassName: ptr.To("fairlead"),
 		Rules: []networkingv1.IngressRule{rule}, TLS: []networkingv1.IngressTLS{{Hosts: []string{rule.Host}, SecretName: "tls"}}}}
 	w.must(w.tenant.api.Create(w.Context(), ing))
-	return ing, &v1alpha1.Route{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: ingress.RouteName(client.ObjectKeyFromObject(ing))}}
+	return ing, &v1alpha1.Route{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: hubname.IngressRoute(client.ObjectKeyFromObject(ing))}}
 }
 
 func (w *testEnv) waitForIngressEvent(name, reason, note string) {
@@ -117,7 +119,7 @@ func TestUnusableBackendAffectsOnlyItsIngress(t *testing.T) {
 
 	for _, c := range []struct{ backend, reason, note string }{
 		{"late", routing.ReasonCompanionFailed, "range is full"},
-		{"external", ingress.ReasonInvalidBackend, "Service other/absent does not exist"},
+		{"external", feedback.ReasonInvalidBackend, "Service other/absent does not exist"},
 	} {
 		ing, route := w.createIngress(c.backend, c.backend)
 		w.waitForIngressEvent(ing.Name, c.reason, c.note)
@@ -189,7 +191,7 @@ func TestIngressLifecycle(t *testing.T) {
 	})
 	program(route)
 	w.waitFor(w.tenant, shop, "the address", func() bool { return len(shop.Status.LoadBalancer.Ingress) == 1 })
-	for _, reason := range []string{ingress.ReasonInvalidBackend, ingress.ReasonInvalidCertificate, clusterv1.ReasonProgrammed} {
+	for _, reason := range []string{feedback.ReasonInvalidBackend, feedback.ReasonInvalidCertificate, clusterv1.ReasonProgrammed} {
 		w.waitForIngressEvent("shop", reason, "")
 	}
 
@@ -219,7 +221,7 @@ func TestIngressLifecycle(t *testing.T) {
 	})
 
 	t.Log("A certificate is copied, rotated in place, and kept when its Secret is deleted.")
-	secret, certificate := &v1.Secret{ObjectMeta: local("tls"), Type: v1.SecretTypeTLS}, &v1alpha1.RouteCertificate{ObjectMeta: inHub(ingress.CertificateName(key("tls")))}
+	secret, certificate := &v1.Secret{ObjectMeta: local("tls"), Type: v1.SecretTypeTLS}, &v1alpha1.RouteCertificate{ObjectMeta: inHub(hubname.IngressCertificate(key("tls")))}
 	for _, write := range []func() error{func() error { return w.tenant.api.Create(ctx, secret) }, func() error { return w.tenant.api.Update(ctx, secret) }} {
 		chain, private, err := cert.GenerateSelfSignedCertKey("shop.example.com", nil, nil)
 		w.must(err)

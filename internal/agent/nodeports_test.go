@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 
@@ -12,7 +12,7 @@ func TestServiceIsProgrammedOnceNodePortIsOpen(t *testing.T) {
 	w := newTestEnv(t)
 	w.nodePorts.Closed.Store(true)
 	w.create("web")
-	if s := w.waitForPublished("web"); meta.IsStatusConditionTrue(s.Status.Conditions, service.ConditionProgrammed) {
+	if s := w.waitForPublished("web"); meta.IsStatusConditionTrue(s.Status.Conditions, feedback.ConditionProgrammed) {
 		t.Errorf("got the conditions %+v while the node port is closed", s.Status.Conditions)
 	}
 

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -40,7 +41,7 @@ func newServiceReconciler(t *testing.T, log *slog.Logger, apply func(context.Con
 			return err
 		},
 	})
-	s := service.NewSource(newSyncerEnv(tenant, hub), service.Filter{Unclassed: true}).Controllers()[0].Reconciler
+	s := service.NewSource(newSyncerEnv(tenant, hub), serviceclaim.Filter{Unclassed: true}).Controllers()[0].Reconciler
 	return newRetryingReconciler(s, "service", log), patches
 }
 

@@ -12,7 +12,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -45,7 +45,7 @@ func TestSyncAfterHubOutage(t *testing.T) {
 	w.patch("turns", `{"spec":{"type":"ClusterIP"}}`)
 	// Writes to the tenant cluster continue during the outage.
 	w.waitForService("comes", "has its finalizer", func(s *v1.Service) error {
-		if !service.IsClaimed(s, service.InStatus) {
+		if !serviceclaim.IsClaimed(s, serviceclaim.InStatus) {
 			return errors.New("not yet")
 		}
 		return nil

@@ -9,7 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	v1 "k8s.io/api/core/v1"
@@ -130,7 +130,7 @@ func TestResyncAfterHubRestore(t *testing.T) {
 		}
 		return nil
 	})
-	if !service.IsClaimed(s, service.InStatus) {
+	if !serviceclaim.IsClaimed(s, serviceclaim.InStatus) {
 		t.Error("the Service lost its finalizer")
 	}
 }

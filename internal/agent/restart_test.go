@@ -15,7 +15,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/client-go/rest"
@@ -205,7 +207,7 @@ func TestRestartBetweenAnyTwoWrites(t *testing.T) {
 	list := &clusterv1.LoadBalancerList{}
 	w.must(w.hub.api.List(t.Context(), list, client.InNamespace(w.hubNamespace)))
 	for _, l := range list.Items {
-		key, ok := service.Origin(&l)
+		key, ok := hubname.ServiceOf(&l)
 		if !ok || all[key.Name] == "type" || all[key.Name] == "delete" {
 			t.Errorf("leaked LoadBalancer %s of Service %s", l.Name, key)
 		}
@@ -236,14 +238,14 @@ func checkServed(ctx context.Context, w *testEnv, name string) error {
 		return err
 	}
 	in := s.Status.LoadBalancer.Ingress
-	switch condition := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); {
-	case l.DeletionTimestamp != nil || !service.CreatedFrom(l, s) || l.Annotations[v1alpha1.AnnotationClass] != s.Annotations[v1alpha1.AnnotationClass]:
+	switch condition := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed); {
+	case l.DeletionTimestamp != nil || !serviceclaim.CreatedFrom(l, s) || l.Annotations[v1alpha1.AnnotationClass] != s.Annotations[v1alpha1.AnnotationClass]:
 		return errors.New("the LoadBalancer is stale")
 	case l.Spec.Ports[0].Port != s.Spec.Ports[0].Port || l.Spec.Ports[0].TargetPort != s.Spec.Ports[0].NodePort:
 		return fmt.Errorf("the LoadBalancer has the ports %+v", l.Spec.Ports)
 	case len(in) != 1 || len(l.Status.Addresses) != 1 || in[0].IP != l.Status.Addresses[0].Value || in[0].Ports[0].Port != s.Spec.Ports[0].Port:
 		return fmt.Errorf("the Service shows %+v, the LoadBalancer has %+v", in, l.Status.Addresses)
-	case !service.IsClaimed(s, service.InStatus) || len(s.Finalizers) != 1:
+	case !serviceclaim.IsClaimed(s, serviceclaim.InStatus) || len(s.Finalizers) != 1:
 		return fmt.Errorf("the Service has the finalizers %q", s.Finalizers)
 	case condition == nil || condition.Reason != clusterv1.ReasonProgrammed:
 		return fmt.Errorf("got condition %+v", condition)
@@ -284,5 +286,5 @@ func checkDeleted(ctx context.Context, w *testEnv, name string) error {
 
 // hasAgentFields reports whether s still has any field that the agent writes.
 func hasAgentFields(s *v1.Service) bool {
-	return len(s.Finalizers) > 0 || len(s.Status.LoadBalancer.Ingress) > 0 || len(s.Status.Conditions) > 0 || service.HasOwnerAnnotation(s) || s.Annotations[v1alpha1.AnnotationPublishedAddresses] != ""
+	return len(s.Finalizers) > 0 || len(s.Status.LoadBalancer.Ingress) > 0 || len(s.Status.Conditions) > 0 || serviceclaim.HasOwnerAnnotation(s) || s.Annotations[v1alpha1.AnnotationPublishedAddresses] != ""
 }

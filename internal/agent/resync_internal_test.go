@@ -11,7 +11,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -38,7 +40,7 @@ func newFakeClients(t *testing.T, fails int) (tenant, hub client.WithWatch) {
 	s.Spec = v1.ServiceSpec{Type: v1.ServiceTypeLoadBalancer, Ports: []v1.ServicePort{{Port: 80, NodePort: 31080}}}
 	tenant = fake.NewClientBuilder().WithScheme(scheme).WithObjects(s).Build()
 	noPods := func(client.Object) []string { return nil }
-	hub = fake.NewClientBuilder().WithScheme(scheme).WithIndex(&v1alpha1.TargetGroup{}, service.OwnerIndex, noPods).WithInterceptorFuncs(interceptor.Funcs{
+	hub = fake.NewClientBuilder().WithScheme(scheme).WithIndex(&v1alpha1.TargetGroup{}, podtargets.OwnerIndex, noPods).WithInterceptorFuncs(interceptor.Funcs{
 		Apply: func(ctx context.Context, c client.WithWatch, o runtime.ApplyConfiguration, _ ...client.ApplyOption) error {
 			fails--
 			switch {
@@ -71,7 +73,7 @@ func newFakeClients(t *testing.T, fails int) (tenant, hub client.WithWatch) {
 func newTestResyncer(t *testing.T, tenant, hub client.Client) *resyncer {
 	t.Helper()
 	env := newSyncerEnv(tenant, hub)
-	sources, err := newSources(nil, Options{Filter: service.Filter{Unclassed: true}}, env)
+	sources, err := newSources(nil, Options{Filter: serviceclaim.Filter{Unclassed: true}}, env)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +99,7 @@ func TestEpochRecordedAfterResync(t *testing.T) {
 		e.onSynced = func() {
 			noted++
 			for _, o := range []client.Object{
-				&clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: service.Name(key)}},
+				&clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: hubname.For(key)}},
 				&v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: v1alpha1.TargetsNodes + "-0"}},
 			} {
 				if err := hub.Get(t.Context(), client.ObjectKeyFromObject(o), o); err != nil {

@@ -10,7 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -64,7 +64,7 @@ func TestMissingServiceIsRetained(t *testing.T) {
 	w.start()
 	back := w.waitForRetained("back")
 	lost := w.waitForRetained("lost")
-	if note := w.waitForClusterEvent(service.ReasonServicesMissing); !strings.Contains(note, "without an observed deletion") {
+	if note := w.waitForClusterEvent(feedback.ReasonServicesMissing); !strings.Contains(note, "without an observed deletion") {
 		t.Errorf("unexpected event note %q", note)
 	}
 	w.create("back")

@@ -9,7 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 )
@@ -33,7 +34,7 @@ func TestServiceIsPublishedInFourWrites(t *testing.T) {
 	if note := w.waitForReason("web", clusterv1.ReasonProgrammed); !strings.Contains(note, s.Status.LoadBalancer.Ingress[0].IP) {
 		t.Errorf("unexpected event note %q", note)
 	}
-	if !slices.Contains(s.Finalizers, service.Finalizer) || s.Annotations[v1alpha1.AnnotationLoadBalancer] != w.lbKey("web").Name {
+	if !slices.Contains(s.Finalizers, serviceclaim.Finalizer) || s.Annotations[v1alpha1.AnnotationLoadBalancer] != w.lbKey("web").Name {
 		t.Errorf("finalizers %q, annotations %v", s.Finalizers, s.Annotations)
 	}
 	in := s.Status.LoadBalancer.Ingress[0]
@@ -54,7 +55,7 @@ func TestServiceIsPublishedInFourWrites(t *testing.T) {
 func TestUnmanagedServicesAreIgnored(t *testing.T) {
 	w := newTestEnv(t)
 	count := w.countWrites()
-	foreign := w.create("foreign", class("example.com/theirs"), func(s *v1.Service) { s.Finalizers = []string{service.Finalizer} })
+	foreign := w.create("foreign", class("example.com/theirs"), func(s *v1.Service) { s.Finalizers = []string{serviceclaim.Finalizer} })
 	foreign.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.1", IPMode: ptr.To(v1.LoadBalancerIPModeVIP)}}
 	w.must(w.tenant.api.Status().Update(t.Context(), foreign))
 	w.create("internal", func(s *v1.Service) { s.Spec.Type = v1.ServiceTypeClusterIP })
@@ -93,7 +94,7 @@ func TestServiceDeletionWaitsForLoadBalancer(t *testing.T) {
 	w.manager.set(func(m *fakeManager) { m.keepFinalizers = true })
 	w.delete("web")
 	w.waitForLBTerminating("web")
-	if s, err := w.get(t.Context(), "web"); err != nil || !slices.Contains(s.Finalizers, service.Finalizer) {
+	if s, err := w.get(t.Context(), "web"); err != nil || !slices.Contains(s.Finalizers, serviceclaim.Finalizer) {
 		t.Errorf("Service was released before its LoadBalancer was deleted: error %v, finalizers %q", err, s.Finalizers)
 	}
 	w.manager.set(func(m *fakeManager) { m.keepFinalizers = false })
@@ -197,7 +198,7 @@ func TestNameConflictKeepsHubObject(t *testing.T) {
 	theirs.Namespace, theirs.Name = w.lbKey("web").Namespace, w.lbKey("web").Name
 	w.must(w.hub.api.Create(t.Context(), theirs))
 	w.create("web")
-	w.waitForReason("web", service.ReasonNameConflict)
+	w.waitForReason("web", feedback.ReasonNameConflict)
 	w.delete("web")
 	w.eventually("the Service to be deleted", func(ctx context.Context) error {
 		_, err := w.get(ctx, "web")

@@ -8,6 +8,7 @@ import (
 	"math"
 	"time"
 
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
@@ -45,7 +46,7 @@ type Options struct {
 	TenantName string
 	// Instance identifies this process in the Lease and in events.
 	Instance string
-	Filter   service.Filter
+	Filter   serviceclaim.Filter
 	Scheme   *runtime.Scheme
 	Logger   *slog.Logger
 	// NodeAddressType is the preferred type of Node address. It defaults to InternalIP.

@@ -7,6 +7,10 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
@@ -33,7 +37,7 @@ func TestStuckServiceIsReported(t *testing.T) {
 				tenant, hub := newFakeClients(t, -1)
 				must(discoveryv1.AddToScheme(tenant.Scheme()), tenant.Get(ctx, key, s))
 				tenant = fake.NewClientBuilder().WithScheme(tenant.Scheme()).WithObjects(s).
-					WithIndex(&discoveryv1.EndpointSlice{}, service.OwnerIndex, func(client.Object) []string { return []string{key.String()} }).Build()
+					WithIndex(&discoveryv1.EndpointSlice{}, podtargets.OwnerIndex, func(client.Object) []string { return []string{key.String()} }).Build()
 				env, warnings := newSyncerEnv(tenant, hub), 0
 				env.Emit = func(e syncer.Event) {
 					if e.Warning {
@@ -42,7 +46,7 @@ func TestStuckServiceIsReported(t *testing.T) {
 				}
 				// run starts an agent that reconciles the Service until it requests no further reconcile.
 				run := func(limit int) {
-					r := service.NewSource(env, service.Filter{Unclassed: true}).Controllers()[0].Reconciler
+					r := service.NewSource(env, serviceclaim.Filter{Unclassed: true}).Controllers()[0].Reconciler
 					for range limit {
 						res, err := r.Reconcile(ctx, reconcile.Request{NamespacedName: key})
 						if must(err); res.RequeueAfter == 0 {
@@ -50,13 +54,13 @@ func TestStuckServiceIsReported(t *testing.T) {
 						}
 						time.Sleep(res.RequeueAfter) // fake clock
 					}
-					must(tenant.Get(ctx, key, s), hub.Get(ctx, env.HubKey(service.Name(key)), l))
+					must(tenant.Get(ctx, key, s), hub.Get(ctx, env.HubKey(hubname.For(key)), l))
 				}
 				run(1)
 				l.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: "192.0.2.1"}}
 				l.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionProgrammed, Status: metav1.ConditionTrue, ObservedGeneration: l.Generation}}
 				must(hub.Update(ctx, l))
-				if run(1); !meta.IsStatusConditionTrue(s.Status.Conditions, service.ConditionProgrammed) {
+				if run(1); !meta.IsStatusConditionTrue(s.Status.Conditions, feedback.ConditionProgrammed) {
 					t.Fatalf("got conditions %v, want a programmed Service", s.Status.Conditions)
 				}
 				switch name {

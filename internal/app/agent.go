@@ -10,6 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
@@ -49,7 +50,7 @@ type AgentOptions struct {
 	HubNamespace string
 	// Tenant is the name of the Tenant object in the hub. It defaults to HubNamespace.
 	Tenant string
-	Filter service.Filter
+	Filter serviceclaim.Filter
 	// NodeAddressType is the preferred type of Node address. It defaults to InternalIP.
 	NodeAddressType v1.NodeAddressType
 	// Management is for a Cluster API management cluster that is not the hub. The agent then also

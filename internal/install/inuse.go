@@ -7,7 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -78,7 +78,7 @@ func remedyFor(o client.Object) remedy {
 
 func remedyForService(s *corev1.Service) remedy {
 	switch {
-	case s.Spec.Type != corev1.ServiceTypeLoadBalancer, !slices.Contains(s.Finalizers, service.OwnFinalizer):
+	case s.Spec.Type != corev1.ServiceTypeLoadBalancer, !slices.Contains(s.Finalizers, serviceclaim.OwnFinalizer):
 		return deleteObject
 	case s.Labels[v1alpha1.LabelTakeOver] == "true":
 		return giveBack

@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // ownClassOnlyFlag makes the agent ignore Services without a class.
@@ -45,14 +46,14 @@ func (h *Hub) chooseDefaultController(ctx context.Context, cluster *Cluster, ins
 
 // hasStatusFromAgent reports whether an agent manages the addresses in the status of s.
 func hasStatusFromAgent(s corev1.Service) bool {
-	return service.HasOwnerAnnotation(&s) && !slices.Contains(s.Finalizers, service.OwnFinalizer)
+	return serviceclaim.HasOwnerAnnotation(&s) && !slices.Contains(s.Finalizers, serviceclaim.OwnFinalizer)
 }
 
 // findOtherLoadBalancer describes a sign that another controller serves Services without a class, or returns "".
 // unclassed lists those that have an address.
 func (c *Cluster) findOtherLoadBalancer(unclassed []corev1.Service) (string, error) {
 	if len(unclassed) > 0 {
-		return fmt.Sprintf("Service %s already has an address", service.Key(&unclassed[0])), nil
+		return fmt.Sprintf("Service %s already has an address", client.ObjectKeyFromObject(&unclassed[0])), nil
 	}
 
 	_, err := c.RESTMapper().RESTMapping(schema.GroupKind{Group: "metallb.io", Kind: "IPAddressPool"}, "v1beta1")

@@ -6,6 +6,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -45,7 +48,7 @@ func TestJoinLeavesServicesToOtherLoadBalancer(t *testing.T) {
 }
 
 func TestNewAgentKeepsServicesOfPreviousAgent(t *testing.T) {
-	for finalizer, want := range map[string]bool{service.Finalizer: true, service.OwnFinalizer: false} {
+	for finalizer, want := range map[string]bool{serviceclaim.Finalizer: true, serviceclaim.OwnFinalizer: false} {
 		withFixture(t, func(f *fixture) {
 			served := legacyService()
 			served.ObjectMeta = annotated("shop", "web", v1alpha1.AnnotationLoadBalancer, "web")
@@ -70,14 +73,14 @@ func TestLeaveReleasesServiceThatWasNeverServed(t *testing.T) {
 		f.hubAPI.add(l)
 		s := legacyService()
 		s.Annotations = map[string]string{v1alpha1.AnnotationLoadBalancer: l.Name}
-		s.Finalizers = []string{service.Finalizer}
-		s.Status.Conditions = refusal(service.ConditionProgrammed)
+		s.Finalizers = []string{serviceclaim.Finalizer}
+		s.Status.Conditions = refusal(feedback.ConditionProgrammed)
 		f.clusterAPI.add(s)
 
 		f.must(f.hub.Leave(f.ctx, "prod", f.cluster, withoutForce))
 
 		f.clusterAPI.load(s)
-		if len(s.Finalizers) > 0 || service.HasCondition(s) || len(s.Status.LoadBalancer.Ingress) != 1 {
+		if len(s.Finalizers) > 0 || serviceclaim.HasCondition(s) || len(s.Status.LoadBalancer.Ingress) != 1 {
 			f.Errorf("got finalizers %q and status %+v, want only the address", s.Finalizers, s.Status)
 		}
 	})
@@ -98,9 +101,9 @@ func TestRefusalKeepsServicesOfOtherLoadBalancer(t *testing.T) {
 	takeOver := map[string]string{v1alpha1.LabelTakeOver: "true"}
 
 	for want, prepare := range map[string]func(*fixture){
-		removeLabel:                        func(f *fixture) { addService(f, service.OwnFinalizer, takeOver) },
-		setAnnotation:                      func(f *fixture) { addService(f, service.OwnFinalizer, nil) },
-		"first delete Service shop/legacy": func(f *fixture) { addService(f, service.Finalizer, takeOver) },
+		removeLabel:                        func(f *fixture) { addService(f, serviceclaim.OwnFinalizer, takeOver) },
+		setAnnotation:                      func(f *fixture) { addService(f, serviceclaim.OwnFinalizer, nil) },
+		"first delete Service shop/legacy": func(f *fixture) { addService(f, serviceclaim.Finalizer, takeOver) },
 		removeLabel + " in tenant prod; then delete Route prod/manual": func(f *fixture) {
 			l := loadBalancerFor("prod", "Service/shop/legacy")
 			l.Annotations[v1alpha1.AnnotationTakenOver] = "true"
@@ -108,7 +111,7 @@ func TestRefusalKeepsServicesOfOtherLoadBalancer(t *testing.T) {
 		},
 		setAnnotation + " in tenant prod": func(f *fixture) {
 			l := loadBalancerFor("prod", "Service/shop/legacy")
-			l.Name = service.Name(service.Key(legacyService()))
+			l.Name = hubname.For(service.Key(legacyService()))
 			l.Spec = service.BuildFronting(legacyService(), "", nil).Spec
 			f.hubAPI.add(l)
 		},

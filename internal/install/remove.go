@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
@@ -199,7 +200,7 @@ func (h *Hub) StopAgent(ctx context.Context, cluster *Cluster) error {
 	}
 
 	log := slog.New(slog.DiscardHandler)
-	if _, err := service.Cleanup(ctx, cluster, service.Filter{}, log); err != nil {
+	if _, err := service.Cleanup(ctx, cluster, serviceclaim.Filter{}, log); err != nil {
 		return err
 	}
 	if err := directprobe.Remove(ctx, cluster); err != nil {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 

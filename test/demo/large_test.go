@@ -10,6 +10,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/kubetest"
@@ -44,7 +45,7 @@ func runLargestService(t *testing.T, dataplane string) {
 	s.Spec.LoadBalancerSourceRanges = append(unicast, others[len(unicast):]...)
 	kubetest.Must(t, tenant.API.Create(t.Context(), s))
 	kubetest.WaitSlow(t, tenant.API, s, timeout, "is programmed", func(s *v1.Service) error {
-		return kubetest.CheckCondition(s.Status.Conditions, service.ConditionProgrammed, metav1.ConditionTrue, clusterv1.ReasonProgrammed)
+		return kubetest.CheckCondition(s.Status.Conditions, feedback.ConditionProgrammed, metav1.ConditionTrue, clusterv1.ReasonProgrammed)
 	})
 	address, err := tenant.ServiceAddress(t.Context(), s.Name)
 	kubetest.Must(t, err)

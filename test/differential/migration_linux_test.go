@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
@@ -77,7 +77,7 @@ func TestMigrationFromMetalLB(t *testing.T) {
 		t.Helper()
 		for _, s := range all {
 			kubetest.WaitSlow(t, tenant.API, s, waitTimeout, "is programmed", func(s *corev1.Service) error {
-				return kubetest.CheckCondition(s.Status.Conditions, service.ConditionProgrammed, metav1.ConditionTrue, clusterv1.ReasonProgrammed)
+				return kubetest.CheckCondition(s.Status.Conditions, feedback.ConditionProgrammed, metav1.ConditionTrue, clusterv1.ReasonProgrammed)
 			})
 			for _, route := range f.Routes(addresses[s.Name], uint16(s.Spec.Ports[0].Port)) {
 				poll.Eventually(t, waitTimeout, "a response from "+s.Name, func(ctx context.Context) error {

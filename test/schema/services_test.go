@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -52,7 +53,7 @@ func testGeneratedServices(t *testing.T, h *hub) {
 	namespace, r := h.namespace(t), rand.New(rand.NewPCG(1, 2))
 	check := func(s *corev1.Service, w service.Desired) {
 		t.Helper()
-		l := w.LoadBalancer(service.Name(service.Key(s)), nil, "edge")
+		l := w.LoadBalancer(hubname.For(service.Key(s)), nil, "edge")
 		l.Namespace = namespace
 		if err := h.API.Create(t.Context(), l.DeepCopy(), client.DryRunAll); err != nil {
 			t.Errorf("annotations %.40q: %.300v", s.Annotations, err)

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	appsv1 "k8s.io/api/apps/v1"
@@ -119,7 +119,7 @@ func (c *connectivityCheck) run(ctx context.Context, pod *corev1.Pod) {
 
 	if err := c.wait(ctx, "the Service to get an address", func() error { return c.serviceProblem(ctx, svc) }); err != nil {
 		fix := "Check the agent's logs. If the agent serves only Services with spec.loadBalancerClass, set --class."
-		if x := meta.FindStatusCondition(svc.Status.Conditions, service.ConditionProgrammed); x != nil {
+		if x := meta.FindStatusCondition(svc.Status.Conditions, feedback.ConditionProgrammed); x != nil {
 			fix = cmp.Or(output.Fix(x.Reason), "Run fairlead status to list the problems in the hub.")
 		}
 		fail("Service", err, fix)
@@ -258,9 +258,9 @@ func (c *connectivityCheck) serviceProblem(ctx context.Context, s *corev1.Servic
 	if err := c.client.Get(ctx, client.ObjectKeyFromObject(s), s); err != nil {
 		return err
 	}
-	switch x := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); {
+	switch x := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed); {
 	case x == nil:
-		return errors.New("no agent has set the condition " + service.ConditionProgrammed)
+		return errors.New("no agent has set the condition " + feedback.ConditionProgrammed)
 	case len(s.Status.LoadBalancer.Ingress) == 0:
 		return fmt.Errorf("no address: %s: %s", x.Reason, x.Message)
 	case x.Status != metav1.ConditionTrue:

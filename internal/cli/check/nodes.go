@@ -8,7 +8,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/diag"
@@ -117,7 +117,7 @@ func explainCommand(f *Facts, namespace, target string) string {
 		return "kubectl describe targetgroup " + g.Name + " -n " + namespace
 	}
 	// A tenant writes the origin, and an administrator pastes this command into a shell.
-	if origin, ok := service.Origin(users[0]); ok && isLabel(origin.Namespace) && isLabel(origin.Name) {
+	if origin, ok := hubname.ServiceOf(users[0]); ok && isLabel(origin.Namespace) && isLabel(origin.Name) {
 		return fmt.Sprintf("fairlead explain service %s -n %s --hub-namespace %s", origin.Name, origin.Namespace, namespace)
 	}
 	return "fairlead explain loadbalancer " + users[0].Name + " -n " + namespace

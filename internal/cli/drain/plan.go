@@ -8,7 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/diag"
@@ -57,7 +57,7 @@ func Plan(o *inspect.Objects, t Targets) (Result, error) {
 // drainLine counts the targets of l that receive new connections before and after the drain.
 func drainLine(o *inspect.Objects, l *clusterv1.LoadBalancer, draining map[inspect.TargetID]bool) LoadBalancerLine {
 	line := LoadBalancerLine{Namespace: l.Namespace, Name: l.Name}
-	if origin, ok := service.Origin(l); ok {
+	if origin, ok := hubname.ServiceOf(l); ok {
 		line.Origin = origin.String()
 	}
 	passes, unknownReason := healthPredicate(o, l)

@@ -9,7 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/node"
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	rules "fairlead.dev/fairlead/internal/lifecycle"
 	corev1 "k8s.io/api/core/v1"
@@ -38,7 +38,7 @@ func ApplyToNode(ctx context.Context, t *inspect.Tenant, name string, undo bool)
 	if err := patchDisabled(ctx, t.Client, n, undo, ""); err != nil {
 		return "", fmt.Errorf("annotating Node %s of the tenant cluster: %w", name, err)
 	}
-	if target, _ := node.Target(n); undo && target.State == v1alpha1.TargetDraining {
+	if target, _ := nodetargets.Target(n); undo && target.State == v1alpha1.TargetDraining {
 		return "the Node keeps draining because it has the cluster autoscaler's taint", nil
 	}
 	return "", nil

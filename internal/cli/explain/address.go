@@ -11,7 +11,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/diag"
@@ -122,7 +122,7 @@ func ownerStage(o *inspect.Objects, a netip.Addr) output.Stage {
 	r.Fix = "List your LoadBalancers with: kubectl get lb"
 	for _, l := range o.LoadBalancers {
 		name := "LoadBalancer " + l.Namespace + "/" + l.Name
-		if origin, ok := service.Origin(l); ok {
+		if origin, ok := hubname.ServiceOf(l); ok {
 			name += ", created for Service " + origin.String() + ","
 		}
 		if slices.ContainsFunc(l.Status.Addresses, func(x clusterv1.LoadBalancerAddress) bool { return sameAddress(x.Value, a) }) {
@@ -244,7 +244,7 @@ func holdersStage(o *inspect.Objects, entry *v1alpha1.Address) output.Stage {
 		}
 		x := programmedStage(o, o.LoadBalancers[i])
 		name := h.Namespace + "/" + h.Name
-		if origin, ok := service.Origin(o.LoadBalancers[i]); ok {
+		if origin, ok := hubname.ServiceOf(o.LoadBalancers[i]); ok {
 			name += " (Service " + origin.String() + ")"
 		}
 		text := x.Message

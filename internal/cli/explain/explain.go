@@ -11,7 +11,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/ipam"
@@ -20,6 +22,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // Service diagnoses a Service in a tenant cluster. namespace is the Tenant's namespace in
@@ -65,7 +68,7 @@ func LoadBalancer(o *inspect.Objects, key types.NamespacedName, hub *RemoteHub) 
 		e.Stages = append(e.Stages, output.Stage{Name: "accepted", State: output.Broken, Message: "there is no LoadBalancer " + key.String(), Fix: "List LoadBalancers with: kubectl get lb -A"})
 	} else {
 		l := o.LoadBalancers[i]
-		if origin, ok := service.Origin(l); ok { // The events for this LoadBalancer are recorded on its Service, so it does not matter whether the hub's events are readable.
+		if origin, ok := hubname.ServiceOf(l); ok { // The events for this LoadBalancer are recorded on its Service, so it does not matter whether the hub's events are readable.
 			e.Subject += ", created for Service " + origin.String()
 		} else if slices.Contains(o.EventsForbidden, inspect.KindLoadBalancer) {
 			e.EventsForbidden = append(e.EventsForbidden, inspect.KindLoadBalancer+" "+key.String())
@@ -83,7 +86,7 @@ func LoadBalancer(o *inspect.Objects, key types.NamespacedName, hub *RemoteHub) 
 
 func findLoadBalancerFor(o *inspect.Objects, namespace string, key types.NamespacedName) *clusterv1.LoadBalancer {
 	for _, l := range o.LoadBalancers {
-		if origin, ok := service.Origin(l); ok && l.Namespace == namespace && origin == key {
+		if origin, ok := hubname.ServiceOf(l); ok && l.Namespace == namespace && origin == key {
 			return l
 		}
 	}
@@ -100,7 +103,7 @@ func skippedStages(names ...string) []output.Stage {
 
 func findService(o *inspect.Objects, key types.NamespacedName) *corev1.Service {
 	for _, s := range o.Services {
-		if service.Key(s) == key {
+		if client.ObjectKeyFromObject(s) == key {
 			return s
 		}
 	}
@@ -118,7 +121,7 @@ func serviceStage(o *inspect.Objects, key types.NamespacedName) output.Stage {
 	case s.DeletionTimestamp != nil:
 		r.Reason, r.Message, r.Since = clusterv1.ReasonDeleting, "the Service is being deleted", s.DeletionTimestamp
 	default:
-		filter := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}
+		filter := serviceclaim.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}
 		class, ours := filter.Class(s)
 		switch {
 		case !ours && s.Spec.Type == corev1.ServiceTypeNodePort:
@@ -136,7 +139,7 @@ func serviceStage(o *inspect.Objects, key types.NamespacedName) output.Stage {
 		if class != "" {
 			r.Message += ", class " + class
 		}
-		if c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); c != nil && c.Status == metav1.ConditionTrue && c.Reason != clusterv1.ReasonProgrammed {
+		if c := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed); c != nil && c.Status == metav1.ConditionTrue && c.Reason != clusterv1.ReasonProgrammed {
 			r.Evidence = append(r.Evidence, output.Evidence{State: output.Warning, Text: c.Reason + ": " + c.Message})
 		}
 	}
@@ -190,7 +193,7 @@ func noLoadBalancerStage(o *inspect.Objects, namespace string, key types.Namespa
 		}
 	}
 	if s != nil {
-		if c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); c != nil {
+		if c := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed); c != nil {
 			r.Reason, r.Fix = c.Reason, cmp.Or(output.Fix(c.Reason), r.Fix)
 			r.Evidence = append(r.Evidence, output.Evidence{State: output.Broken, Text: "Service condition: " + c.Message, Since: &c.LastTransitionTime})
 		} else if len(s.Status.LoadBalancer.Ingress) > 0 && r.Reason == "" {
@@ -354,12 +357,12 @@ func publishedStage(o *inspect.Objects, namespace string, key types.NamespacedNa
 	if s == nil || l == nil || len(l.Status.Addresses) == 0 {
 		return r
 	}
-	at, where := service.InStatus, "status"
-	if s.Spec.Type == corev1.ServiceTypeNodePort || slices.Contains(s.Finalizers, service.OwnFinalizer) {
-		at, where = service.InAnnotation, "annotation "+v1alpha1.AnnotationPublishedAddresses
+	at, where := serviceclaim.InStatus, "status"
+	if s.Spec.Type == corev1.ServiceTypeNodePort || slices.Contains(s.Finalizers, serviceclaim.OwnFinalizer) {
+		at, where = serviceclaim.InAnnotation, "annotation "+v1alpha1.AnnotationPublishedAddresses
 	}
 	var shown []string
-	for _, i := range service.PublishedIngress(s, at) {
+	for _, i := range serviceclaim.PublishedIngress(s, at) {
 		shown = append(shown, cmp.Or(i.IP, i.Hostname))
 		for _, p := range i.Ports {
 			if p.Error != nil {
@@ -374,7 +377,7 @@ func publishedStage(o *inspect.Objects, namespace string, key types.NamespacedNa
 			missing = append(missing, a.Value)
 		}
 	}
-	switch c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); {
+	switch c := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed); {
 	case c != nil && c.Status == metav1.ConditionFalse && (len(missing) == 0 || c.Reason != clusterv1.ReasonPending):
 		r.FromCondition(c, output.Broken) // Only the agent knows about some failures, such as an update that the hub rejected.
 	case len(missing) == 0:

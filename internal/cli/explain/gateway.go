@@ -7,7 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/gateway"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -214,7 +214,7 @@ func routeParentStages(kind string, r *inspect.GatewayRoute, key types.Namespace
 			continue
 		}
 		s := output.Stage{Name: strings.ToLower(kind), State: output.OK, Message: "accepted"}
-		requireConditions(&s, parent.Conditions, r.Generation, string(gwv1.RouteConditionAccepted), gateway.ConditionProgrammed)
+		requireConditions(&s, parent.Conditions, r.Generation, string(gwv1.RouteConditionAccepted), feedback.ConditionProgrammed)
 		s.Message = fmt.Sprintf("parent %s: %s", parent.ParentRef.Name, s.Message)
 
 		resolved := inspect.CurrentCondition(parent.Conditions, string(gwv1.RouteConditionResolvedRefs), r.Generation)

@@ -7,7 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/gateway"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -23,7 +23,7 @@ func TestGatewayAPIStagesFollowConditions(t *testing.T) {
 	working := []metav1.Condition{
 		condition("Accepted", metav1.ConditionTrue, "Accepted"),
 		condition("Programmed", metav1.ConditionTrue, "Programmed"),
-		condition(gateway.ConditionProgrammed, metav1.ConditionTrue, "Programmed"),
+		condition(feedback.ConditionProgrammed, metav1.ConditionTrue, "Programmed"),
 	}
 	unresolved := condition("ResolvedRefs", metav1.ConditionFalse, "RefNotPermitted")
 

@@ -5,11 +5,12 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/source/machine"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // RemoteHub holds the objects read from the hub when the hub and the management cluster are
@@ -33,7 +34,7 @@ func mirroredStages(l *clusterv1.LoadBalancer, hub *RemoteHub) []output.Stage {
 		out[0].Message += " Use --hub-kubeconfig to also inspect the hub."
 	}
 	if hub != nil {
-		out = append(out, hubStages(hub, machine.Key(l))...)
+		out = append(out, hubStages(hub, client.ObjectKeyFromObject(l))...)
 	} else {
 		for _, r := range []struct{ name, kind string }{
 			{"accepted", clusterv1.ConditionAccepted}, {"address", clusterv1.ConditionAddressAllocated}, {"programmed", clusterv1.ConditionProgrammed},
@@ -69,7 +70,7 @@ func conditionStage(l *clusterv1.LoadBalancer, name, kind, okMessage, pendingMes
 func hubStages(hub *RemoteHub, of types.NamespacedName) []output.Stage {
 	out := []output.Stage{tenantStage(hub.Objects, hub.Namespace)}
 	for _, l := range hub.LoadBalancers {
-		if origin, ok := machine.Origin(l); ok && origin == of && l.Namespace == hub.Namespace {
+		if origin, ok := hubname.MirroredFrom(l); ok && origin == of && l.Namespace == hub.Namespace {
 			return append(out, loadBalancerStages(hub.Objects, l)...)
 		}
 	}

@@ -6,11 +6,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/machine"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/cli/clitest"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // setCondition sets a condition for the current generation of l.
@@ -35,9 +36,9 @@ func TestExplainMirroredLoadBalancer(t *testing.T) {
 		setCondition(l, clusterv1.ConditionEndpointPublished, clusterv1.ReasonPublished, "", true)
 		return l
 	}
-	key := machine.Key(fresh())
+	key := client.ObjectKeyFromObject(fresh())
 	inHub := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{
-		Namespace: "mgmt", Name: machine.Name(key), Generation: 7, Annotations: map[string]string{v1alpha1.AnnotationOrigin: machine.OriginOf(key)},
+		Namespace: "mgmt", Name: hubname.Mirror(key), Generation: 7, Annotations: map[string]string{v1alpha1.AnnotationOrigin: hubname.MirrorOrigin(key)},
 	}}
 	setCondition(inHub, clusterv1.ConditionAccepted, clusterv1.ReasonClassNotFound, "There is no class edge.", false)
 	for name, c := range map[string]struct {

@@ -8,8 +8,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/node"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
@@ -25,8 +25,8 @@ func Node(o *inspect.Objects, namespace, name string) Explanation {
 		e.Subject += " of Tenant " + t.Name
 	}
 	n := findNode(o, name)
-	if n != nil && node.UsesControlPlane(o.TenantOf(namespace)) {
-		n = node.IncludeControlPlane(n)
+	if n != nil && nodetargets.UsesControlPlane(o.TenantOf(namespace)) {
+		n = nodetargets.IncludeControlPlane(n)
 	}
 	e.Stages = append(e.Stages, nodeStage(o, name, n), tenantStage(o, namespace))
 	g, i := inspect.FindTarget(o, namespace, name)
@@ -62,7 +62,7 @@ func nodeStage(o *inspect.Objects, name string, n *corev1.Node) output.Stage {
 		r.Message, r.Fix = "the tenant cluster has no Node "+name, "List Nodes with: kubectl get nodes"
 		return r
 	}
-	t, reason := node.Target(n)
+	t, reason := nodetargets.Target(n)
 	if reason != "" {
 		r.Message = "the Node is not a target: " + reason
 		r.Fix = "If the Node is excluded by label, run kubectl label node " + name + " " + corev1.LabelNodeExcludeBalancers + "-. If it has no address, check the kubelet or cloud provider."
@@ -99,7 +99,7 @@ func targetStage(o *inspect.Objects, namespace, name string, n *corev1.Node, g *
 		r.Reason, r.Message = clusterv1.ReasonNoTargets, fmt.Sprintf("no TargetGroup in namespace %s has a target named %s", namespace, name)
 		r.Fix = "Run kubectl get nodes in the tenant cluster. If the Node is Ready and has an address, check the agent's logs."
 		if n != nil {
-			if t, why := node.Target(n); why == "" && !*t.Ready {
+			if t, why := nodetargets.Target(n); why == "" && !*t.Ready {
 				r.Message, r.Fix = "the Node is NotReady, and gets traffic only after it has been Ready once", "Find the cause with: kubectl describe node "+name
 			}
 		}
@@ -112,12 +112,12 @@ func targetStage(o *inspect.Objects, namespace, name string, n *corev1.Node, g *
 		return r
 	}
 	if n != nil && inspect.IsAgentNodeGroup(g) {
-		desired, reason := node.Target(n)
+		desired, reason := nodetargets.Target(n)
 		switch {
 		case reason != "":
 		case desired.UID != t.UID:
 			r.State, r.Reason, r.Message = output.Waiting, clusterv1.ReasonPending, r.Message+": the Node was recreated; waiting for the agent to sync it"
-		case !slices.Equal(desired.Addresses, t.Addresses) && !slices.Equal(node.Addresses(n, corev1.NodeExternalIP), t.Addresses):
+		case !slices.Equal(desired.Addresses, t.Addresses) && !slices.Equal(nodetargets.Addresses(n, corev1.NodeExternalIP), t.Addresses):
 			r.State, r.Reason, r.Message = output.Waiting, clusterv1.ReasonPending, r.Message+": waiting for the agent to sync the Node's addresses"
 		case desired.State != t.State && !(desired.State == v1alpha1.TargetServing && t.State == ""):
 			r.State, r.Reason, r.Message = output.Waiting, clusterv1.ReasonPending, r.Message+": waiting for the agent to set the state to "+string(desired.State)
@@ -191,7 +191,7 @@ func usedByStage(o *inspect.Objects, g *v1alpha1.TargetGroup) output.Stage {
 
 // displayName returns the kind and name of the Service that l was created for, or of l itself.
 func displayName(l *clusterv1.LoadBalancer) string {
-	if origin, ok := service.Origin(l); ok {
+	if origin, ok := hubname.ServiceOf(l); ok {
 		return "Service " + origin.String()
 	}
 	return "LoadBalancer " + l.Namespace + "/" + l.Name

@@ -6,7 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
@@ -19,7 +19,7 @@ import (
 func retainedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) (output.Stage, bool) {
 	r := output.Stage{Name: "retained", State: output.Warning}
 	if until, ok := retainedUntil(l); ok {
-		r.Reason = service.ReasonServicesMissing
+		r.Reason = feedback.ReasonServicesMissing
 		r.Message = fmt.Sprintf("the Service disappeared unexpectedly; its load balancer is retained until %s. Recreate the Service. To delete the load balancer sooner, set an earlier time in the annotation %s on LoadBalancer %s/%s",
 			until, v1alpha1.AnnotationRetainUntil, l.Namespace, l.Name)
 	}

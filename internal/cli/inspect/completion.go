@@ -6,7 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -47,7 +47,7 @@ func (h *Hub) Names(ctx context.Context, resource, namespace string) ([]string, 
 			out = namesOf(o.LoadBalancers)
 		} else {
 			for _, l := range o.LoadBalancers {
-				if key, ok := service.Origin(l); ok {
+				if key, ok := hubname.ServiceOf(l); ok {
 					out = append(out, key.String())
 				}
 			}

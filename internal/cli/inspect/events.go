@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	eventsv1 "k8s.io/api/events/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/fields"
@@ -36,7 +36,7 @@ func (h *Hub) ReadEvents(ctx context.Context, key types.NamespacedName, o *Objec
 // LoadBalancerOf returns the key of the LoadBalancer that the agent creates for a Service.
 // namespace is the Tenant's namespace in the hub.
 func LoadBalancerOf(namespace string, key types.NamespacedName) types.NamespacedName {
-	return types.NamespacedName{Namespace: namespace, Name: service.Name(key)}
+	return types.NamespacedName{Namespace: namespace, Name: hubname.For(key)}
 }
 
 func readEvents(ctx context.Context, c client.Client, kind string, key types.NamespacedName, o *Objects) error {

@@ -9,9 +9,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
-	"fairlead.dev/fairlead/internal/agent/source/service"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -74,7 +75,7 @@ func (c *candidate) finding(state State, format string, args ...any) Finding {
 }
 
 func (c *candidate) sharesWith(namespace string) bool {
-	return listsNamespace(service.SplitList(c.ing.Annotations[v1alpha1.AnnotationSharingNamespaces]), namespace)
+	return listsNamespace(commalist.Split(c.ing.Annotations[v1alpha1.AnnotationSharingNamespaces]), namespace)
 }
 
 func listsNamespace(list []string, namespace string) bool {
@@ -223,7 +224,7 @@ func previewFindings(c *candidate, preview ingress.Preview) []Finding {
 	explained := false
 	for _, p := range preview.Problems {
 		state := Changes
-		if p.Reason == ingress.ReasonIngressRejected || p.Reason == clusterv1.ReasonInvalid {
+		if p.Reason == feedback.ReasonIngressRejected || p.Reason == clusterv1.ReasonInvalid {
 			state = Blocked
 			explained = true
 		}

@@ -7,8 +7,9 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
-	"fairlead.dev/fairlead/internal/agent/source/service"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -60,8 +61,8 @@ func (h *hostCheck) referenceFindings(c *candidate) []Finding {
 
 // usesPodTargets reports whether c reaches svc without a node port, even if that is not the agent's default.
 func (c *candidate) usesPodTargets(svc *corev1.Service) bool {
-	inherited, _ := service.TargetType(&corev1.Service{ObjectMeta: c.ing.ObjectMeta}, v1alpha1.TargetTypeNodePort, nil)
-	targetType, _ := service.TargetType(svc, inherited, nil)
+	inherited, _ := podtargets.TargetType(&corev1.Service{ObjectMeta: c.ing.ObjectMeta}, v1alpha1.TargetTypeNodePort, nil)
+	targetType, _ := podtargets.TargetType(svc, inherited, nil)
 	return targetType == v1alpha1.TargetTypePod
 }
 
@@ -107,7 +108,7 @@ func (h *hostCheck) namedServiceFindings(c *candidate, host, place string, unusa
 		return []Finding{c.finding(Changes, "The Service %s in %s may have to consent, but is not in the files; add it", name, place)}
 	}
 
-	if listsNamespace(service.SplitList(svc.Annotations[v1alpha1.AnnotationSharingNamespaces]), c.ing.Namespace) {
+	if listsNamespace(commalist.Split(svc.Annotations[v1alpha1.AnnotationSharingNamespaces]), c.ing.Namespace) {
 		return nil
 	}
 	return []Finding{c.finding(unusable, "The Service %s in %s is in another namespace; add %s to its annotation %s",

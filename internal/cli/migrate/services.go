@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -76,7 +77,7 @@ func (e *exposed) check(all []*exposed) Result {
 		r.add(newFinding(state, object, "%s", message))
 	}
 
-	if targetType, _ := service.TargetType(e.svc, v1alpha1.TargetTypeNodePort, nil); targetType == v1alpha1.TargetTypePod {
+	if targetType, _ := podtargets.TargetType(e.svc, v1alpha1.TargetTypeNodePort, nil); targetType == v1alpha1.TargetTypePod {
 		r.add(newFinding(Changes, object, "It needs Pod targets; let the proxies reach the Pods, and allow the Pod CIDR in the Tenant"))
 	}
 	if e.svc.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {

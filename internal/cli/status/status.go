@@ -10,7 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -114,7 +114,7 @@ func (v *Overview) addLoadBalancers(o *inspect.Objects) {
 		case l.DeletionTimestamp != nil:
 			v.Totals.Deleting++
 			line.State, line.Reason = output.Waiting, clusterv1.ReasonDeleting
-			if o.Now.Sub(l.DeletionTimestamp.Time) >= service.StuckDelay {
+			if o.Now.Sub(l.DeletionTimestamp.Time) >= feedback.StuckDelay {
 				message := fmt.Sprintf("the deletion is waiting for the finalizers %v; check the controllers that own them", l.Finalizers)
 				if ready != nil && ready.Status != metav1.ConditionTrue {
 					message = ready.Message

@@ -2,6 +2,7 @@
 package conditions
 
 import (
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -34,4 +35,21 @@ func Current(list []metav1.Condition, conditionType string, generation int64) *m
 func IsTrue(list []metav1.Condition, conditionType string, generation int64) bool {
 	c := Current(list, conditionType, generation)
 	return c != nil && c.Status == metav1.ConditionTrue
+}
+
+// AddressRequestRejected reports whether the hub cannot allocate at least one address that l
+// requests.
+func AddressRequestRejected(l *clusterv1.LoadBalancer) bool {
+	refused := func(kind string, status metav1.ConditionStatus) bool {
+		c := Current(l.Status.Conditions, kind, l.Generation)
+		if c == nil || c.Status != status {
+			return false
+		}
+		switch c.Reason {
+		case clusterv1.ReasonAddressInUse, clusterv1.ReasonAddressNotInPool, clusterv1.ReasonAddressNotRequestable, clusterv1.ReasonPoolNotAllowed:
+			return true
+		}
+		return false
+	}
+	return refused(clusterv1.ConditionAddressAllocated, metav1.ConditionFalse) || refused(clusterv1.ConditionDegraded, metav1.ConditionTrue)
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/node"
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/lb"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -44,7 +44,7 @@ func newService() *v1.Service {
 			AllocateLoadBalancerNodePorts: ptr.To(false),
 			ExternalTrafficPolicy:         v1.ServiceExternalTrafficPolicyLocal,
 			IPFamilyPolicy:                ptr.To(v1.IPFamilyPolicyPreferDualStack),
-			Ports:                         []v1.ServicePort{{Port: lb.DirectProbePort, TargetPort: intstr.FromInt32(node.HealthPort)}},
+			Ports:                         []v1.ServicePort{{Port: lb.DirectProbePort, TargetPort: intstr.FromInt32(nodetargets.HealthPort)}},
 		},
 	}
 }
@@ -75,7 +75,7 @@ func slicesOf(s *v1.Service, nodes []v1.Node) (all []*discoveryv1.EndpointSlice)
 				},
 				AddressType: discoveryv1.AddressType(family),
 				Endpoints:   endpoints,
-				Ports:       []discoveryv1.EndpointPort{{Name: ptr.To(""), Protocol: ptr.To(v1.ProtocolTCP), Port: ptr.To[int32](node.HealthPort)}},
+				Ports:       []discoveryv1.EndpointPort{{Name: ptr.To(""), Protocol: ptr.To(v1.ProtocolTCP), Port: ptr.To[int32](nodetargets.HealthPort)}},
 			})
 		}
 	}
@@ -86,7 +86,7 @@ func slicesOf(s *v1.Service, nodes []v1.Node) (all []*discoveryv1.EndpointSlice)
 // would make an EndpointSlice invalid.
 func endpointsOf(nodes []v1.Node, family v1.IPFamily) (endpoints []discoveryv1.Endpoint) {
 	for i := range nodes {
-		for _, text := range node.Addresses(&nodes[i], v1.NodeInternalIP) {
+		for _, text := range nodetargets.Addresses(&nodes[i], v1.NodeInternalIP) {
 			address, err := netip.ParseAddr(text)
 			if err != nil || !address.IsGlobalUnicast() || address.Is6() != (family == v1.IPv6Protocol) {
 				continue

@@ -4,7 +4,8 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/diag"
 )
 
@@ -32,7 +33,7 @@ type binding struct {
 }
 
 func (b *binding) hubName() string {
-	return routing.Hashed(b.route.GetName(), b.route.kind, b.route.GetNamespace(), keyOf(b.gateway))
+	return hubname.Hashed(b.route.GetName(), b.route.kind, b.route.GetNamespace(), keyOf(b.gateway))
 }
 
 // translate converts the rules and attaches them to the selected listeners. It checks the references

@@ -9,10 +9,6 @@ import (
 )
 
 const (
-	// ConditionProgrammed is true in a route's status if the proxies serve its current generation.
-	// Gateway API defines no such condition for routes.
-	ConditionProgrammed = "fairlead.dev/Programmed"
-
 	// Gateway API uses these names for all kinds.
 	conditionAccepted     = "Accepted"
 	conditionProgrammed   = "Programmed"

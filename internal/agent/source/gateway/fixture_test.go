@@ -15,8 +15,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
-	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
@@ -90,7 +90,7 @@ func run(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{T: t, scheme: scheme, tenant: newFakeCluster(scheme), hub: newFakeCluster(scheme), stop: func() {}}
 		f.settings = &fakeSettings{defaultClass: golden.Class}
-		f.must(fake.AddIndex(f.tenant.store, &discoveryv1.EndpointSlice{}, service.OwnerIndex, func(o client.Object) []string {
+		f.must(fake.AddIndex(f.tenant.store, &discoveryv1.EndpointSlice{}, podtargets.OwnerIndex, func(o client.Object) []string {
 			return []string{o.GetNamespace() + "/" + o.GetLabels()[discoveryv1.LabelServiceName]}
 		}))
 		f.must(f.tenant.Create(t.Context(), &gwv1.GatewayClass{

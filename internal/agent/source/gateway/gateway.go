@@ -7,8 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/lbclass"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -28,7 +28,7 @@ type parent struct {
 }
 
 // hubName returns the name of the LoadBalancer or Route for a parent.
-func (p *parent) hubName() string { return routing.Hashed(p.GetName(), p.kind, p.GetNamespace()) }
+func (p *parent) hubName() string { return hubname.Hashed(p.GetName(), p.kind, p.GetNamespace()) }
 
 type gateway struct {
 	*parent

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -68,7 +68,7 @@ func (b *binding) checkAffinityBackend(rule *v1alpha1.RouteRule, field string) e
 	}
 
 	// The resolver reports an invalid annotation.
-	targetType, _ := service.TargetType(used.port.service, b.model.defaults.TargetType(), nil)
+	targetType, _ := podtargets.TargetType(used.port.service, b.model.defaults.TargetType(), nil)
 	if targetType != v1alpha1.TargetTypePod && !isExternalName(used.port.service) {
 		return fmt.Errorf("%s cannot work through a node port; set the annotation %s to Pod on Service %s",
 			field, v1alpha1.AnnotationTargetType, keyOf(used.port.service))

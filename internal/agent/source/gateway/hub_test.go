@@ -6,7 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/gateway"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -30,14 +30,14 @@ func TestFailedWriteIsReportedAndRetried(t *testing.T) {
 				s := newShop(f)
 				s.hub.setFaults(failWrites[*v1alpha1.Route](c.err))
 				s.patch(s.route, newHostname)
-				s.expectRoute(gateway.ConditionProgrammed, c.atFirst)
+				s.expectRoute(feedback.ConditionProgrammed, c.atFirst)
 
 				s.advance(syncer.ReportDelay)
-				s.expectRoute(gateway.ConditionProgrammed, c.later)
+				s.expectRoute(feedback.ConditionProgrammed, c.later)
 
 				s.hub.setFaults(faults{})
 				s.advance(syncer.RejectedRetry)
-				s.expectRoute(gateway.ConditionProgrammed, "True/Programmed")
+				s.expectRoute(feedback.ConditionProgrammed, "True/Programmed")
 			})
 		})
 	}
@@ -53,11 +53,11 @@ func TestBriefRejectionAfterOutageIsNotReported(t *testing.T) {
 
 		s.hub.setFaults(failWrites[*v1alpha1.Route](errForbidden))
 		s.advance(settleTime)
-		s.expectRoute(gateway.ConditionProgrammed, "False/Pending")
+		s.expectRoute(feedback.ConditionProgrammed, "False/Pending")
 
 		s.hub.setFaults(faults{})
 		s.advance(settleTime)
-		s.expectRoute(gateway.ConditionProgrammed, "True/Programmed")
+		s.expectRoute(feedback.ConditionProgrammed, "True/Programmed")
 	})
 }
 
@@ -75,7 +75,7 @@ func TestRejectedWriteIsRepeatedEarlyOnlyIfItChanges(t *testing.T) {
 		}
 
 		s.patch(s.route, `spec: {hostnames: [corrected.example.com]}`)
-		s.expectRoute(gateway.ConditionProgrammed, "True/Programmed")
+		s.expectRoute(feedback.ConditionProgrammed, "True/Programmed")
 	})
 }
 
@@ -140,10 +140,10 @@ func TestRouteReportsSlowProxiesAfterDelay(t *testing.T) {
 		s := newShop(f)
 		s.hub.setFaults(editRouteConditions(waitForProxies))
 		s.patch(s.route, newHostname)
-		s.expectRoute(gateway.ConditionProgrammed, "False/Pending")
+		s.expectRoute(feedback.ConditionProgrammed, "False/Pending")
 
 		s.advance(syncer.ReportDelay)
-		s.expectRoute(gateway.ConditionProgrammed, "False/WaitingForProxies")
+		s.expectRoute(feedback.ConditionProgrammed, "False/WaitingForProxies")
 	})
 }
 
@@ -157,7 +157,7 @@ func TestRouteReportsDegradedRoute(t *testing.T) {
 			return append(conditions, degraded)
 		}))
 		s.patch(s.route, newHostname)
-		s.expectRoute(gateway.ConditionProgrammed, "True/Programmed", "No healthy targets")
+		s.expectRoute(feedback.ConditionProgrammed, "True/Programmed", "No healthy targets")
 	})
 }
 
@@ -171,7 +171,7 @@ func TestRouteReportsUnpublishedHostname(t *testing.T) {
 			return append(conditions, failed)
 		}))
 		s.patch(s.route, newHostname)
-		s.expectRoute(gateway.ConditionProgrammed, "True/Programmed", "does not publish")
+		s.expectRoute(feedback.ConditionProgrammed, "True/Programmed", "does not publish")
 
 		if len(f.events) != 1 || !f.events[0].Warning || f.events[0].About.Kind != "HTTPRoute" {
 			f.Errorf("got the events %+v, want one warning about the HTTPRoute", f.events)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/test/golden"
@@ -154,7 +155,7 @@ func TestFailingCompanionAffectsOnlyItsBackend(t *testing.T) {
 		s.tenant.setFaults(faults{create: func(client.Object) error { return errForbidden }})
 		s.patch(s.route, `spec: {rules: [{backendRefs: [{name: other, port: 81}, {name: web, port: 80}]}]}`)
 
-		s.expectRoute(gateway.ConditionProgrammed, "True/Programmed", "Service other needs the NodePort Service")
+		s.expectRoute(feedback.ConditionProgrammed, "True/Programmed", "Service other needs the NodePort Service")
 		if got := s.servedRoute().Spec.Backends; got[0].NodePort || got[1].Port != 30080 {
 			s.Errorf("got backends %+v, want targets only for the second", got)
 		}
@@ -193,7 +194,7 @@ func TestKindIsServedOnceItsCRDIsInstalled(t *testing.T) {
 
 				s.tenant.setFaults(faults{})
 				s.advance(2 * settleTime)
-				s.expectRoute(gateway.ConditionProgrammed, "True/Programmed")
+				s.expectRoute(feedback.ConditionProgrammed, "True/Programmed")
 			})
 		})
 	}

@@ -9,7 +9,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/translate"
@@ -98,7 +99,7 @@ func (m *model) convertBasicAuth(p *routePolicy) error {
 	}
 
 	key := syncer.Key{Namespace: p.Namespace, Name: auth.SecretName}
-	name := routing.Hashed("passwords", originSecret, key)
+	name := hubname.Hashed("passwords", originSecret, key)
 	err := m.copySecret(key, func(secret *v1.Secret) (*v1alpha1.RouteCertificate, error) {
 		return copyPasswords(name, key, secret)
 	})

@@ -6,7 +6,8 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/translate"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -68,7 +69,7 @@ func (d *desired) addOverflowRoutes(b *binding, first *v1alpha1.Route) {
 	chunks := slices.Collect(slices.Chunk(first.Spec.VirtualHosts, routing.MaxVirtualHosts))
 	first.Spec.VirtualHosts = chunks[0]
 	for i, hosts := range chunks[1:] {
-		name := routing.Hashed(b.route.GetName(), first.Name, i)
+		name := hubname.Hashed(b.route.GetName(), first.Name, i)
 		d.addRoute(name, b.route.kind, b.route, b.gateway).Spec.VirtualHosts = hosts
 	}
 }

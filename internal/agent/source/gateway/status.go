@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
@@ -82,7 +82,7 @@ func (p *pass) emitNewWarning(kind string, o client.Object, old []metav1.Conditi
 			UID:        o.GetUID(),
 		},
 		// The name merges the events for several parents, and for several attempts to write the status.
-		Name:    routing.Hashed(o.GetName(), o.GetUID(), note),
+		Name:    hubname.Hashed(o.GetName(), o.GetUID(), note),
 		Warning: true,
 		Reason:  warning.Reason,
 		Note:    note,

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -48,16 +48,16 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 	conditions.addTrueUnless(conditionAccepted, rejected)
 	conditions.addTrueUnless(conditionResolvedRefs, b.unresolved)
 	if rejected != nil {
-		conditions.addProgrammed(ConditionProgrammed, rejected, nil)
+		conditions.addProgrammed(feedback.ConditionProgrammed, rejected, nil)
 		return conditions.list
 	}
 
 	problem, hubWarning := p.attachmentProblem(a)
-	if problem == nil && !conditions.wasTrue(ConditionProgrammed) {
+	if problem == nil && !conditions.wasTrue(feedback.ConditionProgrammed) {
 		problem = firstProblem(p.nodePortProblem(b), b.podProblem())
 	}
 	// Unlike missing Pods, a refused address does not go away by itself.
-	if refused := b.podProblem(); refused != nil && refused.Reason == service.ReasonEndpointNotAllowed {
+	if refused := b.podProblem(); refused != nil && refused.Reason == feedback.ReasonEndpointNotAllowed {
 		problem = firstProblem(problem, refused)
 	}
 	if problem != nil || slices.ContainsFunc(a.listeners, func(l *listener) bool { return l.notProgrammed != nil }) {
@@ -65,7 +65,7 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 	}
 
 	warning := firstProblem(b.warning, b.targetProblem(), hubWarning)
-	conditions.addProgrammed(ConditionProgrammed, problem, warning)
+	conditions.addProgrammed(feedback.ConditionProgrammed, problem, warning)
 	if problem == nil {
 		p.emitNewWarning(b.route.kind, b.route, old, warning)
 	}
@@ -124,7 +124,7 @@ func (b *binding) podProblem() *diag.Problem {
 			return &port.Problems[0] // The advice below is for Pods.
 		}
 	}
-	return problemf(service.ReasonNoReadyPods,
+	return problemf(feedback.ReasonNoReadyPods,
 		"no backend has a ready Pod; check the selector of Service %s and the readiness of its Pods", slices.Min(services))
 }
 

@@ -8,7 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	hubpolicy "fairlead.dev/fairlead/internal/policy"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/agent/source/gateway"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -70,10 +70,10 @@ func TestRouteIsProgrammedOnceNodePortIsOpen(t *testing.T) {
 		s.create(&v1.Service{}, "other", serviceWithoutNodePort)
 		s.patchNow(s.route, `spec: {hostnames: [a.example.com], rules: [{`+otherBackend+`}]}`)
 		s.advance(1500 * time.Millisecond)
-		s.expectRoute(gateway.ConditionProgrammed, "False/Pending", "node ports")
+		s.expectRoute(feedback.ConditionProgrammed, "False/Pending", "node ports")
 
 		s.advance(settleTime)
-		s.expectRoute(gateway.ConditionProgrammed, "True/Programmed")
+		s.expectRoute(feedback.ConditionProgrammed, "True/Programmed")
 	})
 }
 
@@ -88,10 +88,10 @@ func TestRouteIsNotProgrammedBeforeItHasReadyPod(t *testing.T) {
   endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}}, addressType: IPv4, ports: [{port: 8080, protocol: TCP}]}`)
 			s.patch(s.route, `spec: {rules: [{`+otherBackend+`}]}`)
 			s.advance(time.Minute)
-			s.expectRoute(gateway.ConditionProgrammed, "False/NoReadyPods", "shop/other")
+			s.expectRoute(feedback.ConditionProgrammed, "False/NoReadyPods", "shop/other")
 
 			s.patch(pods, `endpoints: [{addresses: [10.244.0.5]}]`)
-			s.expectRoute(gateway.ConditionProgrammed, "True/Programmed")
+			s.expectRoute(feedback.ConditionProgrammed, "True/Programmed")
 		})
 	}
 }
@@ -103,7 +103,7 @@ func TestRouteIsNotProgrammedWithoutUsableEndpoint(t *testing.T) {
 			s.create(&v1.Service{}, "other", `spec: {ipFamilies: [IPv4], ports: [{port: 81}]}`)
 			s.patch(s.route, `spec: {rules: [{`+otherBackend+`}]}`)
 			s.advance(time.Minute)
-			s.expectRoute(gateway.ConditionProgrammed, "False/NoReadyPods", "shop/other")
+			s.expectRoute(feedback.ConditionProgrammed, "False/NoReadyPods", "shop/other")
 		})
 	})
 
@@ -116,7 +116,7 @@ func TestRouteIsNotProgrammedWithoutUsableEndpoint(t *testing.T) {
   endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}}, addressType: IPv4, endpoints: [{addresses: [10.244.0.5]}]}`)
 			s.patch(s.route, `spec: {rules: [{`+otherBackend+`}]}`)
 			s.advance(time.Minute)
-			s.expectRoute(gateway.ConditionProgrammed, "False/NoReadyPods", "shop/other")
+			s.expectRoute(feedback.ConditionProgrammed, "False/NoReadyPods", "shop/other")
 		})
 	})
 }

@@ -4,7 +4,8 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/translate"
 	v1 "k8s.io/api/core/v1"
@@ -96,7 +97,7 @@ func (m *model) addCertificate(from *parent, ref gwv1.SecretObjectReference, rea
 		return "", problem
 	}
 
-	name := routing.Hashed(to.key.Name, originSecret, to.key.Namespace)
+	name := hubname.Hashed(to.key.Name, originSecret, to.key.Namespace)
 	err := m.copySecret(to.key, func(secret *v1.Secret) (*v1alpha1.RouteCertificate, error) {
 		return routing.CopySecret(name, routing.OriginOf(originSecret, to.key), secret, m.hub.certificates[name])
 	})

@@ -9,8 +9,8 @@ import (
 	"reflect"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/source/lbclass"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/lbclass"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -166,8 +166,8 @@ func (m *model) sameForRoutes(a, b *v1.Service) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	targetTypeA, _ := service.TargetType(a, m.defaults.TargetType(), nil)
-	targetTypeB, _ := service.TargetType(b, m.defaults.TargetType(), nil)
+	targetTypeA, _ := podtargets.TargetType(a, m.defaults.TargetType(), nil)
+	targetTypeB, _ := podtargets.TargetType(b, m.defaults.TargetType(), nil)
 	return a.UID == b.UID &&
 		targetTypeA == targetTypeB &&
 		a.Spec.Type == b.Spec.Type &&

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/gateway"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -182,7 +182,7 @@ func TestRouteReportsChangedStatusOfItsListener(t *testing.T) {
 			l.Status.Conditions[0].Status = step.status
 			s.must(s.hub.Status().Update(s.Context(), l))
 			s.advance(settleTime)
-			s.expectRoute(gateway.ConditionProgrammed, step.want)
+			s.expectRoute(feedback.ConditionProgrammed, step.want)
 		}
 	})
 }
@@ -227,7 +227,7 @@ func allocationsPerChange(t *testing.T, routes int) map[string]uint64 {
 			s.createNow(&gwv1.HTTPRoute{}, client.ObjectKey{Namespace: "shop", Name: fmt.Sprint("route-", i)}, routeSpec)
 		}
 		s.advance(collectionTime)
-		s.expectRoute(gateway.ConditionProgrammed, "True/Programmed")
+		s.expectRoute(feedback.ConditionProgrammed, "True/Programmed")
 
 		for round := 1; round <= 3; round++ {
 			route := &gwv1.HTTPRoute{}

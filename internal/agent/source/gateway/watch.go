@@ -7,8 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -106,7 +106,7 @@ func (s *source) watches() []syncer.Watch {
 			s.requestPassForSlice(ctx, e.Object)
 			return nil
 		}),
-		service.WatchPods(s.Env, func(ctx context.Context, slice *discoveryv1.EndpointSlice) []syncer.Key {
+		podtargets.WatchPods(s.Env, func(ctx context.Context, slice *discoveryv1.EndpointSlice) []syncer.Key {
 			s.requestPassForSlice(ctx, slice)
 			return nil
 		}),

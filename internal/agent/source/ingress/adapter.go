@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -66,11 +68,11 @@ func (s ingressSource) Resync(ctx context.Context, hub *syncer.Snapshot) (bool, 
 	return s.Source.Resync(ctx, hub)
 }
 
-func (*adapter) HubName(key syncer.Key) string { return RouteName(key) }
+func (*adapter) HubName(key syncer.Key) string { return hubname.IngressRoute(key) }
 
 func (*adapter) Origin(o metav1.Object) (syncer.Key, bool) {
 	key, ok := ingressOf(o)
-	return key, ok && o.GetName() == RouteName(key)
+	return key, ok && o.GetName() == hubname.IngressRoute(key)
 }
 
 func (*adapter) NewLists() (tenant, hub client.ObjectList) {
@@ -164,7 +166,7 @@ func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {
 	return syncer.Event{
 		Name:    fmt.Sprintf("fairlead-agent.ingresses.%x", until.Unix()),
 		Warning: true,
-		Reason:  ReasonIngressesMissing,
+		Reason:  feedback.ReasonIngressesMissing,
 		Note:    fmt.Sprintf(note, key, until.UTC().Format(time.RFC3339)),
 	}
 }
@@ -177,7 +179,7 @@ func (*adapter) owns(ing *networkingv1.Ingress, route *v1alpha1.Route) bool {
 
 // routeOf returns the Route of ing, or nil.
 func (r *adapter) routeOf(ctx context.Context, hub client.Reader, ing *networkingv1.Ingress) (*v1alpha1.Route, error) {
-	name := RouteName(client.ObjectKeyFromObject(ing))
+	name := hubname.IngressRoute(client.ObjectKeyFromObject(ing))
 	route, err := syncer.Get[*v1alpha1.Route](ctx, hub, r.HubKey(name))
 	if err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 )
@@ -91,7 +91,7 @@ func (b *builder) checkAffinity(ctx context.Context, p *prepared, affinity *v1al
 		if svc == nil || svc.Spec.Type == v1.ServiceTypeExternalName {
 			continue
 		}
-		if targetType, _ := service.TargetType(svc, b.targetType(), nil); targetType != v1alpha1.TargetTypePod {
+		if targetType, _ := podtargets.TargetType(svc, b.targetType(), nil); targetType != v1alpha1.TargetTypePod {
 			p.refusals[annotation] = fmt.Sprintf("cannot work for Service %s, as %s", name, needsPodTargets)
 			return nil
 		}

@@ -9,8 +9,9 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -83,7 +84,7 @@ func (p *parser) parseBasicAuth() {
 		// The builder replaces Credentials with the name of the Secret's copy.
 		p.rule.BasicAuth = &v1alpha1.BasicAuth{
 			Realm:       strings.NewReplacer(`"`, "", `\`, "").Replace(realm),
-			Credentials: passwordsName("", secret, p.auth.isMap),
+			Credentials: hubname.IngressPasswords("", secret, p.auth.isMap),
 		}
 	}
 }
@@ -93,7 +94,7 @@ func (p *parser) parseExternalAuth() {
 	method := p.takeText("auth-method", authMethodPattern, "a method such as GET")
 	signIn := p.withoutAuthSnippetVariables(p.take("auth-signin"))
 	parameter := cmp.Or(p.takeText("auth-signin-redirect-param", tokenPattern, "a parameter name"), "rd")
-	headers := service.SplitList(p.take("auth-response-headers"))
+	headers := commalist.Split(p.take("auth-response-headers"))
 	redirect := cmp.Or(p.take("auth-request-redirect"), "$request_uri")
 	if address == "" {
 		return
@@ -157,10 +158,6 @@ func withReturnURL(signIn, parameter string) string {
 	return signIn + separator + parameter + "=$scheme://$http_host$escaped_request_uri"
 }
 
-func passwordsName(namespace, secret string, isMap bool) string {
-	return routing.Hashed("passwords", namespace, secret, isMap)
-}
-
 func (b *builder) preparePasswords(ctx context.Context, p *prepared, namespace string, auth authSettings) error {
 	if auth.secret == "" {
 		return nil
@@ -171,7 +168,7 @@ func (b *builder) preparePasswords(ctx context.Context, p *prepared, namespace s
 		return nil
 	}
 
-	p.credentials = passwordsName(key.Namespace, key.Name, auth.isMap)
+	p.credentials = hubname.IngressPasswords(key.Namespace, key.Name, auth.isMap)
 	secret, err := syncer.Get[*v1.Secret](ctx, b.Tenant, key)
 	if err != nil {
 		return err

@@ -7,8 +7,9 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/translate"
 	v1 "k8s.io/api/core/v1"
@@ -36,7 +37,7 @@ func (p *parser) parseBackendTLS() {
 			p.ignore("proxy-ssl-name", "a DNS name")
 		}
 		if secret != "" {
-			p.problems.add(service.ReasonSettingIgnored, "Backends get no client certificate unless they are verified; "+
+			p.problems.add(feedback.ReasonSettingIgnored, "Backends get no client certificate unless they are verified; "+
 				`set the annotation %sproxy-ssl-verify to "on"`, nginxPrefix)
 		}
 	case verify != "on":
@@ -58,8 +59,6 @@ func (s *settings) setBackendServerName(args []string) error {
 	s.backendServerName = strings.ToLower(args[0])
 	return nil
 }
-
-func clientCertificateName(secret syncer.Key) string { return routing.Hashed("client", secret) }
 
 func (b *builder) prepareBackendTLS(ctx context.Context, p *prepared, namespace string, ssl proxySSL) error {
 	const annotation = "proxy-ssl-secret"
@@ -87,7 +86,7 @@ func (b *builder) prepareBackendTLS(ctx context.Context, p *prepared, namespace 
 		return nil
 	}
 
-	name := clientCertificateName(key)
+	name := hubname.IngressClientCertificate(key)
 	current, err := syncer.Get[*v1alpha1.RouteCertificate](ctx, b.hub, b.HubKey(name))
 	if err != nil {
 		return err

@@ -8,7 +8,8 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/translate"
 	v1 "k8s.io/api/core/v1"
@@ -125,7 +126,7 @@ func canarySettings(main, canary *networkingv1.Ingress) settings {
 	}
 
 	if inherited.rejected {
-		s.problems.add(ReasonIngressRejected,
+		s.problems.add(feedback.ReasonIngressRejected,
 			"The Ingress answers with status 503 because its main Ingress %s is rejected; see the events of that Ingress", main.Name)
 	}
 
@@ -173,7 +174,7 @@ func (b *builder) servicesWithoutPods(ctx context.Context) (sets.Set[string], er
 		}
 
 		list := &discoveryv1.EndpointSliceList{}
-		if err := b.Tenant.List(ctx, list, client.MatchingFields{service.OwnerIndex: key.String()}); err != nil {
+		if err := b.Tenant.List(ctx, list, client.MatchingFields{podtargets.OwnerIndex: key.String()}); err != nil {
 			return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", key, err)
 		}
 		if len(list.Items) > 0 && !slices.ContainsFunc(list.Items, hasReadyEndpoint) {

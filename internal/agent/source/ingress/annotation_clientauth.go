@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/translate"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -178,14 +178,14 @@ func (b *builder) reportClientAuth(in input) {
 	}
 
 	if len(withoutTLS) > 0 {
-		b.problems.add(ReasonInvalidCertificate, "Client certificates need HTTPS, but %s is not in spec.tls; add it", diag.List(withoutTLS, 3))
+		b.problems.add(feedback.ReasonInvalidCertificate, "Client certificates need HTTPS, but %s is not in spec.tls; add it", diag.List(withoutTLS, 3))
 	}
 	if len(conflicting) > 0 {
-		b.problems.add(service.ReasonSettingIgnored, "Another Ingress has different auth-tls annotations for %s. Only one set applies, "+
+		b.problems.add(feedback.ReasonSettingIgnored, "Another Ingress has different auth-tls annotations for %s. Only one set applies, "+
 			"and the paths that it protects less get status 503; use the same annotations in both", diag.List(conflicting, 3))
 	}
 	if len(decrypted) > 0 {
-		b.problems.add(service.ReasonSettingIgnored, "The annotation %sssl-passthrough has no effect for %s because another Ingress "+
+		b.problems.add(feedback.ReasonSettingIgnored, "The annotation %sssl-passthrough has no effect for %s because another Ingress "+
 			"asks for client certificates; use another host", nginxPrefix, diag.List(decrypted, 3))
 	}
 }

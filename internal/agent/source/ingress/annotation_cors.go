@@ -8,7 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/commalist"
 )
 
 const (
@@ -38,7 +38,7 @@ func (p *parser) parseCORS() {
 		return
 	}
 
-	origins := service.SplitList(cmp.Or(originList, "*"))
+	origins := commalist.Split(cmp.Or(originList, "*"))
 	if !validOrigins(origins) {
 		p.problems.add(clusterv1.ReasonInvalid,
 			"CORS is disabled because the annotation %scors-allow-origin is invalid; list up to %d origins such as https://example.com",

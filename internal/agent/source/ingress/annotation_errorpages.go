@@ -8,7 +8,9 @@ import (
 	"strconv"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -51,7 +53,7 @@ func (p *parser) parseFallback() {
 	p.fallback.proxyErrorsOnly = p.takeBool("disable-proxy-intercept-errors", false)
 
 	statuses := sets.New[int32]()
-	for _, text := range service.SplitList(p.take(annotation)) {
+	for _, text := range commalist.Split(p.take(annotation)) {
 		status, err := strconv.ParseInt(text, 10, 32)
 		if err != nil || status < 300 || status > 599 || statuses.Len() >= maxErrorStatuses {
 			p.ignore(annotation, "up to 64 statuses from 300 to 599, separated by commas")
@@ -64,9 +66,9 @@ func (p *parser) parseFallback() {
 	switch {
 	case statuses.Len() == 0:
 	case p.fallback.service == "":
-		p.problems.add(service.ReasonSettingIgnored, lost+" has no Service for the pages; name one in %sdefault-backend", nginxPrefix)
+		p.problems.add(feedback.ReasonSettingIgnored, lost+" has no Service for the pages; name one in %sdefault-backend", nginxPrefix)
 	case p.upstreamHost != "":
-		p.problems.add(service.ReasonSettingIgnored, lost+" does not work with another Host header; remove it or %supstream-vhost", nginxPrefix)
+		p.problems.add(feedback.ReasonSettingIgnored, lost+" does not work with another Host header; remove it or %supstream-vhost", nginxPrefix)
 	default:
 		p.fallback.statuses = sets.List(statuses)
 	}
@@ -150,7 +152,7 @@ func (b *builder) prepareFallback(ctx context.Context, p *prepared, main *networ
 }
 
 func (b *builder) reportUnusableFallback(causeAndFix string) {
-	b.problems.add(ReasonInvalidBackend, "The annotation %sdefault-backend has no effect because %s", nginxPrefix, causeAndFix)
+	b.problems.add(feedback.ReasonInvalidBackend, "The annotation %sdefault-backend has no effect because %s", nginxPrefix, causeAndFix)
 }
 
 // idleServices returns the Services that exist but have no ready endpoints, among other and those of ing.
@@ -172,7 +174,7 @@ func (r *adapter) idleServices(ctx context.Context, ing *networkingv1.Ingress, o
 		}
 
 		list := &discoveryv1.EndpointSliceList{}
-		if err := r.Tenant.List(ctx, list, client.MatchingFields{service.OwnerIndex: key.String()}); err != nil {
+		if err := r.Tenant.List(ctx, list, client.MatchingFields{podtargets.OwnerIndex: key.String()}); err != nil {
 			return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", key, err)
 		}
 		if !slices.ContainsFunc(list.Items, hasReadyEndpoint) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	networkingv1 "k8s.io/api/networking/v1"
 )
@@ -43,7 +43,7 @@ func (p *parser) parseMirror() {
 		return
 	}
 	if body == "off" {
-		p.problems.add(service.ReasonSettingIgnored,
+		p.problems.add(feedback.ReasonSettingIgnored,
 			"Requests are not mirrored because the copies would include the body; remove the annotation %smirror-request-body", nginxPrefix)
 		return
 	}
@@ -98,7 +98,7 @@ func (b *builder) prepareMirror(ctx context.Context, p *prepared, mainRoute *v1a
 		return err
 	}
 	if problem != "" {
-		b.problems.add(ReasonInvalidBackend, "Requests are not mirrored to the server in %smirror-target because %s", nginxPrefix, problem)
+		b.problems.add(feedback.ReasonInvalidBackend, "Requests are not mirrored to the server in %smirror-target because %s", nginxPrefix, problem)
 		return nil
 	}
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/translate"
 )
 
@@ -36,7 +36,7 @@ func (t *translation) reportBypassedSettings(in input) {
 		bypassed = append(bypassed, "rewrite-target")
 	}
 	if len(bypassed) > 0 {
-		t.problems.add(service.ReasonSettingIgnored, "HTTPS does not use %s because the annotation %sssl-passthrough "+
+		t.problems.add(feedback.ReasonSettingIgnored, "HTTPS does not use %s because the annotation %sssl-passthrough "+
 			"forwards connections undecrypted; remove the annotation unless clients must see the backend's certificate",
 			strings.Join(bypassed, " or "), nginxPrefix)
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -40,7 +40,7 @@ func (p *parser) parseResponseRewrite(name string, target lb.RewriteTarget, argu
 		err = p.addResponseRewrite(target, directives[0].args)
 	}
 	if err != nil {
-		p.problems.add(service.ReasonSettingIgnored, "The annotation %s%s is ignored because it %v", nginxPrefix, name, err)
+		p.problems.add(feedback.ReasonSettingIgnored, "The annotation %s%s is ignored because it %v", nginxPrefix, name, err)
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/commalist"
 )
 
 func (p *parser) parseSourceRanges() {
@@ -21,7 +21,7 @@ func (p *parser) parseAllowList(name string) {
 	}
 
 	var ranges []string
-	for _, item := range service.SplitList(text) {
+	for _, item := range commalist.Split(text) {
 		prefix, ok := parseRange(item)
 		if !ok {
 			p.reject(name, fmt.Sprintf("has the invalid range %q; use CIDRs such as 192.0.2.0/24", item))
@@ -73,7 +73,7 @@ func (p *parser) parseDenyList() {
 // rangeList returns the sorted CIDRs in text, or nil if they are invalid or too many.
 func rangeList(text string) []string {
 	var ranges []string
-	for _, item := range service.SplitList(text) {
+	for _, item := range commalist.Split(text) {
 		prefix, ok := parseRange(item)
 		if !ok {
 			return nil

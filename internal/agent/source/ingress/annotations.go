@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/diag"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -72,7 +72,7 @@ type settings struct {
 // and ends with the fix.
 func (s *settings) reject(name, why string) {
 	s.rejected = true
-	s.problems.add(ReasonIngressRejected, "The Ingress answers with status 503 because the annotation %s%s %s", nginxPrefix, name, why)
+	s.problems.add(feedback.ReasonIngressRejected, "The Ingress answers with status 503 because the annotation %s%s %s", nginxPrefix, name, why)
 }
 
 // parser turns annotations into settings. Each feature has a method in a file annotation_FEATURE.go
@@ -155,7 +155,7 @@ func (p *parser) reportUnsupported() {
 		switch {
 		case row.isHarmless(p.remaining[name]):
 		case row.class == annotationChangesBehavior:
-			p.problems.add(service.ReasonSettingIgnored, "The annotation %s%s is not supported, so %s; remove it", nginxPrefix, name, row.note)
+			p.problems.add(feedback.ReasonSettingIgnored, "The annotation %s%s is not supported, so %s; remove it", nginxPrefix, name, row.note)
 		case row.class == annotationRefused:
 			p.reject(name, "is not supported, so "+row.note+"; provide the protection in another way, then remove the annotation")
 		case mayRestrictAccess(name):
@@ -166,7 +166,7 @@ func (p *parser) reportUnsupported() {
 	}
 
 	if len(ignored) > 0 {
-		p.problems.add(service.ReasonSettingIgnored, "Unsupported annotations have no effect; remove %s", diag.List(ignored, 10))
+		p.problems.add(feedback.ReasonSettingIgnored, "Unsupported annotations have no effect; remove %s", diag.List(ignored, 10))
 	}
 }
 
@@ -177,7 +177,7 @@ func mayRestrictAccess(name string) bool {
 
 // ignore reports an invalid value. want describes the valid ones.
 func (p *parser) ignore(name, want string) {
-	p.problems.add(service.ReasonSettingIgnored, "The annotation %s%s is ignored because its value is invalid; use %s", nginxPrefix, name, want)
+	p.problems.add(feedback.ReasonSettingIgnored, "The annotation %s%s is ignored because its value is invalid; use %s", nginxPrefix, name, want)
 }
 
 // take marks an annotation as supported. It returns the value, or "" if it is unset.

@@ -4,8 +4,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -28,7 +27,7 @@ func TestDeletedPasswordsDenyRequests(t *testing.T) {
 		wantCount[*v1alpha1.RouteCertificate](f, f.hub, 1)
 
 		f.remove(secret)
-		f.wantWarning(ing, ingress.ReasonIngressRejected, "does not exist")
+		f.wantWarning(ing, feedback.ReasonIngressRejected, "does not exist")
 		wantCount[*v1alpha1.RouteCertificate](f, f.hub, 0)
 	})
 }
@@ -39,7 +38,7 @@ func TestAffinityWithNodePortsIsRejected(t *testing.T) {
 		ing.Annotations[nginx+"affinity"] = "cookie"
 		f.create(newService("web", 80), ing)
 		f.start()
-		f.wantWarning(ing, ingress.ReasonIngressRejected, v1alpha1.AnnotationTargetType)
+		f.wantWarning(ing, feedback.ReasonIngressRejected, v1alpha1.AnnotationTargetType)
 	})
 }
 
@@ -59,7 +58,7 @@ func TestDeletedClientCAClosesTheHost(t *testing.T) {
 		}
 
 		f.remove(secret)
-		f.wantWarning(ing, ingress.ReasonIngressRejected, "does not exist")
+		f.wantWarning(ing, feedback.ReasonIngressRejected, "does not exist")
 		if spec := f.route(ing).Spec; spec.ClientAuth != nil || !spec.VirtualHosts[0].Rules[0].ClientAuth {
 			f.Errorf("got %+v, want rules that verify clients without a CA", spec)
 		}
@@ -73,7 +72,7 @@ func TestDifferentClientAuthOnOneHostIsReported(t *testing.T) {
 		blog.Annotations[nginx+"auth-tls-secret"] = "authors"
 		f.create(newService("web", 80), cart, blog)
 		f.start()
-		f.wantWarning(blog, service.ReasonSettingIgnored, "different auth-tls annotations")
+		f.wantWarning(blog, feedback.ReasonSettingIgnored, "different auth-tls annotations")
 	})
 }
 
@@ -96,10 +95,10 @@ func TestAuthenticatorWithCAIsVerifiedOrUnused(t *testing.T) {
 		}
 
 		f.remove(secret)
-		f.wantWarning(ing, ingress.ReasonIngressRejected, "auth-ca-secret names Secret sso-ca, which does not exist")
+		f.wantWarning(ing, feedback.ReasonIngressRejected, "auth-ca-secret names Secret sso-ca, which does not exist")
 		f.wantPorts(ing)
 
 		f.edit(ing, func() { ing.Annotations[nginx+"auth-url"] = "https://$host/check" })
-		f.wantWarning(ing, ingress.ReasonIngressRejected, "needs an HTTPS URL with a fixed DNS name")
+		f.wantWarning(ing, feedback.ReasonIngressRejected, "needs an HTTPS URL with a fixed DNS name")
 	})
 }

@@ -9,8 +9,9 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -32,7 +33,7 @@ func (b *builder) resolveBackends(ctx context.Context, t *translation) ([]v1alph
 		}
 
 		if backend.NodePort && t.rule.Affinity != nil {
-			b.problems.add(ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, needsPodTargets)
+			b.problems.add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, needsPodTargets)
 			continue
 		}
 
@@ -62,7 +63,7 @@ func (b *builder) resolveBackend(ctx context.Context, name string, ref networkin
 	}
 	port, problem := findPort(svc, ref.Port)
 	if problem != "" {
-		b.problems.add(ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, problem)
+		b.problems.add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, problem)
 		return v1alpha1.RouteBackend{}, nil
 	}
 
@@ -110,7 +111,7 @@ func findPort(svc *v1.Service, ref networkingv1.ServiceBackendPort) (_ v1.Servic
 func (b *builder) targetType() v1alpha1.TargetType {
 	// The annotation means the same on an Ingress as on a Service.
 	asService := &v1.Service{ObjectMeta: b.ingress.ObjectMeta}
-	targetType, invalid := service.TargetType(asService, b.Defaults.TargetType(), nil)
+	targetType, invalid := podtargets.TargetType(asService, b.Defaults.TargetType(), nil)
 	for _, p := range invalid {
 		b.problems.add(p.Reason, "The annotation %s of Ingress %s is invalid: %s", v1alpha1.AnnotationTargetType, b.key.Name, p.Message)
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
@@ -33,7 +33,7 @@ func TestCanaryInOtherNamespaceNeedsConsentOfHostOwner(t *testing.T) {
 		f.createInOrder(site, lure, canary)
 		f.start()
 		f.wantHosts(canary)
-		f.wantWarning(canary, ingress.ReasonNoMainIngress, v1alpha1.AnnotationSharingNamespaces)
+		f.wantWarning(canary, feedback.ReasonNoMainIngress, v1alpha1.AnnotationSharingNamespaces)
 
 		f.edit(site, func() {
 			site.Annotations[v1alpha1.AnnotationSharingNamespaces] = canaryNamespace
@@ -91,7 +91,7 @@ func TestCanaryWithoutReadyPodsTakesNoRequests(t *testing.T) {
 
 		f.patch(endpoints, `endpoints: [{addresses: ["10.0.0.1"], conditions: {ready: false}}]`)
 		f.wantHosts(canary)
-		f.wantWarning(canary, ingress.ReasonInvalidBackend, "go to the main Ingress")
+		f.wantWarning(canary, feedback.ReasonInvalidBackend, "go to the main Ingress")
 
 		f.patch(endpoints, `endpoints: [{addresses: ["10.0.0.1"], conditions: {ready: true}}]`)
 		f.wantHosts(canary, shopHost)
@@ -104,7 +104,7 @@ func TestCanaryWithoutServiceTakesNoRequests(t *testing.T) {
 		f.create(newService("web", 80), newIngress("site", "/"), canary)
 		f.start()
 		f.wantHosts(canary)
-		f.wantWarning(canary, ingress.ReasonInvalidBackend, "go to the main Ingress")
+		f.wantWarning(canary, feedback.ReasonInvalidBackend, "go to the main Ingress")
 
 		backend := newService("next", 81)
 		f.create(backend)

@@ -8,7 +8,9 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/policy"
@@ -33,7 +35,7 @@ func (b *builder) addCertificates(ctx context.Context, ing *networkingv1.Ingress
 
 // addCertificate copies one Secret. It returns the name of the copy, or "" if none is usable.
 func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, error) {
-	name := CertificateName(key)
+	name := hubname.IngressCertificate(key)
 	origin := routing.OriginOf(kindSecret, key)
 
 	secret, err := syncer.Get[*v1.Secret](ctx, b.Tenant, key)
@@ -51,10 +53,10 @@ func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, e
 		return name, nil
 	}
 	if current != nil && current.Annotations[v1alpha1.AnnotationOrigin] == origin {
-		b.problems.add(ReasonInvalidCertificate, "HTTPS uses the previous certificate because Secret %s %v", key.Name, invalid)
+		b.problems.add(feedback.ReasonInvalidCertificate, "HTTPS uses the previous certificate because Secret %s %v", key.Name, invalid)
 		return name, nil
 	}
-	b.problems.add(ReasonInvalidCertificate, "HTTPS uses a default certificate, if there is one, because Secret %s %v", key.Name, invalid)
+	b.problems.add(feedback.ReasonInvalidCertificate, "HTTPS uses a default certificate, if there is one, because Secret %s %v", key.Name, invalid)
 	return "", nil
 }
 
@@ -84,7 +86,7 @@ func (b *builder) reportHostsWithoutCertificate(in input, tenant *v1alpha1.Tenan
 		return
 	}
 
-	b.problems.add(ReasonInvalidCertificate, "HTTPS for %s does not use the default certificate because the name is not delegated "+
+	b.problems.add(feedback.ReasonInvalidCertificate, "HTTPS for %s does not use the default certificate because the name is not delegated "+
 		"to this cluster; set spec.tls[].secretName to a valid TLS Secret, "+
 		"or ask the hub administrator to add the name to the Tenant's spec.hostnames",
 		diag.List(hosts, 3))

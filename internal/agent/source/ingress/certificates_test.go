@@ -6,8 +6,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
@@ -32,7 +31,7 @@ func TestHostWithoutSecretReportsUnavailableDefaultCertificate(t *testing.T) {
 
 				warned := false
 				for _, e := range f.eventsOf(ing) {
-					if e.Reason == ingress.ReasonInvalidCertificate && strings.Contains(e.Note, "spec.hostnames") {
+					if e.Reason == feedback.ReasonInvalidCertificate && strings.Contains(e.Note, "spec.hostnames") {
 						warned = true
 					}
 				}
@@ -67,6 +66,6 @@ func TestPassthroughReportsUnusedCertificate(t *testing.T) {
 		ing.Annotations["nginx.ingress.kubernetes.io/ssl-passthrough"] = "true"
 		f.create(newService("web", 80), f.newSecret(), ing)
 		f.start()
-		f.wantWarning(ing, service.ReasonSettingIgnored, "spec.tls")
+		f.wantWarning(ing, feedback.ReasonSettingIgnored, "spec.tls")
 	})
 }

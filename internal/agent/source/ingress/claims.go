@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/lb"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -123,7 +123,7 @@ func listedHosts(ing *networkingv1.Ingress, generated string) []string {
 // consents reports whether one of the owner's Ingresses lets namespace use its hosts.
 func consents(owners []*networkingv1.Ingress, namespace string) bool {
 	return slices.ContainsFunc(owners, func(ing *networkingv1.Ingress) bool {
-		names := service.SplitList(ing.Annotations[v1alpha1.AnnotationSharingNamespaces])
+		names := commalist.Split(ing.Annotations[v1alpha1.AnnotationSharingNamespaces])
 		return slices.Contains(names, namespace) || slices.Contains(names, "*")
 	})
 }

@@ -6,8 +6,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/lbclass"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/policy"
@@ -70,7 +70,7 @@ func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha
 	problem := choice.Problem
 	switch choice.Outcome {
 	case lbclass.NoInternalClass:
-		p.problems.add(service.ReasonNoInternalClass, "The Ingress is not served because the annotation %s requests an internal address, "+
+		p.problems.add(feedback.ReasonNoInternalClass, "The Ingress is not served because the annotation %s requests an internal address, "+
 			"and this cluster has no usable internal class; ask the hub administrator to configure one, "+
 			"or remove the annotation to use an address that may be public", request.InternalBy())
 		return p

@@ -7,7 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -208,7 +209,7 @@ func (c *collector) keepForIngresses(ctx context.Context, unused garbage, routes
 		if isCanary(ing) {
 			continue // It uses the objects of its main Ingress.
 		}
-		route := routes[c.HubKey(RouteName(client.ObjectKeyFromObject(ing)))]
+		route := routes[c.HubKey(hubname.IngressRoute(client.ObjectKeyFromObject(ing)))]
 		at := place(ing.Annotations, route, tenant, c.Defaults)
 		if at.class == "" {
 			continue
@@ -220,7 +221,7 @@ func (c *collector) keepForIngresses(ctx context.Context, unused garbage, routes
 			delete(unused.certificates, c.HubKey(name))
 		}
 		for _, secret := range secretsOf(ing) {
-			delete(unused.certificates, c.HubKey(CertificateName(secret)))
+			delete(unused.certificates, c.HubKey(hubname.IngressCertificate(secret)))
 		}
 	}
 	return nil

@@ -10,7 +10,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -92,7 +93,7 @@ func (p *problems) addRefusal(hosts []string, why string) {
 	}
 	const format = "All requests for %s are refused with status 503, including those for other Ingresses, " +
 		"because this Ingress restricts access and %s"
-	p.add(ReasonIngressRejected, format, diag.List(names, 3), why)
+	p.add(feedback.ReasonIngressRejected, format, diag.List(names, 3), why)
 }
 
 // limitHosts returns at most maxItems virtual hosts. The hosts that it leaves out get the rules in

@@ -9,7 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	networkingv1 "k8s.io/api/networking/v1"
 )
@@ -100,8 +100,8 @@ func TestDroppedRestrictedRuleRefusesItsHost(t *testing.T) {
 						f.Errorf("the Route does not refuse %s", shopHost)
 					}
 					f.wantWithinSchema(route)
-					f.wantWarning(ing, ingress.ReasonIngressRejected, "are refused")
-					f.wantWarning(ing, ingress.ReasonIngressRejected, dropped.fix)
+					f.wantWarning(ing, feedback.ReasonIngressRejected, "are refused")
+					f.wantWarning(ing, feedback.ReasonIngressRejected, dropped.fix)
 					if slices.ContainsFunc(f.eventsOf(ing), func(e syncer.Event) bool { return !e.Warning }) {
 						f.Error("an event says that the Ingress is ready")
 					}
@@ -174,7 +174,7 @@ func TestRestrictedIngressRefusesItsHostUntilHubAcceptsIt(t *testing.T) {
 					f.Errorf("the Route has generation %d, want no update after the denial", got)
 				}
 				f.wantWarning(ing, clusterv1.ReasonInvalid, "a policy forbids timeouts")
-				f.wantWarning(ing, ingress.ReasonIngressRejected, shopHost+" are refused")
+				f.wantWarning(ing, feedback.ReasonIngressRejected, shopHost+" are refused")
 
 				f.edit(ing, func() { delete(ing.Annotations, timeoutAnnotation) })
 				if refuses(f.route(ing), shopHost) {

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -171,7 +173,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 		return nil, err
 	}
 	if main == nil {
-		b.problems.add(ReasonNoMainIngress, "The canary is not served because no other Ingress in this namespace has the same host and path; "+
+		b.problems.add(feedback.ReasonNoMainIngress, "The canary is not served because no other Ingress in this namespace has the same host and path; "+
 			"create the main Ingress, add %s to the annotation %s of a main Ingress in another namespace, or remove the annotation %scanary",
 			b.key.Namespace, v1alpha1.AnnotationSharingNamespaces, nginxPrefix)
 		return nil, nil
@@ -301,7 +303,7 @@ func (b *builder) newRoute(at placement) *v1alpha1.Route {
 	syncer.CopyConsent(annotations, b.ingress)
 
 	return &v1alpha1.Route{
-		ObjectMeta: metav1.ObjectMeta{Name: RouteName(b.key), Annotations: annotations},
+		ObjectMeta: metav1.ObjectMeta{Name: hubname.IngressRoute(b.key), Annotations: annotations},
 		Spec: v1alpha1.RouteSpec{
 			ClassName:    at.class,
 			LoadBalancer: at.loadBalancer,

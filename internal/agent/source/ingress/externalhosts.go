@@ -15,8 +15,8 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -138,7 +138,7 @@ func (b *builder) checkOwnHosts(ctx context.Context) error {
 		}
 		if !slices.ContainsFunc(listing, isOpen) {
 			b.refreshHostsLater()
-			b.problems.add(ReasonInvalidBackend, "Requests for %s get status 500 because auth-url names that host, and no Ingress "+
+			b.problems.add(feedback.ReasonInvalidBackend, "Requests for %s get status 500 because auth-url names that host, and no Ingress "+
 				"serves it without authentication; add one for the path of the authenticator, or name its Service in auth-url", host)
 		}
 	}
@@ -156,14 +156,14 @@ func (b *builder) resolveExternalName(
 		}
 	}
 	if number == 0 {
-		b.problems.add(ReasonInvalidBackend, "Requests for Service %s get status 503 because the Service has no such port; use a port number", name)
+		b.problems.add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because the Service has no such port; use a port number", name)
 		return v1alpha1.RouteBackend{}, nil
 	}
 
 	b.refreshHostsLater()
 	backend, problem, err := b.resolveHost(ctx, name, strings.TrimSuffix(svc.Spec.ExternalName, "."), number)
 	if problem != "" {
-		b.problems.add(ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, problem)
+		b.problems.add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, problem)
 		return v1alpha1.RouteBackend{}, nil
 	}
 	return backend, err
@@ -207,7 +207,7 @@ func (b *builder) resolveHost(ctx context.Context, name, host string, port int32
 func (b *builder) resolveNamedService(
 	ctx context.Context, name string, svc *v1.Service, number int32,
 ) (_ v1alpha1.RouteBackend, problem string, _ error) {
-	key := service.Key(svc)
+	key := client.ObjectKeyFromObject(svc)
 	port, problem := findPort(svc, networkingv1.ServiceBackendPort{Number: number})
 	if problem != "" {
 		return v1alpha1.RouteBackend{}, fmt.Sprintf("it leads to Service %s, and %s", key, problem), nil

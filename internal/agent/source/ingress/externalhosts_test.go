@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -33,7 +33,7 @@ func TestAuthenticatorOnOwnHostNeedsAnOpenIngress(t *testing.T) {
 		ing.Annotations[nginx+"auth-url"] = "https://$host/oauth2/auth"
 		f.create(newService("web", 80), ing)
 		f.start()
-		f.wantWarning(ing, ingress.ReasonInvalidBackend, "add one for the path of the authenticator")
+		f.wantWarning(ing, feedback.ReasonInvalidBackend, "add one for the path of the authenticator")
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
@@ -133,7 +134,7 @@ func TestRouteOfAnotherOriginIsNeitherUsedNorDeleted(t *testing.T) {
 		ing := newIngress("cart", "/")
 		foreign := &v1alpha1.Route{ObjectMeta: metav1.ObjectMeta{
 			Namespace:   golden.Tenant,
-			Name:        ingress.RouteName(client.ObjectKeyFromObject(ing)),
+			Name:        hubname.IngressRoute(client.ObjectKeyFromObject(ing)),
 			Annotations: map[string]string{v1alpha1.AnnotationOrigin: "HTTPRoute/bank/cart"},
 		}}
 		f.must(f.hub.Create(f.Context(), foreign))

@@ -16,8 +16,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
-	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
 	"fairlead.dev/fairlead/internal/diag"
@@ -87,7 +88,7 @@ func run(t *testing.T, test func(*fixture)) {
 		defer func() { f.stop() }()
 
 		f.hub.SetAdmission(program)
-		f.must(f.tenant.AddIndex(&discoveryv1.EndpointSlice{}, service.OwnerIndex, func(slice client.Object) []string {
+		f.must(f.tenant.AddIndex(&discoveryv1.EndpointSlice{}, podtargets.OwnerIndex, func(slice client.Object) []string {
 			return []string{slice.GetNamespace() + "/" + slice.GetLabels()[discoveryv1.LabelServiceName]}
 		}))
 		f.create(newIngressClass())
@@ -219,7 +220,7 @@ func (f *fixture) remove(obj client.Object) {
 // findRoute returns the Route of ing, or nil.
 func (f *fixture) findRoute(ing *networkingv1.Ingress) *v1alpha1.Route {
 	f.Helper()
-	key := syncer.Key{Namespace: golden.Tenant, Name: ingress.RouteName(client.ObjectKeyFromObject(ing))}
+	key := syncer.Key{Namespace: golden.Tenant, Name: hubname.IngressRoute(client.ObjectKeyFromObject(ing))}
 	route, err := syncer.Get[*v1alpha1.Route](f.Context(), f.hub, key)
 	f.must(err)
 	return route

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -47,7 +47,7 @@ func TestDefaultBackendServesErrorsAndServicesWithoutEndpoints(t *testing.T) {
 		if got := rule(); got.Backend != "web:http" || got.ErrorPages != nil {
 			f.Errorf("got %+v, want no use of a default backend without endpoints", got)
 		}
-		f.wantWarning(ing, ingress.ReasonInvalidBackend, "no ready endpoints")
+		f.wantWarning(ing, feedback.ReasonInvalidBackend, "no ready endpoints")
 	})
 }
 
@@ -74,6 +74,6 @@ func TestCustomHeadersFollowTheirConfigMap(t *testing.T) {
 		wantPrice("$6")
 
 		f.remove(headers)
-		f.wantWarning(ing, ingress.ReasonIngressRejected, "does not exist")
+		f.wantWarning(ing, feedback.ReasonIngressRejected, "does not exist")
 	})
 }

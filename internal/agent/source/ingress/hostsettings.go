@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lb"
@@ -102,7 +102,7 @@ func (b *builder) readNeighbors(ctx context.Context, in *input, a arbiter) error
 	}
 
 	if leftBehind.Len() > 0 && in.canary == nil {
-		b.problems.add(ReasonHostSplit, "Requests to this address bypass the paths and access restrictions of Ingress %s, "+
+		b.problems.add(feedback.ReasonHostSplit, "Requests to this address bypass the paths and access restrictions of Ingress %s, "+
 			"which has the same host and another IngressClass; move all Ingresses of a host together", diag.List(sets.List(leftBehind), 3))
 	}
 	return nil
@@ -241,7 +241,7 @@ func (t *translation) hsts(in input, host string) string {
 	}
 
 	// Browsers remember the header, so the default is not a safe replacement.
-	t.problems.add(service.ReasonSettingIgnored, "Responses get no HSTS header because the annotation %s is invalid; use %q or a value such as %q",
+	t.problems.add(feedback.ReasonSettingIgnored, "Responses get no HSTS header because the annotation %s is invalid; use %q or a value such as %q",
 		v1alpha1.AnnotationHSTS, "false", defaultHSTS)
 	return ""
 }

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"k8s.io/utils/ptr"
 )
 
@@ -47,6 +47,6 @@ func TestPathOfAnotherClassIsReported(t *testing.T) {
 		admin.Spec.IngressClassName = ptr.To("nginx")
 		f.create(newService("web", 80), site, admin)
 		f.start()
-		f.wantWarning(site, ingress.ReasonHostSplit, "/admin")
+		f.wantWarning(site, feedback.ReasonHostSplit, "/admin")
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -78,7 +78,7 @@ func TestNamedHostCannotLeadToAnotherNamespace(t *testing.T) {
 				want := 3
 				if c.refusal != "" {
 					want = 0
-					f.wantWarning(ing, ingress.ReasonIngressRejected, "the address of "+c.refusal)
+					f.wantWarning(ing, feedback.ReasonIngressRejected, "the address of "+c.refusal)
 				}
 				if backends, targets := len(f.route(ing).Spec.Backends), f.countTargets(); backends != want || targets != want {
 					f.Errorf("got %d backends and %d targets, want %d of each", backends, targets, want)
@@ -104,7 +104,7 @@ func TestNamedHostLosesAddressThatForeignPodGains(t *testing.T) {
 		if got := f.countTargets(); got != 0 {
 			f.Errorf("got %d targets, want none", got)
 		}
-		f.wantWarning(ing, ingress.ReasonInvalidBackend, "externalEndpointNamespaces")
+		f.wantWarning(ing, feedback.ReasonInvalidBackend, "externalEndpointNamespaces")
 	})
 }
 
@@ -119,7 +119,7 @@ func TestAuthenticatorInAnotherNamespaceMustConsent(t *testing.T) {
 		ing.Annotations[nginx+"auth-method"] = "DELETE"
 		f.create(newService("web", 80), admin, ing)
 		f.start()
-		f.wantWarning(ing, ingress.ReasonIngressRejected, v1alpha1.AnnotationSharingNamespaces)
+		f.wantWarning(ing, feedback.ReasonIngressRejected, v1alpha1.AnnotationSharingNamespaces)
 	})
 }
 
@@ -221,7 +221,7 @@ func TestUnusableConfigMapRejectsIngress(t *testing.T) {
 			}
 			f.create(newService("web", 80), headers, ing)
 			f.start()
-			f.wantWarning(ing, ingress.ReasonIngressRejected, want)
+			f.wantWarning(ing, feedback.ReasonIngressRejected, want)
 		})
 	}
 }
@@ -233,7 +233,7 @@ func TestHugeSnippetIsRejected(t *testing.T) {
 			ing.Annotations[nginx+"configuration-snippet"] = snippet
 			f.create(newService("web", 80), ing)
 			f.start()
-			f.wantWarning(ing, ingress.ReasonIngressRejected, "shorten it")
+			f.wantWarning(ing, feedback.ReasonIngressRejected, "shorten it")
 		})
 	}
 }

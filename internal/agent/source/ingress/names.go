@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -29,30 +29,6 @@ const (
 	kindService = "Service"
 )
 
-// Reasons of events on Ingresses, in addition to those of the hub and of package service.
-const (
-	// ReasonIngressRejected: the Ingress restricts access in a way that Fairlead cannot enforce, so it
-	// answers with status 503; correct or remove the annotation or path that the message names.
-	ReasonIngressRejected = "IngressRejected"
-	// ReasonInvalidBackend: a backend Service or port of the Ingress is missing or cannot be used;
-	// create the Service or correct the Ingress.
-	ReasonInvalidBackend = "InvalidBackend"
-	// ReasonInvalidCertificate: a TLS Secret of the Ingress is missing or invalid; create or correct it.
-	ReasonInvalidCertificate = "InvalidCertificate"
-	// ReasonNoMainIngress: no Ingress has the host and path of a canary Ingress; create one in the same
-	// namespace, or list the canary's namespace in fairlead.dev/sharing-namespaces on the main Ingress.
-	ReasonNoMainIngress = "NoMainIngress"
-	// ReasonHostnameConflict: Ingresses in two namespaces use the same host, and only the first is served;
-	// use another host, or list the second namespace in fairlead.dev/sharing-namespaces on the first Ingress.
-	ReasonHostnameConflict = "HostnameConflict"
-	// ReasonHostSplit: an Ingress of another IngressClass has paths for the same host, which Fairlead
-	// neither serves nor protects; move all Ingresses of the host together.
-	ReasonHostSplit = "HostSplit"
-	// ReasonIngressesMissing: Ingresses disappeared, but the agent did not see them being deleted;
-	// recreate the ones you need. The others are served for 24 hours.
-	ReasonIngressesMissing = "IngressesMissing"
-)
-
 // problems collects the warnings for one Ingress.
 type problems []diag.Problem
 
@@ -64,17 +40,11 @@ func (p *problems) add(reason, format string, args ...any) {
 	}
 }
 
-// RouteName returns the name of an Ingress's Route.
-func RouteName(ingress syncer.Key) string { return service.Name(ingress) }
-
-// CertificateName returns the name of a Secret's RouteCertificate.
-func CertificateName(secret syncer.Key) string { return service.Name(secret) }
-
 // LoadBalancerName returns the name of the LoadBalancer for a tenant's Ingresses of a class.
 func LoadBalancerName(class string) string {
 	name := "ingress-" + class
 	if len(name) > validation.DNS1123LabelMaxLength {
-		return routing.Hashed(name)
+		return hubname.Hashed(name)
 	}
 	return name
 }
@@ -102,7 +72,7 @@ func generatedHostname(ing *networkingv1.Ingress, domain string, namesakes []*ne
 
 // hashedHostname returns the name of ing under domain that no namesake has, or "".
 func hashedHostname(ing *networkingv1.Ingress, domain string) string {
-	hashed := strings.ReplaceAll(RouteName(client.ObjectKeyFromObject(ing)), ".", "-") + "." + domain
+	hashed := strings.ReplaceAll(hubname.IngressRoute(client.ObjectKeyFromObject(ing)), ".", "-") + "." + domain
 	if !isDNSName(hashed) {
 		return ""
 	}

@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lb"
@@ -301,13 +302,13 @@ func (b *builder) reportConflicts(wanted []string, verdicts access) {
 		if holder == nil {
 			const format = "This Ingress does not serve %s because namespace %s used them first and still has a reservation; " +
 				"use other hosts, or wait until %d minutes after that namespace stopped serving them"
-			b.problems.add(ReasonHostnameConflict, format, hosts, other, int(reservationPeriod.Minutes()))
+			b.problems.add(feedback.ReasonHostnameConflict, format, hosts, other, int(reservationPeriod.Minutes()))
 			continue
 		}
 
 		const format = "This Ingress does not serve %s because Ingress %s in another namespace was there first; " +
 			"use another host, or ask its owner to add %s to its annotation %s"
-		problem := *diag.Problemf(ReasonHostnameConflict, format, hosts, other, b.key.Namespace, v1alpha1.AnnotationSharingNamespaces)
+		problem := *diag.Problemf(feedback.ReasonHostnameConflict, format, hosts, other, b.key.Namespace, v1alpha1.AnnotationSharingNamespaces)
 		b.problems = append(b.problems, problem)
 
 		const notice = "Ingress %s requests %s and is refused, so this Ingress is not affected; " +
@@ -315,7 +316,7 @@ func (b *builder) reportConflicts(wanted []string, verdicts access) {
 		b.notices[problem.Message] = syncer.Event{
 			About:   objectReference(holder),
 			Warning: true,
-			Reason:  ReasonHostnameConflict,
+			Reason:  feedback.ReasonHostnameConflict,
 			Note:    fmt.Sprintf(notice, b.key, hosts, b.key.Namespace, v1alpha1.AnnotationSharingNamespaces),
 		}
 	}

@@ -12,7 +12,8 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -110,11 +111,11 @@ func localReference(namespace, reference string) (syncer.Key, bool) {
 func annotationReferences(ing *networkingv1.Ingress) (references, copies []string) {
 	if key, ok := localReference(ing.Namespace, annotationValue(ing, "auth-secret")); ok {
 		references = append(references, routing.OriginOf(kindSecret, key))
-		copies = append(copies, passwordsName(key.Namespace, key.Name, false), passwordsName(key.Namespace, key.Name, true))
+		copies = append(copies, hubname.IngressPasswords(key.Namespace, key.Name, false), hubname.IngressPasswords(key.Namespace, key.Name, true))
 	}
 	if key, ok := localReference(ing.Namespace, annotationValue(ing, "proxy-ssl-secret")); ok {
 		references = append(references, routing.OriginOf(kindSecret, key))
-		copies = append(copies, clientCertificateName(key))
+		copies = append(copies, hubname.IngressClientCertificate(key))
 	}
 	if key, ok := localReference(ing.Namespace, annotationValue(ing, clientCAAnnotation)); ok {
 		references = append(references, routing.OriginOf(kindSecret, key))

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
@@ -287,7 +287,7 @@ func (s *settings) narrowAnswer(a answer, hasRoot bool, e entry, path *v1alpha1.
 		}
 		return reply{}, nil
 	case !hasRoot:
-		s.problems.add(service.ReasonSettingIgnored, "The expression %.60q in the annotation %sconfiguration-snippet also applies "+
+		s.problems.add(feedback.ReasonSettingIgnored, "The expression %.60q in the annotation %sconfiguration-snippet also applies "+
 			"outside the paths of this Ingress; start it with ^ and one of those paths", a.pattern, nginxPrefix)
 	}
 

@@ -9,8 +9,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
 	"fairlead.dev/fairlead/test/golden"
@@ -304,10 +306,10 @@ func TestRestartRepeatsOnlyWarnings(t *testing.T) {
 		f.create(ing)
 		f.start()
 		f.advance(time.Minute)
-		f.wantReasons(ing, ingress.ReasonInvalidBackend, clusterv1.ReasonProgrammed)
+		f.wantReasons(ing, feedback.ReasonInvalidBackend, clusterv1.ReasonProgrammed)
 
 		f.start()
-		f.wantReasons(ing, ingress.ReasonInvalidBackend, clusterv1.ReasonProgrammed, ingress.ReasonInvalidBackend)
+		f.wantReasons(ing, feedback.ReasonInvalidBackend, clusterv1.ReasonProgrammed, feedback.ReasonInvalidBackend)
 	})
 }
 
@@ -417,7 +419,7 @@ func TestCertificateIsRotatedAndOutlivesItsSecret(t *testing.T) {
 		f.create(newService("web", 80), secret, ing)
 		f.start()
 		f.remove(secret)
-		f.wantWarning(ing, ingress.ReasonInvalidCertificate, "uses the previous certificate")
+		f.wantWarning(ing, feedback.ReasonInvalidCertificate, "uses the previous certificate")
 		f.advance(time.Minute)
 		wantCount[*v1alpha1.RouteCertificate](f, f.hub, 1)
 
@@ -437,7 +439,7 @@ func TestMissingSecretIsNotReplacedByCertificateOfAnotherOrigin(t *testing.T) {
 	run(t, func(f *fixture) {
 		foreign := &v1alpha1.RouteCertificate{ObjectMeta: metav1.ObjectMeta{
 			Namespace:   golden.Tenant,
-			Name:        ingress.CertificateName(syncer.Key{Namespace: namespace, Name: "tls"}),
+			Name:        hubname.IngressCertificate(syncer.Key{Namespace: namespace, Name: "tls"}),
 			Annotations: map[string]string{v1alpha1.AnnotationOrigin: "GatewaySecret/bank/tls"},
 		}}
 		f.must(f.hub.Create(f.Context(), foreign))
@@ -445,7 +447,7 @@ func TestMissingSecretIsNotReplacedByCertificateOfAnotherOrigin(t *testing.T) {
 		f.create(newService("web", 80), ing)
 		f.start()
 
-		f.wantWarning(ing, ingress.ReasonInvalidCertificate, "uses a default certificate")
+		f.wantWarning(ing, feedback.ReasonInvalidCertificate, "uses a default certificate")
 		if got := f.route(ing).Spec.VirtualHosts[0].Certificate; got == foreign.Name {
 			f.Errorf("the Route uses the certificate %q, which is a copy of another Secret", got)
 		}
@@ -459,7 +461,7 @@ func TestCanaryFollowsItsMainIngress(t *testing.T) {
 		canary.Annotations[nginx+"canary-weight"] = "10"
 		f.create(newService("web", 80), canary)
 		f.start()
-		f.wantReasons(canary, ingress.ReasonNoMainIngress)
+		f.wantReasons(canary, feedback.ReasonNoMainIngress)
 
 		f.create(stable)
 		f.edit(stable, func() { stable.Annotations[nginx+"allowlist-source-range"] = "10.0.0.0/8" })
@@ -512,7 +514,7 @@ func TestVanishedIngressIsServedForRetentionPeriod(t *testing.T) {
 		f.remove(ing)
 
 		f.start()
-		f.wantWarning(&networkingv1.Ingress{}, ingress.ReasonIngressesMissing, "shop/cart")
+		f.wantWarning(&networkingv1.Ingress{}, feedback.ReasonIngressesMissing, "shop/cart")
 		f.advance(syncer.RetentionPeriod - time.Hour)
 		wantCount[*v1alpha1.Route](f, f.hub, 1)
 

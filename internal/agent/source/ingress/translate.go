@@ -11,7 +11,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/translate"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -103,7 +104,7 @@ func (t *translation) reportPathsWithoutMain(in input) {
 	mainEntries := entries(in.main)
 	for _, e := range entries(in.canary) {
 		if !slices.ContainsFunc(mainEntries, e.sameLocation) {
-			t.problems.add(ReasonNoMainIngress,
+			t.problems.add(feedback.ReasonNoMainIngress,
 				"The path %s%s is ignored because the main Ingress %s does not have it; add it there", e.host, e.path, in.main.Name)
 		}
 	}
@@ -276,7 +277,7 @@ func (t *translation) canaryRules(in input, mainRule v1alpha1.RouteRule, mainEnt
 	// As in ingress-nginx, this includes the requests that select the canary by header or cookie.
 	svc := canaryEntries[i].backend.Service
 	if !t.rejected && svc != nil && in.idleCanaryServices.Has(svc.Name) {
-		t.problems.add(ReasonInvalidBackend, "Requests for Service %s go to the main Ingress because the Service "+
+		t.problems.add(feedback.ReasonInvalidBackend, "Requests for Service %s go to the main Ingress because the Service "+
 			"does not exist or has no ready endpoints; check the Service and its Pods", svc.Name)
 		return nil
 	}
@@ -304,7 +305,7 @@ func (t *translation) useBackend(backend networkingv1.IngressBackend) string {
 		return ""
 	}
 	if backend.Service == nil {
-		t.problems.add(ReasonInvalidBackend, "Requests for a resource backend get status 503 because it is not supported; use a Service")
+		t.problems.add(feedback.ReasonInvalidBackend, "Requests for a resource backend get status 503 because it is not supported; use a Service")
 		return ""
 	}
 

@@ -9,8 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/routing"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -106,7 +106,7 @@ func (r *adapter) Watches() []syncer.Watch {
 		watchChanges(r.affectedByEndpointSlice),
 		watchChanges(r.affectedBySecret),
 		watchChanges(r.affectedByConfigMap),
-		service.WatchPods(r.Env, r.affectedByEndpointSlice),
+		podtargets.WatchPods(r.Env, r.affectedByEndpointSlice),
 		routing.WatchHostAddresses(r.Env, usersOfGroup),
 
 		syncer.WatchWritten(r.writer, affectedByTargetGroup),

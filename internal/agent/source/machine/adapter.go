@@ -8,7 +8,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/diag"
@@ -82,9 +83,9 @@ func (r *adapter) Reconcile(ctx context.Context, req reconcile.Request) (reconci
 	return r.Loop.Reconcile(ctx, req)
 }
 
-func (*adapter) HubName(key syncer.Key) string { return Name(key) }
+func (*adapter) HubName(key syncer.Key) string { return hubname.Mirror(key) }
 
-func (*adapter) Origin(o metav1.Object) (syncer.Key, bool) { return Origin(o) }
+func (*adapter) Origin(o metav1.Object) (syncer.Key, bool) { return hubname.MirroredFrom(o) }
 
 func (*adapter) NewLists() (tenant, hub client.ObjectList) {
 	return &clusterv1.LoadBalancerList{}, &clusterv1.LoadBalancerList{}
@@ -111,17 +112,17 @@ func (r *adapter) Watches() []syncer.Watch {
 			return nil
 		}),
 		syncer.WatchKind(syncer.Hub, func(_ context.Context, e syncer.WatchEvent[*clusterv1.LoadBalancer]) []syncer.Key {
-			notify(e.Owners(Origin))
+			notify(e.Owners(hubname.MirroredFrom))
 			return nil // syncer.Loop already enqueues the LoadBalancer
 		}),
 		syncer.WatchWritten(r.writer, func(e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
-			return notify(e.Owners(Origin))
+			return notify(e.Owners(hubname.MirroredFrom))
 		}),
 	}
 }
 
 func owns(key syncer.Key, o metav1.Object) bool {
-	origin, ok := Origin(o)
+	origin, ok := hubname.MirroredFrom(o)
 	return ok && origin == key
 }
 
@@ -173,7 +174,7 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 			}
 		}
 		next := l.DeepCopy()
-		next.Status = Status(l, have, res.InSync, fmt.Sprintf("LoadBalancer %s in namespace %s of the hub", Name(of), r.Namespace), problem)
+		next.Status = Status(l, have, res.InSync, fmt.Sprintf("LoadBalancer %s in namespace %s of the hub", hubname.Mirror(of), r.Namespace), problem)
 		return 0, r.updateStatus(ctx, l, next)
 	}
 	classChanged := have != nil && have.Spec.ClassName != l.Spec.ClassName
@@ -202,7 +203,7 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 	case classChanged: // The class is immutable, so delete and recreate the hub's LoadBalancer.
 		set.Primary, set.RequeueAfter = &syncer.Change{Current: have}, syncer.DeletionPollInterval
 	default:
-		set.Primary = &syncer.Change{Desired: syncer.LoadBalancer(Name(of), want.Annotations, want.Spec), Current: have, Serial: true}
+		set.Primary = &syncer.Change{Desired: syncer.LoadBalancer(hubname.Mirror(of), want.Annotations, want.Spec), Current: have, Serial: true}
 	}
 	return set, report, err
 }
@@ -224,7 +225,7 @@ func (r *adapter) RemoveFinalizer(ctx context.Context, l *clusterv1.LoadBalancer
 func (*adapter) Forget(syncer.Key) {}
 
 func (*adapter) RetentionEvent(of syncer.Key, until time.Time) syncer.Event {
-	return syncer.Event{Name: fmt.Sprintf("fairlead-agent.mirrors.%x", until.Unix()), Warning: true, Reason: service.ReasonLoadBalancersMissing,
+	return syncer.Event{Name: fmt.Sprintf("fairlead-agent.mirrors.%x", until.Unix()), Warning: true, Reason: feedback.ReasonLoadBalancersMissing,
 		Note: fmt.Sprintf("LoadBalancer %s and possibly others are missing from this cluster, but the agent did not see them being deleted, which can happen after a restore from a backup. The hub keeps serving them until %s and lists them in the Tenant's Ready condition. "+
 			"Recreate a LoadBalancer to keep its address. To release the address now, recreate the LoadBalancer and then delete it", of, until.UTC().Format(time.RFC3339))}
 }

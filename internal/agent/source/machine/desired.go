@@ -3,8 +3,9 @@ package machine
 import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -33,11 +34,11 @@ func NewDesired(l, hubCopy *clusterv1.LoadBalancer) Desired {
 	key := Key(l)
 	s := l.Spec.DeepCopy()
 	return Desired{
-		Annotations: map[string]string{v1alpha1.AnnotationOrigin: OriginOf(key), v1alpha1.AnnotationOriginUID: string(l.UID)},
+		Annotations: map[string]string{v1alpha1.AnnotationOrigin: hubname.MirrorOrigin(key), v1alpha1.AnnotationOriginUID: string(l.UID)},
 		Spec: clusterv1.LoadBalancerSpec{
 			ClassName: s.ClassName, InfrastructureRef: s.InfrastructureRef,
 			TargetKind: &clusterv1.KindReference{APIGroup: v1alpha1.GroupVersion.Group, Kind: "TargetGroup"},
-			Selector:   &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: Name(key)}},
+			Selector:   &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: hubname.Mirror(key)}},
 			Ports:      translate.Ports(&clusterv1.LoadBalancer{Spec: *s}), HealthCheck: healthCheck(l), FailOpen: s.FailOpen,
 			Addresses: requestedAddresses(l, hubCopy), AddressPools: s.AddressPools, IPFamilyPolicy: s.IPFamilyPolicy, IPFamilies: s.IPFamilies,
 			SharingKey: s.SharingKey, SharingNamespaces: s.SharingNamespaces,
@@ -68,7 +69,7 @@ func requestedAddresses(l, hubCopy *clusterv1.LoadBalancer) []string {
 	switch {
 	case len(l.Spec.Addresses) > 0:
 		out = append(out, l.Spec.Addresses...)
-	case hubCopy != nil && !service.AddressRequestRejected(hubCopy):
+	case hubCopy != nil && !conditions.AddressRequestRejected(hubCopy):
 		out = append(out, hubCopy.Spec.Addresses...)
 	case hubCopy == nil:
 		for _, a := range l.Status.Addresses {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/capi/machines"
 	"k8s.io/apimachinery/pkg/types"
@@ -32,7 +33,7 @@ func (r *adapter) localGroups(ctx context.Context, of types.NamespacedName) (map
 // hubGroups returns the hub's copies of a LoadBalancer's TargetGroups, keyed by the index in their
 // names. It reads them from snapshot, or from the cache if snapshot is nil.
 func (r *adapter) hubGroups(ctx context.Context, of syncer.Key, snapshot *syncer.Snapshot) (map[int]*v1alpha1.TargetGroup, error) {
-	name, list := Name(of), &v1alpha1.TargetGroupList{}
+	name, list := hubname.Mirror(of), &v1alpha1.TargetGroupList{}
 	if snapshot != nil {
 		list.Items = snapshot.Groups
 	} else if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace), client.MatchingLabels{v1alpha1.LabelTargets: name}); err != nil {
@@ -40,7 +41,7 @@ func (r *adapter) hubGroups(ctx context.Context, of syncer.Key, snapshot *syncer
 	}
 	groups := map[int]*v1alpha1.TargetGroup{}
 	for i := range list.Items {
-		if n, ok := GroupNumber(name, list.Items[i].Name); ok {
+		if n, ok := hubname.MirrorGroupNumber(name, list.Items[i].Name); ok {
 			groups[n] = &list.Items[i]
 		}
 	}
@@ -67,7 +68,7 @@ func (r *adapter) groups(ctx context.Context, of syncer.Key, snapshot *syncer.Sn
 	if err != nil {
 		return set, err
 	}
-	name := Name(of)
+	name := hubname.Mirror(of)
 	for _, n := range sets.List(sets.KeySet(local).Union(sets.KeySet(hub))) {
 		p := Pair{
 			Local: local[n], Hub: hub[n], Now: time.Now(),
@@ -77,7 +78,7 @@ func (r *adapter) groups(ctx context.Context, of syncer.Key, snapshot *syncer.Sn
 		// Optimistic locking keeps a former leader from undoing a drain that the new leader started.
 		change := syncer.Change{Current: p.Hub, Serial: true, Locked: true}
 		// Annotations that are not listed here keep their current values in the hub.
-		annotations := map[string]string{v1alpha1.AnnotationOrigin: OriginOf(of)}
+		annotations := map[string]string{v1alpha1.AnnotationOrigin: hubname.MirrorOrigin(of)}
 		if !until.IsZero() {
 			annotations[v1alpha1.AnnotationRetainUntil] = until.UTC().Format(time.RFC3339)
 			set.RequeueAfter = syncer.Soonest(set.RequeueAfter, min(time.Until(until), syncer.RetentionPollInterval))
@@ -87,12 +88,12 @@ func (r *adapter) groups(ctx context.Context, of syncer.Key, snapshot *syncer.Sn
 				}
 			}
 		} else if p.Local != nil {
-			annotations = p.HubAnnotations(OriginOf(of))
+			annotations = p.HubAnnotations(hubname.MirrorOrigin(of))
 		}
 		// Never delete a hub TargetGroup that was not created for this LoadBalancer. Request an update
 		// instead, which fails with a name conflict that the user can see.
 		if !p.CanDeleteHub(targets) || !owns(of, p.Hub) {
-			change.Desired = syncer.TargetGroup(GroupName(name, n), Labels(name), annotations, v1alpha1.TargetGroupSpec{Targets: targets})
+			change.Desired = syncer.TargetGroup(hubname.MirrorGroup(name, n), Labels(name), annotations, v1alpha1.TargetGroupSpec{Targets: targets})
 		}
 		set.Dependencies = append(set.Dependencies, change)
 	}

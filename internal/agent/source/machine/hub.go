@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/lifecycle"
 	"k8s.io/apimachinery/pkg/types"
@@ -106,7 +107,7 @@ func (r *adapter) hubCopies(ctx context.Context, of syncer.Key, number int) (*cl
 	if err != nil {
 		return nil, nil, err
 	}
-	g, err := syncer.Get[*v1alpha1.TargetGroup](ctx, r.Hub, r.HubKey(GroupName(Name(of), number)))
+	g, err := syncer.Get[*v1alpha1.TargetGroup](ctx, r.Hub, r.HubKey(hubname.MirrorGroup(hubname.Mirror(of), number)))
 	if g != nil && !owns(of, g) {
 		g = nil
 	}
@@ -114,5 +115,5 @@ func (r *adapter) hubCopies(ctx context.Context, of syncer.Key, number int) (*cl
 }
 
 func (r *adapter) loadBalancer(ctx context.Context, of syncer.Key, from client.Reader) (*clusterv1.LoadBalancer, error) {
-	return syncer.Get[*clusterv1.LoadBalancer](ctx, from, r.HubKey(Name(of)))
+	return syncer.Get[*clusterv1.LoadBalancer](ctx, from, r.HubKey(hubname.Mirror(of)))
 }

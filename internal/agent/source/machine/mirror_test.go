@@ -6,7 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -26,17 +26,17 @@ func api() *clusterv1.LoadBalancer {
 
 func TestHubNames(t *testing.T) {
 	key := types.NamespacedName{Namespace: "clusters", Name: "api"}
-	lb := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Name: Name(key), Annotations: map[string]string{v1alpha1.AnnotationOrigin: OriginOf(key)}}}
-	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: GroupName(Name(key), 3), Annotations: lb.Annotations}}
+	lb := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Name: hubname.Mirror(key), Annotations: map[string]string{v1alpha1.AnnotationOrigin: hubname.MirrorOrigin(key)}}}
+	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: hubname.MirrorGroup(hubname.Mirror(key), 3), Annotations: lb.Annotations}}
 	for _, o := range []metav1.Object{lb, g} {
-		if got, ok := Origin(o); !ok || got != key {
+		if got, ok := hubname.MirroredFrom(o); !ok || got != key {
 			t.Errorf("Origin(%s) = %v, %v, want clusters/api, true", o.GetName(), got, ok)
 		}
-		if _, ok := service.Origin(o); ok || o.GetName() == service.Name(key) {
+		if _, ok := hubname.ServiceOf(o); ok || o.GetName() == hubname.For(key) {
 			t.Errorf("%s is mistaken for an object generated from a Service", o.GetName())
 		}
 		o.SetName(o.GetName() + "x")
-		if _, ok := Origin(o); ok {
+		if _, ok := hubname.MirroredFrom(o); ok {
 			t.Errorf("Origin(%s) succeeded although the name does not match the annotation", o.GetName())
 		}
 	}
@@ -57,7 +57,7 @@ func TestDesiredLoadBalancerIsValidInHub(t *testing.T) {
 		t.Fatal("ShouldMirror() = false for Machine targets, want true")
 	}
 	w := NewDesired(l, nil)
-	in := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "mgmt", Name: Name(Key(l)), Annotations: w.Annotations, Finalizers: []string{clusterv1.Finalizer}}, Spec: w.Spec}
+	in := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "mgmt", Name: hubname.Mirror(Key(l)), Annotations: w.Annotations, Finalizers: []string{clusterv1.Finalizer}}, Spec: w.Spec}
 	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "edge"}, Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}}}
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "mgmt"}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}
 	if problems := translate.Validate(in, class, tenant); len(problems) > 0 {

@@ -5,6 +5,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
 )
 
 // CheckMode selects the health check for Nodes.
@@ -20,13 +21,13 @@ const (
 
 const noKubeProxy = "no Node listens on kube-proxy's health port 10256, so health checks connect to each TCP node port instead; UDP and SCTP ports are not checked"
 
-// check returns the health check for the mode. A check without a port probes each Service's node
+// Check returns the health check for the mode. A check without a port probes each Service's node
 // port.
-func (w CheckMode) check() *clusterv1.HealthCheck {
+func (w CheckMode) Check() *clusterv1.HealthCheck {
 	if w == ByPort {
 		return &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
 	}
-	return &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: HealthPort, Path: HealthPath}
+	return &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: nodetargets.HealthPort, Path: nodetargets.HealthPath}
 }
 
 // Reason explains to users why Nodes get TCP health checks. It returns "" if the health checks use
@@ -43,7 +44,7 @@ func (w CheckMode) Reason() string {
 func CheckModeOf(groups []*v1alpha1.TargetGroup) CheckMode {
 	first, lowest := ByHealthz, -1
 	for _, g := range groups {
-		index, ok := Index(g.Name)
+		index, ok := nodetargets.Index(g.Name)
 		if !ok || lowest >= 0 && index > lowest {
 			continue
 		}

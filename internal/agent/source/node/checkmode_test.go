@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/source/node"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"pgregory.net/rapid"
@@ -143,7 +144,7 @@ func TestModeSelector(t *testing.T) {
 // A restarted agent recovers the Node health check mode from the existing TargetGroups.
 func TestCheckModeOf(t *testing.T) {
 	group := func(index int, mode node.CheckMode) *v1alpha1.TargetGroup {
-		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: node.GroupName(index)}, Spec: node.AssignGroups(nil, nil, mode)[0]}
+		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: nodetargets.GroupName(index)}, Spec: nodetargets.AssignGroups(nil, nil, mode.Check())[0]}
 		if reason := mode.Reason(); reason != "" {
 			g.Annotations = map[string]string{v1alpha1.AnnotationTCPHealthCheckFallback: reason}
 		}

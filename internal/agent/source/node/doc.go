@@ -1,12 +1,4 @@
-// Package node converts a tenant's Nodes to the TargetGroups that its Services share. The groups
-// are named nodes-0, nodes-1 and so on, and hold up to 100 targets each. NewSource returns the
-// controllers, which call the pure functions in this package.
-//
-// A Node is not a target if it is being deleted, has no address, or has the label
-// node.kubernetes.io/exclude-from-external-load-balancers. As in k8s.io/cloud-provider, the label
-// is ignored if its value parses as false.
-//
-// A Node drains if it has the cluster autoscaler's scale-down taint or the annotation
-// loadbalancer.cluster.x-k8s.io/disabled. Cordoning has no effect. A NotReady Node stays a target
-// and is left to health checks. Backends without health checks use the target's ready field.
+// Package node syncs a tenant's Nodes to the TargetGroups that its Services share, and chooses their
+// health check. Package nodetargets decides which Nodes are targets. NewSource returns the
+// controllers, which call the pure functions of both packages.
 package node

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -42,7 +43,7 @@ func newDetectorFixture(t *testing.T, state string) *detectorFixture {
 	a := &detectorFixture{T: t}
 	var objects []client.Object
 	for index := range 2 {
-		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: GroupName(index)}}
+		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: nodetargets.GroupName(index)}}
 		for i := range 40 {
 			name := fmt.Sprintf("n%d-%d", index, i)
 			g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: name, UID: name, Addresses: []string{fmt.Sprintf("10.0.%d.%d", index, i)}})
@@ -228,13 +229,13 @@ func TestHealthProbe(t *testing.T) {
 			t.Errorf("%s: %d", bad, a)
 		}
 	}
-	l, err := net.Listen("tcp", net.JoinHostPort(address, fmt.Sprint(HealthPort)))
+	l, err := net.Listen("tcp", net.JoinHostPort(address, fmt.Sprint(nodetargets.HealthPort)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	code := http.StatusOK
 	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != HealthPath {
+		if r.URL.Path != nodetargets.HealthPath {
 			t.Errorf("unexpected request path %s", r.URL.Path)
 		}
 		w.Header().Set("Location", "http://127.97.31.2:1/")
@@ -252,7 +253,7 @@ func TestHealthProbe(t *testing.T) {
 		t.Error(err)
 	}
 	<-ended
-	mute, err := net.Listen("tcp", net.JoinHostPort(address, fmt.Sprint(HealthPort)))
+	mute, err := net.Listen("tcp", net.JoinHostPort(address, fmt.Sprint(nodetargets.HealthPort)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -272,7 +273,7 @@ func TestApplyRecordsRetainedTargets(t *testing.T) {
 	}))
 	n := &nodes{Env: env, writer: syncer.NewWriter(env)}
 	list := &v1alpha1.TargetGroupList{Items: []v1alpha1.TargetGroup{{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: GroupName(0)},
+		ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: nodetargets.GroupName(0)},
 		Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "n1", UID: "u1", Addresses: []string{"10.0.0.1"}}}},
 	}}}
 	if _, err := n.apply(t.Context(), list); err != nil || !n.isRetained("u1") || n.isRetained("u2") {

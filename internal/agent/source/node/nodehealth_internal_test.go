@@ -8,6 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -25,7 +26,7 @@ func TestHealthEventNameSurvivesRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		since := metav1.NewTime(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC))
-		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: GroupName(0)},
+		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: nodetargets.GroupName(0)},
 			Spec:   v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "n1"}}},
 			Status: v1alpha1.TargetGroupStatus{Targets: []v1alpha1.TargetStatus{{Name: "n1", State: "unhealthy", Since: &since}}}}
 		hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(g).Build()
@@ -61,8 +62,8 @@ func TestFallbackResolvesHealthWarning(t *testing.T) {
 		if err := v1alpha1.AddToScheme(scheme); err != nil {
 			t.Fatal(err)
 		}
-		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: GroupName(0)},
-			Spec:   AssignGroups(nil, []v1alpha1.Target{{Name: "n1", UID: "n1"}}, ByHealthz)[0],
+		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: nodetargets.GroupName(0)},
+			Spec:   nodetargets.AssignGroups(nil, []v1alpha1.Target{{Name: "n1", UID: "n1"}}, ByHealthz.Check())[0],
 			Status: v1alpha1.TargetGroupStatus{Targets: []v1alpha1.TargetStatus{{Name: "n1", State: "unhealthy"}}}}
 		hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(g).Build()
 		env, emitted := newEnv(hub)
@@ -80,7 +81,7 @@ func TestFallbackResolvesHealthWarning(t *testing.T) {
 			t.Fatal(err)
 		}
 		was := g.DeepCopy()
-		g.Spec.HealthCheck = AssignGroups(nil, g.Spec.Targets, ByPort)[0].HealthCheck
+		g.Spec.HealthCheck = nodetargets.AssignGroups(nil, g.Spec.Targets, ByPort.Check())[0].HealthCheck
 		g.Annotations = map[string]string{v1alpha1.AnnotationTCPHealthCheckFallback: ByPort.Reason()}
 		if err := hub.Update(t.Context(), g); err != nil {
 			t.Fatal(err)

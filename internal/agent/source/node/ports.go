@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -126,7 +127,7 @@ func (p *portProber) probe(ctx context.Context, port syncer.NodePort) {
 	// The delays stay within Linux's rate limit for ICMP errors: six at once, then one per second.
 	for delay := 100 * time.Millisecond; ; delay = min(2*delay, time.Second) {
 		groups := &v1alpha1.TargetGroupList{}
-		if err := p.env.Hub.List(ctx, groups, client.InNamespace(p.env.Namespace), client.MatchingLabels(Labels())); err != nil {
+		if err := p.env.Hub.List(ctx, groups, client.InNamespace(p.env.Namespace), client.MatchingLabels(nodetargets.Labels())); err != nil {
 			p.env.Log.Debug("failed to list the Nodes for a node port probe", "err", err)
 			return
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -66,7 +67,7 @@ func (r *nodes) Controllers() []syncer.Controller {
 				if e.Type == syncer.Deleted {
 					r.deleted.Add(string(e.Object.UID))
 				}
-				return enqueueIf(e.Old == nil || !sameTarget(e.Old, e.Object) || !sameTarget(IncludeControlPlane(e.Old), IncludeControlPlane(e.Object)))
+				return enqueueIf(e.Old == nil || !sameTarget(e.Old, e.Object) || !sameTarget(nodetargets.IncludeControlPlane(e.Old), nodetargets.IncludeControlPlane(e.Object)))
 			}),
 			syncer.WatchSource(source.Channel(r.Defaults.SettingsChanged(), handler.EnqueueRequestsFromMapFunc(allNodes))),
 			syncer.WatchWritten(r.writer, func(e groupEvent) []syncer.Key { return enqueueIf(isGroup(e.Object)) }),
@@ -141,7 +142,7 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 	have := map[int][]v1alpha1.Target{}
 	for i := range list.Items {
 		g := &list.Items[i]
-		if index, ok := Index(g.Name); ok {
+		if index, ok := nodetargets.Index(g.Name); ok {
 			groups[index] = g
 			have[index] = g.Spec.Targets
 		}
@@ -149,7 +150,7 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 	// Include writes that have not reached the cache yet.
 	var requeueAfter time.Duration
 	for index := range indices(have, len(all.Items)) {
-		if last, wait := syncer.Pending(r.writer, GroupName(index), groups[index]); last != nil {
+		if last, wait := syncer.Pending(r.writer, nodetargets.GroupName(index), groups[index]); last != nil {
 			have[index], requeueAfter = last.Spec.Targets, wait
 		}
 	}
@@ -162,7 +163,7 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 		r.retained[t.UID] = true
 	}
 	mode := r.checkModeLocked(groupsOf(list))
-	want := AssignGroups(have, targets, mode)
+	want := nodetargets.AssignGroups(have, targets, mode.Check())
 	r.Metrics.Targets.Set(float64(len(targets)))
 	for index, spec := range want {
 		groupAnnotations := map[string]string{}
@@ -172,7 +173,7 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 		if reason := mode.Reason(); reason != "" {
 			groupAnnotations[v1alpha1.AnnotationTCPHealthCheckFallback] = reason
 		}
-		set.Dependencies = append(set.Dependencies, syncer.Change{Desired: syncer.TargetGroup(GroupName(index), Labels(), groupAnnotations, spec), Current: groups[index]})
+		set.Dependencies = append(set.Dependencies, syncer.Change{Desired: syncer.TargetGroup(nodetargets.GroupName(index), nodetargets.Labels(), groupAnnotations, spec), Current: groups[index]})
 	}
 	for index, g := range groups {
 		if _, wanted := want[index]; !wanted {
@@ -208,23 +209,23 @@ func (r *nodes) targets(all *v1.NodeList, have map[int][]v1alpha1.Target) (targe
 		}
 	}
 	tenantKnown := r.Defaults.Synced()
-	usesControlPlane := UsesControlPlane(r.Defaults.Tenant())
+	usesControlPlane := nodetargets.UsesControlPlane(r.Defaults.Tenant())
 	scalingDown := map[string]ScaleDownTaint{}
 	for i := range all.Items {
 		n := &all.Items[i]
 		// After a restart, control plane Nodes stay targets until the Tenant is known.
 		if usesControlPlane || !tenantKnown && wasReady[string(n.UID)] {
-			n = IncludeControlPlane(n)
+			n = nodetargets.IncludeControlPlane(n)
 		}
-		t, why := Target(n)
-		if why == "" && !ready(n) && !wasReady[t.UID] {
+		t, why := nodetargets.Target(n)
+		if why == "" && !*t.Ready && !wasReady[t.UID] {
 			why = "the Node has not been Ready yet"
 		}
 		if why != "" {
 			r.Log.Debug("excluding Node from load balancing", "node", n.Name, "reason", why)
 			continue
 		}
-		t.Addresses = Addresses(n, r.NodeAddressType)
+		t.Addresses = nodetargets.Addresses(n, r.NodeAddressType)
 		if d := ScaleDownTaintOf(n, r.scalingDown[t.UID], now); d != (ScaleDownTaint{}) {
 			scalingDown[t.UID] = d
 		}
@@ -256,7 +257,7 @@ func (r *nodes) retainTargets(have map[int][]v1alpha1.Target, first *v1alpha1.Ta
 		r.Log.Warn("keeping targets because most Nodes are missing and the agent did not see them being deleted", "nodes", len(retained), "until", text)
 		r.Emit(syncer.Event{Name: fmt.Sprintf("fairlead-agent.nodes.%x", until.Unix()), Warning: true, Reason: syncer.ReasonNodesMissing,
 			Note: fmt.Sprintf("Most Nodes (%d) are missing, but the agent did not see them being deleted; the cluster may have been restored from a backup. They remain load balancer targets until %s. To remove them sooner, ask the hub administrator to set an earlier time in annotation %s of TargetGroup %s in the hub",
-				len(retained), text, v1alpha1.AnnotationRetainUntil, GroupName(0))})
+				len(retained), text, v1alpha1.AnnotationRetainUntil, nodetargets.GroupName(0))})
 	}
 	return retained, map[string]string{v1alpha1.AnnotationRetainUntil: text}, min(time.Until(until), syncer.RetentionPollInterval)
 }
@@ -264,13 +265,13 @@ func (r *nodes) retainTargets(have map[int][]v1alpha1.Target, first *v1alpha1.Ta
 // sameTarget reports whether two versions of a Node produce the same target, for example because
 // only the heartbeat time changed.
 func sameTarget(a, b *v1.Node) bool {
-	x, whyX := Target(a)
-	y, whyY := Target(b)
+	x, whyX := nodetargets.Target(a)
+	y, whyY := nodetargets.Target(b)
 	return whyX == whyY && equality.Semantic.DeepEqual(x, y) && SameScaleDownTaint(a, b) && slices.Equal(a.Status.Addresses, b.Status.Addresses)
 }
 
 func isGroup(g *v1alpha1.TargetGroup) bool {
-	_, ok := Index(g.Name)
+	_, ok := nodetargets.Index(g.Name)
 	return ok
 }
 

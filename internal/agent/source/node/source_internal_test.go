@@ -104,7 +104,7 @@ func TestExcludedControlPlaneIsTargetInHubWithPodTargets(t *testing.T) {
 		n.Status.Conditions = []v1.NodeCondition{{Type: v1.NodeReady, Status: v1.ConditionTrue}}
 		return n
 	}
-	all := &v1.NodeList{Items: []v1.Node{excluded("control-plane", controlPlaneLabel), excluded("worker", "worker")}}
+	all := &v1.NodeList{Items: []v1.Node{excluded("control-plane", "node-role.kubernetes.io/control-plane"), excluded("worker", "worker")}}
 	tenant := func(hub bool, targets v1alpha1.TargetType) *v1alpha1.Tenant {
 		return &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{AllowHubNodes: hub, TargetType: targets}}
 	}

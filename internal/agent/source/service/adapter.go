@@ -10,6 +10,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/throttle"
 	v1 "k8s.io/api/core/v1"
@@ -26,7 +30,7 @@ import (
 type adapter struct {
 	*syncer.Env
 	writer  *syncer.Writer
-	filter  Filter
+	filter  serviceclaim.Filter
 	trigger syncer.Trigger
 	// burst defers writes to Services while many LoadBalancers are being written.
 	burst       *throttle.Deferrer[syncer.Key]
@@ -50,7 +54,7 @@ type adapter struct {
 }
 
 // NewSource returns the source for the Services that match filter.
-func NewSource(env *syncer.Env, filter Filter) syncer.Source {
+func NewSource(env *syncer.Env, filter serviceclaim.Filter) syncer.Source {
 	r := &adapter{Env: env, writer: syncer.NewWriter(env), filter: filter}
 	r.burst = throttle.NewDeferrer(func(syncer.Key) string { return env.Namespace }, r.trigger.Enqueue)
 	r.propagation = newPropagation(func(event string, took time.Duration) {
@@ -59,29 +63,25 @@ func NewSource(env *syncer.Env, filter Filter) syncer.Source {
 	return syncer.NewLoop[*v1.Service, *clusterv1.LoadBalancer]("services", r.writer, r)
 }
 
-func (*adapter) HubName(key syncer.Key) string { return Name(key) }
+func (*adapter) HubName(key syncer.Key) string { return hubname.For(key) }
 
-func (*adapter) Origin(o metav1.Object) (syncer.Key, bool) { return Origin(o) }
+func (*adapter) Origin(o metav1.Object) (syncer.Key, bool) { return hubname.ServiceOf(o) }
 
 func (*adapter) NewLists() (tenant, hub client.ObjectList) {
 	return &v1.ServiceList{}, &clusterv1.LoadBalancerList{}
 }
 
 func (r *adapter) Watches() []syncer.Watch {
-	return []syncer.Watch{
+	return append(podtargets.Indexes(),
 		r.trigger.Watch(),
-		syncer.Index(syncer.Tenant, &discoveryv1.EndpointSlice{}, OwnerIndex, sliceOwner),
-		syncer.Index(syncer.Hub, &v1alpha1.TargetGroup{}, OwnerIndex, PodGroupOwner),
 		syncer.WatchKind(syncer.Tenant, r.servicesForSlice),
 		syncer.WatchKind(syncer.Tenant, servicesForReadiness),
-		syncer.IndexValues(syncer.Tenant, &v1.Pod{}, addressIndex, podAddressKeys),
-		syncer.IndexValues(syncer.Tenant, &discoveryv1.EndpointSlice{}, addressIndex, sliceAddressKeys),
-		WatchPods(r.Env, func(ctx context.Context, slice *discoveryv1.EndpointSlice) []syncer.Key {
+		podtargets.WatchPods(r.Env, func(ctx context.Context, slice *discoveryv1.EndpointSlice) []syncer.Key {
 			return r.servicesForSlice(ctx, syncer.WatchEvent[*discoveryv1.EndpointSlice]{Object: slice})
 		}),
 		syncer.WatchWritten(r.writer, servicesForGroup),
 		syncer.WatchSource(source.Channel(r.Defaults.SettingsChanged(), handler.EnqueueRequestsFromMapFunc(r.allServices))),
-	}
+	)
 }
 
 func (r *adapter) Observe(e syncer.WatchEvent[*v1.Service]) bool {
@@ -99,7 +99,7 @@ func (r *adapter) Observe(e syncer.WatchEvent[*v1.Service]) bool {
 			r.propagation.start(Key(s), eventChanged, s.ResourceVersion)
 		}
 		r.trackAddressRemoval(e.Old, s)
-		if ours && isLocal(s) && !isLocal(e.Old) {
+		if ours && podtargets.IsLocal(s) && !podtargets.IsLocal(e.Old) {
 			r.becameLocal.Store(Key(s), true)
 		}
 		if e.Old.Spec.Type != s.Spec.Type {
@@ -121,11 +121,11 @@ func (r *adapter) Prepare(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 	} else if err != nil { // The deletion must proceed even if it cannot be reported.
 		r.Log.Warn("failed to report that a load balancer's deletion is stuck", "service", Key(s), "err", err)
 	}
-	if Decide(r.filter, s, l) != Serve {
+	if serviceclaim.Decide(r.filter, s, l) != serviceclaim.Serve {
 		r.Forget(Key(s))
 		return 0, nil
 	}
-	if len(PublishedIngress(s, r.filter.PublishMode(s))) == 0 {
+	if len(serviceclaim.PublishedIngress(s, r.filter.PublishMode(s))) == 0 {
 		r.waiting.Start(Key(s))
 	} else if r.clearsStatusFirst(s, l) {
 		if err := r.ClearStatus(ctx, s); err != nil {
@@ -145,7 +145,7 @@ func (r *adapter) Prepare(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 // The next LoadBalancer would insist on that address. For a Service that becomes internal, the deletion
 // of l does not wait.
 func (r *adapter) clearsStatusFirst(s *v1.Service, l *clusterv1.LoadBalancer) bool {
-	if l == nil || !CreatedFrom(l, s) {
+	if l == nil || !serviceclaim.CreatedFrom(l, s) {
 		return false
 	}
 	selection := r.selectClass(s, l)
@@ -153,22 +153,22 @@ func (r *adapter) clearsStatusFirst(s *v1.Service, l *clusterv1.LoadBalancer) bo
 }
 
 func (r *adapter) Decide(s *v1.Service, l *clusterv1.LoadBalancer) syncer.Action {
-	switch Decide(r.filter, s, l) {
-	case Ignore:
+	switch serviceclaim.Decide(r.filter, s, l) {
+	case serviceclaim.Ignore:
 		return syncer.Prune
-	case Release:
+	case serviceclaim.Release:
 		return syncer.Release
 	}
-	if r.selectClass(s, l).replace && CreatedFrom(l, s) {
+	if r.selectClass(s, l).replace && serviceclaim.CreatedFrom(l, s) {
 		return syncer.Release
 	}
 	return syncer.Sync
 }
 
 func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, snapshot *syncer.Snapshot) (syncer.Objects, syncer.ReportFunc, error) {
-	if l != nil && !CreatedFrom(l, s) {
+	if l != nil && !serviceclaim.CreatedFrom(l, s) {
 		return syncer.Objects{}, func(ctx context.Context, _ syncer.Result) (time.Duration, error) {
-			return r.report(ctx, s, nil, stateNAT, []Problem{{Reason: ReasonNameConflict, Fatal: true,
+			return r.report(ctx, s, nil, stateNAT, []Problem{{Reason: feedback.ReasonNameConflict, Fatal: true,
 				Message: fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the hub administrator", l.Name)}})
 		}, nil
 	}
@@ -187,10 +187,12 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 		case p != nil:
 			if res.DependencyFailed {
 				// The TargetGroup could not be written. Report that error instead of the missing targets.
-				want.Problems = slices.DeleteFunc(want.Problems, func(p Problem) bool { return p.Reason == ReasonNoBackend || p.Reason == ReasonBackendMissing })
+				want.Problems = slices.DeleteFunc(want.Problems, func(p Problem) bool {
+					return p.Reason == feedback.ReasonNoBackend || p.Reason == feedback.ReasonBackendMissing
+				})
 			}
-			if p.Reason == ReasonNameConflict {
-				p.Message = fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the hub administrator (%s)", Name(Key(s)), p.Message)
+			if p.Reason == feedback.ReasonNameConflict {
+				p.Message = fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the hub administrator (%s)", hubname.For(Key(s)), p.Message)
 			}
 			want.Problems = append(want.Problems, Problem{Reason: p.Reason, Message: p.Message, Fatal: true, External: p.Reason != clusterv1.ReasonInvalid})
 		case res.RequeueAfter == 0 && state.spec() != clusterv1.ForwardingProbeDirect:
@@ -206,7 +208,7 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 
 func (r *adapter) AddFinalizer(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer) error {
 	at := r.filter.PublishMode(s)
-	if l != nil && !CreatedFrom(l, s) || IsClaimed(s, at) {
+	if l != nil && !serviceclaim.CreatedFrom(l, s) || serviceclaim.IsClaimed(s, at) {
 		return nil
 	}
 	// Adopted addresses must be recorded before the first change of the status.
@@ -225,7 +227,7 @@ func (r *adapter) clearsStatusLast(s *v1.Service) bool {
 		return false // the Service is only changing its class
 	}
 	finalizer := r.filter.OwnedFinalizer(s)
-	return finalizer == "" && HasOwnerAnnotation(s) || finalizer == OwnFinalizer && HasSharedFinalizer(s)
+	return finalizer == "" && serviceclaim.HasOwnerAnnotation(s) || finalizer == serviceclaim.OwnFinalizer && serviceclaim.HasSharedFinalizer(s)
 }
 
 func (r *adapter) ClearStatus(ctx context.Context, s *v1.Service) error {
@@ -241,7 +243,7 @@ func (r *adapter) clearStatus(ctx context.Context, s *v1.Service) error {
 	if !remains || r.clearsStatusLast(s) {
 		return nil
 	}
-	r.warnIfRenumbered(s, PublishedIngress(s, r.filter.PublishMode(s)), nil)
+	r.warnIfRenumbered(s, serviceclaim.PublishedIngress(s, r.filter.PublishMode(s)), nil)
 	return r.removeStatus(ctx, s, finalizer)
 }
 
@@ -271,7 +273,7 @@ func (r *adapter) Forget(key syncer.Key) {
 }
 
 func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {
-	return syncer.Event{Name: fmt.Sprintf("fairlead-agent.held.%x", until.Unix()), Warning: true, Reason: ReasonServicesMissing,
+	return syncer.Event{Name: fmt.Sprintf("fairlead-agent.held.%x", until.Unix()), Warning: true, Reason: feedback.ReasonServicesMissing,
 		Note: fmt.Sprintf("Service %s and possibly others disappeared without an observed deletion, for example because this cluster was restored from a backup. Their load balancers are kept until %s; the hub administrator can list those load balancers. "+
 			"Recreate a Service to keep its address, or recreate and delete it to release the address now", key, until.UTC().Format(time.RFC3339))}
 }
@@ -284,7 +286,7 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 	if err != nil {
 		return Desired{}, err
 	}
-	targetType, problems := TargetType(s, r.Defaults.TargetType(), l)
+	targetType, problems := targetTypeOf(s, r.Defaults.TargetType(), l)
 	if mode.state != stateNAT {
 		targetType = v1alpha1.TargetTypeNodePort
 	}
@@ -298,7 +300,7 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 		if err != nil {
 			return want, err
 		}
-		verified, err := VerifyEndpoints(ctx, r.Env, s, from)
+		verified, err := podtargets.VerifyEndpoints(ctx, r.Env, s, from)
 		if err != nil {
 			return want, err
 		}
@@ -309,13 +311,13 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 		if err != nil {
 			return want, err
 		}
-		if lacksNodePorts(s) {
+		if podtargets.LacksNodePorts(s) {
 			want = Build(withDiscardPorts(s), asked, l)
 		} else {
 			want = Build(s, asked, l)
 		}
 		want.closeIfRefused(s, verified)
-		if isLocal(s) {
+		if podtargets.IsLocal(s) {
 			from, err := r.endpointSlices(ctx, s)
 			if err != nil {
 				return want, err
@@ -333,7 +335,7 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 	}
 	want.setClass(selection, l)
 	// After a restart, an existing warning stays until the class is known, so that it is not repeated.
-	if l != nil && (!r.Defaults.Synced() && shownCondition(s).Reason == ReasonSourceNAT || r.Defaults.Masquerades(l.Spec.ClassName)) {
+	if l != nil && (!r.Defaults.Synced() && shownCondition(s).Reason == feedback.ReasonSourceNAT || r.Defaults.Masquerades(l.Spec.ClassName)) {
 		want.Problems = append(want.Problems, want.sourceNATWarnings(s, obstacle)...)
 	}
 	want.warnIgnored(s)
@@ -358,7 +360,7 @@ func (r *adapter) report(
 	ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, state forwardingState, problems []Problem,
 ) (requeueAfter time.Duration, err error) {
 	key, at := Key(s), r.filter.PublishMode(s)
-	shown := PublishedIngress(s, at)
+	shown := serviceclaim.PublishedIngress(s, at)
 	ingress := shown
 	if l != nil || len(problems) > 0 {
 		ingress = Ingress(s, at, problems, l)
@@ -425,8 +427,8 @@ func nextCondition(s *v1.Service, v Outcome) (*metav1.Condition, bool) {
 	if v == (Outcome{}) {
 		return nil, false
 	}
-	next := metav1.Condition{Type: ConditionProgrammed, Status: v.Status, Reason: v.Reason, Message: v.Message, LastTransitionTime: metav1.Now()}
-	if old := meta.FindStatusCondition(s.Status.Conditions, ConditionProgrammed); old != nil {
+	next := metav1.Condition{Type: feedback.ConditionProgrammed, Status: v.Status, Reason: v.Reason, Message: v.Message, LastTransitionTime: metav1.Now()}
+	if old := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed); old != nil {
 		if old.Status == next.Status && old.Reason == next.Reason && old.Message == next.Message {
 			return nil, false
 		}

@@ -8,9 +8,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	v1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
@@ -43,14 +44,14 @@ func (w *Desired) firstAnnotation(s *v1.Service, keys []string) (value, field st
 
 func (w *Desired) setPoolsAndSharing(s *v1.Service) {
 	pools, _ := w.firstAnnotation(s, poolAnnotations)
-	w.Spec.AddressPools = SplitList(pools)
+	w.Spec.AddressPools = commalist.Split(pools)
 	if key, field := w.firstAnnotation(s, sharingKeyAnnotations); len(key) > 253 {
 		w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: "the sharing key is too long and was ignored; use at most 253 characters"})
 	} else {
 		w.Spec.SharingKey = key
 	}
 	text, field := w.firstAnnotation(s, sharingNamespacesAnnotations)
-	if names := SplitList(text); len(names) > 64 || slices.ContainsFunc(names, func(n string) bool { return n != "*" && len(validation.IsDNS1123Label(n)) > 0 }) {
+	if names := commalist.Split(text); len(names) > 64 || slices.ContainsFunc(names, func(n string) bool { return n != "*" && len(validation.IsDNS1123Label(n)) > 0 }) {
 		w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: `the value is invalid and was ignored; list up to 64 namespaces, separated by commas, or use "*"`})
 	} else {
 		w.Spec.SharingNamespaces = names
@@ -59,7 +60,7 @@ func (w *Desired) setPoolsAndSharing(s *v1.Service) {
 
 // setAddresses sets the addresses that the Service requests, and those that it showed before it had
 // a LoadBalancer.
-func (w *Desired) setAddresses(s *v1.Service, at PublishMode, existing *clusterv1.LoadBalancer) {
+func (w *Desired) setAddresses(s *v1.Service, at serviceclaim.PublishMode, existing *clusterv1.LoadBalancer) {
 	w.setPoolsAndSharing(s)
 	named, field := requestedAddresses(s, at, changesAddress(s, at, existing))
 	for _, text := range named {
@@ -71,52 +72,43 @@ func (w *Desired) setAddresses(s *v1.Service, at PublishMode, existing *clusterv
 		}
 		w.Spec.Addresses = append(w.Spec.Addresses, a.Unmap().String())
 	}
-	for _, a := range publishedIPs(s, at) {
+	for _, a := range serviceclaim.PublishedIPs(s, at) {
 		if len(w.Spec.PublishedAddresses) < maxPublished && (existing == nil || slices.Contains(existing.Spec.PublishedAddresses, a)) {
 			w.Spec.PublishedAddresses = append(w.Spec.PublishedAddresses, a)
 		}
 	}
 }
 
-func publishedIPs(s *v1.Service, at PublishMode) (out []string) {
-	for _, i := range PublishedIngress(s, at) {
-		if a, err := netip.ParseAddr(i.IP); err == nil && a.Zone() == "" {
-			out = append(out, a.Unmap().String())
-		}
-	}
-	return out
-}
-
 // requestedAddresses returns the addresses that s requests and the field that they come from.
 // MetalLB, kube-vip and Cilium annotations are ignored if they would change the current address, or
 // if another load balancer also serves s.
-func requestedAddresses(s *v1.Service, at PublishMode, moves func(address string) bool) (addresses []string, field string) {
-	addresses = SplitList(s.Annotations[v1alpha1.AnnotationAddresses])
+func requestedAddresses(s *v1.Service, at serviceclaim.PublishMode, moves func(address string) bool) (addresses []string, field string) {
+	addresses = commalist.Split(s.Annotations[v1alpha1.AnnotationAddresses])
 	if len(addresses) > 0 {
 		return addresses, "metadata.annotations[" + v1alpha1.AnnotationAddresses + "]"
 	}
-	if at == InAnnotation && s.Spec.Type == v1.ServiceTypeLoadBalancer {
+	if at == serviceclaim.InAnnotation && s.Spec.Type == v1.ServiceTypeLoadBalancer {
 		return nil, ""
 	}
 	for _, key := range foreignAddressAnnotations {
-		addresses = slices.DeleteFunc(SplitList(s.Annotations[key]), moves)
+		addresses = slices.DeleteFunc(commalist.Split(s.Annotations[key]), moves)
 		if len(addresses) > 0 {
 			return addresses, "metadata.annotations[" + key + "]"
 		}
 	}
-	return SplitList(s.Spec.LoadBalancerIP), "spec.loadBalancerIP"
+	return commalist.Split(s.Spec.LoadBalancerIP), "spec.loadBalancerIP"
 }
 
 // changesAddress returns a function that reports whether a requested address differs from those
 // that Fairlead already serves for the Service. The served addresses come from the LoadBalancer's
 // spec, or from the Service itself if the LoadBalancer is missing.
-func changesAddress(s *v1.Service, at PublishMode, existing *clusterv1.LoadBalancer) func(address string) bool {
+func changesAddress(s *v1.Service, at serviceclaim.PublishMode, existing *clusterv1.LoadBalancer) func(address string) bool {
 	var served []string
 	switch {
-	case existing != nil && len(existing.Status.Addresses)+len(PublishedIngress(s, at)) > 0:
+	case existing != nil && len(existing.Status.Addresses)+len(serviceclaim.PublishedIngress(s, at)) > 0:
 		served = existing.Spec.Addresses
-	case IsClaimed(s, at) && len(PublishedIngress(s, at)) > 0:
-		for _, i := range PublishedIngress(s, at) {
+	case serviceclaim.IsClaimed(s, at) && len(serviceclaim.PublishedIngress(s, at)) > 0:
+		for _, i := range serviceclaim.PublishedIngress(s, at) {
 			served = append(served, i.IP)
 		}
 	default:
@@ -143,21 +135,4 @@ func lostAddress(l *clusterv1.LoadBalancer, ip string) bool {
 
 	c := conditions.Current(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation)
 	return c != nil && c.Reason == clusterv1.ReasonAddressLost
-}
-
-// AddressRequestRejected reports whether the hub cannot allocate at least one address that l
-// requests.
-func AddressRequestRejected(l *clusterv1.LoadBalancer) bool {
-	refused := func(kind string, status metav1.ConditionStatus) bool {
-		c := conditions.Current(l.Status.Conditions, kind, l.Generation)
-		if c == nil || c.Status != status {
-			return false
-		}
-		switch c.Reason {
-		case clusterv1.ReasonAddressInUse, clusterv1.ReasonAddressNotInPool, clusterv1.ReasonAddressNotRequestable, clusterv1.ReasonPoolNotAllowed:
-			return true
-		}
-		return false
-	}
-	return refused(clusterv1.ConditionAddressAllocated, metav1.ConditionFalse) || refused(clusterv1.ConditionDegraded, metav1.ConditionTrue)
 }

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -57,7 +60,7 @@ func (r *adapter) excludeUnadopted(ctx context.Context, s *v1.Service, l *cluste
 			a.keys.Delete(key)
 		}
 	}
-	excluded.Delete(publishedIPs(s, r.filter.PublishMode(s))...)
+	excluded.Delete(serviceclaim.PublishedIPs(s, r.filter.PublishMode(s))...)
 	if n := len(excluded); n > 0 {
 		want.Spec.ExcludedAddresses = sets.List(excluded)[:min(n, maxExcluded)]
 	}
@@ -67,17 +70,17 @@ func (r *adapter) excludeUnadopted(ctx context.Context, s *v1.Service, l *cluste
 // unadopted returns the addresses that a managed Service shows while its LoadBalancer has none.
 func (r *adapter) unadopted(ctx context.Context, key syncer.Key) ([]string, error) {
 	s, err := syncer.Get[*v1.Service](ctx, r.Tenant, key)
-	if err != nil || s == nil || Decide(r.filter, s, nil) != Serve {
+	if err != nil || s == nil || serviceclaim.Decide(r.filter, s, nil) != serviceclaim.Serve {
 		return nil, err
 	}
-	l, err := syncer.Get[*clusterv1.LoadBalancer](ctx, r.Hub, r.HubKey(Name(key)))
+	l, err := syncer.Get[*clusterv1.LoadBalancer](ctx, r.Hub, r.HubKey(hubname.For(key)))
 	if err != nil || l != nil && len(l.Status.Addresses) > 0 {
 		return nil, err
 	}
 	if r.filter.TakesOver(s) {
-		return publishedIPs(s, InStatus), nil
+		return serviceclaim.PublishedIPs(s, serviceclaim.InStatus), nil
 	}
-	return publishedIPs(s, r.filter.PublishMode(s)), nil
+	return serviceclaim.PublishedIPs(s, r.filter.PublishMode(s)), nil
 }
 
 // warnIfRenumbered emits a warning if one of a Service's previous addresses is gone. If the
@@ -93,7 +96,7 @@ func (r *adapter) warnIfRenumbered(s *v1.Service, before, after []v1.LoadBalance
 	case slices.ContainsFunc(before, func(i v1.LoadBalancerIngress) bool { return ingressRank(s, after, i) >= len(after) }):
 		r.Emit(syncer.Event{
 			About:   v1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: s.Namespace, Name: s.Name, UID: s.UID},
-			Warning: true, Reason: ReasonAddressChanged,
+			Warning: true, Reason: feedback.ReasonAddressChanged,
 			Note: fmt.Sprintf("The Service's address changed from %s to %s; update DNS records and clients", FormatAddresses(before), FormatAddresses(after)),
 		})
 	}

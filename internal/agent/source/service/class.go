@@ -6,12 +6,14 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/lbclass"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/lbclass"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 )
 
 // classRequest returns the settings of s that select a class.
-func (f Filter) classRequest(s *v1.Service) lbclass.Request {
+func classRequest(f serviceclaim.Filter, s *v1.Service) lbclass.Request {
 	request := lbclass.RequestOf(s.Annotations)
 	request.Named, _ = f.Class(s)
 	if f.Fronts(s) && s.Annotations[v1alpha1.AnnotationInternal] == "false" {
@@ -21,12 +23,12 @@ func (f Filter) classRequest(s *v1.Service) lbclass.Request {
 }
 
 // requestsAddressOrPool reports whether s needs an address that another class may not have. l may be nil.
-func (f Filter) requestsAddressOrPool(s *v1.Service, l *clusterv1.LoadBalancer) bool {
+func requestsAddressOrPool(f serviceclaim.Filter, s *v1.Service, l *clusterv1.LoadBalancer) bool {
 	want := Desired{Fronts: f.Fronts(s)}
 	want.setAddresses(s, f.PublishMode(s), l)
 
 	// An internal Service ignores the pools that it requests.
-	requestsPool := len(want.Spec.AddressPools) > 0 && f.classRequest(s).InternalBy() == ""
+	requestsPool := len(want.Spec.AddressPools) > 0 && classRequest(f, s).InternalBy() == ""
 	return requestsPool || len(want.Spec.Addresses) > 0 || f.TakesOver(s)
 }
 
@@ -40,8 +42,8 @@ type classSelection struct {
 
 // selectClass selects the class of s. l is its LoadBalancer, or nil.
 func (r *adapter) selectClass(s *v1.Service, l *clusterv1.LoadBalancer) classSelection {
-	request := r.filter.classRequest(s)
-	request.Pinned = request.Pinned || r.filter.requestsAddressOrPool(s, l)
+	request := classRequest(r.filter, s)
+	request.Pinned = request.Pinned || requestsAddressOrPool(r.filter, s, l)
 	current := lbclass.CurrentOf(l)
 	settings := lbclass.Settings{Tenant: r.Defaults.Tenant(), Default: r.Defaults.Class(), Check: r.Defaults.CheckClass}
 	selection := classSelection{request: request, choice: lbclass.Select(request, current, settings)}
@@ -95,7 +97,7 @@ func (w *Desired) setClass(selection classSelection, l *clusterv1.LoadBalancer) 
 		message := fmt.Sprintf("%s. Meanwhile, the Service keeps its address and class %q", choice.Problem.Message, choice.Class)
 		w.addWarning("metadata.annotations["+v1alpha1.AnnotationClass+"]", choice.Problem.Reason, message)
 	case request.Named != "" && request.Expose != "":
-		w.addWarning("", ReasonSettingIgnored, "The annotation "+lbclass.AnnotationExpose+
+		w.addWarning("", feedback.ReasonSettingIgnored, "The annotation "+lbclass.AnnotationExpose+
 			" is ignored because the Service names the class "+request.Named+"; remove one of the two requests")
 	}
 
@@ -108,7 +110,7 @@ func (w *Desired) setClass(selection classSelection, l *clusterv1.LoadBalancer) 
 func (w *Desired) refusePublicAddress(annotation string) {
 	w.Spec.Ports = nil
 	w.Problems = slices.Insert(w.Problems, 0, Problem{
-		Reason: ReasonNoInternalClass,
+		Reason: feedback.ReasonNoInternalClass,
 		Fatal:  true,
 		Message: "The Service is not served because the annotation " + annotation + " requests an internal load balancer, " +
 			"and this cluster has no usable internal class; ask the hub administrator to configure one, " +
@@ -120,12 +122,12 @@ func (w *Desired) refusePublicAddress(annotation string) {
 func (w *Desired) dropPublicSettings(annotation, internalClass string) {
 	namesOtherClass := w.Spec.ClassName != "" && w.Spec.ClassName != internalClass
 	if namesOtherClass || len(w.Spec.AddressPools) > 0 {
-		w.addWarning("", ReasonSettingIgnored, "The requested class or address pool is ignored because the annotation "+annotation+
+		w.addWarning("", feedback.ReasonSettingIgnored, "The requested class or address pool is ignored because the annotation "+annotation+
 			" selects the internal class "+internalClass+"; remove one of the two requests")
 	}
 	w.Spec.AddressPools = nil
 }
 
 func lacksInternalClass(problems []Problem) bool {
-	return slices.ContainsFunc(problems, func(p Problem) bool { return p.Reason == ReasonNoInternalClass })
+	return slices.ContainsFunc(problems, func(p Problem) bool { return p.Reason == feedback.ReasonNoInternalClass })
 }

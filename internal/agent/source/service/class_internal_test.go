@@ -5,6 +5,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
@@ -31,7 +34,7 @@ func (tenantDefaults) LoadBalancerClass(string) *v1alpha1.LoadBalancerClass { re
 
 func adapterFor(tenant v1alpha1.TenantSpec) *adapter {
 	env := &syncer.Env{Tenant: fake.NewFakeClient(), Defaults: tenantDefaults{spec: tenant}}
-	return &adapter{Env: env, writer: syncer.NewWriter(env), filter: Filter{Unclassed: true}}
+	return &adapter{Env: env, writer: syncer.NewWriter(env), filter: serviceclaim.Filter{Unclassed: true}}
 }
 
 func annotatedService(annotations map[string]string) *v1.Service {
@@ -47,7 +50,7 @@ func desiredLoadBalancer(t *testing.T, r *adapter, s *v1.Service, current *clust
 	if err != nil {
 		t.Fatal(err)
 	}
-	return want.LoadBalancer(Name(Key(s)), current, r.Defaults.Class()), want.Problems
+	return want.LoadBalancer(hubname.For(Key(s)), current, r.Defaults.Class()), want.Problems
 }
 
 func TestServiceHonorsExposeAnnotation(t *testing.T) {
@@ -80,7 +83,7 @@ func TestServiceWithExposeInternIsNeverPublic(t *testing.T) {
 func TestServiceWarnsIfNamedClassOverridesExposeAnnotation(t *testing.T) {
 	s := annotatedService(map[string]string{"kubelb.expose": "intern", v1alpha1.AnnotationClass: "edge"})
 	l, problems := desiredLoadBalancer(t, adapterFor(v1alpha1.TenantSpec{InternalClass: "private"}), s, nil)
-	if l.Spec.ClassName != "edge" || len(problems) != 1 || problems[0].Reason != ReasonSettingIgnored {
+	if l.Spec.ClassName != "edge" || len(problems) != 1 || problems[0].Reason != feedback.ReasonSettingIgnored {
 		t.Errorf("got class %q and problems %+v, want edge and a warning", l.Spec.ClassName, problems)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -19,7 +20,7 @@ import (
 // Cloud controllers also use status.loadBalancer and the standard load balancer finalizer, so
 // Cleanup removes those only from Services that have the agent's annotation or a Fairlead class. If
 // f.Unclassed is set, it also removes them from terminating Services that have no class.
-func Cleanup(ctx context.Context, tenant client.Client, f Filter, log *slog.Logger) (cleaned int, err error) {
+func Cleanup(ctx context.Context, tenant client.Client, f serviceclaim.Filter, log *slog.Logger) (cleaned int, err error) {
 	list := &v1.ServiceList{}
 	if err := tenant.List(ctx, list); err != nil {
 		return 0, fmt.Errorf("listing Services: %w", err)
@@ -28,7 +29,7 @@ func Cleanup(ctx context.Context, tenant client.Client, f Filter, log *slog.Logg
 	for i := range list.Items {
 		s := &list.Items[i]
 		finalizer := finalizerToRemove(s, f)
-		if !HasOwnerAnnotation(s) && !HasCondition(s) && !slices.Contains(s.Finalizers, finalizer) {
+		if !serviceclaim.HasOwnerAnnotation(s) && !serviceclaim.HasCondition(s) && !slices.Contains(s.Finalizers, finalizer) {
 			continue
 		}
 		if err := cleanupService(ctx, tenant, s, finalizer); err != nil {
@@ -44,9 +45,9 @@ func Cleanup(ctx context.Context, tenant client.Client, f Filter, log *slog.Logg
 // finalizerToRemove returns the finalizer to remove from s, or "". The standard Kubernetes load
 // balancer finalizer may have been added by a cloud controller, so it is removed only if s has
 // Fairlead's owner annotation, has a loadBalancerClass, or is being deleted.
-func finalizerToRemove(s *v1.Service, f Filter) string {
+func finalizerToRemove(s *v1.Service, f serviceclaim.Filter) string {
 	finalizer := f.OwnedFinalizer(s)
-	if finalizer == Finalizer && !HasOwnerAnnotation(s) && s.Spec.LoadBalancerClass == nil && s.DeletionTimestamp == nil {
+	if finalizer == serviceclaim.Finalizer && !serviceclaim.HasOwnerAnnotation(s) && s.Spec.LoadBalancerClass == nil && s.DeletionTimestamp == nil {
 		return ""
 	}
 	return finalizer

@@ -12,7 +12,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/node"
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -29,7 +31,7 @@ import (
 
 // controllerResult summarizes how a controller handled a Service.
 type controllerResult struct {
-	action service.Action
+	action serviceclaim.Action
 	ports  string // served ports as protocol/port:nodePort
 	ip     string // requested address
 }
@@ -72,25 +74,25 @@ func runCloudController(t *testing.T, services []*v1.Service, nodes []*v1.Node) 
 			if err != nil {
 				t.Fatal(err)
 			}
-			if slices.Contains(s.Finalizers, service.OwnFinalizer) && !slices.Contains(now.Finalizers, service.OwnFinalizer) {
+			if slices.Contains(s.Finalizers, serviceclaim.OwnFinalizer) && !slices.Contains(now.Finalizers, serviceclaim.OwnFinalizer) {
 				t.Errorf("the cloud controller removed the agent's finalizer from %s", s.Name)
 			}
-			d := controllerResult{action: service.Ignore}
-			if service.HasSharedFinalizer(s) && !service.HasSharedFinalizer(now) {
-				d.action = service.Release
+			d := controllerResult{action: serviceclaim.Ignore}
+			if serviceclaim.HasSharedFinalizer(s) && !serviceclaim.HasSharedFinalizer(now) {
+				d.action = serviceclaim.Release
 			}
 			for _, call := range provider.EnsureCalls {
 				if call.Service.Name != s.Name {
 					continue
 				}
-				d.action, d.ip, d.ports, hosts = service.Serve, call.Service.Spec.LoadBalancerIP, "", nil
+				d.action, d.ip, d.ports, hosts = serviceclaim.Serve, call.Service.Spec.LoadBalancerIP, "", nil
 				for _, p := range call.Service.Spec.Ports {
 					d.ports += fmt.Sprintf("%s/%d:%d ", p.Protocol, p.Port, p.NodePort)
 				}
 				for _, h := range call.Hosts {
 					hosts = append(hosts, h.Name)
 				}
-				if !service.HasSharedFinalizer(now) {
+				if !serviceclaim.HasSharedFinalizer(now) {
 					t.Errorf("the cloud controller serves %s without a finalizer", s.Name)
 				}
 			}
@@ -107,13 +109,13 @@ func runCloudController(t *testing.T, services []*v1.Service, nodes []*v1.Node) 
 // agentResult returns how the agent handles s. If withCloud is true, it leaves Services without a
 // class to the cloud controller.
 func agentResult(s *v1.Service, withCloud bool) controllerResult {
-	filter := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: !withCloud}
-	d := controllerResult{action: service.Decide(filter, s, nil)}
-	if d.action != service.Serve {
+	filter := serviceclaim.Filter{ClassPrefix: "fairlead.dev", Unclassed: !withCloud}
+	d := controllerResult{action: serviceclaim.Decide(filter, s, nil)}
+	if d.action != serviceclaim.Serve {
 		return d
 	}
 	w := service.Build(s, "", nil)
-	if chosen, _ := service.TargetType(s, "", nil); chosen == "Pod" {
+	if chosen, _ := podtargets.TargetType(s, "", nil); chosen == "Pod" {
 		w = service.BuildForPods(s, "", nil, nil)
 	}
 	if filter.Fronts(s) {
@@ -252,7 +254,7 @@ func TestNodesMatchCloudProvider(t *testing.T) {
 	}
 	_, hosts := runCloudController(t, []*v1.Service{web()}, all)
 	for _, c := range cases {
-		target, why := node.Target(c.n)
+		target, why := nodetargets.Target(c.n)
 		if target.State != c.state {
 			t.Errorf("%s: %q (%s), want %q", c.name, target.State, why, c.state)
 		}

@@ -6,58 +6,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-)
-
-// ConditionProgrammed is the Service condition that reports whether the load balancer serves the
-// current spec. Its reasons are defined below and in package clusterv1.
-const ConditionProgrammed = "fairlead.dev/Programmed"
-
-// Reasons that the agent reports in addition to those in package clusterv1. Each comment gives the
-// cause and the fix.
-const (
-	// ReasonNoNodePort: a Service port has no nodePort; set one, or enable
-	// spec.allocateLoadBalancerNodePorts.
-	ReasonNoNodePort = "NoNodePort"
-	// ReasonTargetPortMismatch: the Service's Pods do not all expose the same target ports; use the same port numbers in every Pod, or use NodePort targets.
-	ReasonTargetPortMismatch = "TargetPortMismatch"
-	// ReasonNameConflict: the load balancer name generated for the Service is already in use; rename the
-	// Service or contact the hub administrator.
-	ReasonNameConflict = "NameConflict"
-	// ReasonNoReadyPods: the Service has no ready Pods; check its selector and the readiness of its
-	// Pods.
-	ReasonNoReadyPods = "NoReadyPods"
-	// ReasonEndpointNotAllowed: an EndpointSlice lists an address that is not a Pod of the Service's
-	// namespace; remove it, or add the namespace to the Tenant's spec.externalEndpointNamespaces.
-	ReasonEndpointNotAllowed = "EndpointNotAllowed"
-	// ReasonNoInternalClass: the Service requests an internal load balancer, but the tenant has no
-	// internal class; ask the hub administrator to set the Tenant's spec.internalClass to an existing
-	// class.
-	ReasonNoInternalClass = "NoInternalClass"
-	// ReasonSettingIgnored: an annotation or field of the Service has no effect; correct or remove it.
-	ReasonSettingIgnored = "SettingIgnored"
-	// ReasonSourceNAT: Pods or Nodes see the proxy's address, although the Service's traffic policy or
-	// session affinity relies on the client's; fix the cause in the message, or use the PROXY protocol.
-	ReasonSourceNAT = "SourceNAT"
-	// ReasonAddressChanged: the Service no longer has an address that it had before; update DNS
-	// records and clients.
-	ReasonAddressChanged = "AddressChanged"
-	// ReasonNoBackend: the Service has no address in status.loadBalancer for Fairlead to forward to;
-	// check the cluster's load balancer controller.
-	ReasonNoBackend = "NoBackend"
-	// ReasonBackendMissing: the address in the Service's status.loadBalancer disappeared; check the
-	// cluster's load balancer controller. Fairlead forwards to the last known address for 24 hours.
-	ReasonBackendMissing = "BackendMissing"
-	// ReasonServicesMissing: Services disappeared, but the agent did not see them being deleted;
-	// recreate the ones you need. The load balancers of Services that are still missing after 24
-	// hours are deleted.
-	ReasonServicesMissing = "ServicesMissing"
-	// ReasonLoadBalancersMissing: LoadBalancers disappeared from a management cluster, but the agent
-	// did not see them being deleted; recreate the ones you need. The hub stops serving those that
-	// are still missing after 24 hours.
-	ReasonLoadBalancersMissing = "LoadBalancersMissing"
 )
 
 // Outcome is the content of a Service's Programmed condition. The zero value leaves the condition
@@ -75,19 +27,8 @@ func (v Outcome) OK() bool {
 	return v.Status == metav1.ConditionTrue && v.Reason == clusterv1.ReasonProgrammed
 }
 
-// maxMessage is the maximum length of an event note in bytes.
-const maxMessage = 1024
-
-// Truncate shortens a message to fit in an event note.
-func Truncate(message string) string {
-	if len(message) > maxMessage {
-		return strings.ToValidUTF8(message[:maxMessage-3], "") + "..."
-	}
-	return message
-}
-
 func newOutcome(status metav1.ConditionStatus, reason, message string) Outcome {
-	return Outcome{Status: status, Reason: reason, Message: Truncate(message)}
+	return Outcome{Status: status, Reason: reason, Message: feedback.Truncate(message)}
 }
 
 // Evaluate returns the Outcome to report in the Service's Programmed condition. It returns the zero

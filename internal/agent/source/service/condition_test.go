@@ -5,6 +5,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -112,7 +113,7 @@ func TestIngress(t *testing.T) {
 			l.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeHostname, Value: "x.example"}}
 		}), []v1.LoadBalancerIngress{{Hostname: "x.example", Ports: ok}}},
 	} {
-		if got := service.Ingress(c.s, service.InStatus, nil, c.l); !equality.Semantic.DeepEqual(got, c.want) {
+		if got := service.Ingress(c.s, serviceclaim.InStatus, nil, c.l); !equality.Semantic.DeepEqual(got, c.want) {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
 		}
 	}
@@ -140,12 +141,12 @@ func TestPublishedInTheAnnotation(t *testing.T) {
 			l.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeHostname, Value: "x.example"}}
 		}), "x.example"},
 	} {
-		got := service.Ingress(c.s, service.InAnnotation, nil, c.l)
+		got := service.Ingress(c.s, serviceclaim.InAnnotation, nil, c.l)
 		if service.FormatAddresses(got) != c.want {
 			t.Errorf("%s: %+v, want %s", c.name, got, c.want)
 		}
 		c.s.Annotations[v1alpha1.AnnotationPublishedAddresses] = service.FormatAddresses(got)
-		if readBack := service.PublishedIngress(c.s, service.InAnnotation); !equality.Semantic.DeepEqual(readBack, got) {
+		if readBack := serviceclaim.PublishedIngress(c.s, serviceclaim.InAnnotation); !equality.Semantic.DeepEqual(readBack, got) {
 			t.Errorf("%s: wrote %+v, read back %+v", c.name, got, readBack)
 		}
 	}

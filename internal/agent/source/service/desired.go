@@ -10,6 +10,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -65,14 +69,14 @@ func Build(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Desire
 
 // complete adds the settings that node port and Pod targets share. Call it after setting ports.
 func (w *Desired) complete(s *v1.Service, existing *clusterv1.LoadBalancer) {
-	at := InStatus
+	at := serviceclaim.InStatus
 	if s.Spec.Type == v1.ServiceTypeNodePort {
-		at = InAnnotation
+		at = serviceclaim.InAnnotation
 	}
 	w.setTrafficDistribution(s)
 	w.setAddresses(s, at, existing)
 	w.setOptions(s)
-	if at == InAnnotation {
+	if at == serviceclaim.InAnnotation {
 		w.validateExpose(s, v1alpha1.AnnotationExposeNodePort)
 	}
 }
@@ -82,7 +86,7 @@ func (w *Desired) complete(s *v1.Service, existing *clusterv1.LoadBalancer) {
 func newDesired(s *v1.Service, class, targets string) *Desired {
 	w := &Desired{
 		Annotations: map[string]string{
-			v1alpha1.AnnotationOrigin:    OriginOf(Key(s)),
+			v1alpha1.AnnotationOrigin:    hubname.ServiceOrigin(Key(s)),
 			v1alpha1.AnnotationOriginUID: string(s.UID),
 		},
 		Spec: clusterv1.LoadBalancerSpec{
@@ -137,7 +141,7 @@ func (w *Desired) setPorts(s *v1.Service) {
 			protocol = v1.ProtocolTCP
 		}
 		if p.NodePort == 0 {
-			x := Problem{Port: p.Port, Protocol: protocol, Field: fmt.Sprintf("spec.ports[%d].nodePort", i), Reason: ReasonNoNodePort,
+			x := Problem{Port: p.Port, Protocol: protocol, Field: fmt.Sprintf("spec.ports[%d].nodePort", i), Reason: feedback.ReasonNoNodePort,
 				Message: "the load balancer forwards to node ports, but this port has none; set its nodePort"}
 			if a := s.Spec.AllocateLoadBalancerNodePorts; a != nil && !*a {
 				x.Message = "the load balancer forwards to node ports, but this port has none; set spec.allocateLoadBalancerNodePorts to true, set a nodePort, or set the annotation " + v1alpha1.AnnotationTargetType + " to Pod"
@@ -174,7 +178,7 @@ func (w *Desired) setHealthCheck(s *v1.Service) {
 
 func (w *Desired) validateExpose(s *v1.Service, annotation string) {
 	text := s.Annotations[annotation]
-	if yes, class := parseExpose(text); yes == nil && class == "" {
+	if yes, class := serviceclaim.ParseExpose(text); yes == nil && class == "" {
 		w.reject("metadata.annotations["+annotation+"]", fmt.Sprintf("invalid value %q; use true or a class such as fairlead.dev/edge, or remove the annotation", text))
 	}
 }
@@ -222,7 +226,7 @@ func (w *Desired) setProxyProtocol(s *v1.Service) {
 	case "":
 	case "V1", "V2":
 		if len(w.Spec.Ports) > 0 && !w.hasTCPPort() {
-			w.addWarning("", ReasonSettingIgnored, "The annotation "+v1alpha1.AnnotationProxyProtocol+" is ignored because the Service has no TCP port; remove the annotation")
+			w.addWarning("", feedback.ReasonSettingIgnored, "The annotation "+v1alpha1.AnnotationProxyProtocol+" is ignored because the Service has no TCP port; remove the annotation")
 			return
 		}
 		w.Spec.ProxyProtocol = strings.ToUpper(text)
@@ -237,7 +241,7 @@ func (w *Desired) hasTCPPort() bool {
 
 // setProxyProtocolPorts limits the PROXY protocol to the ports that the Service lists, if any.
 func (w *Desired) setProxyProtocolPorts(s *v1.Service) {
-	listed := SplitList(s.Annotations[v1alpha1.AnnotationProxyProtocolPorts])
+	listed := commalist.Split(s.Annotations[v1alpha1.AnnotationProxyProtocolPorts])
 	if len(listed) == 0 || len(w.Spec.Ports) == 0 {
 		return
 	}
@@ -270,18 +274,6 @@ func (w *Desired) reject(field, message string) {
 func (w Desired) LoadBalancer(name string, existing *clusterv1.LoadBalancer, defaultClass string) *clusterv1.LoadBalancer {
 	w.Spec.ClassName = cmp.Or(w.Spec.ClassName, deref(existing).Spec.ClassName, defaultClass)
 	return syncer.LoadBalancer(name, w.Annotations, w.Spec)
-}
-
-// SplitList splits a comma-separated list, trims spaces and drops empty items.
-func SplitList(text string) []string {
-	var out []string
-	for _, t := range strings.Split(text, ",") {
-		t = strings.TrimSpace(t)
-		if t != "" {
-			out = append(out, t)
-		}
-	}
-	return out
 }
 
 func deref[T any](p *T) T {

@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
@@ -151,7 +152,7 @@ func TestForeignAnnotationsKeepCurrentAddress(t *testing.T) {
 	shows := func(s *v1.Service) { s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.55"}} }
 	finalizer := func(s *v1.Service) {
 		withSharedFinalizer(s)
-		s.Annotations[v1alpha1.AnnotationLoadBalancer] = service.Name(service.Key(s))
+		s.Annotations[v1alpha1.AnnotationLoadBalancer] = hubname.For(service.Key(s))
 	}
 	metallb := annotated("metallb.io/loadBalancerIPs", "192.0.2.10, 2001:db8::10")
 	has := func(addresses ...string) *clusterv1.LoadBalancer {

@@ -1,8 +1,8 @@
 // Package service converts a tenant's Service to a LoadBalancer in the hub, and reports the
 // LoadBalancer's status on the Service.
 //
-// Decide selects the Services to manage. Build, BuildForPods and BuildFronting compute the
-// LoadBalancer. Evaluate and Ingress compute the Service's status. These functions are pure, and
+// Package serviceclaim selects the Services to manage. Build, BuildForPods and BuildFronting compute
+// the LoadBalancer. Evaluate and Ingress compute the Service's status. These functions are pure, and
 // NewSource connects them to the sync loop. They follow k8s.io/cloud-provider where it defines the
 // behavior. chooseForwarding decides between NAT and direct forwarding.
 //

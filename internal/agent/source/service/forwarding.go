@@ -9,6 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/translate"
@@ -69,14 +71,14 @@ const (
 	publishedForDirect
 )
 
-func publicationOf(s *v1.Service, at PublishMode) publication {
-	shown := PublishedIngress(s, at)
+func publicationOf(s *v1.Service, at serviceclaim.PublishMode) publication {
+	shown := serviceclaim.PublishedIngress(s, at)
 	switch {
 	case len(shown) == 0:
 		return unpublished
 	case s.Annotations[v1alpha1.AnnotationDirectAddresses] != "":
 		return publishedForDirect
-	case HasCondition(s) && !slices.ContainsFunc(shown, isVIP):
+	case serviceclaim.HasCondition(s) && !slices.ContainsFunc(shown, isVIP):
 		return publishedForNAT
 	}
 	return unpublished
@@ -203,14 +205,14 @@ func chooseForwarding(in forwardingInput) forwarding {
 // directRequest returns a text that changes whenever direct forwarding should be probed again. It is ""
 // if s has no use for it. If it is requestImpossible, obstacle is the cause and its remedy.
 // needsNodePorts is the result of the function of that name.
-func (f Filter) directRequest(s *v1.Service, class *v1alpha1.LoadBalancerClass, needsNodePorts bool) (request, obstacle string) {
-	if f.Fronts(s) || !isLocal(s) && !forcesDirect(class) {
+func directRequest(f serviceclaim.Filter, s *v1.Service, class *v1alpha1.LoadBalancerClass, needsNodePorts bool) (request, obstacle string) {
+	if f.Fronts(s) || !podtargets.IsLocal(s) && !forcesDirect(class) {
 		return "", ""
 	}
-	if obstacle := f.directObstacle(s, class); obstacle != "" {
+	if obstacle := directObstacle(f, s, class); obstacle != "" {
 		return requestImpossible, obstacle
 	}
-	if needsNodePorts && lacksNodePorts(s) {
+	if needsNodePorts && podtargets.LacksNodePorts(s) {
 		return requestImpossible, "it needs node ports; set spec.allocateLoadBalancerNodePorts to true"
 	}
 	again := diag.Truncate(s.Annotations[v1alpha1.AnnotationProbeDirect], 63)
@@ -222,7 +224,7 @@ func forcesDirect(class *v1alpha1.LoadBalancerClass) bool {
 }
 
 // directObstacle returns the setting that rules out direct forwarding for s and how to change it, or "".
-func (f Filter) directObstacle(s *v1.Service, class *v1alpha1.LoadBalancerClass) string {
+func directObstacle(f serviceclaim.Filter, s *v1.Service, class *v1alpha1.LoadBalancerClass) string {
 	annotation := func(key string) string { return strings.TrimSpace(s.Annotations[key]) }
 	hasPort := func(protocol v1.Protocol) bool {
 		return slices.ContainsFunc(s.Spec.Ports, func(p v1.ServicePort) bool { return cmp.Or(p.Protocol, v1.ProtocolTCP) == protocol })
@@ -287,7 +289,7 @@ func directVerdict(l *clusterv1.LoadBalancer) metav1.Condition {
 // publishForwarding returns the ingress to publish in a state, and the value of the annotation that
 // marks its addresses as direct. ingress is the result of Ingress, and l may be nil.
 func publishForwarding(
-	s *v1.Service, at PublishMode, ingress []v1.LoadBalancerIngress, l *clusterv1.LoadBalancer, state forwardingState,
+	s *v1.Service, at serviceclaim.PublishMode, ingress []v1.LoadBalancerIngress, l *clusterv1.LoadBalancer, state forwardingState,
 ) (_ []v1.LoadBalancerIngress, directAddresses string) {
 	direct := publicationOf(s, at) == publishedForDirect
 	switch {
@@ -302,7 +304,7 @@ func publishForwarding(
 
 	ingress = slices.Clone(ingress)
 	for i := range ingress {
-		if at == InStatus && ingress[i].IP != "" {
+		if at == serviceclaim.InStatus && ingress[i].IP != "" {
 			mode := v1.LoadBalancerIPModeVIP
 			ingress[i].IPMode = &mode
 		}

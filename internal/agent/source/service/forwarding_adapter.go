@@ -8,6 +8,9 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -20,7 +23,7 @@ func (r *adapter) planForwarding(
 ) (f forwarding, obstacle string, err error) {
 	key := Key(s)
 	in := forwardingInput{published: publicationOf(s, r.filter.PublishMode(s)), takenOver: r.filter.TakesOver(s)}
-	if last, _ := syncer.Pending(r.writer, Name(key), l); last != nil && recordedForwarding(last) != recordedForwarding(l) {
+	if last, _ := syncer.Pending(r.writer, hubname.For(key), l); last != nil && recordedForwarding(last) != recordedForwarding(l) {
 		l = last
 	}
 	in.recorded, in.verdict = recordedForwarding(l), directVerdict(l)
@@ -33,9 +36,9 @@ func (r *adapter) planForwarding(
 		return f, "", err
 	}
 	in.forced = forcesDirect(class)
-	in.request, obstacle = r.filter.directRequest(s, class, needsNodePorts(s, r.Defaults.Tenant(), in))
+	in.request, obstacle = directRequest(r.filter, s, class, needsNodePorts(s, r.Defaults.Tenant(), in))
 	_, observed := r.becameLocal.Load(key)
-	in.edited = observed || isLocal(s) && in.recorded.request == "" && hasClusterPolicy(l)
+	in.edited = observed || podtargets.IsLocal(s) && in.recorded.request == "" && hasClusterPolicy(l)
 
 	f = chooseForwarding(in)
 	if observed && (f.state != stateProbing || in.recorded.state == stateProbing) {
@@ -46,7 +49,7 @@ func (r *adapter) planForwarding(
 	probeFailed := f.fallback != "" && in.recorded.state == stateProbing && in.verdict.Reason != clusterv1.ReasonNotSupported
 	if r.DirectProbe != nil && (f.state == stateProbing || probeFailed) {
 		if err := r.DirectProbe.Ensure(ctx); err != nil && probeFailed {
-			f.fallback = Truncate(fmt.Sprintf("the agent failed to set up the probe (%v); allow that request", err))
+			f.fallback = feedback.Truncate(fmt.Sprintf("the agent failed to set up the probe (%v); allow that request", err))
 		}
 	}
 	return f, obstacle, nil
@@ -55,12 +58,12 @@ func (r *adapter) planForwarding(
 // hasClusterPolicy reports whether l was built for externalTrafficPolicy Cluster. That shows only with
 // Node targets. l may be nil.
 func hasClusterPolicy(l *clusterv1.LoadBalancer) bool {
-	return l != nil && PodSet(&l.Spec) == "" && l.Spec.HealthCheck == nil
+	return l != nil && podtargets.SetOf(&l.Spec) == "" && l.Spec.HealthCheck == nil
 }
 
 // forwardingWithoutClass keeps the mode of a Service whose class is missing or has not been read yet.
 func (r *adapter) forwardingWithoutClass(s *v1.Service, l *clusterv1.LoadBalancer, in forwardingInput) (forwarding, error) {
-	wantsDirect := isLocal(s) && !r.filter.Fronts(s)
+	wantsDirect := podtargets.IsLocal(s) && !r.filter.Fronts(s)
 	switch {
 	case l != nil:
 		return in.recorded, nil

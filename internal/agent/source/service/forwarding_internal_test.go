@@ -6,6 +6,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
@@ -101,7 +103,7 @@ func TestSettingsThatRuleOutDirectForwarding(t *testing.T) {
 		}
 		class := &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{SourceIP: c.sourceIP}}}
 
-		request, obstacle := Filter{Unclassed: true}.directRequest(s, class, true)
+		request, obstacle := directRequest(serviceclaim.Filter{Unclassed: true}, s, class, true)
 		if request == "" || (request == requestImpossible) != (c.obstacle != "") || !strings.Contains(obstacle, c.obstacle) {
 			t.Errorf("%s: got request %q and obstacle %q, want an obstacle with %q", name, request, obstacle, c.obstacle)
 		}
@@ -111,7 +113,7 @@ func TestSettingsThatRuleOutDirectForwarding(t *testing.T) {
 func TestDirectAddressIsNotForeign(t *testing.T) {
 	s := annotatedService(map[string]string{v1alpha1.AnnotationDirectAddresses: "192.0.2.1"})
 	s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.1", IPMode: ptr.To(v1.LoadBalancerIPModeVIP)}}
-	s.Status.Conditions = []metav1.Condition{{Type: ConditionProgrammed, Status: metav1.ConditionFalse}}
+	s.Status.Conditions = []metav1.Condition{{Type: feedback.ConditionProgrammed, Status: metav1.ConditionFalse}}
 	if len(foreignIngress(s)) > 0 || IsUnserved(s) {
 		t.Errorf("got foreign addresses %v and unserved %t, want the agent to own the address", foreignIngress(s), IsUnserved(s))
 	}

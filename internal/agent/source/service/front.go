@@ -12,6 +12,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 )
@@ -28,13 +31,13 @@ const (
 // addresses, which configure the other load balancer. Only Fairlead's annotation can request an
 // address.
 func BuildFronting(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Desired {
-	w := newDesired(s, class, Name(Key(s)))
+	w := newDesired(s, class, hubname.For(Key(s)))
 	w.Fronts = true
 	for _, p := range s.Spec.Ports {
 		protocol := clusterv1.Protocol(cmp.Or(p.Protocol, v1.ProtocolTCP))
 		w.Spec.Ports = append(w.Spec.Ports, clusterv1.Port{Name: p.Name, Protocol: protocol, Port: p.Port, TargetPort: p.Port})
 	}
-	w.setAddresses(s, InAnnotation, existing)
+	w.setAddresses(s, serviceclaim.InAnnotation, existing)
 	w.setOptions(s)
 	if _, set := s.Annotations[v1alpha1.AnnotationExposeLoadBalancer]; set {
 		w.validateExpose(s, v1alpha1.AnnotationExposeLoadBalancer)
@@ -45,14 +48,14 @@ func BuildFronting(s *v1.Service, class string, existing *clusterv1.LoadBalancer
 // BackendLabels returns the labels of the TargetGroup that lists the addresses in
 // s.Status.LoadBalancer.
 func BackendLabels(s *v1.Service) map[string]string {
-	return map[string]string{v1alpha1.LabelTargets: Name(Key(s))}
+	return map[string]string{v1alpha1.LabelTargets: hubname.For(Key(s))}
 }
 
 // BackendTargets returns up to maxTargets sorted targets for the addresses in status.loadBalancer.
 // It skips Fairlead's own addresses, which would cause a forwarding loop. l may be nil.
 func BackendTargets(s *v1.Service, l *clusterv1.LoadBalancer) []v1alpha1.Target {
 	hubAddresses := map[string]bool{}
-	for _, i := range PublishedIngress(s, InAnnotation) {
+	for _, i := range serviceclaim.PublishedIngress(s, serviceclaim.InAnnotation) {
 		hubAddresses[cmp.Or(i.IP, i.Hostname)] = true
 	}
 	if l != nil {
@@ -121,9 +124,9 @@ func BackendProblem(backend, targets []v1alpha1.Target, until time.Time) *Proble
 	case len(backend) > 0:
 		return nil
 	case len(targets) > 0:
-		return &Problem{Field: "status.loadBalancer", Reason: ReasonBackendMissing, External: true,
+		return &Problem{Field: "status.loadBalancer", Reason: feedback.ReasonBackendMissing, External: true,
 			Message: fmt.Sprintf("the address that this cluster's load balancer controller gave the Service is gone, for example after a restore from backup; Fairlead keeps forwarding to %s until %s or until a new address appears. Check this cluster's load balancer controller", targets[0].Name, until.UTC().Format(time.RFC3339))}
 	}
-	return &Problem{Field: "status.loadBalancer", Reason: ReasonNoBackend, Fatal: true, External: true, Quiet: true,
+	return &Problem{Field: "status.loadBalancer", Reason: feedback.ReasonNoBackend, Fatal: true, External: true, Quiet: true,
 		Message: "the Service has no address yet for Fairlead to forward traffic to; check this cluster's load balancer controller"}
 }

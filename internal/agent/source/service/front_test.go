@@ -9,6 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
@@ -25,42 +27,10 @@ func withIngress(ingress ...v1.LoadBalancerIngress) func(*v1.Service) {
 	return func(s *v1.Service) { s.Status.LoadBalancer.Ingress = ingress }
 }
 
-func TestFilterFronts(t *testing.T) {
-	isDefault := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}
-	beside := service.Filter{ClassPrefix: "fairlead.dev"}
-	all := service.Filter{ClassPrefix: "fairlead.dev", ExposeLoadBalancers: true}
-	for _, c := range []struct {
-		name  string
-		f     service.Filter
-		s     *v1.Service
-		class string
-		ours  bool
-		front bool
-	}{
-		{"cloud Service", beside, web(), "", false, false},
-		{"opted in", beside, web(fronted("true")), "", true, true},
-		{"opted in with a class", beside, web(fronted("fairlead.dev/edge")), "edge", true, true},
-		{"opted in with the class annotation", beside, web(fronted("true"), annotated(v1alpha1.AnnotationClass, "gold")), "gold", true, true},
-		{"opted in with a foreign class", beside, web(fronted("example.com/edge")), "", false, false},
-		{"foreign loadBalancerClass, opted in", beside, web(fronted("true"), classed("example.com/lb")), "", true, true},
-		{"opted in, Fairlead is the default", isDefault, web(fronted("true")), "", true, false},
-		{"opted in, Fairlead class", beside, web(fronted("true"), classed("fairlead.dev/edge")), "edge", true, false},
-		{"exposed by default", all, web(), "", true, true},
-		{"exposed by default, opted out", all, web(fronted("false")), "", false, false},
-		{"exposed by default, NodePort", all, web(nodePort), "", false, false},
-		{"exposed by default, Fairlead class", all, web(classed("fairlead.dev/edge")), "edge", true, false},
-	} {
-		class, ours := c.f.Class(c.s)
-		if class != c.class || ours != c.ours || c.f.Fronts(c.s) != c.front {
-			t.Errorf("%s: class %q, ours %t, fronted %t", c.name, class, ours, c.f.Fronts(c.s))
-		}
-	}
-}
-
 func TestBuildFronting(t *testing.T) {
 	fronting := func(change ...func(*clusterv1.LoadBalancerSpec)) clusterv1.LoadBalancerSpec {
 		return plain(append([]func(*clusterv1.LoadBalancerSpec){func(s *clusterv1.LoadBalancerSpec) {
-			s.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"fairlead.dev/targets": service.Name(service.Key(web()))}}
+			s.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"fairlead.dev/targets": hubname.For(service.Key(web()))}}
 			s.Ports[0].TargetPort = 80
 		}}, change...)...)
 	}
@@ -152,12 +122,12 @@ func TestRetainBackend(t *testing.T) {
 	}{
 		{"new", service.RetentionInput{Backend: fresh}, fresh, 0, ""},
 		{"another address", service.RetentionInput{Have: old, Backend: fresh}, fresh, 0, ""},
-		{"none yet", service.RetentionInput{}, nil, 0, service.ReasonNoBackend},
-		{"removal not observed", service.RetentionInput{Have: old}, old, syncer.RetentionPeriod, service.ReasonBackendMissing},
-		{"removal observed", service.RetentionInput{Have: old, RemovalObserved: true}, nil, 0, service.ReasonNoBackend},
-		{"already retained", service.RetentionInput{Have: old, RetainUntil: in(time.Hour)}, old, time.Hour, service.ReasonBackendMissing},
-		{"deadline passed", service.RetentionInput{Have: old, RetainUntil: in(0)}, nil, 0, service.ReasonNoBackend},
-		{"invalid deadline", service.RetentionInput{Have: old, RetainUntil: "tomorrow"}, old, syncer.RetentionPeriod, service.ReasonBackendMissing},
+		{"none yet", service.RetentionInput{}, nil, 0, feedback.ReasonNoBackend},
+		{"removal not observed", service.RetentionInput{Have: old}, old, syncer.RetentionPeriod, feedback.ReasonBackendMissing},
+		{"removal observed", service.RetentionInput{Have: old, RemovalObserved: true}, nil, 0, feedback.ReasonNoBackend},
+		{"already retained", service.RetentionInput{Have: old, RetainUntil: in(time.Hour)}, old, time.Hour, feedback.ReasonBackendMissing},
+		{"deadline passed", service.RetentionInput{Have: old, RetainUntil: in(0)}, nil, 0, feedback.ReasonNoBackend},
+		{"invalid deadline", service.RetentionInput{Have: old, RetainUntil: "tomorrow"}, old, syncer.RetentionPeriod, feedback.ReasonBackendMissing},
 		{"back", service.RetentionInput{Have: old, Backend: old, RetainUntil: in(time.Hour)}, old, 0, ""},
 	} {
 		c.e.Now = now

@@ -2,31 +2,14 @@ package service
 
 import (
 	"cmp"
-	"net/netip"
 	"slices"
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	utilnet "k8s.io/utils/net"
 )
-
-// PublishedIngress returns the addresses that are currently published on s.
-func PublishedIngress(s *v1.Service, at PublishMode) []v1.LoadBalancerIngress {
-	if at == InStatus {
-		return s.Status.LoadBalancer.Ingress
-	}
-	var out []v1.LoadBalancerIngress
-	for _, text := range SplitList(s.Annotations[v1alpha1.AnnotationPublishedAddresses]) {
-		if _, err := netip.ParseAddr(text); err != nil {
-			out = append(out, v1.LoadBalancerIngress{Hostname: text})
-		} else {
-			out = append(out, v1.LoadBalancerIngress{IP: text})
-		}
-	}
-	return out
-}
 
 // FormatAddresses joins the IP addresses or hostnames in ingress with commas, for the Service's
 // published-addresses annotation.
@@ -43,11 +26,11 @@ func FormatAddresses(ingress []v1.LoadBalancerIngress) string {
 // keep their order because clients may use the first. New ones follow in the order of
 // spec.ipFamilies. If the publish mode is InStatus, each entry also lists the ports and their
 // errors.
-func Ingress(s *v1.Service, at PublishMode, problems []Problem, l *clusterv1.LoadBalancer) []v1.LoadBalancerIngress {
+func Ingress(s *v1.Service, at serviceclaim.PublishMode, problems []Problem, l *clusterv1.LoadBalancer) []v1.LoadBalancerIngress {
 	if l != nil && lacksInternalClass(problems) {
 		return nil // The addresses of l may be public.
 	}
-	shown := PublishedIngress(s, at)
+	shown := serviceclaim.PublishedIngress(s, at)
 	var out []v1.LoadBalancerIngress
 	if l != nil && isPublishable(l) {
 		for _, a := range l.Status.Addresses {
@@ -60,7 +43,7 @@ func Ingress(s *v1.Service, at PublishMode, problems []Problem, l *clusterv1.Loa
 	if len(out) == 0 {
 		out = slices.DeleteFunc(slices.Clone(shown), func(i v1.LoadBalancerIngress) bool { return lostAddress(l, cmp.Or(i.IP, i.Hostname)) })
 	}
-	if at == InAnnotation {
+	if at == serviceclaim.InAnnotation {
 		return out
 	}
 	var ports []v1.PortStatus
@@ -95,11 +78,11 @@ func ingressRank(s *v1.Service, shown []v1.LoadBalancerIngress, i v1.LoadBalance
 	return len(shown) + max(0, slices.Index(s.Spec.IPFamilies, family))
 }
 
-func entry(a clusterv1.LoadBalancerAddress, at PublishMode) v1.LoadBalancerIngress {
+func entry(a clusterv1.LoadBalancerAddress, at serviceclaim.PublishMode) v1.LoadBalancerIngress {
 	if a.Type == clusterv1.AddressTypeHostname {
 		return v1.LoadBalancerIngress{Hostname: a.Value}
 	}
-	if at == InAnnotation {
+	if at == serviceclaim.InAnnotation {
 		return v1.LoadBalancerIngress{IP: a.Value}
 	}
 	mode := v1.LoadBalancerIPModeProxy

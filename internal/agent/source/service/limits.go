@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
@@ -31,7 +32,7 @@ func (w *Desired) enforceLimits(service *v1.Service) {
 	}
 	if len(s.Addresses) > maxRequests {
 		s.Addresses = s.Addresses[:maxRequests]
-		_, field := requestedAddresses(service, InStatus, func(string) bool { return false })
+		_, field := requestedAddresses(service, serviceclaim.InStatus, func(string) bool { return false })
 		w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid,
 			Message: fmt.Sprintf("only the first %d requested addresses are considered; request one per IP family", maxRequests)})
 	}

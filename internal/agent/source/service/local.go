@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -19,13 +20,9 @@ import (
 // periodic health checks.
 const maxReadyNodes = 100
 
-func isLocal(s *v1.Service) bool {
-	return s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal
-}
-
 func (r *adapter) endpointSlices(ctx context.Context, s *v1.Service) ([]discoveryv1.EndpointSlice, error) {
 	list := &discoveryv1.EndpointSliceList{}
-	if err := r.Tenant.List(ctx, list, client.MatchingFields{OwnerIndex: Key(s).String()}); err != nil {
+	if err := r.Tenant.List(ctx, list, client.MatchingFields{podtargets.OwnerIndex: Key(s).String()}); err != nil {
 		return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", Key(s), err)
 	}
 	return list.Items, nil

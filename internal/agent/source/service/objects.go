@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/node"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -23,35 +22,27 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// OwnerIndex indexes EndpointSlices and Pod TargetGroups by their Service's namespace/name.
-const OwnerIndex = "service"
-
-func sliceOwner(o metav1.Object) (types.NamespacedName, bool) {
-	name := o.GetLabels()[discoveryv1.LabelServiceName]
-	return types.NamespacedName{Namespace: o.GetNamespace(), Name: name}, name != ""
-}
-
 func (r *adapter) servicesForSlice(ctx context.Context, e syncer.WatchEvent[*discoveryv1.EndpointSlice]) []syncer.Key {
-	return slices.DeleteFunc(e.Owners(sliceOwner), func(key syncer.Key) bool {
+	return slices.DeleteFunc(e.Owners(podtargets.SliceOwner), func(key syncer.Key) bool {
 		s, tenantType := &v1.Service{}, r.Defaults.TargetType()
 		if r.Tenant.Get(ctx, key, s) != nil {
 			return true
 		}
-		if isCustom(s, e.Object) || e.Old != nil && isCustom(s, e.Old) {
+		if podtargets.IsCustom(s, e.Object) || e.Old != nil && podtargets.IsCustom(s, e.Old) {
 			return false
 		}
 		// Other EndpointSlices do not affect a Service that is certain to use every Node's ports.
-		t, problems := TargetType(s, tenantType, nil)
-		return t == v1alpha1.TargetTypeNodePort && tenantType != "" && len(problems) == 0 && !isLocal(s)
+		t, problems := podtargets.TargetType(s, tenantType, nil)
+		return t == v1alpha1.TargetTypeNodePort && tenantType != "" && len(problems) == 0 && !podtargets.IsLocal(s)
 	})
 }
 
 // servicesForGroup returns the Services to reconcile when a TargetGroup changes. It ignores
 // status-only updates unless the TargetGroup contains Pods.
 func servicesForGroup(e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
-	keys := e.Owners(PodGroupOwner)
+	keys := e.Owners(podtargets.GroupOwner)
 	if old, g := e.Old, e.Object; old == nil || old.Generation != g.Generation || !maps.Equal(old.Annotations, g.Annotations) || !maps.Equal(old.Labels, g.Labels) {
-		keys = append(keys, e.Owners(Origin)...)
+		keys = append(keys, e.Owners(hubname.ServiceOf)...)
 	}
 	return keys
 }
@@ -72,19 +63,19 @@ func (r *adapter) allServices(ctx context.Context, _ client.Object) (requests []
 // pods are the TargetGroups of the Service's Pods, sorted by name.
 func (r *adapter) groups(ctx context.Context, key syncer.Key, snapshot *syncer.Snapshot) (backend *v1alpha1.TargetGroup, pods []v1alpha1.TargetGroup, err error) {
 	if snapshot != nil {
-		return snapshot.ByName[Name(key)], snapshot.ByOrigin[OriginOf(key)], nil
+		return snapshot.ByName[hubname.For(key)], snapshot.ByOrigin[hubname.ServiceOrigin(key)], nil
 	}
 	list := &v1alpha1.TargetGroupList{}
-	if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace), client.MatchingFields{OwnerIndex: key.String()}); err != nil {
+	if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace), client.MatchingFields{podtargets.OwnerIndex: key.String()}); err != nil {
 		return nil, nil, fmt.Errorf("listing TargetGroups of Service %s: %w", key, err)
 	}
 	slices.SortFunc(list.Items, func(a, b v1alpha1.TargetGroup) int { return cmp.Compare(a.Name, b.Name) })
-	backend, err = syncer.Get[*v1alpha1.TargetGroup](ctx, r.Hub, r.HubKey(Name(key)))
+	backend, err = syncer.Get[*v1alpha1.TargetGroup](ctx, r.Hub, r.HubKey(hubname.For(key)))
 	return backend, list.Items, err
 }
 
 func ownsGroup(key syncer.Key, g *v1alpha1.TargetGroup) bool {
-	return g != nil && g.Annotations[v1alpha1.AnnotationOrigin] == OriginOf(key)
+	return g != nil && g.Annotations[v1alpha1.AnnotationOrigin] == hubname.ServiceOrigin(key)
 }
 
 // Dependencies returns the Service's TargetGroups. It may miss a Pod TargetGroup that is not cached
@@ -94,8 +85,8 @@ func (r *adapter) Dependencies(ctx context.Context, key syncer.Key) (objects []c
 	if err != nil {
 		return nil, err
 	}
-	if last, _ := syncer.Pending(r.writer, Name(key), backend); backend == nil && last != nil {
-		backend, err = syncer.Get[*v1alpha1.TargetGroup](ctx, r.HubLive, r.HubKey(Name(key)))
+	if last, _ := syncer.Pending(r.writer, hubname.For(key), backend); backend == nil && last != nil {
+		backend, err = syncer.Get[*v1alpha1.TargetGroup](ctx, r.HubLive, r.HubKey(hubname.For(key)))
 	}
 	if ownsGroup(key, backend) {
 		objects = append(objects, backend)
@@ -109,20 +100,20 @@ func (r *adapter) Dependencies(ctx context.Context, key syncer.Key) (objects []c
 // objects returns the hub objects of a Service. It records any problems with the Service's targets
 // in want.Problems.
 func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, want *Desired, snapshot *syncer.Snapshot) (set syncer.Objects, err error) {
-	key, podSet := Key(s), PodSet(&want.Spec)
+	key, podSet := Key(s), podtargets.SetOf(&want.Spec)
 	backend, pods, err := r.groups(ctx, key, snapshot)
 	if err != nil {
 		return set, err
 	}
 	var accepted bool
 	var podWait time.Duration
-	have := InPodSet(pods, podSet)
+	have := podtargets.InSet(pods, podSet)
 	switch {
 	case want.Fronts:
 		set = r.backendGroup(s, l, backend, want)
 	case podSet != "":
 		accepted = podsAccepted(pods, want)
-		set.Dependencies, podWait = PodGroups(r.writer, OriginOf(key), podSet, want.Pods, have)
+		set.Dependencies, podWait = podtargets.Groups(r.writer, hubname.ServiceOrigin(key), podSet, want.Pods, have)
 	}
 	set.Primary = r.loadBalancer(key, *want, l)
 	if snapshot != nil {
@@ -137,11 +128,11 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 		// has accepted those TargetGroups. Other changes, such as source ranges, are applied
 		// immediately.
 		set.Fallback = set.Primary
-		if l != nil && PodSet(&l.Spec) != podSet {
+		if l != nil && podtargets.SetOf(&l.Spec) != podSet {
 			kept := *want
 			kept.KeepTargets(l)
 			set.Fallback = r.loadBalancer(key, kept, l)
-			if len(have) == 0 || podWait > 0 || !accepted && PodSet(&l.Spec) == "" {
+			if len(have) == 0 || podWait > 0 || !accepted && podtargets.SetOf(&l.Spec) == "" {
 				set.Primary = set.Fallback
 			}
 		}
@@ -155,7 +146,7 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 	// Delete the old Pod TargetGroups only after all proxies have applied the LoadBalancer's new
 	// selector.
 	for i := range pods {
-		if pods[i].Labels[v1alpha1.LabelPods] != podSet && l != nil && PodSet(&l.Spec) == podSet && Programmed(l) {
+		if pods[i].Labels[v1alpha1.LabelPods] != podSet && l != nil && podtargets.SetOf(&l.Spec) == podSet && Programmed(l) {
 			set.Obsolete = append(set.Obsolete, &pods[i])
 		}
 	}
@@ -166,7 +157,7 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 }
 
 func (r *adapter) loadBalancer(key syncer.Key, want Desired, l *clusterv1.LoadBalancer) *syncer.Change {
-	name := Name(key)
+	name := hubname.For(key)
 	last, _ := syncer.Pending(r.writer, name, l)
 	desired := want.LoadBalancer(name, l, r.Defaults.Class())
 	if onlyPodsMoved(l, desired) {
@@ -200,39 +191,26 @@ func (r *adapter) backendGroup(s *v1.Service, l *clusterv1.LoadBalancer, g *v1al
 	if ownsGroup(key, g) {
 		e.Have, e.RetainUntil = g.Spec.Targets, g.Annotations[v1alpha1.AnnotationRetainUntil]
 	}
-	if last, _ := syncer.Pending(r.writer, Name(key), g); last != nil {
+	if last, _ := syncer.Pending(r.writer, hubname.For(key), g); last != nil {
 		e.Have = last.Spec.Targets
 	}
 	targets, until := RetainBackend(e)
 	if p := BackendProblem(e.Backend, targets, until); p != nil {
 		want.Problems = append(want.Problems, *p)
 	}
-	annotations := map[string]string{v1alpha1.AnnotationOrigin: OriginOf(key), v1alpha1.AnnotationOriginUID: string(s.UID)}
+	annotations := map[string]string{v1alpha1.AnnotationOrigin: hubname.ServiceOrigin(key), v1alpha1.AnnotationOriginUID: string(s.UID)}
 	if !until.IsZero() {
 		annotations[v1alpha1.AnnotationRetainUntil] = until.UTC().Format(time.RFC3339)
 		set.RequeueAfter = min(time.Until(until), syncer.RetentionPollInterval)
 	}
-	set.Dependencies = []syncer.Change{{Desired: syncer.TargetGroup(Name(key), BackendLabels(s), annotations, BackendSpec(targets)), Current: g}}
+	set.Dependencies = []syncer.Change{{Desired: syncer.TargetGroup(hubname.For(key), BackendLabels(s), annotations, BackendSpec(targets)), Current: g}}
 	return set
-}
-
-// InPodSet returns the TargetGroups named "<set>-0", "<set>-1" and so on, keyed by the numeric
-// suffix.
-func InPodSet(groups []v1alpha1.TargetGroup, set string) map[int]*v1alpha1.TargetGroup {
-	out := map[int]*v1alpha1.TargetGroup{}
-	for i := range groups {
-		g := &groups[i]
-		if index, err := strconv.Atoi(strings.TrimPrefix(g.Name, set+"-")); err == nil && g.Labels[v1alpha1.LabelPods] == set {
-			out[index] = g
-		}
-	}
-	return out
 }
 
 // podsAccepted reports whether the manager has accepted the Pod TargetGroups that want selects. It
 // adds any rejections to want.Problems.
 func podsAccepted(groups []v1alpha1.TargetGroup, want *Desired) bool {
-	set, accepted := PodSet(&want.Spec), true
+	set, accepted := podtargets.SetOf(&want.Spec), true
 	for _, g := range groups {
 		if g.Labels[v1alpha1.LabelPods] != set {
 			continue
@@ -247,33 +225,7 @@ func podsAccepted(groups []v1alpha1.TargetGroup, want *Desired) bool {
 	return accepted
 }
 
-// PodGroups returns the desired Pod TargetGroups, and how long to wait for the cache to show
-// earlier writes. Pods never move between TargetGroups, so a change to one Pod updates only one
-// TargetGroup.
-func PodGroups(w *syncer.Writer, origin, set string, pods []v1alpha1.Target, have map[int]*v1alpha1.TargetGroup) (changes []syncer.Change, wait time.Duration) {
-	name := func(index int) string { return fmt.Sprintf("%s-%d", set, index) }
-	placed := map[int][]v1alpha1.Target{}
-	for index, g := range have {
-		placed[index] = g.Spec.Targets
-	}
-	specs := node.AssignGroups(placed, pods, node.ByPort)
-	for _, index := range slices.Sorted(maps.Keys(specs)) {
-		g := syncer.TargetGroup(name(index), map[string]string{v1alpha1.LabelPods: set}, map[string]string{v1alpha1.AnnotationOrigin: origin}, specs[index])
-		changes = append(changes, syncer.Change{Desired: g, Current: have[index], Frequent: len(have) > 0})
-	}
-	for index, g := range have {
-		if _, needed := specs[index]; !needed {
-			changes = append(changes, syncer.Change{Current: g, Frequent: true})
-		}
-		_, pending := syncer.Pending(w, g.Name, g)
-		wait = max(wait, pending, w.PendingDeletion(g))
-	}
-	// The agent may have just created a TargetGroup that is not cached yet, so wait for that write
-	// too. Its name would end in the lowest unused index.
-	free := 0
-	for have[free] != nil {
-		free++
-	}
-	_, pending := syncer.Pending(w, name(free), have[free])
-	return changes, max(wait, pending)
+// Key returns the namespace and name of s.
+func Key(s *v1.Service) types.NamespacedName {
+	return types.NamespacedName{Namespace: s.Namespace, Name: s.Name}
 }

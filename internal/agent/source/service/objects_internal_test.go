@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -71,8 +73,8 @@ func TestAddressRemovalSurvivesOutage(t *testing.T) {
 		}
 		before, after := empties(key)
 		has := &v1alpha1.TargetGroup{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: Name(key), Labels: BackendLabels(after), Annotations: map[string]string{
-				v1alpha1.AnnotationOrigin: OriginOf(key), v1alpha1.AnnotationOriginUID: string(after.UID)}},
+			ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: hubname.For(key), Labels: BackendLabels(after), Annotations: map[string]string{
+				v1alpha1.AnnotationOrigin: hubname.ServiceOrigin(key), v1alpha1.AnnotationOriginUID: string(after.UID)}},
 			Spec: BackendSpec(BackendTargets(before, nil)),
 		}
 		if _, err := b.applyBackend(t.Context(), after, has); !errors.Is(err, errUnreachable) {
@@ -110,8 +112,8 @@ func TestAddressRemovalSurvivesStaleCache(t *testing.T) {
 	})
 	bare, full := serviceWithAddress("2", ""), serviceWithAddress("1", "10.9.0.1")
 	has := &v1alpha1.TargetGroup{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: Name(key), Labels: BackendLabels(bare), Annotations: map[string]string{
-			v1alpha1.AnnotationOrigin: OriginOf(key), v1alpha1.AnnotationOriginUID: string(bare.UID)}},
+		ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: hubname.For(key), Labels: BackendLabels(bare), Annotations: map[string]string{
+			v1alpha1.AnnotationOrigin: hubname.ServiceOrigin(key), v1alpha1.AnnotationOriginUID: string(bare.UID)}},
 		Spec: BackendSpec(nil),
 	}
 	b.trackAddressRemoval(full, bare)
@@ -168,7 +170,7 @@ func TestPodGroupsWaitUntilCacheShowsDeletion(t *testing.T) {
 		pods := []v1alpha1.Target{{Name: "web", UID: "web", Addresses: []string{"10.244.0.1"}}}
 		cached := syncer.TargetGroup("web-pods-0", nil, nil, v1alpha1.TargetGroupSpec{Targets: pods})
 		wait := func() time.Duration {
-			_, wait := PodGroups(r.writer, OriginOf(key), "web-pods", pods, map[int]*v1alpha1.TargetGroup{0: cached})
+			_, wait := podtargets.Groups(r.writer, hubname.ServiceOrigin(key), "web-pods", pods, map[int]*v1alpha1.TargetGroup{0: cached})
 			return wait
 		}
 		if got := wait(); got != 0 {

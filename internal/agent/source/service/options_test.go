@@ -8,6 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 	"fairlead.dev/fairlead/internal/translate"
@@ -52,7 +53,7 @@ func TestProxyProtocolPerPort(t *testing.T) {
 func TestProxyProtocolWithoutTCPPortIsReported(t *testing.T) {
 	s := web(annotated("fairlead.dev/proxy-protocol", "V2"))
 	s.Spec.Ports[0].Protocol = v1.ProtocolUDP
-	if w := service.Build(s, "", nil); len(w.Spec.Ports) != 1 || len(w.Problems) != 1 || w.Problems[0].Reason != service.ReasonSettingIgnored {
+	if w := service.Build(s, "", nil); len(w.Spec.Ports) != 1 || len(w.Problems) != 1 || w.Problems[0].Reason != feedback.ReasonSettingIgnored {
 		t.Errorf("got %+v, want a served Service with a warning", w)
 	}
 }

@@ -6,6 +6,9 @@ import (
 	"fmt"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -18,14 +21,14 @@ import (
 
 // claimPatch marks s as managed by the agent, with a finalizer and an annotation. It also removes a
 // finalizer that the agent no longer needs.
-func claimPatch(s *v1.Service, at PublishMode) map[string]any {
-	annotations := map[string]any{v1alpha1.AnnotationLoadBalancer: Name(Key(s))}
+func claimPatch(s *v1.Service, at serviceclaim.PublishMode) map[string]any {
+	annotations := map[string]any{v1alpha1.AnnotationLoadBalancer: hubname.For(Key(s))}
 	if adoptsAddresses(s, at) {
 		annotations[v1alpha1.AnnotationAdoptedAddresses] = FormatAddresses(s.Status.LoadBalancer.Ingress)
 	}
 
 	meta := map[string]any{"uid": s.UID, "annotations": annotations}
-	add, remove := FinalizerChanges(s, at)
+	add, remove := serviceclaim.FinalizerChanges(s, at)
 	if add != "" {
 		meta["finalizers"] = []string{add}
 	}
@@ -49,10 +52,10 @@ func releasePatch(s *v1.Service, finalizer string) map[string]any {
 // patch is enough even if the addresses go into an annotation, because the status subresource also
 // accepts annotations. direct is the value of AnnotationDirectAddresses. A nil condition leaves the
 // existing one unchanged.
-func publishPatch(s *v1.Service, at PublishMode, ingress []v1.LoadBalancerIngress, direct string, condition *metav1.Condition) map[string]any {
+func publishPatch(s *v1.Service, at serviceclaim.PublishMode, ingress []v1.LoadBalancerIngress, direct string, condition *metav1.Condition) map[string]any {
 	meta, status := map[string]any{"uid": s.UID}, map[string]any{}
 	published := ""
-	if at == InStatus {
+	if at == serviceclaim.InStatus {
 		status["loadBalancer"] = map[string]any{"ingress": ingress}
 	} else {
 		published = FormatAddresses(ingress)
@@ -79,8 +82,8 @@ func publishPatch(s *v1.Service, at PublishMode, ingress []v1.LoadBalancerIngres
 // clearStatusPatch reverts publishPatch. If the agent owns status.loadBalancer, only the entries
 // in keep remain there. finalizer is the result of OwnedFinalizer.
 func clearStatusPatch(s *v1.Service, finalizer string, keep []v1.LoadBalancerIngress) map[string]any {
-	status := map[string]any{"conditions": []any{map[string]any{"$patch": "delete", "type": ConditionProgrammed}}}
-	if OwnsIngress(s, finalizer) {
+	status := map[string]any{"conditions": []any{map[string]any{"$patch": "delete", "type": feedback.ConditionProgrammed}}}
+	if serviceclaim.OwnsIngress(s, finalizer) {
 		status["loadBalancer"] = map[string]any{"ingress": keep}
 	}
 	annotations := map[string]any{v1alpha1.AnnotationPublishedAddresses: nil, v1alpha1.AnnotationDirectAddresses: nil}
@@ -142,8 +145,8 @@ func (r *adapter) removeStatus(ctx context.Context, s *v1.Service, finalizer str
 
 	_, annotated := s.Annotations[v1alpha1.AnnotationPublishedAddresses]
 	annotated = annotated || s.Annotations[v1alpha1.AnnotationDirectAddresses] != ""
-	showsOwn := OwnsIngress(s, finalizer) && len(s.Status.LoadBalancer.Ingress) > len(keep)
-	if !HasCondition(s) && !annotated && !showsOwn {
+	showsOwn := serviceclaim.OwnsIngress(s, finalizer) && len(s.Status.LoadBalancer.Ingress) > len(keep)
+	if !serviceclaim.HasCondition(s) && !annotated && !showsOwn {
 		return nil
 	}
 	return r.patchStatus(ctx, s, clearStatusPatch(s, finalizer, keep))

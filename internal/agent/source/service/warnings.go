@@ -10,7 +10,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/lbclass"
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/lbclass"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -75,22 +79,22 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 		}
 	}
 	if len(unknown) > 0 {
-		w.addWarning("", ReasonSettingIgnored, "Unknown annotations are ignored; check the spelling of "+diag.List(unknown, maxListedAnnotations))
+		w.addWarning("", feedback.ReasonSettingIgnored, "Unknown annotations are ignored; check the spelling of "+diag.List(unknown, maxListedAnnotations))
 	}
 	w.warnSurplusAddresses(s)
 	if w.Fronts {
 		return
 	}
 	if len(foreign) > 0 {
-		w.addWarning("", ReasonSettingIgnored, "Annotations of other load balancers are ignored, so their behavior is lost; remove "+diag.List(foreign, maxListedAnnotations))
+		w.addWarning("", feedback.ReasonSettingIgnored, "Annotations of other load balancers are ignored, so their behavior is lost; remove "+diag.List(foreign, maxListedAnnotations))
 	}
-	inUse := slices.Concat(w.Spec.Addresses, publishedIPs(s, InStatus), publishedIPs(s, InAnnotation))
+	inUse := slices.Concat(w.Spec.Addresses, allPublishedIPs(s))
 	checkRequest := func(field, value string) {
-		if slices.ContainsFunc(SplitList(value), func(text string) bool {
+		if slices.ContainsFunc(commalist.Split(value), func(text string) bool {
 			a, err := netip.ParseAddr(text)
 			return err == nil && !a.IsUnspecified() && !slices.Contains(inUse, a.Unmap().String())
 		}) {
-			w.addWarning(field, ReasonSettingIgnored, "ignored because the Service has or requests another address; to change the address, use the annotation "+v1alpha1.AnnotationAddresses)
+			w.addWarning(field, feedback.ReasonSettingIgnored, "ignored because the Service has or requests another address; to change the address, use the annotation "+v1alpha1.AnnotationAddresses)
 		}
 	}
 	checkRequest("spec.loadBalancerIP", s.Spec.LoadBalancerIP)
@@ -98,20 +102,21 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 		checkRequest("metadata.annotations["+key+"]", s.Annotations[key])
 	}
 	if len(s.Spec.ExternalIPs) > 0 {
-		w.addWarning("spec.externalIPs", ReasonSettingIgnored, "the load balancer ignores this field; to request an address, use the annotation "+v1alpha1.AnnotationAddresses)
+		w.addWarning("spec.externalIPs", feedback.ReasonSettingIgnored, "the load balancer ignores this field; to request an address, use the annotation "+v1alpha1.AnnotationAddresses)
 	}
-	if c, annotated := s.Spec.LoadBalancerClass, classAnnotation(s); c != nil && annotated != "" && !strings.HasSuffix(*c, "/"+annotated) {
-		w.addWarning("", ReasonSettingIgnored, "The annotation "+v1alpha1.AnnotationClass+" is ignored because spec.loadBalancerClass is set; remove the annotation")
+	annotated := serviceclaim.ClassAnnotation(s)
+	if c := s.Spec.LoadBalancerClass; c != nil && annotated != "" && !strings.HasSuffix(*c, "/"+annotated) {
+		w.addWarning("", feedback.ReasonSettingIgnored, "The annotation "+v1alpha1.AnnotationClass+" is ignored because spec.loadBalancerClass is set; remove the annotation")
 	}
 	if len(s.Spec.LoadBalancerSourceRanges) > 0 && s.Annotations[v1.AnnotationLoadBalancerSourceRangesKey] != "" {
-		w.addWarning("", ReasonSettingIgnored, "The annotation "+v1.AnnotationLoadBalancerSourceRangesKey+" is ignored because spec.loadBalancerSourceRanges is set; move its ranges to that field")
+		w.addWarning("", feedback.ReasonSettingIgnored, "The annotation "+v1.AnnotationLoadBalancerSourceRangesKey+" is ignored because spec.loadBalancerSourceRanges is set; move its ranges to that field")
 	}
 }
 
 // warnSurplusAddresses warns if s requests several addresses of one IP family.
 func (w *Desired) warnSurplusAddresses(s *v1.Service) {
 	// A Service on the proxy hosts' own addresses can have all that it requests.
-	published := sets.New(slices.Concat(publishedIPs(s, InStatus), publishedIPs(s, InAnnotation))...)
+	published := sets.New(allPublishedIPs(s)...)
 
 	for _, family := range []utilnet.IPFamily{utilnet.IPv4, utilnet.IPv6} {
 		requested := sets.New[string]()
@@ -121,7 +126,7 @@ func (w *Desired) warnSurplusAddresses(s *v1.Service) {
 			}
 		}
 		if requested.Len() > 1 && !published.IsSuperset(requested) {
-			w.addWarning("", ReasonSettingIgnored, "Only one of the requested addresses "+diag.List(sets.List(requested), 3)+
+			w.addWarning("", feedback.ReasonSettingIgnored, "Only one of the requested addresses "+diag.List(sets.List(requested), 3)+
 				" is used because a Service has one address per IP family; remove the others, or create a Service for each")
 		}
 	}
@@ -135,13 +140,13 @@ func (w *Desired) sourceNATWarnings(s *v1.Service, obstacle string) (warnings []
 		return nil
 	}
 
-	if state != stateDirect && s.Spec.SessionAffinity == v1.ServiceAffinityClientIP && PodSet(&w.Spec) == "" {
-		warnings = append(warnings, Problem{Field: "spec.sessionAffinity", Reason: ReasonSourceNAT,
+	if state != stateDirect && s.Spec.SessionAffinity == v1.ServiceAffinityClientIP && podtargets.SetOf(&w.Spec) == "" {
+		warnings = append(warnings, Problem{Field: "spec.sessionAffinity", Reason: feedback.ReasonSourceNAT,
 			Message: "Nodes see the load balancer's IP instead of the client's, so a few Pods get all clients and a client can change Pods; " +
 				"set the annotation " + v1alpha1.AnnotationTargetType + " to Pod, or ask the hub administrator for a class that preserves client IPs"})
 	}
-	if message := w.hiddenClientsMessage(obstacle); isLocal(s) && message != "" {
-		warnings = append(warnings, Problem{Field: "spec.externalTrafficPolicy", Reason: ReasonSourceNAT, Message: message})
+	if message := w.hiddenClientsMessage(obstacle); podtargets.IsLocal(s) && message != "" {
+		warnings = append(warnings, Problem{Field: "spec.externalTrafficPolicy", Reason: feedback.ReasonSourceNAT, Message: message})
 	}
 	return warnings
 }
@@ -183,4 +188,8 @@ func (w *Desired) hiddenClientsMessage(obstacle string) string {
 		message += ". Alternatively, enable the PROXY protocol in the Pods and set the annotation " + v1alpha1.AnnotationProxyProtocol
 	}
 	return message
+}
+
+func allPublishedIPs(s *v1.Service) []string {
+	return slices.Concat(serviceclaim.PublishedIPs(s, serviceclaim.InStatus), serviceclaim.PublishedIPs(s, serviceclaim.InAnnotation))
 }

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"testing"
 
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -27,7 +29,7 @@ func TestInternalAnnotationFailsClosed(t *testing.T) {
 	for value, want := range map[string]bool{"internal": true, "intenral": true, "Internet-Facing": false, "": false} {
 		s := &v1.Service{}
 		s.Annotations = map[string]string{"service.beta.kubernetes.io/aws-load-balancer-scheme": value, "fairlead.dev/internal": "false"}
-		if got := (Filter{}).classRequest(s).InternalBy() != ""; got != want {
+		if got := classRequest(serviceclaim.Filter{}, s).InternalBy() != ""; got != want {
 			t.Errorf("scheme %q: got internal %t, want %t", value, got, want)
 		}
 	}
@@ -41,7 +43,7 @@ func TestSecondAddressOfOneFamilyCausesWarning(t *testing.T) {
 		"2001:db8::1, 192.0.2.1, 2001:db8::2": 1,
 	} {
 		w := &Desired{}
-		w.Spec.Addresses = SplitList(requested)
+		w.Spec.Addresses = commalist.Split(requested)
 		w.warnIgnored(&v1.Service{})
 		if len(w.Problems) != want {
 			t.Errorf("%s: got the warnings %+v, want %d", requested, w.Problems, want)

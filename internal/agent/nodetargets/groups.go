@@ -1,4 +1,4 @@
-package node
+package nodetargets
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
@@ -39,7 +40,7 @@ func Labels() map[string]string {
 // AssignGroups distributes targets over TargetGroups, keyed by index. Existing targets stay in
 // their group, and new ones fill the lowest groups first. Empty groups are omitted, except group 0,
 // so that selectors always match a group. Targets are sorted by name.
-func AssignGroups(have map[int][]v1alpha1.Target, targets []v1alpha1.Target, mode CheckMode) map[int]v1alpha1.TargetGroupSpec {
+func AssignGroups(have map[int][]v1alpha1.Target, targets []v1alpha1.Target, check *clusterv1.HealthCheck) map[int]v1alpha1.TargetGroupSpec {
 	at := map[string]int{}
 	for _, index := range slices.Sorted(maps.Keys(have)) {
 		for _, t := range have[index] {
@@ -69,7 +70,7 @@ func AssignGroups(have map[int][]v1alpha1.Target, targets []v1alpha1.Target, mod
 	for index, targets := range placed {
 		slices.SortFunc(targets, byName)
 		out[index] = v1alpha1.TargetGroupSpec{
-			HealthCheck: mode.check(),
+			HealthCheck: check.DeepCopy(),
 			Targets:     targets,
 		}
 	}

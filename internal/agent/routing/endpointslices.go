@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -71,7 +72,7 @@ func desiredSlices(companion *v1.Service, originals []discoveryv1.EndpointSlice)
 		copies = append(copies, &discoveryv1.EndpointSlice{
 			ObjectMeta: metav1.ObjectMeta{
 				Namespace: companion.Namespace,
-				Name:      Hashed(companion.Name, companion.UID, original.Name, original.AddressType),
+				Name:      hubname.Hashed(companion.Name, companion.UID, original.Name, original.AddressType),
 				Labels: map[string]string{
 					discoveryv1.LabelServiceName: companion.Name,
 					discoveryv1.LabelManagedBy:   sliceManager,

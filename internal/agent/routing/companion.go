@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -38,7 +38,7 @@ func companionFor(s *v1.Service, port v1.ServicePort, suffix string) *v1.Service
 	return &v1.Service{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: s.Namespace,
-			Name:      Hashed(s.Name+"-"+suffix, port.Port, port.Protocol),
+			Name:      hubname.Hashed(s.Name+"-"+suffix, port.Port, port.Protocol),
 			Labels:    map[string]string{LabelBackend: s.Name},
 		},
 		Spec: v1.ServiceSpec{
@@ -91,7 +91,7 @@ func isUnrelated(existing, want *v1.Service) bool {
 // applyCompanion creates or updates a companion and returns it. After an error, it returns the
 // existing companion, or nil.
 func (r *Resolver) applyCompanion(ctx context.Context, want *v1.Service, owner metav1.OwnerReference) (*v1.Service, error) {
-	companion, err := syncer.Get[*v1.Service](ctx, r.Tenant, service.Key(want))
+	companion, err := syncer.Get[*v1.Service](ctx, r.Tenant, client.ObjectKeyFromObject(want))
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func (r *Resolver) applyCompanion(ctx context.Context, want *v1.Service, owner m
 // writeCompanion compares want with the API server's version, because the cached one may be stale. It
 // returns the newest version that it has seen, even after an error.
 func (r *Resolver) writeCompanion(ctx context.Context, cached, want *v1.Service, owner metav1.OwnerReference) (*v1.Service, error) {
-	key := service.Key(want)
+	key := client.ObjectKeyFromObject(want)
 	unlock := r.lockCompanion(key)
 	defer unlock()
 
@@ -170,7 +170,7 @@ func (r *Resolver) writeRelease(ctx context.Context, current, next *v1.Service, 
 	}
 	err = client.IgnoreNotFound(r.record("service", err))
 	if err != nil {
-		return fmt.Errorf("releasing Service %s: %w", service.Key(current), err)
+		return fmt.Errorf("releasing Service %s: %w", client.ObjectKeyFromObject(current), err)
 	}
 	return nil
 }
@@ -192,7 +192,9 @@ func (r *Resolver) lockCompanion(key syncer.Key) (unlock func()) {
 
 const userAnnotationPrefix = "users.fairlead.dev/"
 
-func userAnnotation(user syncer.Key) string { return userAnnotationPrefix + Hashed("user", user) }
+func userAnnotation(user syncer.Key) string {
+	return userAnnotationPrefix + hubname.Hashed("user", user)
+}
 
 // CompanionUsers returns each Request.User that is recorded in a companion, in no particular order.
 func CompanionUsers(companion metav1.Object) (users []syncer.Key) {

@@ -8,17 +8,11 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/lb"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
-
-// Hashed returns prefix, shortened if necessary, with a hash of all arguments.
-func Hashed(prefix string, identity ...any) string {
-	return service.Name(syncer.Key{Namespace: fmt.Sprintln(identity...), Name: prefix})
-}
 
 // OriginOf returns the origin annotation for the hub objects of a tenant object.
 func OriginOf(kind string, key syncer.Key) string {

@@ -1,4 +1,4 @@
-package node_test
+package nodetargets_test
 
 import (
 	"fmt"
@@ -7,27 +7,13 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/node"
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 	"pgregory.net/rapid"
 )
-
-func worker(change ...func(*v1.Node)) *v1.Node {
-	n := &v1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: "n", UID: "u", Labels: map[string]string{v1.LabelTopologyZone: "a"}, Annotations: map[string]string{}},
-		Status: v1.NodeStatus{
-			Addresses:  []v1.NodeAddress{{Type: v1.NodeInternalIP, Address: "10.0.0.1"}},
-			Conditions: []v1.NodeCondition{{Type: v1.NodeReady, Status: v1.ConditionTrue}},
-		},
-	}
-	for _, c := range change {
-		c(n)
-	}
-	return n
-}
 
 func TestTarget(t *testing.T) {
 	label := func(v string) func(*v1.Node) {
@@ -69,7 +55,7 @@ func TestTarget(t *testing.T) {
 			}
 		}), with(func(x *v1alpha1.Target) { x.Addresses = []string{"10.0.0.1", "2001:db8::1"} })},
 	} {
-		got, why := node.Target(c.n)
+		got, why := nodetargets.Target(c.n)
 		if !equality.Semantic.DeepEqual(got, c.want) || (why == "") != (c.want.Name != "") {
 			t.Errorf("%s: %+v, %q", c.name, got, why)
 		}
@@ -92,7 +78,7 @@ func TestPlacementIsStable(t *testing.T) {
 			}
 			was := places(have)
 			next := map[int][]v1alpha1.Target{}
-			for index, spec := range node.AssignGroups(have, targets, node.ByHealthz) {
+			for index, spec := range nodetargets.AssignGroups(have, targets, &clusterv1.HealthCheck{}) {
 				if len(spec.Targets) > 100 || spec.HealthCheck == nil || len(spec.Targets) == 0 && index != 0 {
 					t.Fatalf("group %d has %d targets", index, len(spec.Targets))
 				}
@@ -115,6 +101,42 @@ func TestPlacementIsStable(t *testing.T) {
 	})
 }
 
+func TestNewTargetsFillLowestGroup(t *testing.T) {
+	var first, second []v1alpha1.Target
+	for i := range 100 {
+		first = append(first, v1alpha1.Target{Name: fmt.Sprintf("a%02d", i)})
+	}
+	second = append(second, v1alpha1.Target{Name: "b"})
+	targets := append(slices.Clone(first[1:]), second...)
+	targets = append(targets, v1alpha1.Target{Name: "c"})
+	got := places(groups(nodetargets.AssignGroups(map[int][]v1alpha1.Target{0: first, 1: second}, targets, &clusterv1.HealthCheck{})))
+	if got["c"] != 0 || got["b"] != 1 || got["a50"] != 0 {
+		t.Errorf("c is in %d, b in %d, a50 in %d", got["c"], got["b"], got["a50"])
+	}
+}
+
+func TestGroupNames(t *testing.T) {
+	for name, want := range map[string]bool{"nodes-0": true, "nodes-12": true, "nodes-": false, "nodes-01": false, "nodes--1": false, "nodes-x": false, "other-0": false} {
+		if _, ok := nodetargets.Index(name); ok != want {
+			t.Errorf("%s: %t", name, ok)
+		}
+	}
+}
+
+func worker(change ...func(*v1.Node)) *v1.Node {
+	n := &v1.Node{
+		ObjectMeta: metav1.ObjectMeta{Name: "n", UID: "u", Labels: map[string]string{v1.LabelTopologyZone: "a"}, Annotations: map[string]string{}},
+		Status: v1.NodeStatus{
+			Addresses:  []v1.NodeAddress{{Type: v1.NodeInternalIP, Address: "10.0.0.1"}},
+			Conditions: []v1.NodeCondition{{Type: v1.NodeReady, Status: v1.ConditionTrue}},
+		},
+	}
+	for _, c := range change {
+		c(n)
+	}
+	return n
+}
+
 func places(groups map[int][]v1alpha1.Target) map[string]int {
 	out := map[string]int{}
 	for index, targets := range groups {
@@ -125,32 +147,10 @@ func places(groups map[int][]v1alpha1.Target) map[string]int {
 	return out
 }
 
-func TestNewTargetsFillLowestGroup(t *testing.T) {
-	var first, second []v1alpha1.Target
-	for i := range 100 {
-		first = append(first, v1alpha1.Target{Name: fmt.Sprintf("a%02d", i)})
-	}
-	second = append(second, v1alpha1.Target{Name: "b"})
-	targets := append(slices.Clone(first[1:]), second...)
-	targets = append(targets, v1alpha1.Target{Name: "c"})
-	got := places(groups(node.AssignGroups(map[int][]v1alpha1.Target{0: first, 1: second}, targets, node.ByHealthz)))
-	if got["c"] != 0 || got["b"] != 1 || got["a50"] != 0 {
-		t.Errorf("c is in %d, b in %d, a50 in %d", got["c"], got["b"], got["a50"])
-	}
-}
-
 func groups(specs map[int]v1alpha1.TargetGroupSpec) map[int][]v1alpha1.Target {
 	out := map[int][]v1alpha1.Target{}
 	for index, s := range specs {
 		out[index] = s.Targets
 	}
 	return out
-}
-
-func TestGroupNames(t *testing.T) {
-	for name, want := range map[string]bool{"nodes-0": true, "nodes-12": true, "nodes-": false, "nodes-01": false, "nodes--1": false, "nodes-x": false, "other-0": false} {
-		if _, ok := node.Index(name); ok != want {
-			t.Errorf("%s: %t", name, ok)
-		}
-	}
 }

@@ -8,8 +8,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/node"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
@@ -90,20 +92,20 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 		return targets, err
 	}
 
-	targetType, invalid := service.TargetType(s, request.TargetType, nil)
+	targetType, invalid := podtargets.TargetType(s, request.TargetType, nil)
 	for _, p := range invalid {
 		targets.problemf(p.Reason, "The annotation %s of Service %s is invalid: %s", v1alpha1.AnnotationTargetType, s.Name, p.Message)
 	}
 	toVerify := endpoints
 	if targetType != v1alpha1.TargetTypePod {
-		toVerify = service.CustomSlices(s, endpoints)
+		toVerify = podtargets.CustomSlices(s, endpoints)
 	}
-	verified, err := service.VerifyEndpoints(ctx, r.Env, s, toVerify)
+	verified, err := podtargets.VerifyEndpoints(ctx, r.Env, s, toVerify)
 	if err != nil {
 		return targets, err
 	}
 	if len(verified.Refused) > 0 {
-		targets.problemf(service.ReasonEndpointNotAllowed, "Some endpoints of Service %s get no requests because %s",
+		targets.problemf(feedback.ReasonEndpointNotAllowed, "Some endpoints of Service %s get no requests because %s",
 			s.Name, verified.Explain(s))
 	}
 
@@ -113,8 +115,8 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 		return targets, nil
 	}
 
-	targets.Pods = podState(s, slices.Concat(service.SelectorSlices(s, endpoints), verified.Slices))
-	targets.Backend.Selector = node.Labels()
+	targets.Pods = podState(s, slices.Concat(podtargets.SelectorSlices(s, endpoints), verified.Slices))
+	targets.Backend.Selector = nodetargets.Labels()
 	targets.Backend.NodePort = true
 	// With the policy Local, the Service's own node port works only on some Nodes. It also forwards to
 	// refused endpoints.
@@ -125,13 +127,13 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 			endpoints = verified.Slices // The companion has no others.
 		}
 		if targets.Backend.Port != 0 {
-			targets.NodePort = service.NewNodePort(companion, companion.Spec.Ports[0], endpoints)
+			targets.NodePort = podtargets.NewNodePort(companion, companion.Spec.Ports[0], endpoints)
 		}
 		err := r.verifyCompanion(ctx, &targets, request)
 		return targets, err
 	}
 	targets.Backend.Port = request.Port.NodePort
-	targets.NodePort = service.NewNodePort(s, request.Port, endpoints)
+	targets.NodePort = podtargets.NewNodePort(s, request.Port, endpoints)
 	return targets, nil
 }
 
@@ -140,7 +142,7 @@ func podState(s *v1.Service, usable []discoveryv1.EndpointSlice) syncer.PodState
 	if len(usable) == 0 && len(s.Spec.Selector) == 0 {
 		return syncer.PodsMissing // Kubernetes writes no EndpointSlice for such a Service.
 	}
-	return service.PodStateOf(usable)
+	return podtargets.PodStateOf(usable)
 }
 
 // protocolOf returns the protocol that a port's appProtocol selects, or "" for the default.
@@ -194,10 +196,10 @@ func (r *Resolver) verifyCompanion(ctx context.Context, targets *Targets, reques
 	}
 
 	// copySlices corrects or deletes the slices that are labeled as the agent's.
-	foreign := slices.DeleteFunc(service.CustomSlices(companion, endpoints), func(slice discoveryv1.EndpointSlice) bool {
+	foreign := slices.DeleteFunc(podtargets.CustomSlices(companion, endpoints), func(slice discoveryv1.EndpointSlice) bool {
 		return slice.Labels[discoveryv1.LabelManagedBy] == sliceManager
 	})
-	verified, err := service.VerifyEndpoints(ctx, r.Env, companion, foreign)
+	verified, err := podtargets.VerifyEndpoints(ctx, r.Env, companion, foreign)
 	if err != nil || len(verified.Refused) == 0 {
 		return err
 	}
@@ -205,7 +207,7 @@ func (r *Resolver) verifyCompanion(ctx context.Context, targets *Targets, reques
 	targets.Backend.Port = 0
 	targets.NodePort = nil
 	targets.Pods = syncer.PodsMissing
-	targets.problemf(service.ReasonEndpointNotAllowed, "Service %s gets no requests through the NodePort Service %s because %s",
+	targets.problemf(feedback.ReasonEndpointNotAllowed, "Service %s gets no requests through the NodePort Service %s because %s",
 		request.Service.Name, companion.Name, verified.Explain(companion))
 	return nil
 }
@@ -214,28 +216,28 @@ func (r *Resolver) verifyCompanion(ctx context.Context, targets *Targets, reques
 func (r *Resolver) usePods(targets *Targets, request Request, endpoints []discoveryv1.EndpointSlice) {
 	s := *request.Service
 	s.Spec.Ports = []v1.ServicePort{request.Port}
-	pods := service.ResolvePods(&s, endpoints)
+	pods := podtargets.Resolve(&s, endpoints)
 	podPort := pods.Ports[0]
 	if podPort == 0 {
 		targets.Pods = syncer.PodsMissing
-		targets.problemf(service.ReasonNoReadyPods, "Requests for Service %s get status 503 because no ready Pod has its target port; "+
+		targets.problemf(feedback.ReasonNoReadyPods, "Requests for Service %s get status 503 because no ready Pod has its target port; "+
 			"check the Service's selector and its Pods", s.Name)
 		return
 	}
 	if pods.Mismatched {
-		targets.problemf(service.ReasonTargetPortMismatch, "The Pods of Service %s use different target ports, "+
+		targets.problemf(feedback.ReasonTargetPortMismatch, "The Pods of Service %s use different target ports, "+
 			"and only those with port %d get requests; finish the rollout, or use NodePort targets", s.Name, podPort)
 	}
 
 	// The name includes the port, so that one Route update switches both the port and the Pods.
-	podSet := Hashed(fmt.Sprintf("%.40s-pods", s.Name), request.Origin+request.Purpose,
+	podSet := hubname.Hashed(fmt.Sprintf("%.40s-pods", s.Name), request.Origin+request.Purpose,
 		s.Name, request.Port.Port, request.Port.Protocol, podPort)
 	targets.PodSet = podSet
 	targets.Backend.Port = podPort
 	targets.Backend.Selector = map[string]string{v1alpha1.LabelPods: podSet}
 
-	groups := service.InPodSet(request.Groups, podSet)
-	changes, wait := service.PodGroups(r.writer, request.Origin, podSet, pods.Targets, groups)
+	groups := podtargets.InSet(request.Groups, podSet)
+	changes, wait := podtargets.Groups(r.writer, request.Origin, podSet, pods.Targets, groups)
 	if wait > 0 {
 		targets.RequeueAfter = wait
 	} else {
@@ -258,8 +260,8 @@ func (t *Targets) reportRejectedGroups(request Request) {
 
 func (r *Resolver) endpointSlices(ctx context.Context, s *v1.Service) ([]discoveryv1.EndpointSlice, error) {
 	list := &discoveryv1.EndpointSliceList{}
-	if err := r.Tenant.List(ctx, list, client.MatchingFields{service.OwnerIndex: service.Key(s).String()}); err != nil {
-		return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", service.Key(s), err)
+	if err := r.Tenant.List(ctx, list, client.MatchingFields{podtargets.OwnerIndex: client.ObjectKeyFromObject(s).String()}); err != nil {
+		return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", client.ObjectKeyFromObject(s), err)
 	}
 	return list.Items, nil
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/agent/source/routing"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	v1 "k8s.io/api/core/v1"
 )
 

@@ -14,7 +14,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
@@ -46,9 +48,9 @@ type HostRequest struct {
 // apply the changes even then, because they remove the addresses that are no longer allowed.
 func (r *Resolver) ResolveHost(ctx context.Context, request HostRequest) (Targets, *diag.Problem, error) {
 	answer := r.Lookup(ctx, request.Namespace, request.Host)
-	set := Hashed(hostSetPrefix, request.Origin, request.Purpose, request.Host)
+	set := hubname.Hashed(hostSetPrefix, request.Origin, request.Purpose, request.Host)
 	targets := Targets{PodSet: set, RequeueAfter: answer.RequeueAfter, Pods: syncer.PodsMissing}
-	groups := service.InPodSet(request.Groups, set)
+	groups := podtargets.InSet(request.Groups, set)
 
 	addresses := answer.Addresses
 	if !answer.Known && groups[0] != nil {
@@ -64,7 +66,7 @@ func (r *Resolver) ResolveHost(ctx context.Context, request HostRequest) (Target
 	}
 
 	if len(addresses) > 0 || len(groups) > 0 {
-		changes, wait := service.PodGroups(r.writer, request.Origin, set, addressTargets(addresses), groups)
+		changes, wait := podtargets.Groups(r.writer, request.Origin, set, addressTargets(addresses), groups)
 		if wait == 0 {
 			targets.Changes = changes
 		}
@@ -120,7 +122,7 @@ func usableAddresses(addresses []netip.Addr) (usable []netip.Addr) {
 
 func addressTargets(addresses []netip.Addr) (targets []v1alpha1.Target) {
 	for _, address := range addresses {
-		id := Hashed("address", address)
+		id := hubname.Hashed("address", address)
 		targets = append(targets, v1alpha1.Target{Name: id, UID: id, Addresses: []string{address.String()}, State: v1alpha1.TargetServing})
 	}
 	return targets
@@ -145,7 +147,7 @@ func parseAddresses(texts []string) (addresses []netip.Addr) {
 // checkAddresses returns a problem unless there are addresses, and the namespace may use all of them.
 func (r *Resolver) checkAddresses(ctx context.Context, request HostRequest, addresses []netip.Addr) (*diag.Problem, error) {
 	if len(addresses) == 0 {
-		return diag.Problemf(service.ReasonNoReadyPods, "the agent cannot resolve %s; correct the name, or add it to DNS", request.Host), nil
+		return diag.Problemf(feedback.ReasonNoReadyPods, "the agent cannot resolve %s; correct the name, or add it to DNS", request.Host), nil
 	}
 	if r.Pods == nil {
 		return nil, nil
@@ -164,7 +166,7 @@ func (r *Resolver) checkAddresses(ctx context.Context, request HostRequest, addr
 		case !tenantKnown:
 			return nil, errors.New("waiting to read the Tenant's spec.externalEndpointNamespaces from the hub")
 		default:
-			return diag.Problemf(service.ReasonEndpointNotAllowed, "%s has the address of %s; refer to a Service by its name, "+
+			return diag.Problemf(feedback.ReasonEndpointNotAllowed, "%s has the address of %s; refer to a Service by its name, "+
 				"or ask the hub administrator to add %s to the Tenant's spec.externalEndpointNamespaces",
 				request.Host, holder, request.Namespace), nil
 		}

@@ -1,4 +1,6 @@
-package service
+// Package serviceclaim decides which Services the agent manages. It reads the finalizers, annotations
+// and addresses that show whether a Service belongs to the agent or to another controller.
+package serviceclaim
 
 import (
 	"cmp"
@@ -8,8 +10,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/cloud-provider/service/helpers"
 )
 
@@ -44,7 +49,7 @@ func (f Filter) Class(s *v1.Service) (class string, ours bool) {
 			return class, true
 		}
 		if f.TakesOver(s) {
-			return classAnnotation(s), true
+			return ClassAnnotation(s), true
 		}
 		text, set := s.Annotations[v1alpha1.AnnotationExposeLoadBalancer]
 		if !set && f.ExposeLoadBalancers {
@@ -62,7 +67,7 @@ func (f Filter) primaryClass(s *v1.Service) (class string, ours bool) {
 	if c := s.Spec.LoadBalancerClass; c != nil {
 		return f.trimClassPrefix(*c)
 	}
-	return classAnnotation(s), f.Unclassed
+	return ClassAnnotation(s), f.Unclassed
 }
 
 // Fronts reports whether Fairlead forwards the Service's traffic to another load balancer.
@@ -85,7 +90,8 @@ func (f Filter) trimClassPrefix(text string) (class string, ours bool) {
 	return class, true
 }
 
-func classAnnotation(s *v1.Service) string {
+// ClassAnnotation returns the class that the annotation of s names, or "".
+func ClassAnnotation(s *v1.Service) string {
 	return strings.TrimSpace(s.Annotations[v1alpha1.AnnotationClass])
 }
 
@@ -93,19 +99,19 @@ func classAnnotation(s *v1.Service) string {
 // returns the LoadBalancerClass and whether the agent manages s. The agent also manages a Service
 // with an invalid value, so that it can report the error on the Service.
 func (f Filter) exposedClass(s *v1.Service, text string) (class string, ours bool) {
-	yes, named := parseExpose(text)
+	yes, named := ParseExpose(text)
 	switch {
 	case named != "":
 		return f.trimClassPrefix(named)
 	case yes != nil:
-		return classAnnotation(s), *yes
+		return ClassAnnotation(s), *yes
 	}
-	return classAnnotation(s), true
+	return ClassAnnotation(s), true
 }
 
-// parseExpose parses the expose-nodeport or expose-loadbalancer annotation as a boolean or a class
+// ParseExpose parses the expose-nodeport or expose-loadbalancer annotation as a boolean or a class
 // name. It returns nil and "" if the value is invalid.
-func parseExpose(text string) (yes *bool, class string) {
+func ParseExpose(text string) (yes *bool, class string) {
 	text = strings.TrimSpace(text)
 	if strings.Contains(text, "/") {
 		return nil, text
@@ -182,7 +188,7 @@ func HasSharedFinalizer(s *v1.Service) bool { return helpers.HasLBFinalizer(s) }
 // finalizer that the PublishMode requires.
 func IsClaimed(s *v1.Service, at PublishMode) bool {
 	add, remove := FinalizerChanges(s, at)
-	return add == "" && remove == "" && s.Annotations[v1alpha1.AnnotationLoadBalancer] == Name(Key(s))
+	return add == "" && remove == "" && s.Annotations[v1alpha1.AnnotationLoadBalancer] == hubname.For(keyOf(s))
 }
 
 // FinalizerChanges returns the finalizers to add to and remove from s. Either may be empty. A
@@ -212,8 +218,8 @@ func ownFinalizerRemoved(s *v1.Service) bool {
 	if _, annotated := s.Annotations[v1alpha1.AnnotationPublishedAddresses]; annotated {
 		return true
 	}
-	c := meta.FindStatusCondition(s.Status.Conditions, ConditionProgrammed)
-	return c != nil && (c.Reason == ReasonNoBackend || c.Reason == ReasonBackendMissing)
+	c := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed)
+	return c != nil && (c.Reason == feedback.ReasonNoBackend || c.Reason == feedback.ReasonBackendMissing)
 }
 
 // OwnedFinalizer returns the finalizer that the agent may remove from s, or "". Cloud controllers
@@ -237,11 +243,25 @@ func OwnsIngress(s *v1.Service, finalizer string) bool {
 
 // HasCondition reports whether s has the agent's Programmed condition.
 func HasCondition(s *v1.Service) bool {
-	return meta.FindStatusCondition(s.Status.Conditions, ConditionProgrammed) != nil
+	return meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed) != nil
 }
 
 // CreatedFrom reports whether l was created for a Service with the namespace and name of s.
 func CreatedFrom(l *clusterv1.LoadBalancer, s *v1.Service) bool {
-	key, ok := Origin(l)
-	return ok && key == Key(s)
+	key, ok := hubname.ServiceOf(l)
+	return ok && key == keyOf(s)
+}
+
+// TakesOver reports whether Fairlead serves addresses that another controller assigns to s. That
+// controller keeps status.loadBalancer and its allocation, so it can resume at any time.
+func (f Filter) TakesOver(s *v1.Service) bool {
+	if s.Spec.Type != v1.ServiceTypeLoadBalancer || s.Labels[v1alpha1.LabelTakeOver] != "true" {
+		return false
+	}
+	_, primary := f.primaryClass(s)
+	return !primary && len(PublishedIPs(s, InStatus)) > 0
+}
+
+func keyOf(s *v1.Service) types.NamespacedName {
+	return types.NamespacedName{Namespace: s.Namespace, Name: s.Name}
 }

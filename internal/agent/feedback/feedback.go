@@ -1,0 +1,23 @@
+// Package feedback defines the condition, reasons and warnings that the agent reports on the objects
+// of a tenant cluster.
+package feedback
+
+import (
+	"strings"
+	"time"
+)
+
+// StuckDelay is how long an operation may be pending before it counts as stuck. It exceeds the time
+// for which the manager waits for a failed proxy.
+const StuckDelay = 45 * time.Second
+
+// maxMessage is the maximum length of an event note in bytes.
+const maxMessage = 1024
+
+// Truncate shortens a message to fit in an event note.
+func Truncate(message string) string {
+	if len(message) > maxMessage {
+		return strings.ToValidUTF8(message[:maxMessage-3], "") + "..."
+	}
+	return message
+}

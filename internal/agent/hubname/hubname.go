@@ -1,0 +1,48 @@
+// Package hubname derives the names of hub objects from the tenant objects that they stand for, and
+// the reverse. Changing a name would make the agent replace the existing objects.
+package hubname
+
+import (
+	"crypto/sha256"
+	"encoding/base32"
+	"fmt"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+const (
+	maxName  = 63
+	hashSize = 10
+)
+
+// For returns the name of a tenant object's counterpart in the hub, such as a Service's LoadBalancer:
+// the truncated name plus a hash of the namespace and name. It is stable across a restore from backup.
+func For(key types.NamespacedName) string {
+	sum := sha256.Sum256([]byte(key.Namespace + "/" + key.Name))
+	hash := strings.ToLower(base32.StdEncoding.EncodeToString(sum[:]))[:hashSize]
+	cut := key.Name
+	if most := maxName - 1 - hashSize; len(cut) > most {
+		cut = cut[:most]
+	}
+	return strings.TrimRight(cut, "-.") + "-" + hash
+}
+
+// ServiceOrigin returns the fairlead.dev/origin annotation value for a Service's hub objects.
+func ServiceOrigin(service types.NamespacedName) string {
+	return v1alpha1.NewOrigin(v1alpha1.OriginService, service).String()
+}
+
+// ServiceOf returns the Service that a hub object was created for. It returns false if the origin
+// annotation is missing or does not match the object's name.
+func ServiceOf(o metav1.Object) (types.NamespacedName, bool) {
+	origin := v1alpha1.OriginOf(o)
+	return origin.Key(), origin.Kind == v1alpha1.OriginService && o.GetName() == For(origin.Key())
+}
+
+// Hashed returns prefix, shortened if necessary, with a hash of all arguments.
+func Hashed(prefix string, identity ...any) string {
+	return For(types.NamespacedName{Namespace: fmt.Sprintln(identity...), Name: prefix})
+}

@@ -1,0 +1,76 @@
+package podtargets
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// SetOf returns the label value by which spec selects TargetGroups of Pods, or "" if its targets
+// are not Pods.
+func SetOf(spec *clusterv1.LoadBalancerSpec) string {
+	if spec.Selector == nil {
+		return ""
+	}
+	return spec.Selector.MatchLabels[v1alpha1.LabelPods]
+}
+
+// GroupOwner returns the Service that owns g, if g is a TargetGroup of Pods.
+func GroupOwner(g metav1.Object) (types.NamespacedName, bool) {
+	origin := v1alpha1.OriginOf(g)
+	return origin.Key(), origin.Kind == v1alpha1.OriginService && g.GetLabels()[v1alpha1.LabelPods] != ""
+}
+
+// InSet returns the TargetGroups named "<set>-0", "<set>-1" and so on, keyed by the numeric
+// suffix.
+func InSet(groups []v1alpha1.TargetGroup, set string) map[int]*v1alpha1.TargetGroup {
+	out := map[int]*v1alpha1.TargetGroup{}
+	for i := range groups {
+		g := &groups[i]
+		if index, err := strconv.Atoi(strings.TrimPrefix(g.Name, set+"-")); err == nil && g.Labels[v1alpha1.LabelPods] == set {
+			out[index] = g
+		}
+	}
+	return out
+}
+
+// Groups returns the desired Pod TargetGroups, and how long to wait for the cache to show
+// earlier writes. Pods never move between TargetGroups, so a change to one Pod updates only one
+// TargetGroup.
+func Groups(w *syncer.Writer, origin, set string, pods []v1alpha1.Target, have map[int]*v1alpha1.TargetGroup) (changes []syncer.Change, wait time.Duration) {
+	name := func(index int) string { return fmt.Sprintf("%s-%d", set, index) }
+	placed := map[int][]v1alpha1.Target{}
+	for index, g := range have {
+		placed[index] = g.Spec.Targets
+	}
+	specs := nodetargets.AssignGroups(placed, pods, &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP})
+	for _, index := range slices.Sorted(maps.Keys(specs)) {
+		g := syncer.TargetGroup(name(index), map[string]string{v1alpha1.LabelPods: set}, map[string]string{v1alpha1.AnnotationOrigin: origin}, specs[index])
+		changes = append(changes, syncer.Change{Desired: g, Current: have[index], Frequent: len(have) > 0})
+	}
+	for index, g := range have {
+		if _, needed := specs[index]; !needed {
+			changes = append(changes, syncer.Change{Current: g, Frequent: true})
+		}
+		_, pending := syncer.Pending(w, g.Name, g)
+		wait = max(wait, pending, w.PendingDeletion(g))
+	}
+	// The agent may have just created a TargetGroup that is not cached yet, so wait for that write
+	// too. Its name would end in the lowest unused index.
+	free := 0
+	for have[free] != nil {
+		free++
+	}
+	_, pending := syncer.Pending(w, name(free), have[free])
+	return changes, max(wait, pending)
+}
