@@ -53,6 +53,13 @@ linters:
         pure:
           files:
             - "${base-path}/internal/ack/**"
+            - "${base-path}/internal/agent/commalist/**"
+            - "${base-path}/internal/agent/feedback/**"
+            - "${base-path}/internal/agent/hubname/**"
+            - "${base-path}/internal/agent/ingressnginx/**"
+            - "${base-path}/internal/agent/jsonsize/**"
+            - "${base-path}/internal/agent/nodetargets/**"
+            - "${base-path}/internal/agent/routespec/**"
             - "${base-path}/internal/budget/**"
             - "${base-path}/internal/ipam/**"
             - "${base-path}/internal/placement/**"
@@ -63,6 +70,9 @@ linters:
           deny:
             - pkg: k8s.io/client-go
             - pkg: sigs.k8s.io/controller-runtime
+            - pkg: fairlead.dev/fairlead/internal/agent/podtargets
+            - pkg: fairlead.dev/fairlead/internal/agent/routing
+            - pkg: fairlead.dev/fairlead/internal/agent/syncer
             - pkg: fairlead.dev/fairlead/internal/dataplane
         # Data planes, health checks, DNS and test clients do not know Kubernetes.
         dataplane:
@@ -123,6 +133,17 @@ linters:
             - pkg: fairlead.dev/fairlead/internal/dataplane
             - pkg: fairlead.dev/fairlead/internal/proxy
             - pkg: fairlead.dev/fairlead/internal/manager
+        # Only code that runs, previews or cleans up after a source imports it. No source imports another.
+        sources:
+          files:
+            - "${base-path}/cmd/**"
+            - "${base-path}/internal/**"
+            - "!${base-path}/internal/agent/*.go"
+            - "!${base-path}/internal/app/agent.go"
+            - "!${base-path}/internal/cli/migrate/services.go"
+            - "!${base-path}/internal/install/remove.go"
+          deny:
+            - pkg: fairlead.dev/fairlead/internal/agent/source
         # Providers do not link Fairlead's components.
         sdk:
           files:

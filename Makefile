@@ -81,7 +81,7 @@ generate: ## Generate deep copy functions, CRDs, and the API and command referen
 
 .PHONY: golden
 golden: ## Write the expected output of the cases in test/golden; review the difference
-	go test -count=1 -vet=off ./internal/agent/source/gateway ./internal/agent/source/ingress -run Golden -update
+	go test -count=1 -vet=off ./internal/agent/ingressnginx ./internal/agent/source/gateway ./internal/agent/source/ingress -run Golden -update
 	go test -count=1 -vet=off ./internal/dataplane/layer7/envoy ./internal/dataplane/layer7/nginx -run Golden -update
 
 bench: build kube ## Benchmark one tenant, then 50 tenants with 10,000 LoadBalancers

@@ -3,8 +3,11 @@
 package feedback
 
 import (
+	"slices"
 	"strings"
 	"time"
+
+	"fairlead.dev/fairlead/internal/diag"
 )
 
 // StuckDelay is how long an operation may be pending before it counts as stuck. It exceeds the time
@@ -20,4 +23,15 @@ func Truncate(message string) string {
 		return strings.ToValidUTF8(message[:maxMessage-3], "") + "..."
 	}
 	return message
+}
+
+// Problems collects the warnings for one object.
+type Problems []diag.Problem
+
+// Add appends a problem, unless it is a duplicate.
+func (p *Problems) Add(reason, format string, args ...any) {
+	problem := *diag.Problemf(reason, format, args...)
+	if !slices.Contains(*p, problem) {
+		*p = append(*p, problem)
+	}
 }

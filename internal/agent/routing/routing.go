@@ -1,4 +1,4 @@
-// Package routing holds what the sources for Ingresses and Gateway API share: names, copies of
+// Package routing holds what the sources for Ingresses and Gateway API share: origins, copies of
 // certificates and passwords, and the resolution of Service ports and external hosts to targets.
 package routing
 

@@ -11,8 +11,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/commalist"
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/routing"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -171,8 +171,8 @@ func (h *hostCheck) checkIngress(c *candidate) {
 }
 
 // previewMain translates an Ingress that is not a canary, and checks the objects that it depends on.
-func (h *hostCheck) previewMain(c *candidate) (ingress.Preview, []Finding) {
-	preview := ingress.PreviewIngress(c.ing, nil, h.neighbors)
+func (h *hostCheck) previewMain(c *candidate) (ingressnginx.Preview, []Finding) {
+	preview := ingressnginx.PreviewIngress(c.ing, nil, h.neighbors)
 	findings := slices.Concat(
 		h.secretFindings(c, preview),
 		h.namedServiceFindings(c, preview.AuthHost, "auth-url", Blocked),
@@ -186,14 +186,14 @@ func (h *hostCheck) previewMain(c *candidate) (ingress.Preview, []Finding) {
 }
 
 // previewCanary translates a canary, and checks that it has a main Ingress that consents.
-func (h *hostCheck) previewCanary(c *candidate) (ingress.Preview, []Finding) {
+func (h *hostCheck) previewCanary(c *candidate) (ingressnginx.Preview, []Finding) {
 	main := h.mainOf(c)
 	if main == nil {
 		finding := c.finding(Changes, "The canary is not served because no other Ingress has its host and path; add the main Ingress")
-		return ingress.Preview{}, []Finding{finding}
+		return ingressnginx.Preview{}, []Finding{finding}
 	}
 
-	preview := ingress.PreviewIngress(main.ing, c.ing, h.neighbors)
+	preview := ingressnginx.PreviewIngress(main.ing, c.ing, h.neighbors)
 	if main.ing.Namespace == c.ing.Namespace || main.sharesWith(c.ing.Namespace) {
 		return preview, nil
 	}
@@ -219,7 +219,7 @@ func (h *hostCheck) mainOf(canary *candidate) *candidate {
 	return foreign
 }
 
-func previewFindings(c *candidate, preview ingress.Preview) []Finding {
+func previewFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 	var findings []Finding
 	explained := false
 	for _, p := range preview.Problems {

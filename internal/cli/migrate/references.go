@@ -8,8 +8,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -19,7 +19,7 @@ import (
 // readHeaderMaps reads the ConfigMaps that the Ingresses refer to.
 func (o *Objects) readHeaderMaps(ctx context.Context, c client.Reader) error {
 	for i := range o.Ingresses {
-		for _, key := range ingress.ConfigMapsOf(&o.Ingresses[i]) {
+		for _, key := range ingressnginx.ConfigMapsOf(&o.Ingresses[i]) {
 			if o.configMap(key.String()) != nil {
 				continue
 			}
@@ -41,8 +41,8 @@ func (o *Objects) readHeaderMaps(ctx context.Context, c client.Reader) error {
 // referenceFindings checks the ConfigMaps and the Service that the annotations of c name.
 func (h *hostCheck) referenceFindings(c *candidate) []Finding {
 	var findings []Finding
-	configMaps := ingress.ConfigMaps{}
-	for _, key := range ingress.ConfigMapsOf(c.ing) {
+	configMaps := ingressnginx.ConfigMaps{}
+	for _, key := range ingressnginx.ConfigMapsOf(c.ing) {
 		configMap := h.objects.configMap(key.String())
 		if configMap == nil && !h.objects.FromCluster {
 			findings = append(findings, c.finding(Changes, "Its headers are in ConfigMap %s, which is not in the files; add it", key))
@@ -50,7 +50,7 @@ func (h *hostCheck) referenceFindings(c *candidate) []Finding {
 		}
 		configMaps[key] = configMap
 	}
-	findings = append(findings, previewFindings(c, ingress.Preview{Problems: ingress.PreviewConfigMaps(c.ing, configMaps)})...)
+	findings = append(findings, previewFindings(c, ingressnginx.Preview{Problems: ingressnginx.PreviewConfigMaps(c.ing, configMaps)})...)
 
 	name := strings.TrimSpace(c.ing.Annotations[nginxPrefix+"default-backend"])
 	if name != "" && h.objects.FromCluster && h.services[c.ing.Namespace+"/"+name] == nil {
@@ -66,7 +66,7 @@ func (c *candidate) usesPodTargets(svc *corev1.Service) bool {
 	return targetType == v1alpha1.TargetTypePod
 }
 
-func (h *hostCheck) backendFindings(c *candidate, preview ingress.Preview) []Finding {
+func (h *hostCheck) backendFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 	var findings []Finding
 	for _, name := range sets.List(c.services) {
 		svc := h.services[c.ing.Namespace+"/"+name]
@@ -95,7 +95,7 @@ func (h *hostCheck) backendFindings(c *candidate, preview ingress.Preview) []Fin
 // namedServiceFindings reports a Service that host names, if the agent could not use it. place says where
 // the host is written, and unusable is the state that such a Service causes.
 func (h *hostCheck) namedServiceFindings(c *candidate, host, place string, unusable State) []Finding {
-	name, certain := ingress.PreviewNamedService(host)
+	name, certain := ingressnginx.ServiceNamedBy(strings.TrimSuffix(host, "."))
 	svc := h.services[name.String()]
 	switch {
 	case svc == nil && !certain:
@@ -115,7 +115,7 @@ func (h *hostCheck) namedServiceFindings(c *candidate, host, place string, unusa
 		name, place, c.ing.Namespace, v1alpha1.AnnotationSharingNamespaces)}
 }
 
-func (h *hostCheck) secretFindings(c *candidate, preview ingress.Preview) []Finding {
+func (h *hostCheck) secretFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 	var findings []Finding
 	if preview.NeedsDefaultCertificate {
 		findings = append(findings, c.finding(Changes,

@@ -5,7 +5,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
-	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/diag"
 )
 
@@ -112,7 +112,7 @@ func (b *binding) addVirtualHosts(l *listener, rules []v1alpha1.RouteRule) {
 		b.hosts = append(b.hosts, host)
 		return
 	}
-	for chunk := range slices.Chunk(hostnames, routing.MaxHostnames) {
+	for chunk := range slices.Chunk(hostnames, routespec.MaxHostnames) {
 		host.Hostnames = chunk
 		b.hosts = append(b.hosts, host)
 	}

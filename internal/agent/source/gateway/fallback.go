@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/equality"
 )
@@ -19,14 +19,14 @@ func fallback(current, next *v1alpha1.Route) *v1alpha1.Route {
 	}
 
 	// The Route follows its Gateway to another class, because the other Routes do.
-	out := &v1alpha1.Route{ObjectMeta: next.ObjectMeta, Spec: *routing.EmptySpec(&next.Spec)}
+	out := &v1alpha1.Route{ObjectMeta: next.ObjectMeta, Spec: *routespec.EmptySpec(&next.Spec)}
 	if current != nil {
-		out.Spec.VirtualHosts = routing.RemainingHosts(&current.Spec, &next.Spec)
+		out.Spec.VirtualHosts = routespec.RemainingHosts(&current.Spec, &next.Spec)
 		out.Spec.Listeners = remainingListeners(current, next)
 		out.Spec.Backends = remainingBackends(current, next)
 	}
 	out.Spec.VirtualHosts = slices.Concat(out.Spec.VirtualHosts, refusals)
-	if len(out.Spec.VirtualHosts) > routing.MaxVirtualHosts {
+	if len(out.Spec.VirtualHosts) > routespec.MaxVirtualHosts {
 		// The refusals alone always fit, because next has at least as many virtual hosts.
 		out.Spec.VirtualHosts = newRefusals(nil, next)
 	}
@@ -36,11 +36,11 @@ func fallback(current, next *v1alpha1.Route) *v1alpha1.Route {
 // newRefusals returns virtual hosts that refuse the hosts on which next restricts requests that current
 // does not match. current may be nil.
 func newRefusals(current, next *v1alpha1.Route) []v1alpha1.VirtualHost {
-	spec := routing.EmptySpec(&next.Spec)
+	spec := routespec.EmptySpec(&next.Spec)
 	if current != nil {
 		spec = &current.Spec
 	}
-	return routing.Refusals(spec, &next.Spec, translate.Restricted)
+	return routespec.Refusals(spec, &next.Spec, translate.Restricted)
 }
 
 // remainingListeners returns the listeners of current. One whose settings have changed refuses its clients.

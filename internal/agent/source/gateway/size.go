@@ -7,8 +7,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
-	"fairlead.dev/fairlead/internal/agent/routing"
-	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/agent/jsonsize"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/translate"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -18,21 +18,21 @@ func (l *listener) servesHosts() bool { return l.hasPort() && l.invalid == nil &
 
 // fitsInRoute reports whether one Route can hold the virtual hosts for rules. It builds none of them.
 func (b *binding) fitsInRoute(rules []v1alpha1.RouteRule, listeners []*listener) bool {
-	rulesBytes := syncer.EncodedSize(rules, routing.MaxRulesBytes)
+	rulesBytes := jsonsize.Estimate(rules, routespec.MaxRulesBytes)
 	var hosts, bytes int
 	for _, l := range listeners {
 		if !l.servesHosts() {
 			continue
 		}
 		hostnames, _ := l.commonHostnames(b.route.hostnames)
-		copies := max(1, (len(hostnames)+routing.MaxHostnames-1)/routing.MaxHostnames)
+		copies := max(1, (len(hostnames)+routespec.MaxHostnames-1)/routespec.MaxHostnames)
 		copyBytes := rulesBytes
 		if l.changesRules() {
-			copyBytes = syncer.EncodedSize(b.rulesOn(l, rules), routing.MaxRulesBytes)
+			copyBytes = jsonsize.Estimate(b.rulesOn(l, rules), routespec.MaxRulesBytes)
 		}
 		hosts += copies
-		bytes += copies*copyBytes + syncer.EncodedSize(hostnames, routing.MaxRulesBytes)
-		if hosts > routing.MaxVirtualHosts || bytes > routing.MaxRulesBytes {
+		bytes += copies*copyBytes + jsonsize.Estimate(hostnames, routespec.MaxRulesBytes)
+		if hosts > routespec.MaxVirtualHosts || bytes > routespec.MaxRulesBytes {
 			return false
 		}
 	}
@@ -51,7 +51,7 @@ func (b *binding) rejectOversized(rules []v1alpha1.RouteRule, listeners []*liste
 	if restricted {
 		consequence = ", and all requests for its hostnames get status 503 because it restricts access"
 	}
-	b.rejected = problemf(gwv1.RouteReasonUnsupportedValue, format, consequence, routing.MaxVirtualHosts, routing.MaxRulesBytes>>10)
+	b.rejected = problemf(gwv1.RouteReasonUnsupportedValue, format, consequence, routespec.MaxVirtualHosts, routespec.MaxRulesBytes>>10)
 	if !restricted {
 		return
 	}
@@ -66,7 +66,7 @@ func (b *binding) rejectOversized(rules []v1alpha1.RouteRule, listeners []*liste
 // addOverflowRoutes moves the virtual hosts that exceed the schema's limit from first to further Routes.
 // Only the denials of an oversized route can be so many.
 func (d *desired) addOverflowRoutes(b *binding, first *v1alpha1.Route) {
-	chunks := slices.Collect(slices.Chunk(first.Spec.VirtualHosts, routing.MaxVirtualHosts))
+	chunks := slices.Collect(slices.Chunk(first.Spec.VirtualHosts, routespec.MaxVirtualHosts))
 	first.Spec.VirtualHosts = chunks[0]
 	for i, hosts := range chunks[1:] {
 		name := hubname.Hashed(b.route.GetName(), first.Name, i)

@@ -8,7 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	hubpolicy "fairlead.dev/fairlead/internal/policy"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
@@ -25,7 +25,7 @@ func tightensRoute(current, next *v1alpha1.Route) bool {
 
 	// In the previous class, the restrictions of the Route have no effect.
 	changesClass := current.Spec.ClassName != next.Spec.ClassName
-	dropsMatch := !routing.Matches(&next.Spec).IsSuperset(routing.Matches(&current.Spec))
+	dropsMatch := !routespec.Matches(&next.Spec).IsSuperset(routespec.Matches(&current.Spec))
 	dropsHost := !hostnamesByListener(next).IsSuperset(hostnamesByListener(current))
 	revokesBackend := invalidShares(next) > invalidShares(current)
 	return changesClass || dropsMatch || dropsHost || revokesBackend || addsRestriction(current, next)
@@ -35,7 +35,7 @@ func tightensRoute(current, next *v1alpha1.Route) bool {
 func hostnamesByListener(r *v1alpha1.Route) sets.Set[listenerHostname] {
 	names := sets.New[listenerHostname]()
 	for _, host := range r.Spec.VirtualHosts {
-		for _, name := range routing.Hostnames(host) {
+		for _, name := range routespec.Hostnames(host) {
 			names.Insert(listenerHostname{ptr.Deref(host.Listener, v1alpha1.ListenerReference{}), name})
 		}
 	}

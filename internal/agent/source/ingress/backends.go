@@ -10,6 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
@@ -21,10 +22,10 @@ import (
 )
 
 // resolveBackends returns the usable backends of t, sorted by name.
-func (b *builder) resolveBackends(ctx context.Context, t *translation) ([]v1alpha1.RouteBackend, error) {
+func (b *builder) resolveBackends(ctx context.Context, t *ingressnginx.Result) ([]v1alpha1.RouteBackend, error) {
 	var backends []v1alpha1.RouteBackend
-	for _, name := range slices.Sorted(maps.Keys(t.services)) {
-		backend, err := b.resolveBackend(ctx, name, t.services[name])
+	for _, name := range slices.Sorted(maps.Keys(t.Services)) {
+		backend, err := b.resolveBackend(ctx, name, t.Services[name])
 		if err != nil {
 			return nil, err
 		}
@@ -32,20 +33,13 @@ func (b *builder) resolveBackends(ctx context.Context, t *translation) ([]v1alph
 			continue
 		}
 
-		if backend.NodePort && t.rule.Affinity != nil {
-			b.problems.add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, needsPodTargets)
+		if backend.NodePort && t.NeedsPodTargets {
+			b.problems.Add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, needsPodTargets)
 			continue
 		}
 
 		backend.Name = name
-		backend.ConnectTimeout = t.connectTimeout
-		if t.protocol != "" {
-			backend.Protocol = t.protocol
-		}
-		if backend.Protocol == v1alpha1.BackendHTTPS || backend.Protocol == v1alpha1.BackendHTTP2TLS {
-			backend.TLS = t.backendTLS
-			backend.ServerName = t.backendServerName
-		}
+		t.ConfigureBackend(&backend)
 		backends = append(backends, backend)
 	}
 	return backends, nil
@@ -63,7 +57,7 @@ func (b *builder) resolveBackend(ctx context.Context, name string, ref networkin
 	}
 	port, problem := findPort(svc, ref.Port)
 	if problem != "" {
-		b.problems.add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, problem)
+		b.problems.Add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, problem)
 		return v1alpha1.RouteBackend{}, nil
 	}
 
@@ -113,7 +107,7 @@ func (b *builder) targetType() v1alpha1.TargetType {
 	asService := &v1.Service{ObjectMeta: b.ingress.ObjectMeta}
 	targetType, invalid := podtargets.TargetType(asService, b.Defaults.TargetType(), nil)
 	for _, p := range invalid {
-		b.problems.add(p.Reason, "The annotation %s of Ingress %s is invalid: %s", v1alpha1.AnnotationTargetType, b.key.Name, p.Message)
+		b.problems.Add(p.Reason, "The annotation %s of Ingress %s is invalid: %s", v1alpha1.AnnotationTargetType, b.key.Name, p.Message)
 	}
 	return targetType
 }
@@ -121,7 +115,7 @@ func (b *builder) targetType() v1alpha1.TargetType {
 // useTargets records the problems of a backend, and the objects that it needs.
 func (b *builder) useTargets(targets routing.Targets) {
 	for _, p := range targets.Problems {
-		b.problems.add(p.Reason, "%s", p.Message)
+		b.problems.Add(p.Reason, "%s", p.Message)
 	}
 
 	b.companions.Insert(targets.Companion)

@@ -4,12 +4,12 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/pem"
-	"slices"
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
@@ -21,7 +21,7 @@ import (
 // addCertificates copies the TLS Secrets of ing. It returns the names of the usable copies by Secret.
 func (b *builder) addCertificates(ctx context.Context, ing *networkingv1.Ingress) (map[string]string, error) {
 	names := map[string]string{}
-	for _, key := range secretsOf(ing) {
+	for _, key := range ingressnginx.TLSSecretsOf(ing) {
 		name, err := b.addCertificate(ctx, key)
 		if err != nil {
 			return nil, err
@@ -53,18 +53,18 @@ func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, e
 		return name, nil
 	}
 	if current != nil && current.Annotations[v1alpha1.AnnotationOrigin] == origin {
-		b.problems.add(feedback.ReasonInvalidCertificate, "HTTPS uses the previous certificate because Secret %s %v", key.Name, invalid)
+		b.problems.Add(feedback.ReasonInvalidCertificate, "HTTPS uses the previous certificate because Secret %s %v", key.Name, invalid)
 		return name, nil
 	}
-	b.problems.add(feedback.ReasonInvalidCertificate, "HTTPS uses a default certificate, if there is one, because Secret %s %v", key.Name, invalid)
+	b.problems.Add(feedback.ReasonInvalidCertificate, "HTTPS uses a default certificate, if there is one, because Secret %s %v", key.Name, invalid)
 	return "", nil
 }
 
 // reportHostsWithoutCertificate reports the hosts in spec.tls that have no usable Secret and do not
 // get the default certificate either. domain is that of the generated names, or "".
-func (b *builder) reportHostsWithoutCertificate(in input, tenant *v1alpha1.Tenant, domain string) {
+func (b *builder) reportHostsWithoutCertificate(in ingressnginx.Input, tenant *v1alpha1.Tenant, domain string) {
 	// On a shared address, the hub reports that these hosts are not served.
-	if in.sharedByTenants || tenant.Spec.DefaultCertificateForAllHosts {
+	if in.SharedByTenants || tenant.Spec.DefaultCertificateForAllHosts {
 		return
 	}
 
@@ -74,10 +74,10 @@ func (b *builder) reportHostsWithoutCertificate(in input, tenant *v1alpha1.Tenan
 	}
 
 	var hosts []string
-	for _, tls := range in.main.Spec.TLS {
+	for _, tls := range in.Main.Spec.TLS {
 		for _, host := range tls.Hosts {
 			inDomain := domain != "" && strings.HasSuffix("."+host, "."+domain)
-			if !inDomain && delegated.Owner(host) == "" && in.lacksCertificate(host) {
+			if !inDomain && delegated.Owner(host) == "" && in.LacksCertificate(host) {
 				hosts = append(hosts, host)
 			}
 		}
@@ -86,24 +86,10 @@ func (b *builder) reportHostsWithoutCertificate(in input, tenant *v1alpha1.Tenan
 		return
 	}
 
-	b.problems.add(feedback.ReasonInvalidCertificate, "HTTPS for %s does not use the default certificate because the name is not delegated "+
+	b.problems.Add(feedback.ReasonInvalidCertificate, "HTTPS for %s does not use the default certificate because the name is not delegated "+
 		"to this cluster; set spec.tls[].secretName to a valid TLS Secret, "+
 		"or ask the hub administrator to add the name to the Tenant's spec.hostnames",
 		diag.List(hosts, 3))
-}
-
-// lacksCertificate reports whether host depends on the default certificate. A neighbor reports the
-// problems of its own Secret.
-func (in input) lacksCertificate(host string) bool {
-	return certificateFor(in, host) == "" && !in.neighbors.withSecret.Has(host)
-}
-
-// expectsDefaultCertificate reports whether spec.tls has host, but names no Secret for it. The agent cannot
-// see the default certificate, so the hub reports if that is missing. addCertificate reports an unusable Secret.
-func (in input) expectsDefaultCertificate(host string) bool {
-	entries := tlsEntries(in.main, host)
-	namesSecret := slices.ContainsFunc(entries, func(tls networkingv1.IngressTLS) bool { return tls.SecretName != "" })
-	return host != "" && len(entries) > 0 && !namesSecret && in.usesTLS(host) && in.lacksCertificate(host)
 }
 
 // readLeaves returns the server certificates in spec.tls, by Secret. An invalid one is nil.
@@ -135,10 +121,4 @@ func parseLeaf(chain []byte) *x509.Certificate {
 		return nil
 	}
 	return leaf
-}
-
-// certifies reports whether the certificate in a Secret is valid for host.
-func (in input) certifies(secret, host string) bool {
-	leaf := in.leaves[secret]
-	return leaf != nil && host != "" && leaf.VerifyHostname(host) == nil
 }

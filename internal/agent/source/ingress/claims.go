@@ -12,7 +12,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/commalist"
-	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/lb"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -43,7 +44,7 @@ func routeClaims(o client.Object) []string {
 
 	var claims []string
 	for _, host := range route.Spec.VirtualHosts {
-		for _, name := range routing.Hostnames(host) {
+		for _, name := range routespec.Hostnames(host) {
 			claims = append(claims, string(claimOn(name, route.Spec.ClassName)))
 		}
 	}
@@ -59,7 +60,7 @@ func ownedClaims(route *v1alpha1.Route) []claim {
 		if host.Owner != origin.Namespace {
 			continue
 		}
-		for _, name := range routing.Hostnames(host) {
+		for _, name := range routespec.Hostnames(host) {
 			claims = append(claims, claimOn(name, route.Spec.ClassName))
 		}
 	}
@@ -74,50 +75,6 @@ func (r *adapter) extendReservations(ing *networkingv1.Ingress, route *v1alpha1.
 	for _, c := range ownedClaims(route) {
 		r.reservations.reserve(c, ing.Namespace)
 	}
-}
-
-// wildcardOver returns the wildcard that matches a hostname, or "" if host is not a hostname with a domain.
-func wildcardOver(host string) string {
-	_, domain, ok := strings.Cut(host, ".")
-	if !ok || lb.IsWildcard(host) {
-		return ""
-	}
-	return "*." + domain
-}
-
-// listedHosts returns the names that planHosts can return for ing, without building their paths.
-// generated is the generated name of ing, or "". It is in the result only if ing lists it.
-func listedHosts(ing *networkingv1.Ingress, generated string) []string {
-	var hosts []string
-	seen := sets.New("")
-	// covering holds the entries of spec.tls that need no virtual host of their own.
-	covering := sets.New(generated, wildcardOver(generated))
-	add := func(host string) {
-		if !seen.Has(host) {
-			hosts = append(hosts, host)
-		}
-		seen.Insert(host)
-		covering.Insert(wildcardOver(host))
-	}
-
-	for _, rule := range ing.Spec.Rules {
-		add(rule.Host)
-	}
-	for _, plan := range annotatedHosts(ing) {
-		add(plan.name)
-	}
-	if !servesAnyHost(input{main: ing}) {
-		return hosts
-	}
-
-	for _, tls := range ing.Spec.TLS {
-		for _, host := range tls.Hosts {
-			if !covering.Has(host) {
-				add(host)
-			}
-		}
-	}
-	return slices.Insert(hosts, 0, "")
 }
 
 // consents reports whether one of the owner's Ingresses lets namespace use its hosts.
@@ -170,7 +127,7 @@ func (a arbiter) claimants(ctx context.Context, host, namespace string) ([]*netw
 		if err != nil {
 			return nil, err
 		}
-		found = append(found, slices.DeleteFunc(namesakes, isCanary)...)
+		found = append(found, slices.DeleteFunc(namesakes, ingressnginx.IsCanary)...)
 	}
 
 	slices.SortFunc(found, byAge)
@@ -180,7 +137,7 @@ func (a arbiter) claimants(ctx context.Context, host, namespace string) ([]*netw
 // uses checks what the index cannot know about an Ingress that lists host: its class and its domain.
 func (a arbiter) uses(ctx context.Context, ing *networkingv1.Ingress, host string) (bool, error) {
 	if lb.IsWildcard(host) {
-		return slices.Contains(listedHosts(ing, ing.Name+"."+a.at.domain), host), nil
+		return slices.Contains(ingressnginx.ListedHosts(ing, ing.Name+"."+a.at.domain), host), nil
 	}
 	if host != "" {
 		return true, nil
@@ -299,8 +256,8 @@ func (a arbiter) assignOlderHosts(ctx context.Context, wildcard string, winner *
 		if ing.Namespace == winner.Namespace || byAge(ing, winner) > 0 {
 			continue
 		}
-		for _, host := range listedHosts(ing, "") {
-			if wildcardOver(host) != wildcard {
+		for _, host := range ingressnginx.ListedHosts(ing, "") {
+			if routespec.WildcardOver(host) != wildcard {
 				continue
 			}
 			if _, err := a.owner(ctx, host); err != nil {
@@ -313,7 +270,7 @@ func (a arbiter) assignOlderHosts(ctx context.Context, wildcard string, winner *
 
 // admittedByWildcard returns the candidates that may take the requests for host from the wildcard over it.
 func (a arbiter) admittedByWildcard(ctx context.Context, host string, candidates []*networkingv1.Ingress) ([]*networkingv1.Ingress, error) {
-	wildcard := wildcardOver(host)
+	wildcard := routespec.WildcardOver(host)
 	if wildcard == "" {
 		return candidates, nil
 	}

@@ -35,7 +35,7 @@ type placement struct {
 	// loadBalancer is "" if the class has a shared LoadBalancer.
 	loadBalancer string
 	domain       string
-	problems     problems
+	problems     feedback.Problems
 }
 
 // checkClass returns why Ingresses cannot use a class, or nil. Unlike Services, they can use a class
@@ -70,19 +70,19 @@ func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha
 	problem := choice.Problem
 	switch choice.Outcome {
 	case lbclass.NoInternalClass:
-		p.problems.add(feedback.ReasonNoInternalClass, "The Ingress is not served because the annotation %s requests an internal address, "+
+		p.problems.Add(feedback.ReasonNoInternalClass, "The Ingress is not served because the annotation %s requests an internal address, "+
 			"and this cluster has no usable internal class; ask the hub administrator to configure one, "+
 			"or remove the annotation to use an address that may be public", request.InternalBy())
 		return p
 	case lbclass.Unusable:
-		return placement{problems: problems{*problem}}
+		return placement{problems: feedback.Problems{*problem}}
 	case lbclass.Selected:
 		problem = check(choice.Class) // The class may have become unusable since the Ingress selected it.
 	}
 	p.class = choice.Class
 	p.requested = choice.Record
 	if problem != nil {
-		p.problems.add(problem.Reason, "%s. Meanwhile, the Ingress keeps the class %q", problem.Message, p.class)
+		p.problems.Add(problem.Reason, "%s. Meanwhile, the Ingress keeps the class %q", problem.Message, p.class)
 	}
 
 	class := d.LoadBalancerClass(p.class)

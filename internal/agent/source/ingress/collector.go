@@ -8,6 +8,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -206,7 +207,7 @@ func (c *collector) keepForIngresses(ctx context.Context, unused garbage, routes
 	}
 
 	for _, ing := range served {
-		if isCanary(ing) {
+		if ingressnginx.IsCanary(ing) {
 			continue // It uses the objects of its main Ingress.
 		}
 		route := routes[c.HubKey(hubname.IngressRoute(client.ObjectKeyFromObject(ing)))]
@@ -216,11 +217,11 @@ func (c *collector) keepForIngresses(ctx context.Context, unused garbage, routes
 		}
 
 		delete(unused.balancers, c.HubKey(at.loadBalancer))
-		_, copies := annotationReferences(ing)
+		copies := ingressnginx.CopiesOf(ing)
 		for _, name := range copies {
 			delete(unused.certificates, c.HubKey(name))
 		}
-		for _, secret := range secretsOf(ing) {
+		for _, secret := range ingressnginx.TLSSecretsOf(ing) {
 			delete(unused.certificates, c.HubKey(hubname.IngressCertificate(secret)))
 		}
 	}

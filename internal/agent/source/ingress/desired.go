@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -31,7 +34,9 @@ type builder struct {
 	hub client.Reader
 
 	set      syncer.Objects
-	problems problems
+	problems feedback.Problems
+	// verdicts is keyed by host. It is nil if the Tenant merges namespaces.
+	verdicts map[string]verdict
 	// hasConflict is true if another namespace owns a host of the Ingress.
 	hasConflict bool
 	// notices holds the events for the other side of each conflict, by the message of its problem.
@@ -173,9 +178,10 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 		return nil, err
 	}
 	if main == nil {
-		b.problems.add(feedback.ReasonNoMainIngress, "The canary is not served because no other Ingress in this namespace has the same host and path; "+
-			"create the main Ingress, add %s to the annotation %s of a main Ingress in another namespace, or remove the annotation %scanary",
-			b.key.Namespace, v1alpha1.AnnotationSharingNamespaces, nginxPrefix)
+		b.problems.Add(feedback.ReasonNoMainIngress,
+			"The canary is not served because no other Ingress in this namespace has the same host and path; "+
+				"create the main Ingress, add %s to the annotation %s of a main Ingress in another namespace, or remove the annotation %scanary",
+			b.key.Namespace, v1alpha1.AnnotationSharingNamespaces, ingressnginx.Prefix)
 		return nil, nil
 	}
 
@@ -195,7 +201,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 			return nil, err
 		}
 	}
-	if !in.sharedByTenants {
+	if !in.SharedByTenants {
 		if err := b.addLoadBalancer(ctx, at.class, tenant); err != nil {
 			return nil, err
 		}
@@ -205,41 +211,40 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 		return nil, err
 	}
 	b.reportHostsWithoutCertificate(in, tenant, at.domain)
-	b.reportClientAuth(in)
+	in.ReportClientAuth(&b.problems)
 
-	in.prepared, err = b.prepare(ctx, main, mainRoute)
+	in.Prepared, err = b.prepare(ctx, main, mainRoute)
 	if err != nil {
 		return nil, err
 	}
-	t := translateIngress(in)
-	t.reportBypassedSettings(in)
-	b.problems = append(b.problems, t.problems...)
-	t.hosts = in.access.allowedHosts(t.hosts) // Not even a denial may reach the host of another namespace.
-	if b.hasConflict && len(t.hosts) == 0 {
+	t := ingressnginx.Translate(in)
+	b.problems = append(b.problems, t.Problems...)
+	t.Hosts = allowedHosts(in.Access, t.Hosts) // Not even a denial may reach the host of another namespace.
+	if b.hasConflict && len(t.Hosts) == 0 {
 		return nil, nil
 	}
-	b.refusesRequests = t.rejected || len(refusedHosts(t.hosts)) > 0
+	b.refusesRequests = t.Rejected || len(routespec.RefusedHosts(t.Hosts)) > 0
 
 	route := b.newRoute(at)
-	route.Spec.ClientAuth = in.prepared.clientAuth
+	route.Spec.ClientAuth = in.Prepared.ClientAuth
 	route.Spec.Backends, err = b.resolveBackends(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	route.Spec.Backends = append(route.Spec.Backends, t.borrowedBackends(mainRoute)...)
-	route.Spec.Backends = append(route.Spec.Backends, in.prepared.backends...)
-	route.Spec.VirtualHosts = keepBackends(t.hosts, route.Spec.Backends)
-	in.access.recordOwners(route.Spec.VirtualHosts)
+	route.Spec.Backends = append(route.Spec.Backends, t.BorrowedBackends(mainRoute)...)
+	route.Spec.Backends = append(route.Spec.Backends, in.Prepared.Backends...)
+	route.Spec.VirtualHosts = ingressnginx.KeepBackends(t.Hosts, route.Spec.Backends)
+	b.recordOwners(route.Spec.VirtualHosts)
 
 	// The hub may reject the Route. Its restrictions must hold even then.
-	b.planFallback(route, &t.settings, in.access)
+	b.planFallback(route, t, in.Access)
 	return route, nil
 }
 
 // findMain returns the Ingress that determines the class, hosts and paths, and its Route, if any. That
 // is b.ingress, unless it is a canary. The result is nil for a canary without a main Ingress.
 func (b *builder) findMain(ctx context.Context, tenant *v1alpha1.Tenant) (*networkingv1.Ingress, *v1alpha1.Route, error) {
-	if !isCanary(b.ingress) {
+	if !ingressnginx.IsCanary(b.ingress) {
 		return b.ingress, b.route, nil
 	}
 
@@ -247,13 +252,13 @@ func (b *builder) findMain(ctx context.Context, tenant *v1alpha1.Tenant) (*netwo
 	if err != nil {
 		return nil, nil, err
 	}
-	main := mainIngress(b.ingress, neighbors)
+	main := oldestMain(b.ingress, neighbors)
 	if main == nil {
 		foreign, err := b.foreignMainCandidates(ctx, tenant)
 		if err != nil {
 			return nil, nil, err
 		}
-		main = mainIngress(b.ingress, foreign)
+		main = oldestMain(b.ingress, foreign)
 	}
 	if main == nil {
 		return nil, nil, nil
@@ -262,32 +267,38 @@ func (b *builder) findMain(ctx context.Context, tenant *v1alpha1.Tenant) (*netwo
 	return main, route, err
 }
 
+func oldestMain(canary *networkingv1.Ingress, candidates []*networkingv1.Ingress) *networkingv1.Ingress {
+	return ingressnginx.MainIngress(canary, slices.SortedFunc(slices.Values(candidates), byAge))
+}
+
 // gatherInput chooses the generated hostname of main, and copies its certificates.
-func (b *builder) gatherInput(ctx context.Context, main *networkingv1.Ingress, mainRoute *v1alpha1.Route, at placement) (input, error) {
+func (b *builder) gatherInput(
+	ctx context.Context, main *networkingv1.Ingress, mainRoute *v1alpha1.Route, at placement,
+) (ingressnginx.Input, error) {
 	namesakes, err := b.servedIngresses(ctx, client.MatchingFields{referenceIndex: nameReference(main.Name)})
 	if err != nil {
-		return input{}, err
+		return ingressnginx.Input{}, err
 	}
 	certificates, err := b.addCertificates(ctx, main)
 	if err != nil {
-		return input{}, err
+		return ingressnginx.Input{}, err
 	}
 
-	in := input{
-		main:            main,
-		hostname:        generatedHostname(main, at.domain, namesakes, mainRoute),
-		sharedByTenants: at.loadBalancer == "",
-		certificates:    certificates,
+	in := ingressnginx.Input{
+		Main:            main,
+		Hostname:        generatedHostname(main, at.domain, namesakes, mainRoute),
+		SharedByTenants: at.loadBalancer == "",
+		Certificates:    certificates,
 	}
-	in.leaves, err = b.readLeaves(ctx, main)
+	in.Leaves, err = b.readLeaves(ctx, main)
 	if err != nil {
-		return input{}, err
+		return ingressnginx.Input{}, err
 	}
-	if isCanary(b.ingress) {
-		in.canary = b.ingress
-		in.idleCanaryServices, err = b.servicesWithoutPods(ctx)
+	if ingressnginx.IsCanary(b.ingress) {
+		in.Canary = b.ingress
+		in.IdleCanaryServices, err = b.servicesWithoutPods(ctx)
 		if err != nil {
-			return input{}, err
+			return ingressnginx.Input{}, err
 		}
 	}
 	return in, nil
@@ -313,18 +324,18 @@ func (b *builder) newRoute(at placement) *v1alpha1.Route {
 }
 
 // planFallback plans what to write if the hub rejects desired, so that its restrictions still hold.
-func (b *builder) planFallback(desired *v1alpha1.Route, s *settings, hosts access) {
+func (b *builder) planFallback(desired *v1alpha1.Route, t *ingressnginx.Result, hosts ingressnginx.Access) {
 	var current, revoked *v1alpha1.RouteSpec
 	if b.route != nil {
 		// An Ingress must not keep the host of another namespace by making its updates fail.
-		revoked = hosts.revoke(&b.route.Spec)
+		revoked = revokeHosts(hosts, &b.route.Spec)
 		current = cmp.Or(revoked, &b.route.Spec)
 	}
-	spec := cmp.Or(s.closedSpec(current, &desired.Spec), revoked)
+	spec := cmp.Or(t.ClosedSpec(current, &desired.Spec), revoked)
 	if spec == nil {
 		return
 	}
-	hosts.recordOwners(spec.VirtualHosts)
+	b.recordOwners(spec.VirtualHosts)
 
 	closed := &v1alpha1.Route{ObjectMeta: *desired.ObjectMeta.DeepCopy(), Spec: *spec}
 	if b.route != nil {

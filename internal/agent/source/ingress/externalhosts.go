@@ -7,15 +7,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/netip"
-	"net/url"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
@@ -24,74 +21,18 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-const (
-	// sharedSuffix is in the name of a companion Service that other namespaces use.
-	sharedSuffix = "shared"
-	// maxAuthority leaves room for a DNS name and a port.
-	maxAuthority = 260
-)
-
-var serviceHostPattern = regexp.MustCompile(`^([a-z][a-z0-9-]*)\.([a-z0-9-]+)(\.svc(\.cluster\.local)?)?$`)
-
-// urlServer is the server in the URL of an annotation.
-type urlServer struct {
-	host  string
-	port  int32
-	https bool
-}
-
-// parse returns false if authority is invalid. It leaves s unchanged for the host of the request.
-func (s *urlServer) parse(scheme, authority string) bool {
-	if requestHostPattern.MatchString(authority) {
-		return true
-	}
-	parsed, err := url.Parse("//" + authority)
-	if err != nil || scheme == "$scheme" || len(authority) > maxAuthority {
-		return false
-	}
-
-	s.https = scheme == "https"
-	defaultPort := "80"
-	if s.https {
-		defaultPort = "443"
-	}
-	port, err := strconv.ParseUint(cmp.Or(parsed.Port(), defaultPort), 10, 16)
-	if err != nil || port == 0 {
-		return false
-	}
-
-	s.port = int32(port)
-	s.host = strings.TrimSuffix(strings.ToLower(parsed.Hostname()), ".")
-	address, err := netip.ParseAddr(s.host)
-	return (err == nil && address.Zone() == "") || isDNSName(s.host)
-}
-
-func (s *urlServer) protocol() v1alpha1.BackendProtocol {
-	if s.https {
-		return v1alpha1.BackendHTTPS
-	}
-	return v1alpha1.BackendHTTP
-}
+// sharedSuffix is in the name of a companion Service that other namespaces use.
+const sharedSuffix = "shared"
 
 // refreshHostsLater requeues the Ingress, because no watch reports a change in DNS.
 func (b *builder) refreshHostsLater() {
 	b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, routing.HostRefresh)
 }
 
-// serviceNamedBy returns the Service that host may name, if any. certain is false for NAME.NAMESPACE,
-// which can also be a public name.
-func serviceNamedBy(host string) (key syncer.Key, certain bool) {
-	parts := serviceHostPattern.FindStringSubmatch(host)
-	if parts == nil {
-		return syncer.Key{}, false
-	}
-	return syncer.Key{Namespace: parts[2], Name: parts[1]}, parts[3] != ""
-}
-
 // servedByIngress reports whether an Ingress of this cluster serves the authenticator at host. Any
 // namespace can list a name, so the Ingress of another one counts only if DNS leads to it.
 func (b *builder) servedByIngress(ctx context.Context, host string) (bool, error) {
-	if _, certain := serviceNamedBy(host); certain {
+	if _, certain := ingressnginx.ServiceNamedBy(host); certain {
 		return false, nil
 	}
 	b.refreshHostsLater()
@@ -108,7 +49,7 @@ func (b *builder) servedByIngress(ctx context.Context, host string) (bool, error
 	if slices.ContainsFunc(listing, isOwn) && (serving.Len() == 0 || serving.Has(b.key.Namespace)) {
 		return true, nil
 	}
-	if key, _ := serviceNamedBy(host); key.Name != "" {
+	if key, _ := ingressnginx.ServiceNamedBy(host); key.Name != "" {
 		svc, err := syncer.Get[*v1.Service](ctx, b.Tenant, key)
 		if err != nil || svc != nil {
 			return false, err
@@ -128,17 +69,14 @@ func (b *builder) servedByIngress(ctx context.Context, host string) (bool, error
 
 // checkOwnHosts warns about the hosts on which nothing can answer an auth-url with $host.
 func (b *builder) checkOwnHosts(ctx context.Context) error {
-	isOpen := func(ing *networkingv1.Ingress) bool {
-		return annotationValue(ing, "auth-url") == "" && annotationValue(ing, "auth-type") == ""
-	}
-	for _, host := range ruleHosts(b.ingress) {
+	for _, host := range ingressnginx.RuleHosts(b.ingress) {
 		listing, err := b.servedIngresses(ctx, client.MatchingFields{referenceIndex: hostReference(host)})
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(listing, isOpen) {
+		if !slices.ContainsFunc(listing, ingressnginx.LacksAuthentication) {
 			b.refreshHostsLater()
-			b.problems.add(feedback.ReasonInvalidBackend, "Requests for %s get status 500 because auth-url names that host, and no Ingress "+
+			b.problems.Add(feedback.ReasonInvalidBackend, "Requests for %s get status 500 because auth-url names that host, and no Ingress "+
 				"serves it without authentication; add one for the path of the authenticator, or name its Service in auth-url", host)
 		}
 	}
@@ -156,14 +94,14 @@ func (b *builder) resolveExternalName(
 		}
 	}
 	if number == 0 {
-		b.problems.add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because the Service has no such port; use a port number", name)
+		b.problems.Add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because the Service has no such port; use a port number", name)
 		return v1alpha1.RouteBackend{}, nil
 	}
 
 	b.refreshHostsLater()
 	backend, problem, err := b.resolveHost(ctx, name, strings.TrimSuffix(svc.Spec.ExternalName, "."), number)
 	if problem != "" {
-		b.problems.add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, problem)
+		b.problems.Add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, problem)
 		return v1alpha1.RouteBackend{}, nil
 	}
 	return backend, err
@@ -171,7 +109,7 @@ func (b *builder) resolveExternalName(
 
 // resolveHost returns the backend with the given name for a host, or else the cause and fix.
 func (b *builder) resolveHost(ctx context.Context, name, host string, port int32) (_ v1alpha1.RouteBackend, problem string, _ error) {
-	if key, certain := serviceNamedBy(host); key.Name != "" {
+	if key, certain := ingressnginx.ServiceNamedBy(host); key.Name != "" {
 		svc, err := syncer.Get[*v1.Service](ctx, b.Tenant, key)
 		if err != nil {
 			return v1alpha1.RouteBackend{}, "", err

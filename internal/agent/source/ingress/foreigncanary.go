@@ -8,14 +8,11 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	networkingv1 "k8s.io/api/networking/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
-
-// borrowedPrefix starts the name of a backend that a canary copies from the Route of its main Ingress.
-// Both namespaces can have a Service with the same name.
-const borrowedPrefix = "main/"
 
 // canaryHostReference finds the canaries with a rule for host, in all namespaces.
 func canaryHostReference(host string) string { return "canary-host/" + host }
@@ -33,7 +30,7 @@ func (r *adapter) canariesOf(ctx context.Context, hosts []string) []syncer.Key {
 // b.ingress, and that it may use as its main Ingress.
 func (b *builder) foreignMainCandidates(ctx context.Context, tenant *v1alpha1.Tenant) ([]*networkingv1.Ingress, error) {
 	var candidates []*networkingv1.Ingress
-	for _, host := range ruleHosts(b.ingress) {
+	for _, host := range ingressnginx.RuleHosts(b.ingress) {
 		listing, err := b.servedIngresses(ctx, client.MatchingFields{referenceIndex: hostReference(host)})
 		if err != nil {
 			return nil, err
@@ -68,41 +65,11 @@ func (b *builder) acceptsCanary(ctx context.Context, main *networkingv1.Ingress)
 	}
 
 	owned := ownedClaims(route)
-	listed := listedHosts(main, "")
-	for _, host := range ruleHosts(b.ingress) {
+	listed := ingressnginx.ListedHosts(main, "")
+	for _, host := range ingressnginx.RuleHosts(b.ingress) {
 		if slices.Contains(listed, host) && !slices.Contains(owned, claimOn(host, route.Spec.ClassName)) {
 			return false, nil
 		}
 	}
 	return true, nil
-}
-
-// useMainBackend is like useBackend, for a backend of in.main.
-func (t *translation) useMainBackend(in input, backend networkingv1.IngressBackend) string {
-	isForeign := in.canary != nil && in.canary.Namespace != in.main.Namespace
-	if !isForeign || t.rejected || backend.Service == nil {
-		return t.useBackend(backend)
-	}
-
-	name := backendName(backend.Service)
-	t.borrowed.Insert(name)
-	return borrowedPrefix + name
-}
-
-// borrowedBackends returns copies of the backends of mainRoute that t uses. mainRoute may be nil. The
-// canary cannot resolve them itself, because it cannot own a companion Service in another namespace.
-func (t *translation) borrowedBackends(mainRoute *v1alpha1.Route) []v1alpha1.RouteBackend {
-	if mainRoute == nil {
-		return nil
-	}
-
-	var backends []v1alpha1.RouteBackend
-	for _, backend := range mainRoute.Spec.Backends {
-		if t.borrowed.Has(backend.Name) {
-			borrowed := *backend.DeepCopy()
-			borrowed.Name = borrowedPrefix + backend.Name
-			backends = append(backends, borrowed)
-		}
-	}
-	return backends
 }

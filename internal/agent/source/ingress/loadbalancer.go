@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/ipam"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -49,7 +50,7 @@ func (b *builder) publishedAddresses(ctx context.Context, class string, tenant *
 	slices.SortFunc(served, byAge)
 
 	for _, ing := range served {
-		if len(ing.Status.LoadBalancer.Ingress) == 0 || isCanary(ing) || !hasFinalizer(ing) {
+		if len(ing.Status.LoadBalancer.Ingress) == 0 || ingressnginx.IsCanary(ing) || !hasFinalizer(ing) {
 			continue
 		}
 		route, err := b.routeOf(ctx, b.Hub, ing)

@@ -7,9 +7,9 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -24,21 +24,11 @@ const (
 
 	annotationLegacyClass = "kubernetes.io/ingress.class"
 
-	kindIngress = "Ingress"
-	kindSecret  = "Secret"
-	kindService = "Service"
+	kindConfigMap = "ConfigMap"
+	kindIngress   = "Ingress"
+	kindSecret    = "Secret"
+	kindService   = "Service"
 )
-
-// problems collects the warnings for one Ingress.
-type problems []diag.Problem
-
-// add appends a problem, unless it is a duplicate.
-func (p *problems) add(reason, format string, args ...any) {
-	problem := *diag.Problemf(reason, format, args...)
-	if !slices.Contains(*p, problem) {
-		*p = append(*p, problem)
-	}
-}
 
 // LoadBalancerName returns the name of the LoadBalancer for a tenant's Ingresses of a class.
 func LoadBalancerName(class string) string {
@@ -64,7 +54,7 @@ func generatedHostname(ing *networkingv1.Ingress, domain string, namesakes []*ne
 	plainIsTaken := slices.ContainsFunc(namesakes, func(other *networkingv1.Ingress) bool { return byAge(other, ing) < 0 })
 	hashedIsInUse := slices.Contains(hostnames(route), hashed)
 
-	if isDNSName(plain) && !plainIsTaken && !hashedIsInUse {
+	if routespec.IsDNSName(plain) && !plainIsTaken && !hashedIsInUse {
 		return plain
 	}
 	return hashed
@@ -73,20 +63,10 @@ func generatedHostname(ing *networkingv1.Ingress, domain string, namesakes []*ne
 // hashedHostname returns the name of ing under domain that no namesake has, or "".
 func hashedHostname(ing *networkingv1.Ingress, domain string) string {
 	hashed := strings.ReplaceAll(hubname.IngressRoute(client.ObjectKeyFromObject(ing)), ".", "-") + "." + domain
-	if !isDNSName(hashed) {
+	if !routespec.IsDNSName(hashed) {
 		return ""
 	}
 	return hashed
-}
-
-func isDNSName(name string) bool {
-	// IsDNS1123Subdomain does not limit the length of a label.
-	for label := range strings.SplitSeq(name, ".") {
-		if len(label) > validation.DNS1123LabelMaxLength {
-			return false
-		}
-	}
-	return len(validation.IsDNS1123Subdomain(name)) == 0
 }
 
 // hostnames returns the hostnames of route, which may be nil.

@@ -11,7 +11,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lb"
@@ -22,7 +23,7 @@ import (
 )
 
 // maxClaims limits the hosts of one Ingress to as many as a Route can refuse. The others are not used.
-const maxClaims = maxItems * routing.MaxHostnames
+const maxClaims = routespec.MaxVirtualHosts * routespec.MaxHostnames
 
 // verdict says whether a namespace may use a host.
 type verdict struct {
@@ -38,46 +39,12 @@ type verdict struct {
 	restricted bool
 }
 
-// access holds the verdicts for the hosts of an Ingress, by name. nil allows all hosts.
-type access map[string]verdict
-
-func (a access) denies(host string) bool { return a != nil && !a[host].allowed }
-
-// filter removes the hosts that belong to other namespaces.
-func (a access) filter(plans []hostPlan) []hostPlan {
-	var kept []hostPlan
-	for _, plan := range plans {
-		if a.denies(plan.name) {
-			continue
-		}
-
-		original, known := a[originalOf(plan)]
-		if plan.aliasOf != "" && known && !original.allowed {
-			// The proxies do not learn the restrictions on a host that is not served, so the alias would
-			// be a way around them.
-			if original.restricted {
-				continue
-			}
-			plan.aliasOf = "" // The owner of the original must not be able to close the alias.
-		}
-		kept = append(kept, plan)
-	}
-	return kept
-}
-
-func originalOf(alias hostPlan) string {
-	if alias.aliasOf == v1alpha1.AliasOfUnlistedHosts {
-		return ""
-	}
-	return alias.aliasOf
-}
-
 // recordOwners sets the owner of each virtual host whose hostnames all have the same one.
-func (a access) recordOwners(hosts []v1alpha1.VirtualHost) {
+func (b *builder) recordOwners(hosts []v1alpha1.VirtualHost) {
 	for i := range hosts {
 		owners := sets.New[string]()
-		for _, name := range routing.Hostnames(hosts[i]) {
-			owners.Insert(a[name].owner.namespace)
+		for _, name := range routespec.Hostnames(hosts[i]) {
+			owners.Insert(b.verdicts[name].owner.namespace)
 		}
 
 		hosts[i].Owner = ""
@@ -87,22 +54,22 @@ func (a access) recordOwners(hosts []v1alpha1.VirtualHost) {
 	}
 }
 
-// revoke returns a copy of spec without the hosts that are not allowed, or nil if it has none of those.
-func (a access) revoke(spec *v1alpha1.RouteSpec) *v1alpha1.RouteSpec {
-	if !slices.ContainsFunc(hostsOfSpec(spec), a.denies) {
+// revokeHosts returns a copy of spec without the hosts that are not allowed, or nil if it has none of those.
+func revokeHosts(a ingressnginx.Access, spec *v1alpha1.RouteSpec) *v1alpha1.RouteSpec {
+	if !slices.ContainsFunc(hostsOfSpec(spec), a.Denies) {
 		return nil
 	}
 
 	revoked := spec.DeepCopy()
-	revoked.VirtualHosts = a.allowedHosts(revoked.VirtualHosts)
+	revoked.VirtualHosts = allowedHosts(a, revoked.VirtualHosts)
 	return revoked
 }
 
 // allowedHosts returns hosts without the hostnames that are not allowed.
-func (a access) allowedHosts(hosts []v1alpha1.VirtualHost) []v1alpha1.VirtualHost {
+func allowedHosts(a ingressnginx.Access, hosts []v1alpha1.VirtualHost) []v1alpha1.VirtualHost {
 	var kept []v1alpha1.VirtualHost
 	for _, host := range hosts {
-		remaining := slices.DeleteFunc(slices.Clone(routing.Hostnames(host)), a.denies)
+		remaining := slices.DeleteFunc(slices.Clone(routespec.Hostnames(host)), a.Denies)
 		if len(remaining) == 0 {
 			continue
 		}
@@ -118,21 +85,21 @@ func (a access) allowedHosts(hosts []v1alpha1.VirtualHost) []v1alpha1.VirtualHos
 func hostsOfSpec(spec *v1alpha1.RouteSpec) []string {
 	var names []string
 	for _, host := range spec.VirtualHosts {
-		names = append(names, routing.Hostnames(host)...)
+		names = append(names, routespec.Hostnames(host)...)
 	}
 	return names
 }
 
-// claimHosts sets in.access, and the generated name in in.hostname. It reports the conflicts.
-func (b *builder) claimHosts(ctx context.Context, in *input, mainRoute *v1alpha1.Route, a arbiter) error {
-	hostname, err := a.generatedHostname(ctx, in.main, mainRoute)
+// claimHosts sets b.verdicts, in.Access, and the generated name in in.Hostname. It reports the conflicts.
+func (b *builder) claimHosts(ctx context.Context, in *ingressnginx.Input, mainRoute *v1alpha1.Route, a arbiter) error {
+	hostname, err := a.generatedHostname(ctx, in.Main, mainRoute)
 	if err != nil {
 		return err
 	}
-	in.hostname = hostname
+	in.Hostname = hostname
 
-	wanted := listedHosts(in.main, hostname)
-	if in.sharedByTenants {
+	wanted := ingressnginx.ListedHosts(in.Main, hostname)
+	if in.SharedByTenants {
 		wanted = slices.DeleteFunc(wanted, func(host string) bool { return host == "" })
 	}
 	if hostname != "" && !slices.Contains(wanted, hostname) {
@@ -140,7 +107,7 @@ func (b *builder) claimHosts(ctx context.Context, in *input, mainRoute *v1alpha1
 	}
 	if len(wanted) > maxClaims {
 		wanted = wanted[:maxClaims]
-		b.problems.addExcess("hosts")
+		ingressnginx.ReportExcess(&b.problems, "hosts")
 	}
 
 	// The current hosts stay in the hub if it rejects the update, so they need a verdict too.
@@ -150,16 +117,18 @@ func (b *builder) claimHosts(ctx context.Context, in *input, mainRoute *v1alpha1
 	}
 
 	b.conflicts.remove(b.key)
-	in.access = access{}
+	b.verdicts = map[string]verdict{}
+	in.Access = ingressnginx.Access{}
 	for _, host := range slices.Concat(wanted, current) {
-		if _, known := in.access[host]; known {
+		if _, known := in.Access[host]; known {
 			continue
 		}
-		v, err := a.judge(ctx, in.main, host)
+		v, err := a.judge(ctx, in.Main, host)
 		if err != nil {
 			return err
 		}
-		in.access[host] = v
+		b.verdicts[host] = v
+		in.Access[host] = ingressnginx.Verdict{Allowed: v.allowed, Restricted: v.restricted}
 
 		// No watch event announces the end of a reservation.
 		if v.owner.namespace != b.key.Namespace {
@@ -167,7 +136,7 @@ func (b *builder) claimHosts(ctx context.Context, in *input, mainRoute *v1alpha1
 		}
 	}
 
-	b.reportConflicts(wanted, in.access)
+	b.reportConflicts(wanted)
 	return nil
 }
 
@@ -233,7 +202,7 @@ func (a arbiter) judge(ctx context.Context, ing *networkingv1.Ingress, host stri
 // refusalByWildcard returns the verdict for a host without an owner if the wildcard of another namespace
 // covers it, and otherwise nil.
 func (a arbiter) refusalByWildcard(ctx context.Context, ing *networkingv1.Ingress, host string) (*verdict, error) {
-	wildcard := wildcardOver(host)
+	wildcard := routespec.WildcardOver(host)
 	if wildcard == "" || host == hashedHostname(ing, a.at.domain) {
 		return nil, nil
 	}
@@ -270,19 +239,18 @@ func (a arbiter) deny(
 		v.holder = holders[0]
 	}
 	v.restricted = slices.ContainsFunc(neighbors, func(other *networkingv1.Ingress) bool {
-		settings := parseAnnotations(other.Annotations)
-		return other.Name != ing.Name && len(settings.denial()) > 0
+		return other.Name != ing.Name && ingressnginx.RestrictsAccess(other)
 	})
 	return v, nil
 }
 
 // reportConflicts adds a problem for each Ingress that has some of the wanted hosts, and a notice for
 // that Ingress. They reveal only the namespace and name of the other side.
-func (b *builder) reportConflicts(wanted []string, verdicts access) {
+func (b *builder) reportConflicts(wanted []string) {
 	hostsOf := map[string][]string{}
 	verdictOf := map[string]verdict{}
 	for _, host := range wanted {
-		v := verdicts[host]
+		v := b.verdicts[host]
 		if v.allowed {
 			continue
 		}
@@ -302,7 +270,7 @@ func (b *builder) reportConflicts(wanted []string, verdicts access) {
 		if holder == nil {
 			const format = "This Ingress does not serve %s because namespace %s used them first and still has a reservation; " +
 				"use other hosts, or wait until %d minutes after that namespace stopped serving them"
-			b.problems.add(feedback.ReasonHostnameConflict, format, hosts, other, int(reservationPeriod.Minutes()))
+			b.problems.Add(feedback.ReasonHostnameConflict, format, hosts, other, int(reservationPeriod.Minutes()))
 			continue
 		}
 
@@ -330,14 +298,14 @@ func coveredReference(wildcard string) string { return "covered/" + wildcard }
 
 // hostReferences returns the keys under which the index has the hosts of ing.
 func hostReferences(ing *networkingv1.Ingress) []string {
-	if isCanary(ing) {
+	if ingressnginx.IsCanary(ing) {
 		return nil
 	}
 
 	refs := sets.New[string]()
-	for _, host := range listedHosts(ing, "") {
+	for _, host := range ingressnginx.ListedHosts(ing, "") {
 		refs.Insert(hostReference(host))
-		if wildcard := wildcardOver(host); wildcard != "" {
+		if wildcard := routespec.WildcardOver(host); wildcard != "" {
 			refs.Insert(coveredReference(wildcard))
 		}
 	}
@@ -370,7 +338,7 @@ func keepsClaims(e syncer.WatchEvent[*networkingv1.Ingress]) bool {
 
 // possibleGuests returns the Ingresses of other namespaces that need the consent of ing.
 func (r *adapter) possibleGuests(ctx context.Context, ing *networkingv1.Ingress) []syncer.Key {
-	hosts := listedHosts(ing, "")
+	hosts := ingressnginx.ListedHosts(ing, "")
 
 	// The Route adds the generated name.
 	route, err := r.routeOf(ctx, r.Hub, ing)

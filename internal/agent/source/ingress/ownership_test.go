@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
@@ -47,7 +47,7 @@ func (f *fixture) wantHosts(ing *networkingv1.Ingress, want ...string) {
 	var got []string
 	if route := f.findRoute(ing); route != nil {
 		for _, host := range route.Spec.VirtualHosts {
-			got = append(got, routing.Hostnames(host)...)
+			got = append(got, routespec.Hostnames(host)...)
 		}
 	}
 

@@ -7,6 +7,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
@@ -20,7 +23,7 @@ import (
 // observation is what one reconcile has learned about an Ingress.
 type observation struct {
 	// problems are those that the agent has found.
-	problems problems
+	problems feedback.Problems
 	// route is nil unless the Route has the desired spec.
 	route *v1alpha1.Route
 	// refusesRequests is true if the Route refuses requests because a restriction cannot be enforced.
@@ -37,12 +40,12 @@ func (o observation) isReady() bool {
 // agent's memory prevents repeated events.
 type outcome struct {
 	// own are the agent's problems, and hub those in the Route's conditions.
-	own, hub problems
+	own, hub feedback.Problems
 	// ready is the note of the last Normal event, or "" if the next one is due.
 	ready string
 }
 
-func (o outcome) warnings() problems { return slices.Concat(o.own, o.hub) }
+func (o outcome) warnings() feedback.Problems { return slices.Concat(o.own, o.hub) }
 
 // report publishes the Route's addresses and emits events for what has changed.
 func (b *builder) report(ctx context.Context, result syncer.Result) error {
@@ -100,8 +103,8 @@ func (b *builder) observe(result syncer.Result) observation {
 
 	now.problems = append(now.problems, *result.Problem)
 	if !result.InSync && b.route != nil {
-		if refused := refusedHosts(b.route.Spec.VirtualHosts); len(refused) > 0 {
-			now.problems.addRefusal(refused, "the hub has not accepted its rules; fix the cause that its other warnings name")
+		if refused := routespec.RefusedHosts(b.route.Spec.VirtualHosts); len(refused) > 0 {
+			ingressnginx.ReportRefusal(&now.problems, refused, "the hub has not accepted its rules; fix the cause that its other warnings name")
 		}
 	}
 	return now
@@ -137,28 +140,28 @@ func advance(last outcome, now observation) (outcome, []syncer.Event) {
 
 // hubProblems returns the problems in the conditions of route, which may be nil. The previous ones stay
 // until the hub has reached a result, so that an update does not repeat their events.
-func hubProblems(previous problems, route *v1alpha1.Route) problems {
+func hubProblems(previous feedback.Problems, route *v1alpha1.Route) feedback.Problems {
 	if route == nil {
 		return previous
 	}
 
-	var found problems
+	var found feedback.Problems
 	programmed := currentCondition(route, clusterv1.ConditionProgrammed)
 	switch {
 	case isFailure(programmed):
-		found.add(programmed.Reason, "%s", programmed.Message)
+		found.Add(programmed.Reason, "%s", programmed.Message)
 	case programmed.Status != metav1.ConditionTrue:
 		found = slices.Clone(previous)
 	}
 
 	degraded := currentCondition(route, clusterv1.ConditionDegraded)
 	if degraded.Status == metav1.ConditionTrue {
-		found.add(degraded.Reason, "%s", degraded.Message)
+		found.Add(degraded.Reason, "%s", degraded.Message)
 	}
 
 	// This condition also counts while it is outdated, because another controller updates it.
 	if failed := meta.FindStatusCondition(route.Status.Conditions, v1alpha1.ConditionDNSFailed); failed != nil {
-		found.add(failed.Reason, "%s", failed.Message)
+		found.Add(failed.Reason, "%s", failed.Message)
 	}
 	return found
 }
@@ -169,7 +172,7 @@ func isFailure(programmed metav1.Condition) bool {
 	return programmed.Status == metav1.ConditionFalse && !waiting
 }
 
-func readyNote(route *v1alpha1.Route, fromHub problems) string {
+func readyNote(route *v1alpha1.Route, fromHub feedback.Problems) string {
 	note := "Ingress is ready at " + strings.Join(route.Status.Addresses, ", ")
 
 	// A degraded Route may not serve all of its hostnames.

@@ -8,7 +8,8 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -20,7 +21,7 @@ func (b *builder) delaysCreation(ctx context.Context, desired *v1alpha1.Route) (
 	if desired == nil || b.route != nil || b.addressWait == 0 {
 		return false, nil
 	}
-	if isCanary(b.ingress) {
+	if ingressnginx.IsCanary(b.ingress) {
 		return true, nil // Its main Ingress serves the requests, with the same restrictions.
 	}
 	if b.set.Closed != nil {
@@ -39,7 +40,7 @@ func (b *builder) delaysCreation(ctx context.Context, desired *v1alpha1.Route) (
 func (a arbiter) takesOverRequests(ctx context.Context, desired *v1alpha1.Route) (bool, error) {
 	matching := sets.New("")
 	for _, name := range hostsOfSpec(&desired.Spec) {
-		matching.Insert(name, wildcardOver(name))
+		matching.Insert(name, routespec.WildcardOver(name))
 	}
 
 	for name := range matching {
@@ -59,7 +60,7 @@ func (a arbiter) isNeededByOthers(ctx context.Context, desired *v1alpha1.Route) 
 	hasCertificate := func(host v1alpha1.VirtualHost) bool { return host.Certificate != "" }
 
 	for _, host := range desired.Spec.VirtualHosts {
-		for _, name := range routing.Hostnames(host) {
+		for _, name := range routespec.Hostnames(host) {
 			// Without the rule for an authenticator, a shorter path would answer, and could admit any client.
 			protected, err := a.servedIngresses(ctx, client.MatchingFields{referenceIndex: authenticatorReference(name)})
 			if err != nil {
@@ -93,7 +94,7 @@ func (a arbiter) virtualHostsNamed(ctx context.Context, name string) ([]v1alpha1
 	for i := range routes {
 		spec := &routes[i].Spec
 		for _, host := range spec.VirtualHosts {
-			if spec.ClassName == a.at.class && slices.Contains(routing.Hostnames(host), name) {
+			if spec.ClassName == a.at.class && slices.Contains(routespec.Hostnames(host), name) {
 				found = append(found, host)
 			}
 		}
@@ -104,19 +105,6 @@ func (a arbiter) virtualHostsNamed(ctx context.Context, name string) ([]v1alpha1
 // authenticatorReference finds the Ingresses whose auth-url leads to host.
 func authenticatorReference(host string) string { return "authenticator/" + host }
 
-// authenticatorHosts returns the hosts that the auth-url of ing leads to.
-func authenticatorHosts(ing *networkingv1.Ingress) []string {
-	p := newParser(ing.Annotations, "auth-url")
-	p.parseExternalAuth()
-	switch {
-	case p.rule.ExternalAuth == nil:
-		return nil
-	case p.auth.host == "":
-		return listedHosts(ing, "")
-	}
-	return []string{p.auth.host}
-}
-
 // affectedByAuthURL returns the new Ingresses that may serve the authenticator of a changed Ingress, so
 // that their delay ends.
 func (r *adapter) affectedByAuthURL(ctx context.Context, e syncer.WatchEvent[*networkingv1.Ingress]) []syncer.Key {
@@ -125,7 +113,7 @@ func (r *adapter) affectedByAuthURL(ctx context.Context, e syncer.WatchEvent[*ne
 	}
 
 	var keys []syncer.Key
-	for _, host := range authenticatorHosts(e.Object) {
+	for _, host := range ingressnginx.AuthenticatorHosts(e.Object) {
 		// After an error, the delay ends with the next check of the node ports.
 		listing, _ := r.servedIngresses(ctx, client.MatchingFields{referenceIndex: hostReference(host)})
 		for _, ing := range listing {

@@ -9,6 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
@@ -40,36 +41,25 @@ func canaryReference(namespace string) string { return "canary/" + namespace }
 func references(o client.Object) []string {
 	ing := o.(*networkingv1.Ingress)
 	refs := []string{nameReference(ing.Name)}
-	if isCanary(ing) {
+	if ingressnginx.IsCanary(ing) {
 		refs = append(refs, canaryReference(ing.Namespace))
-		for _, host := range ruleHosts(ing) {
+		for _, host := range ingressnginx.RuleHosts(ing) {
 			refs = append(refs, canaryHostReference(host))
 		}
 	}
 
-	for _, e := range entries(ing) {
-		if e.backend.Service != nil {
-			key := syncer.Key{Namespace: ing.Namespace, Name: e.backend.Service.Name}
-			refs = append(refs, routing.OriginOf(kindService, key))
-		}
-	}
-	for _, key := range secretsOf(ing) {
-		refs = append(refs, routing.OriginOf(kindSecret, key))
-	}
-	for _, key := range ConfigMapsOf(ing) {
-		refs = append(refs, routing.OriginOf(kindConfigMap, key))
-	}
-	if name := annotationValue(ing, "default-backend"); name != "" {
-		refs = append(refs, routing.OriginOf(kindService, syncer.Key{Namespace: ing.Namespace, Name: name}))
-	}
-	if key := mirrorService(ing); key.Name != "" {
+	for _, key := range ingressnginx.ServicesOf(ing) {
 		refs = append(refs, routing.OriginOf(kindService, key))
 	}
-	for _, host := range authenticatorHosts(ing) {
+	for _, key := range ingressnginx.SecretsOf(ing) {
+		refs = append(refs, routing.OriginOf(kindSecret, key))
+	}
+	for _, key := range ingressnginx.ConfigMapsOf(ing) {
+		refs = append(refs, routing.OriginOf(kindConfigMap, key))
+	}
+	for _, host := range ingressnginx.AuthenticatorHosts(ing) {
 		refs = append(refs, authenticatorReference(host))
 	}
-	annotated, _ := annotationReferences(ing)
-	refs = append(refs, annotated...)
 	return append(refs, hostReferences(ing)...)
 }
 
@@ -82,7 +72,7 @@ func companionOwnerNames(svc client.Object) []string {
 }
 
 func aliasedServiceNames(svc client.Object) []string {
-	key, _ := serviceNamedBy(strings.TrimSuffix(svc.(*v1.Service).Spec.ExternalName, "."))
+	key, _ := ingressnginx.ServiceNamedBy(strings.TrimSuffix(svc.(*v1.Service).Spec.ExternalName, "."))
 	if key.Name == "" {
 		return nil
 	}
@@ -135,7 +125,7 @@ func (r *adapter) affectedByIngressClass(ctx context.Context, _ *networkingv1.In
 func (r *adapter) affectedByIngress(ctx context.Context, ing *networkingv1.Ingress) []syncer.Key {
 	namesakes := r.referring(ctx, nameReference(ing.Name))
 	canaries := r.referring(ctx, canaryReference(ing.Namespace))
-	return slices.Concat(namesakes, canaries, r.canariesOf(ctx, ruleHosts(ing)))
+	return slices.Concat(namesakes, canaries, r.canariesOf(ctx, ingressnginx.RuleHosts(ing)))
 }
 
 func (r *adapter) affectedByService(ctx context.Context, svc *v1.Service) []syncer.Key {

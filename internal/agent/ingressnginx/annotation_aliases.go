@@ -1,0 +1,97 @@
+package ingressnginx
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/apimachinery/pkg/util/validation"
+)
+
+// parseAliases only validates the annotations; see annotatedHosts.
+func (p *parser) parseAliases() {
+	p.takeBool("from-to-www-redirect", false)
+	if _, ok := serverAliases(p.take("server-alias")); !ok {
+		p.ignore("server-alias", "up to 256 DNS names separated by commas")
+	}
+}
+
+// serverAliases returns no names unless all are valid.
+func serverAliases(text string) (names []string, ok bool) {
+	names = strings.Fields(strings.ToLower(strings.ReplaceAll(text, ",", " ")))
+	isInvalid := func(name string) bool { return !isRouteHostname(name) }
+	if len(names) > maxItems || slices.ContainsFunc(names, isInvalid) {
+		return nil, false
+	}
+	return names, true
+}
+
+func isRouteHostname(name string) bool {
+	return len(name) <= validation.DNS1123SubdomainMaxLength && len(validation.IsDNS1123Subdomain(strings.TrimPrefix(name, "*."))) == 0
+}
+
+// annotatedHosts returns the hosts that annotations add to those of the rules, without their paths.
+func annotatedHosts(ing *networkingv1.Ingress) []hostPlan {
+	aliases, _ := serverAliases(annotationValue(ing, "server-alias")) // parseAliases reports an invalid value.
+	www := annotationIsTrue(ing, "from-to-www-redirect")
+	if len(aliases) == 0 && !www {
+		return nil
+	}
+
+	var hosts []string
+	seen := sets.New("")
+	for _, rule := range ing.Spec.Rules {
+		if !seen.Has(rule.Host) {
+			hosts = append(hosts, rule.Host)
+		}
+		seen.Insert(rule.Host)
+	}
+	if len(hosts) == 0 {
+		return nil
+	}
+
+	var plans []hostPlan
+	add := func(plan hostPlan) {
+		if !seen.Has(plan.name) && isRouteHostname(plan.name) {
+			plans = append(plans, plan)
+		}
+		seen.Insert(plan.name)
+	}
+	for _, alias := range aliases {
+		add(hostPlan{name: alias, aliasOf: hosts[0]})
+	}
+	for _, host := range hosts {
+		if www && !lb.IsWildcard(host) {
+			add(hostPlan{name: wwwCounterpart(host), redirectTo: host})
+		}
+	}
+	return plans
+}
+
+func wwwCounterpart(host string) string {
+	if bare, ok := strings.CutPrefix(host, "www."); ok {
+		return bare
+	}
+	return "www." + host
+}
+
+// planAnnotatedHosts returns the hosts of annotatedHosts with their paths, except the generated name.
+func planAnnotatedHosts(in Input, pathsByHost map[string][]entry) []hostPlan {
+	plans := slices.DeleteFunc(annotatedHosts(in.Main), func(plan hostPlan) bool { return plan.name == in.Hostname })
+	for i, plan := range plans {
+		if plan.aliasOf != "" {
+			plans[i].paths = pathsByHost[plan.aliasOf]
+		}
+	}
+	return plans
+}
+
+// hostRedirect returns a rule that redirects to host. It has no path, so other Ingresses keep their requests.
+func hostRedirect(host string) v1alpha1.RouteRule {
+	target := v1alpha1.Template("${scheme}://" + host + "${uri}")
+	return v1alpha1.RouteRule{Response: &v1alpha1.Response{StatusCode: http.StatusPermanentRedirect, Location: target}}
+}

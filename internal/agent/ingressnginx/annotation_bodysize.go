@@ -1,0 +1,34 @@
+package ingressnginx
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// sizePattern limits the digits, so that a size cannot overflow.
+var sizePattern = regexp.MustCompile(`^(?i)(\d{1,15}|\d{1,9}[kmg])$`)
+
+func (p *parser) parseBodySize() {
+	text := p.takeText("proxy-body-size", sizePattern, "a size such as 8m")
+	if text != "" {
+		p.rule.MaxBodyBytes = sizeInBytes(text)
+	}
+}
+
+// sizeInBytes converts text that matches sizePattern.
+func sizeInBytes(text string) int64 {
+	text = strings.ToLower(text)
+	digits := strings.TrimRight(text, "kmg")
+	number, _ := strconv.ParseInt(digits, 10, 64) // sizePattern rules out an error.
+
+	switch strings.TrimPrefix(text, digits) {
+	case "k":
+		return number << 10
+	case "m":
+		return number << 20
+	case "g":
+		return number << 30
+	}
+	return number
+}

@@ -1,0 +1,158 @@
+package ingressnginx
+
+import (
+	"net/http"
+	"regexp"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/diag"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+)
+
+// clientAuthSettings holds the auth-tls annotations.
+type clientAuthSettings struct {
+	// enabled is true if the Ingress asks for client certificates, even if it is rejected.
+	enabled bool
+	// secret is NAME or NAMESPACE/NAME. It is empty if the annotations are invalid.
+	secret string
+	// options lacks the contents of the Secret.
+	options v1alpha1.ClientAuth
+}
+
+const (
+	clientCAAnnotation = "auth-tls-secret"
+	// maxSubjectPattern leaves room for wrapRegex.
+	maxSubjectPattern = 1000
+)
+
+var errorPagePattern = regexp.MustCompile(`^https?://[!-#%-~]{1,1000}$`)
+
+func (p *parser) parseClientAuth() {
+	secret := p.take(clientCAAnnotation)
+	verify := p.take("auth-tls-verify-client")
+	subject := p.take("auth-tls-match-cn")
+	depth := p.takeInt("auth-tls-verify-depth", intRange{min: 0, max: 99, fallback: 1})
+	options := v1alpha1.ClientAuth{
+		MaxIntermediates:   int32(max(depth, 1)), // ingress-nginx treats 0 as unset.
+		ForwardCertificate: p.takeBool("auth-tls-pass-certificate-to-upstream", false),
+		ErrorURL:           p.takeText("auth-tls-error-page", errorPagePattern, "a URL without variables, such as https://example.com/help"),
+	}
+	if subject == "" && (verify == "off" || (verify == "" && secret == "")) {
+		return
+	}
+
+	p.clientAuth.enabled = true
+	p.rule.ClientAuth = true
+	switch verify {
+	case "", "on", "off":
+		options.Mode = v1alpha1.ClientAuthRequired
+	case "optional":
+		options.Mode = v1alpha1.ClientAuthOptional
+	case "optional_no_ca":
+		options.Mode = v1alpha1.ClientAuthUnverified
+	default:
+		options.Mode = v1alpha1.ClientAuthRequired
+		p.ignore("auth-tls-verify-client", `"on", "off", "optional" or "optional_no_ca"`)
+	}
+
+	expression, err := wrapRegex(".*", subject)
+	switch {
+	case secret == "":
+		p.reject(clientCAAnnotation, "is missing, so clients cannot be verified; set it to a Secret with ca.crt")
+		return
+	case verify == "off":
+		p.reject("auth-tls-match-cn", `needs client certificates; remove it, or set auth-tls-verify-client to "on"`)
+		return
+	case err != nil || len(subject) > maxSubjectPattern:
+		p.reject("auth-tls-match-cn", "is not a valid regular expression; use RE2 syntax and at most 1,000 characters")
+		return
+	case subject != "":
+		options.Subject = expression.String()
+	}
+	p.clientAuth.secret = secret
+	p.clientAuth.options = options
+}
+
+// withClientAuth makes the rules of a host ask for client certificates, if the Ingress does. It modifies them.
+func (t *translation) withClientAuth(in Input, plan hostPlan, rules []v1alpha1.RouteRule) []v1alpha1.RouteRule {
+	if !t.clientAuth.enabled || plan.redirectTo != "" {
+		return rules
+	}
+
+	// A host without paths still protects those of other Ingresses.
+	if len(rules) == 0 && in.Canary == nil {
+		rules = []v1alpha1.RouteRule{{Response: &v1alpha1.Response{StatusCode: http.StatusNotFound}}}
+	}
+	for i := range rules {
+		rules[i].ClientAuth = true
+	}
+	return rules
+}
+
+// verifiesDifferently reports whether current may serve clients whose certificates desired refuses.
+func verifiesDifferently(current, desired *v1alpha1.RouteSpec) bool {
+	return desired.ClientAuth == nil || !equality.Semantic.DeepEqual(current.ClientAuth, desired.ClientAuth)
+}
+
+// closeHosts makes the hosts of spec refuse all requests except HTTP-01 challenges, even for other Ingresses.
+func closeHosts(spec *v1alpha1.RouteSpec) {
+	spec.ClientAuth = nil
+	for _, host := range spec.VirtualHosts {
+		for i := range host.Rules {
+			host.Rules[i].ClientAuth = true
+		}
+	}
+}
+
+// clientAuthOf returns the auth-tls annotations of ing, with the namespace in the name of the Secret.
+func clientAuthOf(ing *networkingv1.Ingress) clientAuthSettings {
+	p := newParser(ing.Annotations, "auth-tls-")
+	if len(p.remaining) == 0 {
+		return clientAuthSettings{}
+	}
+
+	p.parseClientAuth()
+	if key, ok := LocalReference(ing.Namespace, p.clientAuth.secret); ok {
+		p.clientAuth.secret = key.String()
+	}
+	return p.clientAuth
+}
+
+// ReportClientAuth reports the hosts on which client certificates do not work as the Ingress says.
+func (in Input) ReportClientAuth(problems *feedback.Problems) {
+	if in.Canary != nil {
+		return
+	}
+	own := clientAuthOf(in.Main)
+	differs := func(other clientAuthSettings) bool { return other != own }
+	passthrough := len(in.Neighbors.clientAuth) > 0 && parseAnnotations(in.Main.Annotations).passthrough
+
+	var withoutTLS, conflicting, decrypted []string
+	for _, host := range RuleHosts(in.Main) {
+		others := in.Neighbors.clientAuth[host]
+		switch {
+		case in.Access.Denies(host):
+		case passthrough && len(others) > 0:
+			decrypted = append(decrypted, host)
+		case own.enabled && slices.ContainsFunc(others, differs):
+			conflicting = append(conflicting, host)
+		case own.enabled && !in.usesTLS(host):
+			withoutTLS = append(withoutTLS, host)
+		}
+	}
+
+	if len(withoutTLS) > 0 {
+		problems.Add(feedback.ReasonInvalidCertificate, "Client certificates need HTTPS, but %s is not in spec.tls; add it", diag.List(withoutTLS, 3))
+	}
+	if len(conflicting) > 0 {
+		problems.Add(feedback.ReasonSettingIgnored, "Another Ingress has different auth-tls annotations for %s. Only one set applies, "+
+			"and the paths that it protects less get status 503; use the same annotations in both", diag.List(conflicting, 3))
+	}
+	if len(decrypted) > 0 {
+		problems.Add(feedback.ReasonSettingIgnored, "The annotation %sssl-passthrough has no effect for %s because another Ingress "+
+			"asks for client certificates; use another host", Prefix, diag.List(decrypted, 3))
+	}
+}

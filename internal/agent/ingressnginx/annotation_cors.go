@@ -1,0 +1,72 @@
+package ingressnginx
+
+import (
+	"cmp"
+	"math"
+	"regexp"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/commalist"
+)
+
+const (
+	maxOrigins = 64
+
+	defaultCORSMethods = "GET, PUT, POST, DELETE, PATCH, OPTIONS"
+	defaultCORSHeaders = "Authorization, Cache-Control, Content-Type, DNT, If-Modified-Since, Keep-Alive, Range, User-Agent, X-Requested-With"
+	defaultCORSMaxAge  = 20 * 24 * 3600
+)
+
+var (
+	nameListPattern = regexp.MustCompile(`^[\w.*, -]{1,1000}$`)
+	originPattern   = regexp.MustCompile(`^(\*|[a-z][a-z0-9+.-]{0,19}://(\*\.)?[\w.-]{1,230}(:\d{1,5})?)$`)
+)
+
+func (p *parser) parseCORS() {
+	// Take all annotations even if CORS is disabled, so that they do not count as unsupported.
+	const nameList = "names separated by commas"
+	originList := p.take("cors-allow-origin")
+	methods := p.takeText("cors-allow-methods", nameListPattern, nameList)
+	headers := p.takeText("cors-allow-headers", nameListPattern, nameList)
+	exposed := p.takeText("cors-expose-headers", nameListPattern, nameList)
+	credentials := p.takeBool("cors-allow-credentials", true)
+	maxAge := p.takeInt("cors-max-age", intRange{max: math.MaxInt32, fallback: defaultCORSMaxAge})
+	enabled := p.takeBool("enable-cors", false)
+	if !enabled {
+		return
+	}
+
+	origins := commalist.Split(cmp.Or(originList, "*"))
+	if !validOrigins(origins) {
+		p.problems.Add(clusterv1.ReasonInvalid,
+			"CORS is disabled because the annotation %scors-allow-origin is invalid; list up to %d origins such as https://example.com",
+			Prefix, maxOrigins)
+		return
+	}
+
+	// Browsers send no credentials to a server that answers "*". A proxy that echoes the request's
+	// origin instead must not widen that.
+	if slices.Contains(origins, "*") {
+		credentials = false
+	}
+
+	p.rule.CORS = &v1alpha1.CORS{
+		AllowOrigins:     origins,
+		AllowMethods:     cmp.Or(methods, defaultCORSMethods),
+		AllowHeaders:     cmp.Or(headers, defaultCORSHeaders),
+		ExposeHeaders:    exposed,
+		AllowCredentials: credentials,
+		MaxAgeSeconds:    int32(maxAge),
+	}
+}
+
+func validOrigins(origins []string) bool {
+	for _, origin := range origins {
+		if !originPattern.MatchString(origin) {
+			return false
+		}
+	}
+	return len(origins) > 0 && len(origins) <= maxOrigins
+}

@@ -1,0 +1,103 @@
+package ingressnginx
+
+import (
+	"cmp"
+	"strconv"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+const (
+	// FallbackBackend names the backend for the annotation default-backend.
+	FallbackBackend = "fallback"
+	// maxErrorStatuses is a limit of the Route schema.
+	maxErrorStatuses = 64
+	// errorPagesBytes is the largest encoded size of a rule's error pages, without their statuses.
+	errorPagesBytes = 768
+)
+
+// fallback holds the annotations that send requests to another Service after an error.
+type fallback struct {
+	// service is "" without the annotation default-backend.
+	service string
+	// statuses lists the statuses for which service has pages.
+	statuses        []int32
+	proxyErrorsOnly bool
+}
+
+// PreparedFallback is the state of the Services of a fallback.
+type PreparedFallback struct {
+	// Ready is true if FallbackBackend exists and has endpoints.
+	Ready bool
+	// Idle holds the names of the Ingress's Services that have no endpoints.
+	Idle sets.Set[string]
+}
+
+// parseFallback must run after the features that set upstreamHost.
+func (p *parser) parseFallback() {
+	const annotation = "custom-http-errors"
+	p.fallback.service = p.take("default-backend")
+	p.fallback.proxyErrorsOnly = p.takeBool("disable-proxy-intercept-errors", false)
+
+	statuses := sets.New[int32]()
+	for _, text := range commalist.Split(p.take(annotation)) {
+		status, err := strconv.ParseInt(text, 10, 32)
+		if err != nil || status < 300 || status > 599 || statuses.Len() >= maxErrorStatuses {
+			p.ignore(annotation, "up to 64 statuses from 300 to 599, separated by commas")
+			return
+		}
+		statuses.Insert(int32(status))
+	}
+
+	const lost = "Clients get the backend's own error pages because the annotation " + Prefix + annotation
+	switch {
+	case statuses.Len() == 0:
+	case p.fallback.service == "":
+		p.problems.Add(feedback.ReasonSettingIgnored, lost+" has no Service for the pages; name one in %sdefault-backend", Prefix)
+	case p.upstreamHost != "":
+		p.problems.Add(feedback.ReasonSettingIgnored, lost+" does not work with another Host header; remove it or %supstream-vhost", Prefix)
+	default:
+		p.fallback.statuses = sets.List(statuses)
+	}
+}
+
+// ruleBytes estimates what the error pages add to the encoded size of each rule.
+func (f fallback) ruleBytes() int {
+	if len(f.statuses) == 0 {
+		return 0
+	}
+	return errorPagesBytes + len(f.statuses)*len("404,")
+}
+
+// errorPages returns the error pages for the rule of a backend, or nil.
+func (t *translation) errorPages(in Input, backend *networkingv1.IngressServiceBackend) *v1alpha1.ErrorPages {
+	if t.rejected || backend == nil || len(t.fallback.statuses) == 0 || !in.Prepared.Fallback.Ready {
+		return nil
+	}
+	return &v1alpha1.ErrorPages{
+		Backend:         FallbackBackend,
+		StatusCodes:     t.fallback.statuses,
+		ProxyErrorsOnly: t.fallback.proxyErrorsOnly,
+		SetHeaders: []v1alpha1.Header{
+			{Name: "X-Namespace", Value: in.Main.Namespace},
+			{Name: "X-Ingress-Name", Value: in.Main.Name},
+			{Name: "X-Service-Name", Value: backend.Name},
+			{Name: "X-Service-Port", Value: cmp.Or(backend.Port.Name, strconv.Itoa(int(backend.Port.Number)))},
+		},
+	}
+}
+
+// fallBackIfIdle sends the requests of rule to FallbackBackend while its Service has no endpoints. The Route
+// keeps the Service's own backend, so that its node port stays open.
+func (t *translation) fallBackIfIdle(in Input, rule *v1alpha1.RouteRule, backend *networkingv1.IngressServiceBackend) {
+	state := in.Prepared.Fallback
+	if t.rejected || backend == nil || !state.Ready || !state.Idle.Has(backend.Name) {
+		return
+	}
+	rule.Backend = FallbackBackend
+	rule.Affinity = nil // FallbackBackend may be a node port.
+}

@@ -1,0 +1,54 @@
+package ingressnginx
+
+import (
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/translate"
+)
+
+func (p *parser) parsePassthrough() {
+	p.passthrough = p.takeBool("ssl-passthrough", false)
+}
+
+// checkPassthrough rejects an Ingress whose restrictions its TLS connections would bypass. It must run
+// after all features.
+func (p *parser) checkPassthrough() {
+	if p.passthrough && !p.rejected && translate.Restricted(p.intendedRule()) {
+		p.reject("ssl-passthrough", "bypasses access restrictions such as source ranges; remove it or them")
+		p.rule = v1alpha1.RouteRule{} // All clients get the same answer.
+	}
+}
+
+// reportBypassedSettings reports what passthrough disables. ingress-nginx ignores the annotation by
+// default, so some charts set it together with settings that need decryption.
+func (t *translation) reportBypassedSettings(in Input) {
+	if !t.passthrough || t.rejected || in.Canary != nil {
+		return
+	}
+
+	var bypassed []string
+	if len(in.Certificates) > 0 {
+		bypassed = append(bypassed, "the certificates in spec.tls")
+	}
+	if t.rewrite != "" {
+		bypassed = append(bypassed, "rewrite-target")
+	}
+	if len(bypassed) > 0 {
+		t.problems.Add(feedback.ReasonSettingIgnored, "HTTPS does not use %s because the annotation %sssl-passthrough "+
+			"forwards connections undecrypted; remove the annotation unless clients must see the backend's certificate",
+			strings.Join(bypassed, " or "), Prefix)
+	}
+}
+
+// passthroughEntry returns the entry whose backend gets the TLS connections of a host, because the
+// proxy cannot see their paths. paths must not be empty.
+func passthroughEntry(paths []entry) entry {
+	for _, e := range paths {
+		if e.path == "/" {
+			return e
+		}
+	}
+	return paths[0]
+}

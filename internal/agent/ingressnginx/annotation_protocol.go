@@ -1,0 +1,31 @@
+package ingressnginx
+
+import (
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+)
+
+func (p *parser) parseBackendProtocol() {
+	text := p.take("backend-protocol")
+	if text == "" {
+		return
+	}
+
+	switch strings.ToUpper(text) {
+	case "HTTP":
+		p.protocol = v1alpha1.BackendHTTP
+	case "HTTPS":
+		p.protocol = v1alpha1.BackendHTTPS
+	case "GRPC":
+		p.protocol = v1alpha1.BackendHTTP2
+	case "GRPCS":
+		p.protocol = v1alpha1.BackendHTTP2TLS
+	case "FCGI", "AJP":
+		p.problems.Add(clusterv1.ReasonInvalid, "The backends get HTTP because the annotation %sbackend-protocol names an "+
+			"unsupported protocol; put a web server in front of them", Prefix)
+	default:
+		p.ignore("backend-protocol", "HTTP, HTTPS, GRPC or GRPCS")
+	}
+}

@@ -1,0 +1,225 @@
+package ingressnginx
+
+// The errors in the snippet files complete a sentence about a directive, and end with the fix.
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/internal/lb"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+var (
+	errDirectiveUnsupported = errors.New("is not supported there; use an annotation or the application instead, then remove the directive")
+	errDirectiveArguments   = errors.New("has unsupported arguments; simplify or remove it")
+	errNeedsAuthURL         = errors.New("needs a valid annotation auth-url; add or correct that")
+)
+
+// tuningDirectives affect only the resources and logs of nginx.
+var tuningDirectives = sets.New(
+	"access_log", "brotli", "brotli_comp_level", "brotli_min_length", "brotli_static", "brotli_types",
+	"chunked_transfer_encoding", "client_body_buffer_size", "client_body_in_single_buffer", "client_body_timeout",
+	"client_header_buffer_size", "client_header_timeout", "error_log", "grpc_buffer_size", "grpc_connect_timeout",
+	"grpc_read_timeout", "grpc_send_timeout", "grpc_socket_keepalive", "gzip", "gzip_buffers", "gzip_comp_level", "gzip_disable",
+	"gzip_http_version", "gzip_min_length", "gzip_proxied", "gzip_static", "gzip_types", "gzip_vary",
+	"http2_max_concurrent_streams", "http2_max_field_size", "http2_max_header_size", "http2_push_preload", "keepalive_requests",
+	"keepalive_time", "keepalive_timeout", "large_client_header_buffers", "lingering_close", "lingering_time",
+	"lingering_timeout", "log_not_found", "log_subrequest", "output_buffers", "postpone_output", "proxy_buffer_size",
+	"proxy_buffering", "proxy_buffers", "proxy_busy_buffers_size", "proxy_connect_timeout", "proxy_force_ranges",
+	"proxy_headers_hash_bucket_size", "proxy_headers_hash_max_size", "proxy_http_version", "proxy_ignore_client_abort",
+	"proxy_max_temp_file_size", "proxy_no_cache", "proxy_pass_header", "proxy_read_timeout", "proxy_request_buffering",
+	"proxy_send_timeout", "proxy_socket_keepalive", "proxy_ssl_session_reuse", "proxy_temp_file_write_size",
+	"reset_timedout_connection", "resolver", "resolver_timeout", "rewrite_log", "send_timeout", "sendfile", "server_tokens",
+	"ssl_buffer_size", "ssl_session_cache", "ssl_session_tickets", "ssl_session_timeout", "subrequest_output_buffer_size",
+	"tcp_nodelay", "tcp_nopush",
+)
+
+// offByDefault holds the directives that change nothing with the value "off".
+var offByDefault = sets.New("expires", "modsecurity", "proxy_intercept_errors", "proxy_redirect", "proxy_ssl_server_name", "proxy_ssl_verify")
+
+// cookieForwardingLua matches the Lua that forwards a further cookie of the authenticator, as the proxies do anyway.
+var cookieForwardingLua = regexp.MustCompile(`access_by_lua_block\s*\{(?:\s*if\s+ngx\.var\.\w+\s*~=\s*""\s*then` +
+	`\s+ngx\.header\["Set-Cookie"\]\s*=\s*"[\w.-]+="\s*\.\.\s*ngx\.var\.\w+\s*\.\.\s*ngx\.var\.auth_cookie:match\("[^"]*"\)\s*end)+\s*\}`)
+
+// snippetParser applies the directives of snippets to the settings.
+type snippetParser struct {
+	*parser
+	// authHeaders maps the variables of auth_request_set, such as "$user", to headers of the authenticator's response.
+	authHeaders map[string]string
+	// allowed holds the ranges of the allow directives. accessDecided is true after one for all clients.
+	allowed       []netip.Prefix
+	accessDecided bool
+}
+
+// parseSnippets must run after the authentication annotations.
+func (p *parser) parseSnippets() {
+	s := &snippetParser{parser: p, authHeaders: map[string]string{}}
+	s.applySnippet("server-snippet", s.serverDirective)
+	s.applySnippet("configuration-snippet", s.pathDirective)
+	s.applySnippet("auth-snippet", s.authDirective)
+
+	if p.passthrough && p.deniesLocations() {
+		p.reject("ssl-passthrough", "bypasses the denials of a snippet; remove it or them")
+	}
+}
+
+// applySnippet rejects the Ingress unless it can apply every directive, because any might restrict access.
+func (s *snippetParser) applySnippet(name string, apply func(directive) error) {
+	directives, err := parseDirectives(cookieForwardingLua.ReplaceAllString(s.take(name), ""))
+	if err != nil {
+		s.reject(name, err.Error())
+		return
+	}
+
+	slices.SortStableFunc(directives, func(a, b directive) int { return cmp.Compare(a.phase(), b.phase()) })
+
+	// Only the first error is reported. The later directives still apply, because they may deny paths of other Ingresses.
+	failed := false
+	for _, d := range directives {
+		if isTuning(d) {
+			s.extendIdleTimeout(d)
+			continue
+		}
+		if err := apply(d); err != nil && !failed {
+			s.reject(name, fmt.Sprintf("has the directive %.60q, which %v", d.name, err))
+			failed = true
+		}
+	}
+}
+
+// phase orders directives whose position does not matter to nginx. Headers need variables, blocks inherit
+// headers, and answers come before the access checks.
+func (d directive) phase() int {
+	switch d.name {
+	case "auth_request_set":
+		return 0
+	case "if", "location", "return", "rewrite":
+		return 2
+	case "allow", "deny":
+		return 3
+	}
+	return 1
+}
+
+func isTuning(d directive) bool {
+	isDefault := offByDefault.Has(d.name) && slices.Equal(d.args, []string{"off"})
+	return !d.hasBlock && (isDefault || tuningDirectives.Has(d.name) || strings.HasPrefix(d.name, "proxy_cache"))
+}
+
+func (d directive) needsBlock() bool { return d.name == "location" || d.name == "if" }
+
+func (s *snippetParser) serverDirective(d directive) error {
+	if d.hasBlock != d.needsBlock() {
+		return errDirectiveUnsupported
+	}
+
+	switch d.name {
+	case "location":
+		return s.locationBlock(d)
+	case "if":
+		return s.ifBlock(d, true)
+	case "client_max_body_size", "proxy_set_header":
+		return nil // ingress-nginx overrides these in every location.
+	case "return", "rewrite":
+		return s.answerDirective(d, true)
+	}
+	return s.headerDirective(d)
+}
+
+func (s *snippetParser) pathDirective(d directive) error {
+	if d.hasBlock != d.needsBlock() {
+		return errDirectiveUnsupported
+	}
+
+	switch d.name {
+	case "location":
+		return s.nestedLocation(d)
+	case "if":
+		return s.ifBlock(d, false)
+	case "return", "rewrite":
+		return s.answerDirective(d, false)
+	case "allow", "deny":
+		return s.accessDirective(d)
+	case "auth_request_set":
+		return s.authRequestSet(d.args)
+	case "proxy_ssl_server_name":
+		return nil // Only proxy_ssl_name provides a useful name.
+	case "proxy_ssl_name":
+		return s.setBackendServerName(d.args)
+	case "proxy_redirect":
+		return s.addResponseRewrite(lb.RewriteLocation, d.args)
+	case "proxy_cookie_path":
+		return s.addResponseRewrite(lb.RewriteCookiePath, d.args)
+	case "proxy_cookie_domain":
+		return s.addResponseRewrite(lb.RewriteCookieDomain, d.args)
+	case "client_max_body_size":
+		if len(d.args) != 1 || !sizePattern.MatchString(d.args[0]) {
+			return errDirectiveArguments
+		}
+		s.rule.MaxBodyBytes = sizeInBytes(d.args[0])
+		return nil
+	}
+	return s.headerDirective(d)
+}
+
+func (s *snippetParser) authDirective(d directive) error {
+	if d.hasBlock || (d.name != "proxy_set_header" && d.name != "auth_request_set") {
+		return errDirectiveUnsupported
+	}
+	if d.name == "auth_request_set" {
+		return s.authRequestSet(d.args)
+	}
+
+	switch {
+	case s.rule.ExternalAuth == nil:
+		return errNeedsAuthURL
+	case len(d.args) != 2:
+		return errDirectiveArguments
+	}
+	return s.setAuthHeader(d.args[0], d.args[1])
+}
+
+// authRequestSet records a variable that holds a header of the authenticator's response.
+func (s *snippetParser) authRequestSet(args []string) error {
+	if len(args) != 2 {
+		return errDirectiveArguments
+	}
+	if strings.HasPrefix(args[1], "$upstream_cookie_") || args[1] == "$upstream_status" {
+		return nil // Any use of the variable is an error.
+	}
+	suffix, ok := strings.CutPrefix(args[1], "$upstream_http_")
+	header := headerOfVariable(suffix)
+	if !ok || !snippetHeaderName.MatchString(header) {
+		return errDirectiveArguments
+	}
+	if s.rule.ExternalAuth == nil {
+		return errNeedsAuthURL
+	}
+	s.authHeaders[args[0]] = header
+	return nil
+}
+
+// withoutAuthSnippetVariables removes the variables that auth-snippet sets from text. They are always empty,
+// because nginx skips auth_request_set in the request to the authenticator.
+func (p *parser) withoutAuthSnippetVariables(text string) string {
+	directives, _ := parseDirectives(p.remaining["auth-snippet"]) // parseSnippets reports the error.
+	empty := sets.New[string]()
+	for _, d := range directives {
+		if d.name == "auth_request_set" && len(d.args) == 2 {
+			empty.Insert(d.args[0])
+		}
+	}
+
+	return nginxVariablePattern.ReplaceAllStringFunc(text, func(reference string) string {
+		if empty.Has(reference) {
+			return ""
+		}
+		return reference
+	})
+}

@@ -1,0 +1,90 @@
+package ingressnginx
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"fairlead.dev/fairlead/internal/agent/commalist"
+)
+
+func (p *parser) parseSourceRanges() {
+	p.parseAllowList("allowlist-source-range")
+	p.parseAllowList("whitelist-source-range")
+}
+
+// parseAllowList rejects the Ingress for any mistake, because ignoring the list would allow everyone.
+func (p *parser) parseAllowList(name string) {
+	text := p.take(name)
+	if text == "" {
+		return
+	}
+
+	var ranges []string
+	for _, item := range commalist.Split(text) {
+		prefix, ok := parseRange(item)
+		if !ok {
+			p.reject(name, fmt.Sprintf("has the invalid range %q; use CIDRs such as 192.0.2.0/24", item))
+			return
+		}
+		ranges = append(ranges, prefix.String())
+	}
+	slices.Sort(ranges)
+	ranges = slices.Compact(ranges)
+
+	switch {
+	case len(ranges) == 0 || len(ranges) > maxItems:
+		p.reject(name, "must list 1 to 256 ranges")
+	case p.rule.SourceRanges != nil && !slices.Equal(p.rule.SourceRanges, ranges):
+		p.reject(name, "differs from allowlist-source-range; remove one of the two")
+	default:
+		p.rule.SourceRanges = ranges
+	}
+}
+
+// parseRange accepts a CIDR or a single address, unless it is an IPv4-mapped IPv6 address.
+func parseRange(text string) (netip.Prefix, bool) {
+	if address, err := netip.ParseAddr(text); err == nil {
+		return netip.PrefixFrom(address, address.BitLen()), !address.Is4In6()
+	}
+
+	prefix, err := netip.ParsePrefix(text)
+	if err != nil {
+		return netip.Prefix{}, false
+	}
+	return prefix.Masked(), !prefix.Addr().Is4In6()
+}
+
+const wantRangeList = "1 to 256 CIDRs such as 192.0.2.0/24"
+
+func (p *parser) parseDenyList() {
+	const name = "denylist-source-range"
+	text := p.take(name)
+	if text == "" {
+		return
+	}
+
+	p.rule.DeniedSourceRanges = rangeList(text)
+	if p.rule.DeniedSourceRanges == nil {
+		p.reject(name, "is invalid; use "+wantRangeList)
+	}
+}
+
+// rangeList returns the sorted CIDRs in text, or nil if they are invalid or too many.
+func rangeList(text string) []string {
+	var ranges []string
+	for _, item := range commalist.Split(text) {
+		prefix, ok := parseRange(item)
+		if !ok {
+			return nil
+		}
+		ranges = append(ranges, prefix.String())
+	}
+
+	slices.Sort(ranges)
+	ranges = slices.Compact(ranges)
+	if len(ranges) > maxItems {
+		return nil
+	}
+	return ranges
+}

@@ -1,0 +1,232 @@
+package ingressnginx
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/diag"
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// Prefix starts the names of the annotations.
+const Prefix = "nginx.ingress.kubernetes.io/"
+
+// settings holds the meaning of an Ingress's ingress-nginx annotations.
+type settings struct {
+	// rule has the fields that all rules of the Ingress share.
+	rule v1alpha1.RouteRule
+
+	redirect    httpsRedirect
+	passthrough bool
+	// regex is true if paths can be regular expressions.
+	regex bool
+	// regexHosts holds the hosts for which another Ingress enables them.
+	regexHosts sets.Set[string]
+	// rewrite is the rewrite target, or "".
+	rewrite string
+	// rewriteRedirect is set if the rewrite target is a URL. rewrite holds its path then.
+	rewriteRedirect *reply
+	// upstreamHost is the Host header for the backends, or "". See expandUpstreamHost.
+	upstreamHost string
+	// response, if set, answers the requests for all paths instead of their backends.
+	response  *v1alpha1.Response
+	locations []fixedLocation
+	answers   []answer
+
+	// protocol and connectTimeout apply to all backends. Their zero values select the defaults.
+	protocol       v1alpha1.BackendProtocol
+	connectTimeout *metav1.Duration
+
+	// auth and proxySSL refer to other objects. backendTLS is the result of proxySSL; see usePrepared.
+	auth       authSettings
+	proxySSL   proxySSL
+	backendTLS *v1alpha1.BackendTLS
+	// backendServerName is for TLS backends that are not verified.
+	backendServerName string
+
+	clientAuth clientAuthSettings
+
+	// splits divides requests between a canary and its main Ingress. The first match wins.
+	splits []split
+	// legacyCanary is true if affinity does not keep clients on a canary. Otherwise, canaryAffinity may
+	// replace the affinity of the rules for the canary's backends.
+	legacyCanary   bool
+	canaryAffinity *v1alpha1.Affinity
+
+	fallback fallback
+	mirror   mirror
+
+	// rejected is true if no request may reach a backend.
+	rejected bool
+	problems feedback.Problems
+}
+
+// reject closes the Ingress because of an annotation. why completes a sentence about the annotation,
+// and ends with the fix.
+func (s *settings) reject(name, why string) {
+	s.rejected = true
+	s.problems.Add(feedback.ReasonIngressRejected, "The Ingress answers with status 503 because the annotation %s%s %s", Prefix, name, why)
+}
+
+// parser turns annotations into settings. Each feature has a method in a file annotation_FEATURE.go
+// that takes its annotations from the parser, so that only the unsupported ones remain.
+//
+// A feature calls ignore for an invalid value, or reject if the Ingress would otherwise allow more
+// than its owner intended. Values must stay within the limits of the Route schema.
+type parser struct {
+	settings
+	// remaining is keyed by name, without Prefix.
+	remaining map[string]string
+}
+
+// newParser returns a parser for the annotations whose names start with prefix. A prefix lets indexes
+// and watches parse a single feature, which is much cheaper than parseAnnotations.
+func newParser(annotations map[string]string, prefix string) *parser {
+	p := &parser{remaining: map[string]string{}}
+	for key, value := range annotations {
+		name, ok := strings.CutPrefix(key, Prefix)
+		if ok && strings.HasPrefix(name, prefix) {
+			p.remaining[name] = strings.TrimSpace(value)
+		}
+	}
+	return p
+}
+
+// annotationValue returns the value of an ingress-nginx annotation, or "" if it is unset.
+func annotationValue(ing *networkingv1.Ingress, name string) string {
+	return strings.TrimSpace(ing.Annotations[Prefix+name])
+}
+
+// annotationIsTrue returns false for an invalid value, which parseAnnotations reports.
+func annotationIsTrue(ing *networkingv1.Ingress, name string) bool {
+	value, err := strconv.ParseBool(annotationValue(ing, name))
+	return err == nil && value
+}
+
+func parseAnnotations(annotations map[string]string) settings {
+	p := newParser(annotations, "")
+
+	p.parseHTTPSRedirect()
+	p.parsePassthrough()
+	p.parseRegex()
+	p.parseRewrite()
+	p.parseBackendProtocol()
+	p.parseBodySize()
+	p.parseTimeouts()
+	p.parseSourceRanges()
+	p.parseClientAuth()
+	p.parseCORS()
+	p.parseAuthentication()
+	p.parseAuthCA(authCASecret(annotations))
+	p.parseAffinity()
+	p.parseBackendTLS()
+	p.parseCanary()
+	p.parseDenyList()
+	p.parseClientLimits()
+	p.parseAliases()
+	p.parseUpstreamHeaders()
+	p.parseResponseRewrites()
+
+	// These features build on the ones above, and on each other, so their order matters.
+	p.parseSnippets()
+	p.parseResponses()
+	p.parseHeaderMaps()
+	p.parseFallback()
+	p.parseMirror()
+	p.parseRetry()
+
+	p.checkPassthrough()
+	p.reportUnsupported()
+	return p.settings
+}
+
+// reportUnsupported reports the annotations that no feature has taken.
+func (p *parser) reportUnsupported() {
+	var ignored []string
+	for _, name := range slices.Sorted(maps.Keys(p.remaining)) {
+		row := lookUpAnnotation(name)
+		switch {
+		case row.isHarmless(p.remaining[name]):
+		case row.class == annotationChangesBehavior:
+			p.problems.Add(feedback.ReasonSettingIgnored, "The annotation %s%s is not supported, so %s; remove it", Prefix, name, row.note)
+		case row.class == annotationRefused:
+			p.reject(name, "is not supported, so "+row.note+"; provide the protection in another way, then remove the annotation")
+		case mayRestrictAccess(name):
+			p.reject(name, "may restrict access and is not supported; enforce the restriction in the application, then remove the annotation")
+		default:
+			ignored = append(ignored, Prefix+name)
+		}
+	}
+
+	if len(ignored) > 0 {
+		p.problems.Add(feedback.ReasonSettingIgnored, "Unsupported annotations have no effect; remove %s", diag.List(ignored, 10))
+	}
+}
+
+func mayRestrictAccess(name string) bool {
+	return strings.HasPrefix(name, "auth-") || strings.HasPrefix(name, "denylist-") ||
+		strings.HasPrefix(name, "proxy-ssl-") || strings.HasSuffix(name, "-snippet")
+}
+
+// ignore reports an invalid value. want describes the valid ones.
+func (p *parser) ignore(name, want string) {
+	p.problems.Add(feedback.ReasonSettingIgnored, "The annotation %s%s is ignored because its value is invalid; use %s", Prefix, name, want)
+}
+
+// take marks an annotation as supported. It returns the value, or "" if it is unset.
+func (p *parser) take(name string) string {
+	value := p.remaining[name]
+	delete(p.remaining, name)
+	return value
+}
+
+// takeText returns the value of an annotation, or "" if it is unset or does not match valid.
+func (p *parser) takeText(name string, valid *regexp.Regexp, want string) string {
+	text := p.take(name)
+	if text != "" && !valid.MatchString(text) {
+		p.ignore(name, want)
+		return ""
+	}
+	return text
+}
+
+// takeBool returns the value of an annotation, or fallback if it is unset or invalid.
+func (p *parser) takeBool(name string, fallback bool) bool {
+	text := p.take(name)
+	if text == "" {
+		return fallback
+	}
+
+	value, err := strconv.ParseBool(text)
+	if err != nil {
+		p.ignore(name, `"true" or "false"`)
+		return fallback
+	}
+	return value
+}
+
+// intRange holds the valid values of a numeric annotation, inclusive, and its default.
+type intRange struct{ min, max, fallback int }
+
+// takeInt returns the value of an annotation, or valid.fallback if it is unset or invalid.
+func (p *parser) takeInt(name string, valid intRange) int {
+	text := p.take(name)
+	if text == "" {
+		return valid.fallback
+	}
+
+	value, err := strconv.Atoi(text)
+	if err != nil || value < valid.min || value > valid.max {
+		p.ignore(name, fmt.Sprintf("a number from %d to %d", valid.min, valid.max))
+		return valid.fallback
+	}
+	return value
+}

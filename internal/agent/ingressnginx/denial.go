@@ -1,0 +1,189 @@
+package ingressnginx
+
+// A rule that is missing from a Route is not harmless: another Ingress with the same host then
+// serves its requests, without its access restrictions. This file decides what replaces such a rule.
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/translate"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// intendedRule returns what all rules of the Ingress have in common. It has a backend unless the
+// Ingress is rejected, so that a missing Service does not count as an access restriction.
+func (s *settings) intendedRule() *v1alpha1.RouteRule {
+	rule := s.rule
+	if !s.rejected {
+		rule.Backend = placeholderBackend
+	}
+	return &rule
+}
+
+// denial returns the replacement for a rule that the Route cannot hold. It is empty if the rules of
+// the Ingress can be omitted.
+func (s *settings) denial() []v1alpha1.RouteRule {
+	if !s.rule.Canary && s.deniesLocations() {
+		return []v1alpha1.RouteRule{{DenyHost: true}}
+	}
+	return translate.Unmatchable(s.intendedRule())
+}
+
+// RestrictsAccess reports whether omitting a rule of ing could allow requests that it refuses.
+func RestrictsAccess(ing *networkingv1.Ingress) bool {
+	s := parseAnnotations(ing.Annotations)
+	return len(s.denial()) > 0
+}
+
+// invalidPath describes a path that no rule can match.
+type invalidPath struct {
+	quoted string
+	// why completes a sentence about the path, and ends with the fix.
+	why string
+}
+
+// dropPath reports an invalid path of host, and returns the replacement for its rule.
+func (t *translation) dropPath(host string, path *invalidPath) []v1alpha1.RouteRule {
+	denial := t.denial()
+	if len(denial) == 0 {
+		t.problems.Add(clusterv1.ReasonInvalid, "The path %s is ignored because it %s", path.quoted, path.why)
+		return nil
+	}
+	ReportRefusal(&t.problems, []string{host}, "its path "+path.quoted+" "+path.why)
+	return denial
+}
+
+// dropExcessRules reports that host has too many rules, and returns the replacement for the last ones.
+func (t *translation) dropExcessRules(host string) []v1alpha1.RouteRule {
+	denial := t.denial()
+	if len(denial) == 0 {
+		ReportExcess(&t.problems, "paths of a host")
+		return nil
+	}
+	ReportRefusal(&t.problems, []string{host}, fmt.Sprintf("has more than %d paths for one host; move some to another Ingress", maxItems))
+	return denial
+}
+
+// dropExcessHosts makes the virtual hosts fit into a Route, and reports those that are not served.
+func (t *translation) dropExcessHosts() {
+	if len(t.hosts) <= maxItems {
+		return
+	}
+
+	t.hosts = limitHosts(t.hosts, t.denial())
+	refused := routespec.RefusedHosts(t.hosts)
+	if len(refused) == 0 {
+		ReportExcess(&t.problems, "hosts")
+		return
+	}
+	ReportRefusal(&t.problems, refused, fmt.Sprintf("has more than %d hosts; move some to another Ingress", maxItems))
+}
+
+// ReportExcess reports that the Ingress has more items of some kind than a Route can hold.
+func ReportExcess(p *feedback.Problems, items string) {
+	p.Add(clusterv1.ReasonNotSupported, "Only the first %d %s are served; move the others to another Ingress", maxItems, items)
+}
+
+// ReportRefusal reports that all requests for hosts are refused. why states the cause and the fix.
+func ReportRefusal(p *feedback.Problems, hosts []string, why string) {
+	names := slices.Clone(hosts)
+	if i := slices.Index(names, ""); i >= 0 {
+		names[i] = "unlisted hosts"
+	}
+	const format = "All requests for %s are refused with status 503, including those for other Ingresses, " +
+		"because this Ingress restricts access and %s"
+	p.Add(feedback.ReasonIngressRejected, format, diag.List(names, 3), why)
+}
+
+// limitHosts returns at most maxItems virtual hosts. The hosts that it leaves out get the rules in
+// denial, if any. Those need room too, so fewer of the original hosts remain.
+func limitHosts(hosts []v1alpha1.VirtualHost, denial []v1alpha1.RouteRule) []v1alpha1.VirtualHost {
+	if len(hosts) <= maxItems {
+		return hosts
+	}
+
+	for kept := maxItems; kept >= 0; kept-- {
+		refusals := refuseHosts(hostsWithRules(hosts[kept:]), denial)
+		if kept+len(refusals) <= maxItems {
+			return slices.Concat(hosts[:kept], refusals)
+		}
+	}
+	// Not even the denials fit.
+	return refuseHosts(hostsWithRules(hosts), denial)[:maxItems]
+}
+
+// refuseHosts returns as few virtual hosts as possible that apply denial to all names. It returns
+// nil if denial is empty.
+func refuseHosts(names sets.Set[string], denial []v1alpha1.RouteRule) []v1alpha1.VirtualHost {
+	if len(denial) == 0 {
+		return nil
+	}
+	return routespec.RepeatHost(v1alpha1.VirtualHost{Rules: denial}, names)
+}
+
+func hostsWithRules(hosts []v1alpha1.VirtualHost) sets.Set[string] {
+	names := sets.New[string]()
+	for _, host := range hosts {
+		if len(host.Rules) > 0 {
+			names.Insert(routespec.Hostnames(host)...)
+		}
+	}
+	return names
+}
+
+// ClosedSpec returns the spec to write if the hub rejects desired. It allows no request that desired
+// restricts. The result is nil if the same is true of current, which is nil without a Route.
+func (r *Result) ClosedSpec(current, desired *v1alpha1.RouteSpec) *v1alpha1.RouteSpec {
+	s := &r.translation.settings
+	if current == nil {
+		current = routespec.EmptySpec(desired)
+	}
+
+	// The new class may be internal, and the current one public.
+	narrows := current.ClassName != desired.ClassName || s.narrows(current)
+	restricted := len(s.denial()) > 0
+	refusals := routespec.Refusals(current, desired, func(*v1alpha1.RouteRule) bool { return restricted })
+	closesHosts := s.clientAuth.enabled && verifiesDifferently(current, desired)
+	if !narrows && !closesHosts && len(refusals) == 0 {
+		return nil
+	}
+
+	closed := current.DeepCopy()
+	if closesHosts {
+		closeHosts(closed)
+	}
+	if narrows {
+		closed.Backends = nil
+		closed.VirtualHosts = KeepBackends(closed.VirtualHosts, nil)
+	}
+	closed.VirtualHosts = limitHosts(append(closed.VirtualHosts, refusals...), s.denial())
+	return closed
+}
+
+// narrows reports whether s excludes clients that can reach a backend through current.
+func (s *settings) narrows(current *v1alpha1.RouteSpec) bool {
+	if s.auth.caSecret != "" && hasUnverifiedAuthenticator(current) {
+		return true
+	}
+
+	next := s.intendedRule()
+	if s.response != nil && s.response.StatusCode >= http.StatusBadRequest {
+		next = &v1alpha1.RouteRule{} // No client reaches a backend.
+	}
+	for _, host := range current.VirtualHosts {
+		for i := range host.Rules {
+			if host.Rules[i].Response == nil && host.Rules[i].Redirect == nil && translate.Narrows(&host.Rules[i], next) {
+				return true
+			}
+		}
+	}
+	return false
+}

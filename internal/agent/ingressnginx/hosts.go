@@ -1,0 +1,175 @@
+package ingressnginx
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/lb"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// hostPlan lists the entries that one virtual host serves.
+type hostPlan struct {
+	// name is "" for the host that stands for all unlisted hostnames.
+	name  string
+	paths []entry
+	// aliasOf is set if the paths are those of another host. See v1alpha1.VirtualHost.AliasOf.
+	aliasOf string
+	// redirectTo is set if the host has no paths, and redirects to that host.
+	redirectTo string
+}
+
+// planHosts returns the virtual hosts of an Ingress: the hosts of its rules, its generated name, and
+// the hosts that only its rules without a host and its default backend serve. It omits the hosts of
+// other namespaces.
+func planHosts(in Input) []hostPlan {
+	pathsByHost := map[string][]entry{}
+	var defaultBackend []entry
+	for _, e := range entries(in.Main) {
+		if e.isDefaultBackend() {
+			defaultBackend = append(defaultBackend, e)
+		} else {
+			pathsByHost[e.host] = append(pathsByHost[e.host], e)
+		}
+	}
+
+	plans := planNamedHosts(RuleHosts(in.Main), in.Hostname, pathsByHost)
+	plans = append(plans, planAnnotatedHosts(in, pathsByHost)...)
+	if servesAnyHost(in) {
+		plans = appendUnlistedHosts(plans, in, pathsByHost[""])
+	}
+
+	for i := range plans {
+		if plans[i].redirectTo == "" {
+			plans[i].paths = slices.Concat(plans[i].paths, defaultBackend)
+		}
+	}
+	return in.Access.filter(plans)
+}
+
+// planNamedHosts returns the hosts of the rules, and then the generated name unless it is "" or one of
+// them. The generated name gets the paths without a host, or else those of the first host.
+func planNamedHosts(hosts []string, generated string, pathsByHost map[string][]entry) []hostPlan {
+	hostless := pathsByHost[""]
+
+	var plans []hostPlan
+	for _, host := range hosts {
+		plan := hostPlan{name: host, paths: pathsByHost[host]}
+		if host == generated {
+			plan = withHostless(plan, hostless)
+		}
+		plans = append(plans, plan)
+	}
+	if generated == "" || slices.Contains(hosts, generated) {
+		return plans
+	}
+
+	alias := hostPlan{name: generated, paths: hostless, aliasOf: v1alpha1.AliasOfUnlistedHosts}
+	if len(hostless) == 0 && len(hosts) > 0 {
+		alias.paths = pathsByHost[hosts[0]]
+		alias.aliasOf = hosts[0]
+	}
+	return append(plans, alias)
+}
+
+// withHostless adds the paths without a host to a named host.
+func withHostless(plan hostPlan, hostless []entry) hostPlan {
+	if len(hostless) > 0 {
+		plan.paths = slices.Concat(plan.paths, hostless)
+		plan.aliasOf = v1alpha1.AliasOfUnlistedHosts
+	}
+	return plan
+}
+
+// servesAnyHost reports whether the Ingress has a default backend or a path without a host.
+func servesAnyHost(in Input) bool {
+	return slices.ContainsFunc(entries(in.Main), func(e entry) bool { return e.host == "" })
+}
+
+// appendUnlistedHosts adds the hosts that no rule names.
+func appendUnlistedHosts(plans []hostPlan, in Input, hostless []entry) []hostPlan {
+	// A host that only spec.tls lists needs a virtual host to get its certificate.
+	for _, tls := range in.Main.Spec.TLS {
+		for _, host := range tls.Hosts {
+			coversPlan := func(plan hostPlan) bool { return lb.HostCovers(host, lb.OneLabel, plan.name) }
+			if !slices.ContainsFunc(plans, coversPlan) {
+				plans = append(plans, withHostless(hostPlan{name: host}, hostless))
+			}
+		}
+	}
+
+	// On a shared address, the other hostnames may belong to other tenants.
+	if !in.SharedByTenants {
+		plans = append(plans, hostPlan{paths: hostless})
+	}
+	return plans
+}
+
+// certificateFor returns the RouteCertificate for host, or "". An exact entry in spec.tls is
+// preferred to a wildcard, that to a certificate that has the name, and that to an entry without hosts.
+// Among equals, the first usable one wins.
+func certificateFor(in Input, host string) string {
+	isGenerated := host != "" && host == in.Hostname
+	coversHost := func(pattern string) bool { return lb.HostCovers(pattern, lb.OneLabel, host) }
+
+	var exact, wildcard, named, others []string
+	for _, tls := range in.Main.Spec.TLS {
+		certificate, usable := in.Certificates[tls.SecretName]
+		if !usable {
+			continue
+		}
+		switch {
+		case slices.Contains(tls.Hosts, host):
+			exact = append(exact, certificate)
+		case slices.ContainsFunc(tls.Hosts, coversHost):
+			wildcard = append(wildcard, certificate)
+		case !isGenerated && in.certifies(tls.SecretName, host):
+			named = append(named, certificate)
+		case len(tls.Hosts) == 0 && !isGenerated:
+			others = append(others, certificate)
+		}
+	}
+
+	candidates := slices.Concat(exact, wildcard, named, others)
+	if len(candidates) == 0 {
+		return ""
+	}
+	return candidates[0]
+}
+
+// ListedHosts returns the names that planHosts can return for ing, without building their paths.
+// generated is the generated name of ing, or "". It is in the result only if ing lists it.
+func ListedHosts(ing *networkingv1.Ingress, generated string) []string {
+	var hosts []string
+	seen := sets.New("")
+	// covering holds the entries of spec.tls that need no virtual host of their own.
+	covering := sets.New(generated, routespec.WildcardOver(generated))
+	add := func(host string) {
+		if !seen.Has(host) {
+			hosts = append(hosts, host)
+		}
+		seen.Insert(host)
+		covering.Insert(routespec.WildcardOver(host))
+	}
+
+	for _, rule := range ing.Spec.Rules {
+		add(rule.Host)
+	}
+	for _, plan := range annotatedHosts(ing) {
+		add(plan.name)
+	}
+	if !servesAnyHost(Input{Main: ing}) {
+		return hosts
+	}
+
+	for _, tls := range ing.Spec.TLS {
+		for _, host := range tls.Hosts {
+			if !covering.Has(host) {
+				add(host)
+			}
+		}
+	}
+	return slices.Insert(hosts, 0, "")
+}

@@ -1,0 +1,130 @@
+package ingressnginx
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/lb"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// HostSettings holds the hosts of an Ingress for which its neighbors enable something.
+type HostSettings struct {
+	tls, regex sets.Set[string]
+	// withSecret is the part of tls for which a neighbor names a Secret.
+	withSecret sets.Set[string]
+	// clientAuth holds the settings of the neighbors that ask for client certificates.
+	clientAuth map[string][]clientAuthSettings
+}
+
+// NewHostSettings returns the settings of hosts without neighbors.
+func NewHostSettings() HostSettings {
+	return HostSettings{
+		tls:        sets.New[string](),
+		regex:      sets.New[string](),
+		withSecret: sets.New[string](),
+		clientAuth: map[string][]clientAuthSettings{},
+	}
+}
+
+// Add records what neighbor enables for host.
+func (s HostSettings) Add(neighbor *networkingv1.Ingress, host string) {
+	if enablesRegex(neighbor) {
+		s.regex.Insert(host)
+	}
+	if auth := clientAuthOf(neighbor); auth.enabled {
+		s.clientAuth[host] = append(s.clientAuth[host], auth)
+	}
+	for _, tls := range tlsEntries(neighbor, host) {
+		s.tls.Insert(host)
+		if tls.SecretName != "" {
+			s.withSecret.Insert(host)
+		}
+	}
+}
+
+// HasHostSettings reports whether ing enables something for the other Ingresses of its hosts.
+func HasHostSettings(ing *networkingv1.Ingress) bool {
+	return len(ing.Spec.TLS) > 0 || enablesRegex(ing) || clientAuthOf(ing).enabled
+}
+
+// enablesRegex is a cheap equivalent of settings.regex.
+func enablesRegex(ing *networkingv1.Ingress) bool {
+	return annotationIsTrue(ing, "use-regex") || annotationValue(ing, "rewrite-target") != ""
+}
+
+// tlsEntries returns the entries of spec.tls that apply to a host of the rules of ing.
+func tlsEntries(ing *networkingv1.Ingress, host string) []networkingv1.IngressTLS {
+	coversHost := func(pattern string) bool { return lb.HostCovers(pattern, lb.OneLabel, host) }
+
+	var found []networkingv1.IngressTLS
+	for _, tls := range ing.Spec.TLS {
+		if len(tls.Hosts) == 0 || slices.ContainsFunc(tls.Hosts, coversHost) {
+			found = append(found, tls)
+		}
+	}
+	return found
+}
+
+// usesTLS reports whether a host is meant to be served over HTTPS, even if it has no certificate yet.
+func (in Input) usesTLS(host string) bool {
+	if in.Neighbors.tls.Has(host) || certificateFor(in, host) != "" {
+		return true
+	}
+	if host == "" {
+		return false
+	}
+
+	// An entry without hosts does not apply to the generated name.
+	return slices.ContainsFunc(tlsEntries(in.Main, host), func(tls networkingv1.IngressTLS) bool {
+		return len(tls.Hosts) > 0 || host != in.Hostname
+	})
+}
+
+// LacksCertificate reports whether host depends on the default certificate. A neighbor reports the
+// problems of its own Secret.
+func (in Input) LacksCertificate(host string) bool {
+	return certificateFor(in, host) == "" && !in.Neighbors.withSecret.Has(host)
+}
+
+// expectsDefaultCertificate reports whether spec.tls has host, but names no Secret for it. The agent cannot
+// see the default certificate, so the hub reports if that is missing. addCertificate reports an unusable Secret.
+func (in Input) expectsDefaultCertificate(host string) bool {
+	entries := tlsEntries(in.Main, host)
+	namesSecret := slices.ContainsFunc(entries, func(tls networkingv1.IngressTLS) bool { return tls.SecretName != "" })
+	return host != "" && len(entries) > 0 && !namesSecret && in.usesTLS(host) && in.LacksCertificate(host)
+}
+
+// certifies reports whether the certificate in a Secret is valid for host.
+func (in Input) certifies(secret, host string) bool {
+	leaf := in.Leaves[secret]
+	return leaf != nil && host != "" && leaf.VerifyHostname(host) == nil
+}
+
+// defaultHSTS is also the default of ingress-nginx.
+const defaultHSTS = "max-age=31536000; includeSubDomains"
+
+var hstsPattern = regexp.MustCompile(`^max-age=[0-9]{1,10}(; includeSubDomains)?(; preload)?$`)
+
+// hsts returns the Strict-Transport-Security header for a host, or "".
+func (t *translation) hsts(in Input, host string) string {
+	value := strings.TrimSpace(in.Main.Annotations[v1alpha1.AnnotationHSTS])
+	switch {
+	case value == "false" || !in.usesTLS(host):
+		return ""
+	case value == "" || value == "true":
+		return defaultHSTS
+	case hstsPattern.MatchString(value):
+		return value
+	}
+
+	// Browsers remember the header, so the default is not a safe replacement.
+	t.problems.Add(feedback.ReasonSettingIgnored,
+		"Responses get no HSTS header because the annotation %s is invalid; use %q or a value such as %q",
+		v1alpha1.AnnotationHSTS, "false", defaultHSTS)
+	return ""
+}

@@ -1,0 +1,110 @@
+package ingressnginx
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/internal/diag"
+	networkingv1 "k8s.io/api/networking/v1"
+)
+
+// Preview is what the agent would make of an Ingress, if its Secrets and Services are usable.
+type Preview struct {
+	// Hosts lists the hostnames that the Ingress would serve.
+	Hosts []string
+	// DeniedHosts lists the hosts that would refuse all requests, with "" for the unlisted hosts.
+	DeniedHosts []string
+	// Rejected is true if no request would reach a backend.
+	Rejected bool
+	// NeedsPodTargets is true if a rule has affinity, which cannot work through a node port.
+	NeedsPodTargets bool
+	// NeedsDefaultCertificate is true if spec.tls lists a host for which no Ingress names a Secret.
+	NeedsDefaultCertificate bool
+	// Secrets lists the Secrets in its namespace without which it is rejected.
+	Secrets []string
+	// AuthHost and MirrorHost are the hosts in auth-url and mirror-target.
+	AuthHost, MirrorHost string
+	Problems             []diag.Problem
+}
+
+// PreviewIngress translates main, or its canary unless that is nil. It needs no cluster. byHost holds
+// the Ingresses that list each host, except canaries.
+func PreviewIngress(main, canary *networkingv1.Ingress, byHost map[string][]*networkingv1.Ingress) Preview {
+	in := previewInput(main, canary, byHost)
+	preview := Preview{NeedsDefaultCertificate: needsDefaultCertificate(in)}
+
+	s := parseAnnotations(main.Annotations)
+	secrets := map[string]string{
+		"auth-secret":      s.auth.secret,
+		"proxy-ssl-secret": s.proxySSL.secret,
+		clientCAAnnotation: s.clientAuth.secret,
+	}
+	for annotation, reference := range secrets {
+		if key, ok := LocalReference(main.Namespace, reference); ok {
+			preview.Secrets = append(preview.Secrets, key.Name)
+		} else if reference != "" {
+			in.Prepared.Refusals[annotation] = OtherNamespace
+		}
+	}
+	if key, ok := LocalReference(main.Namespace, s.auth.caSecret); ok {
+		preview.Secrets = append(preview.Secrets, key.Name)
+	} else if s.auth.caSecret != "" {
+		in.Prepared.Refusals["auth-url"] = Unverifiable + OtherNamespace
+	}
+	slices.Sort(preview.Secrets)
+
+	preview.AuthHost = s.auth.Host
+	preview.MirrorHost = s.mirror.Host
+
+	t := Translate(in)
+	preview.Rejected = t.Rejected
+	preview.Problems = slices.Clone([]diag.Problem(t.Problems))
+	for _, host := range t.Hosts {
+		preview.Hosts = append(preview.Hosts, host.Hostnames...)
+
+		names := host.Hostnames
+		if len(names) == 0 {
+			names = []string{""}
+		}
+		for _, rule := range host.Rules {
+			if rule.DenyHost {
+				preview.DeniedHosts = append(preview.DeniedHosts, names...)
+			}
+			if rule.Affinity != nil {
+				preview.NeedsPodTargets = true
+			}
+		}
+	}
+	return preview
+}
+
+// previewInput assumes that the Secrets in spec.tls are usable, and that all neighbors may use their hosts.
+func previewInput(main, canary *networkingv1.Ingress, byHost map[string][]*networkingv1.Ingress) Input {
+	in := Input{
+		Main:         main,
+		Canary:       canary,
+		Certificates: map[string]string{},
+		Neighbors:    NewHostSettings(),
+		Prepared:     Prepared{Refusals: map[string]string{}},
+	}
+	for _, secret := range TLSSecretsOf(main) {
+		in.Certificates[secret.Name] = secret.Name
+	}
+
+	for _, host := range RuleHosts(main) {
+		for _, neighbor := range byHost[host] {
+			if neighbor != main {
+				in.Neighbors.Add(neighbor, host)
+			}
+		}
+	}
+	return in
+}
+
+func needsDefaultCertificate(in Input) bool {
+	if !slices.ContainsFunc(in.Main.Spec.TLS, func(tls networkingv1.IngressTLS) bool { return tls.SecretName == "" }) {
+		return false
+	}
+	return servesAnyHost(in) || slices.ContainsFunc(RuleHosts(in.Main), func(host string) bool {
+		return len(tlsEntries(in.Main, host)) > 0 && certificateFor(in, host) == "" && !in.Neighbors.withSecret.Has(host)
+	})
+}

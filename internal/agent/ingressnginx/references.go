@@ -1,0 +1,85 @@
+package ingressnginx
+
+import (
+	"strings"
+
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// The functions in this file are cheap enough for indexes and watches. They do not parse all annotations,
+// so they may name objects that the translation does not use.
+
+// SecretsOf returns the Secrets that the spec and annotations of ing name, possibly with duplicates.
+func SecretsOf(ing *networkingv1.Ingress) []types.NamespacedName {
+	keys := TLSSecretsOf(ing)
+	for _, reference := range []string{
+		annotationValue(ing, "auth-secret"),
+		annotationValue(ing, "proxy-ssl-secret"),
+		annotationValue(ing, clientCAAnnotation),
+		authCASecret(ing.Annotations),
+	} {
+		if key, ok := LocalReference(ing.Namespace, reference); ok {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// ServicesOf is like SecretsOf, for Services.
+func ServicesOf(ing *networkingv1.Ingress) []types.NamespacedName {
+	var keys []types.NamespacedName
+	for _, e := range entries(ing) {
+		if e.backend.Service != nil {
+			keys = append(keys, types.NamespacedName{Namespace: ing.Namespace, Name: e.backend.Service.Name})
+		}
+	}
+	if name := annotationValue(ing, "default-backend"); name != "" {
+		keys = append(keys, types.NamespacedName{Namespace: ing.Namespace, Name: name})
+	}
+	if key := mirrorService(ing); key.Name != "" {
+		keys = append(keys, key)
+	}
+
+	p := newParser(ing.Annotations, "auth-url")
+	p.parseExternalAuth()
+	if key, _ := ServiceNamedBy(p.auth.Host); key.Name != "" {
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+// CopiesOf returns the names of the RouteCertificates that the annotations of ing may need.
+func CopiesOf(ing *networkingv1.Ingress) []string {
+	var names []string
+	if key, ok := LocalReference(ing.Namespace, annotationValue(ing, "auth-secret")); ok {
+		names = append(names, hubname.IngressPasswords(key.Namespace, key.Name, false), hubname.IngressPasswords(key.Namespace, key.Name, true))
+	}
+	if key, ok := LocalReference(ing.Namespace, annotationValue(ing, "proxy-ssl-secret")); ok {
+		names = append(names, hubname.IngressClientCertificate(key))
+	}
+	return names
+}
+
+// AuthenticatorHosts returns the hosts that the auth-url of ing leads to.
+func AuthenticatorHosts(ing *networkingv1.Ingress) []string {
+	p := newParser(ing.Annotations, "auth-url")
+	p.parseExternalAuth()
+	switch {
+	case p.rule.ExternalAuth == nil:
+		return nil
+	case p.auth.Host == "":
+		return ListedHosts(ing, "")
+	}
+	return []string{p.auth.Host}
+}
+
+// LocalReference parses NAME or NAMESPACE/NAME. It returns false unless the object is in namespace.
+func LocalReference(namespace, reference string) (types.NamespacedName, bool) {
+	name := strings.TrimPrefix(reference, namespace+"/")
+	return types.NamespacedName{Namespace: namespace, Name: name}, name != "" && !strings.Contains(name, "/")
+}
+
+// OtherNamespace is the refusal for a Secret that LocalReference does not accept.
+const OtherNamespace = "does not name a Secret in the namespace of the Ingress; copy the Secret there"

@@ -1,0 +1,67 @@
+package ingressnginx
+
+import (
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	networkingv1 "k8s.io/api/networking/v1"
+)
+
+// Result is the translation of an Ingress.
+type Result struct {
+	// Hosts can refer to backends that turn out to be unusable; see KeepBackends.
+	Hosts []v1alpha1.VirtualHost
+	// Services holds the Service ports to resolve, by backend name.
+	Services map[string]networkingv1.IngressServiceBackend
+	// Rejected is true if no request may reach a backend.
+	Rejected bool
+	// NeedsPodTargets is true if the rules have affinity, which cannot work through a node port.
+	NeedsPodTargets bool
+	Problems        feedback.Problems
+
+	translation *translation
+}
+
+// Translate converts an Ingress to the virtual hosts of its Route.
+func Translate(in Input) *Result {
+	t := translateIngress(in)
+	t.reportBypassedSettings(in)
+	return &Result{
+		Hosts:           t.hosts,
+		Services:        t.services,
+		Rejected:        t.rejected,
+		NeedsPodTargets: t.rule.Affinity != nil,
+		Problems:        t.problems,
+		translation:     t,
+	}
+}
+
+// ConfigureBackend applies the annotations to the backend for one of r.Services.
+func (r *Result) ConfigureBackend(backend *v1alpha1.RouteBackend) {
+	t := r.translation
+	backend.ConnectTimeout = t.connectTimeout
+	if t.protocol != "" {
+		backend.Protocol = t.protocol
+	}
+	if backend.Protocol == v1alpha1.BackendHTTPS || backend.Protocol == v1alpha1.BackendHTTP2TLS {
+		backend.TLS = t.backendTLS
+		backend.ServerName = t.backendServerName
+	}
+}
+
+// BorrowedBackends returns copies of the backends of mainRoute that r uses. mainRoute may be nil. The
+// canary cannot resolve them itself, because it cannot own a companion Service in another namespace.
+func (r *Result) BorrowedBackends(mainRoute *v1alpha1.Route) []v1alpha1.RouteBackend {
+	if mainRoute == nil {
+		return nil
+	}
+
+	var backends []v1alpha1.RouteBackend
+	for _, backend := range mainRoute.Spec.Backends {
+		if r.translation.borrowed.Has(backend.Name) {
+			borrowed := *backend.DeepCopy()
+			borrowed.Name = borrowedPrefix + backend.Name
+			backends = append(backends, borrowed)
+		}
+	}
+	return backends
+}

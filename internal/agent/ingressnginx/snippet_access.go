@@ -1,0 +1,58 @@
+package ingressnginx
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+)
+
+// accessDirective applies allow or deny to the paths of the Ingress. As in nginx, the first match wins.
+func (s *snippetParser) accessDirective(d directive) error {
+	switch {
+	case len(d.args) != 1:
+		return errDirectiveArguments
+	case s.accessDecided:
+		return nil
+	case s.rule.SourceRanges != nil:
+		return errors.New("conflicts with the annotation allowlist-source-range; move its ranges there")
+	case d.args[0] == "all":
+		s.accessDecided = true
+		return s.decideRemainingClients(d.name == "allow")
+	}
+
+	prefix, ok := parseRange(d.args[0])
+	switch {
+	case !ok:
+		return errors.New("has an invalid range; use CIDRs such as 192.0.2.0/24")
+	case len(s.allowed)+len(s.rule.DeniedSourceRanges) >= maxItems:
+		return errors.New("exceeds the limit of 256 ranges; merge some")
+	case d.name == "allow":
+		s.allowed = append(s.allowed, prefix)
+	case slices.ContainsFunc(s.allowed, prefix.Overlaps):
+		return errors.New(`overlaps an earlier "allow"; use the annotations allowlist-source-range and denylist-source-range`)
+	default:
+		s.rule.DeniedSourceRanges = append(s.rule.DeniedSourceRanges, prefix.String())
+	}
+	return nil
+}
+
+// decideRemainingClients applies "allow all" or "deny all".
+func (s *snippetParser) decideRemainingClients(allow bool) error {
+	switch {
+	case s.rule.SatisfyAny && (allow || len(s.allowed) == 0):
+		return errors.New("conflicts with the annotation satisfy; remove one of the two")
+	case allow:
+	case len(s.allowed) == 0:
+		s.response = cmp.Or(s.response, &v1alpha1.Response{StatusCode: http.StatusForbidden})
+	default:
+		for _, prefix := range s.allowed {
+			s.rule.SourceRanges = append(s.rule.SourceRanges, prefix.String())
+		}
+		slices.Sort(s.rule.SourceRanges)
+		s.rule.SourceRanges = slices.Compact(s.rule.SourceRanges)
+	}
+	return nil
+}

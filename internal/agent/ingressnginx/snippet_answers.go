@@ -1,0 +1,316 @@
+package ingressnginx
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"regexp/syntax"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	networkingv1 "k8s.io/api/networking/v1"
+)
+
+var (
+	// pathOnlyExpression matches the expressions for $request_uri that do not look at the query.
+	pathOnlyExpression   = regexp.MustCompile(`^\^(?:[\w/|()$.-]|\\[./-]|\(\?:|[/)]\?)*(?:\.\*|\(/?\.\*\)\??)?\$?$`)
+	onePathExpression    = regexp.MustCompile(`^\^(?:[\w/.()-]|\\\.)+\$$`)
+	oneElementExpression = regexp.MustCompile(`^\^/\(\[[\w\\-]+\][*+]\)\$$`)
+
+	errCondition = errors.New("has an unsupported condition; test only $host, $uri, $scheme or one $request_method")
+)
+
+// answer is a reply that depends on an if block, a rewrite or a nested location. The first match wins.
+type answer struct {
+	reply
+	// wholeHost is true if it also applies outside the paths of the Ingress.
+	wholeHost bool
+
+	// host, if set, must match the hostname, or must not if exceptHost is true.
+	host       *regexp.Regexp
+	exceptHost bool
+	method     string
+	// path, if set, matches whole paths. pattern is its source, and start is the result of literalStart.
+	path           *regexp.Regexp
+	pattern, start string
+}
+
+func (a *answer) setPath(pattern string, ignoreCase bool) (err error) {
+	a.path, err = snippetExpression(pattern, ignoreCase)
+	a.pattern = pattern
+	a.start = literalStart(pattern)
+	return err
+}
+
+func (a *answer) pathMatch(rank int32) *v1alpha1.PathMatch {
+	value := "/.*"
+	if a.path != nil {
+		value = a.path.String()
+	}
+	return &v1alpha1.PathMatch{Type: v1alpha1.PathRegularExpression, Value: value, Rank: rank}
+}
+
+func (a *answer) appliesTo(host string) bool {
+	return a.host == nil || a.host.MatchString(host) != a.exceptHost
+}
+
+// replyAt returns the reply for one path, without references to groups. It is false if path does not match.
+func (a *answer) replyAt(path string) (reply, bool) {
+	groups := a.path.FindStringSubmatch(path)
+	r := a.reply
+	r.target.path = groupReference.ReplaceAllStringFunc(r.target.path, func(reference string) string {
+		if group := int(reference[1] - '0'); group < len(groups) {
+			return groups[group]
+		}
+		return ""
+	})
+	r.target.path = r.target.path[:min(len(r.target.path), maxPath)]
+	return r, groups != nil
+}
+
+// literalStart returns the text with which all paths start that match pattern, in lower case.
+func literalStart(pattern string) string {
+	parsed, err := syntax.Parse(pattern, syntax.Perl)
+	if err != nil || parsed.Op != syntax.OpConcat || parsed.Sub[0].Op != syntax.OpBeginText {
+		return ""
+	}
+	parsed.Sub = parsed.Sub[1:]
+	program, err := syntax.Compile(parsed.Simplify())
+	if err != nil {
+		return ""
+	}
+	start, _ := program.Prefix()
+	return strings.ToLower(start)
+}
+
+// answerDirective applies return or rewrite.
+func (s *snippetParser) answerDirective(d directive, wholeHost bool) error {
+	pattern, r, err := directiveReply(d, false)
+	if err != nil {
+		return err
+	}
+	if pattern != "" || r.target.path != "" {
+		return s.addAnswer(answer{reply: r, wholeHost: wholeHost}, pattern)
+	}
+
+	if wholeHost {
+		if r.response.Location == "" {
+			return errDirectiveUnsupported // A denial would not cover the Exact paths of other Ingresses.
+		}
+		if err := s.addAnswer(answer{reply: r, wholeHost: true}, ""); err != nil {
+			return err
+		}
+	}
+	if s.response == nil {
+		s.response = &r.response
+	}
+	return nil
+}
+
+func (s *snippetParser) ifBlock(d directive, wholeHost bool) error {
+	variable, operator, value := splitCondition(d.args)
+	testsPath := variable == "$uri" || variable == "$request_uri"
+	pattern, r, err := s.blockReply(d.block, testsPath && operator != "=")
+	switch {
+	case err != nil:
+		return err
+	case r == nil && !slices.ContainsFunc(d.block, func(d directive) bool { return !isTuning(d) }):
+		return nil
+	case r == nil:
+		return errors.New(`contains no "return" or redirect; set conditional headers in the application`)
+	case testsPlainHTTP(variable, operator, value) && pattern == "" && redirectsToHTTPS(r.response):
+		s.redirect = redirectAlways
+		return nil
+	}
+
+	a := answer{reply: *r, wholeHost: wholeHost}
+	if err := a.setCondition(variable, operator, value); err != nil {
+		return err
+	}
+	return s.addAnswer(a, pattern)
+}
+
+// splitCondition returns empty strings unless args compare a variable with a value.
+func splitCondition(args []string) (variable, operator, value string) {
+	args = slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg == "(" })
+	if len(args) == 3 && strings.HasSuffix(args[2], ")") {
+		args = []string{args[0], args[1], strings.TrimSuffix(args[2], ")"), ")"}
+	}
+	if len(args) != 4 || args[3] != ")" {
+		return "", "", ""
+	}
+	return strings.TrimPrefix(args[0], "("), args[1], args[2]
+}
+
+func testsPlainHTTP(variable, operator, value string) bool {
+	isScheme := variable == "$scheme" || variable == "$http_x_forwarded_proto" || variable == "$pass_access_scheme"
+	return isScheme && ((operator == "=" && value == "http") || (operator == "!=" && value == "https"))
+}
+
+func redirectsToHTTPS(response v1alpha1.Response) bool {
+	return response.Location == "https://${host}${uri}" || response.Location == "https://${header.host}${uri}"
+}
+
+func (a *answer) setCondition(variable, operator, value string) error {
+	operator, negated := strings.CutPrefix(operator, "!")
+	pattern := value
+	if operator == "=" {
+		pattern = "^" + regexp.QuoteMeta(value) + "$"
+	} else if operator != "~" && operator != "~*" {
+		return errCondition
+	}
+
+	switch {
+	case variable == "$host" || variable == "$http_host":
+		var err error
+		a.host, err = snippetExpression(pattern, operator == "~*")
+		a.exceptHost = negated
+		return err
+	case negated:
+		return errCondition
+	case variable == "$request_method" && operator == "=" && authMethodPattern.MatchString(value):
+		a.method = value
+		return nil
+	case variable == "$request_uri" && !pathOnlyExpression.MatchString(pattern):
+		return errors.New("can match the query in $request_uri; test $uri instead")
+	case variable == "$request_uri" || variable == "$uri":
+		return a.setPath(pattern, operator == "~*")
+	}
+	return errCondition
+}
+
+// addAnswer restricts a to the paths that match pattern, unless that is "".
+func (s *snippetParser) addAnswer(a answer, pattern string) error {
+	if pattern != "" {
+		if a.path != nil {
+			return errors.New(`tests the path twice; use "return" in it`)
+		}
+		if err := a.setPath(pattern, false); err != nil {
+			return err
+		}
+	}
+
+	switch {
+	case s.response != nil:
+		return nil // An earlier directive answers all requests.
+	case a.wholeHost && a.path == nil && a.denies():
+		return errors.New("would not cover the Exact paths of other Ingresses; move it to the configuration-snippet of each Ingress")
+	case len(s.answers) >= maxFixedLocations:
+		return fmt.Errorf("exceeds the limit of %d redirects and conditions; remove some", maxFixedLocations)
+	}
+	if err := a.check(*a.pathMatch(0)); err != nil {
+		return err
+	}
+	s.answers = append(s.answers, a)
+	return nil
+}
+
+// checkHostConditions rejects an Ingress whose answers depend on hostnames that it does not list.
+func (s *settings) checkHostConditions(in Input, plans []hostPlan) {
+	i := slices.IndexFunc(s.answers, func(a answer) bool { return a.host != nil })
+	hasWildcard := slices.ContainsFunc(plans, func(plan hostPlan) bool { return strings.HasPrefix(plan.name, "*") })
+	if i < 0 || (!hasWildcard && !servesAnyHost(in)) {
+		return
+	}
+
+	name := "configuration-snippet"
+	if s.answers[i].wholeHost {
+		name = "server-snippet"
+	}
+	s.reject(name, "tests $host, which needs a list of hosts; remove wildcards, the default backend and rules without a host")
+}
+
+// conditionHost returns the value of $host for the conditions. The generated name stands for the host that it repeats.
+func conditionHost(in Input, plan hostPlan) string {
+	if plan.name == in.Hostname && plan.aliasOf != "" && plan.aliasOf != v1alpha1.AliasOfUnlistedHosts {
+		return plan.aliasOf
+	}
+	return plan.name
+}
+
+// hostAnswerRules returns the rules for the answers that apply to the whole host.
+func (s *settings) hostAnswerRules(host string) []v1alpha1.RouteRule {
+	var rules []v1alpha1.RouteRule
+	for _, a := range s.answers {
+		if a.wholeHost && a.appliesTo(host) {
+			rule := s.replyRule(a.reply, a.pathMatch(rankServerAnswer))
+			rule.Method = a.method
+			rules = append(rules, rule)
+		}
+	}
+	return rules
+}
+
+// pathAnswerRules returns the rules that answer requests for e, which has the match path. complete is true if they
+// leave no request for its backend. hasRoot is the result of answersCoverRoot.
+func (s *settings) pathAnswerRules(host string, hasRoot bool, e entry, path *v1alpha1.PathMatch) (rules []v1alpha1.RouteRule, complete bool) {
+	exact := e.pathType == networkingv1.PathTypeExact
+	for _, a := range s.answers {
+		if !a.appliesTo(host) || (a.wholeHost && !exact) {
+			continue
+		}
+
+		r, match, matches := a.reply, path, true
+		if a.path != nil && exact {
+			r, matches = a.replyAt(e.path)
+		} else if a.path != nil {
+			r, match = s.narrowAnswer(a, hasRoot, e, path)
+			matches = match != nil
+		}
+		if !matches {
+			continue
+		}
+
+		rule := s.replyRule(r, match)
+		rule.Method = a.method
+		rules = append(rules, rule)
+		if match == path && a.method == "" {
+			return rules, true
+		}
+	}
+	return rules, false
+}
+
+// narrowAnswer returns the match for the requests of e that also match a.path, or nil if there are none. A rule
+// cannot have both paths, so this compares how they start.
+func (s *settings) narrowAnswer(a answer, hasRoot bool, e entry, path *v1alpha1.PathMatch) (reply, *v1alpha1.PathMatch) {
+	start := s.entryStart(e)
+	switch {
+	case strings.HasPrefix(a.start, start):
+	case !strings.HasPrefix(start, a.start), onePathExpression.MatchString(a.pattern):
+		return reply{}, nil
+	case oneElementExpression.MatchString(a.pattern):
+		if r, matches := a.replyAt(start); matches {
+			return r, &v1alpha1.PathMatch{Type: v1alpha1.PathExact, Value: start}
+		}
+		return reply{}, nil
+	case !hasRoot:
+		s.problems.Add(feedback.ReasonSettingIgnored, "The expression %.60q in the annotation %sconfiguration-snippet also applies "+
+			"outside the paths of this Ingress; start it with ^ and one of those paths", a.pattern, Prefix)
+	}
+
+	// The rule must win over that of e, and over its canaries.
+	rank := int32(len("/"))
+	if path != nil {
+		rank = max(path.Rank, int32(len(e.path)))
+	}
+	return a.reply, a.pathMatch(rank + 1)
+}
+
+// answersCoverRoot reports whether there are answers, and one of paths has no fixed start.
+func (s *settings) answersCoverRoot(paths []entry) bool {
+	return len(s.answers) > 0 && slices.ContainsFunc(paths, func(e entry) bool { return s.entryStart(e) == "" })
+}
+
+// entryStart returns the text with which the paths of e start, in lower case and without a final slash.
+func (s *settings) entryStart(e entry) string {
+	switch {
+	case e.isDefaultBackend():
+		return ""
+	case s.isExpression(e):
+		return strings.TrimRight(literalStart("^"+e.path), "/")
+	}
+	return strings.TrimRight(strings.ToLower(e.path), "/")
+}

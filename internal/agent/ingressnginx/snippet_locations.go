@@ -1,0 +1,188 @@
+package ingressnginx
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+)
+
+const (
+	maxFixedLocations = 64
+
+	// These ranks are above that of any path of an Ingress, in the order in which nginx tries them.
+	rankServerAnswer = 4 * maxPath
+	rankFinalPrefix  = 3 * maxPath
+	rankExpression   = 2 * maxPath
+)
+
+// finalLookahead matches an expression that ends by excluding a word, as in /\.(?!well-known).*
+var finalLookahead = regexp.MustCompile(`^(.*[^\\])\(\?!([\w/-]{1,32})\)(?:\.\*\$?)?$`)
+
+// fixedLocation is a path that the proxies answer themselves, on all hosts of the Ingress.
+type fixedLocation struct {
+	reply
+	path v1alpha1.PathMatch
+	// finalPrefix is the path of a location with the modifier ^~, which wins over regular expressions.
+	finalPrefix string
+}
+
+// deniesLocations reports whether a snippet answers any request with an error.
+func (s *settings) deniesLocations() bool {
+	return (s.response != nil && s.response.StatusCode >= http.StatusBadRequest) ||
+		slices.ContainsFunc(s.locations, fixedLocation.denies) || slices.ContainsFunc(s.answers, answer.denies)
+}
+
+func (s *settings) addLocation(l fixedLocation) error {
+	if len(s.locations) >= maxFixedLocations {
+		return fmt.Errorf("exceeds the limit of %d locations; remove some", maxFixedLocations)
+	}
+	if err := l.check(l.path); err != nil {
+		return err
+	}
+	s.locations = append(s.locations, l)
+	return nil
+}
+
+func exactLocation(path string, response v1alpha1.Response) fixedLocation {
+	return fixedLocation{path: v1alpha1.PathMatch{Type: v1alpha1.PathExact, Value: path}, reply: reply{response: response}}
+}
+
+// snippetExpression returns an expression for the whole values in which nginx finds pattern.
+func snippetExpression(pattern string, ignoreCase bool) (*regexp.Regexp, error) {
+	if parts := finalLookahead.FindStringSubmatch(pattern); parts != nil {
+		pattern = parts[1] + notStartingWith(parts[2])
+	}
+
+	prefix := ".*?"
+	if ignoreCase {
+		prefix = "(?i).*?"
+	}
+	expression, err := wrapRegex(prefix, pattern)
+	if err != nil {
+		return nil, errors.New("has an invalid regular expression; use RE2 syntax, which has no lookahead or backreferences")
+	}
+	return expression, nil
+}
+
+// notStartingWith returns an expression that matches unless word follows. word is ASCII, and needs no escapes.
+func notStartingWith(word string) string {
+	expression := "(?:$|[^" + word[:1] + "]"
+	if len(word) > 1 {
+		expression += "|" + word[:1] + notStartingWith(word[1:])
+	}
+	return expression + ")"
+}
+
+// locationReply returns the answer of a location. Without a directive that answers, nginx looks for a
+// local file and finds none.
+func (s *snippetParser) locationReply(block []directive, modifier string) (reply, error) {
+	pattern, r, err := s.blockReply(block, strings.HasPrefix(modifier, "~"))
+	switch {
+	case err != nil:
+		return reply{}, err
+	case pattern != "":
+		return reply{}, errors.New(`contains a "rewrite" for only some of its paths; move that out of the location`)
+	case r == nil:
+		return reply{response: v1alpha1.Response{StatusCode: http.StatusNotFound}}, nil
+	}
+	return *r, nil
+}
+
+// nestedLocation applies a location within the paths of the Ingress.
+func (s *snippetParser) nestedLocation(d directive) error {
+	modifier, pattern := splitLocation(d.args)
+	r, err := s.locationReply(d.block, modifier)
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case modifier == "~" || modifier == "~*":
+	case !strings.HasPrefix(pattern, "/"):
+		return errDirectiveArguments
+	case modifier == "=":
+		pattern = "^" + regexp.QuoteMeta(pattern) + "$"
+	default:
+		pattern = "^" + regexp.QuoteMeta(pattern)
+	}
+	a := answer{reply: r}
+	if err := a.setPath(pattern, modifier == "~*"); err != nil {
+		return err
+	}
+	return s.addAnswer(a, "")
+}
+
+func (s *snippetParser) locationBlock(d directive) error {
+	modifier, path := splitLocation(d.args)
+	r, err := s.locationReply(d.block, modifier)
+	if err != nil {
+		return err
+	}
+
+	l := fixedLocation{reply: r}
+	switch {
+	case modifier == "~" || modifier == "~*":
+		expression, err := snippetExpression(path, modifier == "~*")
+		if err != nil {
+			return err
+		}
+		rank := int32(rankExpression - len(s.locations)) // The first match wins.
+		l.path = v1alpha1.PathMatch{Type: v1alpha1.PathRegularExpression, Value: expression.String(), Rank: rank}
+	case !strings.HasPrefix(path, "/"):
+		return errDirectiveArguments
+	case modifier == "=":
+		l.path = v1alpha1.PathMatch{Type: v1alpha1.PathExact, Value: path}
+	case (modifier == "" || modifier == "^~") && path != "/":
+		// Unlike a path of type Prefix, a location also matches a part of a path element.
+		l.path = v1alpha1.PathMatch{Type: v1alpha1.PathRegularExpression, Value: regexp.QuoteMeta(path) + ".*", Rank: int32(len(path))}
+		if modifier == "^~" {
+			l.finalPrefix = path
+		}
+	default:
+		return errDirectiveArguments
+	}
+	return s.addLocation(l)
+}
+
+// splitLocation returns empty strings if args are not those of a location.
+func splitLocation(args []string) (modifier, path string) {
+	if len(args) == 2 {
+		return args[0], args[1]
+	}
+	if len(args) != 1 {
+		return "", ""
+	}
+	for _, prefix := range []string{"=", "~*", "~"} {
+		if rest, ok := strings.CutPrefix(args[0], prefix); ok {
+			return prefix, rest
+		}
+	}
+	return "", args[0]
+}
+
+// locationRules returns the rules for the fixed locations of a host that has the given paths.
+func (s *settings) locationRules(paths []entry) []v1alpha1.RouteRule {
+	var rules []v1alpha1.RouteRule
+	for _, l := range s.locations {
+		// Only a longer prefix wins over a final one. With regular expressions, an Ingress has no prefixes.
+		isLonger := func(e entry) bool {
+			return len(e.path) > len(l.finalPrefix) && strings.HasPrefix(e.path, l.finalPrefix)
+		}
+		if l.finalPrefix != "" && (s.regex || !slices.ContainsFunc(paths, isLonger)) {
+			l.path.Rank = int32(rankFinalPrefix + min(len(l.finalPrefix), maxPath-1))
+		}
+
+		rules = append(rules, s.replyRule(l.reply, &l.path))
+	}
+	return rules
+}
+
+// hasLocationFor reports whether a fixed location gets all requests that match path, which may be nil.
+func (s *settings) hasLocationFor(path *v1alpha1.PathMatch) bool {
+	return path != nil && slices.ContainsFunc(s.locations, func(l fixedLocation) bool { return l.path == *path })
+}

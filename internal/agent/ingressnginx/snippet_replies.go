@@ -1,0 +1,243 @@
+package ingressnginx
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/jsonsize"
+	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/translate"
+)
+
+// statusCloseConnection is special to nginx.
+const statusCloseConnection = 444
+
+var (
+	anyPathExpression = regexp.MustCompile(`^(?:\^/?|\^?/?(?:\.\*|\(\.\*\))\$?)$`)
+	// slashInGroup matches an expression whose only group starts with a slash. It captures what surrounds "(/".
+	slashInGroup = regexp.MustCompile(`^([\^\w/-]*)\(/([^|()?*+{][^|()]*\)\$?)$`)
+	absoluteURL  = regexp.MustCompile(`^(?:https?|\$scheme)://`)
+	// plainTarget matches the URLs that a redirectTarget can hold. It captures the scheme, the host and the path.
+	plainTarget = regexp.MustCompile(`^(?:(?:(https?)|\$scheme)://(?:\$host|\$http_host|([a-z0-9.-]+)))?` +
+		`(/(?:[\w/.~%:@!&'()*+,;=-]|\$[1-9])*)?$`)
+)
+
+// reply is what the proxies answer instead of a backend.
+type reply struct {
+	response v1alpha1.Response
+	// target, if set, replaces the location of response.
+	target redirectTarget
+	// headers, if set, replaces the response headers of the Ingress.
+	headers *v1alpha1.HeaderChanges
+}
+
+// redirectTarget keeps the query of the request, and its scheme and hostname unless they are set.
+type redirectTarget struct {
+	scheme, hostname string
+	// path can refer to the groups of the rule's expression.
+	path string
+}
+
+func (r reply) denies() bool { return r.response.StatusCode >= http.StatusBadRequest }
+
+func (r reply) encodedSize() int {
+	size := len(r.response.Location) + len(r.target.hostname) + len(r.target.path)
+	if r.headers != nil {
+		size += jsonsize.Estimate(*r.headers, routespec.MaxRulesBytes)
+	}
+	return size
+}
+
+// redirectIn makes rule redirect to the target of r.
+func (r reply) redirectIn(rule *v1alpha1.RouteRule) {
+	rule.Response = nil
+	rule.Redirect = &v1alpha1.Redirect{Scheme: r.target.scheme, StatusCode: r.response.StatusCode}
+	rule.RewriteHostname = r.target.hostname
+	rule.RewritePath = r.target.path
+}
+
+// check returns an error if the hub would refuse a rule with path and r.
+func (r reply) check(path v1alpha1.PathMatch) error {
+	if max(len(path.Value), len(r.target.path)) > maxPath {
+		return errors.New("has a path that is too long; use at most 1,000 characters")
+	}
+
+	rule := v1alpha1.RouteRule{Path: &path, Response: &r.response}
+	if r.target.path != "" {
+		r.redirectIn(&rule)
+	}
+	match, actions := translate.CheckRule(&rule)
+	if err := cmp.Or(match, actions); err != nil {
+		return fmt.Errorf("cannot be applied: %w", err)
+	}
+	return nil
+}
+
+// replyRule returns a rule that answers the requests for path with r.
+func (s *settings) replyRule(r reply, path *v1alpha1.PathMatch) v1alpha1.RouteRule {
+	rule := s.answeringRule(r.response)
+	rule.Path = path
+	if r.denies() || s.rejected {
+		return rule
+	}
+
+	rule.ResponseHeaders = cmp.Or(r.headers, rule.ResponseHeaders)
+	if r.target.path != "" {
+		r.redirectIn(&rule)
+	}
+	return rule
+}
+
+// blockReply returns the answer of the directives in a location or an if block. It is nil if none answers.
+// hasGroups is true if the block has a regular expression. pattern is as for rewriteReply.
+func (s *snippetParser) blockReply(block []directive, hasGroups bool) (pattern string, _ *reply, _ error) {
+	outer := s.rule.ResponseHeaders
+	defer func() { s.rule.ResponseHeaders = outer }()
+	if outer != nil && slices.ContainsFunc(block, func(d directive) bool { return d.name == "add_header" }) {
+		// A block inherits add_header only if it has none of its own.
+		s.rule.ResponseHeaders = outer.DeepCopy()
+		s.rule.ResponseHeaders.Add = nil
+	}
+
+	var first, denial *reply
+	for _, d := range block {
+		var err error
+		switch {
+		case isTuning(d), d.name == "allow", d.name == "internal", d.name == "default_type", setsContentLength(d):
+		case d.name == "deny":
+			// The block has no backend, so allowed clients cannot reach one either.
+			denial = &reply{response: v1alpha1.Response{StatusCode: http.StatusForbidden}}
+		case d.name == "add_header", d.name == "more_set_headers":
+			err = s.headerDirective(d)
+		case first == nil && (d.name == "return" || d.name == "rewrite"):
+			first = &reply{}
+			pattern, *first, err = directiveReply(d, hasGroups)
+		case first != nil && pattern == "" && (d.name == "return" || d.name == "break"): // It is never reached.
+		default:
+			err = fmt.Errorf(`contains the unsupported directive %.60q; use only "deny", "return" and headers in it`, d.name)
+		}
+		if err != nil {
+			return "", nil, err
+		}
+	}
+
+	if first == nil {
+		return "", denial, nil
+	}
+	first.headers = s.rule.ResponseHeaders
+	return pattern, first, nil // It runs before the access checks.
+}
+
+func setsContentLength(d directive) bool {
+	isHeader := d.name == "add_header" || (d.name == "more_set_headers" && len(d.args) == 1)
+	return isHeader && len(d.args) > 0 && strings.HasPrefix(strings.ToLower(d.args[0]), "content-length")
+}
+
+// directiveReply converts return or rewrite. pattern is as for rewriteReply.
+func directiveReply(d directive, hasGroups bool) (pattern string, _ reply, _ error) {
+	if d.name == "rewrite" {
+		return rewriteReply(d.args)
+	}
+	r, err := returnReply(d.args, hasGroups)
+	return "", r, err
+}
+
+func returnReply(args []string, hasGroups bool) (reply, error) {
+	if len(args) == 0 || len(args) > 2 {
+		return reply{}, errDirectiveArguments
+	}
+	status, err := strconv.Atoi(args[0])
+	if err != nil {
+		return templateReply(http.StatusFound, args[0])
+	}
+	text := strings.Join(args[1:], "")
+
+	switch {
+	case status == statusCloseConnection:
+		return reply{response: v1alpha1.Response{StatusCode: http.StatusForbidden}}, nil
+	case status >= 400 && status <= 599, status >= 200 && status <= 299 && text == "":
+		return reply{response: v1alpha1.Response{StatusCode: int32(status)}}, nil
+	case status < 301 || status > 308 || text == "":
+		return reply{}, errors.New("returns a body or an unsupported status; return an error or a redirect")
+	case hasGroups && groupReference.MatchString(text):
+		return queryKeepingReply(status, text)
+	}
+	return templateReply(status, text)
+}
+
+// rewriteReply converts a rewrite that redirects. pattern is the expression for its paths, or "" for all.
+func rewriteReply(args []string) (pattern string, _ reply, _ error) {
+	if len(args) != 2 && len(args) != 3 {
+		return "", reply{}, errDirectiveArguments
+	}
+	pattern, target, flag := args[0], args[1], strings.Join(args[2:], "")
+	status := http.StatusFound
+	if flag == "permanent" {
+		status = http.StatusMovedPermanently
+	} else if flag != "redirect" && !absoluteURL.MatchString(target) {
+		return "", reply{}, errors.New("changes the path for the backend; move the path to an Ingress with the annotation rewrite-target")
+	}
+
+	// The path of a redirectTarget must start with a slash.
+	if parts := slashInGroup.FindStringSubmatch(pattern); parts != nil {
+		pattern = parts[1] + "/(" + parts[2]
+		target = strings.ReplaceAll(target, "$1", "/$1")
+	}
+	target, dropsQuery := strings.CutSuffix(target, "?")
+
+	if anyPathExpression.MatchString(pattern) {
+		target = withWholePath(pattern, target, dropsQuery)
+		if !groupReference.MatchString(target) {
+			pattern = ""
+		}
+	}
+
+	convert := queryKeepingReply
+	if dropsQuery && !groupReference.MatchString(target) {
+		convert = templateReply
+	}
+	r, err := convert(status, target)
+	return pattern, r, err
+}
+
+// withWholePath replaces the group of an anyPathExpression with a variable, if that is possible.
+func withWholePath(pattern, target string, dropsQuery bool) string {
+	if !strings.Contains(pattern, "(") {
+		return target
+	}
+	wholePath := "$1"
+	if strings.Contains(pattern, "/") {
+		wholePath = "/$1"
+	}
+
+	if start, ok := strings.CutSuffix(target, wholePath); ok && !dropsQuery {
+		target = start + "${request_uri}"
+	} else if !dropsQuery && plainTarget.MatchString(target) && wholePath == "/$1" {
+		return target // A redirectTarget keeps the query.
+	}
+	return strings.ReplaceAll(target, wholePath, "${uri}")
+}
+
+// queryKeepingReply redirects to target. It keeps the query of the request unless target needs a template.
+func queryKeepingReply(status int, target string) (reply, error) {
+	parts := plainTarget.FindStringSubmatch(target)
+	if parts == nil || target == "" {
+		return templateReply(status, target)
+	}
+	return reply{
+		response: v1alpha1.Response{StatusCode: int32(status)},
+		target:   redirectTarget{scheme: parts[1], hostname: parts[2], path: cmp.Or(parts[3], "/")},
+	}, nil
+}
+
+func templateReply(status int, target string) (reply, error) {
+	response, err := redirectResponse(status, target)
+	return reply{response: response}, err
+}

@@ -1,0 +1,372 @@
+package ingressnginx
+
+import (
+	"cmp"
+	"crypto/x509"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/translate"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+const (
+	// maxItems is the Route schema's limit for hosts, rules, backends and source ranges.
+	maxItems = 256
+	// maxPath is its limit for the length of a path.
+	maxPath = 1024
+
+	// placeholderBackend completes a rule that is only checked or compared.
+	placeholderBackend = "intended"
+)
+
+// Input is everything that determines the virtual hosts of a Route.
+type Input struct {
+	// Main provides the hosts, paths and TLS settings.
+	Main *networkingv1.Ingress
+	// Canary, if set, is the Ingress being translated. Its Route repeats the rules of Main for the
+	// paths that both have, with additional conditions and other backends.
+	Canary *networkingv1.Ingress
+	// IdleCanaryServices names the Services of Canary that are missing or have no ready Pods.
+	IdleCanaryServices sets.Set[string]
+	// Hostname is the generated name of Main, or "".
+	Hostname string
+	// SharedByTenants is true if the LoadBalancer also serves other tenants.
+	SharedByTenants bool
+	// Certificates maps the names of usable Secrets to RouteCertificates.
+	Certificates map[string]string
+	// Leaves holds the server certificates of those Secrets, if they can be parsed.
+	Leaves map[string]*x509.Certificate
+	// Access says which hosts the namespace may use.
+	Access Access
+	// Neighbors holds what other Ingresses enable for the hosts of Main.
+	Neighbors HostSettings
+	// Prepared holds what the annotations of Main refer to.
+	Prepared Prepared
+}
+
+// translation holds the virtual hosts of a Route, and the Service ports that they refer to.
+type translation struct {
+	settings
+	hosts []v1alpha1.VirtualHost
+	// services is keyed by backend name.
+	services map[string]networkingv1.IngressServiceBackend
+	// borrowed names the backends of the main Ingress that a canary in another namespace uses.
+	borrowed sets.Set[string]
+}
+
+// translateIngress converts an Ingress without reading any other object.
+func translateIngress(in Input) *translation {
+	t := &translation{
+		services: map[string]networkingv1.IngressServiceBackend{},
+		borrowed: sets.New[string](),
+	}
+	if in.Canary == nil {
+		t.settings = parseAnnotations(in.Main.Annotations)
+	} else {
+		t.settings = canarySettings(in.Main, in.Canary)
+		t.reportPathsWithoutMain(in)
+	}
+	t.usePrepared(in.Prepared)
+	t.useHeaderMaps(in.Main, in.Prepared.ConfigMaps)
+
+	t.regexHosts = in.Neighbors.regex
+
+	if t.routeBytes(in) > routespec.MaxRulesBytes {
+		t.rejectOversized(in)
+		return t
+	}
+
+	plans := planHosts(in)
+	t.checkHostConditions(in, plans)
+	if len(plans) == 0 && in.SharedByTenants && servesAnyHost(in) {
+		t.problems.Add(clusterv1.ReasonNotSupported,
+			"Rules without a host are not served because other clusters share the address; set spec.rules[].host")
+	}
+	for _, plan := range plans {
+		t.addHost(in, plan)
+	}
+
+	t.dropExcessHosts()
+	return t
+}
+
+// reportPathsWithoutMain reports the paths of a canary that its main Ingress lacks.
+func (t *translation) reportPathsWithoutMain(in Input) {
+	mainEntries := entries(in.Main)
+	for _, e := range entries(in.Canary) {
+		if !slices.ContainsFunc(mainEntries, e.sameLocation) {
+			t.problems.Add(feedback.ReasonNoMainIngress,
+				"The path %s%s is ignored because the main Ingress %s does not have it; add it there", e.host, e.path, in.Main.Name)
+		}
+	}
+}
+
+func (t *translation) addHost(in Input, plan hostPlan) {
+	host := v1alpha1.VirtualHost{AliasOf: plan.aliasOf, Certificate: certificateFor(in, plan.name)}
+	host.Rules = t.withClientAuth(in, plan, t.hostRules(in, plan))
+	if in.Canary != nil && len(host.Rules) == 0 {
+		return
+	}
+
+	host.StrictTransportSecurity = t.hsts(in, plan.name)
+	host.ExpectsDefaultCertificate = in.Canary == nil && !t.passthrough && in.expectsDefaultCertificate(plan.name)
+	if plan.name != "" {
+		host.Hostnames = []string{plan.name}
+	}
+	// The proxy selects a passthrough backend by the server name, so the host needs one.
+	if t.passthrough && plan.name != "" && len(plan.paths) > 0 {
+		backend := t.useMainBackend(in, passthroughEntry(plan.paths).backend)
+		host.Passthrough = []v1alpha1.WeightedBackend{{Backend: backend, Weight: 1}}
+	}
+	t.hosts = append(t.hosts, host)
+}
+
+// hostRules returns the rules of a virtual host.
+func (t *translation) hostRules(in Input, plan hostPlan) []v1alpha1.RouteRule {
+	if plan.redirectTo != "" {
+		if in.Canary != nil {
+			return nil
+		}
+		return []v1alpha1.RouteRule{hostRedirect(plan.redirectTo)}
+	}
+
+	redirects := t.redirect.appliesTo(in.usesTLS(plan.name))
+	host := conditionHost(in, plan)
+	hasRoot := t.answersCoverRoot(plan.paths)
+
+	// A canary has only rules with backends. The Route of its main Ingress holds the answers.
+	var rules, denial []v1alpha1.RouteRule
+	if in.Canary == nil {
+		rules = withHTTPSRedirect(slices.Concat(t.hostAnswerRules(host), t.locationRules(plan.paths)), redirects)
+	}
+	for _, e := range plan.paths {
+		rule, invalid := t.ruleFor(e)
+		if invalid != nil {
+			denial = t.dropPath(plan.name, invalid)
+			continue
+		}
+		if t.hasLocationFor(rule.Path) {
+			continue
+		}
+
+		answers, complete := t.answerRules(host, hasRoot, e, rule)
+		if in.Canary == nil {
+			rules = append(rules, withHTTPSRedirect(answers, redirects)...)
+		}
+		if !complete {
+			rule.RedirectToHTTPS = redirects
+			rules = append(rules, t.backendRules(in, rule, e)...)
+		}
+	}
+	if len(rules) > maxItems {
+		denial = t.dropExcessRules(plan.name)
+	}
+
+	// The denial comes first, so that it is never cut off.
+	rules = slices.Concat(denial, rules)
+	return rules[:min(len(rules), maxItems)]
+}
+
+// answerRules is like pathAnswerRules, and adds the answer for all remaining requests, if there is one.
+// rule is the result of ruleFor.
+func (t *translation) answerRules(host string, hasRoot bool, e entry, rule v1alpha1.RouteRule) ([]v1alpha1.RouteRule, bool) {
+	answers, complete := t.pathAnswerRules(host, hasRoot, e, rule.Path)
+	switch {
+	case complete:
+		return answers, true
+	case t.response != nil:
+		return append(answers, t.replyRule(reply{response: *t.response}, rule.Path)), true
+	case t.rewriteRedirect != nil:
+		return append(answers, t.rewriteRedirectRule(&rule)), true
+	}
+	return answers, false
+}
+
+// withHTTPSRedirect modifies and returns answers. Those that report success also answer over plain HTTP.
+func withHTTPSRedirect(answers []v1alpha1.RouteRule, redirects bool) []v1alpha1.RouteRule {
+	for i := range answers {
+		response := answers[i].Response
+		succeeds := response != nil && response.StatusCode < http.StatusMultipleChoices
+		answers[i].RedirectToHTTPS = redirects && !succeeds
+	}
+	return answers
+}
+
+// backendRules returns the rules that forward the requests for e. rule is the result of ruleFor.
+func (t *translation) backendRules(in Input, rule v1alpha1.RouteRule, e entry) []v1alpha1.RouteRule {
+	rule.RewriteHostname = expandUpstreamHost(t.upstreamHost, in.Main.Namespace, e.backend.Service)
+	rule.ErrorPages = t.errorPages(in, e.backend.Service)
+	t.addMirror(in, &rule)
+	if in.Canary != nil {
+		return t.canaryRules(in, rule, e)
+	}
+
+	rule.Backend = t.useBackend(e.backend)
+	t.fallBackIfIdle(in, &rule, e.backend.Service)
+	return []v1alpha1.RouteRule{rule}
+}
+
+// ruleFor returns the rule for e, without a backend.
+func (s *settings) ruleFor(e entry) (v1alpha1.RouteRule, *invalidPath) {
+	rule := s.rule
+	if e.isDefaultBackend() {
+		return rule, nil
+	}
+
+	match, groups, invalid := s.pathMatch(e)
+	if invalid != nil {
+		return rule, invalid
+	}
+	if len(match.Value) > maxPath {
+		return rule, &invalidPath{
+			quoted: fmt.Sprintf("%.40q...", e.path),
+			why:    "is too long; use at most 1,000 characters",
+		}
+	}
+
+	rule.Path = match
+	rule.RewritePath = s.rewritePath(e.path, groups)
+	return rule, nil
+}
+
+// pathMatch returns the match for the path of e, and the number of its capture groups.
+func (s *settings) pathMatch(e entry) (match *v1alpha1.PathMatch, groups int, invalid *invalidPath) {
+	if e.pathType == networkingv1.PathTypeExact {
+		return &v1alpha1.PathMatch{Type: v1alpha1.PathExact, Value: e.path}, 0, nil
+	}
+	if !s.isExpression(e) {
+		prefix := cmp.Or(strings.TrimRight(e.path, "/"), "/")
+		stringPrefix := e.pathType == networkingv1.PathTypeImplementationSpecific && !strings.HasSuffix(e.path, "/")
+		return &v1alpha1.PathMatch{Type: v1alpha1.PathPrefix, Value: prefix, StringPrefix: stringPrefix}, 0, nil
+	}
+
+	const ignoreCase = "(?i)"
+	expression, err := wrapRegex(ignoreCase, e.path)
+	if err != nil {
+		return nil, 0, &invalidPath{
+			quoted: strconv.Quote(e.path),
+			why:    "is not a valid regular expression; use RE2 syntax, which has no lookahead or backreferences",
+		}
+	}
+	match = &v1alpha1.PathMatch{
+		Type:  v1alpha1.PathRegularExpression,
+		Value: expression.String(),
+		Rank:  int32(len(e.path)), // The wrapping must not make the path win over longer ones.
+	}
+	return match, expression.NumSubexp(), nil
+}
+
+// canaryRules returns one variant of the main Ingress's rule for each split. It returns nil if in.Canary
+// does not have the host and path of mainEntry, or has no ready Pods for them.
+func (t *translation) canaryRules(in Input, mainRule v1alpha1.RouteRule, mainEntry entry) []v1alpha1.RouteRule {
+	canaryEntries := entries(in.Canary)
+	i := slices.IndexFunc(canaryEntries, mainEntry.sameLocation)
+	if i < 0 || len(t.splits) == 0 {
+		return nil
+	}
+
+	// As in ingress-nginx, this includes the requests that select the canary by header or cookie.
+	svc := canaryEntries[i].backend.Service
+	if !t.rejected && svc != nil && in.IdleCanaryServices.Has(svc.Name) {
+		t.problems.Add(feedback.ReasonInvalidBackend, "Requests for Service %s go to the main Ingress because the Service "+
+			"does not exist or has no ready endpoints; check the Service and its Pods", svc.Name)
+		return nil
+	}
+
+	var rules []v1alpha1.RouteRule
+	for _, s := range t.splits {
+		rule := mainRule
+		rule.Headers = s.headers
+		rule.Percent = s.percent
+		if s.toMain {
+			rule.Backend = t.useMainBackend(in, mainEntry.backend)
+			t.fallBackIfIdle(in, &rule, mainEntry.backend.Service)
+		} else {
+			rule.Affinity = cmp.Or(t.canaryAffinity, rule.Affinity)
+			rule.Backend = t.useBackend(canaryEntries[i].backend)
+		}
+		rules = append(rules, rule)
+	}
+	return rules
+}
+
+// useBackend adds backend to t.services and returns its name, or "" if requests must get status 503.
+func (t *translation) useBackend(backend networkingv1.IngressBackend) string {
+	if t.rejected {
+		return ""
+	}
+	if backend.Service == nil {
+		t.problems.Add(feedback.ReasonInvalidBackend, "Requests for a resource backend get status 503 because it is not supported; use a Service")
+		return ""
+	}
+
+	name := backendName(backend.Service)
+	_, known := t.services[name]
+	if !known && len(t.services) >= maxItems {
+		ReportExcess(&t.problems, "backends")
+		return ""
+	}
+	t.services[name] = *backend.Service
+	return name
+}
+
+func backendName(ref *networkingv1.IngressServiceBackend) string {
+	if ref.Port.Name != "" {
+		return ref.Name + ":" + ref.Port.Name
+	}
+	return ref.Name + ":" + strconv.Itoa(int(ref.Port.Number))
+}
+
+// KeepBackends returns a copy of hosts that refers only to the given backends. The rules of other
+// backends stay, and answer with status 503.
+func KeepBackends(hosts []v1alpha1.VirtualHost, backends []v1alpha1.RouteBackend) []v1alpha1.VirtualHost {
+	known := sets.New[string]()
+	for _, backend := range backends {
+		known.Insert(backend.Name)
+	}
+
+	var kept []v1alpha1.VirtualHost
+	for _, host := range hosts {
+		if len(host.Passthrough) > 0 && !known.Has(host.Passthrough[0].Backend) {
+			host.Passthrough = nil
+		}
+
+		host.Rules = slices.Clone(host.Rules)
+		for i := range host.Rules {
+			closeWithoutAuthenticator(&host.Rules[i], known)
+			dropUnknownExtras(&host.Rules[i], known)
+			if !known.Has(host.Rules[i].Backend) {
+				host.Rules[i].Backend = ""
+			}
+		}
+		kept = append(kept, host)
+	}
+	return kept
+}
+
+// dropUnknownExtras removes the error pages and the mirror of rule unless they are among backends.
+func dropUnknownExtras(rule *v1alpha1.RouteRule, backends sets.Set[string]) {
+	if !backends.Has(FallbackBackend) {
+		rule.ErrorPages = nil
+	}
+	if !backends.Has(MirrorBackend) {
+		rule.Mirrors = nil
+		rule.MirrorHostname = ""
+	}
+}
+
+// checkActions returns an error if the hub would refuse the actions of rule, which needs no backend.
+func checkActions(rule v1alpha1.RouteRule) error {
+	rule.Backend = placeholderBackend
+	_, err := translate.CheckRule(&rule)
+	return err
+}

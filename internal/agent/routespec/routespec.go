@@ -1,0 +1,65 @@
+// Package routespec holds the limits of a Route, and the pure functions on its hosts that Ingresses and
+// Gateways share.
+package routespec
+
+import (
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/apimachinery/pkg/util/validation"
+)
+
+// These are limits of the Route schema.
+const (
+	MaxVirtualHosts = 256
+	// MaxHostnames applies to one virtual host.
+	MaxHostnames = 16
+)
+
+// MaxRulesBytes limits the encoded size of the virtual hosts of one Route. The rest of the hub's limit for
+// an object is left for backends and metadata.
+const MaxRulesBytes = 1 << 20
+
+// Hostnames returns the hostnames of a virtual host, where "" stands for all unlisted hosts.
+func Hostnames(host v1alpha1.VirtualHost) []string {
+	if len(host.Hostnames) == 0 {
+		return []string{""}
+	}
+	return host.Hostnames
+}
+
+// RepeatHost returns as few copies of template as possible that together have the given hostnames.
+func RepeatHost(template v1alpha1.VirtualHost, names sets.Set[string]) (hosts []v1alpha1.VirtualHost) {
+	if names.Has("") {
+		template.Hostnames = nil
+		hosts = append(hosts, template)
+	}
+	for chunk := range slices.Chunk(sets.List(names.Clone().Delete("")), MaxHostnames) {
+		template.Hostnames = chunk
+		hosts = append(hosts, template)
+	}
+	return hosts
+}
+
+// IsDNSName reports whether name is a valid hostname in lower case, without a wildcard.
+func IsDNSName(name string) bool {
+	// IsDNS1123Subdomain does not limit the length of a label.
+	for label := range strings.SplitSeq(name, ".") {
+		if len(label) > validation.DNS1123LabelMaxLength {
+			return false
+		}
+	}
+	return len(validation.IsDNS1123Subdomain(name)) == 0
+}
+
+// WildcardOver returns the wildcard that matches a hostname, or "" if host is not a hostname with a domain.
+func WildcardOver(host string) string {
+	_, domain, ok := strings.Cut(host, ".")
+	if !ok || lb.IsWildcard(host) {
+		return ""
+	}
+	return "*." + domain
+}

@@ -1,0 +1,169 @@
+package ingress
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/translate"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+func (b *builder) preparePasswords(ctx context.Context, p *ingressnginx.Prepared, namespace string, needs *ingressnginx.Needs) error {
+	if needs.PasswordSecret == "" {
+		return nil
+	}
+	key, ok := ingressnginx.LocalReference(namespace, needs.PasswordSecret)
+	if !ok {
+		p.Refusals["auth-secret"] = ingressnginx.OtherNamespace
+		return nil
+	}
+
+	p.Credentials = hubname.IngressPasswords(key.Namespace, key.Name, needs.PasswordsAreMap)
+	secret, err := syncer.Get[*v1.Secret](ctx, b.Tenant, key)
+	if err != nil {
+		return err
+	}
+	current, err := syncer.Get[*v1alpha1.RouteCertificate](ctx, b.hub, b.HubKey(p.Credentials))
+	if err != nil {
+		return err
+	}
+
+	passwords, invalid := routing.PasswordFile(secret, needs.PasswordsAreMap)
+	if invalid != nil {
+		p.Refusals["auth-secret"] = fmt.Sprintf("names Secret %s, which %v", key.Name, invalid)
+		if current != nil {
+			// The previous passwords must stop working even if the hub rejects the Route.
+			b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Current: current})
+		}
+		return nil
+	}
+
+	desired := &v1alpha1.RouteCertificate{
+		ObjectMeta: metav1.ObjectMeta{
+			Name:        p.Credentials,
+			Annotations: map[string]string{v1alpha1.AnnotationOrigin: routing.OriginOf(kindSecret, key)},
+		},
+		Spec: v1alpha1.RouteCertificateSpec{Passwords: passwords},
+	}
+	b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: desired, Current: current})
+	return nil
+}
+
+// prepareExternalAuth finds the authenticator in auth-url. mainRoute may be nil.
+func (b *builder) prepareExternalAuth(
+	ctx context.Context, p *ingressnginx.Prepared, mainRoute *v1alpha1.Route, needs *ingressnginx.Needs,
+) error {
+	if needs.ExternalAuth == nil {
+		return nil
+	}
+
+	onRequestHost := needs.Authenticator.Host == ""
+	switch {
+	case onRequestHost && ingressnginx.IsCanary(b.ingress):
+		return nil
+	case onRequestHost:
+		return b.checkOwnHosts(ctx)
+	case ingressnginx.IsCanary(b.ingress):
+		p.BorrowAuthenticator(mainRoute, needs.ExternalAuth.Host)
+		return nil
+	}
+	return b.prepareAuthenticator(ctx, p, needs)
+}
+
+func (b *builder) prepareAuthenticator(ctx context.Context, p *ingressnginx.Prepared, needs *ingressnginx.Needs) error {
+	byRule, err := b.servedByIngress(ctx, needs.Authenticator.Host)
+	if err != nil {
+		return err
+	}
+	if byRule && needs.AuthCASecret != "" {
+		p.Refusals["auth-url"] = ingressnginx.Unverifiable + "does not apply to the host of an Ingress; " +
+			"remove it, and verify the backend of that Ingress with proxy-ssl-verify"
+		return nil
+	}
+	if byRule {
+		p.AuthByRule = true
+		return nil
+	}
+
+	backend, problem, err := b.resolveHost(ctx, ingressnginx.AuthBackend, needs.Authenticator.Host, needs.Authenticator.Port)
+	if err != nil {
+		return err
+	}
+	if problem != "" {
+		p.Refusals["auth-url"] = "names a server that cannot be used: " + problem
+		return nil
+	}
+
+	if needs.AuthCASecret != "" {
+		backend.TLS, err = b.authenticatorTLS(ctx, p, needs)
+		if err != nil || backend.TLS == nil {
+			return err
+		}
+	}
+
+	backend.Name = ingressnginx.AuthBackend
+	backend.Protocol = needs.Authenticator.Protocol()
+	p.Backends = append(p.Backends, backend)
+	return nil
+}
+
+// authenticatorTLS returns how to verify the authenticator. If the Secret is unusable, the result is
+// nil and p records the refusal.
+func (b *builder) authenticatorTLS(ctx context.Context, p *ingressnginx.Prepared, needs *ingressnginx.Needs) (*v1alpha1.BackendTLS, error) {
+	const annotation = "auth-url"
+	secret, err := b.readCASecret(ctx, p, annotation, b.key.Namespace, needs.AuthCASecret)
+	if err != nil {
+		return nil, err
+	}
+	if secret == nil {
+		p.Refusals[annotation] = ingressnginx.Unverifiable + p.Refusals[annotation]
+		return nil, nil
+	}
+
+	bundle, invalid := translate.CABundle(string(secret.Data[routing.CAKey]))
+	if invalid != nil {
+		p.Refusals[annotation] = ingressnginx.Unverifiable + fmt.Sprintf("names Secret %s, whose ca.crt %v", secret.Name, invalid)
+		return nil, nil
+	}
+	if len(bundle) > v1alpha1.MaxCABundle {
+		p.Refusals[annotation] = ingressnginx.Unverifiable + "names a Secret whose ca.crt is too large; remove some certificates"
+		return nil, nil
+	}
+	return &v1alpha1.BackendTLS{ServerName: needs.Authenticator.Host, CABundle: bundle}, nil
+}
+
+// prepareClientAuth leaves p.ClientAuth nil if clients cannot be verified. The proxies then close the hosts.
+func (b *builder) prepareClientAuth(ctx context.Context, p *ingressnginx.Prepared, namespace string, needs *ingressnginx.Needs) error {
+	const annotation = "auth-tls-secret"
+	if needs.ClientCASecret == "" {
+		return nil
+	}
+	secret, err := b.readCASecret(ctx, p, annotation, namespace, needs.ClientCASecret)
+	if err != nil || secret == nil {
+		return err
+	}
+
+	auth := needs.ClientAuth
+	auth.CABundle = strings.ToValidUTF8(string(secret.Data[routing.CAKey]), "?")
+	auth.CRL = strings.ToValidUTF8(string(secret.Data[routing.CRLKey]), "?")
+	checked, invalid := translate.ClientAuth(&auth)
+	switch {
+	case invalid != nil:
+		p.Refusals[annotation] = fmt.Sprintf("cannot be applied with Secret %s: %v", secret.Name, invalid)
+	case max(len(checked.CABundle), len(checked.CRL)) > v1alpha1.MaxCABundle:
+		p.Refusals[annotation] = fmt.Sprintf("names Secret %s, whose ca.crt or ca.crl exceeds 64 KiB; shorten it", secret.Name)
+	default:
+		// This omits private keys and anything else that the Secret's keys may contain.
+		auth.CABundle = checked.CABundle
+		auth.CRL = checked.CRL
+		p.ClientAuth = &auth
+	}
+	return nil
+}

@@ -1,0 +1,229 @@
+package ingress
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/translate"
+	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/utils/ptr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+func (b *builder) prepareBackendTLS(ctx context.Context, p *ingressnginx.Prepared, namespace string, needs *ingressnginx.Needs) error {
+	const annotation = "proxy-ssl-secret"
+	if needs.BackendCASecret == "" {
+		return nil
+	}
+	secret, err := b.readCASecret(ctx, p, annotation, namespace, needs.BackendCASecret)
+	if err != nil || secret == nil {
+		return err
+	}
+	key := syncer.Key{Namespace: secret.Namespace, Name: secret.Name}
+
+	// This omits private keys and anything else that ca.crt may contain.
+	bundle, invalid := translate.CABundle(string(secret.Data[routing.CAKey]))
+	if invalid != nil {
+		p.Refusals[annotation] = fmt.Sprintf("names Secret %s, whose ca.crt %v", key.Name, invalid)
+		return nil
+	}
+	if len(bundle) > v1alpha1.MaxCABundle || len(bundle)*len(ingressnginx.ServiceBackends(b.ingress)) > routespec.MaxRulesBytes {
+		p.Refusals[annotation] = "names a Secret whose ca.crt is too large to repeat for each backend; remove some certificates"
+		return nil
+	}
+	p.BackendTLS = &v1alpha1.BackendTLS{ServerName: needs.BackendServerName, CABundle: bundle}
+	if len(secret.Data[v1.TLSCertKey]) == 0 {
+		return nil
+	}
+
+	name := hubname.IngressClientCertificate(key)
+	current, err := syncer.Get[*v1alpha1.RouteCertificate](ctx, b.hub, b.HubKey(name))
+	if err != nil {
+		return err
+	}
+	desired, invalid := routing.CopySecret(name, routing.OriginOf(kindSecret, key), secret, current)
+	if invalid != nil {
+		p.Refusals[annotation] = fmt.Sprintf("names Secret %s, which %v", key.Name, invalid)
+		return nil
+	}
+	p.BackendTLS.ClientCertificate = name
+	b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: desired, Current: current})
+	return nil
+}
+
+const needsPodTargets = "a node port chooses another Pod for each connection; set the annotation " +
+	v1alpha1.AnnotationTargetType + " to Pod, or remove the affinity"
+
+// checkAffinity refuses affinity for Services that are reached through node ports.
+func (b *builder) checkAffinity(ctx context.Context, p *ingressnginx.Prepared, affinity *v1alpha1.Affinity) error {
+	if affinity == nil {
+		return nil
+	}
+	annotation := "affinity"
+	if affinity.Cookie == nil {
+		annotation = "upstream-hash-by"
+	}
+
+	for _, name := range slices.Sorted(maps.Values(ingressnginx.ServiceBackends(b.ingress))) {
+		svc, err := syncer.Get[*v1.Service](ctx, b.Tenant, syncer.Key{Namespace: b.key.Namespace, Name: name})
+		if err != nil {
+			return err
+		}
+		if svc == nil || svc.Spec.Type == v1.ServiceTypeExternalName {
+			continue
+		}
+		if targetType, _ := podtargets.TargetType(svc, b.targetType(), nil); targetType != v1alpha1.TargetTypePod {
+			p.Refusals[annotation] = fmt.Sprintf("cannot work for Service %s, as %s", name, needsPodTargets)
+			return nil
+		}
+	}
+	return nil
+}
+
+// prepareMirror resolves the server of m. mainRoute may be nil.
+func (b *builder) prepareMirror(ctx context.Context, p *ingressnginx.Prepared, mainRoute *v1alpha1.Route, m ingressnginx.Server) error {
+	if m.Host == "" {
+		return nil
+	}
+	if ingressnginx.IsCanary(b.ingress) {
+		p.Borrow(mainRoute, ingressnginx.MirrorBackend)
+		return nil
+	}
+
+	b.refreshHostsLater()
+	backend, problem, err := b.resolveHost(ctx, ingressnginx.MirrorBackend, m.Host, m.Port)
+	if err != nil {
+		return err
+	}
+	if problem != "" {
+		b.problems.Add(feedback.ReasonInvalidBackend,
+			"Requests are not mirrored to the server in %smirror-target because %s", ingressnginx.Prefix, problem)
+		return nil
+	}
+
+	backend.Name = ingressnginx.MirrorBackend
+	backend.Protocol = m.Protocol()
+	p.Backends = append(p.Backends, backend)
+	return nil
+}
+
+// prepareFallback resolves the Service in the annotation default-backend. mainRoute may be nil.
+func (b *builder) prepareFallback(
+	ctx context.Context, p *ingressnginx.Prepared, main *networkingv1.Ingress, mainRoute *v1alpha1.Route, name string,
+) error {
+	if name == "" {
+		return nil
+	}
+	svc, err := syncer.Get[*v1.Service](ctx, b.Tenant, syncer.Key{Namespace: main.Namespace, Name: name})
+	if err != nil {
+		return err
+	}
+	if svc == nil || len(svc.Spec.Ports) == 0 {
+		b.reportUnusableFallback(fmt.Sprintf("Service %.63s does not exist or has no port; correct it", name))
+		return nil
+	}
+
+	if ingressnginx.IsCanary(b.ingress) {
+		p.Borrow(mainRoute, ingressnginx.FallbackBackend)
+	} else {
+		backend, problem, err := b.resolveNamedService(ctx, ingressnginx.FallbackBackend, svc, svc.Spec.Ports[0].Port)
+		if err != nil {
+			return err
+		}
+		if problem != "" {
+			b.reportUnusableFallback(problem)
+			return nil
+		}
+		backend.Name = ingressnginx.FallbackBackend
+		p.Backends = append(p.Backends, backend)
+	}
+
+	idle, err := b.idleServices(ctx, main, name)
+	if err != nil {
+		return err
+	}
+	if idle.Has(name) {
+		b.reportUnusableFallback(fmt.Sprintf("Service %s has no ready endpoints; check its Pods", name))
+	}
+	p.Fallback = ingressnginx.PreparedFallback{Ready: p.Has(ingressnginx.FallbackBackend) && !idle.Has(name), Idle: idle}
+	return nil
+}
+
+func (b *builder) reportUnusableFallback(causeAndFix string) {
+	b.problems.Add(feedback.ReasonInvalidBackend, "The annotation %sdefault-backend has no effect because %s", ingressnginx.Prefix, causeAndFix)
+}
+
+// idleServices returns the Services that exist but have no ready endpoints, among other and those of ing.
+func (r *adapter) idleServices(ctx context.Context, ing *networkingv1.Ingress, other string) (sets.Set[string], error) {
+	names := sets.New(other)
+	for _, name := range ingressnginx.ServiceBackends(ing) {
+		names.Insert(name)
+	}
+
+	idle := sets.New[string]()
+	for name := range names {
+		key := syncer.Key{Namespace: ing.Namespace, Name: name}
+		svc, err := syncer.Get[*v1.Service](ctx, r.Tenant, key)
+		if err != nil {
+			return nil, err
+		}
+		if svc == nil || svc.Spec.Type == v1.ServiceTypeExternalName {
+			continue
+		}
+
+		list := &discoveryv1.EndpointSliceList{}
+		if err := r.Tenant.List(ctx, list, client.MatchingFields{podtargets.OwnerIndex: key.String()}); err != nil {
+			return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", key, err)
+		}
+		if !slices.ContainsFunc(list.Items, hasReadyEndpoint) {
+			idle.Insert(name)
+		}
+	}
+	return idle, nil
+}
+
+// servicesWithoutPods returns the Services of the Ingress that do not exist, or whose EndpointSlices
+// show no ready Pod.
+func (b *builder) servicesWithoutPods(ctx context.Context) (sets.Set[string], error) {
+	names := sets.New[string]()
+	for _, name := range ingressnginx.ServiceBackends(b.ingress) {
+		key := syncer.Key{Namespace: b.key.Namespace, Name: name}
+		svc, err := syncer.Get[*v1.Service](ctx, b.Tenant, key)
+		if err != nil {
+			return nil, err
+		}
+		if svc == nil {
+			names.Insert(name)
+			continue
+		}
+		if svc.Spec.Type == v1.ServiceTypeExternalName {
+			continue
+		}
+
+		list := &discoveryv1.EndpointSliceList{}
+		if err := b.Tenant.List(ctx, list, client.MatchingFields{podtargets.OwnerIndex: key.String()}); err != nil {
+			return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", key, err)
+		}
+		if len(list.Items) > 0 && !slices.ContainsFunc(list.Items, hasReadyEndpoint) {
+			names.Insert(name)
+		}
+	}
+	return names, nil
+}
+
+func hasReadyEndpoint(slice discoveryv1.EndpointSlice) bool {
+	return slices.ContainsFunc(slice.Endpoints, func(e discoveryv1.Endpoint) bool { return ptr.Deref(e.Conditions.Ready, true) })
+}
