@@ -13,7 +13,9 @@ flags=(-count=1 -vet=off -timeout 45m)
 unit() {
   # These tests mostly wait, so run more of them than there are cores and start the slowest first.
   # GOGC trades memory for CPU time in the linker and the API servers.
-  GOGC=300 module . -p 4 -parallel 4 "$@" ./test/integration ./internal/{agent,cli,proxy}
+  # With one thread and stacks that never shrink, an API server needs about a third less CPU time.
+  local -x GOGC=300 FAIRLEAD_KUBE_ENV='GOMAXPROCS=1 GODEBUG=gcshrinkstackoff=1'
+  module . -p 5 -parallel 10 "$@" ./test/integration ./internal/{agent,cli} ./test/schema ./provider/providertest
   local dir
   for dir in api hack/kube providers/aws bootstrap; do
     module "$dir" "$@"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/app"
 	"github.com/spf13/cobra"
 )
@@ -58,6 +59,7 @@ Use --leader-elect to run multiple replicas. Existing load balancers keep workin
 	f.BoolVar(&o.Ingress, "ingress", false, "also serve Ingresses and Gateways; needs permission to read Secrets and create Services (Helm value ingress.enabled, or config/rbac/ingress)")
 	f.BoolVar(&o.AllowLocalControlPlanes, "allow-local-control-planes", false, "allow the kubeconfigs of ExternalControlPlanes to point to loopback and link-local addresses")
 	f.StringVar((*string)(&o.NodeAddressType), "node-address-type", "InternalIP", "Node address that proxies connect to, InternalIP or ExternalIP; a Node without one uses the other")
+	f.Uint16Var(&o.KubeProxyPort, "kube-proxy-health-port", nodetargets.DefaultHealthPort, "port of kube-proxy's healthzBindAddress, on which proxies check the Nodes")
 	f.BoolVar(&o.Management, "management", false, "also sync LoadBalancers that target Machines, and drain Machines before deletion; for a Cluster API management cluster that is not the hub")
 	addMetricsFlags(c, &o.Metrics)
 	f.StringVar(&o.TrafficAddress, "traffic-address", "", "listen address for the commands top and logs, behind the Service fairlead-agent-traffic (default: disabled)")

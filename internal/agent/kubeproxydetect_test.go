@@ -8,11 +8,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/test/framework/poll"
 	eventsv1 "k8s.io/api/events/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -20,14 +18,9 @@ import (
 
 // waitForHealthCheck waits until the Node TargetGroup has the given health check and number of
 // targets.
-func (w *testEnv) waitForHealthCheck(kind clusterv1.HealthCheckType, port int32, targets int) *v1alpha1.TargetGroup {
+func (w *testEnv) waitForHealthCheck(kind clusterv1.HealthCheckType, port int32, targets int) (g *v1alpha1.TargetGroup) {
 	w.Helper()
-	return w.waitForHealthCheckWithin(waitTimeout, kind, port, targets)
-}
-
-func (w *testEnv) waitForHealthCheckWithin(limit time.Duration, kind clusterv1.HealthCheckType, port int32, targets int) (g *v1alpha1.TargetGroup) {
-	w.Helper()
-	poll.Eventually(w, limit, fmt.Sprintf("%d nodes to be checked by %s:%d", targets, kind, port), func(ctx context.Context) error {
+	w.eventually(fmt.Sprintf("%d nodes to be checked by %s:%d", targets, kind, port), func(ctx context.Context) error {
 		g = &v1alpha1.TargetGroup{}
 		if err := w.hub.api.Get(ctx, client.ObjectKey{Namespace: w.hubNamespace, Name: "nodes-0"}, g); err != nil {
 			return err
@@ -48,10 +41,11 @@ func (w *testEnv) waitForHealthCheckWithin(limit time.Duration, kind clusterv1.H
 // appears.
 func TestTCPCheckFallbackWithoutKubeProxy(t *testing.T) {
 	w := newTestEnv(t)
+	port := int32(w.tenant.KubeProxyPort())
 	w.must(w.tenant.api.DeleteAllOf(t.Context(), &eventsv1.Event{}, client.InNamespace(metav1.NamespaceDefault)))
 	w.addNode("n1", "127.97.32.1")
 	w.addNode("n2", "127.97.32.2")
-	w.waitForHealthCheck(clusterv1.HealthCheckHTTP, 10256, 2)
+	w.waitForHealthCheck(clusterv1.HealthCheckHTTP, port, 2)
 	unhealthy := func(names ...string) string {
 		var all []string
 		for _, n := range names {
@@ -63,7 +57,7 @@ func TestTCPCheckFallbackWithoutKubeProxy(t *testing.T) {
 	w.setNodeHealth("1/2", unhealthy("n1"))
 	w.setNodeHealth("0/2", unhealthy("n1", "n2"))
 	w.waitForHealthCheck(clusterv1.HealthCheckTCP, 0, 2)
-	if note := w.waitForClusterEvent(v1alpha1.ReasonTCPHealthCheckFallback); !strings.Contains(note, "10256") {
+	if note := w.waitForClusterEvent(v1alpha1.ReasonTCPHealthCheckFallback); !strings.Contains(note, fmt.Sprint(port)) {
 		t.Errorf("unexpected event note %q", note)
 	}
 	groups := 0
@@ -95,7 +89,7 @@ func TestTCPCheckFallbackWithoutKubeProxy(t *testing.T) {
 	w.waitForHealthCheck(clusterv1.HealthCheckTCP, 0, 4)
 
 	for i := range 3 {
-		l, err := net.Listen("tcp", fmt.Sprintf("127.97.32.%d:10256", i+1))
+		l, err := net.Listen("tcp", fmt.Sprintf("127.97.32.%d:%d", i+1, port))
 		w.must(err)
 		s := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
 		ended := make(chan error, 1)
@@ -106,7 +100,7 @@ func TestTCPCheckFallbackWithoutKubeProxy(t *testing.T) {
 			}
 		})
 	}
-	w.waitForHealthCheckWithin(2*waitTimeout, clusterv1.HealthCheckHTTP, 10256, 4) // returning to HTTP checks takes up to 50s
+	w.waitForHealthCheck(clusterv1.HealthCheckHTTP, port, 4)
 	w.eventually("the recovery event", func(ctx context.Context) error {
 		list := &eventsv1.EventList{}
 		if err := w.tenant.api.List(ctx, list, client.InNamespace(metav1.NamespaceDefault)); err != nil {

@@ -48,7 +48,7 @@ func TestUnhealthyNodesEmitOneEvent(t *testing.T) {
 	const services = 50
 	w := newTestEnv(t)
 	w.must(w.tenant.api.DeleteAllOf(t.Context(), &eventsv1.Event{}, client.InNamespace(metav1.NamespaceDefault)))
-	mute, err := net.Listen("tcp", "127.97.33.1:10256") // the open port makes the agent assume that kube-proxy is installed
+	mute, err := net.Listen("tcp", fmt.Sprint("127.97.33.1:", w.tenant.KubeProxyPort())) // the open port makes the agent assume that kube-proxy is installed
 	w.must(err)
 	t.Cleanup(func() {
 		if err := mute.Close(); err != nil {

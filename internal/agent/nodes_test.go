@@ -53,7 +53,7 @@ func (w *testEnv) waitForGroup(name string, want ...string) {
 		if fmt.Sprint(got) != fmt.Sprint(want) {
 			return fmt.Errorf("got targets %q", got)
 		}
-		if g.Labels[v1alpha1.LabelTargets] != v1alpha1.TargetsNodes || g.Spec.HealthCheck == nil || g.Spec.HealthCheck.Port != 10256 {
+		if g.Labels[v1alpha1.LabelTargets] != v1alpha1.TargetsNodes || g.Spec.HealthCheck == nil || g.Spec.HealthCheck.Port != int32(w.tenant.KubeProxyPort()) {
 			return fmt.Errorf("labels %v, check %+v", g.Labels, g.Spec.HealthCheck)
 		}
 		return nil

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"math"
 	"time"
 
+	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
@@ -51,6 +53,10 @@ type Options struct {
 	Logger   *slog.Logger
 	// NodeAddressType is the preferred type of Node address. It defaults to InternalIP.
 	NodeAddressType v1.NodeAddressType
+	// KubeProxyPort is the port of kube-proxy's health endpoint on the Nodes. It defaults to 10256.
+	KubeProxyPort uint16
+	// PollInterval shortens the detection of kube-proxy in tests. Zero keeps the defaults.
+	PollInterval time.Duration
 	// SetupMachines adds the controllers for Cluster API Machines. Set it only in a management
 	// cluster that is not the hub. If it is nil, the agent syncs only Services and their targets.
 	SetupMachines machine.SetupFunc
@@ -122,6 +128,8 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 		Pods:      mgr.GetCache(),
 		Namespace: o.HubNamespace, ClusterUID: b.clusterUID, HubUID: b.hubUID,
 		NodeAddressType: o.NodeAddressType, Defaults: d, Emit: events.emit, Log: o.Logger, Metrics: m,
+		KubeProxyPort: cmp.Or(o.KubeProxyPort, nodetargets.DefaultHealthPort),
+		PollInterval:  o.PollInterval,
 	}
 	env.NodePorts = o.NodePorts
 	if env.NodePorts == nil {

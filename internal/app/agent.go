@@ -53,6 +53,8 @@ type AgentOptions struct {
 	Filter serviceclaim.Filter
 	// NodeAddressType is the preferred type of Node address. It defaults to InternalIP.
 	NodeAddressType v1.NodeAddressType
+	// KubeProxyPort is the port of kube-proxy's health endpoint on the Nodes. It defaults to 10256.
+	KubeProxyPort uint16
 	// Management is for a Cluster API management cluster that is not the hub. The agent then also
 	// copies LoadBalancers that target Machines to the hub.
 	Management bool
@@ -62,7 +64,8 @@ type AgentOptions struct {
 	NodePorts syncer.NodePorts
 	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
 	AllowLocalControlPlanes bool
-	// PollInterval shortens the polling of the Cluster API controllers in tests. Zero keeps the defaults.
+	// PollInterval shortens the polling of the Cluster API controllers and the detection of
+	// kube-proxy in tests. Zero keeps the defaults.
 	PollInterval time.Duration
 	// Metrics configures the metrics endpoint. The tenant cluster's API server checks scrapers'
 	// tokens.
@@ -142,6 +145,8 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 		Instance: host + "_" + string(uuid.NewUUID()), Filter: o.Filter, NodeAddressType: o.NodeAddressType,
 		Ingress: o.Ingress, NodePorts: o.NodePorts, Scheme: scheme, Logger: o.Logger,
 		TrafficMetricsObjects: o.TrafficMetricsObjects,
+		KubeProxyPort:         o.KubeProxyPort,
+		PollInterval:          o.PollInterval,
 	}
 	lock, err := leaderLock(tenant, v1alpha1.AgentLease, o.LeaderElection)
 	if err != nil {

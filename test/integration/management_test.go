@@ -271,7 +271,8 @@ func (m *managementFixture) testHubObjectRecreated() {
 		if err != nil || len(balancers) != 1 || balancers[0].UID == was.UID {
 			return errors.Join(err, fmt.Errorf("unexpected objects in the hub: %+v", balancers))
 		}
-		return nil
+		// Until then, the status in the management cluster can be that of the deleted LoadBalancer.
+		return checkCondition(balancers[0].Status.Conditions, "Programmed=True")
 	})
 	m.waitForConditions("Programmed=True", "Mirrored=True")
 	m.waitForStates("a3=active")

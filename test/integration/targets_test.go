@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -43,10 +44,12 @@ func TestTargetLifecycle(t *testing.T) {
 		t.Fatal(err)
 	}
 	shared.InstallClusterAPIKinds(t, "Cluster", "Machine")
-	shared.name = "rollout"
 	// Scenarios that restart the manager run first, so that the others can share one manager.
 	restart := shared.restarter(shared.startManager(app.LeaderElection{}))
-	testRollout(shared.newMachineFixture("192.0.2.0-192.0.2.3"), restart)
+	t.Run("rollout", func(t *testing.T) {
+		h := &hub{Cluster: shared.Cluster, t: t, name: "rollout"}
+		testRollout(h.newMachineFixture("192.0.2.0-192.0.2.3"), restart)
+	})
 	t.Run("service-backend", func(t *testing.T) {
 		testMachinesWithServiceBackend(&hub{Cluster: shared.Cluster, t: t, name: "service-backend"}, restart)
 	})
@@ -54,6 +57,10 @@ func TestTargetLifecycle(t *testing.T) {
 		testExternalBackend(&hub{Cluster: shared.Cluster, t: t, name: "external-backend"}, restart)
 	})
 	t.Run("readiness", func(t *testing.T) { testMachineReadiness(&hub{Cluster: shared.Cluster, t: t, name: "readiness"}) })
+
+	// These scenarios mostly wait, and each has its own namespace and proxy pool.
+	var running sync.WaitGroup
+	slots := make(chan struct{}, 4)
 	for i, scenario := range []struct {
 		name string
 		run  func(*targetFixture)
@@ -63,11 +70,17 @@ func TestTargetLifecycle(t *testing.T) {
 		{"hooktypes", testHookTypes}, {"control-plane-deleted", testControlPlaneDeletion}, {"machine-pool", testMachinePool},
 		{"late-addresses", testLateAddresses},
 	} {
-		t.Run(scenario.name, func(t *testing.T) {
-			h := &hub{Cluster: shared.Cluster, t: t, name: scenario.name}
-			scenario.run(h.newMachineFixture(fmt.Sprintf("192.0.2.%d/30", 4*(i+1))))
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			t.Run(scenario.name, func(t *testing.T) {
+				h := &hub{Cluster: shared.Cluster, t: t, name: scenario.name}
+				scenario.run(h.newMachineFixture(fmt.Sprintf("192.0.2.%d/30", 4*(i+1))))
+			})
 		})
 	}
+	running.Wait()
+
 	for i, scenario := range []struct {
 		name string
 		run  func(*targetFixture)

@@ -16,9 +16,9 @@ const (
 	namePrefix = "nodes-"
 	// groupSize is the maximum number of targets in a TargetGroup.
 	groupSize = 100
-	// HealthPort and HealthPath locate kube-proxy's health endpoint.
-	HealthPort = 10256
-	HealthPath = "/healthz"
+	// DefaultHealthPort and HealthPath locate kube-proxy's health endpoint.
+	DefaultHealthPort = 10256
+	HealthPath        = "/healthz"
 )
 
 // GroupName returns the name of the Node TargetGroup with the given index.

@@ -206,7 +206,7 @@ func (r *Source) syncSlices(ctx context.Context, s *v1.Service) error {
 
 	var errs []error
 	owner := client.FieldOwner(syncer.FieldManager)
-	for _, want := range slicesOf(s, nodes.Items) {
+	for _, want := range slicesOf(s, nodes.Items, r.env.KubeProxyPort) {
 		have := existing[client.ObjectKeyFromObject(want)]
 		delete(existing, client.ObjectKeyFromObject(want))
 		switch {

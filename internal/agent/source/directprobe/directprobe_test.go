@@ -69,7 +69,7 @@ func TestEachNodeIsItsOwnEndpoint(t *testing.T) {
 	s.Spec.IPFamilies = []v1.IPFamily{v1.IPv4Protocol, v1.IPv6Protocol}
 
 	got := ""
-	for _, slice := range slicesOf(s, []v1.Node{node("b", "10.0.0.2", "fd00::2"), node("a", "10.0.0.1"), node("loopback", "127.0.0.2")}) {
+	for _, slice := range slicesOf(s, []v1.Node{node("b", "10.0.0.2", "fd00::2"), node("a", "10.0.0.1"), node("loopback", "127.0.0.2")}, 10256) {
 		for _, e := range slice.Endpoints {
 			got += string(slice.AddressType) + " " + *e.NodeName + " " + e.Addresses[0] + "; "
 		}

@@ -44,7 +44,7 @@ func newService() *v1.Service {
 			AllocateLoadBalancerNodePorts: ptr.To(false),
 			ExternalTrafficPolicy:         v1.ServiceExternalTrafficPolicyLocal,
 			IPFamilyPolicy:                ptr.To(v1.IPFamilyPolicyPreferDualStack),
-			Ports:                         []v1.ServicePort{{Port: lb.DirectProbePort, TargetPort: intstr.FromInt32(nodetargets.HealthPort)}},
+			Ports:                         []v1.ServicePort{{Port: lb.DirectProbePort, TargetPort: intstr.FromInt32(nodetargets.DefaultHealthPort)}},
 		},
 	}
 }
@@ -62,8 +62,9 @@ func sliceLabels() map[string]string {
 	return map[string]string{discoveryv1.LabelServiceName: Name, discoveryv1.LabelManagedBy: manager}
 }
 
-// slicesOf returns the EndpointSlices that make each Node its own endpoint of s.
-func slicesOf(s *v1.Service, nodes []v1.Node) (all []*discoveryv1.EndpointSlice) {
+// slicesOf returns the EndpointSlices that make each Node its own endpoint of s. Their port
+// takes precedence over the targetPort of s.
+func slicesOf(s *v1.Service, nodes []v1.Node, kubeProxyPort uint16) (all []*discoveryv1.EndpointSlice) {
 	for _, family := range s.Spec.IPFamilies {
 		for i, endpoints := range slices.Collect(slices.Chunk(endpointsOf(nodes, family), sliceSize)) {
 			all = append(all, &discoveryv1.EndpointSlice{
@@ -75,7 +76,7 @@ func slicesOf(s *v1.Service, nodes []v1.Node) (all []*discoveryv1.EndpointSlice)
 				},
 				AddressType: discoveryv1.AddressType(family),
 				Endpoints:   endpoints,
-				Ports:       []discoveryv1.EndpointPort{{Name: ptr.To(""), Protocol: ptr.To(v1.ProtocolTCP), Port: ptr.To[int32](nodetargets.HealthPort)}},
+				Ports:       []discoveryv1.EndpointPort{{Name: ptr.To(""), Protocol: ptr.To(v1.ProtocolTCP), Port: ptr.To(int32(kubeProxyPort))}},
 			})
 		}
 	}

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"cmp"
+	"fmt"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -19,22 +21,22 @@ const (
 	ByPort CheckMode = "Port"
 )
 
-const noKubeProxy = "no Node listens on kube-proxy's health port 10256, so health checks connect to each TCP node port instead; UDP and SCTP ports are not checked"
+const noKubeProxy = "no Node listens on kube-proxy's health port %d, so health checks connect to each TCP node port instead; UDP and SCTP ports are not checked"
 
 // Check returns the health check for the mode. A check without a port probes each Service's node
 // port.
-func (w CheckMode) Check() *clusterv1.HealthCheck {
+func (w CheckMode) Check(kubeProxyPort uint16) *clusterv1.HealthCheck {
 	if w == ByPort {
 		return &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
 	}
-	return &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: nodetargets.HealthPort, Path: nodetargets.HealthPath}
+	return &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: int32(kubeProxyPort), Path: nodetargets.HealthPath}
 }
 
 // Reason explains to users why Nodes get TCP health checks. It returns "" if the health checks use
 // kube-proxy's health endpoint instead.
-func (w CheckMode) Reason() string {
+func (w CheckMode) Reason(kubeProxyPort uint16) string {
 	if w == ByPort {
-		return noKubeProxy
+		return fmt.Sprintf(noKubeProxy, kubeProxyPort)
 	}
 	return ""
 }
@@ -106,8 +108,9 @@ const (
 // ModeSelector switches between kube-proxy and TCP health checks only after several consecutive
 // rounds of probes agree. The zero value is ready to use.
 type ModeSelector struct {
-	agreed int       // consecutive rounds of probes that favored the other mode
-	next   time.Time // earliest time to probe the Nodes again
+	interval time.Duration // replaces both intervals if it is not zero
+	agreed   int           // consecutive rounds of probes that favored the other mode
+	next     time.Time     // earliest time to probe the Nodes again
 }
 
 // Wait returns the time until the Nodes should be probed again, or 0 if that is already due.
@@ -140,15 +143,15 @@ func ShouldSwitch(current CheckMode, nodes int, results []ProbeResult) (change, 
 // mode, and returns the mode to use.
 func (c *ModeSelector) Record(current CheckMode, change bool, now time.Time) CheckMode {
 	if !change {
-		c.agreed, c.next = 0, now.Add(ProbeInterval)
+		c.agreed, c.next = 0, now.Add(cmp.Or(c.interval, ProbeInterval))
 		return current
 	}
 	c.agreed++
 	if c.agreed < SwitchThreshold {
-		c.next = now.Add(ConfirmInterval)
+		c.next = now.Add(cmp.Or(c.interval, ConfirmInterval))
 		return current
 	}
-	c.agreed, c.next = 0, now.Add(ProbeInterval)
+	c.agreed, c.next = 0, now.Add(cmp.Or(c.interval, ProbeInterval))
 	if current == ByPort {
 		return ByHealthz
 	}

@@ -144,8 +144,8 @@ func TestModeSelector(t *testing.T) {
 // A restarted agent recovers the Node health check mode from the existing TargetGroups.
 func TestCheckModeOf(t *testing.T) {
 	group := func(index int, mode node.CheckMode) *v1alpha1.TargetGroup {
-		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: nodetargets.GroupName(index)}, Spec: nodetargets.AssignGroups(nil, nil, mode.Check())[0]}
-		if reason := mode.Reason(); reason != "" {
+		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: nodetargets.GroupName(index)}, Spec: nodetargets.AssignGroups(nil, nil, mode.Check(nodetargets.DefaultHealthPort))[0]}
+		if reason := mode.Reason(nodetargets.DefaultHealthPort); reason != "" {
 			g.Annotations = map[string]string{v1alpha1.AnnotationTCPHealthCheckFallback: reason}
 		}
 		return g

@@ -38,6 +38,15 @@ type kubeProxyDetector struct {
 	selector ModeSelector
 }
 
+func newKubeProxyDetector(n *nodes) *kubeProxyDetector {
+	return &kubeProxyDetector{
+		Env:      n.Env,
+		nodes:    n,
+		probe:    newHealthProbe(n.KubeProxyPort),
+		selector: ModeSelector{interval: n.PollInterval},
+	}
+}
+
 // Reconcile chooses whether Node health checks query kube-proxy or only open a TCP connection. If a
 // probe is due, it first probes the Nodes for kube-proxy.
 func (r *kubeProxyDetector) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
@@ -111,7 +120,7 @@ func (r *kubeProxyDetector) probeAll(ctx context.Context, current CheckMode, gro
 func (r *kubeProxyDetector) emitModeChange(mode CheckMode, at time.Time) {
 	h := syncer.Event{Name: fmt.Sprintf("fairlead-agent.checks.%x", at.UnixNano()), Reason: clusterv1.ReasonAsExpected,
 		Note: "kube-proxy is healthy on most Nodes, so health checks use kube-proxy again"}
-	if reason := mode.Reason(); reason != "" {
+	if reason := mode.Reason(r.KubeProxyPort); reason != "" {
 		h.Warning, h.Reason, h.Note = true, v1alpha1.ReasonTCPHealthCheckFallback, "Falling back to TCP health checks: "+reason
 	}
 	r.Log.Warn("changed Node health check mode", "mode", mode, "reason", h.Note)
@@ -120,14 +129,14 @@ func (r *kubeProxyDetector) emitModeChange(mode CheckMode, at time.Time) {
 
 // newHealthProbe returns a function that queries kube-proxy's health endpoint. It ignores
 // HTTP_PROXY.
-func newHealthProbe() func(ctx context.Context, address string) ProbeResult {
+func newHealthProbe(port uint16) func(ctx context.Context, address string) ProbeResult {
 	c := &http.Client{
 		Timeout:       probeTimeout,
 		Transport:     &http.Transport{DialContext: (&net.Dialer{}).DialContext, DisableKeepAlives: true},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	return func(ctx context.Context, address string) ProbeResult {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(address, strconv.Itoa(nodetargets.HealthPort))+nodetargets.HealthPath, nil)
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(address, strconv.Itoa(int(port)))+nodetargets.HealthPath, nil)
 		if err != nil {
 			return NoResponse // invalid address
 		}

@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/test/framework/loopback"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -214,7 +215,8 @@ func TestCheckModeDoesNotFlap(t *testing.T) {
 }
 
 func TestHealthProbe(t *testing.T) {
-	ask := newHealthProbe()
+	port := loopback.Port(nodetargets.DefaultHealthPort)
+	ask := newHealthProbe(port)
 	address := "127.97.31.1" // not used by other tests
 	if a := ask(t.Context(), address); a != ConnectionRefused {
 		t.Errorf("closed port: got %d, want ConnectionRefused", a)
@@ -229,7 +231,7 @@ func TestHealthProbe(t *testing.T) {
 			t.Errorf("%s: %d", bad, a)
 		}
 	}
-	l, err := net.Listen("tcp", net.JoinHostPort(address, fmt.Sprint(nodetargets.HealthPort)))
+	l, err := net.Listen("tcp", net.JoinHostPort(address, fmt.Sprint(port)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -253,7 +255,7 @@ func TestHealthProbe(t *testing.T) {
 		t.Error(err)
 	}
 	<-ended
-	mute, err := net.Listen("tcp", net.JoinHostPort(address, fmt.Sprint(nodetargets.HealthPort)))
+	mute, err := net.Listen("tcp", net.JoinHostPort(address, fmt.Sprint(port)))
 	if err != nil {
 		t.Fatal(err)
 	}

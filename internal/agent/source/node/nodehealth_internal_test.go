@@ -63,7 +63,7 @@ func TestFallbackResolvesHealthWarning(t *testing.T) {
 			t.Fatal(err)
 		}
 		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: nodetargets.GroupName(0)},
-			Spec:   nodetargets.AssignGroups(nil, []v1alpha1.Target{{Name: "n1", UID: "n1"}}, ByHealthz.Check())[0],
+			Spec:   nodetargets.AssignGroups(nil, []v1alpha1.Target{{Name: "n1", UID: "n1"}}, ByHealthz.Check(nodetargets.DefaultHealthPort))[0],
 			Status: v1alpha1.TargetGroupStatus{Targets: []v1alpha1.TargetStatus{{Name: "n1", State: "unhealthy"}}}}
 		hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(g).Build()
 		env, emitted := newEnv(hub)
@@ -81,8 +81,8 @@ func TestFallbackResolvesHealthWarning(t *testing.T) {
 			t.Fatal(err)
 		}
 		was := g.DeepCopy()
-		g.Spec.HealthCheck = nodetargets.AssignGroups(nil, g.Spec.Targets, ByPort.Check())[0].HealthCheck
-		g.Annotations = map[string]string{v1alpha1.AnnotationTCPHealthCheckFallback: ByPort.Reason()}
+		g.Spec.HealthCheck = nodetargets.AssignGroups(nil, g.Spec.Targets, ByPort.Check(nodetargets.DefaultHealthPort))[0].HealthCheck
+		g.Annotations = map[string]string{v1alpha1.AnnotationTCPHealthCheckFallback: ByPort.Reason(nodetargets.DefaultHealthPort)}
 		if err := hub.Update(t.Context(), g); err != nil {
 			t.Fatal(err)
 		}

@@ -73,7 +73,7 @@ func (r *nodes) Controllers() []syncer.Controller {
 			syncer.WatchWritten(r.writer, func(e groupEvent) []syncer.Key { return enqueueIf(isGroup(e.Object)) }),
 		}},
 		{Name: "node-health", Reconciler: &healthReporter{Env: r.Env}, Workers: 1, Watches: health},
-		{Name: "kube-proxy-detection", Reconciler: &kubeProxyDetector{Env: r.Env, nodes: r, probe: newHealthProbe()}, Workers: 1, Watches: health},
+		{Name: "kube-proxy-detection", Reconciler: newKubeProxyDetector(r), Workers: 1, Watches: health},
 	}
 }
 
@@ -163,14 +163,14 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 		r.retained[t.UID] = true
 	}
 	mode := r.checkModeLocked(groupsOf(list))
-	want := nodetargets.AssignGroups(have, targets, mode.Check())
+	want := nodetargets.AssignGroups(have, targets, mode.Check(r.KubeProxyPort))
 	r.Metrics.Targets.Set(float64(len(targets)))
 	for index, spec := range want {
 		groupAnnotations := map[string]string{}
 		if index == 0 {
 			maps.Copy(groupAnnotations, annotations)
 		}
-		if reason := mode.Reason(); reason != "" {
+		if reason := mode.Reason(r.KubeProxyPort); reason != "" {
 			groupAnnotations[v1alpha1.AnnotationTCPHealthCheckFallback] = reason
 		}
 		set.Dependencies = append(set.Dependencies, syncer.Change{Desired: syncer.TargetGroup(nodetargets.GroupName(index), nodetargets.Labels(), groupAnnotations, spec), Current: groups[index]})
