@@ -11,15 +11,23 @@ flags=(-count=1 -vet=off -timeout 45m)
 
 # unit [FLAG...] runs the tests without a build tag in all modules.
 unit() {
-  # These tests mostly wait, so run more of them than there are cores and start the slowest first.
-  # GOGC trades memory for CPU time in the linker and the API servers.
-  # With one thread and stacks that never shrink, an API server needs about a third less CPU time.
+  # GOGC trades memory for CPU time in the linker and the API servers. Those also need less CPU
+  # time with one thread, and with stacks that never shrink.
   local -x GOGC=300 FAIRLEAD_KUBE_ENV='GOMAXPROCS=1 GODEBUG=gcshrinkstackoff=1'
-  module . -p 5 -parallel 10 "$@" ./test/integration ./internal/{agent,cli} ./test/schema ./provider/providertest
-  local dir
-  for dir in api hack/kube providers/aws bootstrap; do
-    module "$dir" "$@"
-  done
+  local gotestsum servers
+  gotestsum=$(CGO_ENABLED=0 go -C hack/tools tool -n gotestsum) || exit
+  servers=$(tested . | awk '/framework\/(kubetest|testkit)/ {print $1}') || exit
+
+  echo "Running the tests. Each package is printed when it finishes; those with API servers take a few minutes."
+  {
+    # These packages mostly wait, so run more of them than there are cores and start the slowest first.
+    stream . -p 4 -parallel 10 "$@" ./test/integration ./internal/{agent,cli} $servers &
+    local waiting=$! failed=0 dir
+    for dir in . api hack/kube providers/aws bootstrap; do
+      stream "$dir" -p 2 -parallel 4 "$@" $(tested "$dir" | awk '{print $1}' | grep -vxF "$servers") || failed=1
+    done
+    wait "$waiting" && ((!failed))
+  } 2>&1 | tee -a "$log" || status=1
 }
 
 # Parts run one after the other, each with the machine to itself. The columns are the name, the
@@ -65,15 +73,15 @@ long() {
   race internal/dataplane/nftables && race_unit && race_tour
 }
 
-# module DIR ARGS... runs a module's packages that have tests, and prints each as it finishes.
-# Plain go test would print them in order, and so nothing until the slowest has finished.
-module() {
-  local packages gotestsum
-  packages=$(go -C "$1" list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...) || exit
-  gotestsum=$(CGO_ENABLED=0 go -C hack/tools tool -n gotestsum) || exit
-  echo "Testing $(grep -c . <<<"$packages") packages of $(go -C "$1" list -m)"
-  "$gotestsum" --format standard-quiet --raw-command -- go -C "$1" test -json "${flags[@]}" "${@:2}" $packages 2>&1 |
-    tee -a "$log" || status=1
+# tested MODULE prints each package that has untagged tests, followed by the imports of those tests.
+tested() {
+  go -C "$1" list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.TestImports}} {{.XTestImports}}{{end}}' ./...
+}
+
+# stream MODULE ARGS... runs go test, and prints each package when it finishes. Plain go test prints
+# them in order, and so nothing until the first has finished.
+stream() {
+  "$gotestsum" --format standard-quiet --raw-command -- go -C "$1" test -json "${flags[@]}" "${@:2}"
 }
 
 # gotest MODULE ARGS... runs go test.

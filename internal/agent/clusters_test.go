@@ -227,7 +227,7 @@ func (w *testEnv) clean() {
 	if err := w.tenant.api.DeleteAllOf(ctx, &v1.Service{}, client.InNamespace(w.namespace)); err != nil {
 		w.Error(err)
 	}
-	if err := poll.Until(ctx, 20*time.Millisecond, "all Services to be deleted", func(ctx context.Context) error {
+	if err := poll.Until(ctx, 100*time.Millisecond, "all Services to be deleted", func(ctx context.Context) error {
 		list := &v1.ServiceList{}
 		if err := w.tenant.api.List(ctx, list, client.InNamespace(w.namespace)); err != nil || len(list.Items) == 0 {
 			return err

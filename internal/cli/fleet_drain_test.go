@@ -18,6 +18,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/drain"
+	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
@@ -32,7 +33,7 @@ const connectionCount = 30
 // that closes the connections.
 func (s *testEnv) openConnections(t *testing.T, a netip.Addr) (closeAll func()) {
 	t.Helper()
-	way := s.Proxies[0].Route(a, 8080)
+	way := s.Proxies[0].Route(a, s.Network.Port(fleet.WebPort))
 	var open []net.Conn
 	closeAll = func() {
 		for _, c := range open {

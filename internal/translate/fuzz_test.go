@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"maps"
+	"math/rand/v2"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -122,6 +123,11 @@ func drawn[T metav1.Object](draw func(*rapid.T) T) metav1.Object {
 
 // FuzzSteps runs the incremental build property test with coverage-guided input.
 func FuzzSteps(f *testing.F) {
-	f.Add([]byte{})
+	// rapid skips an input that ends before the last draw, so the seeds must be long.
+	for seed := range byte(8) {
+		input := make([]byte, 128<<10)
+		rand.NewChaCha8([32]byte{seed}).Read(input)
+		f.Add(input)
+	}
 	f.Fuzz(rapid.MakeFuzz(checkIncrementalBuild))
 }

@@ -1,6 +1,7 @@
 package providertest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,7 +72,7 @@ func (p *fixture) newObjects(name string, e *clusterv1.Endpoint) (provider.Objec
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	port := int32(6443)
+	port := cmp.Or(p.DefaultPort, 6443)
 	if e != nil {
 		port = e.Port
 	}

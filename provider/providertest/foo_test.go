@@ -88,7 +88,7 @@ func newSuite(hub *kubetest.Cluster, controller *rest.Config, o provider.Options
 			next = next.Next()
 			return e
 		},
-		Targets: at.targets, TargetPort: at.port,
+		Targets: at.targets, TargetPort: at.port, DefaultPort: int32(loopback.Port(6443)),
 	}
 }
 

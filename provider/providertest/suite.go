@@ -49,6 +49,8 @@ type Suite struct {
 	// Endpoint returns an endpoint that the provider can serve. Each call must return a different
 	// one.
 	Endpoint func() clusterv1.Endpoint
+	// DefaultPort is the port of load balancers whose address the provider chooses. It defaults to 6443.
+	DefaultPort int32
 	// Targets lists at least three addresses that accept connections on TargetPort while the suite
 	// runs.
 	Targets    []string

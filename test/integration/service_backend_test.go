@@ -101,8 +101,7 @@ func testBackendSwitch(h *hub) {
 		class.Spec.Service, class.Spec.Proxy = nil, &v1alpha1.ClassProxy{Pool: h.name}
 	})
 	h.WaitDeleted(h.t, s)
-	h.waitFor(l, "AddressAllocated=True")
-	p.catchUp()
+	p.run()
 	kubetest.Wait(h.t, h.API, l, "served by proxies", func(l *clusterv1.LoadBalancer) error {
 		if !strings.HasPrefix(addressOf(l), "192.0.2.") {
 			return fmt.Errorf("got address %s", addressOf(l))

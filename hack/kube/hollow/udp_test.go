@@ -70,9 +70,9 @@ func TestUDPFlowStaysWithItsEndpoint(t *testing.T) {
 	w := newFixture(t, "127.30.0.8")
 	w.runPod("a", "10.244.1.1")
 	w.runPod("b", "10.244.1.2")
-	w.proxy.onService(nil, withDNSPort(newService("web", 30001)))
+	w.proxy.onService(nil, withDNSPort(newService("web", w.nodePort)))
 	w.sync()
-	c := w.dial(30001)
+	c := w.dial(w.nodePort)
 	if got := w.send(c, "hello"); got != "refused" {
 		t.Errorf("without endpoints: got %s, want refused", got)
 	}
@@ -86,7 +86,7 @@ func TestUDPFlowStaysWithItsEndpoint(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	for range 40 {
-		seen[w.send(w.dial(30001), "hello")] = true
+		seen[w.send(w.dial(w.nodePort), "hello")] = true
 	}
 	if !seen["a"] || !seen["b"] {
 		t.Errorf("40 flows reached %v, want both Pods", seen)
@@ -100,7 +100,7 @@ func TestUDPFlowStaysWithItsEndpoint(t *testing.T) {
 	if got := w.send(c, "moved"); got != rest {
 		t.Errorf("after removing the flow's endpoint: got %s, want %s", got, rest)
 	}
-	w.want(30001, rest)
+	w.want(w.nodePort, rest)
 	w.proxy.setNode(false, nil)
 	w.sync()
 	if got := w.send(c, "dead"); got != "refused" {
@@ -113,10 +113,10 @@ func TestPodIgnoresUndeclaredUDPPorts(t *testing.T) {
 	w.runPod("a", "10.244.1.1")
 	slice := dnsSlice(newSlice("web", "10.244.1.1 here"))
 	slice.Ports[1].Port = ptr.To[int32](8080) // The Pod declares this port only for TCP.
-	w.proxy.onService(nil, withDNSPort(newService("web", 30001)))
+	w.proxy.onService(nil, withDNSPort(newService("web", w.nodePort)))
 	w.proxy.onSlice(slice, false)
 	w.sync()
-	if got := w.send(w.dial(30001), "hello"); got != "timeout" {
+	if got := w.send(w.dial(w.nodePort), "hello"); got != "timeout" {
 		t.Errorf("got %s, want timeout", got)
 	}
 }
@@ -130,7 +130,7 @@ func TestDualStackNodePorts(t *testing.T) {
 	}
 	w.runPod("four", "10.244.1.1")
 	w.runPod("six", "fd00:10:244:1::1")
-	svc := newService("web", 30621)
+	svc := newService("web", w.nodePort)
 	svc.Spec.IPFamilies = append(svc.Spec.IPFamilies, v1.IPv6Protocol)
 	svc.Spec.ClusterIPs = append(svc.Spec.ClusterIPs, "fd00:96::1")
 	six := newSlice("web", "fd00:10:244:1::1 here")
@@ -143,6 +143,6 @@ func TestDualStackNodePorts(t *testing.T) {
 		p.onSlice(six, false)
 		w.proxy = p
 		w.sync()
-		w.want(30621, []string{"four", "six"}[i])
+		w.want(w.nodePort, []string{"four", "six"}[i])
 	}
 }

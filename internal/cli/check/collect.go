@@ -1,7 +1,9 @@
 package check
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -285,6 +287,10 @@ func compareManifest(ctx context.Context, r dynamic.ResourceInterface, o *unstru
 	case err != nil:
 		return "", err
 	}
+	if matchesManifest(existing, o) {
+		return InstalledSame, nil
+	}
+
 	applied, err := r.Apply(ctx, o.GetName(), o, metav1.ApplyOptions{FieldManager: manager, Force: true, DryRun: []string{metav1.DryRunAll}})
 	switch {
 	case apierrors.IsForbidden(err):
@@ -296,6 +302,20 @@ func compareManifest(ctx context.Context, r dynamic.ResourceInterface, o *unstru
 		return InstalledDifferent, nil
 	}
 	return InstalledSame, nil
+}
+
+// matchesManifest reports whether an object equals its manifest, so that no dry run is necessary.
+// The dry run of a CRD is expensive, because the API server compiles all of its validation rules.
+func matchesManifest(existing, manifest *unstructured.Unstructured) bool {
+	existing = existing.DeepCopy()
+	if strategy, _, _ := unstructured.NestedString(existing.Object, "spec", "conversion", "strategy"); strategy == "None" {
+		unstructured.RemoveNestedField(existing.Object, "spec", "conversion") // The default of a CRD.
+	}
+
+	// Compare JSON, because the two decoders use different types for numbers.
+	have, haveErr := json.Marshal(comparableFields(existing))
+	want, wantErr := json.Marshal(comparableFields(manifest))
+	return haveErr == nil && wantErr == nil && bytes.Equal(have, want)
 }
 
 // comparableFields returns u without its metadata and status.

@@ -37,7 +37,9 @@ type Cluster struct {
 	writes   int
 	objects  map[reflect.Type]map[syncer.Key]client.Object
 	handlers map[reflect.Type][]toolscache.ResourceEventHandler
-	indexes  map[index]bool
+
+	// indexers has a toolscache.Indexer for each Go type. Handlers read it while mu is held.
+	indexers sync.Map
 }
 
 // NewTenant returns an empty tenant cluster.
@@ -50,7 +52,6 @@ func NewTenant(scheme *runtime.Scheme) *Cluster {
 		decoder:  decoder,
 		objects:  map[reflect.Type]map[syncer.Key]client.Object{},
 		handlers: map[reflect.Type][]toolscache.ResourceEventHandler{},
-		indexes:  map[index]bool{},
 	}
 }
 
@@ -220,9 +221,14 @@ func (c *Cluster) write(ctx context.Context, obj client.Object, change func(curr
 	}
 	if err == nil {
 		c.objects[kind][key] = after
+		err = c.indexer(kind).Update(after)
 	} else {
 		after = nil
 		delete(c.objects[kind], key)
+		err = c.indexer(kind).Delete(obj)
+	}
+	if err != nil {
+		return err
 	}
 
 	for _, handler := range c.handlers[kind] {

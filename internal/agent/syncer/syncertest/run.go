@@ -12,7 +12,6 @@ import (
 	"k8s.io/client-go/util/workqueue"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
@@ -80,24 +79,6 @@ func (c *Cluster) disconnect() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.handlers)
-}
-
-type index struct {
-	kind  reflect.Type
-	field string
-}
-
-// AddIndex adds a cache index, unless it exists. Use it for an index that another source provides.
-func (c *Cluster) AddIndex(kind client.Object, field string, values client.IndexerFunc) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	id := index{kind: reflect.TypeOf(kind), field: field}
-	if c.indexes[id] {
-		return nil
-	}
-	c.indexes[id] = true
-	return fake.AddIndex(c.Client, kind, field, values)
 }
 
 // clusterCache implements the methods of a cache that watches use.
