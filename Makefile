@@ -24,10 +24,10 @@ test: build kube ## Run the unit and API server tests
 	@hack/test.sh unit
 
 # hack/test.sh lists the parts of these two tiers and builds what each part needs.
-test-e2e: ## Run the end-to-end tests and the race detector (needs root); filter with RUN=<pattern> or PART=<name>
+test-e2e: ## Run the end-to-end tests (needs root); filter with RUN=<pattern> or PART=<name>
 	@RUN='$(value RUN)' hack/test.sh e2e
 
-test-long: ## Run the fault, limit, upgrade, Cluster API, conformance and simulation tests (needs root); filter with RUN or PART
+test-long: ## Run the fault, limit, upgrade, Cluster API, conformance, simulation and race tests (needs root); filter with RUN or PART
 	@RUN='$(value RUN)' hack/test.sh long
 
 ifeq ($(CHANNEL),experimental)
