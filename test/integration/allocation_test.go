@@ -201,7 +201,7 @@ func testSuspendedTenant(h *hub) {
 	h.update(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Suspend = true })
 	h.waitFor(l, "Accepted=False/Suspended", "AddressAllocated=True", "Programmed=False", "Ready=False/Suspended")
 	h.update(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Suspend = false })
-	p.catchUp()
+	p.run() // The manager may require the version of its own update to the Tenant's status.
 	h.waitFor(l, "Programmed=True", "Ready=True")
 }
 

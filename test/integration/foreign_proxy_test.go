@@ -19,6 +19,7 @@ func testForeignProxy(h *hub) {
 	h.startManager(app.LeaderElection{})
 	h.Create(h.t, h.newPool("198.19.77.4/30"), kubetest.ProxyClass(h.name, h.name+"-other", h.name))
 	h.createTenant()
+	h.waitForPool(h.newPool(), "Ready=True") // The manager reports only its first reason to reject a claim.
 	p := h.startFakeProxy("1")
 	p.hubChangedReason, p.claims = v1alpha1.ReasonHubReplaced, []v1alpha1.AddressClaim{addressClaim("198.19.77.6", "ghost", "TCP/80")}
 	p.catchUp()

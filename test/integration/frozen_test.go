@@ -127,6 +127,7 @@ func testClaimConflict(h *hub) {
 	two.hubChangedReason, two.epoch = "", 1
 	for _, s := range []*fakeProxy{one, two, three} {
 		s.catchUp()
+		s.run() // The manager also updates the Address, because LoadBalancer x is missing.
 	}
 	late := h.startFakeProxy("4")
 	late.hubChangedReason, late.claims = v1alpha1.ReasonHubRestored, []v1alpha1.AddressClaim{addressClaim("192.0.2.177", "y", "TCP/80")}

@@ -135,7 +135,7 @@ func testAPIServerOutage(h *hub) {
 	p.renewOnRequest()
 	two := h.createLoadBalancer("two", 80)
 	h.waitFor(two, "AddressAllocated=True")
-	p.catchUp()
+	p.run() // The restarted controllers may require newer versions than those that exist now.
 	h.waitFor(one, "Programmed=True")
 	h.waitFor(two, "Programmed=True")
 }
@@ -159,7 +159,7 @@ func testCreationBurst(h *hub) {
 	}
 	h.t.Logf("%d created in %s", n, time.Since(began).Round(time.Millisecond))
 	addresses := map[string]string{}
-	poll.Eventually(h.t, waitTimeout, "all LoadBalancers to be ready", func(ctx ctx) error {
+	poll.Every(h.t, 50*time.Millisecond, waitTimeout, "all LoadBalancers to be ready", func(ctx ctx) error {
 		list := &clusterv1.LoadBalancerList{}
 		if err := h.API.List(ctx, list, client.InNamespace(h.name)); err != nil {
 			return err
@@ -181,6 +181,9 @@ func testCreationBurst(h *hub) {
 	perObject := map[string][]int{}
 	sum := map[string]int{}
 	for _, w := range before() {
+		if w.Resource == "addresses" && !strings.HasPrefix(w.Name, "198.51.100.") {
+			continue // The Address belongs to an earlier scenario.
+		}
 		if strings.Contains(w.User, "fairlead-manager") {
 			sum[w.Verb+" "+w.Resource]++
 			if w.Namespace == h.name {

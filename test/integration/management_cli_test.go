@@ -67,10 +67,14 @@ func (m *managementFixture) testExplain() {
 		true:  "mirrored=ok tenant=ok accepted=ok class=ok address=ok programmed=ok targets=ok machines=ok endpoint=ok",
 		false: "mirrored=ok accepted=ok address=ok programmed=ok machines=ok endpoint=ok",
 	} {
-		served, stages, text := m.runExplain(withHub)
-		if !served || stages != want || !strings.Contains(text, addressOf(m.lb)) || strings.Contains(text, "--hub-kubeconfig") == withHub {
-			m.t.Errorf("got served=%v and stages %s, want true and %s:\n%s", served, stages, want, text)
-		}
+		// Several controllers write the statuses that the command reads.
+		m.eventually("every stage to be ok", func(ctx) error {
+			served, stages, text := m.runExplain(withHub)
+			if !served || stages != want || !strings.Contains(text, addressOf(m.lb)) || strings.Contains(text, "--hub-kubeconfig") == withHub {
+				return fmt.Errorf("got served=%v and stages %s, want true and %s:\n%s", served, stages, want, text)
+			}
+			return nil
+		})
 	}
 }
 

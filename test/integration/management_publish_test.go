@@ -57,6 +57,10 @@ func (m *managementFixture) deleteCluster(c *unstructured.Unstructured, l *clust
 // ClusterEndpoint.
 func (m *managementFixture) testAddressChangeBeforePublish() {
 	m.t.Helper()
+	// Publishing changes the LoadBalancer, also during the waits that do not sync the proxy.
+	stopProxy := m.proxy.repeat(fastInterval, m.proxy.apply)
+	defer stopProxy()
+
 	var free []string
 	for _, a := range []string{"192.0.2.4", "192.0.2.5", "192.0.2.6"} {
 		if a != addressOf(m.lb) {

@@ -16,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
@@ -108,6 +109,28 @@ func (m *managementFixture) listHubObjects(ctx ctx) ([]clusterv1.LoadBalancer, [
 	return balancers.Items, groups.Items, err
 }
 
+// waitForHubProgrammed waits until the hub has count LoadBalancers, and the proxy serves the current
+// generation of each.
+func (m *managementFixture) waitForHubProgrammed(count int) {
+	m.t.Helper()
+	m.eventually("the hub's LoadBalancers to be programmed", func(ctx ctx) error {
+		balancers, _, err := m.listHubObjects(ctx)
+		if err != nil {
+			return err
+		}
+		if len(balancers) != count {
+			return fmt.Errorf("got %d LoadBalancers, want %d", len(balancers), count)
+		}
+
+		for _, l := range balancers {
+			if !conditions.IsTrue(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation) {
+				return fmt.Errorf("%s has generation %d and conditions %+v", l.Name, l.Generation, l.Status.Conditions)
+			}
+		}
+		return nil
+	})
+}
+
 // testRollout checks that a Machine's deletion is blocked until the proxy has drained it, even if
 // another agent takes over meanwhile.
 func (m *managementFixture) testRollout(stop func()) (next func()) {
@@ -180,6 +203,11 @@ func (m *managementFixture) testHubOutage() {
 		return nil
 	})
 	waiting, front := m.createPausedCluster()
+
+	// A LoadBalancer that still waits for the proxy would keep that status during the outage.
+	m.waitForHubProgrammed(3)
+	m.waitForConditions("Programmed=True", "Mirrored=True")
+	m.waitForProgrammed(front, "")
 	kubetest.Must(m.t, m.remote.StopAPIServer(testCtx))
 	deleted := &unstructured.Unstructured{}
 	deleted.SetGroupVersionKind(m.newMachine("a2", "prod").GroupVersionKind())
@@ -260,6 +288,7 @@ func (m *managementFixture) testUnobservedDeletion(stop func()) (next func()) {
 // testHubObjectRecreated checks that the agent recreates a LoadBalancer that is deleted from the
 // hub.
 func (m *managementFixture) testHubObjectRecreated() {
+	m.waitForHubProgrammed(1)
 	balancers, _, err := m.listHubObjects(m.t.Context())
 	if err != nil || len(balancers) != 1 {
 		m.t.Fatalf("%+v, %v", balancers, err)

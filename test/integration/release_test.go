@@ -131,7 +131,7 @@ func testPendingOrder(h *hub) {
 	h.startManager(app.LeaderElection{})
 	h.waitFor(young, "AddressAllocated=True")
 	for _, w := range before() {
-		if w.Resource == "addresses" && w.Verb != "delete" && w.Verb != "create" {
+		if w.Resource == "addresses" && w.Name == addressOf(young) && w.Verb != "delete" && w.Verb != "create" {
 			h.t.Errorf("unexpected %s of Address %s by the new leader, which delays its release", w.Verb, w.Name)
 		}
 	}

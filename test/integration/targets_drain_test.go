@@ -3,6 +3,7 @@ package integration_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"fairlead.dev/fairlead/internal/cli/drain"
@@ -39,10 +40,15 @@ func testDrainCommand(f *targetFixture) {
 		}
 		return d
 	}
-	d := plan()
-	if d.RejectIfUnsafe() || len(d.LoadBalancers) != 1 || d.LoadBalancers[0].Name != "api" || d.LoadBalancers[0].Before != 2 || d.LoadBalancers[0].After != 1 {
-		f.t.Errorf("unexpected drain plan: %+v", d)
-	}
+	// The TargetGroup's status can lag behind that of the LoadBalancer.
+	var d drain.Result
+	f.eventually("a plan that leaves one of two targets", func(ctx) error {
+		d = plan()
+		if d.RejectIfUnsafe() || len(d.LoadBalancers) != 1 || d.LoadBalancers[0].Name != "api" || d.LoadBalancers[0].Before != 2 || d.LoadBalancers[0].After != 1 {
+			return fmt.Errorf("unexpected drain plan: %+v", d)
+		}
+		return nil
+	})
 	f.proxy.targetConns = map[string]int64{"a1": 2}
 	if _, err := drain.Apply(f.t.Context(), hub, targets, false); err != nil {
 		f.t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -363,10 +364,14 @@ func testRollout(f *targetFixture, restart func(meanwhile func())) {
 	f.waitForHookRemoval(again)
 	f.finalize(again)
 	again = f.createMachine("b3", "prod")
+	f.eventually("target b3 to have the new Machine's UID", func(ctx ctx) error {
+		have, err := f.groupTargets(ctx)
+		if err == nil && have["b3"].UID != string(again.GetUID()) {
+			return fmt.Errorf("got %+v", have["b3"])
+		}
+		return err
+	})
 	f.waitForStates("b1=active", "b2=active", "b3=active")
-	if have, err := f.groupTargets(f.t.Context()); err != nil || have["b3"].UID != string(again.GetUID()) {
-		f.t.Errorf("%+v, %v", have["b3"], err)
-	}
 }
 
 // testPausedCluster checks that targets and Machine deletion hooks do not change while the Cluster
@@ -510,6 +515,10 @@ func testMachineSelectors(f *targetFixture) {
 	})
 	f.waitForSynced("False/Invalid")
 	f.createMachine("a4", "prod")
+	f.update(f.lb, func(o client.Object) {
+		o.(*clusterv1.LoadBalancer).Spec.IdleTimeout = &metav1.Duration{Duration: time.Minute}
+	})
+	f.waitForSynced("False/Invalid") // wait for a reconcile after the Machine's creation
 	f.waitForStates("a1=active")
 	f.waitForGroupTargets("a1=Serving")
 	if has, err := f.hasHook(f.t.Context(), first); err != nil || !has {
