@@ -38,7 +38,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	one := netip.AddrPortFrom(h.Address(101), loopback.Port(8080))
 	start := time.Now()
 	h.createLoadBalancer(t, "web", one)
-	poll.Eventually(t, waitTimeout, "an answer through the listener", func(context.Context) error { return checkEcho(one) })
+	poll.Every(t, 50*time.Millisecond, waitTimeout, "an answer through the listener", func(context.Context) error { return checkEcho(one) })
 	t.Logf("answered %s after the creates began", time.Since(start).Round(time.Millisecond))
 	address := &v1alpha1.Address{}
 	if err := h.API.Get(t.Context(), client.ObjectKey{Name: one.Addr().String()}, address); err != nil {

@@ -288,7 +288,7 @@ func (c *cluster) deleteWatchedMachine(v *trafficClient) *capiv1.Machine {
 	m := c.machine(v.watchedMachine())
 	c.hub.Delete(c.t, m)
 	if c.targetMode == withHooks {
-		poll.Eventually(c.t, waitTimeout, kubetest.Describe(m)+" to be drained", func(ctx context.Context) error { return c.checkDraining(ctx, m.Name) })
+		poll.Every(c.t, 50*time.Millisecond, waitTimeout, kubetest.Describe(m)+" to be drained", func(ctx context.Context) error { return c.checkDraining(ctx, m.Name) })
 	}
 	return m
 }
@@ -345,7 +345,7 @@ func remediateHealthyMachine(c *cluster, v *trafficClient) {
 	m := c.machine(v.watchedMachine())
 	c.patch(m, `{"metadata":{"annotations":{"`+capiv1.RemediateMachineAnnotation+`":""}}}`)
 	if c.targetMode == withHooks {
-		poll.Eventually(c.t, waitTimeout, kubetest.Describe(m)+" to be drained", func(ctx context.Context) error { return c.checkDraining(ctx, m.Name) })
+		poll.Every(c.t, 50*time.Millisecond, waitTimeout, kubetest.Describe(m)+" to be drained", func(ctx context.Context) error { return c.checkDraining(ctx, m.Name) })
 		if has := c.machine(m.Name); !lifecycle.HasHook(has.Annotations, c.loadBalancer.Name) {
 			c.t.Errorf("Machine %s has no deletion hook: %v, %v", m.Name, has.Annotations, conditionMessages(has.Status.Conditions))
 		}

@@ -257,7 +257,7 @@ func (v *trafficClient) waitForRequests(requests int) {
 func (v *trafficClient) watchedMachine() string {
 	v.t.Helper()
 	with := ""
-	poll.Eventually(v.t, waitTimeout, "a watch", func(context.Context) error {
+	poll.Every(v.t, 50*time.Millisecond, waitTimeout, "a watch", func(context.Context) error {
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		for machine, n := range v.watched {

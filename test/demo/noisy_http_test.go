@@ -198,7 +198,7 @@ func (n *noisyHTTP) sendCostly(requests []noisy.Request) {
 
 // exceedQuota opens TLS connections to the noisy tenant's host until they are refused.
 func (n *noisyHTTP) exceedQuota(idle *noisy.Idle) {
-	poll.Eventually(n.T, noisyHTTPTimeout, "the metric to show the idle connections", func(ctx context.Context) error {
+	poll.Every(n.T, 50*time.Millisecond, noisyHTTPTimeout, "the metric to show the idle connections", func(ctx context.Context) error {
 		n.noisy.HoldTLS(ctx, idle, max(noisyHTTPQuota-idle.Open(), 0))
 		counted, err := n.proxy.TenantConnections(ctx, n.noisy.Name())
 		if counted < noisyHTTPQuota {
@@ -207,7 +207,7 @@ func (n *noisyHTTP) exceedQuota(idle *noisy.Idle) {
 		return nil
 	})
 	// Envoy's workers start to refuse one after the other, so one connection would not show that all do.
-	poll.Eventually(n.T, noisyHTTPTimeout, "further connections to be refused", func(ctx context.Context) error {
+	poll.Every(n.T, 50*time.Millisecond, noisyHTTPTimeout, "further connections to be refused", func(ctx context.Context) error {
 		before := idle.Open()
 		n.noisy.HoldTLS(ctx, idle, noisyHTTPQuota)
 		if idle.Open() > before {
@@ -228,7 +228,7 @@ func (n *noisyHTTP) floodSharedPort(idle *noisy.Idle) {
 	const batch = envoyFiles / 3
 	for range 4 {
 		n.noisy.HoldPlain(n.ctx, idle, batch)
-		poll.Eventually(n.T, noisyHTTPTimeout, "the client to be limited", func(context.Context) error {
+		poll.Every(n.T, 50*time.Millisecond, noisyHTTPTimeout, "the client to be limited", func(context.Context) error {
 			if open := idle.Open(); open >= batch {
 				return fmt.Errorf("it has %d connections", open)
 			}
@@ -253,7 +253,7 @@ func (n *noisyHTTP) failWithoutLimits(idle *noisy.Idle) {
 	defer func() { n.must(n.proxy.Process.Resume()) }()
 	n.expectQuietAnswer(url)
 
-	poll.Eventually(n.T, noisyHTTPTimeout, "the quiet tenant to fail without the limits", func(ctx context.Context) error {
+	poll.Every(n.T, 50*time.Millisecond, noisyHTTPTimeout, "the quiet tenant to fail without the limits", func(ctx context.Context) error {
 		n.noisy.HoldPlain(ctx, idle, max(envoyFiles-idle.Open(), 0))
 		err := n.askQuietTenant(url, time.Second)
 		if err == nil {

@@ -279,7 +279,7 @@ func (s *services) waitForPaths(description string, want ...string) {
 // waitForPathsTo is like waitForPaths for one client and address.
 func (s *services) waitForPathsTo(description string, from *environment, to netip.AddrPort, want []string) {
 	s.t.Helper()
-	poll.Eventually(s.t, waitTimeout, description, func(ctx context.Context) error {
+	poll.Every(s.t, 50*time.Millisecond, waitTimeout, description, func(ctx context.Context) error {
 		got := []string{}
 		for range 2 * requestsPerProbe {
 			response := from.get(ctx, to, func(a testkit.Response) string {
@@ -346,7 +346,7 @@ func (s *services) partitionNode(n *network, node string) {
 		from = time.Now().Add(-traffic.Timeout) // Requests that are already in flight may also fail.
 		n.fabric.Down(node)
 		n.mustSucceed()
-		poll.Eventually(s.t, waitTimeout, "a request to each address to fail", func(context.Context) error {
+		poll.Every(s.t, 50*time.Millisecond, waitTimeout, "a request to each address to fail", func(context.Context) error {
 			for _, c := range g.Counts() {
 				if c.Failed == 0 {
 					return fmt.Errorf("no request has failed for %s", c.Service)

@@ -212,7 +212,7 @@ func (b *allocationHistory) record(a *v1alpha1.Address, event watch.EventType, p
 func (b *allocationHistory) churn(t *testing.T, reassignments int) {
 	t.Helper()
 	round := 0
-	poll.Eventually(t, 2*waitTimeout, fmt.Sprintf("%d address reassignments", reassignments), func(context.Context) error {
+	poll.Every(t, pollInterval, 2*waitTimeout, fmt.Sprintf("%d address reassignments", reassignments), func(context.Context) error {
 		before := b.lastHolders()
 		b.w.churn(t, round, func() {
 			// A timeout is expected if none of the deleted Services had an address.

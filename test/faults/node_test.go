@@ -114,7 +114,7 @@ func stoppedNode(t *testing.T, w *fixture) {
 // waitForTraffic waits until each proxy has sent connections to a node.
 func (w *fixture) waitForTraffic(t *testing.T, tenant *fleet.Tenant, node string) {
 	t.Helper()
-	poll.Eventually(t, waitTimeout, "each proxy to use "+node, func(ctx context.Context) error {
+	poll.Every(t, pollInterval, waitTimeout, "each proxy to use "+node, func(ctx context.Context) error {
 		for _, p := range w.Proxies {
 			if err := checkResponds(ctx, tenant, w.web[0], w.allProxies()...); err != nil {
 				return err

@@ -155,7 +155,7 @@ func (w *fixture) isTarget(ctx context.Context, tenant *fleet.Tenant, node strin
 // waitForTargetState waits until the TargetGroup reports the given state and message for a node.
 func (w *fixture) waitForTargetState(t *testing.T, tenant *fleet.Tenant, node, state, message string) {
 	t.Helper()
-	poll.Eventually(t, waitTimeout, fmt.Sprintf("%s of %s to be %q: %s", node, tenant.Name(), state, message), func(ctx context.Context) error {
+	poll.Every(t, pollInterval, waitTimeout, fmt.Sprintf("%s of %s to be %q: %s", node, tenant.Name(), state, message), func(ctx context.Context) error {
 		return w.CheckTarget(ctx, tenant, node, state, message)
 	})
 }

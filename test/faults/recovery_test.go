@@ -77,7 +77,7 @@ func nodeScaleDown(t *testing.T, w *fixture) {
 	}
 	w.expectNoDisruption(t, w.allProxies(), [2]int{0, heldConns}, func() {
 		mergePatch(t, tenant, node, `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)
-		poll.Eventually(t, waitTimeout, "the drain to start", draining)
+		poll.Every(t, pollInterval, waitTimeout, "the drain to start", draining)
 		consistently(t, 3*time.Second, "the drain waits for open connections", draining)
 		if lost := open.Lost(); len(lost) > 0 {
 			t.Errorf("the drain broke connections: %v", lost)
@@ -230,7 +230,7 @@ func tenantReplaced(t *testing.T, w *fixture) {
 			})
 		}))
 		w.waitForService(t, tenant, "web")
-		poll.Eventually(t, waitTimeout, "20 consecutive responses", func(ctx context.Context) (err error) {
+		poll.Every(t, pollInterval, waitTimeout, "20 consecutive responses", func(ctx context.Context) (err error) {
 			for i := 0; i < 20 && err == nil; i++ {
 				err = checkResponds(ctx, tenant, w.web[0], w.allProxies()...)
 			}

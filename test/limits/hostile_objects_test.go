@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -170,7 +171,7 @@ func testHostileMetadata(t *testing.T, s *hostileFixture) {
 	for _, l := range []*clusterv1.LoadBalancer{owned, stuck, bare, marked} {
 		at[l.Name] = netip.MustParseAddr(l.Status.Addresses[0].Value)
 		if l == bare { // Without Fairlead's finalizer, the object disappears at once and its address is retained.
-			poll.Eventually(s.t, waitTimeout, "the deletion to succeed before the manager restores the finalizer", func(ctx context.Context) error {
+			poll.Every(s.t, 50*time.Millisecond, waitTimeout, "the deletion to succeed before the manager restores the finalizer", func(ctx context.Context) error {
 				if err := s.mallory.Patch(ctx, l, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`))); err != nil {
 					return err
 				}

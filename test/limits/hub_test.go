@@ -149,7 +149,7 @@ func checkResponds(ctx context.Context, at netip.AddrPort) error {
 func (h *hub) waitForServing(l *clusterv1.LoadBalancer) netip.AddrPort {
 	h.t.Helper()
 	var at netip.AddrPort
-	poll.Eventually(h.t, waitTimeout, l.Namespace+"/"+l.Name+" to be served", func(ctx context.Context) error {
+	poll.Every(h.t, 50*time.Millisecond, waitTimeout, l.Namespace+"/"+l.Name+" to be served", func(ctx context.Context) error {
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/examples/foo-provider/balancer"
@@ -280,7 +281,7 @@ func (h *hub) waitForReachable(t *testing.T, at clusterv1.Endpoint, hosts ...byt
 	for _, n := range hosts {
 		want[h.Address(n).String()] = true
 	}
-	poll.Eventually(t, waitTimeout, "connections to reach all Machines", func(context.Context) error {
+	poll.Every(t, 50*time.Millisecond, waitTimeout, "connections to reach all Machines", func(context.Context) error {
 		c, responder, err := dial(at)
 		if err != nil {
 			return err

@@ -125,7 +125,7 @@ func (f *fooFixture) drain(n byte) {
 func (f *fooFixture) waitForState(n byte, want string) {
 	f.t.Helper()
 	machine := f.Address(n).String()
-	kubetest.Wait(f.t, f.API, f.foo, machine+" to be "+want, func(o *api.FooLoadBalancer) error {
+	kubetest.WaitFast(f.t, f.API, f.foo, machine+" to be "+want, func(o *api.FooLoadBalancer) error {
 		for _, x := range o.Status.Targets {
 			if x.Name == machine && x.State == want {
 				return nil
@@ -141,7 +141,7 @@ func testDrain(t *testing.T, h *hub, control string, controller *testkit.Process
 	f := h.newFooFixture(t, control, "drain", 197, 100*time.Millisecond, 250, 251)
 	id := f.foo.Spec.ID
 	open := map[string]net.Conn{} // one connection per target
-	poll.Eventually(t, waitTimeout, "a connection through each machine", func(context.Context) error {
+	poll.Every(t, 50*time.Millisecond, waitTimeout, "a connection through each machine", func(context.Context) error {
 		c, responder, err := dial(f.endpoint)
 		if err != nil {
 			return err

@@ -85,7 +85,7 @@ func testMachineHooks(t *testing.T, h *hub, control string, controller *testkit.
 	f.foo = fooLB(name, name)
 	waitForState := func(machine, state string) {
 		t.Helper()
-		kubetest.Wait(t, h.API, f.foo, machine+" to be "+state, func(o *api.FooLoadBalancer) error {
+		kubetest.WaitFast(t, h.API, f.foo, machine+" to be "+state, func(o *api.FooLoadBalancer) error {
 			for _, x := range o.Status.Targets {
 				if x.Name == machine && x.State == state {
 					return nil
@@ -109,7 +109,7 @@ func testMachineHooks(t *testing.T, h *hub, control string, controller *testkit.
 		t.Errorf("draining Machine has hook = %t, %v; want true", has, err)
 	}
 	killAndRestart(t, h.manager)
-	poll.Eventually(t, waitTimeout, "the hook of Machine a to be removed", func(context.Context) error {
+	poll.Every(t, 50*time.Millisecond, waitTimeout, "the hook of Machine a to be removed", func(context.Context) error {
 		if has, err := hooked(deleted); err != nil || has {
 			return errors.Join(err, fmt.Errorf("got %v", deleted.GetAnnotations()))
 		}

@@ -219,7 +219,7 @@ func waitForTarget(t *testing.T, at netip.AddrPort, target string) net.Conn {
 func waitForTargetVia(t *testing.T, dial func(network, address string) (net.Conn, error), at netip.AddrPort, target string) net.Conn {
 	t.Helper()
 	var conn net.Conn
-	poll.Eventually(t, kubetest.Timeout, fmt.Sprintf("%s to lead to %s", at, target), func(context.Context) error {
+	poll.Every(t, 50*time.Millisecond, kubetest.Timeout, fmt.Sprintf("%s to lead to %s", at, target), func(context.Context) error {
 		var err error
 		conn, err = dial("tcp", at.String())
 		if err != nil {

@@ -81,6 +81,12 @@ func Wait[T client.Object](t testing.TB, api client.Reader, o T, what string, ch
 	poll.Eventually(t, Timeout, Describe(o)+": "+what, readAndCheck(api, o, check))
 }
 
+// WaitFast is like Wait for brief states and for measurements. It does not slow down.
+func WaitFast[T client.Object](t testing.TB, api client.Reader, o T, what string, check func(T) error) {
+	t.Helper()
+	poll.Every(t, 50*time.Millisecond, Timeout, Describe(o)+": "+what, readAndCheck(api, o, check))
+}
+
 // WaitSlow is like Wait for slow operations such as rollouts. It polls less often.
 func WaitSlow[T client.Object](t testing.TB, api client.Reader, o T, timeout time.Duration, what string, check func(T) error) {
 	t.Helper()

@@ -352,7 +352,7 @@ func (e *env) stream(url string) io.ReadCloser {
 
 func (e *env) eventually(description string, condition func() bool) {
 	e.Helper()
-	poll.Eventually(e.T, timeout, description, func(context.Context) error {
+	poll.Every(e.T, 50*time.Millisecond, timeout, description, func(context.Context) error {
 		if !condition() {
 			return fmt.Errorf("not yet")
 		}
