@@ -72,7 +72,7 @@ func TestUDPFlowStaysWithItsEndpoint(t *testing.T) {
 	w.runPod("b", "10.244.1.2")
 	w.proxy.onService(nil, withDNSPort(newService("web", w.nodePort)))
 	w.sync()
-	c := w.dial(w.nodePort)
+	c := w.dial(uint16(w.nodePort))
 	if got := w.send(c, "hello"); got != "refused" {
 		t.Errorf("without endpoints: got %s, want refused", got)
 	}
@@ -86,7 +86,7 @@ func TestUDPFlowStaysWithItsEndpoint(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	for range 40 {
-		seen[w.send(w.dial(w.nodePort), "hello")] = true
+		seen[w.send(w.dial(uint16(w.nodePort)), "hello")] = true
 	}
 	if !seen["a"] || !seen["b"] {
 		t.Errorf("40 flows reached %v, want both Pods", seen)
@@ -116,7 +116,7 @@ func TestPodIgnoresUndeclaredUDPPorts(t *testing.T) {
 	w.proxy.onService(nil, withDNSPort(newService("web", w.nodePort)))
 	w.proxy.onSlice(slice, false)
 	w.sync()
-	if got := w.send(w.dial(w.nodePort), "hello"); got != "timeout" {
+	if got := w.send(w.dial(uint16(w.nodePort)), "hello"); got != "timeout" {
 		t.Errorf("got %s, want timeout", got)
 	}
 }
