@@ -5,26 +5,25 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 export CGO_ENABLED=0
 tier=$1 PART=${PART:-} RUN=${RUN:-}
-# Results are never cached, because the cache does not track the programs that tests start.
-# make check runs vet.
-flags=(-count=1 -vet=off -timeout 45m)
+flags=(-vet=off -timeout 45m) # make check runs vet.
 
 # unit [FLAG...] runs the tests without a build tag in all modules.
 unit() {
   # GOGC trades memory for CPU time in the linker and the API servers. Those also need less CPU
   # time with one thread, and with stacks that never shrink.
   local -x GOGC=300 FAIRLEAD_KUBE_ENV='GOMAXPROCS=1 GODEBUG=gcshrinkstackoff=1'
-  local gotestsum servers
+  local gotestsum uncached
   gotestsum=$(CGO_ENABLED=0 go -C hack/tools tool -n gotestsum) || exit
-  servers=$(tested . | awk '/framework\/(kubetest|testkit)/ {print $1}') || exit
+  # Go's result cache does not track the programs that tests start, so these packages always run.
+  uncached=$(tested . | awk '/framework\/(kubetest|testkit)|os\/exec/ {print $1}') || exit
 
   echo "Running the tests. Each package is printed when it finishes; those with API servers take a few minutes."
   {
     # These packages mostly wait, so run more of them than there are cores and start the slowest first.
-    stream . -p 4 -parallel 10 "$@" ./test/integration ./internal/{agent,cli} $servers &
+    stream . -count=1 -p 4 -parallel 10 "$@" ./test/integration ./internal/{agent,cli} ./test/schema $uncached &
     local waiting=$! failed=0 dir
     for dir in . api hack/kube providers/aws bootstrap; do
-      stream "$dir" -p 2 -parallel 4 "$@" $(tested "$dir" | awk '{print $1}' | grep -vxF "$servers") || failed=1
+      stream "$dir" -p 2 -parallel 4 "$@" $(tested "$dir" | awk '{print $1}' | grep -vxF "$uncached") || failed=1
     done
     wait "$waiting" && ((!failed))
   } 2>&1 | tee -a "$log" || status=1
@@ -73,9 +72,9 @@ long() {
   race internal/dataplane/nftables && race_unit && race_tour
 }
 
-# tested MODULE prints each package that has untagged tests, followed by the imports of those tests.
+# tested MODULE prints each package that has untagged tests, followed by its imports and theirs.
 tested() {
-  go -C "$1" list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.TestImports}} {{.XTestImports}}{{end}}' ./...
+  go -C "$1" list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}{{end}}' ./...
 }
 
 # stream MODULE ARGS... runs go test, and prints each package when it finishes. Plain go test prints
@@ -84,9 +83,9 @@ stream() {
   "$gotestsum" --format standard-quiet --raw-command -- go -C "$1" test -json "${flags[@]}" "${@:2}"
 }
 
-# gotest MODULE ARGS... runs go test.
+# gotest MODULE ARGS... runs go test without Go's result cache.
 gotest() {
-  go -C "$1" test "${flags[@]}" "${@:2}" 2>&1 |
+  go -C "$1" test -count=1 "${flags[@]}" "${@:2}" 2>&1 |
     sed -u '/\[no test files\]$/d' | tee -a "$log" || status=1
 }
 
@@ -135,7 +134,7 @@ race() {
 
 race_unit() {
   prepare build kube
-  CGO_ENABLED=1 unit -race -run "$RUN"
+  CGO_ENABLED=1 unit -race -count=1 -run "$RUN"
 }
 
 # race_tour runs the demo's tour with the race detector in the manager, agents, proxies and CLI.

@@ -38,11 +38,12 @@ type plane struct {
 	api client.WithWatch
 }
 
-// clusters holds a hub and a tenant cluster. All tests share them because they take seconds to
-// start.
+// clusters holds a hub and a tenant cluster. Tests reuse them because they take seconds to start.
 type clusters struct{ hub, tenant plane }
 
-var sharedClusters clusters // set once by TestMain, before any test
+// idleClusters holds the clusters that no test is using. A test needs a pair to itself, because its
+// agent sees all Services and Nodes, and because it may stop an API server.
+var idleClusters = make(chan clusters, 2)
 
 // nodePorts is the size of the node port range. It is small so that a test can exhaust it quickly.
 const nodePorts = 300
@@ -59,26 +60,52 @@ func TestMain(m *testing.M) {
 func run(m *testing.M) (code int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
 	defer cancel()
-	// The tests' Nodes send no heartbeats, so the node lifecycle controller must not mark them NotReady.
-	flags := []string{"--node-monitor-grace-period=24h"}
-	for name, p := range map[string]*plane{"hub": &sharedClusters.hub, "tenant": &sharedClusters.tenant} {
-		if p.ControlPlane, err = testkit.Start(ctx, testkit.Options{Name: name, Audit: true, ControllerFlags: flags,
-			APIServerFlags: []string{fmt.Sprintf("--service-node-port-range=30000-%d", 30000+nodePorts-1)}}); err != nil {
+
+	for range cap(idleClusters) {
+		var pair clusters
+		defer func() { err = errors.Join(err, pair.hub.stop(), pair.tenant.stop()) }()
+
+		tenantErr := make(chan error, 1)
+		go func() { tenantErr <- pair.tenant.start(ctx, "tenant", rbac.InstallTenant) }()
+		hubErr := pair.hub.start(ctx, "hub", crd.Install, rbac.InstallHub)
+		if err := errors.Join(hubErr, <-tenantErr); err != nil {
 			return 0, err
 		}
-		defer func() { err = errors.Join(err, p.Stop(context.Background())) }()
-		scheme, err := kubeclient.Scheme()
-		if err != nil {
-			return 0, err
-		}
-		if p.api, err = client.NewWithWatch(p.RESTConfig(), client.Options{Scheme: scheme}); err != nil {
-			return 0, err
-		}
-	}
-	if err := errors.Join(crd.Install(ctx, sharedClusters.hub.RESTConfig()), rbac.InstallHub(ctx, sharedClusters.hub.RESTConfig()), rbac.InstallTenant(ctx, sharedClusters.tenant.RESTConfig())); err != nil {
-		return 0, err
+		idleClusters <- pair
 	}
 	return m.Run(), nil
+}
+
+func (p *plane) start(ctx context.Context, name string, installers ...kubetest.Installer) (err error) {
+	p.ControlPlane, err = testkit.Start(ctx, testkit.Options{
+		Name:  name,
+		Audit: true,
+		// The tests' Nodes send no heartbeats, so the node lifecycle controller must not mark them NotReady.
+		ControllerFlags: []string{"--node-monitor-grace-period=24h"},
+		APIServerFlags:  []string{fmt.Sprintf("--service-node-port-range=30000-%d", 30000+nodePorts-1)},
+	})
+	if err != nil {
+		return err
+	}
+	for _, install := range installers {
+		if err := install(ctx, p.RESTConfig()); err != nil {
+			return err
+		}
+	}
+
+	scheme, err := kubeclient.Scheme()
+	if err != nil {
+		return err
+	}
+	p.api, err = client.NewWithWatch(p.RESTConfig(), client.Options{Scheme: scheme})
+	return err
+}
+
+func (p *plane) stop() error {
+	if p.ControlPlane == nil {
+		return nil
+	}
+	return p.Stop(context.Background())
 }
 
 // testEnv is the fixture for one test: a namespace in each cluster, an agent that runs with its
@@ -118,13 +145,18 @@ func (o *output) end() {
 	o.into = io.Discard
 }
 
-func newTestEnv(t testing.TB) *testEnv {
+// newTestEnv marks the test as parallel, and waits for idle clusters.
+func newTestEnv(t *testing.T) *testEnv {
 	t.Helper()
+	t.Parallel()
+	pair := <-idleClusters
+	t.Cleanup(func() { idleClusters <- pair })
+
 	name := strings.ToLower(strings.ReplaceAll(t.Name(), "/", "-"))
 	if len(name) > 50 {
 		name = name[:50]
 	}
-	w := &testEnv{TB: t, clusters: sharedClusters, hubNamespace: "hub-" + name, namespace: name, filter: serviceclaim.Filter{ClassPrefix: app.DefaultClassPrefix, Unclassed: true}}
+	w := &testEnv{TB: t, clusters: pair, hubNamespace: "hub-" + name, namespace: name, filter: serviceclaim.Filter{ClassPrefix: app.DefaultClassPrefix, Unclassed: true}}
 	account := metav1.ObjectMeta{Namespace: w.hubNamespace, Name: v1alpha1.AgentServiceAccount}
 	for _, o := range []client.Object{
 		&v1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: w.hubNamespace}},
