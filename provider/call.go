@@ -34,9 +34,9 @@ func (s *timeoutError) Error() string {
 // gracePeriod is how long to wait for a call to return after its context expires.
 const gracePeriod = time.Second
 
-// callGuard isolates the controller from a faulty Provider. It enforces timeouts, recovers panics
+// callRunner isolates the controller from a faulty Provider. It enforces timeouts, recovers panics
 // and prevents overlapping calls for the same object.
-type callGuard struct {
+type callRunner struct {
 	timeout time.Duration
 	mu      sync.Mutex
 	// overdue maps an object to the method that is still running past its timeout.
@@ -47,7 +47,7 @@ type callGuard struct {
 
 // call runs a Provider method for o. It fails immediately if an earlier call for o is still
 // running.
-func call[T any](ctx context.Context, c *callGuard, o Object, method string, f func(context.Context) (T, error)) (T, error) {
+func call[T any](ctx context.Context, c *callRunner, o Object, method string, f func(context.Context) (T, error)) (T, error) {
 	var none T
 	c.mu.Lock()
 	late, isLate := c.overdue[o.GetUID()]
@@ -101,7 +101,7 @@ func call[T any](ctx context.Context, c *callGuard, o Object, method string, f f
 
 // finish records that the Provider call for o has returned, and requeues o if the call had timed
 // out.
-func (c *callGuard) finish(o Object) {
+func (c *callRunner) finish(o Object) {
 	c.mu.Lock()
 	_, wasLate := c.overdue[o.GetUID()]
 	delete(c.overdue, o.GetUID())

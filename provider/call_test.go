@@ -23,13 +23,13 @@ func object(uid string) Object {
 	return uidObject{u}
 }
 
-func newCallGuard() (*callGuard, *[]Object) {
+func newCallRunner() (*callRunner, *[]Object) {
 	var requeue []Object
-	return &callGuard{timeout: time.Minute, overdue: map[types.UID]string{}, requeue: func(o Object) { requeue = append(requeue, o) }}, &requeue
+	return &callRunner{timeout: time.Minute, overdue: map[types.UID]string{}, requeue: func(o Object) { requeue = append(requeue, o) }}, &requeue
 }
 
 func TestCallRecoversPanic(t *testing.T) {
-	c, _ := newCallGuard()
+	c, _ := newCallRunner()
 	for name, f := range map[string]func(context.Context) (int, error){
 		"panic":     func(context.Context) (int, error) { panic("a bug") },
 		"nil panic": func(context.Context) (int, error) { panic(nil) },
@@ -50,7 +50,7 @@ func TestCallRecoversPanic(t *testing.T) {
 
 func TestCallTimesOutWhenProviderHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, requeue := newCallGuard()
+		c, requeue := newCallRunner()
 		free := make(chan struct{})
 		stuck := func(context.Context) (int, error) { <-free; return 1, nil }
 		var s *timeoutError
@@ -78,7 +78,7 @@ func TestCallTimesOutWhenProviderHangs(t *testing.T) {
 
 func TestCallReturnsContextError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, requeue := newCallGuard()
+		c, requeue := newCallRunner()
 		_, err := call(t.Context(), c, object("a"), "Ensure", func(ctx context.Context) (int, error) {
 			<-ctx.Done()
 			return 0, ctx.Err()

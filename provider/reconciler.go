@@ -37,7 +37,7 @@ type reconciler struct {
 	mapper meta.RESTMapper
 	events events.EventRecorder
 	log    logr.Logger
-	calls  *callGuard
+	calls  *callRunner
 
 	mu      sync.Mutex
 	records map[types.UID]*record

@@ -106,7 +106,7 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 		uids:   map[types.NamespacedName]types.UID{},
 		events: mgr.GetEventRecorder(strings.ToLower(gvk.Kind)), log: mgr.GetLogger().WithValues("kind", gvk.Kind), records: map[types.UID]*record{},
 	}
-	r.calls = &callGuard{timeout: o.Timeout, overdue: map[types.UID]string{}, requeue: func(obj Object) {
+	r.calls = &callRunner{timeout: o.Timeout, overdue: map[types.UID]string{}, requeue: func(obj Object) {
 		select {
 		case requeue <- event.GenericEvent{Object: obj}:
 		case <-ctx.Done():

@@ -135,7 +135,7 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 	if env.NodePorts == nil {
 		env.NodePorts = node.NewPortProber(env)
 	}
-	env.Conflicts = syncer.NewConflictGuard(env)
+	env.Conflicts = syncer.NewConflictClient(env)
 	env.Tenant = env.Conflicts
 	sources, err := newSources(managerWithClient{mgr, env.Tenant}, o, env)
 	if err != nil {

@@ -32,10 +32,10 @@ var ErrContested = errors.New("backing off because another controller keeps reve
 // volatileFields matches the parts of a patch that differ each time the same change is made.
 var volatileFields = regexp.MustCompile(`"(resourceVersion|lastTransitionTime)":"[^"]*"`)
 
-// ConflictGuard is a client that backs off when another controller keeps reverting its patches. It
+// ConflictClient backs off when another controller keeps reverting its patches. It
 // detects this when the same patch changes an object several times in a row. Other patches of the
 // object are not delayed. It is safe for concurrent use.
-type ConflictGuard struct {
+type ConflictClient struct {
 	client.Client
 	env     *Env
 	history *cache.Expiring // patchTarget to patchHistory
@@ -61,68 +61,70 @@ type patchHistory struct {
 	retry, expires time.Time
 }
 
-// NewConflictGuard wraps env.Tenant.
-func NewConflictGuard(env *Env) *ConflictGuard {
-	return &ConflictGuard{Client: env.Tenant, env: env, history: cache.NewExpiring()}
+// NewConflictClient wraps env.Tenant.
+func NewConflictClient(env *Env) *ConflictClient {
+	return &ConflictClient{Client: env.Tenant, env: env, history: cache.NewExpiring()}
 }
 
 // Patch implements client.Client. It may return ErrContested.
-func (g *ConflictGuard) Patch(ctx context.Context, obj client.Object, p client.Patch, opts ...client.PatchOption) error {
-	return g.patch(ctx, obj, "", p, func() error { return g.Client.Patch(ctx, obj, p, opts...) })
+func (c *ConflictClient) Patch(ctx context.Context, obj client.Object, p client.Patch, opts ...client.PatchOption) error {
+	return c.patch(ctx, obj, "", p, func() error { return c.Client.Patch(ctx, obj, p, opts...) })
 }
 
 // Status implements client.Client.
-func (g *ConflictGuard) Status() client.SubResourceWriter { return guardedStatus{g.Client.Status(), g} }
-
-type guardedStatus struct {
-	client.SubResourceWriter
-	guard *ConflictGuard
+func (c *ConflictClient) Status() client.SubResourceWriter {
+	return conflictStatusWriter{c.Client.Status(), c}
 }
 
-func (s guardedStatus) Patch(ctx context.Context, obj client.Object, p client.Patch, opts ...client.SubResourcePatchOption) error {
-	return s.guard.patch(ctx, obj, "status", p, func() error { return s.SubResourceWriter.Patch(ctx, obj, p, opts...) })
+type conflictStatusWriter struct {
+	client.SubResourceWriter
+	parent *ConflictClient
+}
+
+func (s conflictStatusWriter) Patch(ctx context.Context, obj client.Object, p client.Patch, opts ...client.SubResourcePatchOption) error {
+	return s.parent.patch(ctx, obj, "status", p, func() error { return s.SubResourceWriter.Patch(ctx, obj, p, opts...) })
 }
 
 // Conflict describes the current conflict over obj, or returns "". inStatus is true if it concerns
-// the status. g may be nil.
-func (g *ConflictGuard) Conflict(obj client.Object) (message string, inStatus bool) {
-	if g == nil {
+// the status. c may be nil.
+func (c *ConflictClient) Conflict(obj client.Object) (message string, inStatus bool) {
+	if c == nil {
 		return "", false
 	}
-	if h := g.load(g.target(obj, "status")); h.message != "" {
+	if h := c.load(c.target(obj, "status")); h.message != "" {
 		return h.message, true
 	}
-	return g.load(g.target(obj, "")).message, false
+	return c.load(c.target(obj, "")).message, false
 }
 
-// Forget drops the history of obj, after a change that justifies repeating a patch. g may be nil.
-func (g *ConflictGuard) Forget(obj client.Object) {
-	if g != nil {
-		g.history.Delete(g.target(obj, ""))
-		g.history.Delete(g.target(obj, "status"))
+// Forget drops the history of obj, after a change that justifies repeating a patch. c may be nil.
+func (c *ConflictClient) Forget(obj client.Object) {
+	if c != nil {
+		c.history.Delete(c.target(obj, ""))
+		c.history.Delete(c.target(obj, "status"))
 	}
 }
 
-func (g *ConflictGuard) target(obj client.Object, subresource string) patchTarget {
-	kind, _ := g.GroupVersionKindFor(obj) // If the kind is unknown, the patch itself fails.
+func (c *ConflictClient) target(obj client.Object, subresource string) patchTarget {
+	kind, _ := c.GroupVersionKindFor(obj) // If the kind is unknown, the patch itself fails.
 	return patchTarget{kind, client.ObjectKeyFromObject(obj), subresource}
 }
 
-func (g *ConflictGuard) load(t patchTarget) patchHistory {
-	stored, _ := g.history.Get(t)
+func (c *ConflictClient) load(t patchTarget) patchHistory {
+	stored, _ := c.history.Get(t)
 	if h, ok := stored.(patchHistory); ok && (h.message == "" || time.Now().Before(h.expires)) {
 		return h
 	}
 	return patchHistory{}
 }
 
-func (g *ConflictGuard) patch(ctx context.Context, obj client.Object, subresource string, p client.Patch, send func() error) error {
+func (c *ConflictClient) patch(ctx context.Context, obj client.Object, subresource string, p client.Patch, send func() error) error {
 	data, err := p.Data(obj)
 	if err != nil {
 		return err
 	}
-	t, sum := g.target(obj, subresource), sha256.Sum256(volatileFields.ReplaceAll(data, nil))
-	h := g.load(t)
+	t, sum := c.target(obj, subresource), sha256.Sum256(volatileFields.ReplaceAll(data, nil))
+	h := c.load(t)
 	if sum == h.contested && time.Now().Before(h.retry) {
 		return ErrContested
 	}
@@ -130,7 +132,7 @@ func (g *ConflictGuard) patch(ctx context.Context, obj client.Object, subresourc
 	var before client.Object
 	if sum == h.last && h.repeats+1 >= maxRepeats && h.message == "" {
 		before = obj.DeepCopyObject().(client.Object)
-		if err := g.env.TenantLive.Get(ctx, t.key, before); err != nil {
+		if err := c.env.TenantLive.Get(ctx, t.key, before); err != nil {
 			return err
 		}
 	}
@@ -151,12 +153,12 @@ func (g *ConflictGuard) patch(ctx context.Context, obj client.Object, subresourc
 		h.retry, h.expires = time.Now().Add(h.backoff), time.Now().Add(ConflictTTL)
 		if before != nil {
 			h.message = conflictMessage(t, before.GetManagedFields())
-			g.env.Log.Warn("backing off from a competing writer", "kind", t.kind.Kind, "key", t.key, "message", h.message)
-			g.env.Emit(Event{Warning: true, Reason: ReasonFieldConflict, Note: h.message,
+			c.env.Log.Warn("backing off from a competing writer", "kind", t.kind.Kind, "key", t.key, "message", h.message)
+			c.env.Emit(Event{Warning: true, Reason: ReasonFieldConflict, Note: h.message,
 				About: v1.ObjectReference{APIVersion: t.kind.GroupVersion().String(), Kind: t.kind.Kind, Namespace: t.key.Namespace, Name: t.key.Name, UID: h.uid}})
 		}
 	}
-	g.history.Set(t, h, ConflictTTL)
+	c.history.Set(t, h, ConflictTTL)
 	return nil
 }
 

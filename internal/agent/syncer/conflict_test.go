@@ -16,11 +16,11 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-func TestConflictGuardBacksOff(t *testing.T) {
+func TestConflictClientBacksOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web"}}
 		api, events, writes := fake.NewClientBuilder().WithObjects(s).Build(), 0, 0
-		g := NewConflictGuard(&Env{Tenant: api, TenantLive: api, Log: slog.New(slog.DiscardHandler), Emit: func(Event) { events++ }})
+		g := NewConflictClient(&Env{Tenant: api, TenantLive: api, Log: slog.New(slog.DiscardHandler), Emit: func(Event) { events++ }})
 		annotate := func(c client.Client, value string) error {
 			return c.Patch(t.Context(), s, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"annotations":{"a":"`+value+`"}}}`)))
 		}
@@ -46,7 +46,7 @@ func TestConflictGuardBacksOff(t *testing.T) {
 	})
 }
 
-func TestConflictGuardIgnoresUnrelatedWrites(t *testing.T) {
+func TestConflictClientIgnoresUnrelatedWrites(t *testing.T) {
 	n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "busy"}}
 	api := fake.NewClientBuilder().WithObjects(n).WithInterceptorFuncs(interceptor.Funcs{
 		// A real API server keeps the resource version if a patch changes nothing.
@@ -54,7 +54,7 @@ func TestConflictGuardIgnoresUnrelatedWrites(t *testing.T) {
 			return c.Get(ctx, client.ObjectKeyFromObject(o), o)
 		},
 	}).Build()
-	g := NewConflictGuard(&Env{Tenant: api, TenantLive: api, Log: slog.New(slog.DiscardHandler), Emit: func(e Event) { t.Errorf("got event %q", e.Note) }})
+	g := NewConflictClient(&Env{Tenant: api, TenantLive: api, Log: slog.New(slog.DiscardHandler), Emit: func(e Event) { t.Errorf("got event %q", e.Note) }})
 	for range 3 * maxRepeats {
 		if err := errors.Join(g.Patch(t.Context(), n, client.RawPatch(types.MergePatchType, []byte(`{}`))), api.Update(t.Context(), n)); err != nil {
 			t.Fatal(err)

@@ -78,7 +78,7 @@ type Env struct {
 	ClusterUID, HubUID string
 	Defaults           Defaults
 	// Conflicts is the client behind Tenant, or nil if competing writers are not detected.
-	Conflicts *ConflictGuard
+	Conflicts *ConflictClient
 	// NodeAddressType is the preferred type of Node address. It defaults to InternalIP.
 	NodeAddressType v1.NodeAddressType
 	// KubeProxyPort is the port of kube-proxy's health endpoint on the Nodes.
