@@ -17,6 +17,7 @@ func runWithLogger(log *app.LogOptions, run func(context.Context, *slog.Logger) 
 		if err != nil {
 			return err
 		}
+		app.SetGlobalLoggers(logger)
 		return run(cmd.Context(), logger)
 	}
 }

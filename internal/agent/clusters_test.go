@@ -24,9 +24,15 @@ import (
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
+	coordinationv1 "k8s.io/api/coordination/v1"
 	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	eventsv1 "k8s.io/api/events/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -46,9 +52,12 @@ type clusters struct{ hub, tenant plane }
 var idleClusters = make(chan clusters, 2)
 
 // nodePorts is the size of the node port range. It is small so that a test can exhaust it quickly.
-const nodePorts = 300
+// It must fit TestBurstWriteCount and the ports that the API server leaked in earlier tests' failed
+// updates.
+const nodePorts = 500
 
 func TestMain(m *testing.M) {
+	app.SetGlobalLoggers(slog.New(slog.DiscardHandler))
 	code, err := run(m)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -126,8 +135,8 @@ type testEnv struct {
 	stop                    func()
 }
 
-// output forwards logs to a test until it ends. The global klog and controller-runtime loggers may
-// write later, which would otherwise panic.
+// output forwards logs to a test until it ends. Goroutines of a stopped agent may write later,
+// which would otherwise panic.
 type output struct {
 	mu   sync.Mutex
 	into io.Writer
@@ -186,18 +195,18 @@ func (w *testEnv) createTenant() {
 	w.Helper()
 	system := &v1.Namespace{}
 	w.must(w.tenant.api.Get(w.Context(), client.ObjectKey{Name: metav1.NamespaceSystem}, system))
-	meta := metav1.ObjectMeta{Name: w.hubNamespace}
+	name := metav1.ObjectMeta{Name: w.hubNamespace}
 	read := []string{"get", "list", "watch"}
-	w.createInHub(&rbacv1.ClusterRole{ObjectMeta: meta, Rules: []rbacv1.PolicyRule{
+	w.createInHub(&rbacv1.ClusterRole{ObjectMeta: name, Rules: []rbacv1.PolicyRule{
 		{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{"tenants"}, ResourceNames: []string{w.hubNamespace}, Verbs: read},
 		{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{"loadbalancerclasses"}, Verbs: read},
 		{APIGroups: []string{""}, Resources: []string{"namespaces"}, ResourceNames: []string{metav1.NamespaceSystem}, Verbs: []string{"get"}},
 	}})
-	w.createInHub(&rbacv1.ClusterRoleBinding{ObjectMeta: meta,
+	w.createInHub(&rbacv1.ClusterRoleBinding{ObjectMeta: name,
 		Subjects: []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: w.hubNamespace, Name: v1alpha1.AgentServiceAccount}},
 		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: w.hubNamespace}})
 	// Most tests write EndpointSlices without Pods.
-	w.createInHub(&v1alpha1.Tenant{ObjectMeta: meta, Spec: v1alpha1.TenantSpec{ExternalEndpointNamespaces: []string{"*"}}})
+	w.createInHub(&v1alpha1.Tenant{ObjectMeta: name, Spec: v1alpha1.TenantSpec{ExternalEndpointNamespaces: []string{"*"}}})
 	w.updateTenant(func(t *v1alpha1.Tenant) { t.Status.ClusterUID = string(system.UID) })
 }
 
@@ -251,8 +260,22 @@ func (w *testEnv) start() {
 	}
 }
 
-// clean deletes the test's Services before it stops the agent, so that the next test starts without
-// any.
+// stopAPIServer stops an API server until restart is called or the test ends.
+func (w *testEnv) stopAPIServer(p plane) (restart func()) {
+	w.Helper()
+	w.must(p.StopAPIServer(w.Context()))
+	start := sync.OnceValue(func() error {
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
+		defer cancel()
+		return p.StartAPIServer(ctx)
+	})
+	restart = func() { w.must(start()) }
+	w.Cleanup(restart)
+	return restart
+}
+
+// clean checks that the test's Services can be deleted, stops the agent, and prepares the clusters
+// for the next test.
 func (w *testEnv) clean() {
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
@@ -270,9 +293,41 @@ func (w *testEnv) clean() {
 	}
 	w.stop()
 	w.manager.stop()
-	if err := directprobe.Remove(ctx, w.tenant.api); err != nil {
-		w.Error(err)
+	w.resetTenantCluster()
+}
+
+// resetTenantCluster deletes the namespaced objects that could affect the next test. It does not
+// rely on Kubernetes' controllers, which lag after an API server restart. The hub needs no reset,
+// because an agent sees only its own namespace there.
+func (w *testEnv) resetTenantCluster() {
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
+	defer cancel()
+	w.must(errors.Join(
+		w.tenant.purge(ctx, &networkingv1.IngressList{}, w.namespace),
+		w.tenant.purge(ctx, &v1.ServiceList{}, w.namespace),
+		w.tenant.purge(ctx, &discoveryv1.EndpointSliceList{}, w.namespace),
+		w.tenant.purge(ctx, &v1.PodList{}, metav1.NamespaceAll),
+		directprobe.Remove(ctx, w.tenant.api),
+		w.tenant.purge(ctx, &discoveryv1.EndpointSliceList{}, v1alpha1.SystemNamespace),
+		w.tenant.purge(ctx, &coordinationv1.LeaseList{}, v1alpha1.SystemNamespace),
+		w.tenant.purge(ctx, &eventsv1.EventList{}, metav1.NamespaceDefault),
+	))
+}
+
+// purge immediately deletes all objects of a kind in a namespace, even if they have finalizers.
+func (p *plane) purge(ctx context.Context, list client.ObjectList, namespace string) error {
+	if err := p.api.List(ctx, list, client.InNamespace(namespace)); err != nil {
+		return err
 	}
+	return meta.EachListItem(list, func(item runtime.Object) error {
+		o := item.(client.Object)
+		if len(o.GetFinalizers()) > 0 {
+			if err := p.api.Patch(ctx, o, jsonMerge(`{"metadata":{"finalizers":null}}`)); err != nil {
+				return client.IgnoreNotFound(err)
+			}
+		}
+		return client.IgnoreNotFound(p.api.Delete(ctx, o, client.GracePeriodSeconds(0)))
+	})
 }
 
 func (w *testEnv) must(err error) {

@@ -35,6 +35,7 @@ func (w *testEnv) waitForAddressAnnotation(name string) string {
 
 func TestExposeNodePortService(t *testing.T) {
 	w := newTestEnv(t)
+	w.waitForGroup("nodes-0") // Its creation must not be counted below.
 	w.create("first")
 	w.waitForReason("first", clusterv1.ReasonProgrammed) // wait for the agent to finish starting
 	count := w.countWrites()
@@ -136,7 +137,7 @@ func (w *testEnv) patchUntilDeleted(name, merge string) {
 	w.eventually("a patch of "+name, func(ctx context.Context) error {
 		s, err := w.get(ctx, name)
 		if err == nil && len(s.Finalizers) > 0 {
-			w.patch(name, merge)
+			err = w.tenant.api.Patch(ctx, s, jsonMerge(merge))
 		}
 		return absent(err)
 	})

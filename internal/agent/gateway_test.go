@@ -24,6 +24,7 @@ func (w *testEnv) createGatewayObject(obj client.Object, kind, name, spec string
 	w.Helper()
 	u := kubetest.Parse(w, fmt.Sprintf("{apiVersion: gateway.networking.k8s.io/v1, kind: %s, metadata: {name: %s, namespace: %s}, spec: %s}", kind, name, w.namespace, spec))
 	w.must(w.tenant.api.Create(w.Context(), u))
+	w.Cleanup(func() { w.must(client.IgnoreNotFound(w.tenant.api.Delete(context.Background(), u))) })
 	w.must(runtime.DefaultUnstructuredConverter.FromUnstructured(u.Object, obj))
 }
 

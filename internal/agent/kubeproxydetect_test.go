@@ -42,7 +42,6 @@ func (w *testEnv) waitForHealthCheck(kind clusterv1.HealthCheckType, port int32,
 func TestTCPCheckFallbackWithoutKubeProxy(t *testing.T) {
 	w := newTestEnv(t)
 	port := int32(w.tenant.KubeProxyPort())
-	w.must(w.tenant.api.DeleteAllOf(t.Context(), &eventsv1.Event{}, client.InNamespace(metav1.NamespaceDefault)))
 	w.addNode("n1", "127.97.32.1")
 	w.addNode("n2", "127.97.32.2")
 	w.waitForHealthCheck(clusterv1.HealthCheckHTTP, port, 2)

@@ -47,7 +47,6 @@ func (w *testEnv) waitForClusterEvent(reason string) (note string) {
 func TestUnhealthyNodesEmitOneEvent(t *testing.T) {
 	const services = 50
 	w := newTestEnv(t)
-	w.must(w.tenant.api.DeleteAllOf(t.Context(), &eventsv1.Event{}, client.InNamespace(metav1.NamespaceDefault)))
 	mute, err := net.Listen("tcp", fmt.Sprint("127.97.33.1:", w.tenant.KubeProxyPort())) // the open port makes the agent assume that kube-proxy is installed
 	w.must(err)
 	t.Cleanup(func() {

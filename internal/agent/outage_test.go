@@ -38,7 +38,7 @@ func TestSyncAfterHubOutage(t *testing.T) {
 	}
 	stays, err := w.loadBalancer(t.Context(), "stays")
 	w.must(err)
-	w.must(w.hub.StopAPIServer(t.Context()))
+	restart := w.stopAPIServer(w.hub)
 	w.create("comes")
 	w.patch("changes", port81)
 	w.delete("goes")
@@ -50,7 +50,7 @@ func TestSyncAfterHubOutage(t *testing.T) {
 		}
 		return nil
 	})
-	w.must(w.hub.StartAPIServer(t.Context()))
+	restart()
 	back := time.Now()
 	w.waitForPublished("comes")
 	w.waitForLoadBalancer("changes", "has port 81", hasPort81)
@@ -69,7 +69,7 @@ func TestSyncAfterTenantOutage(t *testing.T) {
 	})
 	w.create("web")
 	w.waitForReason("web", clusterv1.ReasonPoolExhausted)
-	w.must(w.tenant.StopAPIServer(t.Context()))
+	restart := w.stopAPIServer(w.tenant)
 	w.manager.set(func(m *fakeManager) { clear(m.reject) })
 	w.waitForLoadBalancer("web", "has an address", func(l *clusterv1.LoadBalancer) error {
 		if len(l.Status.Addresses) == 0 {
@@ -77,13 +77,14 @@ func TestSyncAfterTenantOutage(t *testing.T) {
 		}
 		return nil
 	})
-	w.must(w.tenant.StartAPIServer(t.Context()))
+	restart()
 	w.waitForPublished("web")
 	w.waitForCondition("web", clusterv1.ReasonProgrammed)
 }
 
 func TestRestartSyncsOnlyChanges(t *testing.T) {
 	w := newTestEnv(t)
+	w.waitForGroup("nodes-0") // Its creation must not be counted below.
 	for _, name := range []string{"stays", "changes", "goes"} {
 		w.create(name)
 	}
@@ -109,15 +110,15 @@ func TestRestartSyncsOnlyChanges(t *testing.T) {
 func TestAgentStartsBeforeHub(t *testing.T) {
 	w := newTestEnv(t)
 	w.stop()
-	w.must(w.hub.StopAPIServer(t.Context()))
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	restart := w.stopAPIServer(w.hub)
+	free, err := net.Listen("tcp", "127.97.34.1:0") // On 127.0.0.1, another test could take the port.
 	w.must(err)
 	w.healthAddress = free.Addr().String()
 	w.must(free.Close())
 	w.start()
 	w.create("web")
 	w.waitForReadyz(http.StatusServiceUnavailable)
-	w.must(w.hub.StartAPIServer(t.Context()))
+	restart()
 	w.waitForPublished("web")
 	w.waitForReadyz(http.StatusOK)
 }

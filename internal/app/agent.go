@@ -21,7 +21,6 @@ import (
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	capicontroller "fairlead.dev/fairlead/internal/manager/controller/capi"
-	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -29,8 +28,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
-	"k8s.io/klog/v2"
-	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 )
@@ -124,8 +121,6 @@ func hubNames(namespace, tenant, fromContext string) (string, string, error) {
 // RunAgentWith is like RunAgent but takes client configurations. o.HubNamespace and o.Tenant must
 // be set.
 func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions) error {
-	klog.SetSlogLogger(o.Logger)
-	ctrl.SetLogger(logr.FromSlogHandler(o.Logger.Handler()))
 	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return err

@@ -16,7 +16,6 @@ import (
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/proxy/apiproxy"
 	"k8s.io/client-go/rest"
-	"k8s.io/klog/v2"
 )
 
 // APIProxyOptions holds the flags of `fairlead api-proxy`.
@@ -26,7 +25,6 @@ type APIProxyOptions struct {
 
 // RunAPIProxy runs the node-local proxy for the API servers until ctx is canceled.
 func RunAPIProxy(ctx context.Context, flags APIProxyOptions, logger *slog.Logger) error {
-	klog.SetSlogLogger(logger)
 	listen, err := netip.ParseAddrPort(flags.Listen)
 	if err != nil || listen.Port() == 0 || listen.Addr().IsUnspecified() {
 		return fmt.Errorf("--listen is %q: use an address of this host and a port, such as 127.0.0.1:7445", flags.Listen)

@@ -18,7 +18,6 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/certificates"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
-	"k8s.io/klog/v2"
 )
 
 const ringUpdateDelay = 500 * time.Millisecond
@@ -38,7 +37,6 @@ type DecommissionOptions struct {
 
 // DecommissionProxy takes a proxy out of service and waits for that to complete.
 func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
-	klog.SetSlogLogger(o.Logger)
 	if err := checkProxyName(o.Name); err != nil {
 		return err
 	}

@@ -4,6 +4,10 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+
+	"github.com/go-logr/logr"
+	"k8s.io/klog/v2"
+	ctrl "sigs.k8s.io/controller-runtime"
 )
 
 // LogOptions configures logging.
@@ -12,6 +16,13 @@ type LogOptions struct {
 	Format string
 	// Level is debug, info, warn or error.
 	Level string
+}
+
+// SetGlobalLoggers sends the logs of client-go and controller-runtime to logger. It is not safe for
+// concurrent use, so call it once, before any component starts.
+func SetGlobalLoggers(logger *slog.Logger) {
+	klog.SetSlogLogger(logger)
+	ctrl.SetLogger(logr.FromSlogHandler(logger.Handler()))
 }
 
 // NewLogger returns a logger that writes to w.

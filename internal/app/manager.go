@@ -33,7 +33,6 @@ import (
 	"k8s.io/apimachinery/pkg/selection"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
-	"k8s.io/klog/v2"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -82,8 +81,6 @@ func RunManager(ctx context.Context, o ManagerOptions) error {
 
 // RunManagerWith is like RunManager, but connects to the hub with cfg.
 func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) error {
-	klog.SetSlogLogger(o.Logger)
-	ctrl.SetLogger(logr.FromSlogHandler(o.Logger.Handler()))
 	if len(o.Controllers) == 0 {
 		o.Controllers = hubmanager.ControllerNames()
 	}

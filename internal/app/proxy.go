@@ -32,7 +32,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/util/validation"
-	"k8s.io/klog/v2"
 )
 
 // ProxyOptions configures `fairlead proxy`.
@@ -73,7 +72,6 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	log := o.Logger
-	klog.SetSlogLogger(log)
 	if err := o.validate(); err != nil {
 		return err
 	}
