@@ -83,6 +83,7 @@ func TestCallReturnsContextError(t *testing.T) {
 			<-ctx.Done()
 			return 0, ctx.Err()
 		})
+		synctest.Wait()
 		if !errors.Is(err, context.DeadlineExceeded) || len(*requeue) != 0 || len(c.overdue) != 0 {
 			t.Errorf("got error %v and %d overdue calls, want DeadlineExceeded and none", err, len(c.overdue))
 		}

@@ -3,20 +3,36 @@ package throttle
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
 type queueFixture struct {
-	queue    *FairQueue[string]
+	queue *FairQueue[string]
+
+	mu       sync.Mutex
 	enqueued []string
 }
 
 func newQueueFixture() *queueFixture {
 	c := &queueFixture{}
-	c.queue = NewFairQueue(func(key string) { c.enqueued = append(c.enqueued, key) })
+	c.queue = NewFairQueue(func(key string) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.enqueued = append(c.enqueued, key)
+	})
 	return c
+}
+
+// takeEnqueued returns the keys that were enqueued since the last call.
+func (c *queueFixture) takeEnqueued() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	keys := c.enqueued
+	c.enqueued = nil
+	return keys
 }
 
 // process simulates a reconcile of the given duration. It returns false if the key has to wait.
@@ -56,10 +72,9 @@ func TestFairQueueSerializesLane(t *testing.T) {
 		for n, key := range []string{"1", "2", "0"} {
 			time.Sleep(cooldownFactor * duration)
 			synctest.Wait()
-			if !slices.Equal(c.enqueued, []string{key}) {
-				t.Fatalf("enqueued %v, want %s", c.enqueued, key)
+			if got := c.takeEnqueued(); !slices.Equal(got, []string{key}) {
+				t.Fatalf("enqueued %v, want %s", got, key)
 			}
-			c.enqueued = nil
 			if c.process("busy", "19", "changed", duration) {
 				t.Fatal("a later key overtook a waiting key")
 			}
@@ -89,12 +104,12 @@ func TestFairQueueSkipsAbsentKeys(t *testing.T) {
 		if !c.process("busy", "c", "changed", time.Millisecond) {
 			t.Error("c is still blocked by b, which never retried")
 		}
-		c.enqueued = nil
+		c.takeEnqueued()
 		time.Sleep(time.Second)
 		c.queue.Forget("busy", "b")
 		synctest.Wait()
-		if len(c.enqueued) == 0 || c.enqueued[len(c.enqueued)-1] != "d" {
-			t.Errorf("enqueued %v after deleting b, want d last", c.enqueued)
+		if got := c.takeEnqueued(); len(got) == 0 || got[len(got)-1] != "d" {
+			t.Errorf("enqueued %v after deleting b, want d last", got)
 		}
 		if !c.process("busy", "d", "changed", 0) {
 			t.Error("d still waits for b")
@@ -105,7 +120,7 @@ func TestFairQueueSkipsAbsentKeys(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		c.queue.MarkProcessed("c", "own write")
-		c.enqueued = nil
+		c.takeEnqueued()
 		if !c.process("busy", "c", "own write", 0) {
 			t.Error("content marked as processed had to wait")
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -198,29 +199,31 @@ func TestLeaseRequiresMatchingStatus(t *testing.T) {
 
 func TestLeaseExpiresOnlyAfterLiveRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var answer *coordinationv1.Lease
-		failure := errors.New("hub unreachable")
-		reads := 0
+		var answer atomic.Pointer[coordinationv1.Lease]
+		var reads atomic.Int64
 		f := newTracker(func(context.Context, string) (*coordinationv1.Lease, error) {
-			reads++
-			return answer, failure
+			reads.Add(1)
+			if lease := answer.Load(); lease != nil {
+				return lease, nil
+			}
+			return nil, errors.New("hub unreachable")
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		f.SetProxy(proxyAt("", "5"))
 		f.SetLease(leaseOf("b", "", 1))
 		go f.runLeaseExpiry(ctx)
-		after := func(d time.Duration, live bool, wantReads int) {
+		after := func(d time.Duration, live bool, wantReads int64) {
 			t.Helper()
 			time.Sleep(d)
 			synctest.Wait()
-			if p := onlyProxy(t, f); p.Live != live || reads != wantReads {
-				t.Errorf("got live = %v after %d reads, want %v after %d", p.Live, reads, live, wantReads)
+			if p := onlyProxy(t, f); p.Live != live || reads.Load() != wantReads {
+				t.Errorf("got live = %v after %d reads, want %v after %d", p.Live, reads.Load(), live, wantReads)
 			}
 		}
 		after(29*time.Second, true, 0)
 		after(2*time.Second, true, 1) // The Lease looks expired, but the read to confirm that fails, so the proxy stays live.
-		failure, answer = nil, leaseOf("b", "", 2)
+		answer.Store(leaseOf("b", "", 2))
 		after(31*time.Second, true, 2) // Reading the Lease directly finds a renewal that the watch has not delivered.
 		after(31*time.Second, false, 3)
 		f.SetLease(leaseOf("b", "", 3))

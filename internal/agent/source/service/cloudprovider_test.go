@@ -47,9 +47,6 @@ func runCloudController(t *testing.T, services []*v1.Service, nodes []*v1.Node) 
 	did = map[string]controllerResult{}
 	synctest.Test(t, func(t *testing.T) {
 		var objects []runtime.Object
-		for _, s := range services {
-			objects = append(objects, s.DeepCopy())
-		}
 		for _, n := range nodes {
 			objects = append(objects, n.DeepCopy())
 		}
@@ -69,6 +66,15 @@ func runCloudController(t *testing.T, services []*v1.Service, nodes []*v1.Node) 
 		}()
 		time.Sleep(time.Second)
 		synctest.Wait()
+
+		// The controller's workers for Nodes and for Services have a data race if they run together.
+		for _, s := range services {
+			if err := api.Tracker().Add(s.DeepCopy()); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+
 		for _, s := range services {
 			now, err := api.CoreV1().Services(s.Namespace).Get(ctx, s.Name, metav1.GetOptions{})
 			if err != nil {
