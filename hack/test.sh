@@ -21,9 +21,10 @@ unit() {
   {
     # These packages mostly wait, so run more of them than there are cores and start the slowest first.
     stream . -count=1 -p 4 -parallel 10 "$@" ./test/integration ./internal/{agent,cli} ./test/schema $uncached &
-    local waiting=$! failed=0 dir
+    local waiting=$! failed=0 dir packages
     for dir in . api hack/kube providers/aws bootstrap; do
-      stream "$dir" -p 2 -parallel 4 "$@" $(tested "$dir" | awk '{print $1}' | grep -vxF "$uncached") || failed=1
+      packages=$(tested "$dir" | awk '{print $1}' | grep -vxF "$uncached") || failed=1
+      stream "$dir" -p 2 -parallel 4 "$@" $packages || failed=1
     done
     wait "$waiting" && ((!failed))
   } 2>&1 | tee -a "$log" || status=1
@@ -73,6 +74,7 @@ long() {
 }
 
 # tested MODULE prints each package that has untagged tests, followed by its imports and theirs.
+# make check compiles the other packages, some of which need the large cloud SDKs.
 tested() {
   go -C "$1" list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}{{end}}' ./...
 }

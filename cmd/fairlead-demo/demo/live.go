@@ -106,7 +106,7 @@ func printInstructions(out *screen, f *fleet.Fleet, ingress fleet.Ingress) {
 	}
 	port := f.Network.Port(fleet.WebPort)
 	out.printf(`
-Try this in another terminal:
+With kubectl and curl, try this in another terminal:
   export KUBECONFIG=%s
   kubectl scale deployment web --replicas=6
   kubectl expose deployment web --name=store --type=LoadBalancer --port=%d --target-port=8080
