@@ -111,6 +111,7 @@ func (c *Conn) Commit(b *Batch) error {
 		return m.seq == ackSeq || at == 0 && batchErr.Message < 0 && !c.hasPending(), nil
 	})
 	if err != nil {
+		c.discardPending()
 		return err
 	}
 	if batchErr != nil {
@@ -124,6 +125,13 @@ func (c *Conn) Commit(b *Batch) error {
 func (c *Conn) hasPending() bool {
 	n, _, err := unix.Recvfrom(c.fd, nil, unix.MSG_PEEK|unix.MSG_DONTWAIT|unix.MSG_TRUNC)
 	return err == nil && n > 0
+}
+
+// discardPending empties the receive queue. After an overflow, the kernel drops all replies until then.
+func (c *Conn) discardPending() {
+	for c.hasPending() {
+		_, _, _ = unix.Recvfrom(c.fd, c.in, unix.MSG_DONTWAIT)
+	}
 }
 
 func newBatchError(message int, errno unix.Errno, m message) *BatchError {
