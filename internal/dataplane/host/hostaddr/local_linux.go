@@ -2,6 +2,7 @@ package hostaddr
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net/netip"
 
@@ -42,7 +43,7 @@ func Local() (lb.LocalAddresses, error) {
 			}
 			return nil
 		})
-		if err != nil {
+		if err != nil && !errors.Is(err, unix.ENOENT) { // The kernel creates the table with its first route.
 			return out, fmt.Errorf("listing local routes: %w", err)
 		}
 	}

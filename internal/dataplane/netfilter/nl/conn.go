@@ -167,7 +167,7 @@ func (c *Conn) request(kind, flags uint16, head, attrs []byte) (seq uint32, err 
 	return c.seq, c.send(b)
 }
 
-// errnoOf returns the error in an NLMSG_ERROR body, or nil if the message is an acknowledgment.
+// errnoOf returns the error in an NLMSG_ERROR or NLMSG_DONE body, or nil if it reports success.
 func errnoOf(body []byte) error {
 	if len(body) < 4 {
 		return errors.New("malformed netlink reply")
@@ -219,7 +219,8 @@ func (c *Conn) Get(kind uint16, head []byte, attrs Attrs, headLen int, each func
 
 // Dump sends a netlink dump request and passes each entry's header (headLen bytes) and attributes
 // to the callback, which must not retain them. If the callback fails, Dump discards the remaining
-// entries and returns that error. If Dump returns ErrInterrupted, entries may be missing.
+// entries and returns that error. ErrInterrupted means that entries may be missing, and that
+// nothing else failed.
 func (c *Conn) Dump(kind uint16, head []byte, attrs Attrs, headLen int, each func(head []byte, attrs Attrs) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -233,10 +234,8 @@ func (c *Conn) Dump(kind uint16, head []byte, attrs Attrs, headLen int, each fun
 		switch {
 		case m.seq != seq:
 			return false, nil
-		case m.kind == unix.NLMSG_ERROR:
+		case m.kind == unix.NLMSG_ERROR, m.kind == unix.NLMSG_DONE:
 			return true, errnoOf(m.body)
-		case m.kind == unix.NLMSG_DONE:
-			return true, nil
 		case len(m.body) < headLen:
 			failed = errors.New("malformed netlink reply")
 		case failed == nil:
@@ -245,10 +244,11 @@ func (c *Conn) Dump(kind uint16, head []byte, attrs Attrs, headLen int, each fun
 		interrupted = interrupted || m.flags&unix.NLM_F_DUMP_INTR != 0
 		return false, nil
 	})
-	if interrupted {
-		err = errors.Join(err, ErrInterrupted)
+	err = errors.Join(err, failed)
+	if err == nil && interrupted {
+		return ErrInterrupted
 	}
-	return errors.Join(err, failed)
+	return err
 }
 
 // ErrInterrupted means that the data changed during a dump. The caller should retry.
