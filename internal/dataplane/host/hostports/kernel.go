@@ -54,7 +54,7 @@ func (k *kernel) read() (c contents, exists bool, err error) {
 
 	c.ports = map[lb.Socket]uint16{}
 	for _, f := range k.families() {
-		redirects, err := k.conn.Elements(k.table, f.redirects)
+		redirects, err := k.readSet(f.redirects)
 		if err != nil {
 			return c, true, err
 		}
@@ -63,7 +63,7 @@ func (k *kernel) read() (c contents, exists bool, err error) {
 			c.ports[s] = binary.BigEndian.Uint16(e.Value[f.AddressLen:])
 		}
 
-		public, err := k.conn.Elements(k.table, f.public)
+		public, err := k.readSet(f.public)
 		if err != nil {
 			return c, true, err
 		}
@@ -73,7 +73,7 @@ func (k *kernel) read() (c contents, exists bool, err error) {
 			}
 		}
 
-		addresses, err := k.conn.Elements(k.table, f.addresses)
+		addresses, err := k.readSet(f.addresses)
 		if err != nil {
 			return c, true, err
 		}
@@ -83,6 +83,15 @@ func (k *kernel) read() (c contents, exists bool, err error) {
 		}
 	}
 	return c, true, nil
+}
+
+// readSet treats a set that another program has deleted as empty.
+func (k *kernel) readSet(s *nft.Set) ([]nft.Element, error) {
+	elements, err := k.conn.Elements(k.table, s)
+	if errors.Is(err, unix.ENOENT) {
+		return nil, nil
+	}
+	return elements, err
 }
 
 func (k *kernel) hasRules() bool { return k.conn.HasRules(k.table, chainRedirect) }
