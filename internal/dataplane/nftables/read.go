@@ -112,7 +112,7 @@ func (l *layout) readOnce(c *nl.Conn) (*kernelState, error) {
 		sets = []*nft.Set{l.marks, l.v4.vips, l.v6.vips}
 	}
 	for _, s := range sets {
-		if err := l.table.Elements(c, s, r.recorder(l, s)); err != nil {
+		if err := l.table.AllElements(c, s, r.recorder(l, s)); err != nil {
 			if !r.current && errors.Is(err, unix.ENOENT) {
 				continue
 			}

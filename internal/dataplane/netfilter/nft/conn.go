@@ -104,10 +104,12 @@ func (c *Conn) Packets(t Table, chain string) (sum uint64, err error) {
 	return sum, err
 }
 
-// Elements returns a copy of a set's elements.
-func (c *Conn) Elements(t Table, s *Set) (elements []Element, err error) {
-	err = c.dump(unix.NFT_MSG_GETSETELEM, t.Family, t.elementListAttrs(s), func(_ uint8, a nl.Attrs) {
-		visitElements(slices.Clone(a), func(e Element) { elements = append(elements, e) })
+// Elements returns a copy of a set's elements, each once. It can miss elements only if the set changes
+// meanwhile.
+func (c *Conn) Elements(t Table, s *Set) ([]Element, error) {
+	return collect(s, func(visit func(Element)) error {
+		return c.dump(unix.NFT_MSG_GETSETELEM, t.Family, t.elementListAttrs(s), func(_ uint8, a nl.Attrs) {
+			visitElements(slices.Clone(a), visit)
+		})
 	})
-	return elements, err
 }

@@ -90,6 +90,9 @@ func (t Table) setAttrs(s *Set) (a nl.Attrs) {
 	return a
 }
 
+// isDynamic reports whether the set changes without transactions.
+func (s *Set) isDynamic() bool { return s.Timeout > 0 || s.RuleTimeouts }
+
 func (s *Set) flags() (flags uint32) {
 	if s.Name == AnonymousSet {
 		flags |= unix.NFT_SET_ANONYMOUS | unix.NFT_SET_CONSTANT
@@ -100,7 +103,7 @@ func (s *Set) flags() (flags uint32) {
 	if s.Interval != nil {
 		flags |= unix.NFT_SET_INTERVAL | setFlagConcat
 	}
-	if s.Timeout > 0 || s.RuleTimeouts {
+	if s.isDynamic() {
 		flags |= unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL
 	}
 	return flags
@@ -282,7 +285,8 @@ func encodeDuration(d time.Duration) []byte {
 }
 
 // Elements calls visit for each element of a set. The element's slices are valid only during the call.
-// If the set changes meanwhile, elements can be skipped or repeated, with or without nl.ErrInterrupted.
+// If the set changes or is resized meanwhile, elements can be skipped or repeated, with or without
+// nl.ErrInterrupted. See AllElements.
 func (t Table) Elements(c *nl.Conn, s *Set, visit func(Element)) error {
 	request := t.elementListAttrs(s)
 	return c.Dump(nl.Tables<<8|unix.NFT_MSG_GETSETELEM, nl.Header(t.Family, 0), request, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
