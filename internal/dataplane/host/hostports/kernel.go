@@ -30,6 +30,8 @@ type kernel struct {
 	table  nft.Table
 	v4, v6 *family
 	conn   nft.Conn
+	// verifier is nil until replace succeeds.
+	verifier *nft.Verifier
 }
 
 func newKernel(name string) *kernel {
@@ -94,14 +96,22 @@ func (k *kernel) readSet(s *nft.Set) ([]nft.Element, error) {
 	return elements, err
 }
 
-func (k *kernel) hasRules() bool { return k.conn.HasRules(k.table, chainRedirect) }
+// verify returns nft.ErrModified if another program has changed the table.
+func (k *kernel) verify(expected func() contents) error {
+	return k.verifier.Verify(func() map[*nft.Set][]nft.Element { return k.elements(expected()) })
+}
 
 // replace recreates the table in one transaction.
 func (k *kernel) replace(c contents) error {
 	var b nl.Batch
 	k.table.Replace(&b, k.sets(), k.chains())
 	k.addElements(&b, c)
-	return k.conn.Commit(&b)
+	if err := k.conn.Commit(&b); err != nil {
+		return err
+	}
+
+	k.verifier = nft.NewVerifier(&k.conn, k.table, k.sets(), k.chains())
+	return nil
 }
 
 // update changes the set elements in one transaction.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -89,4 +90,69 @@ func TestLeftoverTableMayLackSet(t *testing.T) {
 			}
 		})
 	}
+}
+
+func (h *testHost) repair() {
+	h.do(func() error {
+		h.table.repair()
+		return nil
+	})
+}
+
+func TestRepairUndoesPartialDamage(t *testing.T) {
+	for _, damage := range []string{
+		"flush ruleset",
+		"add table TABLE { flags dormant; }",
+		"flush chain TABLE close; flush chain TABLE input",
+		"flush chain TABLE input; delete chain TABLE input",
+		"add chain TABLE input { policy drop; }",
+		"insert rule TABLE close accept",
+		"replace rule TABLE close handle JUMP accept",
+		"flush set TABLE addresses4",
+		"add element TABLE addresses6 { 2001:db8::1 }",
+		"flush map TABLE redirects4; add element TABLE redirects4 { 198.18.0.1 . tcp . 80 : 198.18.0.1 . 22 }",
+	} {
+		t.Run(damage, func(t *testing.T) {
+			h := newTestHost(t)
+			want := h.nft("list ruleset")
+			jump := regexp.MustCompile(`jump \w+ # handle (\d+)`).FindStringSubmatch(h.nft("-a list ruleset"))[1]
+			h.repair()
+
+			h.nft(strings.ReplaceAll(damage, "JUMP", jump))
+			h.repair()
+			if h.nft("list ruleset") != want {
+				t.Error("the table was not restored")
+			}
+		})
+	}
+}
+
+func TestRepairKeepsIntactTable(t *testing.T) {
+	h := newTestHost(t)
+	check := func(when string) {
+		t.Helper()
+		want := h.nft("-a list table TABLE")
+		h.nft("add table inet other; add chain inet other input; add rule inet other input accept")
+		h.repair()
+		if h.nft("-a list table TABLE") != want {
+			t.Errorf("the table was rewritten %s", when)
+		}
+	}
+	check("after its creation")
+
+	other := lb.Socket{Address: netip.MustParseAddr("2001:db8::1"), Protocol: lb.UDP, Port: 53}
+	h.do(func() error { return h.table.AddAddress(hostaddr.HTTPOwner(), other.Address) })
+	h.do(func() error {
+		_, err := h.table.Reserve(other, 0)
+		return err
+	})
+	h.table.Release(h.public)
+	check("before Sync")
+
+	h.do(h.table.Sync)
+	check("after Sync")
+
+	h.table.Hold(other)
+	h.do(h.table.Sync)
+	check("with a held port")
 }

@@ -3,6 +3,7 @@ package hostports
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -411,6 +413,19 @@ func (t *Table) everything() contents {
 	return all
 }
 
+// committed returns the contents of an installed table. Only changes to ports wait for Sync.
+func (t *Table) committed() contents {
+	c := t.everything()
+	for public, old := range t.changedPorts {
+		if old == 0 {
+			delete(c.ports, public)
+		} else {
+			c.ports[public] = old
+		}
+	}
+	return c
+}
+
 func (t *Table) difference() (removed, added contents) {
 	removed.ports = map[lb.Socket]uint16{}
 	added.ports = map[lb.Socket]uint16{}
@@ -459,12 +474,12 @@ func (t *Table) keepRepairing(ctx context.Context) {
 	}
 }
 
-// repair restores the table after a failed commit, or after another program has flushed the ruleset.
+// repair restores the table after a failed commit, or after another program has changed it.
 func (t *Table) repair() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.state == installed && !t.kernel.hasRules() {
-		t.state = outdated
+	if t.state == installed {
+		t.verify()
 	}
 	if t.state != outdated || len(t.redirects)+len(t.closed) == 0 {
 		return
@@ -475,6 +490,18 @@ func (t *Table) repair() {
 		return
 	}
 	t.o.Logger.Info("restored the redirects to private ports", "table", t.kernel.table.Name)
+}
+
+func (t *Table) verify() {
+	err := t.kernel.verify(t.committed)
+	switch {
+	case errors.Is(err, nft.ErrModified):
+		t.o.Logger.Warn("nftables table needs repair", "table", t.kernel.table.Name, "err", err)
+		t.state = outdated
+	case err != nil:
+		t.o.Logger.Warn("failed to verify the nftables table", "table", t.kernel.table.Name, "err", err)
+		t.kernel.conn.Close()
+	}
 }
 
 // restoreAddresses adds the addresses that another program, such as a network manager, has removed.

@@ -46,6 +46,16 @@ func (c *Conn) Commit(b *nl.Batch) error {
 	return c.socket.Commit(b)
 }
 
+func (c *Conn) get(kind uint16, family uint8, request nl.Attrs) (reply nl.Attrs, err error) {
+	if err := c.connect(); err != nil {
+		return nil, err
+	}
+	err = c.socket.Get(nl.Tables<<8|kind, nl.Header(family, 0), request, nl.HeaderLen, func(_ []byte, a nl.Attrs) {
+		reply = slices.Clone(a)
+	})
+	return reply, err
+}
+
 func (c *Conn) dump(kind uint16, family uint8, filter nl.Attrs, visit func(family uint8, a nl.Attrs)) error {
 	if err := c.connect(); err != nil {
 		return err

@@ -68,7 +68,8 @@ func (t Table) Create(b *nl.Batch, sets []*Set, chains []Chain) {
 
 // Replace is like Create, but first deletes the table if it exists.
 func (t Table) Replace(b *nl.Batch, sets []*Set, chains []Chain) {
-	t.Add(b, "") // Deleting a missing table would fail the batch.
+	// Deleting a missing table would fail the batch. Unlike Add, this does not wake a dormant table.
+	b.Add(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, t.Family, t.attrs())
 	t.Delete(b)
 	t.Create(b, sets, chains)
 }
