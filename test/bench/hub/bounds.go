@@ -15,7 +15,7 @@ var (
 	burstCPUPercentBounds = report.AtMost(25, 25)               // no recent result
 	deadNodeSecondsBounds = report.AtMost(2, 2)                 // no recent result
 	serviceWritesBounds   = report.AtMost(10, 10).AtEverySize() // mean 8.06 and 9.08
-	nodeWritesBounds      = report.AtMost(10, 9).AtEverySize()  // 7
+	nodeWritesBounds      = report.AtMost(10, 9).AtEverySize()  // 7 and 8
 	groupWritesBounds     = report.AtMost(1, 1).AtEverySize()   // 1
 )
 
