@@ -142,7 +142,7 @@ func (f *targetFixture) eventually(what string, check func(ctx) error) {
 	f.t.Helper()
 	poll.Eventually(f.t, 4*waitTimeout, what, func(ctx ctx) error {
 		if f.proxy != nil {
-			if err := f.proxy.sync(ctx, (*watchedList).reload); err != nil {
+			if err := f.proxy.apply(ctx); err != nil {
 				return err
 			}
 		}
