@@ -276,9 +276,9 @@ func (s *fakeProxy) desiredReports() map[string]*v1alpha1.ProxyReport {
 			continue
 		}
 		for _, t := range g.Spec.Targets {
-			if t.State == v1alpha1.TargetDraining && len(t.Addresses) > 0 { // proxies ignore targets without an address
+			if t.State == v1alpha1.TargetDraining {
 				e := v1alpha1.ReportedTarget{
-					TargetGroup: g.Name, GroupUID: string(g.UID), Target: t.Name, TargetUID: t.UID, Address: t.Addresses[0], State: v1alpha1.ReportedGone,
+					TargetGroup: g.Name, GroupUID: string(g.UID), Target: t.Name, TargetUID: t.UID, Address: t.PrimaryAddress(), State: v1alpha1.ReportedGone,
 				}
 				if n := s.targetConns[t.Name] + s.targetConns[g.Name+"/"+t.Name]; n > 0 {
 					e.State, e.OpenConnections = v1alpha1.ReportedDraining, n

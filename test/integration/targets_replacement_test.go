@@ -64,6 +64,14 @@ func testLoadBalancerReplacement(f *targetFixture) {
 	f.waitForHookOwners(m)
 	f.finalize(m)
 	f.waitForStates("a2=active")
+
+	// A Machine that is deleted right after it got its hook drains without an address.
+	brief := f.newMachine("a4", "prod")
+	brief.SetAnnotations(map[string]string{lifecycle.HookKey(clusterv1.HookPreDrain, "next"): lifecycle.HookValue})
+	f.Create(f.t, brief)
+	f.Delete(f.t, brief)
+	f.waitForHookOwners(brief)
+	f.finalize(brief)
 }
 
 func (f *targetFixture) waitForMachineStatus(m *unstructured.Unstructured, want string) {
