@@ -251,7 +251,8 @@ func (c *cluster) runScenario(s scenario) trafficStats {
 	case c.targetMode == withHooks && v.unexpectedFailures() > 0:
 		// The counters show whether the nftables proxy or a target refused the connections.
 		counters, err := exec.CommandContext(c.t.Context(), "nft", "list", "counters").CombinedOutput()
-		c.t.Errorf("%d requests were lost; nft list counters returned %v:\n%s", v.unexpectedFailures(), err, counters)
+		c.t.Logf("nft list counters returned %v:\n%s", err, counters)
+		c.t.Errorf("%d requests were lost: %q", v.unexpectedFailures(), v) // Summaries show only the first line.
 	case c.targetMode == withHooks && s.unplanned && l.lostTime() > withSlack(maxOutage):
 		c.t.Errorf("lost %s of traffic, which exceeds the limit", l.lostTime())
 	case c.targetMode != withHooks && s.name == scenarios[0].name && l.failed == 0:

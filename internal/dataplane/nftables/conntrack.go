@@ -77,6 +77,8 @@ type flow struct {
 	timeout time.Duration
 	// unacknowledged is true if one end of a TCP connection has sent data that the other has not acknowledged.
 	unacknowledged bool
+	// closeInitiated is true if one end of a TCP connection has sent a FIN. See replaceWhenClosed.
+	closeInitiated bool
 	// original and zone are the raw netlink attributes that identify the entry.
 	original, zone []byte
 }
@@ -182,8 +184,9 @@ func (f *flow) decodeTCP(a nl.Attrs) {
 		case len(v) == 0:
 		case t == ctaTCPState:
 			f.state = v[0]
-		case (t == ctaTCPOriginalFlags || t == ctaTCPReplyFlags) && v[0]&tcpUnacknowledged != 0:
-			f.unacknowledged = true
+		case t == ctaTCPOriginalFlags || t == ctaTCPReplyFlags:
+			f.unacknowledged = f.unacknowledged || v[0]&tcpUnacknowledged != 0
+			f.closeInitiated = f.closeInitiated || v[0]&tcpCloseInitiated != 0
 		}
 	}
 }

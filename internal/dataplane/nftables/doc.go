@@ -67,7 +67,8 @@
 // A new connection follows the conntrack entry of an earlier one from the same address and port. When
 // a target fails, the scan therefore deletes its UDP flows and unanswered handshakes, and marks its other
 // TCP entries. A SYN replaces a marked entry that is closed. If the entry looks open, the rules drop the
-// SYN, and the scan deletes the entry before the client retransmits.
+// SYN, and the scan deletes the entry before the client retransmits. A drain marks only the entries that a
+// reset has closed, because it waits for the open ones.
 //
 // # SYN floods
 //

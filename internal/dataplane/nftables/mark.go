@@ -35,7 +35,7 @@ const (
 	// markDelegated means that the target is a node port on this host, so kube-proxy performs the
 	// DNAT.
 	markDelegated mark = 1 << 19
-	// markTargetFailed means that the target became unhealthy or was removed. The connection continues,
+	// markTargetFailed means that the target is unhealthy, removed or draining. The connection continues,
 	// but a new one from the same port must not use its entry.
 	markTargetFailed mark = 1 << 18
 	// markState covers the flags that are set on individual connections.

@@ -87,6 +87,16 @@ func (s *scan) avoidFailedTarget(f *flow, sp *slotTable) (deleted bool) {
 	return true
 }
 
+// avoidDrainingTarget keeps a new connection from reviving the closed entry f. A drain does not wait
+// for such an entry, so its target can stop before the entry expires.
+func (s *scan) avoidDrainingTarget(f *flow, sp *slotTable) {
+	target := s.d.drains.drainingTargets[drainingTargetKey{sp.tag, f.target.Addr()}]
+	route := s.d.drains.drainingRoutes[drainingRouteKey{f.socket(), sp.tag, f.target.Port()}]
+	if !f.closeInitiated && (target != nil || route != nil) {
+		s.toMark = append(s.toMark, f.clone())
+	}
+}
+
 // writeFailureMarks sets markTargetFailed to value in the entries of flows. It stops at the time end.
 func (s *scan) writeFailureMarks(flows []flow, value mark, end time.Time) {
 	for _, f := range flows {

@@ -31,6 +31,18 @@ func (w *testEnv) vanish(s *session) {
 	s.Close()
 }
 
+// resetFromTarget ends a connection with a reset from the target, and without a FIN from either end.
+func (w *testEnv) resetFromTarget(s *session) {
+	w.t.Helper()
+	w.run(w.targets, "nft", "table inet crash { chain input { type filter hook input priority 0; "+
+		"tcp flags & psh == psh reject with tcp reset; }; }")
+	if s.echo() == nil {
+		w.t.Fatal("the target did not reset the connection")
+	}
+	s.Close()
+	w.run(w.targets, "nft", "delete table inet crash")
+}
+
 // redial connects from the source of a closed session, and returns the target. It allows for retransmitted SYNs.
 func (w *testEnv) redial(ns *netns.Namespace, old *session) (target string) {
 	w.t.Helper()
@@ -70,13 +82,7 @@ func TestReusedSourcePortAvoidsFailedTarget(t *testing.T) {
 			}
 			w.vanish(vanished)
 			w.vanish(local)
-			w.run(w.targets, "nft", "table inet crash { chain input { type filter hook input priority 0; "+
-				"tcp flags & psh == psh reject with tcp reset; }; }")
-			if reset.echo() == nil {
-				t.Fatal("the target did not reset the connection")
-			}
-			reset.Close()
-			w.run(w.targets, "nft", "delete table inet crash")
+			w.resetFromTarget(reset)
 
 			w.apply(checkedWeb(at, lb.HealthStatuses{failed.Address: lb.Unhealthy}, failed, healthy))
 			w.eventually("the entries are marked", func() bool {
@@ -89,6 +95,38 @@ func TestReusedSourcePortAvoidsFailedTarget(t *testing.T) {
 			}
 			if err := open.echo(); err != nil {
 				t.Errorf("open connection to the unhealthy target: %v", err)
+			}
+		})
+	}
+}
+
+func TestReusedSourcePortAvoidsDrainedTarget(t *testing.T) {
+	t.Parallel()
+	old, next := newTarget(11, false), newTarget(12, false)
+	otherGroup := newConfigBuilder().group("acme", "others", next).pool("acme", "web", "others", 8080).
+		frontend("acme", "web", lb.TCP, vip, "web").build()
+
+	for name, config := range map[string]*lb.Config{
+		"draining target": checkedWeb(vip, nil, newTarget(11, false, draining(time.Minute)), next),
+		"another group":   otherGroup,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newTestEnv(t)
+			w.host.Sysctl("netfilter/nf_conntrack_tcp_timeout_close", "600")
+			w.serve(8080, 11, 12)
+			w.apply(checkedWeb(vip, nil, old))
+			reset := w.mustDial("", vip)
+			w.resetFromTarget(reset)
+
+			w.apply(config)
+			w.eventually("the entry is marked", func() bool {
+				return strings.Contains(w.run(w.host, "conntrack", "-L", "--mark", "0x40000/0x40000"), "mark=")
+			})
+			w.run(w.targets, "nft", "table inet stopped { chain input { type filter hook input priority 0; "+
+				"ip daddr "+old.Address.String()+" ip protocol tcp reject with tcp reset; }; }")
+			if got := w.redial(w.client, reset); got != next.Address.String() {
+				t.Errorf("a new connection from %s went to %q, want %s", reset.LocalAddr(), got, next.Address)
 			}
 		})
 	}

@@ -266,7 +266,11 @@ func (s *scan) visit(f *flow) {
 	if f.mark&markDelegated != 0 {
 		f.target = s.delegatedTarget(f, sp)
 	}
-	if s.avoidFailedTarget(f, sp) || f.isClosed() {
+	if s.avoidFailedTarget(f, sp) {
+		return
+	}
+	if f.isClosed() {
+		s.avoidDrainingTarget(f, sp)
 		return
 	}
 	if udp && !d.stale && d.isMisrouted(f, sp) {
