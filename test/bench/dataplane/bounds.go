@@ -38,9 +38,9 @@ var (
 // Changes, drains and counters.
 var (
 	slowestChangeBounds       = report.AtMost(20, 28)                              // 17 and 19 ms, each a single sample
-	applyCPUGrowthBounds      = report.AtMost(1.9, 2)                              // 1.30 and 1.48
+	applyCPUGrowthBounds      = report.AtMost(2, 1.9)                              // 1.30 and 1.48
 	countingCPUPercentBounds  = report.AtMost(5, 6.8)                              // 5.4
-	counterErrorPercentBounds = report.AtMost(0.2, 1).AllowingZero().AtEverySize() // up to 0.007
+	counterErrorPercentBounds = report.AtMost(1, 0.2).AllowingZero().AtEverySize() // up to 0.007
 
 	loadSecondsBounds = map[string]report.Bounds{
 		nftablesPlane: report.AtMost(3, 1.3), // 0.9 and 1

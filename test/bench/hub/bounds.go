@@ -11,9 +11,9 @@ import (
 
 // One tenant.
 var (
-	burstWritesBounds     = report.AtMost(6.5, 9)               // 6.19 and 6.22
-	burstCPUPercentBounds = report.AtMost(27, 25)               // 23.4 and 23.6
-	deadNodeSecondsBounds = report.AtMost(1.9, 2)               // 1.06 and 1.44
+	burstWritesBounds     = report.AtMost(9, 6.5)               // 6.19 and 6.22
+	burstCPUPercentBounds = report.AtMost(25, 27)               // 23.4 and 23.6
+	deadNodeSecondsBounds = report.AtMost(2, 1.9)               // 1.06 and 1.44
 	serviceWritesBounds   = report.AtMost(10, 10).AtEverySize() // mean 8.06 and 9.08
 	nodeWritesBounds      = report.AtMost(10, 9).AtEverySize()  // 7 and 8
 	groupWritesBounds     = report.AtMost(1, 1).AtEverySize()   // 1
