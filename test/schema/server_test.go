@@ -69,6 +69,7 @@ func TestOnServer(t *testing.T) {
 		{"revoked tokens", testRevokedTokens},
 		{"deletion protection", testDeletionProtection},
 		{"manager confinement", testManagerConfinement},
+		{"agent confinement", testAgentConfinement},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, h) })
 	}
