@@ -89,8 +89,8 @@ spec:
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true
           # NET_ADMIN manages rules and addresses, NET_RAW announces addresses and resets connections,
-          # SYS_ADMIN enters the network namespace, and NET_BIND_SERVICE serves Ingresses.
-          capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, SYS_ADMIN, NET_BIND_SERVICE]}
+          # and NET_BIND_SERVICE serves Ingresses.
+          capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, NET_BIND_SERVICE]}
           seccompProfile: {type: RuntimeDefault}
         volumeMounts:
         - {name: state, mountPath: /var/lib/fairlead}

@@ -38,7 +38,7 @@ func readUnit(t *testing.T, name string) unit {
 }
 
 var capabilityByName = map[string]uintptr{
-	"CAP_NET_ADMIN": unix.CAP_NET_ADMIN, "CAP_NET_BIND_SERVICE": unix.CAP_NET_BIND_SERVICE, "CAP_NET_RAW": unix.CAP_NET_RAW, "CAP_SYS_ADMIN": unix.CAP_SYS_ADMIN,
+	"CAP_NET_ADMIN": unix.CAP_NET_ADMIN, "CAP_NET_BIND_SERVICE": unix.CAP_NET_BIND_SERVICE, "CAP_NET_RAW": unix.CAP_NET_RAW,
 }
 
 func (u unit) capabilities(t *testing.T, key string) (all []uintptr) {
