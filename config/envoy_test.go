@@ -35,3 +35,23 @@ func TestEnvoyKnowsItsMemoryLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestProxyIsInGroupOfEnvoy(t *testing.T) {
+	own := workloads(t, "proxy-envoy/envoy.yaml")[0].Spec.Template.Spec.Containers[0].SecurityContext
+	if *own.RunAsUser != envoy.UserID || *own.RunAsGroup != envoy.UserID {
+		t.Errorf("Envoy runs as %d:%d, want %d for both", *own.RunAsUser, *own.RunAsGroup, envoy.UserID)
+	}
+	groups := workloads(t, "proxy/proxy.yaml")[0].Spec.Template.Spec.SecurityContext.SupplementalGroups
+	if !slices.Contains(groups, envoy.UserID) {
+		t.Errorf("the proxy has the groups %v, want %d", groups, envoy.UserID)
+	}
+}
+
+func TestEnvoyUnitHasNoPrivileges(t *testing.T) {
+	lines := strings.Split(string(read(t, "systemd/fairlead-envoy.service")), "\n")
+	for _, want := range []string{"User=fairlead-envoy", "CapabilityBoundingSet=", "NoNewPrivileges=yes"} {
+		if !slices.Contains(lines, want) {
+			t.Errorf("fairlead-envoy.service lacks the line %q", want)
+		}
+	}
+}

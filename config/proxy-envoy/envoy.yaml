@@ -49,10 +49,13 @@ spec:
           requests: {cpu: 250m, memory: 128Mi}
           limits: {memory: 2Gi}
         securityContext:
-          runAsUser: 0
+          # The proxy admits only this group to its socket.
+          runAsGroup: 65529
+          runAsUser: 65529
+          runAsNonRoot: true
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true
-          capabilities: {drop: [ALL], add: [NET_BIND_SERVICE]}
+          capabilities: {drop: [ALL]}
           seccompProfile: {type: RuntimeDefault}
         volumeMounts:
         - {name: config, mountPath: /etc/envoy, readOnly: true}
@@ -60,5 +63,6 @@ spec:
       volumes:
       - name: config
         configMap: {name: fairlead-envoy}
+      # The Pod waits until the proxy has prepared this directory.
       - name: sockets
-        hostPath: {path: /run/fairlead/envoy, type: DirectoryOrCreate}
+        hostPath: {path: /run/fairlead/envoy, type: Directory}

@@ -46,6 +46,9 @@ spec:
       # A proxy that is removed from its node drains connections for up to 30 s.
       terminationGracePeriodSeconds: 60
       enableServiceLinks: false
+      securityContext:
+        # The proxy shares /run/fairlead/envoy with Envoy's group.
+        supplementalGroups: [65529]
       containers:
       - name: proxy
         image: fairlead

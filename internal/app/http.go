@@ -38,6 +38,8 @@ type HTTPOptions struct {
 	ConnectionsPerClient int
 }
 
+func (o HTTPOptions) envoySocketDir() string { return filepath.Join(o.RuntimeDir, "envoy") }
+
 // serverOptions holds the options of all HTTP data planes. Each uses only some of them.
 type serverOptions struct {
 	HTTPOptions
@@ -63,7 +65,7 @@ func httpDataplanes() map[string]func(serverOptions) (layer7.Server, error) {
 			return envoy.New(envoy.Options{
 				Logger:     o.log,
 				Registerer: o.registerer,
-				SocketDir:  filepath.Join(o.RuntimeDir, "envoy"),
+				SocketDir:  o.envoySocketDir(),
 				AccessLog:  o.AccessLog,
 				Collector:  o.Collector,
 				Proxy:      o.proxy,
@@ -91,6 +93,12 @@ func newHTTPDataplane(o *ProxyOptions, ports *hostports.Table, r prometheus.Regi
 	if err != nil {
 		return nil, err
 	}
+
+	// Other data planes prepare the directory too, so that Envoy is already running when the proxy switches to it.
+	if err := envoy.PrepareSocketDir(o.HTTP.envoySocketDir()); err != nil {
+		o.Logger.Warn("failed to prepare the directory that Envoy needs to start; check --runtime-dir", "err", err)
+	}
+
 	server, err := create(serverOptions{o.HTTP, o.Name, o.Logger, r})
 	if err != nil {
 		return nil, fmt.Errorf("HTTP data plane %q: %w", name, err)

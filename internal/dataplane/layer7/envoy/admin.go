@@ -36,7 +36,7 @@ func newAdmin(socket string) *admin {
 		client: http.Client{Transport: &http.Transport{
 			DisableKeepAlives: true,
 			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-				return new(net.Dialer).DialContext(ctx, "unix", socket)
+				return dialNoFollow(ctx, socket)
 			},
 		}},
 		requests: prometheus.NewDesc("fairlead_proxy_http_requests_total",
@@ -157,7 +157,7 @@ func (a *admin) metrics(ctx context.Context, filter string) ([]*dto.MetricFamily
 
 // processID returns a text that changes when Envoy restarts, because it then creates its socket again.
 func (a *admin) processID() (string, error) {
-	info, err := os.Stat(a.socket)
+	info, err := os.Lstat(a.socket)
 	if err != nil {
 		return "", err
 	}

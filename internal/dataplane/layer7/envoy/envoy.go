@@ -10,10 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
-	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -32,9 +29,6 @@ import (
 )
 
 const (
-	xdsSocket   = "xds.sock"
-	adminSocket = "admin.sock"
-
 	// reconnectTime is how long a running Envoy may need to connect.
 	reconnectTime = 3 * time.Second
 	// syncTimeout limits one update. After that the stream ends, and Envoy opens a new one.
@@ -48,6 +42,7 @@ type Options struct {
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 	// SocketDir is shared with Envoy. Access to its sockets grants access to all private keys.
+	// The Server also keeps a file beside it.
 	SocketDir string
 	// AccessLog makes Envoy write a line of JSON per request to its standard output.
 	AccessLog bool
@@ -114,7 +109,7 @@ func New(o Options) (*Server, error) {
 		admin:     newAdmin(filepath.Join(o.SocketDir, adminSocket)),
 		socket:    filepath.Join(o.SocketDir, xdsSocket),
 		reporting: reporting{counters: !o.DisableCounters, stdout: o.AccessLog, collector: collector},
-		leftovers: loadLeftovers(filepath.Join(o.SocketDir, leftoversFile)),
+		leftovers: loadLeftovers(filepath.Clean(o.SocketDir) + leftoversSuffix),
 		changed:   make(chan struct{}, 1),
 		progress:  make(chan struct{}, 1),
 	}
@@ -148,26 +143,6 @@ func (s *Server) start() error {
 		}
 	}()
 	return nil
-}
-
-func listen(path string) (net.Listener, error) {
-	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
-		return nil, err
-	}
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	socket, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
-	if err != nil {
-		return nil, err
-	}
-	// When this process stops, the path may already belong to the next one.
-	socket.SetUnlinkOnClose(false)
-	if err := os.Chmod(path, 0o660); err != nil {
-		socket.Close()
-		return nil, err
-	}
-	return socket, nil
 }
 
 // Changed implements layer7.Server.

@@ -10,7 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/telemetry"
 )
 
-const leftoversFile = "leftovers.json"
+// leftoversSuffix names a file beside the socket directory, where Envoy cannot write.
+const leftoversSuffix = "-leftovers.json"
 
 // leftovers holds the counters that removed Routes have left in Envoy. If such a Route returns before
 // they are evicted, its earlier traffic must not count again. A file keeps them across proxy restarts.

@@ -3,6 +3,7 @@ package envoy
 import (
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
@@ -31,4 +32,27 @@ func TestProxyKeepsNoFileInSocketDir(t *testing.T) {
 	if len(entries) != 1 {
 		t.Errorf("the directory has %v, want only the admin socket", entries)
 	}
+}
+
+func TestSharedSocketDirAdmitsOnlyItsGroupAndKeepsRunningEnvoy(t *testing.T) {
+	group := os.Getegid()
+	if os.Geteuid() == 0 {
+		group = UserID
+	}
+	_, dir := startServer(t, Options{}, &layer7.Config{})
+	must(t, os.Chmod(dir, 0o755))
+
+	path := filepath.Join(dir, xdsSocket)
+	socket, err := listenForGroup(path, group)
+	must(t, err)
+	defer socket.Close()
+
+	for name, mode := range map[string]os.FileMode{dir: os.ModeDir | 0o770, path: os.ModeSocket | 0o660} {
+		info, err := os.Lstat(name)
+		must(t, err)
+		expectEqual(t, "mode of "+name, info.Mode(), mode)
+		expectEqual(t, "group of "+name, info.Sys().(*syscall.Stat_t).Gid, group)
+	}
+	_, err = newAdmin(filepath.Join(dir, adminSocket)).listening(t.Context())
+	must(t, err)
 }

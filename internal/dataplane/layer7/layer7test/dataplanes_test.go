@@ -107,6 +107,8 @@ func startEnvoy(t testing.TB) *dataplane { return startExportingEnvoy(t, envoy.C
 
 func startExportingEnvoy(t testing.TB, collector envoy.CollectorOptions, args ...string) *dataplane {
 	d, dir, accessLog := newDataplane(t, "envoy")
+	dir = filepath.Join(dir, "envoy") // The Server also writes a file beside its directory.
+	check(t, os.Mkdir(dir, 0o700))
 	d.restart = func() {
 		if d.Server != nil {
 			check(t, d.Close(t.Context()))
