@@ -1,6 +1,9 @@
 {{- if .Values.agent.enabled -}}
-{{- /* The hub's manifests have the skipped objects too. */ -}}
-{{ include "fairlead.files" (dict "root" . "glob" "config/rbac/tenant/*.yaml" "skip" (list "Namespace" "ClusterRole/fairlead-metrics-review" "ClusterRole/fairlead-metrics-reader")) }}
+{{- /* The hub's manifests have these objects too. */ -}}
+{{- $skip := list "Namespace" "ClusterRole/fairlead-metrics-review" "ClusterRole/fairlead-metrics-reader" -}}
+{{- /* This agent saves no token. */ -}}
+{{- $skip = concat $skip (list "Role/fairlead-agent-token" "RoleBinding/fairlead-agent-token") -}}
+{{ include "fairlead.files" (dict "root" . "glob" "config/rbac/tenant/*.yaml" "skip" $skip) }}
 {{- $args := list "--tenant=local" "--hub-namespace=fairlead-local" }}
 {{- if .Values.ingress.enabled }}
 {{- $args = append $args "--ingress" }}

@@ -1,6 +1,6 @@
 # Agent permissions in a tenant cluster: read Nodes, Pods and Services, and publish Service addresses.
 # The role is distinct from the hub's fairlead-agent ClusterRole, so that a cluster can be both hub and
-# tenant.
+# tenant. agent-policy.yaml restricts the writes.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -58,11 +58,6 @@ rules:
   resources: [leases]
   verbs: [get, update]
   resourceNames: [fairlead-agent]
-# Save the renewed token for the hub.
-- apiGroups: [""]
-  resources: [secrets]
-  verbs: [get, create, patch]
-  resourceNames: [fairlead-hub-token]
 # Maintain the Service with which proxies test direct forwarding.
 - apiGroups: [""]
   resources: [services]

@@ -1,3 +1,3 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [agent.yaml, metrics.yaml, traffic.yaml]
+resources: [agent.yaml, agent-policy.yaml, metrics.yaml, token.yaml, traffic.yaml]

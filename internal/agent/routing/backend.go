@@ -52,6 +52,7 @@ type Request struct {
 	Origin string
 	Groups []v1alpha1.TargetGroup
 	// Suffix is part of the name of a companion Service. Owner is added to its owner references.
+	// config/rbac/tenant/agent-policy.yaml lists the allowed suffixes.
 	Suffix string
 	Owner  metav1.OwnerReference
 	// User, if set, is recorded in the companion, for an object that cannot own it from another namespace.

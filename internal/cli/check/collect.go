@@ -149,7 +149,7 @@ func CollectTenant(ctx context.Context, t *inspect.Tenant, tenant string) (*Clus
 	case !apierrors.IsForbidden(err):
 		return nil, fmt.Errorf("reading namespace %s of the tenant cluster: %w", metav1.NamespaceSystem, err)
 	}
-	roles, err := rbac.Tenant()
+	roles, err := agentRoles(ctx, t.Client)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,37 @@
+package check
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"fairlead.dev/fairlead/config/rbac"
+	rbacv1 "k8s.io/api/rbac/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const (
+	// localAgentBinding lets the agent of the hub's chart use the token of its Pod.
+	localAgentBinding = "fairlead-local-agent"
+	// tokenRole names the Role and RoleBinding with which any other agent saves its token.
+	tokenRole = "fairlead-agent-token"
+)
+
+// agentRoles returns the RBAC manifests that the agent of a cluster needs.
+func agentRoles(ctx context.Context, cluster client.Reader) ([]*unstructured.Unstructured, error) {
+	roles, err := rbac.Tenant()
+	if err != nil {
+		return nil, err
+	}
+
+	err = cluster.Get(ctx, client.ObjectKey{Name: localAgentBinding}, &rbacv1.ClusterRoleBinding{})
+	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
+		return roles, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("reading ClusterRoleBinding %s: %w", localAgentBinding, err)
+	}
+	return slices.DeleteFunc(roles, func(o *unstructured.Unstructured) bool { return o.GetName() == tokenRole }), nil
+}
