@@ -8,13 +8,18 @@ imagePullSecrets: []
 addresses: []
 
 ingress:
-  # Serve the Ingresses and Gateways of this cluster, and run Envoy beside each proxy.
+  # Serve the Ingresses and Gateways of this cluster. This lets its agent read all Secrets and ConfigMaps
+  # of the hub. Other tenants do not need it. Most features also need envoy.enabled.
+  enabled: false
+
+envoy:
+  # Run Envoy beside each proxy, for the Ingresses and Gateways of all tenants.
   enabled: false
   # Defaults to the image in config/proxy-envoy/envoy.yaml.
-  envoyImage: ""
+  image: ""
   # Merged with the resources in that file. limits.memory (2Gi) also determines when Envoy sheds load,
   # and how many connections it accepts: about 16,000 per GiB.
-  envoyResources: {}
+  resources: {}
   # Export the requests of all tenants to a collector. See docs/guides/opentelemetry.md.
   openTelemetry:
     # HOST:PORT for OTLP over gRPC.

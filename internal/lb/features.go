@@ -291,7 +291,7 @@ func (s HTTPSupport) Restrict(tenant TenantID, r *Route) (*Route, *Problem) {
 		Object: ObjectRef{Kind: KindRoute, Namespace: string(tenant), Name: r.Name},
 		Reason: "NotSupported",
 		Message: fmt.Sprintf("%s because the %s data plane does not support %s; do without them, "+
-			"or ask the hub administrator for a class that uses Envoy (Helm value ingress.enabled)", effect, s.Dataplane, missing),
+			"or ask the hub administrator for a class that uses Envoy (Helm value envoy.enabled)", effect, s.Dataplane, missing),
 	}
 }
 

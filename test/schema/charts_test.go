@@ -7,9 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/crd"
+	"fairlead.dev/fairlead/internal/credential"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -19,8 +23,33 @@ const chartValues = "--set=image=test.invalid/fairlead,ingress.enabled=true"
 func TestCharts(t *testing.T) {
 	c := kubetest.StartCluster(t, testkit.Options{Name: "charts", PriorityAndFairness: true}, crd.Install)
 
+	t.Run("containers have only the listed privileges", func(t *testing.T) {
+		for chart, values := range map[string]string{
+			"fairlead":       chartValues + ",envoy.enabled=true",
+			"fairlead-agent": chartValues,
+			"fairlead-aws":   "--set=image=test.invalid/fairlead-aws",
+		} {
+			checkPrivileges(t, helm(t, c, "template", chart, "../../charts/"+chart, values))
+		}
+	})
+
+	// The later subtests grant the agent more permissions.
+	t.Run("Envoy gives the hub's agent no Secrets", func(t *testing.T) {
+		applyTemplate(t, c, "fairlead", "--set=envoy.enabled=true,ingress.enabled=false", "--namespace=fairlead-system")
+		agent := dryRun{t, kubetest.Client(t, c.ConfigFor(t, v1alpha1.SystemNamespace, v1alpha1.AgentServiceAccount))}
+		agent.create(leaseOf(v1alpha1.ManagerLease), "its own Lease") // Its roles and policies are now in effect.
+
+		if err := agent.c.List(t.Context(), &corev1.SecretList{}); !apierrors.IsForbidden(err) {
+			t.Errorf("listing Secrets: got %v, want Forbidden", err)
+		}
+		token := client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: credential.SecretName}
+		if err := agent.c.Get(t.Context(), token, &corev1.Secret{}); !apierrors.IsForbidden(err) {
+			t.Errorf("reading Secret %s: got %v, want Forbidden", token, err)
+		}
+	})
+
 	t.Run("template output installs without hooks", func(t *testing.T) {
-		applyTemplate(t, c, "fairlead", "--set=addresses={192.0.2.0/28}", "--namespace=fairlead-system")
+		applyTemplate(t, c, "fairlead", "--set=addresses={192.0.2.0/28}", "--set=envoy.enabled=true", "--namespace=fairlead-system")
 		applyTemplate(t, c, "fairlead-agent")
 	})
 
@@ -33,9 +62,11 @@ func TestCharts(t *testing.T) {
 	t.Run("uninstall keeps the CRD of RoutePolicies", func(t *testing.T) {
 		const namespace = "--namespace=fairlead-system"
 		helm(t, c, "install", "agent", "../../charts/fairlead-agent", namespace, chartValues, "--take-ownership")
-		if hooks := helm(t, c, "get", "hooks", "agent", namespace); !strings.Contains(hooks, "uninstall-agent") {
+		hooks := helm(t, c, "get", "hooks", "agent", namespace)
+		if !strings.Contains(hooks, "uninstall-agent") {
 			t.Errorf("the release has no uninstall hook:\n%s", hooks)
 		}
+		checkPrivileges(t, hooks) // The hooks of all charts share one template.
 
 		helm(t, c, "uninstall", "agent", namespace, "--no-hooks") // The cluster has no nodes to run Jobs.
 

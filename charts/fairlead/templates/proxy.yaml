@@ -15,9 +15,9 @@ rules:
   resourceNames: [{{ quote $pool }}]
   verbs: [join]
 {{- $affinity := include "fairlead.proxyAffinity" . | fromYaml }}
-{{- $args := ternary (list "--http-dataplane=envoy") list .Values.ingress.enabled }}
-{{- $otlp := .Values.ingress.openTelemetry | default dict }}
-{{- if and .Values.ingress.enabled $otlp.endpoint }}
+{{- $args := ternary (list "--http-dataplane=envoy") list .Values.envoy.enabled }}
+{{- $otlp := .Values.envoy.openTelemetry | default dict }}
+{{- if and .Values.envoy.enabled $otlp.endpoint }}
 {{- $args = append $args (printf "--otlp-endpoint=%s" $otlp.endpoint) }}
 {{- if eq (toString $otlp.logs) "false" }}{{ $args = append $args "--otlp-logs=false" }}{{ end }}
 {{- if $otlp.tracePercent }}{{ $args = append $args (printf "--otlp-trace-percent=%v" $otlp.tracePercent) }}{{ end }}
@@ -28,12 +28,12 @@ rules:
 {{- $dataplane := .Values.proxy.dataplane | default "nftables" }}
 {{- if ne $dataplane "nftables" }}{{ $args = append $args (printf "--dataplane=%s" $dataplane) }}{{ end }}
 {{ include "fairlead.workload" (dict "root" . "file" "config/proxy/proxy.yaml" "values" .Values.proxy "args" $args "affinity" $affinity) }}
-{{- if .Values.ingress.enabled }}
+{{- if .Values.envoy.enabled }}
 {{- $file := "config/proxy-envoy/envoy.yaml" }}
 {{- $envoy := first (.Files.Get $file | fromYaml).spec.template.spec.containers }}
-{{- $image := .Values.ingress.envoyImage | default $envoy.image }}
+{{- $image := .Values.envoy.image | default $envoy.image }}
 {{- /* Merging keeps the memory limit if the values set only requests. */}}
-{{- $resources := mergeOverwrite $envoy.resources (.Values.ingress.envoyResources | default dict) }}
+{{- $resources := mergeOverwrite $envoy.resources (.Values.envoy.resources | default dict) }}
 {{ include "fairlead.workload" (dict "root" . "file" $file "values" (set (pick .Values.proxy "nodeSelector" "tolerations") "resources" $resources) "image" $image "affinity" $affinity) }}
 ---
 apiVersion: v1

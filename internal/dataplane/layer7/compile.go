@@ -149,7 +149,7 @@ func missingCertificates(config *Config, attached map[lb.FrontendID][]lb.Attachm
 // of a proxy.
 func (c *compiler) trustedProxiesProblem(f *lb.Frontend) lb.Problem {
 	message := fmt.Sprintf("the port is not served because the %s data plane does not support trusted proxies; ask the hub administrator "+
-		"to use Envoy (Helm value ingress.enabled), or to remove spec.ingress.trustedProxies from the class %q", c.support.Dataplane, f.Class)
+		"to use Envoy (Helm value envoy.enabled), or to remove spec.ingress.trustedProxies from the class %q", c.support.Dataplane, f.Class)
 	return (&Listener{ID: f.ID}).Problem("NotSupported", message)
 }
 
