@@ -1,0 +1,75 @@
+package gateway_test
+
+import (
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// countEvents counts the events that an API server would store, which is one for each name.
+func (f *fixture) countEvents(reason string) int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	names := sets.New[string]()
+	for _, e := range f.events {
+		if e.Reason == reason {
+			names.Insert(e.Name)
+		}
+	}
+	return names.Len()
+}
+
+func TestNodePortBypassIsReportedOnce(t *testing.T) {
+	allowList := func(s *shop) { s.createPolicy("office", onRoute, officeOnly) }
+	gatewayRanges := func(s *shop) {
+		s.patch(s.gateway, `metadata: {annotations: {`+v1.AnnotationLoadBalancerSourceRangesKey+`: 10.0.0.0/8}}`)
+	}
+	authenticator := func(s *shop) {
+		const filter = `{type: ExternalAuth, externalAuth: {protocol: HTTP, backendRef: {name: web, port: 80}}}`
+		s.patch(s.route, `spec: {rules: [{filters: [`+filter+`], `+otherBackend+`}]}`)
+	}
+
+	for _, c := range []struct {
+		name                    string
+		restrict                func(*shop)
+		serviceType, targetType string
+		wantEvents              int
+	}{
+		{"allow list", allowList, "ClusterIP", "NodePort", 1},
+		{"source ranges of the Gateway", gatewayRanges, "ClusterIP", "NodePort", 1},
+		{"authenticator", authenticator, "ClusterIP", "NodePort", 1},
+		{"own node port", allowList, "NodePort", "NodePort", 1},
+		{"own node port with Pod targets", allowList, "NodePort", "Pod", 1},
+		{"Pod targets", allowList, "ClusterIP", "Pod", 0},
+		{"only the authenticator has a node port", authenticator, "ClusterIP", "Pod", 0},
+		{"no restriction", func(*shop) {}, "ClusterIP", "NodePort", 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				s := newShop(f)
+				s.create(&v1.Service{}, "other", `{metadata: {annotations: {fairlead.dev/target-type: `+c.targetType+`}},
+  spec: {type: `+c.serviceType+`, selector: {app: other}, ipFamilies: [IPv4], ports: [{port: 81}]}}`)
+				s.create(&discoveryv1.EndpointSlice{}, "other", `{metadata: {labels: {kubernetes.io/service-name: other,
+  endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}},
+  addressType: IPv4, ports: [{port: 8080, protocol: TCP}], endpoints: [{addresses: [10.244.0.5]}]}`)
+				s.patch(s.route, `spec: {rules: [{`+otherBackend+`}]}`)
+				c.restrict(s)
+				s.patch(s.route, newHostname)
+				s.advance(time.Minute)
+
+				if got := s.countEvents("NodePortBypass"); got != c.wantEvents {
+					s.Errorf("got %d events, want %d", got, c.wantEvents)
+				}
+				var inMessage []string
+				if c.wantEvents > 0 {
+					inMessage = []string{"node port of Service shop/other;"}
+				}
+				s.expectRoute(feedback.ConditionProgrammed, "True/Programmed", inMessage...)
+			})
+		})
+	}
+}

@@ -1,0 +1,53 @@
+package ingress_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	v1 "k8s.io/api/core/v1"
+)
+
+func TestNodePortBypassIsReportedOnce(t *testing.T) {
+	const allowList = "allowlist-source-range"
+	for _, c := range []struct {
+		name, annotation, value string
+		serviceType             v1.ServiceType
+		targetType              string
+		wantWarning             bool
+	}{
+		{"allow list", allowList, "10.0.0.0/8", v1.ServiceTypeClusterIP, "NodePort", true},
+		{"authenticator", "auth-url", "http://sso.shop.svc:81/", v1.ServiceTypeClusterIP, "NodePort", true},
+		{"own node port", allowList, "10.0.0.0/8", v1.ServiceTypeNodePort, "NodePort", true},
+		{"own node port with Pod targets", allowList, "10.0.0.0/8", v1.ServiceTypeNodePort, "Pod", true},
+		{"Pod targets", allowList, "10.0.0.0/8", v1.ServiceTypeClusterIP, "Pod", false},
+		{"only the authenticator has a node port", "auth-url", "http://sso.shop.svc:81/", v1.ServiceTypeClusterIP, "Pod", false},
+		{"no restriction", "proxy-body-size", "1m", v1.ServiceTypeClusterIP, "NodePort", false},
+		{"allow list for everyone", allowList, "0.0.0.0/0,::/0", v1.ServiceTypeNodePort, "NodePort", false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				web := newService("web", 80)
+				web.Spec.Type = c.serviceType
+				web.Annotations = map[string]string{v1alpha1.AnnotationTargetType: c.targetType}
+				ing := withSetting(newIngress("cart", "/"), c.annotation, c.value)
+				f.create(web, newEndpoints(), newService("sso", 81), ing)
+				f.start()
+				f.edit(ing, func() { ing.Annotations[timeoutAnnotation] = "5" })
+				f.advance(time.Minute)
+
+				if c.wantWarning {
+					f.wantReasons(ing, "NodePortBypass", clusterv1.ReasonProgrammed)
+					f.wantWarning(ing, "NodePortBypass", "Service web")
+				} else {
+					f.wantReasons(ing, clusterv1.ReasonProgrammed)
+				}
+				if got := f.addresses(ing); !slices.Equal(got, []string{address}) {
+					f.Errorf("got the addresses %v, want %s", got, address)
+				}
+			})
+		})
+	}
+}
