@@ -9,16 +9,20 @@ import (
 // Narrows reports whether next may refuse clients that old serves. It ignores their matches, and assumes
 // that the backends exist. Only source ranges have an order, so any change to another restriction counts.
 func Narrows(old, next *v1alpha1.RouteRule) bool {
-	if refusesAll(old) || !Restricted(next) {
+	if RefusesAll(old) || !Restricted(next) {
 		return false
 	}
-	if refusesAll(next) || policy.NarrowsSources(old.SourceRanges, next.SourceRanges) {
+	if RefusesAll(next) || policy.NarrowsSources(old.SourceRanges, next.SourceRanges) {
 		return true
+	}
+	if old.SatisfyAny && len(old.SourceRanges) > 0 && len(next.SourceRanges) == 0 {
+		return true // The clients in the ranges must authenticate now.
 	}
 	return !equality.Semantic.DeepEqual(otherRestrictions(*old), otherRestrictions(*next))
 }
 
-func refusesAll(in *v1alpha1.RouteRule) bool {
+// RefusesAll reports whether a rule serves no request. It assumes that the backends exist.
+func RefusesAll(in *v1alpha1.RouteRule) bool {
 	rule, _, _ := convertRule(in, assumeBackend)
 	return in.DenyHost || rule.RefusesAll()
 }

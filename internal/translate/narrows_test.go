@@ -13,6 +13,7 @@ func TestNarrowsReportsOnlyRulesThatExcludeClients(t *testing.T) {
 		open   = `{backend: web}`
 		wide   = `{backend: web, sourceRanges: [10.0.0.0/8]}`
 		narrow = `{backend: web, sourceRanges: [10.1.0.0/16]}`
+		either = `backend: web, satisfyAny: true, basicAuth: {credentials: users}`
 	)
 	parse := func(text string) *v1alpha1.RouteRule {
 		rule := &v1alpha1.RouteRule{}
@@ -29,6 +30,7 @@ func TestNarrowsReportsOnlyRulesThatExcludeClients(t *testing.T) {
 		{wide, narrow, true},
 		{wide, `{}`, true},
 		{wide, `{backend: web, denyHost: true}`, true},
+		{`{sourceRanges: [10.0.0.0/8], ` + either + `}`, `{` + either + `}`, true},
 		{wide, open, false},
 		{narrow, wide, false},
 		{`{}`, narrow, false},

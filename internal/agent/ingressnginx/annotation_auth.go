@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/commalist"
 	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -187,13 +188,5 @@ func closeWithoutAuthenticator(rule *v1alpha1.RouteRule, backends sets.Set[strin
 	if auth := rule.ExternalAuth; auth == nil || auth.Backend == "" || backends.Has(auth.Backend) {
 		return
 	}
-	*rule = v1alpha1.RouteRule{
-		Path:       rule.Path,
-		Method:     rule.Method,
-		Headers:    rule.Headers,
-		Percent:    rule.Percent,
-		Canary:     rule.Canary,
-		DenyHost:   rule.DenyHost,
-		ClientAuth: rule.ClientAuth,
-	}
+	*rule = routespec.Closed(rule)
 }

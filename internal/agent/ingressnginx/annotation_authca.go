@@ -2,10 +2,7 @@ package ingressnginx
 
 import (
 	"net/netip"
-	"slices"
 	"strings"
-
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
 const (
@@ -33,10 +30,4 @@ func (p *parser) parseAuthCA(secret string) {
 		return
 	}
 	p.auth.caSecret = secret
-}
-
-func hasUnverifiedAuthenticator(spec *v1alpha1.RouteSpec) bool {
-	return slices.ContainsFunc(spec.Backends, func(backend v1alpha1.RouteBackend) bool {
-		return backend.Name == AuthBackend && backend.TLS == nil
-	})
 }

@@ -9,7 +9,6 @@ import (
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/diag"
 	networkingv1 "k8s.io/api/networking/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 )
 
 // clientAuthSettings holds the auth-tls annotations.
@@ -90,21 +89,6 @@ func (t *translation) withClientAuth(in Input, plan hostPlan, rules []v1alpha1.R
 		rules[i].ClientAuth = true
 	}
 	return rules
-}
-
-// verifiesDifferently reports whether current may serve clients whose certificates desired refuses.
-func verifiesDifferently(current, desired *v1alpha1.RouteSpec) bool {
-	return desired.ClientAuth == nil || !equality.Semantic.DeepEqual(current.ClientAuth, desired.ClientAuth)
-}
-
-// closeHosts makes the hosts of spec refuse all requests except HTTP-01 challenges, even for other Ingresses.
-func closeHosts(spec *v1alpha1.RouteSpec) {
-	spec.ClientAuth = nil
-	for _, host := range spec.VirtualHosts {
-		for i := range host.Rules {
-			host.Rules[i].ClientAuth = true
-		}
-	}
 }
 
 // clientAuthOf returns the auth-tls annotations of ing, with the namespace in the name of the Secret.

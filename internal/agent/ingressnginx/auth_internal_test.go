@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -110,7 +111,7 @@ func TestRejectedChangeOfClientCAClosesTheHost(t *testing.T) {
 	desired := current.DeepCopy()
 	desired.ClientAuth.CABundle = "new"
 
-	closed := translated.ClosedSpec(current, desired)
+	closed := routespec.Compare(&v1alpha1.Route{Spec: *current}, desired).Fallback
 	if closed == nil || closed.ClientAuth != nil || !closed.VirtualHosts[0].Rules[0].ClientAuth {
 		t.Errorf("got %+v, want rules that verify clients without a CA", closed)
 	}

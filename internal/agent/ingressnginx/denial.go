@@ -5,7 +5,6 @@ package ingressnginx
 
 import (
 	"fmt"
-	"net/http"
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -137,53 +136,4 @@ func hostsWithRules(hosts []v1alpha1.VirtualHost) sets.Set[string] {
 		}
 	}
 	return names
-}
-
-// ClosedSpec returns the spec to write if the hub rejects desired. It allows no request that desired
-// restricts. The result is nil if the same is true of current, which is nil without a Route.
-func (r *Result) ClosedSpec(current, desired *v1alpha1.RouteSpec) *v1alpha1.RouteSpec {
-	s := &r.translation.settings
-	if current == nil {
-		current = routespec.EmptySpec(desired)
-	}
-
-	// The new class may be internal, and the current one public.
-	narrows := current.ClassName != desired.ClassName || s.narrows(current)
-	restricted := len(s.denial()) > 0
-	refusals := routespec.Refusals(current, desired, func(*v1alpha1.RouteRule) bool { return restricted })
-	closesHosts := s.clientAuth.enabled && verifiesDifferently(current, desired)
-	if !narrows && !closesHosts && len(refusals) == 0 {
-		return nil
-	}
-
-	closed := current.DeepCopy()
-	if closesHosts {
-		closeHosts(closed)
-	}
-	if narrows {
-		closed.Backends = nil
-		closed.VirtualHosts = KeepBackends(closed.VirtualHosts, nil)
-	}
-	closed.VirtualHosts = limitHosts(append(closed.VirtualHosts, refusals...), s.denial())
-	return closed
-}
-
-// narrows reports whether s excludes clients that can reach a backend through current.
-func (s *settings) narrows(current *v1alpha1.RouteSpec) bool {
-	if s.auth.caSecret != "" && hasUnverifiedAuthenticator(current) {
-		return true
-	}
-
-	next := s.intendedRule()
-	if s.response != nil && s.response.StatusCode >= http.StatusBadRequest {
-		next = &v1alpha1.RouteRule{} // No client reaches a backend.
-	}
-	for _, host := range current.VirtualHosts {
-		for i := range host.Rules {
-			if host.Rules[i].Response == nil && host.Rules[i].Redirect == nil && translate.Narrows(&host.Rules[i], next) {
-				return true
-			}
-		}
-	}
-	return false
 }

@@ -6,8 +6,7 @@
 //  1. [NeedsOf] returns the Secrets, Services and servers that the annotations name. The controller
 //     looks them up, and records the results in a [Prepared].
 //  2. [Translate] converts an [Input], which also has the certificates and the state of the hosts.
-//  3. The controller resolves the Services of the [Result], and calls [KeepBackends]. If the hub
-//     rejects the Route, it writes [Result.ClosedSpec].
+//  3. The controller resolves the Services of the [Result], and calls [KeepBackends].
 //
 // [PreviewIngress] translates without the lookups. Functions such as [SecretsOf] and [ListedHosts]
 // answer one question about an Ingress, for indexes and watches.

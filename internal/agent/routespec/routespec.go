@@ -1,5 +1,5 @@
-// Package routespec holds the limits of a Route, and the pure functions on its hosts that Ingresses and
-// Gateways share.
+// Package routespec holds the limits of a Route, and the pure functions on its spec that Ingresses and
+// Gateways share. [Compare] decides whether an edit tightens access, and what to write if the hub rejects it.
 package routespec
 
 import (
@@ -62,4 +62,30 @@ func WildcardOver(host string) string {
 		return ""
 	}
 	return "*." + domain
+}
+
+// RefusedHosts returns the sorted names of the hosts that refuse all requests.
+func RefusedHosts(hosts []v1alpha1.VirtualHost) []string {
+	names := sets.New[string]()
+	for _, host := range hosts {
+		if slices.ContainsFunc(host.Rules, func(rule v1alpha1.RouteRule) bool { return rule.DenyHost }) {
+			names.Insert(Hostnames(host)...)
+		}
+	}
+	return sets.List(names)
+}
+
+// Closed returns a rule that answers the requests of rule with status 503. It keeps the settings that apply
+// to the whole host.
+func Closed(rule *v1alpha1.RouteRule) v1alpha1.RouteRule {
+	return v1alpha1.RouteRule{
+		Path:        rule.Path,
+		Method:      rule.Method,
+		Headers:     rule.Headers,
+		QueryParams: rule.QueryParams,
+		Percent:     rule.Percent,
+		Canary:      rule.Canary,
+		DenyHost:    rule.DenyHost,
+		ClientAuth:  rule.ClientAuth,
+	}
 }

@@ -8,6 +8,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/lbclass"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"k8s.io/apimachinery/pkg/types"
@@ -76,7 +77,8 @@ func (p *pass) write(ctx context.Context, change syncer.Change) error {
 	next, _ := change.Desired.(*v1alpha1.Route)
 	current, _ := change.Current.(*v1alpha1.Route)
 	if next != nil && !syncer.Matches(current, next) {
-		if closed := fallback(current, next); closed != nil {
+		if spec := routespec.Compare(current, &next.Spec).Fallback; spec != nil {
+			closed := &v1alpha1.Route{ObjectMeta: next.ObjectMeta, Spec: *spec}
 			objects.Closed = &syncer.Change{Desired: closed, Current: current}
 		}
 	}
@@ -142,7 +144,7 @@ func (p *pass) removalChanges(g *gateway) []syncer.Change {
 func (p *pass) routeChanges() (changes []syncer.Change) {
 	for name, next := range p.desired.routes {
 		current := p.model.hub.routes[name]
-		if !p.desired.isPostponed(next) || tightensRoute(current, next) {
+		if !p.desired.isPostponed(next) || routespec.Compare(current, &next.Spec).Tightens {
 			changes = append(changes, syncer.Change{Desired: next, Current: current})
 		}
 	}

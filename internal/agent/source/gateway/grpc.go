@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -84,13 +85,11 @@ func grpcProtocol(ofPort v1alpha1.BackendProtocol) v1alpha1.BackendProtocol {
 	return v1alpha1.BackendHTTP2
 }
 
-const unavailableBackend = "unavailable"
-
 // makeInvalidSharesUnavailable sends the invalid shares of a split to a backend without targets. Their
 // calls then get UNAVAILABLE (status 503), as GRPCRouteRule.BackendRefs requires, instead of status 500.
 func makeInvalidSharesUnavailable(spec *v1alpha1.RouteSpec) {
 	unavailable := backendWithoutTargets(80)
-	unavailable.Name = unavailableBackend
+	unavailable.Name = routespec.UnavailableBackend
 	needed := false
 
 	*spec = *spec.DeepCopy() // The rules belong to the model.

@@ -1,67 +1,15 @@
 package gateway
 
 // An update waits for its backends, so that no request fails in the meantime. This file recognizes the
-// updates that must not wait, because the current version serves clients that they refuse.
+// updates of a LoadBalancer that must not wait, because the current version serves clients that they
+// refuse. routespec.Compare does the same for Routes.
 
 import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routespec"
 	hubpolicy "fairlead.dev/fairlead/internal/policy"
-	"k8s.io/apimachinery/pkg/util/sets"
-	"k8s.io/utils/ptr"
 )
-
-// tightensRoute reports whether next may refuse requests that are served now. current may be nil.
-func tightensRoute(current, next *v1alpha1.Route) bool {
-	if len(newRefusals(current, next)) > 0 {
-		return true
-	}
-	if current == nil {
-		return false
-	}
-
-	// In the previous class, the restrictions of the Route have no effect.
-	changesClass := current.Spec.ClassName != next.Spec.ClassName
-	dropsMatch := !routespec.Matches(&next.Spec).IsSuperset(routespec.Matches(&current.Spec))
-	dropsHost := !hostnamesByListener(next).IsSuperset(hostnamesByListener(current))
-	revokesBackend := invalidShares(next) > invalidShares(current)
-	return changesClass || dropsMatch || dropsHost || revokesBackend || addsRestriction(current, next)
-}
-
-// hostnamesByListener also covers a TLSRoute, which has no rules.
-func hostnamesByListener(r *v1alpha1.Route) sets.Set[listenerHostname] {
-	names := sets.New[listenerHostname]()
-	for _, host := range r.Spec.VirtualHosts {
-		for _, name := range routespec.Hostnames(host) {
-			names.Insert(listenerHostname{ptr.Deref(host.Listener, v1alpha1.ListenerReference{}), name})
-		}
-	}
-	return names
-}
-
-type listenerHostname struct {
-	listener v1alpha1.ListenerReference
-	hostname string
-}
-
-// invalidShares counts the shares that reach no Service, for example because a ReferenceGrant is gone.
-func invalidShares(r *v1alpha1.Route) (count int) {
-	for _, host := range r.Spec.VirtualHosts {
-		shares := slices.Clone(host.Passthrough)
-		for _, rule := range host.Rules {
-			shares = append(shares, rule.Split...)
-		}
-		for _, share := range shares {
-			if share.Backend == "" || share.Backend == unavailableBackend {
-				count++
-			}
-		}
-	}
-	return count
-}
 
 // tightensLoadBalancer reports whether next refuses connections that current forwards. current may be nil.
 func tightensLoadBalancer(current, next *clusterv1.LoadBalancer) bool {

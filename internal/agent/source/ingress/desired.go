@@ -1,7 +1,6 @@
 package ingress
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -43,6 +42,8 @@ type builder struct {
 	notices map[string]syncer.Event
 	// companions and podSets name the companion Services and sets of Pod TargetGroups in use.
 	companions, podSets sets.Set[string]
+	// edit describes the change from route to the desired Route. It is zero if there is none.
+	edit routespec.Edit
 	// served is true if the Ingress gets a Route.
 	served bool
 	// refusesRequests is true if the Route refuses requests because a restriction cannot be enforced.
@@ -132,6 +133,7 @@ func (b *builder) writeRoute(desired, current *v1alpha1.Route) {
 	} else {
 		// Proxies may use the previous backends until they have applied the Route.
 		b.settled = syncer.Matches(b.route, desired) && isProgrammed(b.route)
+		b.planFallback(desired, current)
 	}
 
 	b.set.Primary = &syncer.Change{Desired: desired, Current: current}
@@ -140,9 +142,9 @@ func (b *builder) writeRoute(desired, current *v1alpha1.Route) {
 }
 
 // waitsForNodePorts reports whether the Route keeps its spec until its new node ports are open. An
-// update that may restrict access never waits.
+// update that tightens access never waits.
 func (b *builder) waitsForNodePorts() bool {
-	return b.route != nil && b.nodePortWait > 0 && b.set.Closed == nil
+	return b.route != nil && b.nodePortWait > 0 && !b.edit.Tightens
 }
 
 func (b *builder) deleteUnusedGroups() {
@@ -236,8 +238,12 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	route.Spec.VirtualHosts = ingressnginx.KeepBackends(t.Hosts, route.Spec.Backends)
 	b.recordOwners(route.Spec.VirtualHosts)
 
-	// The hub may reject the Route. Its restrictions must hold even then.
-	b.planFallback(route, t, in.Access)
+	if !syncer.Matches(b.route, route) {
+		// These rules still name their unusable backends, so a missing Service does not count as a restriction.
+		intended := route.Spec
+		intended.VirtualHosts = t.Hosts
+		b.edit = routespec.Compare(b.route, &intended)
+	}
 	return route, nil
 }
 
@@ -324,14 +330,8 @@ func (b *builder) newRoute(at placement) *v1alpha1.Route {
 }
 
 // planFallback plans what to write if the hub rejects desired, so that its restrictions still hold.
-func (b *builder) planFallback(desired *v1alpha1.Route, t *ingressnginx.Result, hosts ingressnginx.Access) {
-	var current, revoked *v1alpha1.RouteSpec
-	if b.route != nil {
-		// An Ingress must not keep the host of another namespace by making its updates fail.
-		revoked = revokeHosts(hosts, &b.route.Spec)
-		current = cmp.Or(revoked, &b.route.Spec)
-	}
-	spec := cmp.Or(t.ClosedSpec(current, &desired.Spec), revoked)
+func (b *builder) planFallback(desired, current *v1alpha1.Route) {
+	spec := b.edit.Fallback
 	if spec == nil {
 		return
 	}
@@ -342,5 +342,5 @@ func (b *builder) planFallback(desired *v1alpha1.Route, t *ingressnginx.Result, 
 		// The Route keeps its class, so a request for another one must not count as fulfilled.
 		closed.Annotations[v1alpha1.AnnotationClass] = b.route.Annotations[v1alpha1.AnnotationClass]
 	}
-	b.set.Closed = &syncer.Change{Desired: closed, Current: b.route}
+	b.set.Closed = &syncer.Change{Desired: closed, Current: current}
 }

@@ -54,17 +54,6 @@ func (b *builder) recordOwners(hosts []v1alpha1.VirtualHost) {
 	}
 }
 
-// revokeHosts returns a copy of spec without the hosts that are not allowed, or nil if it has none of those.
-func revokeHosts(a ingressnginx.Access, spec *v1alpha1.RouteSpec) *v1alpha1.RouteSpec {
-	if !slices.ContainsFunc(hostsOfSpec(spec), a.Denies) {
-		return nil
-	}
-
-	revoked := spec.DeepCopy()
-	revoked.VirtualHosts = allowedHosts(a, revoked.VirtualHosts)
-	return revoked
-}
-
 // allowedHosts returns hosts without the hostnames that are not allowed.
 func allowedHosts(a ingressnginx.Access, hosts []v1alpha1.VirtualHost) []v1alpha1.VirtualHost {
 	var kept []v1alpha1.VirtualHost

@@ -24,7 +24,7 @@ func (b *builder) delaysCreation(ctx context.Context, desired *v1alpha1.Route) (
 	if ingressnginx.IsCanary(b.ingress) {
 		return true, nil // Its main Ingress serves the requests, with the same restrictions.
 	}
-	if b.set.Closed != nil {
+	if b.edit.Tightens {
 		return false, nil // The Ingress restricts access.
 	}
 

@@ -1,0 +1,75 @@
+package routespec
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// UnavailableBackend names a backend without targets, for the invalid shares that must get status 503.
+const UnavailableBackend = "unavailable"
+
+func isValidShare(share v1alpha1.WeightedBackend) bool {
+	return share.Backend != "" && share.Backend != UnavailableBackend
+}
+
+// invalidShares counts the shares that reach no Service, for example because a ReferenceGrant is gone.
+func invalidShares(spec *v1alpha1.RouteSpec) (count int) {
+	for _, host := range spec.VirtualHosts {
+		shares := slices.Clone(host.Passthrough)
+		for _, rule := range host.Rules {
+			shares = append(shares, rule.Split...)
+		}
+		count += len(slices.DeleteFunc(shares, isValidShare))
+	}
+	return count
+}
+
+// Destinations returns the names of the backends that answer the requests of rule.
+func Destinations(rule *v1alpha1.RouteRule) (names []string) {
+	if rule.Backend != "" {
+		names = append(names, rule.Backend)
+	}
+	for _, share := range rule.Split {
+		if isValidShare(share) {
+			names = append(names, share.Backend)
+		}
+	}
+	return names
+}
+
+// referencedBackends returns the names of all backends that hosts refer to.
+func referencedBackends(hosts []v1alpha1.VirtualHost) sets.Set[string] {
+	names := sets.New[string]()
+	for _, host := range hosts {
+		for _, share := range host.Passthrough {
+			names.Insert(share.Backend)
+		}
+		for _, rule := range host.Rules {
+			names.Insert(rule.Backend)
+			for _, share := range rule.Split {
+				names.Insert(share.Backend)
+			}
+			for _, mirror := range rule.Mirrors {
+				names.Insert(mirror.Backend)
+			}
+			if rule.ErrorPages != nil {
+				names.Insert(rule.ErrorPages.Backend)
+			}
+			if rule.ExternalAuth != nil {
+				names.Insert(rule.ExternalAuth.Backend)
+			}
+		}
+	}
+	return names
+}
+
+func findBackend(spec *v1alpha1.RouteSpec, name string) (_ v1alpha1.RouteBackend, found bool) {
+	for _, backend := range spec.Backends {
+		if backend.Name == name {
+			return backend, true
+		}
+	}
+	return v1alpha1.RouteBackend{}, false
+}

@@ -1,0 +1,310 @@
+package routespec
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/translate"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// Edit says what a change to a Route means for its clients.
+type Edit struct {
+	// Tightens is true if the change may refuse requests that are served now. Such a change must not
+	// wait for its backends.
+	Tightens bool
+	// Fallback is the spec to write if the hub rejects the change: the current one, without the access
+	// that the change takes away. It has no rule, listener or backend of the new spec, because any of those
+	// may be what the hub rejects. It is nil for a new Route that restricts nothing.
+	Fallback *v1alpha1.RouteSpec
+}
+
+// Compare evaluates the change from route, which is nil if it does not exist, to desired. It assumes that
+// the backends of the desired rules exist. The virtual hosts of the fallback are shallow copies.
+func Compare(route *v1alpha1.Route, desired *v1alpha1.RouteSpec) Edit {
+	if route == nil {
+		empty := &v1alpha1.RouteSpec{ClassName: desired.ClassName, LoadBalancer: desired.LoadBalancer}
+		fallback := newComparison(empty, desired).edit().Fallback
+		if len(fallback.VirtualHosts) == 0 {
+			return Edit{}
+		}
+		return Edit{Tightens: true, Fallback: fallback}
+	}
+	return newComparison(&route.Spec, desired).edit()
+}
+
+// comparison builds the fallback. Each step that takes access away from it also sets tightens.
+type comparison struct {
+	current, desired           *v1alpha1.RouteSpec
+	currentHosts, desiredHosts map[hostKey]indexedHost
+	// added holds the matches that each host gains.
+	added map[hostKey][]match
+	// refused holds the hosts that the fallback starts to refuse.
+	refused sets.Set[hostKey]
+	// narrowed caches the results of narrows, because several hostnames share their rules.
+	narrowed map[[2]*v1alpha1.RouteRule]bool
+
+	tightens bool
+}
+
+func newComparison(current, desired *v1alpha1.RouteSpec) *comparison {
+	c := &comparison{
+		current:      current,
+		desired:      desired,
+		currentHosts: indexHosts(current),
+		desiredHosts: indexHosts(desired),
+		added:        map[hostKey][]match{},
+		refused:      sets.New[hostKey](),
+		narrowed:     map[[2]*v1alpha1.RouteRule]bool{},
+	}
+	for key, next := range c.desiredHosts {
+		old := c.currentHosts[key]
+		for m := range next.rules {
+			if old.rules[m] == nil {
+				c.added[key] = append(c.added[key], m)
+			}
+		}
+
+		// Without a new rule that restricts access, another rule or Route would serve its requests.
+		needsDenial := func(m match) bool { return len(translate.Unmatchable(next.rules[m])) > 0 }
+		if !old.isRefused() && slices.ContainsFunc(c.added[key], needsDenial) {
+			c.refused.Insert(key)
+		}
+	}
+	return c
+}
+
+func (c *comparison) edit() Edit {
+	out := &v1alpha1.RouteSpec{Precedence: c.desired.Precedence}
+	c.attach(out)
+	c.keepListeners(out)
+	for _, host := range c.current.VirtualHosts {
+		c.keepHost(out, host)
+	}
+	c.keepClientAuth(out)
+	c.addRefusals(out)
+	c.keepBackends(out)
+	return Edit{Tightens: c.tightens, Fallback: out}
+}
+
+// leavesClass reports whether the Route changes its class without its LoadBalancer, as that of an Ingress
+// does. The new class may be internal, and the current one public.
+func (c *comparison) leavesClass() bool {
+	keepsLoadBalancer := c.current.LoadBalancer != "" && c.current.LoadBalancer == c.desired.LoadBalancer
+	return c.current.ClassName != c.desired.ClassName && !keepsLoadBalancer
+}
+
+// attach keeps the Route with its neighbors, which would otherwise serve the requests that it restricts.
+func (c *comparison) attach(out *v1alpha1.RouteSpec) {
+	if c.current.ClassName != c.desired.ClassName || c.current.LoadBalancer != c.desired.LoadBalancer {
+		c.tightens = true
+	}
+
+	at := c.desired
+	if c.leavesClass() {
+		at = c.current
+	}
+	out.ClassName = at.ClassName
+	out.LoadBalancer = at.LoadBalancer
+}
+
+// keepListeners makes each changed listener refuse its clients.
+func (c *comparison) keepListeners(out *v1alpha1.RouteSpec) {
+	for _, l := range c.current.Listeners {
+		isSame := func(other v1alpha1.RouteListener) bool { return equality.Semantic.DeepEqual(other, l) }
+		if !slices.ContainsFunc(c.desired.Listeners, isSame) {
+			c.tightens = true
+			l = v1alpha1.RouteListener{ListenerReference: l.ListenerReference}
+		}
+		out.Listeners = append(out.Listeners, l)
+	}
+}
+
+// keepHost adds what remains of a current virtual host. A removed hostname does not even keep its denials,
+// because it may belong to another namespace now.
+func (c *comparison) keepHost(out *v1alpha1.RouteSpec, host v1alpha1.VirtualHost) {
+	var keys []hostKey
+	for _, name := range Hostnames(host) {
+		key := hostKey{scopeOf(host), name}
+		if _, wanted := c.desiredHosts[key]; wanted {
+			keys = append(keys, key)
+		} else {
+			c.tightens = true
+		}
+	}
+	if len(keys) == 0 {
+		return
+	}
+
+	host.Hostnames = nil
+	for _, key := range keys {
+		if key.name != "" {
+			host.Hostnames = append(host.Hostnames, key.name)
+		}
+
+		old, next := c.currentHosts[key], c.desiredHosts[key]
+		if old.passesThrough && (!next.passesThrough || c.leavesClass()) {
+			c.tightens = true
+			host.Passthrough = []v1alpha1.WeightedBackend{{Weight: 1}} // This share refuses its connections.
+		}
+		// An alias has the restrictions of its original.
+		if next.aliasOf != "" && next.aliasOf != old.aliasOf && !old.isRefused() {
+			c.tightens = true
+			host.AliasOf = next.aliasOf
+		}
+	}
+	c.keepRules(&host, keys)
+	out.VirtualHosts = append(out.VirtualHosts, host)
+}
+
+// ruleOutcome is what becomes of a current rule in the fallback. Higher values are safer.
+type ruleOutcome int
+
+const (
+	ruleKept ruleOutcome = iota
+	// ruleOmitted leaves the requests to other rules and Routes.
+	ruleOmitted
+	// ruleClosed answers the requests with status 503.
+	ruleClosed
+)
+
+func (c *comparison) keepRules(host *v1alpha1.VirtualHost, keys []hostKey) {
+	var rules []v1alpha1.RouteRule
+	for _, rule := range host.Rules {
+		m := matchOf(&rule)
+		outcome := ruleKept
+		for _, key := range keys {
+			outcome = max(outcome, c.outcomeOf(key, m))
+		}
+		if outcome == ruleKept {
+			rules = append(rules, rule)
+			continue
+		}
+
+		c.tightens = true
+		// The main rule of a canary decides about its requests.
+		if outcome == ruleClosed && !rule.Canary {
+			rules = append(rules, Closed(&rule))
+		}
+	}
+	host.Rules = rules
+}
+
+func (c *comparison) outcomeOf(key hostKey, m match) ruleOutcome {
+	old, next := c.currentHosts[key].rules[m], c.desiredHosts[key].rules[m]
+	hostStaysOpen := !c.leavesClass() && !c.refused.Has(key)
+	switch {
+	case next != nil && hostStaysOpen && !c.narrows(old, next):
+		return ruleKept
+	case translate.RefusesAll(old):
+		return ruleKept
+	case next != nil || translate.Restricted(old):
+		return ruleClosed
+	case slices.ContainsFunc(c.added[key], m.mayOverlap):
+		// The requests are meant for a rule that the fallback lacks. If that leads to an authenticator, a
+		// shorter path would answer instead, and could admit any client.
+		return ruleClosed
+	default:
+		return ruleOmitted
+	}
+}
+
+// narrows reports whether next may keep a client from a backend that it reaches through old.
+func (c *comparison) narrows(old, next *v1alpha1.RouteRule) bool {
+	pair := [2]*v1alpha1.RouteRule{old, next}
+	narrows, known := c.narrowed[pair]
+	if !known {
+		stopsForwarding := len(Destinations(old)) > 0 && len(Destinations(next)) == 0
+		narrows = stopsForwarding || c.verifiesAuthenticatorDifferently(next) || translate.Narrows(old, next)
+		c.narrowed[pair] = narrows
+	}
+	return narrows
+}
+
+func (c *comparison) verifiesAuthenticatorDifferently(rule *v1alpha1.RouteRule) bool {
+	if rule.ExternalAuth == nil {
+		return false
+	}
+	old, _ := findBackend(c.current, rule.ExternalAuth.Backend)
+	next, _ := findBackend(c.desired, rule.ExternalAuth.Backend)
+	return next.TLS != nil && !equality.Semantic.DeepEqual(old.TLS, next.TLS)
+}
+
+// keepClientAuth closes the hosts if they may accept clients whose certificates the desired spec refuses.
+// Client certificates also protect the rules of other Routes, so it is not enough to close a rule.
+func (c *comparison) keepClientAuth(out *v1alpha1.RouteSpec) {
+	if !c.verifiesClientsDifferently() {
+		out.ClientAuth = c.current.ClientAuth
+		return
+	}
+
+	// Without out.ClientAuth, these hosts serve only HTTP-01 challenges.
+	c.tightens = true
+	for _, host := range out.VirtualHosts {
+		for i := range host.Rules {
+			host.Rules[i].ClientAuth = true
+		}
+	}
+}
+
+func (c *comparison) verifiesClientsDifferently() bool {
+	changed := c.current.ClientAuth != nil && !equality.Semantic.DeepEqual(c.current.ClientAuth, c.desired.ClientAuth)
+	for key, host := range c.desiredHosts {
+		for m, next := range host.rules {
+			old := c.currentHosts[key].rules[m]
+			if old != nil && next.ClientAuth && (changed || !old.ClientAuth) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (c *comparison) addRefusals(out *v1alpha1.RouteSpec) {
+	if len(c.refused) == 0 {
+		return
+	}
+
+	c.tightens = true
+	out.VirtualHosts = append(out.VirtualHosts, c.refusals()...)
+	if len(out.VirtualHosts) > MaxVirtualHosts {
+		// The refusals of a new Route always fit, because the desired spec has at least as many virtual hosts.
+		out.VirtualHosts = newComparison(&v1alpha1.RouteSpec{}, c.desired).refusals()
+	}
+}
+
+// refusals returns the virtual hosts for c.refused, in a stable order.
+func (c *comparison) refusals() (hosts []v1alpha1.VirtualHost) {
+	names := map[hostScope]sets.Set[string]{}
+	for key := range c.refused {
+		if names[key.scope] == nil {
+			names[key.scope] = sets.New[string]()
+		}
+		names[key.scope].Insert(key.name)
+	}
+
+	for _, host := range c.desired.VirtualHosts {
+		scope := scopeOf(host)
+		if names[scope] != nil {
+			hosts = append(hosts, RepeatHost(scope.refusal(), names[scope])...)
+			delete(names, scope)
+		}
+	}
+	return hosts
+}
+
+// keepBackends omits the backends that the desired spec lacks, because their owners may have withdrawn
+// their consent. Requests for those fail. Merely replacing a backend can wait, because that wait is short.
+func (c *comparison) keepBackends(out *v1alpha1.RouteSpec) {
+	if invalidShares(c.desired) > invalidShares(c.current) {
+		c.tightens = true
+	}
+
+	referenced := referencedBackends(out.VirtualHosts)
+	for _, backend := range c.current.Backends {
+		if _, wanted := findBackend(c.desired, backend.Name); wanted && referenced.Has(backend.Name) {
+			out.Backends = append(out.Backends, backend)
+		}
+	}
+}
