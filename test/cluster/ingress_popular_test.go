@@ -21,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/test/cluster"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
@@ -59,7 +60,7 @@ type popularApp struct {
 	calls      []appCall
 	// check runs after the calls.
 	check func(context.Context, appClient) error
-	// warning is a part of the only warning events that the Ingresses may have.
+	// warning is a part of the only warning events that the Ingresses may have, besides NodePortBypass.
 	warning string
 }
 
@@ -117,7 +118,8 @@ func TestPopularIngresses(t *testing.T) {
 			events := env{tenant.Cluster, t, tenant.hub}.eventsOfIngresses(app.ingresses(t))
 			for _, event := range events {
 				expected := app.warning != "" && strings.Contains(event, app.warning)
-				if strings.Contains(event, " Warning ") && !expected {
+				bypass := !app.podTargets && strings.Contains(event, feedback.ReasonNodePortBypass)
+				if strings.Contains(event, " Warning ") && !expected && !bypass {
 					t.Errorf("unexpected event: %s", event)
 				}
 			}

@@ -22,6 +22,10 @@ const (
 	// ReasonEndpointNotAllowed: an EndpointSlice lists an address that is not a Pod of the Service's
 	// namespace; remove it, or add the namespace to the Tenant's spec.externalEndpointNamespaces.
 	ReasonEndpointNotAllowed = "EndpointNotAllowed"
+	// ReasonNodePortBypass: a backend of a restricted Ingress or route has a node port, which checks
+	// neither authentication nor source ranges; use a ClusterIP Service with Pod targets, or admit only
+	// the proxies with a firewall rule.
+	ReasonNodePortBypass = "NodePortBypass"
 	// ReasonNoInternalClass: the Service requests an internal load balancer, but the tenant has no
 	// internal class; ask the hub administrator to set the Tenant's spec.internalClass to an existing
 	// class.

@@ -15,6 +15,8 @@ type Preview struct {
 	DeniedHosts []string
 	// Rejected is true if no request would reach a backend.
 	Rejected bool
+	// SelectsClients is as in Result.
+	SelectsClients bool
 	// NeedsPodTargets is true if a rule has affinity, which cannot work through a node port.
 	NeedsPodTargets bool
 	// NeedsDefaultCertificate is true if spec.tls lists a host for which no Ingress names a Secret.
@@ -57,6 +59,7 @@ func PreviewIngress(main, canary *networkingv1.Ingress, byHost map[string][]*net
 
 	t := Translate(in)
 	preview.Rejected = t.Rejected
+	preview.SelectsClients = t.SelectsClients
 	preview.Problems = slices.Clone([]diag.Problem(t.Problems))
 	for _, host := range t.Hosts {
 		preview.Hosts = append(preview.Hosts, host.Hostnames...)

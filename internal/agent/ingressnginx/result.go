@@ -3,6 +3,7 @@ package ingressnginx
 import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
@@ -14,6 +15,8 @@ type Result struct {
 	Services map[string]networkingv1.IngressServiceBackend
 	// Rejected is true if no request may reach a backend.
 	Rejected bool
+	// SelectsClients is true if only some clients may reach Services, also because of a neighbor's client CA.
+	SelectsClients bool
 	// NeedsPodTargets is true if the rules have affinity, which cannot work through a node port.
 	NeedsPodTargets bool
 	Problems        feedback.Problems
@@ -25,10 +28,12 @@ type Result struct {
 func Translate(in Input) *Result {
 	t := translateIngress(in)
 	t.reportBypassedSettings(in)
+	selectsClients := routespec.SelectsClients(*t.intendedRule()) || len(in.Neighbors.clientAuth) > 0
 	return &Result{
 		Hosts:           t.hosts,
 		Services:        t.services,
 		Rejected:        t.rejected,
+		SelectsClients:  selectsClients && len(t.services) > 0,
 		NeedsPodTargets: t.rule.Affinity != nil,
 		Problems:        t.problems,
 		translation:     t,

@@ -156,7 +156,7 @@ func (h *hostCheck) checkIngress(c *candidate) {
 		predict = h.previewCanary
 	}
 	preview, findings := predict(c)
-	findings = slices.Concat(previewFindings(c, preview), h.backendFindings(c, preview), findings)
+	findings = slices.Concat(previewFindings(c, preview), h.backendFindings(c, preview), h.bypassFindings(c, preview), findings)
 
 	c.hosts.Insert(preview.Hosts...)
 	for host := range c.hosts {

@@ -90,7 +90,7 @@ func wantStates(t *testing.T, results []Result, want map[string]State) {
 func TestCheckJudgesHosts(t *testing.T) {
 	const (
 		host      = "shop.example.com"
-		allowList = "nginx.ingress.kubernetes.io/allowlist-source-range: 192.0.2.0/24"
+		allowList = "nginx.ingress.kubernetes.io/allowlist-source-range: 192.0.2.0/24, fairlead.dev/target-type: Pod"
 		canary    = `nginx.ingress.kubernetes.io/canary: "true", nginx.ingress.kubernetes.io/canary-weight: "10"`
 	)
 	plain := ingressYAML("a/shop", "", host)

@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/commalist"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -90,6 +91,38 @@ func (h *hostCheck) backendFindings(c *candidate, preview ingressnginx.Preview) 
 		}
 	}
 	return findings
+}
+
+// bypassFindings reports the node ports through which clients could avoid the restrictions of c.
+func (h *hostCheck) bypassFindings(c *candidate, preview ingressnginx.Preview) []Finding {
+	services := sets.New[string]()
+	for name := range c.services {
+		if preview.SelectsClients && h.hasNodePort(c, name) {
+			services.Insert(name)
+		}
+	}
+	if warning := routespec.NodePortBypass(services); warning != nil {
+		return []Finding{c.finding(Changes, "%s", warning.Message)}
+	}
+	return nil
+}
+
+// hasNodePort reports whether a backend of c has a node port, or would get a companion Service.
+func (h *hostCheck) hasNodePort(c *candidate, name string) bool {
+	svc := h.services[c.ing.Namespace+"/"+name]
+	if svc != nil && svc.Spec.Type == corev1.ServiceTypeExternalName {
+		target, _ := ingressnginx.ServiceNamedBy(strings.TrimSuffix(svc.Spec.ExternalName, "."))
+		svc = h.services[target.String()]
+		if svc == nil {
+			return false
+		}
+	}
+	if svc == nil {
+		svc = &corev1.Service{}
+	}
+
+	isExposed := svc.Spec.Type == corev1.ServiceTypeNodePort || svc.Spec.Type == corev1.ServiceTypeLoadBalancer
+	return (isExposed && !podtargets.LacksNodePorts(svc)) || !c.usesPodTargets(svc)
 }
 
 // namedServiceFindings reports a Service that host names, if the agent could not use it. place says where

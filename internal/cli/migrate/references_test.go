@@ -36,9 +36,10 @@ func TestCheckFollowsReferencesAndNeighbors(t *testing.T) {
 	const (
 		host      = "shop.example.com"
 		affinity  = nginxPrefix + "affinity: cookie"
-		authURL   = nginxPrefix + `auth-url: "http://web.sso.svc/auth"`
-		basicAuth = nginxPrefix + "auth-type: basic, " + nginxPrefix + "auth-secret: "
-		clientCA  = nginxPrefix + "auth-tls-secret: "
+		pods      = "fairlead.dev/target-type: Pod, " // A node port behind a restriction is a finding of its own.
+		authURL   = pods + nginxPrefix + `auth-url: "http://web.sso.svc/auth"`
+		basicAuth = pods + nginxPrefix + "auth-type: basic, " + nginxPrefix + "auth-secret: "
+		clientCA  = pods + nginxPrefix + "auth-tls-secret: "
 		anyTLS    = "  tls: [{hosts: [" + host + "]}]\n"
 		ownTLS    = "  tls: [{hosts: [" + host + "], secretName: shop-tls}]\n"
 	)
@@ -56,7 +57,7 @@ func TestCheckFollowsReferencesAndNeighbors(t *testing.T) {
 		{"passwords", shop(basicAuth + "users"), Ready},
 		{"passwords of another namespace", shop(basicAuth + "b/users"), Blocked},
 		{"client CA of another namespace", shop(clientCA+"b/ca") + ownTLS, Blocked},
-		{"client CA of a neighbor", shop(clientCA+"ca") + ownTLS + ingressYAML("a/other", "", host), Ready},
+		{"client CA of a neighbor", shop(clientCA+"ca") + ownTLS + ingressYAML("a/other", pods, host), Ready},
 		{"authenticator without consent", shop(authURL) + web("sso", "", "ClusterIP"), Blocked},
 		{"authenticator with consent", shop(authURL) + web("sso", "fairlead.dev/sharing-namespaces: a", "ClusterIP"), Ready},
 		{"authenticator with a node port", shop(authURL) + web("sso", "", "NodePort"), Blocked},

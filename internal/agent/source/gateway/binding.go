@@ -7,6 +7,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/diag"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // binding is the translation of a route for one Gateway.
@@ -24,6 +25,8 @@ type binding struct {
 	shares []v1alpha1.WeightedBackend
 	// backends holds the backends that hosts and shares refer to, by name.
 	backends map[string]backend
+	// protected names those that only some clients may reach.
+	protected sets.Set[string]
 
 	// unresolved is the first invalid reference. warning is why a valid one gets no traffic.
 	unresolved, warning *diag.Problem
@@ -62,6 +65,7 @@ func (b *binding) translate() {
 			b.addVirtualHosts(l, rules)
 		}
 	}
+	b.protected = b.protectedBackends(listeners)
 }
 
 // usePorts requests targets for the backends, if the route is attached to a listener.

@@ -2,6 +2,7 @@ package gateway_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/test/golden"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -82,6 +84,9 @@ func (f *fixture) statusDocuments(input []client.Object) (documents []any) {
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	// A pass visits the routes in no particular order, and an API server stores one event for each name.
+	slices.SortFunc(f.events, func(a, b syncer.Event) int { return strings.Compare(a.Name, b.Name) })
+	f.events = slices.CompactFunc(f.events, func(a, b syncer.Event) bool { return a.Name == b.Name })
 	for _, e := range f.events {
 		documents = append(documents, map[string]any{"event": e})
 	}

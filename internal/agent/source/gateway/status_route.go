@@ -64,7 +64,7 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 		b.route.unsettled = true
 	}
 
-	warning := firstProblem(b.warning, b.targetProblem(), hubWarning)
+	warning := firstProblem(b.warning, b.targetProblem(), hubWarning, b.nodePortBypass())
 	conditions.addProgrammed(feedback.ConditionProgrammed, problem, warning)
 	if problem == nil {
 		p.emitNewWarning(b.route.kind, b.route, old, warning)

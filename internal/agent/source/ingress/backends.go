@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
@@ -45,6 +46,23 @@ func (b *builder) resolveBackends(ctx context.Context, t *ingressnginx.Result) (
 	return backends, nil
 }
 
+// reportNodePortBypass warns if clients can avoid the restrictions of t. backends is from resolveBackends.
+func (b *builder) reportNodePortBypass(t *ingressnginx.Result, backends []v1alpha1.RouteBackend) {
+	if !t.SelectsClients {
+		return
+	}
+
+	services := sets.New[string]()
+	for _, backend := range backends {
+		if backend.NodePort || b.ownNodePorts.Has(backend.Name) {
+			services.Insert(t.Services[backend.Name].Name)
+		}
+	}
+	if warning := routespec.NodePortBypass(services); warning != nil {
+		b.problems = append(b.problems, *warning)
+	}
+}
+
 // resolveBackend returns the backend for a Service port, which has no port if it cannot be used. If the
 // Service has no usable node port, it creates or updates a companion Service in the tenant cluster.
 func (b *builder) resolveBackend(ctx context.Context, name string, ref networkingv1.IngressServiceBackend) (v1alpha1.RouteBackend, error) {
@@ -59,6 +77,9 @@ func (b *builder) resolveBackend(ctx context.Context, name string, ref networkin
 	if problem != "" {
 		b.problems.Add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, problem)
 		return v1alpha1.RouteBackend{}, nil
+	}
+	if port.NodePort != 0 {
+		b.ownNodePorts.Insert(name)
 	}
 
 	targetType := b.targetType()

@@ -42,6 +42,8 @@ type builder struct {
 	notices map[string]syncer.Event
 	// companions and podSets name the companion Services and sets of Pod TargetGroups in use.
 	companions, podSets sets.Set[string]
+	// ownNodePorts names the backends whose Service has a node port, even if the proxies do not use it.
+	ownNodePorts sets.Set[string]
 	// edit describes the change from route to the desired Route. It is zero if there is none.
 	edit routespec.Edit
 	// served is true if the Ingress gets a Route.
@@ -97,6 +99,8 @@ func (r *adapter) newBuilder(
 		hub:        r.Hub,
 		companions: sets.New[string](),
 		podSets:    sets.New[string](),
+
+		ownNodePorts: sets.New[string](),
 	}
 	if r.owns(ing, current) {
 		b.route = current
@@ -233,6 +237,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	if err != nil {
 		return nil, err
 	}
+	b.reportNodePortBypass(t, route.Spec.Backends)
 	route.Spec.Backends = append(route.Spec.Backends, t.BorrowedBackends(mainRoute)...)
 	route.Spec.Backends = append(route.Spec.Backends, in.Prepared.Backends...)
 	route.Spec.VirtualHosts = ingressnginx.KeepBackends(t.Hosts, route.Spec.Backends)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
@@ -59,7 +60,11 @@ func TestNewIngressForServedHostWaitsForNodePort(t *testing.T) {
 				f.nodePorts.Closed.Store(false)
 				f.advance(time.Second)
 				f.wantPorts(c.added, 30081)
-				f.wantReasons(c.added, clusterv1.ReasonProgrammed)
+				if c.site.Annotations[nginx+"auth-tls-secret"] != "" {
+					f.wantReasons(c.added, feedback.ReasonNodePortBypass, clusterv1.ReasonProgrammed)
+				} else {
+					f.wantReasons(c.added, clusterv1.ReasonProgrammed)
+				}
 			})
 		})
 	}

@@ -1,0 +1,37 @@
+package routespec
+
+// Only the proxies enforce access restrictions, but a node port accepts every host that reaches the Nodes.
+
+import (
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/translate"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// ExcludesSources reports whether an allow list excludes any client. That of cert-manager's solvers does not.
+func ExcludesSources(ranges []string) bool {
+	return policy.NarrowsSources([]string{"0.0.0.0/0", "::/0"}, ranges)
+}
+
+// SelectsClients reports whether rule serves some clients and refuses others.
+func SelectsClients(rule v1alpha1.RouteRule) bool {
+	if !ExcludesSources(rule.SourceRanges) {
+		rule.SourceRanges = nil
+	}
+	return translate.Restricted(&rule) && !translate.RefusesAll(&rule)
+}
+
+// NodePortBypass returns the warning for Services that are behind access restrictions, and have a node
+// port of their own or a companion. It returns nil if there are none.
+func NodePortBypass(services sets.Set[string]) *diag.Problem {
+	if len(services) == 0 {
+		return nil
+	}
+	return diag.Problemf(feedback.ReasonNodePortBypass,
+		"Hosts that reach the Nodes can bypass authentication and source ranges through a node port of Service %s; "+
+			"use a ClusterIP Service with the annotation %s set to Pod, or admit only the proxies with a firewall rule",
+		diag.List(sets.List(services), 3), v1alpha1.AnnotationTargetType)
+}
