@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/test/cluster"
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
@@ -25,6 +26,12 @@ type guide struct {
 // run runs the shell blocks below a heading, and returns their output.
 func (g guide) run(heading string) string {
 	g.t.Helper()
+	return g.runOn(client, heading)
+}
+
+// runOn is like run, for commands that belong on another host.
+func (g guide) runOn(host cluster.Host, heading string) string {
+	g.t.Helper()
 	_, section, _ := strings.Cut(g.text, "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	script := ""
@@ -34,7 +41,7 @@ func (g guide) run(heading string) string {
 	if script == "" {
 		g.t.Fatalf("the guide has no commands under %q", heading)
 	}
-	out := g.on(client, g.variables+"exec 2>&1\n"+script)
+	out := g.on(host, g.variables+"exec 2>&1\n"+script)
 	g.t.Logf("%s:\n%s", heading, out)
 	for _, block := range regexp.MustCompile("(?s)```text\n(.*?)\n```").FindAllStringSubmatch(section, -1) {
 		if err := contains("the output", out, block[1]); err != nil {
