@@ -48,7 +48,8 @@ linters:
         model:
           files:
             - "${base-path}/internal/lb/**"
-          allow: [$gostd]
+            - "${base-path}/internal/regex/**"
+          allow: [$gostd, fairlead.dev/fairlead/internal/regex]
         # Decisions are pure functions of API objects.
         pure:
           files:

@@ -6,12 +6,9 @@ import (
 	"regexp/syntax"
 	"slices"
 	"time"
-	"unicode"
-	"unicode/utf8"
-)
 
-// MaxProgramSize is the largest result of ProgramSize that a data plane accepts.
-const MaxProgramSize = 1000
+	"fairlead.dev/fairlead/internal/regex"
+)
 
 const (
 	// RE2 takes one step per byte while the states of its DFA fit in its cache. Otherwise, it takes one
@@ -31,96 +28,6 @@ const (
 	// dfaCacheBytes is the size to which requests can grow the cache of an expression with a large DFA.
 	dfaCacheBytes = 3 << 20
 )
-
-// ProgramSize estimates the number of instructions to which RE2 compiles an expression. Unlike Go's
-// regexp package, RE2 needs one for each range of UTF-8 bytes.
-func ProgramSize(re *syntax.Regexp) int {
-	const frame = 6 // The search loop, the final instructions and the anchors of a rewrite.
-	return frame + nodeSize(re)
-}
-
-func nodeSize(re *syntax.Regexp) int {
-	size := 0
-	for _, sub := range re.Sub {
-		size += nodeSize(sub)
-	}
-
-	switch re.Op {
-	case syntax.OpLiteral:
-		for _, r := range re.Rune {
-			size += classSize(literalRanges(r, re.Flags))
-		}
-		return size
-	case syntax.OpCharClass:
-		return classSize(re.Rune)
-	case syntax.OpAnyChar, syntax.OpAnyCharNotNL:
-		return classSize([]rune{0, '\n' - 1, '\n' + 1, unicode.MaxRune})
-	case syntax.OpConcat:
-		return size
-	case syntax.OpAlternate:
-		return size + len(re.Sub)
-	case syntax.OpCapture, syntax.OpStar, syntax.OpPlus:
-		return size + 2
-	case syntax.OpRepeat:
-		if re.Max < 0 {
-			return max(re.Min, 1)*size + 2
-		}
-		return re.Max*size + re.Max - re.Min
-	default:
-		return size + 1
-	}
-}
-
-// literalRanges returns the characters that a literal matches, as pairs of first and last.
-func literalRanges(r rune, flags syntax.Flags) []rune {
-	ranges := []rune{r, r}
-	if flags&syntax.FoldCase == 0 {
-		return ranges
-	}
-	for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
-		ranges = append(ranges, other, other)
-	}
-	return ranges
-}
-
-// classSize returns the instructions for a character class, given as pairs of first and last.
-func classSize(ranges []rune) (size int) {
-	const allMultibyte, multibyteRange = 6, 12
-
-	foldsCase := hasBothCases(ranges)
-	for pair := range slices.Chunk(ranges, 2) {
-		first, last := pair[0], pair[1]
-		sharesLowerCase := foldsCase && first >= 'A' && last <= 'Z'
-		if first < utf8.RuneSelf && !sharesLowerCase {
-			size++
-		}
-
-		switch {
-		case last < utf8.RuneSelf:
-		case first <= utf8.RuneSelf && last == unicode.MaxRune:
-			size += allMultibyte
-		case first == last:
-			size += len(string(first))
-		default:
-			size += multibyteRange
-		}
-	}
-	return max(size, 1)
-}
-
-// hasBothCases reports whether a class has each ASCII letter either in both cases or not at all.
-func hasBothCases(ranges []rune) bool {
-	var upper, lower uint32
-	for pair := range slices.Chunk(ranges, 2) {
-		for r := max(pair[0], 'A'); r <= min(pair[1], 'Z'); r++ {
-			upper |= 1 << (r - 'A')
-		}
-		for r := max(pair[0], 'a'); r <= min(pair[1], 'z'); r++ {
-			lower |= 1 << (r - 'a')
-		}
-	}
-	return upper == lower
-}
 
 // expression is the worst-case cost of a regular expression.
 type expression struct {
@@ -159,9 +66,11 @@ type dfa struct {
 	maxStates, maxSteps int
 
 	program *syntax.Prog
+	// sizes holds the regex.InstructionSize of each instruction.
+	sizes []int
 	// states holds the sets of instructions found so far, and pending those whose successors are unknown.
 	states  map[string]bool
-	pending [][]uint32
+	pending []dfaState
 	// width is the largest number of RE2 instructions that are active at once.
 	width int
 	steps int
@@ -171,39 +80,48 @@ type dfa struct {
 	round   int
 }
 
-// construct returns the ProgramSize of an expression, and whether its DFA is within the limits of d.
+// dfaState holds the instructions that wait for the next character. As in RE2, those include assertions such as \b.
+type dfaState struct {
+	instructions []uint32
+	// previous stands for the kind of the last character. It is noAssertions if that does not matter.
+	previous rune
+}
+
+const (
+	startOfText  rune = -1
+	noAssertions rune = 0
+)
+
+// construct returns the regex.ProgramSize of an expression, and whether its DFA is within the limits of d.
 func (d *dfa) construct(text string) (size int, small bool) {
-	re, err := syntax.Parse(text, syntax.Perl)
+	re, err := regex.ParseAccepted(text)
 	if err != nil {
-		return MaxProgramSize, false
+		return regex.MaxProgramSize, false
 	}
-	size = ProgramSize(re)
-	if size > MaxProgramSize {
-		return size, false
-	}
-	d.program, err = syntax.Compile(re.Simplify())
+	size = regex.ProgramSize(re)
+	d.program, err = regex.Program(re)
 	if err != nil {
 		return size, false
 	}
 
 	d.visited = make([]int, len(d.program.Inst))
+	d.sizes = make([]int, len(d.program.Inst))
+	for i := range d.program.Inst {
+		d.sizes[i] = regex.InstructionSize(&d.program.Inst[i])
+	}
 	return size, d.isSmall()
 }
 
 func (d *dfa) isSmall() bool {
-	if slices.ContainsFunc(d.program.Inst, dependsOnNeighbors) {
-		return false
-	}
-
 	alphabet := d.alphabet()
 	d.states = map[string]bool{}
 	d.round = 1
-	d.addState(d.follow(nil, uint32(d.program.Start)))
+	d.addState(d.follow(nil, uint32(d.program.Start), syntax.EmptyBeginText), startOfText)
 	for len(d.pending) > 0 {
 		state := d.pending[0]
 		d.pending = d.pending[1:]
 		for _, r := range alphabet {
-			d.addState(d.successor(state, r))
+			d.addState(d.successor(d.resolve(state, r), r), r)
 			if len(d.states) > d.maxStates || d.steps > d.maxSteps {
 				return false
 			}
@@ -212,17 +130,32 @@ func (d *dfa) isSmall() bool {
 	return true
 }
 
-// dependsOnNeighbors reports whether an instruction is an assertion such as \b, which dfa does not model.
+// dependsOnNeighbors reports whether an instruction is an assertion such as \b.
 func dependsOnNeighbors(inst syntax.Inst) bool {
 	const anchors = syntax.EmptyBeginText | syntax.EmptyEndText
 	return inst.Op == syntax.InstEmptyWidth && syntax.EmptyOp(inst.Arg)&^anchors != 0
+}
+
+// kindOf returns the same character for all that no assertion can tell apart.
+func kindOf(r rune) rune {
+	switch {
+	case r == startOfText || r == '\n':
+		return r
+	case syntax.IsWordChar(r):
+		return 'a'
+	}
+	return '/'
 }
 
 // alphabet returns one character of each range within which the program makes no difference.
 func (d *dfa) alphabet() []rune {
 	starts := map[rune]bool{0: true}
 	for i := range d.program.Inst {
-		for pair := range slices.Chunk(rangesOf(&d.program.Inst[i]), 2) {
+		ranges := regex.Ranges(&d.program.Inst[i])
+		if dependsOnNeighbors(d.program.Inst[i]) {
+			ranges = []rune{'\n', '\n', '0', '9', 'A', 'Z', '_', '_', 'a', 'z'}
+		}
+		for pair := range slices.Chunk(ranges, 2) {
 			starts[pair[0]] = true
 			starts[pair[1]+1] = true
 		}
@@ -230,11 +163,19 @@ func (d *dfa) alphabet() []rune {
 	return slices.Sorted(maps.Keys(starts))
 }
 
-func rangesOf(inst *syntax.Inst) []rune {
-	if len(inst.Rune) == 1 {
-		return literalRanges(inst.Rune[0], syntax.Flags(inst.Arg))
+// resolve returns the instructions of state, after following the assertions that hold before next.
+func (d *dfa) resolve(state dfaState, next rune) (active []uint32) {
+	if state.previous == noAssertions {
+		return state.instructions
 	}
-	return inst.Rune
+
+	d.round++
+	holding := syntax.EmptyOpContext(state.previous, next)
+	for _, pc := range state.instructions {
+		active = d.follow(active, pc, holding)
+	}
+	d.recordWidth(active)
+	return active
 }
 
 func (d *dfa) successor(state []uint32, r rune) (next []uint32) {
@@ -242,14 +183,15 @@ func (d *dfa) successor(state []uint32, r rune) (next []uint32) {
 	d.steps += 1 + len(state)
 	for _, pc := range state {
 		if inst := &d.program.Inst[pc]; inst.MatchRune(r) {
-			next = d.follow(next, inst.Out)
+			next = d.follow(next, inst.Out, 0)
 		}
 	}
 	return next
 }
 
-// follow appends the instructions that consume a character and that pc leads to without consuming one.
-func (d *dfa) follow(state []uint32, pc uint32) []uint32 {
+// follow appends the instructions that wait for a character and that pc leads to without consuming one.
+// holding has the assertions that are known to hold.
+func (d *dfa) follow(state []uint32, pc uint32, holding syntax.EmptyOp) []uint32 {
 	if d.visited[pc] == d.round {
 		return state
 	}
@@ -259,13 +201,15 @@ func (d *dfa) follow(state []uint32, pc uint32) []uint32 {
 	inst := &d.program.Inst[pc]
 	switch inst.Op {
 	case syntax.InstAlt, syntax.InstAltMatch:
-		return d.follow(d.follow(state, inst.Out), inst.Arg)
+		return d.follow(d.follow(state, inst.Out, holding), inst.Arg, holding)
 	case syntax.InstCapture, syntax.InstNop:
-		return d.follow(state, inst.Out)
+		return d.follow(state, inst.Out, holding)
 	case syntax.InstEmptyWidth:
-		atStart := d.round == 1
-		if atStart && syntax.EmptyOp(inst.Arg) == syntax.EmptyBeginText {
-			return d.follow(state, inst.Out)
+		if syntax.EmptyOp(inst.Arg)&^holding == 0 {
+			return d.follow(state, inst.Out, holding)
+		}
+		if dependsOnNeighbors(*inst) {
+			return append(state, pc)
 		}
 		return state
 	case syntax.InstMatch, syntax.InstFail:
@@ -275,21 +219,30 @@ func (d *dfa) follow(state []uint32, pc uint32) []uint32 {
 	}
 }
 
-func (d *dfa) addState(state []uint32) {
-	slices.Sort(state)
+func (d *dfa) addState(instructions []uint32, previous rune) {
+	slices.Sort(instructions)
+	state := dfaState{instructions: instructions, previous: noAssertions}
 	var key []byte
-	for _, pc := range state {
+	for _, pc := range instructions {
 		key = binary.AppendUvarint(key, uint64(pc))
+		if d.program.Inst[pc].Op == syntax.InstEmptyWidth {
+			state.previous = kindOf(previous)
+			key = append(key, byte(state.previous))
+		}
 	}
 	if d.states[string(key)] {
 		return
 	}
+
 	d.states[string(key)] = true
 	d.pending = append(d.pending, state)
+	d.recordWidth(instructions)
+}
 
+func (d *dfa) recordWidth(active []uint32) {
 	width := 0
-	for _, pc := range state {
-		width += classSize(rangesOf(&d.program.Inst[pc]))
+	for _, pc := range active {
+		width += d.sizes[pc]
 	}
 	d.width = max(d.width, width)
 }

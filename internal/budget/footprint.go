@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/regex"
 )
 
 // The memory that Envoy needs for each part of its configuration, in bytes.
@@ -380,7 +381,7 @@ func (m *measurer) expression(text string) expression {
 		return e
 	}
 	if m.analyzedBytes > maxAnalyzedBytes {
-		return largeExpression(MaxProgramSize)
+		return largeExpression(regex.MaxProgramSize)
 	}
 
 	e = analyze(text)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/regex"
 )
 
 var (
@@ -296,7 +297,7 @@ func TestExhaustedAnalysisAssumesTheWorst(t *testing.T) {
 		if got := costOf("/last"); got.match != dfaStepTime {
 			t.Errorf("got %+v for the last %s within the limit, want linear time", got, name)
 		}
-		if got := costOf("/next"); got != largeExpression(MaxProgramSize) {
+		if got := costOf("/next"); got != largeExpression(regex.MaxProgramSize) {
 			t.Errorf("got %+v for the next %s, want the highest cost", got, name)
 		}
 	}

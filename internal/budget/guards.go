@@ -1,16 +1,18 @@
 package budget
 
 import (
-	"regexp/syntax"
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/regex"
 )
 
 const (
 	// Tenants cannot simplify guards, so a DFA can be about as large as RE2's cache allows.
 	maxGuardStates = 7000
 	maxGuardSteps  = 2_000_000
+	// parseSteps is the work to parse one byte of a guard.
+	parseSteps = 4
 
 	// For each slash of a path, its guard has this many DFA states, and active instructions. A parameter can
 	// end at an escaped slash or continue past it, so each slash also doubles the states.
@@ -76,15 +78,15 @@ func searchPath(text string, e expression) cost {
 	return cost{e.bytes + textBytes(text), maxPathBytes * e.match}
 }
 
-// guardStates returns the ProgramSize of a guard and the states of its DFA, which are 0 if it is large.
+// guardStates returns the regex.ProgramSize of a guard and the states of its DFA, which are 0 if it is large.
 func (m *measurer) guardStates(text string) (size, states int) {
 	if m.guardSteps > maxAnalyzedBytes {
-		return MaxProgramSize, 0
+		return regex.MaxProgramSize, 0
 	}
 
 	d := &dfa{maxStates: maxGuardStates, maxSteps: maxGuardSteps}
 	size, small := d.construct(text)
-	m.guardSteps += len(text) + d.steps
+	m.guardSteps += len(text)*parseSteps + d.steps
 	if !small {
 		return size, 0
 	}
@@ -102,14 +104,14 @@ func (m *measurer) guardExpression(text string) expression {
 // spellingExpression analyzes a guard with plain slashes and extrapolates, because the whole DFA takes too
 // long to construct.
 func (m *measurer) spellingExpression(text string) expression {
-	size := sizeOf(text)
+	size := m.sizeOf(text)
 	plainSize, states := m.guardStates(lb.ReplaceSeparators(text, "/"))
 	if states == 0 {
 		return largeExpression(size)
 	}
 
 	// Unlike a count in the text, this includes repetitions.
-	separators := max(sizeOf(lb.ReplaceSeparators(text, "//"))-plainSize, 1)
+	separators := max(m.sizeOf(lb.ReplaceSeparators(text, "//"))-plainSize, 1)
 	states += separators * separatorStates
 	if states <= maxGuardStates>>separators {
 		return smallGuard(size, states<<separators)
@@ -121,10 +123,15 @@ func smallGuard(size, states int) expression {
 	return expression{bytes: int64(expressionBytes + size*instructionBytes + states*dfaStateBytes), match: dfaStepTime}
 }
 
-func sizeOf(text string) int {
-	re, err := syntax.Parse(text, syntax.Perl)
-	if err != nil {
-		return MaxProgramSize
+func (m *measurer) sizeOf(text string) int {
+	if m.guardSteps > maxAnalyzedBytes {
+		return regex.MaxProgramSize
 	}
-	return ProgramSize(re)
+	m.guardSteps += len(text) * parseSteps
+
+	re, err := regex.ParseAccepted(text)
+	if err != nil {
+		return regex.MaxProgramSize
+	}
+	return regex.ProgramSize(re)
 }

@@ -14,5 +14,5 @@
 // Values must not be modified once they are part of a Config. They are shared by pointer between
 // Configs and goroutines, and compared by value.
 //
-// The package imports only the standard library.
+// The package imports only the standard library and package regex.
 package lb

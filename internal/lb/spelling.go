@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"fairlead.dev/fairlead/internal/regex"
 )
 
 // PathForm is the form in which a data plane matches a request's path against guards. In each form, dot
@@ -89,7 +91,7 @@ func (f PathForm) separator() string {
 func (f PathForm) spellings(m *Match) string {
 	const flags = "(?is)"
 	if m.PathType == PathRegex {
-		parsed, err := syntax.Parse(m.Path, syntax.Perl)
+		parsed, err := regex.ParseAccepted(m.Path)
 		if err != nil {
 			return flags + ".*"
 		}
@@ -166,7 +168,7 @@ func anyOf(options []string) string { return "(?:" + strings.Join(options, "|") 
 // expression returns an expression for the spellings of what re matches.
 func (f PathForm) expression(re *syntax.Regexp) string {
 	if (re.Op == syntax.OpStar || re.Op == syntax.OpPlus) && isAnyCharacter(re.Sub[0]) {
-		return "." + repetition(re)
+		return "." + regex.Repetition(re)
 	}
 
 	var parts []string
@@ -180,28 +182,60 @@ func (f PathForm) expression(re *syntax.Regexp) string {
 		return classSpellings(re)
 	case syntax.OpEndLine, syntax.OpEndText:
 		return f.separator() + `\z`
-	case syntax.OpWordBoundary:
-		return `\b`
+	case syntax.OpConcat:
+		addWordBoundaries(re.Sub, parts)
 	case syntax.OpAlternate:
 		return anyOf(parts)
 	case syntax.OpStar, syntax.OpPlus, syntax.OpQuest, syntax.OpRepeat:
-		return anyOf(parts) + repetition(re)
+		return anyOf(parts) + regex.Repetition(re)
 	}
 	return strings.Join(parts, "")
 }
 
-func repetition(re *syntax.Regexp) string {
-	switch {
-	case re.Op == syntax.OpStar:
-		return "*"
-	case re.Op == syntax.OpPlus:
-		return "+"
-	case re.Op == syntax.OpQuest:
-		return "?"
-	case re.Max < 0:
-		return fmt.Sprintf("{%d,}", re.Min)
+// addWordBoundaries modifies parts, which holds the spellings of each element of sequence. An escape ends with
+// a letter or digit, so it hides the start of a word. A guard omits \b where it cannot allow for that.
+func addWordBoundaries(sequence []*syntax.Regexp, parts []string) {
+	if !slices.ContainsFunc(sequence, func(re *syntax.Regexp) bool { return re.Op == syntax.OpWordBoundary }) {
+		return
 	}
-	return fmt.Sprintf("{%d,%d}", re.Min, re.Max)
+
+	inWord := false
+	for i, re := range sequence {
+		switch {
+		case re.Op != syntax.OpWordBoundary:
+			inWord = endsInWord(re, inWord)
+		case inWord:
+			parts[i] = `\b`
+		case i > 0 && parts[i-1] == ".*":
+			parts[i-1] = `(?:.*(?:\b|\W|` + anyEscape + `))?`
+		}
+	}
+}
+
+// endsInWord reports whether the last character after a match of re is certain to be a word character.
+// before says the same about the start of the match.
+func endsInWord(re *syntax.Regexp, before bool) bool {
+	switch re.Op {
+	case syntax.OpLiteral:
+		last, _ := utf8.DecodeLastRuneInString(decodePath(string(re.Rune)))
+		return syntax.IsWordChar(last)
+	case syntax.OpCharClass, syntax.OpAnyChar, syntax.OpAnyCharNotNL:
+		for c := range rune(utf8.RuneSelf) {
+			if !syntax.IsWordChar(c) && classHas(re, c) {
+				return false
+			}
+		}
+		return true
+	case syntax.OpAlternate:
+		return !slices.ContainsFunc(re.Sub, func(sub *syntax.Regexp) bool { return !endsInWord(sub, before) })
+	case syntax.OpStar, syntax.OpQuest, syntax.OpRepeat:
+		return (before || re.Min > 0) && endsInWord(re.Sub[0], before)
+	}
+
+	for _, sub := range re.Sub {
+		before = endsInWord(sub, before)
+	}
+	return before
 }
 
 // classSpellings lets any escape stand for the members of a class that are not letters or digits.
@@ -262,13 +296,13 @@ func classHas(re *syntax.Regexp, c rune) bool {
 // excludeParameters returns an expression with the same groups, whose classes match a semicolon only
 // if nothing has to follow them.
 func excludeParameters(expression string) string {
-	parsed, err := syntax.Parse(expression, syntax.Perl)
+	parsed, err := regex.ParseAccepted(expression)
 	if err != nil {
 		return expression
 	}
-	before := parsed.String()
+	before := regex.Format(parsed)
 	excludeSemicolonsBeforeEnd(parsed)
-	after := parsed.String()
+	after := regex.Format(parsed)
 	if after == before {
 		return expression
 	}
@@ -338,7 +372,7 @@ func escapingCaptures(rule *Rule) (expressions []string) {
 	if rule.PathType != PathRegex || !rewritesPartOfPath(rule) {
 		return nil
 	}
-	parsed, err := syntax.Parse(rule.Path, syntax.Perl)
+	parsed, err := regex.ParseAccepted(rule.Path)
 	if err != nil {
 		return nil // Data planes reject the rule.
 	}
@@ -354,7 +388,7 @@ func escapingCaptures(rule *Rule) (expressions []string) {
 		if mayRepeatDot(original) && adjoinsDotOrGroup(rule.RewritePath, number) {
 			group.Sub[0] = withDotSegment("{1,2}")
 		}
-		expressions = append(expressions, requiring(parsed, number).String())
+		expressions = append(expressions, regex.Format(requiring(parsed, number)))
 		group.Sub[0] = original
 		completesEscapes = completesEscapes || precedesHexDigitOrGroup(rule.RewritePath, number)
 	}
@@ -381,7 +415,7 @@ func precedesHexDigitOrGroup(rewrite string, number int) bool {
 
 // withDotSegment returns an expression for text with a segment of dots. count is a repetition such as {2}.
 func withDotSegment(count string) *syntax.Regexp {
-	parsed, _ := syntax.Parse(`(?i)(?:.*`+anySlash+`)?`+anyDot+count+afterDots, syntax.Perl) // It is valid.
+	parsed, _ := regex.ParseAccepted(`(?i)(?:.*` + anySlash + `)?` + anyDot + count + afterDots) // It is valid.
 	return parsed
 }
 

@@ -12,6 +12,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/regex"
 )
 
 // convertClientAuth closes the host until routeConverter.rule supplies the Route's settings.
@@ -47,7 +48,7 @@ func ClientAuth(in *v1alpha1.ClientAuth) (*lb.ClientAuth, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkRegex(in.Subject); err != nil {
+	if err := checkRegex(in.Subject, &regex.Set{}); err != nil {
 		return nil, err
 	}
 	if !isPrintable(in.ErrorURL) {

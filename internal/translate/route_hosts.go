@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/regex"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
@@ -27,6 +28,8 @@ type routeConverter struct {
 	delegations func() policy.Delegations
 	// clientAuth is for the rules that ask for it.
 	clientAuth *lb.ClientAuth
+	// expressions holds those of all rules.
+	expressions regex.Set
 }
 
 // convert returns nil if nothing of the Route can be served.
@@ -146,6 +149,9 @@ func (c *routeConverter) rule(field string, in *v1alpha1.RouteRule) *lb.Rule {
 	rule, matchErr, actionErr := convertRule(in, func(subfield, name string) lb.BackendID {
 		return c.backendRef(field+subfield, name)
 	})
+	if matchErr == nil {
+		matchErr = checkExpressions(&rule.Match, &c.expressions)
+	}
 	if err := c.prepareBackends(rule); err != nil {
 		rule = rule.Denied()
 		actionErr = err

@@ -5,6 +5,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/regex"
 )
 
 // backendResolver returns the ID of a backend, or the zero value if there is none with that name.
@@ -20,7 +21,7 @@ type ruleConverter struct {
 
 // convertRule returns why a proxy cannot evaluate the match of a rule, and why it cannot perform its
 // actions. With an actionErr, the result refuses its requests. With a matchErr, it must be replaced
-// with the result of its Unmatchable method.
+// with the result of its Unmatchable method. A rule that is served must also pass checkExpressions.
 func convertRule(in *v1alpha1.RouteRule, backend backendResolver) (rule *lb.Rule, matchErr, actionErr error) {
 	c := &ruleConverter{in: in, out: &lb.Rule{}, backend: backend}
 	matchErr = c.convertMatch()
@@ -56,7 +57,15 @@ func assumeBackend(_, name string) lb.BackendID { return lb.BackendID{Pool: lb.P
 // CheckRule returns why a proxy cannot evaluate the match of a rule, and why it cannot perform its
 // actions. It assumes that the backends exist.
 func CheckRule(in *v1alpha1.RouteRule) (match, actions error) {
-	_, match, actions = convertRule(in, assumeBackend)
+	return CheckRuleAmong(in, &regex.Set{})
+}
+
+// CheckRuleAmong is like CheckRule for one of several rules of an object, whose expressions share a limit.
+func CheckRuleAmong(in *v1alpha1.RouteRule, expressions *regex.Set) (match, actions error) {
+	rule, match, actions := convertRule(in, assumeBackend)
+	if match == nil {
+		match = checkExpressions(&rule.Match, expressions)
+	}
 	return match, actions
 }
 

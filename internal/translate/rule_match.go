@@ -3,12 +3,12 @@ package translate
 import (
 	"cmp"
 	"fmt"
-	"regexp/syntax"
+	"slices"
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/budget"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/regex"
 )
 
 func (c *ruleConverter) convertMatch() error {
@@ -48,29 +48,32 @@ func checkMatch(m *lb.Match) error {
 		if err := checkHeader(h.Name, h.Value); err != nil {
 			return err
 		}
-		if err := checkValueMatch(h); err != nil {
-			return err
-		}
 	}
 	for _, q := range m.Query {
 		if !isPrintable(q.Name + q.Value) {
 			return fmt.Errorf("query parameter %q has a character that is not ASCII; percent-encode it", q.Name)
 		}
-		if err := checkValueMatch(q); err != nil {
-			return err
-		}
 	}
 	if m.PathType == lb.PathRegex {
-		return checkRegex(m.Path)
+		return nil
 	}
 	return checkPath(m.Path)
 }
 
-func checkValueMatch(m lb.HeaderMatch) error {
-	if !m.Regex {
-		return nil
+// checkExpressions completes checkMatch. expressions holds those of the object's earlier rules.
+func checkExpressions(m *lb.Match, expressions *regex.Set) error {
+	for _, condition := range slices.Concat(m.Headers, m.Query) {
+		if !condition.Regex {
+			continue
+		}
+		if err := checkRegex(condition.Value, expressions); err != nil {
+			return err
+		}
 	}
-	return checkRegex(m.Value)
+	if m.PathType == lb.PathRegex {
+		return checkRegex(m.Path, expressions)
+	}
+	return nil
 }
 
 func checkPath(path string) error {
@@ -80,13 +83,13 @@ func checkPath(path string) error {
 	return nil
 }
 
-func checkRegex(text string) error {
-	parsed, err := syntax.Parse(text, syntax.Perl)
-	if err != nil {
+func checkRegex(text string, expressions *regex.Set) error {
+	err := expressions.Check(text)
+	switch {
+	case err == nil:
+		return nil
+	case regex.IsSyntaxError(err):
 		return fmt.Errorf("%w; use RE2 syntax, which has no lookarounds or backreferences", err)
 	}
-	if budget.ProgramSize(parsed) > budget.MaxProgramSize || !isPrintable(text) {
-		return fmt.Errorf("regular expression %q is too large or not ASCII; simplify it, for example with + instead of {1,200}", text)
-	}
-	return nil
+	return fmt.Errorf("regular expression %.60q %w", text, err)
 }

@@ -63,7 +63,7 @@ func (b *binding) convertRule(in gwv1.HTTPRouteRule) (result convertedRule) {
 
 	for _, match := range matches {
 		rule := withMatch(actions, match)
-		matchErr, actionErr := checkRule(&rule)
+		matchErr, actionErr := b.route.checkRule(&rule)
 		if unsupportedErr != nil {
 			actionErr = unsupportedErr
 		}

@@ -55,8 +55,8 @@ func headerMatches(in []gwv1.HTTPHeaderMatch) (out []v1alpha1.HeaderMatch) {
 }
 
 // checkRule is like translate.CheckRule. It also finds a path for which the hub would reject the Route.
-func checkRule(rule *v1alpha1.RouteRule) (matchErr, actionErr error) {
-	matchErr, actionErr = translate.CheckRule(rule)
+func (r *route) checkRule(rule *v1alpha1.RouteRule) (matchErr, actionErr error) {
+	matchErr, actionErr = translate.CheckRuleAmong(rule, &r.expressions)
 	if len(rule.Path.Value) > maxPathLength {
 		matchErr = fmt.Errorf("the path is longer than %d characters; shorten it", maxPathLength)
 	}

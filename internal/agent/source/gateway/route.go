@@ -6,6 +6,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/regex"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -19,6 +20,8 @@ type route struct {
 	hostnames  []gwv1.Hostname
 	// rules holds the rules of an HTTPRoute, or those of a GRPCRoute in the same form.
 	rules []gwv1.HTTPRouteRule
+	// expressions checks those of rules once for all Gateways.
+	expressions regex.Set
 	// backendRefs holds the backends of a TLSRoute, TCPRoute or UDPRoute, whose CRDs allow one rule.
 	backendRefs []gwv1.BackendRef
 

@@ -12,6 +12,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/regex"
 )
 
 const maxExpressions = 256
@@ -124,7 +125,7 @@ func (t *tenant) matchExpression(ctx context.Context, text, path string) ([]stri
 	expression, known := t.expressions.get(text)
 	if !known {
 		var err error
-		expression, err = regexp.Compile(`^(?:` + text + `)$`)
+		expression, err = regex.CompileAccepted(text)
 		if err != nil {
 			return nil, err
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/regex"
 )
 
 var (
@@ -40,7 +41,7 @@ func compileSteps(h *lb.Host) (steps []step) {
 		compiled := step{Step: s}
 		if s.Guard != lb.NoGuard {
 			// A guard without an expression refuses all requests.
-			compiled.expression, _ = regexp.Compile("^(?:" + s.Path + ")$")
+			compiled.expression, _ = regex.CompileAccepted(s.Path)
 		}
 		steps = append(steps, compiled)
 	}

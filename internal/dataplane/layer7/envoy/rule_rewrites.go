@@ -9,6 +9,7 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/regex"
 )
 
 func applyRewrites(route *routev3.Route, rule *lb.Rule) {
@@ -73,8 +74,8 @@ func escapePath(path string) string {
 // missing groups, which would make RE2 abandon the substitution.
 func convertGroups(pattern, substitution string) string {
 	groups := 0
-	if re, err := regexp.Compile(pattern); err == nil {
-		groups = re.NumSubexp()
+	if re, err := regex.ParseAccepted(pattern); err == nil {
+		groups = re.MaxCap()
 	}
 	var replacements []string
 	for i := 1; i <= 9; i++ {
