@@ -14,3 +14,13 @@ func Split(text string) []string {
 	}
 	return out
 }
+
+// Has reports whether the result of Split contains item, without building it.
+func Has(text, item string) bool {
+	for t := range strings.SplitSeq(text, ",") {
+		if item != "" && strings.TrimSpace(t) == item {
+			return true
+		}
+	}
+	return false
+}

@@ -28,9 +28,25 @@ func Truncate(message string) string {
 // Problems collects the warnings for one object.
 type Problems []diag.Problem
 
-// Add appends a problem, unless it is a duplicate.
+// maxProblemsPerReason bounds the events of an object that repeats a mistake thousands of times.
+const maxProblemsPerReason = 32
+
+// Add appends a problem, unless it is a duplicate. One note replaces those beyond maxProblemsPerReason.
 func (p *Problems) Add(reason, format string, args ...any) {
 	problem := *diag.Problemf(reason, format, args...)
+	similar := 0
+	for _, other := range *p {
+		if other == problem {
+			return
+		}
+		if other.Reason == reason {
+			similar++
+		}
+	}
+
+	if similar >= maxProblemsPerReason {
+		problem.Message = "Further warnings with this reason are omitted; fix the others first"
+	}
 	if !slices.Contains(*p, problem) {
 		*p = append(*p, problem)
 	}

@@ -30,6 +30,7 @@ func (a Access) filter(plans []hostPlan) []hostPlan {
 			if original.Restricted {
 				continue
 			}
+			plan.foreignOriginal = plan.aliasOf
 			plan.aliasOf = "" // The owner of the original must not be able to close the alias.
 		}
 		kept = append(kept, plan)

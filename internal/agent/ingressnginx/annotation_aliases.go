@@ -42,19 +42,13 @@ func annotatedHosts(ing *networkingv1.Ingress) []hostPlan {
 		return nil
 	}
 
-	var hosts []string
-	seen := sets.New("")
-	for _, rule := range ing.Spec.Rules {
-		if !seen.Has(rule.Host) {
-			hosts = append(hosts, rule.Host)
-		}
-		seen.Insert(rule.Host)
-	}
+	hosts := RuleHosts(ing)
 	if len(hosts) == 0 {
 		return nil
 	}
 
 	var plans []hostPlan
+	seen := sets.New(hosts...)
 	add := func(plan hostPlan) {
 		if !seen.Has(plan.name) && isRouteHostname(plan.name) {
 			plans = append(plans, plan)

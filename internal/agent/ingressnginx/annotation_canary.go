@@ -53,9 +53,9 @@ func (p *parser) parseCanaryHeader() {
 	case value != "":
 		p.splits = append(p.splits, split{headers: headerEquals(header, value)})
 	case pattern != "":
-		expression, err := wrapRegex(".*", pattern)
+		expression, err := p.wrapRegex(".*", pattern)
 		if err != nil {
-			p.ignore("canary-by-header-pattern", "a regular expression in RE2 syntax")
+			p.problems.Add(feedback.ReasonSettingIgnored, "The annotation %scanary-by-header-pattern is ignored because it %v", Prefix, err)
 			return
 		}
 		p.splits = append(p.splits, split{headers: headerMatches(header, expression.String())})

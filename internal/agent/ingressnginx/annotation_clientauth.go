@@ -21,11 +21,7 @@ type clientAuthSettings struct {
 	options v1alpha1.ClientAuth
 }
 
-const (
-	clientCAAnnotation = "auth-tls-secret"
-	// maxSubjectPattern leaves room for wrapRegex.
-	maxSubjectPattern = 1000
-)
+const clientCAAnnotation = "auth-tls-secret"
 
 var errorPagePattern = regexp.MustCompile(`^https?://[!-#%-~]{1,1000}$`)
 
@@ -57,7 +53,7 @@ func (p *parser) parseClientAuth() {
 		p.ignore("auth-tls-verify-client", `"on", "off", "optional" or "optional_no_ca"`)
 	}
 
-	expression, err := wrapRegex(".*", subject)
+	expression, err := p.wrapRegex(".*", subject)
 	switch {
 	case secret == "":
 		p.reject(clientCAAnnotation, "is missing, so clients cannot be verified; set it to a Secret with ca.crt")
@@ -65,8 +61,8 @@ func (p *parser) parseClientAuth() {
 	case verify == "off":
 		p.reject("auth-tls-match-cn", `needs client certificates; remove it, or set auth-tls-verify-client to "on"`)
 		return
-	case err != nil || len(subject) > maxSubjectPattern:
-		p.reject("auth-tls-match-cn", "is not a valid regular expression; use RE2 syntax and at most 1,000 characters")
+	case err != nil:
+		p.reject("auth-tls-match-cn", err.Error())
 		return
 	case subject != "":
 		options.Subject = expression.String()
@@ -115,10 +111,10 @@ func (in Input) ReportClientAuth(problems *feedback.Problems) {
 	passthrough := len(in.Neighbors.clientAuth) > 0 && parseAnnotations(in.Main.Annotations).passthrough
 
 	var withoutTLS, conflicting, decrypted []string
-	for _, host := range RuleHosts(in.Main) {
+	hosts := slices.DeleteFunc(RuleHosts(in.Main), in.Access.Denies)
+	for _, host := range hosts[:min(len(hosts), maxItems)] { // The others are not served.
 		others := in.Neighbors.clientAuth[host]
 		switch {
-		case in.Access.Denies(host):
 		case passthrough && len(others) > 0:
 			decrypted = append(decrypted, host)
 		case own.enabled && slices.ContainsFunc(others, differs):

@@ -1,9 +1,10 @@
 package ingressnginx
 
 import (
-	"regexp"
+	"errors"
 	"strings"
 
+	"fairlead.dev/fairlead/internal/regex"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
@@ -26,11 +27,17 @@ func (s *settings) isExpression(e entry) bool {
 }
 
 // wrapRegex returns an expression that matches prefix, pattern and then anything. A Route's
-// expressions must match the whole value, unlike those of ingress-nginx.
-func wrapRegex(prefix, pattern string) (*regexp.Regexp, error) {
-	// Check pattern on its own, because the added group could balance stray parentheses.
-	if _, err := regexp.Compile(pattern); err != nil {
-		return nil, err
+// expressions must match the whole value, unlike those of ingress-nginx. The error completes a
+// sentence about pattern.
+func (s *settings) wrapRegex(prefix, pattern string) (*regex.Expression, error) {
+	expression, err := s.expressions.Embed(prefix, pattern, ".*")
+	if regex.IsSyntaxError(err) {
+		return nil, errors.New("is not a valid regular expression; use RE2 syntax, which has no lookahead or backreferences")
 	}
-	return regexp.Compile(prefix + "(?:" + pattern + ").*")
+	return expression, err
+}
+
+// pathExpression is like wrapRegex for the path of e, whose case does not matter.
+func (s *settings) pathExpression(e entry) (*regex.Expression, error) {
+	return s.wrapRegex("(?i)", e.path)
 }

@@ -115,6 +115,14 @@ func isTuning(d directive) bool {
 func (d directive) needsBlock() bool { return d.name == "location" || d.name == "if" }
 
 func (s *snippetParser) serverDirective(d directive) error {
+	err := s.applyServerDirective(d)
+	if err != nil && d.deniesPaths() {
+		s.lostDenial = true // Rejecting the Ingress does not close the paths of the others.
+	}
+	return err
+}
+
+func (s *snippetParser) applyServerDirective(d directive) error {
 	if d.hasBlock != d.needsBlock() {
 		return errDirectiveUnsupported
 	}

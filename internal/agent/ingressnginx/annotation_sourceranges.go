@@ -24,7 +24,7 @@ func (p *parser) parseAllowList(name string) {
 	for _, item := range commalist.Split(text) {
 		prefix, ok := parseRange(item)
 		if !ok {
-			p.reject(name, fmt.Sprintf("has the invalid range %q; use CIDRs such as 192.0.2.0/24", item))
+			p.reject(name, fmt.Sprintf("has the invalid range %.60q; use CIDRs such as 192.0.2.0/24", item))
 			return
 		}
 		ranges = append(ranges, prefix.String())

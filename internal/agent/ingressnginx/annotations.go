@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/regex"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -30,6 +31,8 @@ type settings struct {
 	regex bool
 	// regexHosts holds the hosts for which another Ingress enables them.
 	regexHosts sets.Set[string]
+	// expressions holds those of the annotations and the paths.
+	expressions regex.Set
 	// rewrite is the rewrite target, or "".
 	rewrite string
 	// rewriteRedirect is set if the rewrite target is a URL. rewrite holds its path then.
@@ -40,6 +43,8 @@ type settings struct {
 	response  *v1alpha1.Response
 	locations []fixedLocation
 	answers   []answer
+	// lostDenial is true if the server snippet denies paths that no rule can match.
+	lostDenial bool
 
 	// protocol and connectTimeout apply to all backends. Their zero values select the defaults.
 	protocol       v1alpha1.BackendProtocol

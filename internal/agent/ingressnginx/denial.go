@@ -109,11 +109,12 @@ func limitHosts(hosts []v1alpha1.VirtualHost, denial []v1alpha1.RouteRule) []v1a
 		return hosts
 	}
 
-	for kept := maxItems; kept >= 0; kept-- {
+	for kept := maxItems; kept >= 0; {
 		refusals := refuseHosts(hostsWithRules(hosts[kept:]), denial)
 		if kept+len(refusals) <= maxItems {
 			return slices.Concat(hosts[:kept], refusals)
 		}
+		kept = maxItems - len(refusals)
 	}
 	// Not even the denials fit.
 	return refuseHosts(hostsWithRules(hosts), denial)[:maxItems]

@@ -23,7 +23,19 @@ type entry struct {
 
 func (e entry) isDefaultBackend() bool { return e.path == defaultPath }
 
-func (e entry) sameLocation(other entry) bool { return e.host == other.host && e.path == other.path }
+// hostPath is what a canary must have in common with its main Ingress.
+type hostPath struct{ host, path string }
+
+func (e entry) hostPath() hostPath { return hostPath{e.host, e.path} }
+
+// backendsByPath returns the first backend for each host and path.
+func backendsByPath(all []entry) map[hostPath]networkingv1.IngressBackend {
+	backends := make(map[hostPath]networkingv1.IngressBackend, len(all))
+	for _, e := range slices.Backward(all) {
+		backends[e.hostPath()] = e.backend
+	}
+	return backends
+}
 
 // entries returns the paths of ing in order, followed by its default backend.
 func entries(ing *networkingv1.Ingress) []entry {
@@ -51,8 +63,10 @@ func entries(ing *networkingv1.Ingress) []entry {
 // RuleHosts returns the hosts that the rules of ing name, in order and without duplicates.
 func RuleHosts(ing *networkingv1.Ingress) []string {
 	var hosts []string
+	seen := sets.New("")
 	for _, rule := range ing.Spec.Rules {
-		if rule.Host != "" && !slices.Contains(hosts, rule.Host) {
+		if !seen.Has(rule.Host) {
+			seen.Insert(rule.Host)
 			hosts = append(hosts, rule.Host)
 		}
 	}
@@ -62,7 +76,7 @@ func RuleHosts(ing *networkingv1.Ingress) []string {
 // TLSSecretsOf returns the TLS Secrets of ing, without duplicates.
 func TLSSecretsOf(ing *networkingv1.Ingress) []types.NamespacedName {
 	var keys []types.NamespacedName
-	for _, tls := range ing.Spec.TLS {
+	for _, tls := range boundedTLS(ing) {
 		key := types.NamespacedName{Namespace: ing.Namespace, Name: tls.SecretName}
 		if key.Name != "" && !slices.Contains(keys, key) {
 			keys = append(keys, key)
@@ -79,12 +93,13 @@ func MainIngress(canary *networkingv1.Ingress, candidates []*networkingv1.Ingres
 		own = slices.DeleteFunc(own, entry.isDefaultBackend)
 	}
 
+	diverted := backendsByPath(own)
 	for _, candidate := range candidates {
 		if IsCanary(candidate) {
 			continue
 		}
 		for _, e := range entries(candidate) {
-			if slices.ContainsFunc(own, e.sameLocation) {
+			if _, found := diverted[e.hostPath()]; found {
 				return candidate
 			}
 		}
@@ -111,18 +126,28 @@ func WithOtherPaths(foreign, served []*networkingv1.Ingress, host string) []stri
 
 	paths := sets.New[string]()
 	for _, ing := range served {
-		for _, e := range entries(ing) {
-			if e.host == host {
-				paths.Insert(e.path)
-			}
-		}
+		paths.Insert(pathsOn(ing, host)...)
 	}
 
 	var names []string
 	for _, ing := range foreign {
-		if slices.ContainsFunc(entries(ing), func(e entry) bool { return e.host == host && !paths.Has(e.path) }) {
+		if !paths.HasAll(pathsOn(ing, host)...) {
 			names = append(names, ing.Namespace+"/"+ing.Name)
 		}
 	}
 	return names
+}
+
+// pathsOn returns the paths of a named host. Unlike entries, it copies nothing of the other hosts.
+func pathsOn(ing *networkingv1.Ingress, host string) []string {
+	var paths []string
+	for _, rule := range ing.Spec.Rules {
+		if rule.Host != host || rule.HTTP == nil {
+			continue
+		}
+		for _, path := range rule.HTTP.Paths {
+			paths = append(paths, cmp.Or(path.Path, "/"))
+		}
+	}
+	return paths
 }

@@ -1,6 +1,7 @@
 package ingressnginx
 
 import (
+	"cmp"
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -17,6 +18,8 @@ type hostPlan struct {
 	paths []entry
 	// aliasOf is set if the paths are those of another host. See v1alpha1.VirtualHost.AliasOf.
 	aliasOf string
+	// foreignOriginal replaces aliasOf if that host belongs to another namespace.
+	foreignOriginal string
 	// redirectTo is set if the host has no paths, and redirects to that host.
 	redirectTo string
 }
@@ -114,29 +117,25 @@ func certificateFor(in Input, host string) string {
 	isGenerated := host != "" && host == in.Hostname
 	coversHost := func(pattern string) bool { return lb.HostCovers(pattern, lb.OneLabel, host) }
 
-	var exact, wildcard, named, others []string
-	for _, tls := range in.Main.Spec.TLS {
+	var exact, wildcard, named, others string
+	for _, tls := range boundedTLS(in.Main) {
 		certificate, usable := in.Certificates[tls.SecretName]
 		if !usable {
 			continue
 		}
 		switch {
 		case slices.Contains(tls.Hosts, host):
-			exact = append(exact, certificate)
+			exact = cmp.Or(exact, certificate)
 		case slices.ContainsFunc(tls.Hosts, coversHost):
-			wildcard = append(wildcard, certificate)
-		case !isGenerated && in.certifies(tls.SecretName, host):
-			named = append(named, certificate)
+			wildcard = cmp.Or(wildcard, certificate)
+		case !isGenerated && named == "" && in.certifies(tls.SecretName, host):
+			named = cmp.Or(named, certificate)
 		case len(tls.Hosts) == 0 && !isGenerated:
-			others = append(others, certificate)
+			others = cmp.Or(others, certificate)
 		}
 	}
 
-	candidates := slices.Concat(exact, wildcard, named, others)
-	if len(candidates) == 0 {
-		return ""
-	}
-	return candidates[0]
+	return cmp.Or(exact, wildcard, named, others)
 }
 
 // ListedHosts returns the names that planHosts can return for ing, without building their paths.

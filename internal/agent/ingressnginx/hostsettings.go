@@ -62,7 +62,7 @@ func tlsEntries(ing *networkingv1.Ingress, host string) []networkingv1.IngressTL
 	coversHost := func(pattern string) bool { return lb.HostCovers(pattern, lb.OneLabel, host) }
 
 	var found []networkingv1.IngressTLS
-	for _, tls := range ing.Spec.TLS {
+	for _, tls := range boundedTLS(ing) {
 		if len(tls.Hosts) == 0 || slices.ContainsFunc(tls.Hosts, coversHost) {
 			found = append(found, tls)
 		}

@@ -4,12 +4,14 @@ package ingressnginx
 // Ingress can stand for a huge Route. This file finds that out without building it.
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/agent/jsonsize"
 	"fairlead.dev/fairlead/internal/agent/routespec"
+	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
@@ -19,18 +21,75 @@ const (
 	ruleBytes = 160
 	// hstsBytes is the largest encoded size of VirtualHost.StrictTransportSecurity.
 	hstsBytes = 96
+
+	maxTLSEntries = 1024
+	maxTLSHosts   = routespec.MaxVirtualHosts * routespec.MaxHostnames
+
+	// A step compares one byte with one instruction of an expression. maxSteps take about a second.
+	maxSteps = 64 << 20
+	// tlsEntrySteps is the work to find out whether a certificate is for a host.
+	tlsEntrySteps = 512
 )
 
-// routeBytes estimates the encoded size of the virtual hosts for an Ingress.
-func (s *settings) routeBytes(in Input) int64 {
-	type location struct{ host, path string }
-	diverted := sets.New[location]()
-	if in.Canary != nil {
-		for _, e := range entries(in.Canary) {
-			diverted.Insert(location{e.host, e.path})
+// planWithinLimits measures the Ingress before each step that multiplies its parts. It returns the result of
+// planHosts, or an error that completes a sentence about the Ingress.
+func (t *translation) planWithinLimits(in Input) ([]hostPlan, error) {
+	if len(boundedTLS(in.Main)) < len(in.Main.Spec.TLS) {
+		return nil, fmt.Errorf("has more than %d entries or %d hosts in spec.tls; split it", maxTLSEntries, maxTLSHosts)
+	}
+	if t.routeBytes(in) > routespec.MaxRulesBytes {
+		return nil, fmt.Errorf("would need more than %d KiB in the hub, where its annotations are repeated for each host and path; "+
+			"split it, or shorten the annotations", routespec.MaxRulesBytes>>10)
+	}
+
+	plans := planHosts(in)
+	if t.comparisonSteps(in, plans) > maxSteps {
+		return nil, errors.New("has too many hosts and paths to compare with its certificates and snippets; split it")
+	}
+	return plans, nil
+}
+
+// boundedTLS returns spec.tls, or nil if that is too large to search for each host. Such an Ingress is not served.
+func boundedTLS(ing *networkingv1.Ingress) []networkingv1.IngressTLS {
+	if len(ing.Spec.TLS) > maxTLSEntries {
+		return nil
+	}
+
+	hosts := 0
+	for _, tls := range ing.Spec.TLS {
+		hosts += len(tls.Hosts)
+	}
+	if hosts > maxTLSHosts {
+		return nil
+	}
+	return ing.Spec.TLS
+}
+
+// comparisonSteps estimates the work to select the certificates and the answers for plans, in the worst case.
+func (s *settings) comparisonSteps(in Input, plans []hostPlan) (steps int64) {
+	var hostSize, pathSize int64
+	for _, a := range s.answers {
+		if a.host != nil {
+			hostSize += int64(a.host.Size)
+		}
+		if a.path != nil {
+			pathSize += int64(a.path.Size)
 		}
 	}
 
+	for _, plan := range plans {
+		hostSteps := hostSize * int64(len(conditionHost(in, plan)))
+		steps += hostSteps + tlsEntrySteps*int64(len(in.Main.Spec.TLS))
+		for _, e := range plan.paths {
+			steps += hostSteps + pathSize*int64(len(e.path))
+		}
+	}
+	return steps
+}
+
+// routeBytes estimates the encoded size of the virtual hosts for an Ingress.
+func (t *translation) routeBytes(in Input) int64 {
+	s := &t.settings
 	common := ruleBytes + jsonsize.Estimate(s.rule, routespec.MaxRulesBytes) + len(s.rewrite)
 	common += len(s.upstreamHost) + s.fallback.ruleBytes() + s.mirror.ruleBytes()
 	if s.response != nil {
@@ -58,11 +117,11 @@ func (s *settings) routeBytes(in Input) int64 {
 	byHost := map[string]int64{}
 	for _, e := range entries(in.Main) {
 		size := common + answers + (1+len(s.answers))*len(e.path)
-		if in.Canary != nil {
-			size = ruleBytes // planHosts also repeats the entries for which the canary has no rule.
-		}
-		if diverted.Has(location{e.host, e.path}) {
-			size += variants + len(s.splits)*len(e.path)
+		if _, diverted := t.diverted[e.hostPath()]; diverted {
+			// The variants replace the rule of the main Ingress.
+			size += ruleBytes - common + variants + len(s.splits)*len(e.path)
+		} else if in.Canary != nil {
+			size = ruleBytes + len(e.path) // planHosts also repeats the entries for which the canary has no rule.
 		}
 
 		if e.isDefaultBackend() {
@@ -129,11 +188,8 @@ func pathSources(in Input) map[string][]string {
 	return sources
 }
 
-// rejectOversized reports an Ingress that does not fit in a Route. If it restricts access, it refuses its hosts.
-func (t *translation) rejectOversized(in Input) {
-	why := fmt.Sprintf("would need more than %d KiB in the hub, where its annotations are repeated for each host and path; "+
-		"split it, or shorten the annotations", routespec.MaxRulesBytes>>10)
-
+// rejectOversized reports an Ingress that exceeds a limit. If it restricts access, it refuses its hosts.
+func (t *translation) rejectOversized(in Input, why string) {
 	sources := pathSources(in)
 	maps.DeleteFunc(sources, func(name string, _ []string) bool { return in.Access.Denies(name) })
 

@@ -1,6 +1,7 @@
 package ingressnginx
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -10,13 +11,14 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/regex"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
 var (
 	// pathOnlyExpression matches the expressions for $request_uri that do not look at the query.
 	pathOnlyExpression   = regexp.MustCompile(`^\^(?:[\w/|()$.-]|\\[./-]|\(\?:|[/)]\?)*(?:\.\*|\(/?\.\*\)\??)?\$?$`)
-	onePathExpression    = regexp.MustCompile(`^\^(?:[\w/.()-]|\\\.)+\$$`)
 	oneElementExpression = regexp.MustCompile(`^\^/\(\[[\w\\-]+\][*+]\)\$$`)
 
 	errCondition = errors.New("has an unsupported condition; test only $host, $uri, $scheme or one $request_method")
@@ -29,19 +31,32 @@ type answer struct {
 	wholeHost bool
 
 	// host, if set, must match the hostname, or must not if exceptHost is true.
-	host       *regexp.Regexp
+	host       *regex.Expression
 	exceptHost bool
 	method     string
-	// path, if set, matches whole paths. pattern is its source, and start is the result of literalStart.
-	path           *regexp.Regexp
-	pattern, start string
+	// path, if set, matches whole paths. pattern and hostValue are the sources of path and host.
+	path               *regex.Expression
+	pattern, hostValue string
+	// All paths that match begin with start, apart from case. onlyStart is true if nothing can follow it.
+	start     string
+	onlyStart bool
+
+	// used is true once the answer has a rule.
+	used bool
 }
 
-func (a *answer) setPath(pattern string, ignoreCase bool) (err error) {
-	a.path, err = snippetExpression(pattern, ignoreCase)
+func (s *settings) setPath(a *answer, pattern string, ignoreCase bool) error {
+	path, err := s.snippetExpression(pattern, ignoreCase)
+	if err != nil {
+		return err
+	}
+
+	a.path = path
 	a.pattern = pattern
-	a.start = literalStart(pattern)
-	return err
+	if re := path.Pattern; re.Op == syntax.OpConcat && re.Sub[0].Op == syntax.OpBeginText {
+		a.start, a.onlyStart = literalStart(re)
+	}
+	return nil
 }
 
 func (a *answer) pathMatch(rank int32) *v1alpha1.PathMatch {
@@ -53,12 +68,12 @@ func (a *answer) pathMatch(rank int32) *v1alpha1.PathMatch {
 }
 
 func (a *answer) appliesTo(host string) bool {
-	return a.host == nil || a.host.MatchString(host) != a.exceptHost
+	return a.host == nil || (a.host.Find(host) != nil) != a.exceptHost
 }
 
 // replyAt returns the reply for one path, without references to groups. It is false if path does not match.
 func (a *answer) replyAt(path string) (reply, bool) {
-	groups := a.path.FindStringSubmatch(path)
+	groups := a.path.Find(path)
 	r := a.reply
 	r.target.path = groupReference.ReplaceAllStringFunc(r.target.path, func(reference string) string {
 		if group := int(reference[1] - '0'); group < len(groups) {
@@ -70,19 +85,30 @@ func (a *answer) replyAt(path string) (reply, bool) {
 	return r, groups != nil
 }
 
-// literalStart returns the text with which all paths start that match pattern, in lower case.
-func literalStart(pattern string) string {
-	parsed, err := syntax.Parse(pattern, syntax.Perl)
-	if err != nil || parsed.Op != syntax.OpConcat || parsed.Sub[0].Op != syntax.OpBeginText {
-		return ""
+// literalStart returns the text with which all matches of re start, in lower case. final is true if the
+// value must end there.
+func literalStart(re *syntax.Regexp) (start string, final bool) {
+	var text strings.Builder
+	rest := writeLiterals(&text, re)
+	return strings.ToLower(text.String()), rest != nil && rest.Op == syntax.OpEndText
+}
+
+// writeLiterals writes the literals with which re starts. It returns the first other part, or nil.
+func writeLiterals(text *strings.Builder, re *syntax.Regexp) *syntax.Regexp {
+	switch re.Op {
+	case syntax.OpBeginText, syntax.OpEmptyMatch:
+	case syntax.OpLiteral:
+		text.WriteString(string(re.Rune))
+	case syntax.OpConcat, syntax.OpCapture:
+		for _, sub := range re.Sub {
+			if rest := writeLiterals(text, sub); rest != nil {
+				return rest
+			}
+		}
+	default:
+		return re
 	}
-	parsed.Sub = parsed.Sub[1:]
-	program, err := syntax.Compile(parsed.Simplify())
-	if err != nil {
-		return ""
-	}
-	start, _ := program.Prefix()
-	return strings.ToLower(start)
+	return nil
 }
 
 // answerDirective applies return or rewrite.
@@ -126,7 +152,7 @@ func (s *snippetParser) ifBlock(d directive, wholeHost bool) error {
 	}
 
 	a := answer{reply: *r, wholeHost: wholeHost}
-	if err := a.setCondition(variable, operator, value); err != nil {
+	if err := s.setCondition(&a, variable, operator, value); err != nil {
 		return err
 	}
 	return s.addAnswer(a, pattern)
@@ -153,7 +179,7 @@ func redirectsToHTTPS(response v1alpha1.Response) bool {
 	return response.Location == "https://${host}${uri}" || response.Location == "https://${header.host}${uri}"
 }
 
-func (a *answer) setCondition(variable, operator, value string) error {
+func (s *settings) setCondition(a *answer, variable, operator, value string) error {
 	operator, negated := strings.CutPrefix(operator, "!")
 	pattern := value
 	if operator == "=" {
@@ -163,9 +189,12 @@ func (a *answer) setCondition(variable, operator, value string) error {
 	}
 
 	switch {
+	case variable == "$http_host" && a.denies() && !negated && strings.Contains(strings.ReplaceAll(value, "(?:", ""), ":"):
+		return errors.New("denies requests by the port in $http_host; test $host instead")
 	case variable == "$host" || variable == "$http_host":
 		var err error
-		a.host, err = snippetExpression(pattern, operator == "~*")
+		a.host, err = s.snippetExpression(pattern, operator == "~*")
+		a.hostValue = value
 		a.exceptHost = negated
 		return err
 	case negated:
@@ -176,7 +205,7 @@ func (a *answer) setCondition(variable, operator, value string) error {
 	case variable == "$request_uri" && !pathOnlyExpression.MatchString(pattern):
 		return errors.New("can match the query in $request_uri; test $uri instead")
 	case variable == "$request_uri" || variable == "$uri":
-		return a.setPath(pattern, operator == "~*")
+		return s.setPath(a, pattern, operator == "~*")
 	}
 	return errCondition
 }
@@ -187,7 +216,7 @@ func (s *snippetParser) addAnswer(a answer, pattern string) error {
 		if a.path != nil {
 			return errors.New(`tests the path twice; use "return" in it`)
 		}
-		if err := a.setPath(pattern, false); err != nil {
+		if err := s.setPath(&a, pattern, false); err != nil {
 			return err
 		}
 	}
@@ -224,8 +253,9 @@ func (s *settings) checkHostConditions(in Input, plans []hostPlan) {
 
 // conditionHost returns the value of $host for the conditions. The generated name stands for the host that it repeats.
 func conditionHost(in Input, plan hostPlan) string {
-	if plan.name == in.Hostname && plan.aliasOf != "" && plan.aliasOf != v1alpha1.AliasOfUnlistedHosts {
-		return plan.aliasOf
+	original := cmp.Or(plan.aliasOf, plan.foreignOriginal)
+	if plan.name == in.Hostname && original != "" && original != v1alpha1.AliasOfUnlistedHosts {
+		return original
 	}
 	return plan.name
 }
@@ -233,11 +263,12 @@ func conditionHost(in Input, plan hostPlan) string {
 // hostAnswerRules returns the rules for the answers that apply to the whole host.
 func (s *settings) hostAnswerRules(host string) []v1alpha1.RouteRule {
 	var rules []v1alpha1.RouteRule
-	for _, a := range s.answers {
+	for i, a := range s.answers {
 		if a.wholeHost && a.appliesTo(host) {
 			rule := s.replyRule(a.reply, a.pathMatch(rankServerAnswer))
 			rule.Method = a.method
 			rules = append(rules, rule)
+			s.answers[i].used = true
 		}
 	}
 	return rules
@@ -247,7 +278,7 @@ func (s *settings) hostAnswerRules(host string) []v1alpha1.RouteRule {
 // leave no request for its backend. hasRoot is the result of answersCoverRoot.
 func (s *settings) pathAnswerRules(host string, hasRoot bool, e entry, path *v1alpha1.PathMatch) (rules []v1alpha1.RouteRule, complete bool) {
 	exact := e.pathType == networkingv1.PathTypeExact
-	for _, a := range s.answers {
+	for i, a := range s.answers {
 		if !a.appliesTo(host) || (a.wholeHost && !exact) {
 			continue
 		}
@@ -266,6 +297,7 @@ func (s *settings) pathAnswerRules(host string, hasRoot bool, e entry, path *v1a
 		rule := s.replyRule(r, match)
 		rule.Method = a.method
 		rules = append(rules, rule)
+		s.answers[i].used = true
 		if match == path && a.method == "" {
 			return rules, true
 		}
@@ -273,22 +305,41 @@ func (s *settings) pathAnswerRules(host string, hasRoot bool, e entry, path *v1a
 	return rules, false
 }
 
+// reportUnusedDenials reports the denials that match no host or path, which may be a mistake. One for all other
+// hosts is a common precaution.
+func (s *settings) reportUnusedDenials() {
+	var unused []string
+	for _, a := range s.answers {
+		if a.denies() && !a.used && !a.exceptHost {
+			unused = append(unused, fmt.Sprintf("%.60q", cmp.Or(a.pattern, a.hostValue, a.method)))
+		}
+	}
+	if len(unused) > 0 {
+		s.problems.Add(feedback.ReasonSettingIgnored, "The denial of %s in a snippet has no effect because no request for this "+
+			"Ingress reaches it; correct it, or move it to the Ingress that serves those requests", diag.List(unused, 3))
+	}
+}
+
 // narrowAnswer returns the match for the requests of e that also match a.path, or nil if there are none. A rule
-// cannot have both paths, so this compares how they start.
+// cannot have both paths, so this compares how they start. In doubt, a denial matches too much.
 func (s *settings) narrowAnswer(a answer, hasRoot bool, e entry, path *v1alpha1.PathMatch) (reply, *v1alpha1.PathMatch) {
 	start := s.entryStart(e)
+	if a.denies() {
+		start, _, _ = strings.Cut(start, "%") // The expression is for the decoded path.
+	}
+
 	switch {
 	case strings.HasPrefix(a.start, start):
-	case !strings.HasPrefix(start, a.start), onePathExpression.MatchString(a.pattern):
+	case !strings.HasPrefix(start, a.start), a.onlyStart:
 		return reply{}, nil
-	case oneElementExpression.MatchString(a.pattern):
+	case !a.denies() && oneElementExpression.MatchString(a.pattern):
 		if r, matches := a.replyAt(start); matches {
 			return r, &v1alpha1.PathMatch{Type: v1alpha1.PathExact, Value: start}
 		}
 		return reply{}, nil
 	case !hasRoot:
 		s.problems.Add(feedback.ReasonSettingIgnored, "The expression %.60q in the annotation %sconfiguration-snippet also applies "+
-			"outside the paths of this Ingress; start it with ^ and one of those paths", a.pattern, Prefix)
+			"outside the paths of this Ingress; start it with ^ and one of those paths, and escape its dots", a.pattern, Prefix)
 	}
 
 	// The rule must win over that of e, and over its canaries.
@@ -310,7 +361,12 @@ func (s *settings) entryStart(e entry) string {
 	case e.isDefaultBackend():
 		return ""
 	case s.isExpression(e):
-		return strings.TrimRight(literalStart("^"+e.path), "/")
+		expression, err := s.pathExpression(e)
+		if err != nil {
+			return ""
+		}
+		start, _ := literalStart(expression.Pattern)
+		return strings.TrimRight(start, "/")
 	}
 	return strings.TrimRight(strings.ToLower(e.path), "/")
 }

@@ -104,10 +104,17 @@ func (s *snippetParser) setRequestHeader(name, value string) error {
 // the authenticator's response.
 func (s *snippetParser) withAuthHeaders(text string) (string, error) {
 	var err error
+	inserted := 0
 	text = nginxVariablePattern.ReplaceAllStringFunc(text, func(reference string) string {
 		source, ok := s.authHeaders["$"+strings.Trim(reference, "${}")]
 		if !ok {
 			return reference
+		}
+
+		inserted += len(source)
+		if inserted > maxHeaderValueLength {
+			err = errLongHeaderValue
+			return ""
 		}
 
 		auth := s.rule.ExternalAuth

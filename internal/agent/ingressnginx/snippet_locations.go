@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/regex"
 )
 
 const (
@@ -33,7 +34,7 @@ type fixedLocation struct {
 
 // deniesLocations reports whether a snippet answers any request with an error.
 func (s *settings) deniesLocations() bool {
-	return (s.response != nil && s.response.StatusCode >= http.StatusBadRequest) ||
+	return s.lostDenial || (s.response != nil && s.response.StatusCode >= http.StatusBadRequest) ||
 		slices.ContainsFunc(s.locations, fixedLocation.denies) || slices.ContainsFunc(s.answers, answer.denies)
 }
 
@@ -53,7 +54,7 @@ func exactLocation(path string, response v1alpha1.Response) fixedLocation {
 }
 
 // snippetExpression returns an expression for the whole values in which nginx finds pattern.
-func snippetExpression(pattern string, ignoreCase bool) (*regexp.Regexp, error) {
+func (s *settings) snippetExpression(pattern string, ignoreCase bool) (*regex.Expression, error) {
 	if parts := finalLookahead.FindStringSubmatch(pattern); parts != nil {
 		pattern = parts[1] + notStartingWith(parts[2])
 	}
@@ -62,9 +63,9 @@ func snippetExpression(pattern string, ignoreCase bool) (*regexp.Regexp, error) 
 	if ignoreCase {
 		prefix = "(?i).*?"
 	}
-	expression, err := wrapRegex(prefix, pattern)
+	expression, err := s.wrapRegex(prefix, pattern)
 	if err != nil {
-		return nil, errors.New("has an invalid regular expression; use RE2 syntax, which has no lookahead or backreferences")
+		return nil, fmt.Errorf("has a pattern that %w", err)
 	}
 	return expression, nil
 }
@@ -111,7 +112,7 @@ func (s *snippetParser) nestedLocation(d directive) error {
 		pattern = "^" + regexp.QuoteMeta(pattern)
 	}
 	a := answer{reply: r}
-	if err := a.setPath(pattern, modifier == "~*"); err != nil {
+	if err := s.setPath(&a, pattern, modifier == "~*"); err != nil {
 		return err
 	}
 	return s.addAnswer(a, "")
@@ -127,7 +128,7 @@ func (s *snippetParser) locationBlock(d directive) error {
 	l := fixedLocation{reply: r}
 	switch {
 	case modifier == "~" || modifier == "~*":
-		expression, err := snippetExpression(path, modifier == "~*")
+		expression, err := s.snippetExpression(path, modifier == "~*")
 		if err != nil {
 			return err
 		}
@@ -138,8 +139,7 @@ func (s *snippetParser) locationBlock(d directive) error {
 	case modifier == "=":
 		l.path = v1alpha1.PathMatch{Type: v1alpha1.PathExact, Value: path}
 	case (modifier == "" || modifier == "^~") && path != "/":
-		// Unlike a path of type Prefix, a location also matches a part of a path element.
-		l.path = v1alpha1.PathMatch{Type: v1alpha1.PathRegularExpression, Value: regexp.QuoteMeta(path) + ".*", Rank: int32(len(path))}
+		l.path = prefixLocation(path)
 		if modifier == "^~" {
 			l.finalPrefix = path
 		}
@@ -184,5 +184,35 @@ func (s *settings) locationRules(paths []entry) []v1alpha1.RouteRule {
 
 // hasLocationFor reports whether a fixed location gets all requests that match path, which may be nil.
 func (s *settings) hasLocationFor(path *v1alpha1.PathMatch) bool {
-	return path != nil && slices.ContainsFunc(s.locations, func(l fixedLocation) bool { return l.path == *path })
+	if path == nil || len(s.locations) == 0 {
+		return false
+	}
+
+	covering := *path
+	if path.Type == v1alpha1.PathPrefix {
+		covering = prefixLocation(path.Value)
+	}
+	return slices.ContainsFunc(s.locations, func(l fixedLocation) bool { return l.path == covering })
+}
+
+// prefixLocation returns the match of a location. Unlike a path of type Prefix, it also matches a part of a path element.
+func prefixLocation(path string) v1alpha1.PathMatch {
+	return v1alpha1.PathMatch{Type: v1alpha1.PathRegularExpression, Value: regexp.QuoteMeta(path) + ".*", Rank: int32(len(path))}
+}
+
+// deniesPaths reports whether d is a block that refuses the requests for some paths. d need not be supported.
+func (d directive) deniesPaths() bool {
+	_, path := splitLocation(d.args)
+	variable, _, _ := splitCondition(d.args)
+	selectsPaths := (d.name == "location" && !strings.HasPrefix(path, "@")) || variable == "$uri" || variable == "$request_uri"
+	return selectsPaths && d.denies()
+}
+
+// denies reports whether d, or a directive in its block, refuses requests.
+func (d directive) denies() bool {
+	if d.name == "return" {
+		r, _ := returnReply(d.args, false) // An invalid one has no status.
+		return r.denies()
+	}
+	return d.name == "deny" || d.name == "internal" || slices.ContainsFunc(d.block, directive.denies)
 }

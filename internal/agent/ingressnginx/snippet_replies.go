@@ -128,8 +128,13 @@ func (s *snippetParser) blockReply(block []directive, hasGroups bool) (pattern s
 		}
 	}
 
-	if first == nil {
+	switch {
+	case first == nil:
 		return "", denial, nil
+	case denial != nil && pattern != "":
+		return "", nil, errors.New(`contains "deny" and a "rewrite" for only some paths; use separate blocks`)
+	case slices.ContainsFunc(block, func(d directive) bool { return d.name == "internal" }):
+		return "", &reply{response: v1alpha1.Response{StatusCode: http.StatusNotFound}}, nil
 	}
 	first.headers = s.rule.ResponseHeaders
 	return pattern, first, nil // It runs before the access checks.

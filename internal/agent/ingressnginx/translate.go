@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/translate"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -61,6 +62,8 @@ type translation struct {
 	services map[string]networkingv1.IngressServiceBackend
 	// borrowed names the backends of the main Ingress that a canary in another namespace uses.
 	borrowed sets.Set[string]
+	// diverted holds the backends of the canary, if there is one.
+	diverted map[hostPath]networkingv1.IngressBackend
 }
 
 // translateIngress converts an Ingress without reading any other object.
@@ -73,6 +76,7 @@ func translateIngress(in Input) *translation {
 		t.settings = parseAnnotations(in.Main.Annotations)
 	} else {
 		t.settings = canarySettings(in.Main, in.Canary)
+		t.diverted = backendsByPath(entries(in.Canary))
 		t.reportPathsWithoutMain(in)
 	}
 	t.usePrepared(in.Prepared)
@@ -80,12 +84,12 @@ func translateIngress(in Input) *translation {
 
 	t.regexHosts = in.Neighbors.regex
 
-	if t.routeBytes(in) > routespec.MaxRulesBytes {
-		t.rejectOversized(in)
+	plans, err := t.planWithinLimits(in)
+	if err != nil {
+		t.rejectOversized(in, err.Error())
 		return t
 	}
 
-	plans := planHosts(in)
 	t.checkHostConditions(in, plans)
 	if len(plans) == 0 && in.SharedByTenants && servesAnyHost(in) {
 		t.problems.Add(clusterv1.ReasonNotSupported,
@@ -96,14 +100,21 @@ func translateIngress(in Input) *translation {
 	}
 
 	t.dropExcessHosts()
+	switch {
+	case in.Canary != nil || len(plans) == 0:
+	case t.lostDenial:
+		ReportRefusal(&t.problems, routespec.RefusedHosts(t.hosts), "a denial in its server-snippet cannot be applied; correct that")
+	case !t.rejected:
+		t.reportUnusedDenials()
+	}
 	return t
 }
 
 // reportPathsWithoutMain reports the paths of a canary that its main Ingress lacks.
 func (t *translation) reportPathsWithoutMain(in Input) {
-	mainEntries := entries(in.Main)
+	mainPaths := backendsByPath(entries(in.Main))
 	for _, e := range entries(in.Canary) {
-		if !slices.ContainsFunc(mainEntries, e.sameLocation) {
+		if _, found := mainPaths[e.hostPath()]; !found {
 			t.problems.Add(feedback.ReasonNoMainIngress,
 				"The path %s%s is ignored because the main Ingress %s does not have it; add it there", e.host, e.path, in.Main.Name)
 		}
@@ -148,7 +159,14 @@ func (t *translation) hostRules(in Input, plan hostPlan) []v1alpha1.RouteRule {
 	if in.Canary == nil {
 		rules = withHTTPSRedirect(slices.Concat(t.hostAnswerRules(host), t.locationRules(plan.paths)), redirects)
 	}
+	if t.lostDenial {
+		denial = t.denial()
+	}
 	for _, e := range plan.paths {
+		if _, diverted := t.diverted[e.hostPath()]; in.Canary != nil && !diverted {
+			continue
+		}
+
 		rule, invalid := t.ruleFor(e)
 		if invalid != nil {
 			denial = t.dropPath(plan.name, invalid)
@@ -222,15 +240,15 @@ func (s *settings) ruleFor(e entry) (v1alpha1.RouteRule, *invalidPath) {
 		return rule, nil
 	}
 
-	match, groups, invalid := s.pathMatch(e)
-	if invalid != nil {
-		return rule, invalid
-	}
-	if len(match.Value) > maxPath {
+	if len(e.path) > maxPath {
 		return rule, &invalidPath{
 			quoted: fmt.Sprintf("%.40q...", e.path),
 			why:    "is too long; use at most 1,000 characters",
 		}
+	}
+	match, groups, invalid := s.pathMatch(e)
+	if invalid != nil {
+		return rule, invalid
 	}
 
 	rule.Path = match
@@ -249,33 +267,28 @@ func (s *settings) pathMatch(e entry) (match *v1alpha1.PathMatch, groups int, in
 		return &v1alpha1.PathMatch{Type: v1alpha1.PathPrefix, Value: prefix, StringPrefix: stringPrefix}, 0, nil
 	}
 
-	const ignoreCase = "(?i)"
-	expression, err := wrapRegex(ignoreCase, e.path)
+	expression, err := s.pathExpression(e)
 	if err != nil {
-		return nil, 0, &invalidPath{
-			quoted: strconv.Quote(e.path),
-			why:    "is not a valid regular expression; use RE2 syntax, which has no lookahead or backreferences",
-		}
+		return nil, 0, &invalidPath{quoted: strconv.Quote(diag.Truncate(e.path, 200)), why: err.Error()}
 	}
 	match = &v1alpha1.PathMatch{
 		Type:  v1alpha1.PathRegularExpression,
 		Value: expression.String(),
 		Rank:  int32(len(e.path)), // The wrapping must not make the path win over longer ones.
 	}
-	return match, expression.NumSubexp(), nil
+	return match, expression.Pattern.MaxCap(), nil
 }
 
 // canaryRules returns one variant of the main Ingress's rule for each split. It returns nil if in.Canary
-// does not have the host and path of mainEntry, or has no ready Pods for them.
+// has no ready Pods for the host and path of mainEntry, which must be in t.diverted.
 func (t *translation) canaryRules(in Input, mainRule v1alpha1.RouteRule, mainEntry entry) []v1alpha1.RouteRule {
-	canaryEntries := entries(in.Canary)
-	i := slices.IndexFunc(canaryEntries, mainEntry.sameLocation)
-	if i < 0 || len(t.splits) == 0 {
+	backend := t.diverted[mainEntry.hostPath()]
+	if len(t.splits) == 0 {
 		return nil
 	}
 
 	// As in ingress-nginx, this includes the requests that select the canary by header or cookie.
-	svc := canaryEntries[i].backend.Service
+	svc := backend.Service
 	if !t.rejected && svc != nil && in.IdleCanaryServices.Has(svc.Name) {
 		t.problems.Add(feedback.ReasonInvalidBackend, "Requests for Service %s go to the main Ingress because the Service "+
 			"does not exist or has no ready endpoints; check the Service and its Pods", svc.Name)
@@ -292,7 +305,7 @@ func (t *translation) canaryRules(in Input, mainRule v1alpha1.RouteRule, mainEnt
 			t.fallBackIfIdle(in, &rule, mainEntry.backend.Service)
 		} else {
 			rule.Affinity = cmp.Or(t.canaryAffinity, rule.Affinity)
-			rule.Backend = t.useBackend(canaryEntries[i].backend)
+			rule.Backend = t.useBackend(backend)
 		}
 		rules = append(rules, rule)
 	}

@@ -95,16 +95,13 @@ func (b *builder) reportHostsWithoutCertificate(in ingressnginx.Input, tenant *v
 // readLeaves returns the server certificates in spec.tls, by Secret. An invalid one is nil.
 func (b *builder) readLeaves(ctx context.Context, ing *networkingv1.Ingress) (map[string]*x509.Certificate, error) {
 	leaves := map[string]*x509.Certificate{}
-	for _, tls := range ing.Spec.TLS {
-		if tls.SecretName == "" {
-			continue
-		}
-		secret, err := syncer.Get[*v1.Secret](ctx, b.Tenant, syncer.Key{Namespace: ing.Namespace, Name: tls.SecretName})
+	for _, key := range ingressnginx.TLSSecretsOf(ing) {
+		secret, err := syncer.Get[*v1.Secret](ctx, b.Tenant, key)
 		if err != nil {
 			return nil, err
 		}
 		if secret != nil {
-			leaves[tls.SecretName] = parseLeaf(secret.Data[v1.TLSCertKey])
+			leaves[key.Name] = parseLeaf(secret.Data[v1.TLSCertKey])
 		}
 	}
 	return leaves, nil

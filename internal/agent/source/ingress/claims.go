@@ -80,8 +80,8 @@ func (r *adapter) extendReservations(ing *networkingv1.Ingress, route *v1alpha1.
 // consents reports whether one of the owner's Ingresses lets namespace use its hosts.
 func consents(owners []*networkingv1.Ingress, namespace string) bool {
 	return slices.ContainsFunc(owners, func(ing *networkingv1.Ingress) bool {
-		names := commalist.Split(ing.Annotations[v1alpha1.AnnotationSharingNamespaces])
-		return slices.Contains(names, namespace) || slices.Contains(names, "*")
+		names := ing.Annotations[v1alpha1.AnnotationSharingNamespaces]
+		return commalist.Has(names, namespace) || commalist.Has(names, "*")
 	})
 }
 
@@ -91,6 +91,29 @@ type arbiter struct {
 	tenant *v1alpha1.Tenant
 	// at is the placement of the Ingress.
 	at placement
+
+	// These keep the work for an Ingress from being repeated for each of its hosts.
+	listedHosts  memo[sets.Set[string]]
+	restrictions memo[bool]
+}
+
+// memo holds a result for each Ingress during one reconcile. A nil memo remembers nothing.
+type memo[T any] map[client.ObjectKey]T
+
+func (m memo[T]) get(ing *networkingv1.Ingress, compute func(*networkingv1.Ingress) T) T {
+	if m == nil {
+		return compute(ing)
+	}
+
+	key := client.ObjectKeyFromObject(ing)
+	if _, known := m[key]; !known {
+		m[key] = compute(ing)
+	}
+	return m[key]
+}
+
+func (a arbiter) listHosts(ing *networkingv1.Ingress) sets.Set[string] {
+	return sets.New(ingressnginx.ListedHosts(ing, ing.Name+"."+a.at.domain)...)
 }
 
 // generatedFor returns the name of the Ingresses whose generated name is host, or "".
@@ -137,7 +160,7 @@ func (a arbiter) claimants(ctx context.Context, host, namespace string) ([]*netw
 // uses checks what the index cannot know about an Ingress that lists host: its class and its domain.
 func (a arbiter) uses(ctx context.Context, ing *networkingv1.Ingress, host string) (bool, error) {
 	if lb.IsWildcard(host) {
-		return slices.Contains(ingressnginx.ListedHosts(ing, ing.Name+"."+a.at.domain), host), nil
+		return a.listedHosts.get(ing, a.listHosts).Has(host), nil
 	}
 	if host != "" {
 		return true, nil

@@ -5,12 +5,12 @@ package ingress
 
 import (
 	"context"
-	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -30,17 +30,24 @@ func (r *adapter) canariesOf(ctx context.Context, hosts []string) []syncer.Key {
 // b.ingress, and that it may use as its main Ingress.
 func (b *builder) foreignMainCandidates(ctx context.Context, tenant *v1alpha1.Tenant) ([]*networkingv1.Ingress, error) {
 	var candidates []*networkingv1.Ingress
+	seen := sets.New[syncer.Key]()
 	for _, host := range ingressnginx.RuleHosts(b.ingress) {
 		listing, err := b.servedIngresses(ctx, client.MatchingFields{referenceIndex: hostReference(host)})
 		if err != nil {
 			return nil, err
 		}
-		if tenant.Spec.MergeIngressNamespaces {
-			candidates = append(candidates, listing...)
-			continue
-		}
 
 		for _, ing := range listing {
+			key := client.ObjectKeyFromObject(ing)
+			if seen.Has(key) {
+				continue
+			}
+			seen.Insert(key)
+			if tenant.Spec.MergeIngressNamespaces {
+				candidates = append(candidates, ing)
+				continue
+			}
+
 			accepts, err := b.acceptsCanary(ctx, ing)
 			if err != nil {
 				return nil, err
@@ -64,10 +71,10 @@ func (b *builder) acceptsCanary(ctx context.Context, main *networkingv1.Ingress)
 		return false, err
 	}
 
-	owned := ownedClaims(route)
-	listed := ingressnginx.ListedHosts(main, "")
+	owned := sets.New(ownedClaims(route)...)
+	listed := sets.New(ingressnginx.ListedHosts(main, "")...)
 	for _, host := range ingressnginx.RuleHosts(b.ingress) {
-		if slices.Contains(listed, host) && !slices.Contains(owned, claimOn(host, route.Spec.ClassName)) {
+		if listed.Has(host) && !owned.Has(claimOn(host, route.Spec.ClassName)) {
 			return false, nil
 		}
 	}

@@ -81,6 +81,9 @@ func hostsOfSpec(spec *v1alpha1.RouteSpec) []string {
 
 // claimHosts sets b.verdicts, in.Access, and the generated name in in.Hostname. It reports the conflicts.
 func (b *builder) claimHosts(ctx context.Context, in *ingressnginx.Input, mainRoute *v1alpha1.Route, a arbiter) error {
+	a.listedHosts = memo[sets.Set[string]]{}
+	a.restrictions = memo[bool]{}
+
 	hostname, err := a.generatedHostname(ctx, in.Main, mainRoute)
 	if err != nil {
 		return err
@@ -228,7 +231,7 @@ func (a arbiter) deny(
 		v.holder = holders[0]
 	}
 	v.restricted = slices.ContainsFunc(neighbors, func(other *networkingv1.Ingress) bool {
-		return other.Name != ing.Name && ingressnginx.RestrictsAccess(other)
+		return other.Name != ing.Name && a.restrictions.get(other, ingressnginx.RestrictsAccess)
 	})
 	return v, nil
 }
