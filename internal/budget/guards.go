@@ -104,6 +104,10 @@ func (m *measurer) guardExpression(text string) expression {
 // spellingExpression analyzes a guard with plain slashes and extrapolates, because the whole DFA takes too
 // long to construct.
 func (m *measurer) spellingExpression(text string) expression {
+	if m.guardSteps > maxAnalyzedBytes {
+		return largeExpression(regex.MaxProgramSize)
+	}
+
 	size := m.sizeOf(text)
 	plainSize, states := m.guardStates(lb.ReplaceSeparators(text, "/"))
 	if states == 0 {
@@ -124,9 +128,6 @@ func smallGuard(size, states int) expression {
 }
 
 func (m *measurer) sizeOf(text string) int {
-	if m.guardSteps > maxAnalyzedBytes {
-		return regex.MaxProgramSize
-	}
 	m.guardSteps += len(text) * parseSteps
 
 	re, err := regex.ParseAccepted(text)
