@@ -129,7 +129,7 @@ func certificateFor(in Input, host string) string {
 		case slices.ContainsFunc(tls.Hosts, coversHost):
 			wildcard = cmp.Or(wildcard, certificate)
 		case !isGenerated && named == "" && in.certifies(tls.SecretName, host):
-			named = cmp.Or(named, certificate)
+			named = certificate
 		case len(tls.Hosts) == 0 && !isGenerated:
 			others = cmp.Or(others, certificate)
 		}

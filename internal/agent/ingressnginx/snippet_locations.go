@@ -184,15 +184,12 @@ func (s *settings) locationRules(paths []entry) []v1alpha1.RouteRule {
 
 // hasLocationFor reports whether a fixed location gets all requests that match path, which may be nil.
 func (s *settings) hasLocationFor(path *v1alpha1.PathMatch) bool {
-	if path == nil || len(s.locations) == 0 {
-		return false
-	}
-
-	covering := *path
-	if path.Type == v1alpha1.PathPrefix {
-		covering = prefixLocation(path.Value)
-	}
-	return slices.ContainsFunc(s.locations, func(l fixedLocation) bool { return l.path == covering })
+	return path != nil && slices.ContainsFunc(s.locations, func(l fixedLocation) bool {
+		// A canary's rule would win over a denial with the same rank.
+		deniesPrefix := l.denies() && path.Type == v1alpha1.PathPrefix &&
+			int(l.path.Rank) == len(path.Value) && l.path == prefixLocation(path.Value)
+		return deniesPrefix || l.path == *path
+	})
 }
 
 // prefixLocation returns the match of a location. Unlike a path of type Prefix, it also matches a part of a path element.
