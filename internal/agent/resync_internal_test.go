@@ -87,7 +87,8 @@ func newTestResyncer(t *testing.T, tenant, hub client.Client) *resyncer {
 func newSyncerEnv(tenant, hub client.Client) *syncer.Env {
 	return &syncer.Env{
 		Tenant: tenant, TenantLive: tenant, Hub: hub, HubLive: hub, Namespace: "t", Defaults: &defaults{},
-		Emit: func(syncer.Event) {}, Log: slog.New(slog.DiscardHandler), Metrics: syncer.NewMetrics("t"),
+		HubAccess: syncer.NewHubAccess(hub),
+		Emit:      func(syncer.Event) {}, Log: slog.New(slog.DiscardHandler), Metrics: syncer.NewMetrics("t"),
 	}
 }
 

@@ -125,6 +125,7 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 	events := newRecorder(mgr.GetClient(), o.Instance, b.clusterUID, o.Logger, m)
 	env := &syncer.Env{
 		Tenant: mgr.GetClient(), TenantLive: mgr.GetAPIReader(), Hub: hub.GetClient(), HubLive: hub.GetAPIReader(),
+		HubAccess: syncer.NewHubAccess(hub.GetClient()),
 		Pods:      mgr.GetCache(),
 		Namespace: o.HubNamespace, ClusterUID: b.clusterUID, HubUID: b.hubUID,
 		NodeAddressType: o.NodeAddressType, Defaults: d, Emit: events.emit, Log: o.Logger, Metrics: m,

@@ -46,3 +46,6 @@ func ServiceOf(o metav1.Object) (types.NamespacedName, bool) {
 func Hashed(prefix string, identity ...any) string {
 	return For(types.NamespacedName{Namespace: fmt.Sprintln(identity...), Name: prefix})
 }
+
+// PodGroup returns the name of a TargetGroup in a set of Pods. Each set has the index 0.
+func PodGroup(set string, index int) string { return fmt.Sprintf("%s-%d", set, index) }

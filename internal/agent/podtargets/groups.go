@@ -1,7 +1,6 @@
 package podtargets
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -10,6 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -48,7 +48,7 @@ func InSet(groups []v1alpha1.TargetGroup, set string) map[int]*v1alpha1.TargetGr
 // earlier writes. Pods never move between TargetGroups, so a change to one Pod updates only one
 // TargetGroup.
 func Groups(w *syncer.Writer, origin, set string, pods []v1alpha1.Target, have map[int]*v1alpha1.TargetGroup) (changes []syncer.Change, wait time.Duration) {
-	name := func(index int) string { return fmt.Sprintf("%s-%d", set, index) }
+	name := func(index int) string { return hubname.PodGroup(set, index) }
 	placed := map[int][]v1alpha1.Target{}
 	for index, g := range have {
 		placed[index] = g.Spec.Targets

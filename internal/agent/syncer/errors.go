@@ -46,6 +46,8 @@ func (e nameConflictError) Error() string {
 	return fmt.Sprintf("an unrelated %s named %s already exists in the hub", e.kind, e.name)
 }
 
+func isNameConflict(err error) bool { return errors.As(err, new(nameConflictError)) }
+
 // IgnorePermanent returns nil if every error in err is permanent, meaning that a retry cannot fix
 // it. Otherwise it returns err.
 func IgnorePermanent(err error) error {
@@ -53,7 +55,7 @@ func IgnorePermanent(err error) error {
 		if !slices.ContainsFunc(all.Unwrap(), func(err error) bool { return IgnorePermanent(err) != nil }) {
 			return nil
 		}
-	} else if errors.As(err, new(nameConflictError)) || apierrors.IsInvalid(err) || isQuotaExceeded(err) {
+	} else if isNameConflict(err) || apierrors.IsInvalid(err) || isQuotaExceeded(err) {
 		return nil
 	}
 	return err
@@ -85,7 +87,7 @@ func isUnreachable(err error) bool {
 func HubProblem(err error, failing time.Duration) (p diag.Problem, retry time.Duration, visible bool) {
 	retry = RejectedRetry
 	switch {
-	case errors.As(err, new(nameConflictError)):
+	case isNameConflict(err):
 		p.Reason, p.Message = clusterv1.ReasonNameConflict, err.Error()
 		return p, retry, true
 	case apierrors.IsInvalid(err):

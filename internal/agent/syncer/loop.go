@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/util/workqueue"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -47,6 +48,8 @@ type Adapter[T, H Object] interface {
 	// HubName returns the name in the hub for a tenant object. Origin is its inverse.
 	HubName(Key) string
 	Origin(metav1.Object) (Key, bool)
+	// OriginKind returns the kind in the origins of its hub objects.
+	OriginKind() v1alpha1.OriginKind
 	// NewLists returns empty lists of T and H.
 	NewLists() (tenant, hub client.ObjectList)
 	// Watches returns additional watches. The Loop already watches T and H.
@@ -173,6 +176,17 @@ func (l *Loop[T, H]) owns(key Key, current H) bool {
 	return ok && origin == key
 }
 
+// apply makes changes on behalf of the tenant object that key identifies.
+func (l *Loop[T, H]) apply(ctx context.Context, key Key, set Objects) (Result, error) {
+	set.Origins = append(set.Origins, v1alpha1.NewOrigin(l.adapter.OriginKind(), key).String())
+	return l.writer.Apply(ctx, set)
+}
+
+func (l *Loop[T, H]) delete(ctx context.Context, key Key, objects ...client.Object) error {
+	_, err := l.apply(ctx, key, Objects{Obsolete: objects})
+	return err
+}
+
 func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.Duration, error) {
 	set, report, err := l.adapter.Desired(ctx, obj, current, nil)
 	if err != nil {
@@ -185,7 +199,7 @@ func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.
 	wg.Go(func() { finalizerErr = l.adapter.AddFinalizer(ctx, obj, current) })
 	hubCtx, cancel := context.WithTimeout(ctx, hubTimeout)
 	defer cancel()
-	res, err := l.writer.Apply(hubCtx, set)
+	res, err := l.apply(hubCtx, key, set)
 	if err == nil && set.Primary != nil && exists(set.Primary.Desired) && retainedUntil(current) != "" {
 		err = l.writer.setRetention(hubCtx, current, nil)
 	}
@@ -213,7 +227,7 @@ func (l *Loop[T, H]) release(ctx context.Context, key Key, obj T, current H) (ti
 	cleared := make(chan error, 1)
 	go func() { cleared <- l.adapter.ClearStatus(ctx, obj) }()
 	if l.owns(key, current) {
-		err := l.writer.delete(ctx, current)
+		err := l.delete(ctx, key, current)
 		return DeletionPollInterval, errors.Join(<-cleared, err)
 	}
 	if err := <-cleared; err != nil {
@@ -225,7 +239,7 @@ func (l *Loop[T, H]) release(ctx context.Context, key Key, obj T, current H) (ti
 		return 0, err
 	}
 	if l.owns(key, current) {
-		return DeletionPollInterval, l.writer.delete(ctx, current)
+		return DeletionPollInterval, l.delete(ctx, key, current)
 	}
 	if err := l.deleteDependencies(ctx, key); err != nil {
 		return 0, err
@@ -242,7 +256,7 @@ func (l *Loop[T, H]) deleteDependencies(ctx context.Context, key Key) error {
 	if err != nil {
 		return err
 	}
-	return l.writer.delete(ctx, objects...)
+	return l.delete(ctx, key, objects...)
 }
 
 // collectOrphan deletes a hub object whose tenant object is gone. If the agent did not see the
@@ -260,7 +274,7 @@ func (l *Loop[T, H]) collectOrphan(ctx context.Context, key Key, current H) (tim
 	switch {
 	case keep == "":
 		log.Info("deleting hub object because its source in the tenant cluster no longer exists")
-		return 0, l.writer.delete(ctx, current)
+		return 0, l.delete(ctx, key, current)
 	case until.IsZero():
 		log.Debug("keeping hub object", "reason", keep)
 		return 0, nil
@@ -289,7 +303,7 @@ func (l *Loop[T, H]) collectDependencies(ctx context.Context, key Key) error {
 	if current, err := l.primary(ctx, l.env.HubLive, key); err != nil || exists(current) {
 		return err
 	}
-	return l.writer.delete(ctx, objects...)
+	return l.delete(ctx, key, objects...)
 }
 
 // Resync rewrites missing and outdated hub objects after the hub is restored from a backup, and
@@ -317,7 +331,7 @@ func (l *Loop[T, H]) Resync(ctx context.Context, snapshot *Snapshot) (bool, erro
 		var res Result
 		set, _, err := l.adapter.Desired(ctx, obj, current, snapshot)
 		if err == nil {
-			res, err = l.writer.Apply(ctx, set)
+			res, err = l.apply(ctx, keys[i], set)
 		}
 		changed[i], errs[i] = res.Changed, IgnorePermanent(err)
 	})

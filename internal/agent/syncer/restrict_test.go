@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"log/slog"
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -49,7 +48,7 @@ func TestRejectedRestrictionFailsClosed(t *testing.T) {
 				return nil
 			},
 		}).Build()
-		w := NewWriter(&Env{Hub: hub, Namespace: "t", Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics("t")})
+		w := NewWriter(envWithHub(hub))
 		desired := LoadBalancer("web", nil, spec{Ports: []clusterv1.Port{{Port: 80}, {Port: 81}}, SourceRanges: []string{c.next}})
 		_, err := w.Apply(t.Context(), Objects{Primary: &Change{Desired: desired, Current: stored}})
 		if !apierrors.IsForbidden(err) || len(stored.Spec.Ports) != c.wantPorts || stored.Spec.SourceRanges[0] != c.wantRange {

@@ -59,7 +59,10 @@ type Source interface {
 // Env holds the dependencies that all sources share.
 type Env struct {
 	// Tenant and Hub read from caches. Callers must not modify the returned objects.
-	Tenant, Hub client.Client
+	Tenant client.Client
+	Hub    client.Reader
+	// HubAccess lets a Writer change the hub.
+	HubAccess *HubAccess
 	// TenantLive and HubLive read from the API servers.
 	TenantLive, HubLive client.Reader
 	// Pods reads the cached addresses of the tenant cluster's Pods, Nodes and Services. If it is nil,

@@ -123,6 +123,7 @@ func WatchWrittenContext[T Object](w *Writer, handle func(context.Context, Watch
 	return WatchKind(Hub, func(ctx context.Context, e WatchEvent[T]) []Key {
 		if e.Gone() {
 			w.written.Forget(idOf(e.Object))
+			w.env.HubAccess.release(e.Object)
 		}
 		return handle(ctx, e)
 	})

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,6 +43,9 @@ type Change struct {
 // Objects holds the changes in the hub that one object in the tenant cluster, such as a Service,
 // requires. Every field is optional.
 type Objects struct {
+	// Origins lists the origins whose hub objects the changes may delete or refer to. A Loop adds that of its
+	// tenant object. A write never replaces an object whose origin differs from its own.
+	Origins []string
 	// Dependencies, such as TargetGroups, are written before Primary, which refers to them.
 	Dependencies []Change
 	// Primary is the main object, such as a LoadBalancer. If a dependency cannot be written, Fallback
@@ -94,6 +98,8 @@ type Writer struct {
 // NewWriter returns a Writer for the tenant's hub namespace.
 func NewWriter(env *Env) *Writer { return &Writer{env: env} }
 
+func (w *Writer) hub() client.Client { return w.env.HubAccess.client }
+
 // Pending returns the object that w last wrote under name, and how long to wait for it to reach the
 // cache. It returns nil and 0 if the cached object, current, is up to date. current may be nil.
 func Pending[T Object](w *Writer, name string, current T) (T, time.Duration) {
@@ -114,12 +120,20 @@ func (w *Writer) PendingDeletion(cached client.Object) time.Duration {
 // Apply makes the changes in set, and skips objects that are already up to date in the hub.
 func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
 	var res Result
+	var podConflict error
 	apply := func(c Change) (wrote, inSync bool, err error) {
-		wrote, wait, err := w.apply(ctx, c)
+		allowed, conflict, err := w.withoutForeignPods(ctx, c.Desired, set.Origins)
+		if err != nil {
+			return false, false, err
+		}
+		c.Desired = allowed
+		podConflict = cmp.Or(podConflict, conflict)
+
+		wrote, wait, err := w.apply(ctx, c, set.Origins...)
 		changed := wrote || wait > 0
 		res.Changed = res.Changed || changed && !c.Frequent
 		res.RequeueAfter = Soonest(res.RequeueAfter, wait)
-		return wrote, !changed && err == nil && exists(c.Desired), err
+		return wrote, !changed && err == nil && conflict == nil && exists(c.Desired), err
 	}
 	var errs []error
 	var expired []client.Object
@@ -147,7 +161,7 @@ func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
 	if primary != nil {
 		_, inSync, primaryErr := apply(*primary)
 		res.InSync, err = inSync, cmp.Or(primaryErr, err)
-		if set.Closed != nil && isRejection(primaryErr) {
+		if set.Closed != nil && (isRejection(primaryErr) || isNameConflict(primaryErr)) {
 			_, _, closeErr := apply(*set.Closed)
 			err = cmp.Or(closeErr, err)
 		}
@@ -155,23 +169,24 @@ func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
 	if set.Primary != nil && (isRejection(err) || primary == nil) {
 		w.restrict(ctx, *set.Primary)
 	}
+	err = cmp.Or(err, podConflict)
 	if err == nil && res.RequeueAfter == 0 {
-		err = w.delete(ctx, set.Obsolete...)
+		err = w.delete(ctx, set.Origins, set.Obsolete...)
 	}
 	res.RequeueAfter = Soonest(res.RequeueAfter, set.RequeueAfter)
 	return res, err
 }
 
-// apply makes one change, and returns how long to wait for the cache to show it.
-func (w *Writer) apply(ctx context.Context, c Change) (wrote bool, wait time.Duration, err error) {
+// apply makes one change, and returns how long to wait for the cache to show it. origins is as in Objects.
+func (w *Writer) apply(ctx context.Context, c Change, origins ...string) (wrote bool, wait time.Duration, err error) {
 	if !exists(c.Desired) {
 		if _, wait, pending := w.written.Pending(idOf(c.Current), c.Current); pending && c.Serial {
 			return false, wait, nil
 		}
-		return c.Current.GetDeletionTimestamp() == nil, 0, w.delete(ctx, c.Current)
+		return c.Current.GetDeletionTimestamp() == nil, 0, w.delete(ctx, origins, c.Current)
 	}
 	id := idOf(c.Desired)
-	if origin := c.Desired.GetAnnotations()[v1alpha1.AnnotationOrigin]; origin != "" && exists(c.Current) && c.Current.GetAnnotations()[v1alpha1.AnnotationOrigin] != origin {
+	if exists(c.Current) && OriginOf(c.Current) != OriginOf(c.Desired) {
 		return false, 0, nameConflictError(id)
 	}
 	// A change to the retain-until annotation (the deadline for a delayed cleanup) causes a write
@@ -185,6 +200,12 @@ func (w *Writer) apply(ctx context.Context, c Change) (wrote bool, wait time.Dur
 	}
 	if err := checkSize(id, c.Desired); err != nil {
 		return false, 0, w.record("applying", id, err)
+	}
+	if err := w.checkNewReferences(ctx, c, origins); err != nil {
+		return false, 0, err
+	}
+	if err := w.claimNames(ctx, c.Desired); err != nil {
+		return false, 0, err
 	}
 	if c.BeforeWrite != nil {
 		c.BeforeWrite()
@@ -204,13 +225,13 @@ func (w *Writer) apply(ctx context.Context, c Change) (wrote bool, wait time.Dur
 		c.AfterWrite()
 	}
 	if !c.Frequent {
-		w.env.Log.Info("applied hub object", "kind", id.kind, "name", id.name, "origin", c.Desired.GetAnnotations()[v1alpha1.AnnotationOrigin])
+		w.env.Log.Info("applied hub object", "kind", id.kind, "name", id.name, "origin", OriginOf(c.Desired))
 	}
 	return true, CacheTimeout, nil
 }
 
 func (w *Writer) serverSideApply(ctx context.Context, c Change) (client.Object, error) {
-	gvk, err := w.env.Hub.GroupVersionKindFor(c.Desired)
+	gvk, err := w.hub().GroupVersionKindFor(c.Desired)
 	if err != nil {
 		return nil, err
 	}
@@ -225,14 +246,14 @@ func (w *Writer) serverSideApply(ctx context.Context, c Change) (client.Object, 
 	u.SetLabels(c.Desired.GetLabels())
 	u.SetAnnotations(annotationsToApply(c.Current, c.Desired))
 	u.SetFinalizers(c.Desired.GetFinalizers())
-	return u, w.env.Hub.Apply(ctx, client.ApplyConfigurationFromUnstructured(u), client.FieldOwner(FieldManager), client.ForceOwnership)
+	return u, w.hub().Apply(ctx, client.ApplyConfigurationFromUnstructured(u), client.FieldOwner(FieldManager), client.ForceOwnership)
 }
 
 func (w *Writer) createOrPatch(ctx context.Context, c Change) (client.Object, error) {
 	desired := clone(c.Desired)
 	if !exists(c.Current) {
 		desired.SetNamespace(w.env.Namespace)
-		return desired, w.env.Hub.Create(ctx, desired, client.FieldOwner(FieldManager))
+		return desired, w.hub().Create(ctx, desired, client.FieldOwner(FieldManager))
 	}
 	next := clone(c.Current)
 	specOf(next).Set(specOf(desired))
@@ -240,18 +261,22 @@ func (w *Writer) createOrPatch(ctx context.Context, c Change) (client.Object, er
 	deleteOwnedAnnotations(next)
 	next.SetLabels(labels.Merge(next.GetLabels(), desired.GetLabels()))
 	next.SetAnnotations(labels.Merge(next.GetAnnotations(), desired.GetAnnotations()))
-	return next, w.env.Hub.Patch(ctx, next, client.MergeFromWithOptions(c.Current, client.MergeFromWithOptimisticLock{}), client.FieldOwner(FieldManager))
+	return next, w.hub().Patch(ctx, next, client.MergeFromWithOptions(c.Current, client.MergeFromWithOptimisticLock{}), client.FieldOwner(FieldManager))
 }
 
-// delete deletes objects unless they are already terminating, gone or replaced.
-func (w *Writer) delete(ctx context.Context, objects ...client.Object) error {
+// delete deletes objects unless they are already terminating, gone or replaced. Each must have one of origins.
+func (w *Writer) delete(ctx context.Context, origins []string, objects ...client.Object) error {
 	var errs []error
 	for _, obj := range objects {
 		if obj.GetDeletionTimestamp() != nil {
 			continue
 		}
+		if !slices.Contains(origins, OriginOf(obj)) {
+			errs = append(errs, nameConflictError(idOf(obj)))
+			continue
+		}
 		uid := obj.GetUID()
-		err := client.IgnoreNotFound(w.record("deleting", idOf(obj), w.env.Hub.Delete(ctx, clone(obj), client.Preconditions{UID: &uid})))
+		err := client.IgnoreNotFound(w.record("deleting", idOf(obj), w.hub().Delete(ctx, clone(obj), client.Preconditions{UID: &uid})))
 		if err == nil {
 			w.written.Forget(idOf(obj))
 			w.deleted.Add(idOf(obj))
@@ -269,7 +294,7 @@ func (w *Writer) setRetention(ctx context.Context, obj client.Object, until *str
 	if err != nil {
 		return fmt.Errorf("encoding a patch: %w", err)
 	}
-	err = w.env.Hub.Patch(ctx, clone(obj), client.RawPatch(types.MergePatchType, patch), client.FieldOwner(FieldManager))
+	err = w.hub().Patch(ctx, clone(obj), client.RawPatch(types.MergePatchType, patch), client.FieldOwner(FieldManager))
 	return client.IgnoreNotFound(w.record("annotating", idOf(obj), err))
 }
 

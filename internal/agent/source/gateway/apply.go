@@ -73,7 +73,10 @@ func (p *pass) writeUnlessWaiting(ctx context.Context, change syncer.Change) {
 
 // write makes a change. If the hub rejects a Route, it writes the fallback.
 func (p *pass) write(ctx context.Context, change syncer.Change) error {
-	objects := syncer.Objects{Primary: &change}
+	objects := syncer.Objects{Primary: &change, Origins: p.desired.origins[change.Desired]}
+	if change.Desired == nil {
+		objects.Origins = []string{syncer.OriginOf(change.Current)} // Obsolete objects are selected by origin, not by name.
+	}
 	next, _ := change.Desired.(*v1alpha1.Route)
 	current, _ := change.Current.(*v1alpha1.Route)
 	if next != nil && !syncer.Matches(current, next) {
@@ -106,7 +109,7 @@ func (p *pass) dependencyChanges() (changes []syncer.Change) {
 
 func (p *pass) loadBalancerChanges() (changes []syncer.Change) {
 	for _, g := range p.model.gateways {
-		next := p.desired.loadBalancers[g.hubName()]
+		next := p.desired.loadBalancers[g.hubID()]
 		if next == nil {
 			continue
 		}
@@ -135,15 +138,15 @@ func (p *pass) removalChanges(g *gateway) []syncer.Change {
 
 	request := g.classRequest
 	becomesInternal := request != nil && request.InternalBy() != "" && !request.Produced(lbclass.CurrentOf(g.current))
-	if becomesInternal || tightensLoadBalancer(g.current, p.desired.loadBalancers[g.hubName()]) {
+	if becomesInternal || tightensLoadBalancer(g.current, p.desired.loadBalancers[g.hubID()]) {
 		return []syncer.Change{{Desired: withoutPorts(g.current), Current: g.current}}
 	}
 	return nil
 }
 
 func (p *pass) routeChanges() (changes []syncer.Change) {
-	for name, next := range p.desired.routes {
-		current := p.model.hub.routes[name]
+	for id, next := range p.desired.routes {
+		current := findOwn(p.model.hub.routes, id)
 		if !p.desired.isPostponed(next) || routespec.Compare(current, &next.Spec).Tightens {
 			changes = append(changes, syncer.Change{Desired: next, Current: current})
 		}
@@ -154,7 +157,7 @@ func (p *pass) routeChanges() (changes []syncer.Change) {
 func (p *pass) obsoleteRouteChanges() (changes []syncer.Change) {
 	for subject := range p.model.affected {
 		for _, current := range hubObjectsOf[*v1alpha1.Route](p.model.hub, subject) {
-			if p.desired.routes[current.Name] == nil {
+			if p.desired.routes[hubIDOf(current)] == nil {
 				changes = append(changes, syncer.Change{Current: current})
 			}
 		}
@@ -166,8 +169,8 @@ func (p *pass) obsoleteRouteChanges() (changes []syncer.Change) {
 // vanished without an observed deletion, its cluster may have been restored from a backup. Its
 // LoadBalancer then loses its ports, but keeps its address for the retention period.
 func (p *pass) obsoleteLoadBalancerChanges() (changes []syncer.Change) {
-	for name, current := range p.model.hub.loadBalancers {
-		if p.desired.loadBalancers[name] != nil || current.DeletionTimestamp != nil {
+	for _, current := range p.model.hub.loadBalancers {
+		if p.desired.loadBalancers[hubIDOf(current)] != nil || current.DeletionTimestamp != nil {
 			continue
 		}
 		keepReason, until := syncer.EvaluateOrphan(syncer.OrphanState{

@@ -6,6 +6,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/diag"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -37,6 +38,10 @@ type binding struct {
 
 func (b *binding) hubName() string {
 	return hubname.Hashed(b.route.GetName(), b.route.kind, b.route.GetNamespace(), keyOf(b.gateway))
+}
+
+func (b *binding) hubID() hubID {
+	return hubID{b.hubName(), routing.OriginOf(b.route.kind, keyOf(b.route))}
 }
 
 // translate converts the rules and attaches them to the selected listeners. It checks the references

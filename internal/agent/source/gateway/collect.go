@@ -151,6 +151,6 @@ func (p *pass) deleteUnused(ctx context.Context, o client.Object) error {
 	if companion, ok := o.(*v1.Service); ok {
 		return p.resolver.Release(ctx, keyOf(companion), kindService, companion.Labels[routing.LabelBackend])
 	}
-	_, err := p.writer.Apply(ctx, syncer.Objects{Obsolete: []client.Object{o}})
+	_, err := p.writer.Apply(ctx, syncer.Objects{Origins: []string{syncer.OriginOf(o)}, Obsolete: []client.Object{o}})
 	return err
 }

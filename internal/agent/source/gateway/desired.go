@@ -10,6 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/lbclass"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -17,10 +18,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// desired holds the LoadBalancers and Routes that the subjects of a pass need, by name.
+// desired holds the LoadBalancers and Routes that the subjects of a pass need.
 type desired struct {
-	loadBalancers map[string]*clusterv1.LoadBalancer
-	routes        map[string]*v1alpha1.Route
+	loadBalancers map[hubID]*clusterv1.LoadBalancer
+	routes        map[hubID]*v1alpha1.Route
+	// origins holds the origins of the hub objects that each of them may refer to.
+	origins map[client.Object][]string
 	// postponed holds the objects that wait for a backend, unless they tighten access. The value is when
 	// to check again, or 0.
 	postponed map[client.Object]time.Duration
@@ -35,8 +38,9 @@ func (m *model) desired(nodePortWait func(*syncer.NodePort) time.Duration, earli
 	d := &desired{
 		nodePortWait:  nodePortWait,
 		earlier:       earlier,
-		loadBalancers: map[string]*clusterv1.LoadBalancer{},
-		routes:        map[string]*v1alpha1.Route{},
+		loadBalancers: map[hubID]*clusterv1.LoadBalancer{},
+		routes:        map[hubID]*v1alpha1.Route{},
+		origins:       map[client.Object][]string{},
 		postponed:     map[client.Object]time.Duration{},
 	}
 	for _, g := range m.gateways {
@@ -45,18 +49,28 @@ func (m *model) desired(nodePortWait func(*syncer.NodePort) time.Duration, earli
 			d.addListenerRoutes(g)
 		} else if g.current != nil {
 			// A mistake must not cost the Gateway its address.
-			d.loadBalancers[g.current.Name] = withoutPorts(g.current)
+			d.loadBalancers[g.hubID()] = withoutPorts(g.current)
 		}
 	}
 	for _, r := range affectedAmong(m, m.routes) {
 		for _, b := range r.bindings {
 			if len(b.hosts) > 0 {
-				d.addBindingRoute(b, m.hub.routes[b.hubName()])
+				d.addBindingRoute(b, findOwn(m.hub.routes, b.hubID()))
+			}
+		}
+	}
+	for _, next := range d.routes {
+		for name := range routespec.Certificates(next) {
+			if copied := m.certificates[name]; copied != nil {
+				d.allow(next, syncer.OriginOf(copied))
 			}
 		}
 	}
 	return d
 }
+
+// allow lets o refer to the hub objects of an origin.
+func (d *desired) allow(o client.Object, origin string) { d.origins[o] = append(d.origins[o], origin) }
 
 // withoutPorts returns the desired state for an existing LoadBalancer that only keeps its address.
 func withoutPorts(current *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
@@ -76,7 +90,7 @@ func (d *desired) addLoadBalancer(g *gateway) {
 	next.Spec.ClassName = g.class.Class
 	next.Spec.PublishedAddresses = g.publishedAddresses()
 	g.class.Annotate(next.Annotations, lbclass.CurrentOf(g.current))
-	d.loadBalancers[next.Name] = next
+	d.loadBalancers[g.hubID()] = next
 
 	added := sets.New[socket]()
 	for _, p := range g.allParents() {
@@ -119,6 +133,7 @@ func (d *desired) portBackends(next *clusterv1.LoadBalancer, l *listener) (backe
 	for _, share := range b.shares {
 		out := clusterv1.PortBackend{Weight: share.Weight}
 		if used, valid := b.backends[share.Backend]; valid {
+			d.allow(next, used.port.origin())
 			targets := used.port.routeBackend()
 			out.Selector = targets.Selector
 			out.Port = targets.Port
@@ -156,6 +171,7 @@ func (d *desired) addBindingRoute(b *binding, current *v1alpha1.Route) {
 	portsInUse := routeTargetPorts(current)
 	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
 		used := b.backends[name]
+		d.allow(next, used.port.origin())
 		out := used.port.routeBackend()
 		out.Name = name
 		out.TLS = used.tls
@@ -172,7 +188,7 @@ func (d *desired) addBindingRoute(b *binding, current *v1alpha1.Route) {
 
 // addRoute adds an empty Route on the LoadBalancer of g, for a tenant object of the given kind.
 func (d *desired) addRoute(name, kind string, origin client.Object, g *gateway) *v1alpha1.Route {
-	d.routes[name] = &v1alpha1.Route{
+	next := &v1alpha1.Route{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: originAnnotations(kind, origin)},
 		Spec: v1alpha1.RouteSpec{
 			ClassName:    g.class.Class,
@@ -180,7 +196,9 @@ func (d *desired) addRoute(name, kind string, origin client.Object, g *gateway) 
 			Precedence:   routing.Precedence(origin),
 		},
 	}
-	return d.routes[name]
+	d.routes[hubIDOf(next)] = next
+	d.allow(next, g.hubID().origin)
+	return next
 }
 
 // postponeUntilReady postpones the write of o while port is unresolved, or is a new node port that may

@@ -123,6 +123,7 @@ func (f *fixture) start() {
 		Pods:       f.pods,
 		Hub:        f.hub,
 		HubLive:    f.hub,
+		HubAccess:  syncer.NewHubAccess(f.hub),
 		Namespace:  golden.Tenant,
 		Defaults:   f.settings,
 		NodePorts:  slowKubeProxy{},

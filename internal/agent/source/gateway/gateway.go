@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/lbclass"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -29,6 +30,8 @@ type parent struct {
 
 // hubName returns the name of the LoadBalancer or Route for a parent.
 func (p *parent) hubName() string { return hubname.Hashed(p.GetName(), p.kind, p.GetNamespace()) }
+
+func (p *parent) hubID() hubID { return hubID{p.hubName(), routing.OriginOf(p.kind, keyOf(p))} }
 
 type gateway struct {
 	*parent
@@ -58,7 +61,7 @@ func (g *gateway) allParents() []*parent { return append([]*parent{g.parent}, g.
 func (m *model) addGateway(o *gwv1.Gateway, class *gwv1.GatewayClass) {
 	g := &gateway{spec: &o.Spec, status: &o.Status}
 	g.parent = &parent{Object: o, kind: kindGateway, gateway: g}
-	g.current = m.hub.loadBalancers[g.hubName()]
+	g.current = findOwn(m.hub.loadBalancers, g.hubID())
 	if o.DeletionTimestamp != nil || !g.belongsToFairlead(class) {
 		return
 	}
@@ -70,6 +73,9 @@ func (m *model) addGateway(o *gwv1.Gateway, class *gwv1.GatewayClass) {
 	} else {
 		g.rejected = m.configureWithoutClass(g)
 	}
+	if g.rejected == nil && g.current == nil {
+		g.rejected = m.reserveLoadBalancer(g.hubName())
+	}
 	if o.Spec.TLS != nil && o.Spec.TLS.Backend != nil && o.Spec.TLS.Backend.ClientCertificateRef != nil {
 		ref := *o.Spec.TLS.Backend.ClientCertificateRef
 		g.clientCertificate, g.unresolved = m.addCertificate(g.parent, ref, string(gwv1.GatewayReasonInvalidClientCertificateRef))
@@ -77,6 +83,15 @@ func (m *model) addGateway(o *gwv1.Gateway, class *gwv1.GatewayClass) {
 	for _, spec := range o.Spec.Listeners {
 		m.addListener(g.parent, spec)
 	}
+}
+
+// reserveLoadBalancer returns a problem if another Gateway has the name for a new LoadBalancer.
+func (m *model) reserveLoadBalancer(name string) *diag.Problem {
+	if m.hub.loadBalancers[name] != nil || m.newLoadBalancers.Has(name) {
+		return problemf(clusterv1.ReasonNameConflict, "another Gateway has the load balancer name %s; rename this Gateway", name)
+	}
+	m.newLoadBalancers.Insert(name)
+	return nil
 }
 
 // belongsToFairlead is also true after the GatewayClass was deleted, if the Gateway has a LoadBalancer.

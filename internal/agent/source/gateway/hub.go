@@ -11,6 +11,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -41,6 +42,20 @@ type objectID struct {
 
 func idOf(o client.Object) objectID {
 	return objectID{reflect.TypeOf(o), o.GetName(), subjectOf(o)}
+}
+
+// hubID identifies a LoadBalancer or Route. The name is not enough, because those of two origins can collide.
+type hubID struct{ name, origin string }
+
+func hubIDOf(o client.Object) hubID { return hubID{o.GetName(), syncer.OriginOf(o)} }
+
+// findOwn returns the object that has both the name and the origin of id, or nil.
+func findOwn[T client.Object](byName map[string]T, id hubID) T {
+	if o, exists := byName[id.name]; exists && hubIDOf(o) == id {
+		return o
+	}
+	var none T
+	return none
 }
 
 // subjectOf returns the subject whose passes write and delete a hub object.

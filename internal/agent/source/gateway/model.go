@@ -40,6 +40,8 @@ type model struct {
 	parents  map[reference]*parent
 	gateways []*gateway
 	routes   map[reference]*route
+	// newLoadBalancers holds the names that Gateways need and the hub does not have yet.
+	newLoadBalancers sets.Set[string]
 	// secrets holds the uses of each Secret. certificates holds their valid results, by name.
 	secrets      map[syncer.Key][]secretUse
 	certificates map[string]*v1alpha1.RouteCertificate
@@ -65,6 +67,7 @@ func newModel(in *input, hub *hubState, defaults syncer.Defaults) *model {
 		targetPolicies:   map[reference][]*routePolicy{},
 		parents:          map[reference]*parent{},
 		routes:           map[reference]*route{},
+		newLoadBalancers: sets.New[string](),
 		secrets:          map[syncer.Key][]secretUse{},
 		certificates:     map[string]*v1alpha1.RouteCertificate{},
 		certificateUsers: map[string]int{},

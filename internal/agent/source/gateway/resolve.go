@@ -25,6 +25,9 @@ type servicePort struct {
 	resolution
 }
 
+// origin returns the origin of the TargetGroups for p.
+func (p *servicePort) origin() string { return routing.OriginOf(originService, keyOf(p.service)) }
+
 // resolution holds the targets of a servicePort.
 type resolution struct {
 	// resolved is true once Targets is set, which happens after the model is built.
@@ -94,12 +97,11 @@ func (p *pass) previousResolution(port *servicePort) resolution {
 }
 
 func (p *pass) resolvePort(ctx context.Context, port *servicePort) {
-	origin := routing.OriginOf(originService, keyOf(port.service))
 	request := routing.Request{
 		Service:    port.service,
 		Port:       port.port,
 		TargetType: p.Defaults.TargetType(),
-		Origin:     origin,
+		Origin:     port.origin(),
 		Groups:     p.model.hub.groupsOf(port.service),
 		Suffix:     "gateway",
 		// Routes of several namespaces share a companion, so its owner is the Service.

@@ -14,9 +14,9 @@ import (
 )
 
 // hubRouteProblem returns why a Route is not served as desired, and what is degraded if it is.
-func (p *pass) hubRouteProblem(name string) (problem, warning *diag.Problem) {
-	current := p.model.hub.routes[name]
-	if problem := p.writeProblem(p.desired.routes[name], current); problem != nil {
+func (p *pass) hubRouteProblem(id hubID) (problem, warning *diag.Problem) {
+	current := findOwn(p.model.hub.routes, id)
+	if problem := p.writeProblem(p.desired.routes[id], current); problem != nil {
 		return problem, nil
 	}
 	if problem := p.conditionProblem(current, current.Status.Conditions, clusterv1.ConditionProgrammed); problem != nil {
@@ -36,7 +36,7 @@ func dnsProblem(route *v1alpha1.Route) *diag.Problem {
 
 // loadBalancerProblem is like hubRouteProblem, for the LoadBalancer of an accepted Gateway.
 func (p *pass) loadBalancerProblem(g *gateway) (problem, warning *diag.Problem) {
-	if problem := p.writeProblem(p.desired.loadBalancers[g.hubName()], g.current); problem != nil {
+	if problem := p.writeProblem(p.desired.loadBalancers[g.hubID()], g.current); problem != nil {
 		return problem, nil
 	}
 	for _, conditionType := range []string{clusterv1.ConditionReady, clusterv1.ConditionProgrammed} {

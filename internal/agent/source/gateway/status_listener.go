@@ -115,6 +115,6 @@ func (p *pass) listenerHubProblem(l *listener) *diag.Problem {
 			return problem
 		}
 	}
-	problem, _ := p.hubRouteProblem(l.parent.hubName())
+	problem, _ := p.hubRouteProblem(l.parent.hubID())
 	return problem
 }

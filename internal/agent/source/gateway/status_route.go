@@ -91,7 +91,7 @@ func (p *pass) attachmentProblem(a attachment) (problem, warning *diag.Problem) 
 	}
 
 	if len(b.hosts) > 0 {
-		return p.hubRouteProblem(b.hubName())
+		return p.hubRouteProblem(b.hubID())
 	}
 	return p.loadBalancerProblem(b.gateway)
 }

@@ -106,7 +106,7 @@ func sameMetadata(a, b client.Object) bool {
 
 // updateGateway gives g the current version of its LoadBalancer.
 func (m *model) updateGateway(g *gateway) bool {
-	g.current = m.hub.loadBalancers[g.hubName()]
+	g.current = findOwn(m.hub.loadBalancers, g.hubID())
 
 	// Not every change of a LoadBalancerClass causes an event.
 	return g.classRequest == nil || reflect.DeepEqual(g.class, m.chooseClass(g, *g.classRequest))

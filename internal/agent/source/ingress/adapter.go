@@ -70,6 +70,8 @@ func (s ingressSource) Resync(ctx context.Context, hub *syncer.Snapshot) (bool, 
 
 func (*adapter) HubName(key syncer.Key) string { return hubname.IngressRoute(key) }
 
+func (*adapter) OriginKind() v1alpha1.OriginKind { return v1alpha1.OriginIngress }
+
 func (*adapter) Origin(o metav1.Object) (syncer.Key, bool) {
 	key, ok := ingressOf(o)
 	return key, ok && o.GetName() == hubname.IngressRoute(key)

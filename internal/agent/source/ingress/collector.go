@@ -9,9 +9,9 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
@@ -95,16 +95,8 @@ func releasesObjects(e syncer.WatchEvent[*v1alpha1.Route]) bool {
 	if e.Type != syncer.Updated {
 		return e.Type != syncer.Created
 	}
-	keepsCertificates := sets.New(certificatesOf(e.Object)...).HasAll(certificatesOf(e.Old)...)
+	keepsCertificates := routespec.Certificates(e.Object).IsSuperset(routespec.Certificates(e.Old))
 	return !keepsCertificates || e.Old.Spec.LoadBalancer != e.Object.Spec.LoadBalancer
-}
-
-func certificatesOf(route *v1alpha1.Route) []string {
-	names := copiesUsedBy(&route.Spec)
-	for _, host := range route.Spec.VirtualHosts {
-		names = append(names, host.Certificate)
-	}
-	return names
 }
 
 func (c *collector) collectAfterCertificate(ctx context.Context, e syncer.WatchEvent[*v1alpha1.RouteCertificate]) []syncer.Key {
@@ -161,7 +153,11 @@ func (c *collector) Reconcile(ctx context.Context, request reconcile.Request) (r
 		return recheck, err
 	}
 
-	_, err = c.writer.Apply(ctx, syncer.Objects{Obsolete: unused.objects()})
+	deletions := syncer.Objects{Obsolete: unused.objects()}
+	for _, obj := range deletions.Obsolete {
+		deletions.Origins = append(deletions.Origins, syncer.OriginOf(obj)) // They were selected by origin, not by name.
+	}
+	_, err = c.writer.Apply(ctx, deletions)
 	return recheck, err
 }
 
@@ -193,7 +189,7 @@ func (c *collector) listBalancersAndCertificates(ctx context.Context) (garbage, 
 func (c *collector) keepForRoutes(unused garbage, routes map[syncer.Key]*v1alpha1.Route) {
 	for _, route := range routes {
 		delete(unused.balancers, c.HubKey(route.Spec.LoadBalancer))
-		for _, name := range certificatesOf(route) {
+		for name := range routespec.Certificates(route) {
 			delete(unused.certificates, c.HubKey(name))
 		}
 	}

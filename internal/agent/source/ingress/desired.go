@@ -197,6 +197,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 		return nil, nil
 	}
 
+	b.set.Origins = sharedOrigins(main, at.class)
 	in, err := b.gatherInput(ctx, main, mainRoute, at)
 	if err != nil {
 		return nil, err

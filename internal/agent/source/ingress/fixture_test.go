@@ -110,6 +110,7 @@ func (f *fixture) newSource() syncer.Source {
 		Pods:       f.pods,
 		Hub:        flakyCache{Client: f.hub, unreadable: &f.unreadable},
 		HubLive:    f.hub,
+		HubAccess:  syncer.NewHubAccess(f.hub),
 		LookupIP:   f.lookupIP,
 		Namespace:  golden.Tenant,
 		Defaults:   f.settings,

@@ -7,6 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
@@ -40,6 +41,18 @@ func LoadBalancerName(class string) string {
 }
 
 func ingressOf(o metav1.Object) (syncer.Key, bool) { return routing.Origin(kindIngress, o) }
+
+// sharedOrigins returns the origins of the hub objects that an Ingress and its canaries may use.
+func sharedOrigins(main *networkingv1.Ingress, class string) []string {
+	origins := []string{
+		routing.OriginOf(kindIngress, client.ObjectKeyFromObject(main)),
+		v1alpha1.Origin{Kind: v1alpha1.OriginIngresses, Name: class}.String(),
+	}
+	for _, secret := range ingressnginx.SecretsOf(main) {
+		origins = append(origins, routing.OriginOf(kindSecret, secret))
+	}
+	return origins
+}
 
 func byAge(a, b *networkingv1.Ingress) int {
 	return cmp.Compare(routing.Precedence(a), routing.Precedence(b))

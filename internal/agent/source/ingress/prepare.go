@@ -13,7 +13,6 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
-	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // prepare reads the objects that the annotations of main refer to. mainRoute may be nil.
@@ -47,24 +46,6 @@ func (b *builder) prepare(ctx context.Context, main *networkingv1.Ingress, mainR
 	}
 	err := b.prepareExternalAuth(ctx, &p, mainRoute, needs)
 	return p, err
-}
-
-// copiesUsedBy returns the RouteCertificates of the passwords and client certificates in spec.
-func copiesUsedBy(spec *v1alpha1.RouteSpec) []string {
-	names := sets.New[string]()
-	for _, host := range spec.VirtualHosts {
-		for i := range host.Rules {
-			if auth := host.Rules[i].BasicAuth; auth != nil {
-				names.Insert(auth.Credentials)
-			}
-		}
-	}
-	for _, backend := range spec.Backends {
-		if backend.TLS != nil {
-			names.Insert(backend.TLS.ClientCertificate)
-		}
-	}
-	return names.UnsortedList()
 }
 
 // readCASecret returns the Secret that an annotation names. If it is missing or in another namespace, the

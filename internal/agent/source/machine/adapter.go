@@ -85,6 +85,8 @@ func (r *adapter) Reconcile(ctx context.Context, req reconcile.Request) (reconci
 
 func (*adapter) HubName(key syncer.Key) string { return hubname.Mirror(key) }
 
+func (*adapter) OriginKind() v1alpha1.OriginKind { return v1alpha1.OriginLoadBalancer }
+
 func (*adapter) Origin(o metav1.Object) (syncer.Key, bool) { return hubname.MirroredFrom(o) }
 
 func (*adapter) NewLists() (tenant, hub client.ObjectList) {

@@ -142,7 +142,7 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 	have := map[int][]v1alpha1.Target{}
 	for i := range list.Items {
 		g := &list.Items[i]
-		if index, ok := nodetargets.Index(g.Name); ok {
+		if index, ok := nodetargets.Index(g.Name); ok && syncer.OriginOf(g) == "" {
 			groups[index] = g
 			have[index] = g.Spec.Targets
 		}
@@ -156,7 +156,7 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 	}
 	targets, lasts := r.targets(all, have)
 	retained, annotations, until := r.retainTargets(have, groups[0], all)
-	set := syncer.Objects{RequeueAfter: syncer.Soonest(syncer.Soonest(requeueAfter, lasts), until)}
+	set := syncer.Objects{Origins: []string{""}, RequeueAfter: syncer.Soonest(syncer.Soonest(requeueAfter, lasts), until)}
 	targets = append(targets, retained...)
 	r.retained = map[string]bool{}
 	for _, t := range retained {

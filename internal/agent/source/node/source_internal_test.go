@@ -29,7 +29,8 @@ func newEnv(hub client.Client) (*syncer.Env, chan syncer.Event) {
 	events := make(chan syncer.Event, 100)
 	return &syncer.Env{
 		Tenant: fake.NewClientBuilder().Build(), Hub: hub, Namespace: "t", Defaults: tenantDefaults{tenant: &v1alpha1.Tenant{}},
-		Emit: func(e syncer.Event) { events <- e }, Log: slog.New(slog.DiscardHandler), Metrics: syncer.NewMetrics("t"),
+		HubAccess: syncer.NewHubAccess(hub),
+		Emit:      func(e syncer.Event) { events <- e }, Log: slog.New(slog.DiscardHandler), Metrics: syncer.NewMetrics("t"),
 	}, events
 }
 

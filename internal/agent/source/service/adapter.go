@@ -65,6 +65,8 @@ func NewSource(env *syncer.Env, filter serviceclaim.Filter) syncer.Source {
 
 func (*adapter) HubName(key syncer.Key) string { return hubname.For(key) }
 
+func (*adapter) OriginKind() v1alpha1.OriginKind { return v1alpha1.OriginService }
+
 func (*adapter) Origin(o metav1.Object) (syncer.Key, bool) { return hubname.ServiceOf(o) }
 
 func (*adapter) NewLists() (tenant, hub client.ObjectList) {

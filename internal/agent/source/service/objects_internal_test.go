@@ -34,8 +34,9 @@ func newAdapter(t *testing.T) (*adapter, client.WithWatch) {
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
-	env := &syncer.Env{Namespace: "t", Log: slog.New(slog.DiscardHandler), Metrics: syncer.NewMetrics("t")}
-	return &adapter{Env: env, writer: syncer.NewWriter(env)}, fake.NewClientBuilder().WithScheme(scheme).Build()
+	hub := fake.NewClientBuilder().WithScheme(scheme).Build()
+	env := &syncer.Env{Hub: hub, Namespace: "t", Log: slog.New(slog.DiscardHandler), Metrics: syncer.NewMetrics("t")}
+	return &adapter{Env: env, writer: syncer.NewWriter(env)}, hub
 }
 
 func (r *adapter) applyBackend(ctx context.Context, s *v1.Service, g *v1alpha1.TargetGroup) (changed bool, err error) {
@@ -51,7 +52,7 @@ func TestAddressRemovalSurvivesOutage(t *testing.T) {
 		errUnreachable := errors.New("unreachable")
 		var wrote []v1alpha1.TargetGroup
 		b, hub := newAdapter(t)
-		b.Hub = interceptor.NewClient(hub, interceptor.Funcs{
+		b.HubAccess = syncer.NewHubAccess(interceptor.NewClient(hub, interceptor.Funcs{
 			Apply: func(_ context.Context, _ client.WithWatch, o runtime.ApplyConfiguration, _ ...client.ApplyOption) error {
 				text, err := json.Marshal(o)
 				if err != nil || errUnreachable != nil {
@@ -61,7 +62,7 @@ func TestAddressRemovalSurvivesOutage(t *testing.T) {
 				wrote = append(wrote, g)
 				return json.Unmarshal(text, &wrote[len(wrote)-1])
 			},
-		})
+		}))
 		empties := func(key types.NamespacedName) (before, after *v1.Service) {
 			before, after = at("1"), at("2")
 			for _, s := range []*v1.Service{before, after} {
@@ -98,7 +99,7 @@ func TestAddressRemovalSurvivesOutage(t *testing.T) {
 func TestAddressRemovalSurvivesStaleCache(t *testing.T) {
 	b, hub := newAdapter(t)
 	var wrote []v1alpha1.TargetGroup
-	b.Hub = interceptor.NewClient(hub, interceptor.Funcs{
+	b.HubAccess = syncer.NewHubAccess(interceptor.NewClient(hub, interceptor.Funcs{
 		Apply: func(_ context.Context, _ client.WithWatch, o runtime.ApplyConfiguration, _ ...client.ApplyOption) error {
 			text, err := json.Marshal(o)
 			if err != nil {
@@ -109,7 +110,7 @@ func TestAddressRemovalSurvivesStaleCache(t *testing.T) {
 			wrote = append(wrote, g)
 			return err
 		},
-	})
+	}))
 	bare, full := serviceWithAddress("2", ""), serviceWithAddress("1", "10.9.0.1")
 	has := &v1alpha1.TargetGroup{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: hubname.For(key), Labels: BackendLabels(bare), Annotations: map[string]string{
@@ -166,7 +167,7 @@ func serviceWithAddress(version, address string) *v1.Service {
 func TestPodGroupsWaitUntilCacheShowsDeletion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, hub := newAdapter(t)
-		r.Hub = hub
+		r.HubAccess = syncer.NewHubAccess(hub)
 		pods := []v1alpha1.Target{{Name: "web", UID: "web", Addresses: []string{"10.244.0.1"}}}
 		cached := syncer.TargetGroup("web-pods-0", nil, nil, v1alpha1.TargetGroupSpec{Targets: pods})
 		wait := func() time.Duration {
@@ -177,7 +178,7 @@ func TestPodGroupsWaitUntilCacheShowsDeletion(t *testing.T) {
 			t.Errorf("before the deletion: got a wait of %v, want none", got)
 		}
 
-		if _, err := r.writer.Apply(t.Context(), syncer.Objects{Obsolete: []client.Object{cached}}); err != nil {
+		if _, err := r.writer.Apply(t.Context(), syncer.Objects{Origins: []string{""}, Obsolete: []client.Object{cached}}); err != nil {
 			t.Fatal(err)
 		}
 		if wait() == 0 {

@@ -1,0 +1,170 @@
+package syncer
+
+// All namespaces of a cluster share one namespace in the hub, and a user can find a name whose short hash equals
+// that of another. A name therefore proves nothing. This file compares origins before each write and reference.
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/routespec"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/cache"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// claimTTL is how long a write reserves a name. It must exceed the lag of the hub cache.
+const claimTTL = 10 * time.Minute
+
+// HubAccess holds the client that can change the hub. It has no exported methods, so that sources must use a
+// Writer. All Writers of an agent share one.
+type HubAccess struct {
+	client client.Client
+
+	// mu makes it one step to read and change a claim.
+	mu sync.Mutex
+	// claims maps the objectID of each recent write to its origin, because the cache may not show it yet.
+	claims *cache.Expiring
+}
+
+// NewHubAccess returns the value for Env.HubAccess.
+func NewHubAccess(hub client.Client) *HubAccess {
+	return &HubAccess{client: hub, claims: cache.NewExpiring()}
+}
+
+// claim reserves a name for origin. It returns false if another origin has done so.
+func (a *HubAccess) claim(id objectID, origin string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if holder, claimed := a.claims.Get(id); claimed && holder != origin {
+		return false
+	}
+	a.claims.Set(id, origin, claimTTL)
+	return true
+}
+
+// release frees the name of an object that no longer exists.
+func (a *HubAccess) release(gone client.Object) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if holder, _ := a.claims.Get(idOf(gone)); holder == OriginOf(gone) {
+		a.claims.Delete(idOf(gone))
+	}
+}
+
+// OriginOf returns the origin annotation of a hub object. The TargetGroups of Nodes have the origin "".
+func OriginOf(obj client.Object) string { return obj.GetAnnotations()[v1alpha1.AnnotationOrigin] }
+
+// checkName returns a nameConflictError unless a name is free or belongs to one of origins. It uses only the
+// type of kind.
+func (w *Writer) checkName(ctx context.Context, kind client.Object, name string, origins ...string) error {
+	id := objectID{kindOf(kind), name}
+	if holder, claimed := w.env.HubAccess.claims.Get(id); claimed && !slices.Contains(origins, holder.(string)) {
+		return nameConflictError(id)
+	}
+
+	cached := reflect.New(reflect.TypeOf(kind).Elem()).Interface().(client.Object)
+	switch err := w.env.Hub.Get(ctx, w.env.HubKey(name), cached); {
+	case apierrors.IsNotFound(err):
+		return nil
+	case err != nil:
+		return fmt.Errorf("reading %s %s: %w", id.kind, name, err)
+	case !slices.Contains(origins, OriginOf(cached)):
+		return nameConflictError(id)
+	}
+	return nil
+}
+
+// claimNames reserves the name of desired for its origin. A set of Pod TargetGroups belongs to the origin of its
+// first group, so the other groups need that name too.
+func (w *Writer) claimNames(ctx context.Context, desired client.Object) error {
+	names := []string{desired.GetName()}
+	if set := desired.GetLabels()[v1alpha1.LabelPods]; set != "" {
+		names = []string{hubname.PodGroup(set, 0), desired.GetName()}
+	}
+
+	for _, name := range slices.Compact(names) {
+		if err := w.checkName(ctx, desired, name, OriginOf(desired)); err != nil {
+			return err
+		}
+		if id := (objectID{kindOf(desired), name}); !w.env.HubAccess.claim(id, OriginOf(desired)) {
+			return nameConflictError(id)
+		}
+	}
+	return nil
+}
+
+// checkNewReferences returns an error if a Route gains a LoadBalancer or RouteCertificate of another origin.
+func (w *Writer) checkNewReferences(ctx context.Context, c Change, origins []string) error {
+	desired, _ := c.Desired.(*v1alpha1.Route)
+	current, _ := c.Current.(*v1alpha1.Route)
+	if desired == nil {
+		return nil
+	}
+
+	for name := range routespec.Certificates(desired).Difference(routespec.Certificates(current)) {
+		if err := w.checkName(ctx, &v1alpha1.RouteCertificate{}, name, origins...); err != nil {
+			return err
+		}
+	}
+	parent := desired.Spec.LoadBalancer
+	if parent == "" || (current != nil && current.Spec.LoadBalancer == parent) {
+		return nil
+	}
+	return w.checkName(ctx, &clusterv1.LoadBalancer{}, parent, origins...)
+}
+
+// withoutForeignPods returns desired, or a copy in which the selectors for the Pods of other origins select
+// nothing. conflict then names one of those. The rest of the object must still be written, as it may restrict access.
+func (w *Writer) withoutForeignPods(
+	ctx context.Context, desired client.Object, origins []string,
+) (allowed client.Object, conflict, err error) {
+	allowed = desired
+	for i, selector := range selectorsOf(desired) {
+		set := (*selector)[v1alpha1.LabelPods]
+		if set == "" {
+			continue
+		}
+
+		err := w.checkName(ctx, &v1alpha1.TargetGroup{}, hubname.PodGroup(set, 0), origins...)
+		if isNameConflict(err) {
+			conflict = err
+			allowed = clone(allowed)
+			*selectorsOf(allowed)[i] = map[string]string{v1alpha1.LabelTargets: "none"}
+		} else if err != nil {
+			return nil, nil, err
+		}
+	}
+	return allowed, conflict, nil
+}
+
+// selectorsOf returns the fields with which obj selects TargetGroups. obj may be nil.
+func selectorsOf(obj client.Object) (selectors []*map[string]string) {
+	if !exists(obj) {
+		return nil
+	}
+
+	switch obj := obj.(type) {
+	case *v1alpha1.Route:
+		for i := range obj.Spec.Backends {
+			selectors = append(selectors, &obj.Spec.Backends[i].Selector)
+		}
+	case *clusterv1.LoadBalancer:
+		if obj.Spec.Selector != nil {
+			selectors = append(selectors, &obj.Spec.Selector.MatchLabels)
+		}
+		for _, port := range obj.Spec.Ports {
+			for i := range port.Backends {
+				selectors = append(selectors, &port.Backends[i].Selector)
+			}
+		}
+	}
+	return selectors
+}
