@@ -63,6 +63,7 @@ func TestUpgradeBuiltin(t *testing.T) {
 func TestUpgradeNftables(t *testing.T) {
 	s := start(t, "nftables")
 	s.ingress.ExpectNoDisruption(t, s.testSequence)
+	s.ingress.ExpectNoDisruption(t, s.testSecretCopies)
 	s.testDisruptionIsDetected()
 	s.testDecommission()
 }

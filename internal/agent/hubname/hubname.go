@@ -14,20 +14,28 @@ import (
 )
 
 const (
-	maxName  = 63
-	hashSize = 10
+	maxName = 63
+	// Each character of a hash has 5 bits.
+	hashSize       = 10
+	uniqueHashSize = 26
 )
 
 // For returns the name of a tenant object's counterpart in the hub, such as a Service's LoadBalancer:
 // the truncated name plus a hash of the namespace and name. It is stable across a restore from backup.
 func For(key types.NamespacedName) string {
-	sum := sha256.Sum256([]byte(key.Namespace + "/" + key.Name))
-	hash := strings.ToLower(base32.StdEncoding.EncodeToString(sum[:]))[:hashSize]
-	cut := key.Name
-	if most := maxName - 1 - hashSize; len(cut) > most {
-		cut = cut[:most]
-	}
-	return strings.TrimRight(cut, "-.") + "-" + hash
+	return withHash(key.Name, key.Namespace+"/"+key.Name, hashSize)
+}
+
+func withHash(prefix, identity string, size int) string {
+	sum := sha256.Sum256([]byte(identity))
+	hash := strings.ToLower(base32.StdEncoding.EncodeToString(sum[:]))[:size]
+	prefix = prefix[:min(len(prefix), maxName-1-size)]
+	return strings.TrimRight(prefix, "-.") + "-" + hash
+}
+
+// Unique is like Hashed, but its hash is too long for anybody to find a collision. Copies of Secrets need it.
+func Unique(prefix string, identity ...string) string {
+	return withHash(prefix, fmt.Sprintf("%q %q", prefix, identity), uniqueHashSize)
 }
 
 // ServiceOrigin returns the fairlead.dev/origin annotation value for a Service's hub objects.

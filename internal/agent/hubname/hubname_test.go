@@ -36,3 +36,16 @@ func TestNamesAreValidAndUnique(t *testing.T) {
 		}
 	}
 }
+
+func TestCopiesOfSecretsHaveLongHashes(t *testing.T) {
+	secret := types.NamespacedName{Namespace: "shop", Name: strings.Repeat("x", 253)}
+	for _, name := range []string{
+		hubname.IngressCertificate(secret),
+		hubname.IngressClientCertificate(secret),
+		hubname.IngressPasswords(secret.Namespace, secret.Name, false),
+	} {
+		if _, hash, _ := strings.Cut(name, "-"); 5*len(hash) < 128 || len(name) > 63 {
+			t.Errorf("got %q, want at most 63 characters with a hash of 128 bits", name)
+		}
+	}
+}

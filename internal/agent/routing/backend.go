@@ -35,6 +35,8 @@ type Resolver struct {
 	writer         *syncer.Writer
 	companionLocks keymutex.KeyMutex
 	hosts          *hostCache
+	// copyAges measures how long the hub has had each RouteCertificate that replaces an equal one.
+	copyAges syncer.Timers
 }
 
 // NewResolver returns a Resolver for a source that writes its TargetGroups with w.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -83,6 +84,8 @@ func nodePort(s *v1.Service) int32 {
 	return s.Spec.Ports[0].NodePort
 }
 
+func isCompanion(s *v1.Service) bool { return s != nil && s.Labels[LabelBackend] != "" }
+
 // isUnrelated reports whether an existing Service only shares its name with the companion want.
 func isUnrelated(existing, want *v1.Service) bool {
 	return existing != nil && existing.Labels[LabelBackend] != want.Labels[LabelBackend]
@@ -145,7 +148,7 @@ func (r *Resolver) Release(ctx context.Context, key syncer.Key, ownerKind, owner
 	unlock := r.lockCompanion(key)
 	defer unlock()
 	current, err := syncer.Get[*v1.Service](ctx, r.TenantLive, key)
-	if current == nil {
+	if !isCompanion(current) {
 		return err
 	}
 
@@ -193,7 +196,7 @@ func (r *Resolver) lockCompanion(key syncer.Key) (unlock func()) {
 const userAnnotationPrefix = "users.fairlead.dev/"
 
 func userAnnotation(user syncer.Key) string {
-	return userAnnotationPrefix + hubname.Hashed("user", user)
+	return userAnnotationPrefix + hubname.Unique("user", user.String())
 }
 
 // CompanionUsers returns each Request.User that is recorded in a companion, in no particular order.
@@ -212,11 +215,13 @@ func (r *Resolver) ReleaseUser(ctx context.Context, key, user syncer.Key) error 
 	unlock := r.lockCompanion(key)
 	defer unlock()
 	current, err := syncer.Get[*v1.Service](ctx, r.TenantLive, key)
-	if current == nil || current.Annotations[userAnnotation(user)] == "" {
+	if !isCompanion(current) || !slices.Contains(CompanionUsers(current), user) {
 		return err
 	}
 
 	next := current.DeepCopy()
-	delete(next.Annotations, userAnnotation(user))
+	maps.DeleteFunc(next.Annotations, func(annotation, value string) bool {
+		return strings.HasPrefix(annotation, userAnnotationPrefix) && value == user.String()
+	})
 	return r.writeRelease(ctx, current, next, len(CompanionUsers(next)))
 }

@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"strings"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/lb"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -54,4 +56,10 @@ func CopySecret(name, origin string, secret *v1.Secret, current *v1alpha1.RouteC
 		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{v1alpha1.AnnotationOrigin: origin}},
 		Spec:       spec,
 	}, nil
+}
+
+// WaitsForProxies reports whether a proxy may not have applied a Route yet.
+func WaitsForProxies(route *v1alpha1.Route) bool {
+	programmed := conditions.Current(route.Status.Conditions, clusterv1.ConditionProgrammed, route.Generation)
+	return programmed == nil || programmed.Reason == clusterv1.ReasonWaitingForProxies
 }

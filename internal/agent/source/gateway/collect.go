@@ -2,14 +2,15 @@ package gateway
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/kube/conditions"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -100,8 +101,12 @@ func (p *pass) unusedByService(ctx context.Context, subject reference) (unused [
 
 // unusedByGateways returns the RouteCertificates without a user, and the TargetGroups without a Service.
 func (m *model) unusedByGateways() (unused []client.Object) {
+	inRoutes := sync.OnceValue(m.hub.certificatesInRoutes)
 	for name, certificate := range m.hub.certificates {
-		if m.certificateUsers[name] == 0 {
+		if m.certificateUsers[name] > 0 {
+			continue
+		}
+		if !m.isRenamed(certificate) || !inRoutes().Has(name) {
 			unused = append(unused, certificate)
 		}
 	}
@@ -109,6 +114,22 @@ func (m *model) unusedByGateways() (unused []client.Object) {
 		unused = append(unused, group)
 	}
 	return unused
+}
+
+// isRenamed reports whether the hub needs the same copy under another name; see KeepLoadedCopies.
+func (m *model) isRenamed(old *v1alpha1.RouteCertificate) bool {
+	secret, _ := routing.Origin(originSecret, old)
+	return slices.ContainsFunc(m.secrets[secret], func(use secretUse) bool {
+		return m.certificateUsers[use.name] > 0 && routing.SameCopy(old, m.certificates[use.name])
+	})
+}
+
+func (h *hubState) certificatesInRoutes() sets.Set[string] {
+	names := sets.New[string]()
+	for _, r := range h.routes {
+		maps.Copy(names, routespec.Certificates(r))
+	}
+	return names
 }
 
 // trackUnused records which objects of a subject are unused, and returns those that have been for unusedPeriod.
@@ -139,8 +160,7 @@ func (p *pass) trackUnused(subject reference, unused []client.Object) (expired [
 // waitsForProxies reports whether a proxy may not have applied one of the Routes yet.
 func (h *hubState) waitsForProxies() bool {
 	for _, r := range h.routes {
-		programmed := conditions.Current(r.Status.Conditions, clusterv1.ConditionProgrammed, r.GetGeneration())
-		if programmed == nil || programmed.Reason == clusterv1.ReasonWaitingForProxies {
+		if routing.WaitsForProxies(r) {
 			return true
 		}
 	}

@@ -47,6 +47,8 @@ type model struct {
 	certificates map[string]*v1alpha1.RouteCertificate
 	// certificateUsers counts the users of each certificate that the hub needs.
 	certificateUsers map[string]int
+	// keptCopies is true if a Route has kept a renamed certificate, which does not follow its Secret.
+	keptCopies bool
 	// services holds the Services that the routes refer to.
 	services map[syncer.Key]*usedService
 }

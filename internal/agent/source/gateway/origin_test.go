@@ -1,9 +1,14 @@
 package gateway_test
 
 import (
+	"encoding/base64"
+	"strings"
 	"testing"
+	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/routing"
+	v1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -67,5 +72,53 @@ func TestTLSRouteReportsThatItsNameIsTaken(t *testing.T) {
 
 		s.remove(older)
 		expect(newer, "True/Programmed")
+	})
+}
+
+// withRenamedPasswords restarts the source with a Route whose passwords have the name "previous".
+func withRenamedPasswords(f *fixture) (*shop, *v1.Secret) {
+	s := newShop(f)
+	secret := &v1.Secret{Data: map[string][]byte{"auth": []byte("ada:{PLAIN}secret\n")}}
+	s.create(secret, "users", `type: Opaque`)
+	s.createPolicy("login", onRoute, `basicAuth: {secretName: users}`)
+	s.stop()
+
+	copied := s.list(s.hub, &v1alpha1.RouteCertificateList{})[0]
+	s.must(s.hub.Delete(s.Context(), copied))
+	copied.SetName("previous")
+	copied.SetResourceVersion("")
+	s.must(s.hub.Create(s.Context(), copied))
+	route := s.servedRoute()
+	route.Spec.VirtualHosts[0].Rules[0].BasicAuth.Credentials = "previous"
+	s.must(s.hub.Update(s.Context(), route))
+	s.start()
+	return s, secret
+}
+
+func (s *shop) expectPasswords(prefix string, copies int) {
+	s.Helper()
+	name := s.servedRoute().Spec.VirtualHosts[0].Rules[0].BasicAuth.Credentials
+	if got := len(s.list(s.hub, &v1alpha1.RouteCertificateList{})); got != copies || !strings.HasPrefix(name, prefix) {
+		s.Errorf("the Route uses %s among %d copies, want %s among %d", name, got, prefix, copies)
+	}
+}
+
+func TestRenamedCopyOverlapsWithItsSuccessor(t *testing.T) {
+	run(t, func(f *fixture) {
+		s, _ := withRenamedPasswords(f)
+		s.advance(routing.CopyLoadTime - 20*time.Second)
+		s.expectPasswords("previous", 2)
+		s.advance(time.Minute)
+		s.expectPasswords("passwords-", 2)
+		s.advance(2 * time.Minute)
+		s.expectPasswords("passwords-", 1)
+	})
+}
+
+func TestRenamedCopyDoesNotDelayNewPasswords(t *testing.T) {
+	run(t, func(f *fixture) {
+		s, secret := withRenamedPasswords(f)
+		s.patch(secret, "data: {auth: "+base64.StdEncoding.EncodeToString([]byte("bob:{PLAIN}new"))+"}")
+		s.expectPasswords("passwords-", 2)
 	})
 }

@@ -58,6 +58,7 @@ func (s *source) newPass(ctx context.Context, hubReader client.Reader) (*pass, e
 	p := &pass{source: s, outcome: outcome{agenda: &s.agenda, subject: allGateways}}
 	p.resolvePorts(ctx)
 	p.desired = s.model.desired(s.KubeProxyWait, s.postponements)
+	p.keepLoadedCopies(ctx)
 	s.postponements.update(p.desired)
 	for o, wait := range p.desired.postponed {
 		result := p.about(subjectOf(o)).outcome
@@ -65,6 +66,18 @@ func (s *source) newPass(ctx context.Context, hubReader client.Reader) (*pass, e
 		result.requeue(wait)
 	}
 	return p, nil
+}
+
+func (p *pass) keepLoadedCopies(ctx context.Context) {
+	for id, next := range p.desired.routes {
+		wait, err := p.resolver.KeepLoadedCopies(ctx, findOwn(p.model.hub.routes, id), next, p.model.certificates)
+		result := p.about(subjectOf(next)).outcome
+		result.fail(err)
+		if wait > 0 {
+			p.model.keptCopies = true
+			result.requeue(wait)
+		}
+	}
 }
 
 // task is an item of work for a subject.

@@ -99,7 +99,7 @@ func (m *model) convertBasicAuth(p *routePolicy) error {
 	}
 
 	key := syncer.Key{Namespace: p.Namespace, Name: auth.SecretName}
-	name := hubname.Hashed("passwords", originSecret, key)
+	name := hubname.Unique("passwords", originSecret, key.String())
 	err := m.copySecret(key, func(secret *v1.Secret) (*v1alpha1.RouteCertificate, error) {
 		return copyPasswords(name, key, secret)
 	})

@@ -12,16 +12,18 @@ type secretConverter func(*v1.Secret) (*v1alpha1.RouteCertificate, error)
 // secretUse records a conversion, so that it can be repeated when the Secret changes.
 type secretUse struct {
 	convert secretConverter
-	valid   bool
+	// name is that of the copy, or "" if the Secret is unusable.
+	name string
 }
 
 // copySecret adds a copy of a Secret to the model. The hub gets it only after a call of useCertificate.
 func (m *model) copySecret(key syncer.Key, convert secretConverter) error {
 	copied, err := convert(m.readSecret(key))
-	m.secrets[key] = append(m.secrets[key], secretUse{convert: convert, valid: err == nil})
 	if err != nil {
+		m.secrets[key] = append(m.secrets[key], secretUse{convert: convert})
 		return err
 	}
+	m.secrets[key] = append(m.secrets[key], secretUse{convert: convert, name: copied.Name})
 	m.certificates[copied.Name] = copied
 	return nil
 }

@@ -97,7 +97,7 @@ func (m *model) addCertificate(from *parent, ref gwv1.SecretObjectReference, rea
 		return "", problem
 	}
 
-	name := hubname.Hashed(to.key.Name, originSecret, to.key.Namespace)
+	name := hubname.Unique(to.key.Name, originSecret, to.key.Namespace)
 	err := m.copySecret(to.key, func(secret *v1.Secret) (*v1alpha1.RouteCertificate, error) {
 		return routing.CopySecret(name, routing.OriginOf(originSecret, to.key), secret, m.hub.certificates[name])
 	})

@@ -11,6 +11,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -132,7 +133,10 @@ func (m *model) updateSecret(key syncer.Key) bool {
 	secret := m.readSecret(key)
 	for _, use := range m.secrets[key] {
 		copied, err := use.convert(secret)
-		if err != nil || !use.valid {
+		if err != nil || use.name == "" {
+			return false
+		}
+		if m.keptCopies && !routing.SameCopy(copied, m.certificates[use.name]) {
 			return false
 		}
 		m.certificates[copied.Name] = copied

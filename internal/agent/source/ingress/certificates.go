@@ -10,12 +10,14 @@ import (
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/policy"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // addCertificates copies the TLS Secrets of ing. It returns the names of the usable copies by Secret.
@@ -52,12 +54,33 @@ func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, e
 		b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: desired, Current: current})
 		return name, nil
 	}
-	if current != nil && current.Annotations[v1alpha1.AnnotationOrigin] == origin {
-		b.problems.Add(feedback.ReasonInvalidCertificate, "HTTPS uses the previous certificate because Secret %s %v", key.Name, invalid)
-		return name, nil
+
+	for _, candidate := range append([]string{name}, sets.List(routespec.Certificates(b.route))...) {
+		previous, err := syncer.Get[*v1alpha1.RouteCertificate](ctx, b.hub, b.HubKey(candidate))
+		if err != nil {
+			return "", err
+		}
+		if previous != nil && syncer.OriginOf(previous) == origin && previous.Spec.Certificate != "" {
+			b.problems.Add(feedback.ReasonInvalidCertificate, "HTTPS uses the previous certificate because Secret %s %v", key.Name, invalid)
+			return candidate, nil
+		}
 	}
 	b.problems.Add(feedback.ReasonInvalidCertificate, "HTTPS uses a default certificate, if there is one, because Secret %s %v", key.Name, invalid)
 	return "", nil
+}
+
+// keepLoadedCopies must run after all RouteCertificates of next were added to the dependencies.
+func (b *builder) keepLoadedCopies(ctx context.Context, next *v1alpha1.Route) error {
+	wanted := map[string]*v1alpha1.RouteCertificate{}
+	for _, change := range b.set.Dependencies {
+		if copied, ok := change.Desired.(*v1alpha1.RouteCertificate); ok {
+			wanted[copied.Name] = copied
+		}
+	}
+
+	wait, err := b.resolver.KeepLoadedCopies(ctx, b.route, next, wanted)
+	b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, wait)
+	return err
 }
 
 // reportHostsWithoutCertificate reports the hosts in spec.tls that have no usable Secret and do not

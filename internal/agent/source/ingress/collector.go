@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
@@ -25,6 +27,8 @@ type collector struct {
 	*adapter
 	// deferredUntil is when the pending collection for collectLater starts, or zero.
 	deferredUntil time.Time
+	// replacedAt holds the time since which no proxy should need each replaced RouteCertificate.
+	replacedAt map[syncer.Key]time.Time
 }
 
 // A collection reads all Routes, so the changes that rarely leave garbage share one. These are the names
@@ -138,6 +142,7 @@ func (c *collector) Reconcile(ctx context.Context, request reconcile.Request) (r
 	if err != nil {
 		return reconcile.Result{}, err
 	}
+	certificates := maps.Clone(unused.certificates)
 	c.keepForRoutes(unused, routes)
 	if len(unused.objects()) == 0 {
 		return reconcile.Result{}, nil
@@ -152,6 +157,7 @@ func (c *collector) Reconcile(ctx context.Context, request reconcile.Request) (r
 	if err := c.keepForIngresses(ctx, unused, routes, tenant); err != nil {
 		return recheck, err
 	}
+	c.keepReplaced(unused, certificates, routes)
 
 	deletions := syncer.Objects{Obsolete: unused.objects()}
 	for _, obj := range deletions.Obsolete {
@@ -191,6 +197,40 @@ func (c *collector) keepForRoutes(unused garbage, routes map[syncer.Key]*v1alpha
 		delete(unused.balancers, c.HubKey(route.Spec.LoadBalancer))
 		for name := range routespec.Certificates(route) {
 			delete(unused.certificates, c.HubKey(name))
+		}
+	}
+}
+
+// keepReplaced removes a RouteCertificate from unused if Routes use another copy of its Secret, until proxies
+// have applied those Routes and have had recheckInterval to finish their requests.
+func (c *collector) keepReplaced(
+	unused garbage, certificates map[syncer.Key]*v1alpha1.RouteCertificate, routes map[syncer.Key]*v1alpha1.Route,
+) {
+	inUse, inProgress := sets.New[string](), sets.New[string]()
+	for _, route := range routes {
+		for name := range routespec.Certificates(route) {
+			copied := certificates[c.HubKey(name)]
+			if copied == nil {
+				continue
+			}
+			inUse.Insert(syncer.OriginOf(copied))
+			if routing.WaitsForProxies(route) {
+				inProgress.Insert(syncer.OriginOf(copied))
+			}
+		}
+	}
+
+	previous := c.replacedAt
+	c.replacedAt = map[syncer.Key]time.Time{}
+	for key, copied := range unused.certificates {
+		switch origin := syncer.OriginOf(copied); {
+		case inProgress.Has(origin):
+			delete(unused.certificates, key)
+		case inUse.Has(origin):
+			c.replacedAt[key] = cmp.Or(previous[key], time.Now())
+			if time.Since(c.replacedAt[key]) < recheckInterval {
+				delete(unused.certificates, key)
+			}
 		}
 	}
 }

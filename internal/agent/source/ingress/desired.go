@@ -242,6 +242,9 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	route.Spec.Backends = append(route.Spec.Backends, t.BorrowedBackends(mainRoute)...)
 	route.Spec.Backends = append(route.Spec.Backends, in.Prepared.Backends...)
 	route.Spec.VirtualHosts = ingressnginx.KeepBackends(t.Hosts, route.Spec.Backends)
+	if err := b.keepLoadedCopies(ctx, route); err != nil {
+		return nil, err
+	}
 	b.recordOwners(route.Spec.VirtualHosts)
 
 	if !syncer.Matches(b.route, route) {

@@ -7,6 +7,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
 	"fairlead.dev/fairlead/test/golden"
@@ -124,5 +126,77 @@ func TestCollidingLoadBalancerGetsNoRoute(t *testing.T) {
 		f.wantUntouched(foreign)
 		f.wantWarning(ing, feedback.ReasonNameConflict, foreign.Name)
 		wantCount[*v1alpha1.Route](f, f.hub, 0)
+	})
+}
+
+// renameCopy stops the source, and gives the only RouteCertificate the name "previous", as another version might.
+func (f *fixture) renameCopy(ing *networkingv1.Ingress) {
+	f.stop()
+	copied := syncertest.All[*v1alpha1.RouteCertificate](f.hub)[0]
+	f.must(f.hub.Delete(f.Context(), copied))
+	copied.Name = "previous"
+	copied.ResourceVersion = ""
+	f.must(f.hub.Create(f.Context(), copied))
+
+	route := f.route(ing)
+	for _, name := range routespec.CertificateFields(&route.Spec) {
+		*name = copied.Name
+	}
+	f.must(f.hub.Update(f.Context(), route))
+}
+
+func TestRenamedCopyOverlapsWithItsSuccessor(t *testing.T) {
+	run(t, func(f *fixture) {
+		ing, _ := f.createVault(namespace, "users", annsPassword)
+		f.start()
+		f.renameCopy(ing)
+		f.hub.SetAdmission(nil)
+		f.start()
+
+		f.advance(routing.CopyLoadTime - time.Second)
+		if name := f.wantPasswords(ing, annsPassword); name != "previous" {
+			f.Errorf("the Route uses %s before proxies have had time to load it", name)
+		}
+		f.advance(2 * time.Minute)
+		if f.wantPasswords(ing, annsPassword) == "previous" {
+			f.Error("the Route still uses the previous copy")
+		}
+		wantCount[*v1alpha1.RouteCertificate](f, f.hub, 2)
+
+		f.setCondition(ing, metav1.ConditionTrue, clusterv1.ReasonProgrammed)
+		f.advance(time.Minute)
+		wantCount[*v1alpha1.RouteCertificate](f, f.hub, 1)
+	})
+}
+
+func TestRenamedCopyDoesNotDelayNewPasswords(t *testing.T) {
+	run(t, func(f *fixture) {
+		ing, secret := f.createVault(namespace, "users", annsPassword)
+		f.start()
+		f.renameCopy(ing)
+		f.start()
+
+		const changed = "ann:{PLAIN}changed\n"
+		secret.Data["auth"] = []byte(changed)
+		f.must(f.tenant.Update(f.Context(), secret))
+		f.advance(time.Second)
+		f.wantPasswords(ing, changed)
+	})
+}
+
+func TestRenamedCopyOutlivesItsTLSSecret(t *testing.T) {
+	run(t, func(f *fixture) {
+		ing, secret := withTLS(newIngress("cart", "/")), f.newSecret()
+		f.create(newService("web", 80), secret, ing)
+		f.start()
+		f.renameCopy(ing)
+		f.remove(secret)
+		f.start()
+
+		f.advance(2 * routing.CopyLoadTime)
+		if got := f.route(ing).Spec.VirtualHosts[0].Certificate; got != "previous" {
+			f.Errorf("got the certificate %q, want the previous one", got)
+		}
+		wantCount[*v1alpha1.RouteCertificate](f, f.hub, 1)
 	})
 }
