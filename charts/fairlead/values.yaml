@@ -79,6 +79,8 @@ agent:
   defaultCertificateForAllHosts: false
   # The namespaces whose EndpointSlices can list addresses other than their own Pods, or ["*"].
   externalEndpointNamespaces: []
+  # The namespaces whose ExternalName Services, auth-url and mirror-target can name hosts outside the cluster, or ["*"].
+  externalHostNamespaces: []
   # Overrides of the Tenant's default spec.quota, such as {loadBalancers: 2000}.
   quota: {}
   replicas: 2

@@ -63,6 +63,7 @@ func newRESTMapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 		"nodes":               v1.SchemeGroupVersion.WithKind("Node"),
 		"namespaces":          v1.SchemeGroupVersion.WithKind("Namespace"),
 		"ingressclasses":      networkingv1.SchemeGroupVersion.WithKind("IngressClass"),
+		"servicecidrs":        networkingv1.SchemeGroupVersion.WithKind("ServiceCIDR"),
 		"tenants":             v1alpha1.GroupVersion.WithKind("Tenant"),
 		"loadbalancerclasses": v1alpha1.GroupVersion.WithKind("LoadBalancerClass"),
 	} {

@@ -150,12 +150,19 @@ type TenantSpec struct {
 	ShareTargets bool `json:"shareTargets,omitempty"`
 	// externalEndpointNamespaces lists the namespaces of the tenant cluster whose EndpointSlices can
 	// have any address within targetCIDRs. "*" matches all. Elsewhere, an endpoint must be a Pod of
-	// the Service's namespace.
+	// the Service's namespace. These namespaces can also name any host, even in the cluster's own networks.
 	// +optional
 	// +kubebuilder:validation:MaxItems=256
 	// +kubebuilder:validation:items:MaxLength=63
 	// +listType=set
 	ExternalEndpointNamespaces []string `json:"externalEndpointNamespaces,omitempty"`
+	// externalHostNamespaces lists the namespaces of the tenant cluster whose ExternalName Services,
+	// authenticators and mirrors can name hosts outside the cluster, within targetCIDRs. "*" matches all.
+	// +optional
+	// +kubebuilder:validation:MaxItems=256
+	// +kubebuilder:validation:items:MaxLength=63
+	// +listType=set
+	ExternalHostNamespaces []string `json:"externalHostNamespaces,omitempty"`
 	// targetType is the default for Services without the fairlead.dev/target-type annotation. The
 	// value Pod requires Pod IPs that are routable from the proxies and within targetCIDRs. Defaults
 	// to NodePort.
@@ -348,10 +355,16 @@ func (t *Tenant) AllowsClass(name string) bool {
 // AllowsExternalEndpoints reports whether the EndpointSlices in a namespace of the tenant cluster can
 // list addresses other than that namespace's Pods. A nil Tenant allows none.
 func (t *Tenant) AllowsExternalEndpoints(namespace string) bool {
-	if t == nil {
-		return false
-	}
-	allowed := t.Spec.ExternalEndpointNamespaces
+	return t != nil && listsNamespace(t.Spec.ExternalEndpointNamespaces, namespace)
+}
+
+// AllowsExternalHosts reports whether spec.externalHostNamespaces covers a namespace of the tenant cluster.
+// A nil Tenant allows none.
+func (t *Tenant) AllowsExternalHosts(namespace string) bool {
+	return t != nil && listsNamespace(t.Spec.ExternalHostNamespaces, namespace)
+}
+
+func listsNamespace(allowed []string, namespace string) bool {
 	return slices.Contains(allowed, "*") || slices.Contains(allowed, namespace)
 }
 

@@ -31,6 +31,9 @@ spec:
   {{- with .Values.agent.externalEndpointNamespaces }}
   externalEndpointNamespaces: {{ toJson . }}
   {{- end }}
+  {{- with .Values.agent.externalHostNamespaces }}
+  externalHostNamespaces: {{ toJson . }}
+  {{- end }}
   {{- with .Values.agent.quota }}
   quota: {{ toJson . }}
   {{- end }}

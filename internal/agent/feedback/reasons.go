@@ -19,8 +19,9 @@ const (
 	// ReasonNoReadyPods: the Service has no ready Pods; check its selector and the readiness of its
 	// Pods.
 	ReasonNoReadyPods = "NoReadyPods"
-	// ReasonEndpointNotAllowed: an EndpointSlice lists an address that is not a Pod of the Service's
-	// namespace; remove it, or add the namespace to the Tenant's spec.externalEndpointNamespaces.
+	// ReasonEndpointNotAllowed: an EndpointSlice or a named host has an address that is not a Pod of the Service's
+	// namespace; remove it, or add the namespace to the Tenant's spec.externalEndpointNamespaces or
+	// spec.externalHostNamespaces, as the message says.
 	ReasonEndpointNotAllowed = "EndpointNotAllowed"
 	// ReasonNodePortBypass: a backend of a restricted Ingress or route has a node port, which checks
 	// neither authentication nor source ranges; use a ClusterIP Service with Pod targets, or admit only

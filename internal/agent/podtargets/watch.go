@@ -47,6 +47,7 @@ func TrimPod(o any) (any, error) {
 
 	trimmed := &v1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID, ResourceVersion: pod.ResourceVersion},
+		Spec:       v1.PodSpec{HostNetwork: pod.Spec.HostNetwork},
 	}
 	if pod.Status.Phase != v1.PodSucceeded && pod.Status.Phase != v1.PodFailed {
 		trimmed.Status.PodIPs = pod.Status.PodIPs

@@ -35,6 +35,7 @@ type Resolver struct {
 	writer         *syncer.Writer
 	companionLocks keymutex.KeyMutex
 	hosts          *hostCache
+	networks       networkCache
 	// copyAges measures how long the hub has had each RouteCertificate that replaces an equal one.
 	copyAges syncer.Timers
 }

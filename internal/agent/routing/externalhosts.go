@@ -1,7 +1,8 @@
 package routing
 
 // A DNS name can stand for any address. The hub checks that against the Tenant's target rules, but cannot
-// tell the cluster's namespaces apart. This file therefore refuses the addresses that lead to another one.
+// tell the cluster's namespaces apart. This file therefore refuses the addresses that lead to another one,
+// and allows those outside the cluster only for the namespaces that the Tenant lists.
 
 import (
 	"cmp"
@@ -158,42 +159,24 @@ func (r *Resolver) checkAddresses(ctx context.Context, request HostRequest, addr
 	}
 
 	for _, address := range addresses {
-		holder, err := r.foreignHolder(ctx, request.Namespace, address)
+		at, err := r.locate(ctx, request.Namespace, address)
 		switch {
 		case err != nil:
 			return nil, fmt.Errorf("looking for %s in the cluster: %w", address, err)
-		case holder == "":
+		case at == ownPod:
 		case !tenantKnown:
-			return nil, errors.New("waiting to read the Tenant's spec.externalEndpointNamespaces from the hub")
-		default:
-			return diag.Problemf(feedback.ReasonEndpointNotAllowed, "%s has the address of %s; refer to a Service by its name, "+
+			return nil, errors.New("waiting to read the Tenant from the hub")
+		case at != outsideCluster:
+			return diag.Problemf(feedback.ReasonEndpointNotAllowed, "%s has %s; refer to a Service by its name, "+
 				"or ask the hub administrator to add %s to the Tenant's spec.externalEndpointNamespaces",
-				request.Host, holder, request.Namespace), nil
+				request.Host, at, request.Namespace), nil
+		case !r.Defaults.Tenant().AllowsExternalHosts(request.Namespace):
+			return diag.Problemf(feedback.ReasonEndpointNotAllowed, "%s is outside the cluster; "+
+				"ask the hub administrator to add %s to the Tenant's spec.externalHostNamespaces",
+				request.Host, request.Namespace), nil
 		}
 	}
 	return nil, nil
-}
-
-// foreignHolder describes the object through which address can lead to another namespace, or returns "".
-func (r *Resolver) foreignHolder(ctx context.Context, namespace string, address netip.Addr) (string, error) {
-	pods, nodes, services := &v1.PodList{}, &v1.NodeList{}, &v1.ServiceList{}
-	for _, list := range []client.ObjectList{pods, nodes, services} {
-		if err := r.Pods.List(ctx, list, client.MatchingFields{ipIndex: address.String()}); err != nil {
-			return "", err
-		}
-	}
-
-	switch {
-	case slices.ContainsFunc(pods.Items, func(pod v1.Pod) bool { return pod.Namespace == namespace }):
-		return "", nil
-	case len(nodes.Items) > 0: // It has the node ports of all namespaces.
-		return "a Node", nil
-	case len(pods.Items) > 0:
-		return "a Pod in another namespace", nil
-	case len(services.Items) > 0: // Its endpoints can be anywhere.
-		return "a Service", nil
-	}
-	return "", nil
 }
 
 // addressesOf returns the IP addresses of a Pod, Node or Service, or of the TargetGroup for a host.
@@ -230,6 +213,8 @@ func HostIndexes() []syncer.Watch {
 		syncer.IndexValues(syncer.Tenant, &v1.Pod{}, ipIndex, addressesOf),
 		syncer.IndexValues(syncer.Tenant, &v1.Node{}, ipIndex, addressesOf),
 		syncer.IndexValues(syncer.Tenant, &v1.Service{}, ipIndex, addressesOf),
+		syncer.IndexValues(syncer.Tenant, &v1.Pod{}, blockIndex, blocksOf),
+		syncer.IndexValues(syncer.Tenant, &v1.Service{}, blockIndex, blocksOf),
 		syncer.IndexValues(syncer.Hub, &v1alpha1.TargetGroup{}, ipIndex, addressesOf),
 	}
 }

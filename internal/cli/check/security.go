@@ -189,6 +189,11 @@ func (r *Report) checkTenantOptIns(t *v1alpha1.Tenant) {
 			"these namespaces can publish addresses other than their own Pods: "+diag.List(namespaces, output.MaxListedNames),
 			"List only namespaces with trusted users in spec.externalEndpointNamespaces.")
 	}
+	if namespaces := t.Spec.ExternalHostNamespaces; len(namespaces) > 0 {
+		r.warnLoosened("Tenant "+t.Name,
+			"these namespaces can publish hosts outside their cluster: "+diag.List(namespaces, output.MaxListedNames),
+			"List only namespaces with trusted users in spec.externalHostNamespaces.")
+	}
 }
 
 // checkHostnameConflict reports a Tenant that requests the hostnames of another.

@@ -25,6 +25,7 @@ func TestCheckWarnsAboutLoosenedTenants(t *testing.T) {
 		"{mergeIngressNamespaces: true}":      {"spec.mergeIngressNamespaces"},
 		"{shareTargets: true}":                {"spec.shareTargets"},
 		"{externalEndpointNamespaces: [sql]}": {"their own Pods: sql"},
+		"{externalHostNamespaces: [sso]}":     {"outside their cluster: sso"},
 		"{quota: {ports: 2147483647}}":        {"exhaust the hub: ports"},
 
 		"{defaultCertificateForAllHosts: true}": {"spec.defaultCertificateForAllHosts"},

@@ -175,7 +175,7 @@ func (h *hostCheck) previewMain(c *candidate) (ingressnginx.Preview, []Finding) 
 	preview := ingressnginx.PreviewIngress(c.ing, nil, h.neighbors)
 	findings := slices.Concat(
 		h.secretFindings(c, preview),
-		h.namedServiceFindings(c, preview.AuthHost, "auth-url", Blocked),
+		h.authenticatorFindings(c, preview.AuthHost),
 		h.namedServiceFindings(c, preview.MirrorHost, "mirror-target", Changes),
 		h.referenceFindings(c),
 	)

@@ -125,14 +125,27 @@ func (h *hostCheck) hasNodePort(c *candidate, name string) bool {
 	return (isExposed && !podtargets.LacksNodePorts(svc)) || !c.usesPodTargets(svc)
 }
 
-// namedServiceFindings reports a Service that host names, if the agent could not use it. place says where
-// the host is written, and unusable is the state that such a Service causes.
+// authenticatorFindings checks the host in auth-url, unless an Ingress serves it.
+func (h *hostCheck) authenticatorFindings(c *candidate, host string) []Finding {
+	if _, isService := ingressnginx.ServiceNamedBy(host); !isService && len(h.neighbors[host]) > 0 {
+		return nil
+	}
+	return h.namedServiceFindings(c, host, "auth-url", Blocked)
+}
+
+// namedServiceFindings reports a host outside the cluster, or a Service that the agent could not use. place
+// says where the host is written, and unusable is the state that such a Service causes.
 func (h *hostCheck) namedServiceFindings(c *candidate, host, place string, unusable State) []Finding {
 	name, certain := ingressnginx.ServiceNamedBy(strings.TrimSuffix(host, "."))
 	svc := h.services[name.String()]
 	switch {
-	case svc == nil && !certain:
+	case host == "":
 		return nil
+	case svc == nil && !certain:
+		// The check cannot see the Tenant, so nobody could resolve the state Blocked.
+		return []Finding{c.finding(Changes, "Fairlead refuses the host %s in %s by default; before you move this Ingress, "+
+			"add %s to the Tenant's spec.externalHostNamespaces, and the host's addresses to its spec.targetCIDRs",
+			host, place, c.ing.Namespace)}
 	case svc == nil && h.objects.FromCluster:
 		return []Finding{c.finding(unusable, "The Service %s in %s does not exist; create it, or correct the name", name, place)}
 	case name.Namespace == c.ing.Namespace:

@@ -71,6 +71,7 @@ func TestNamedHostCannotLeadToAnotherNamespace(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(f *fixture) {
 				f.settings.tenant.ExternalEndpointNamespaces = c.exempt
+				f.settings.tenant.ExternalHostNamespaces = []string{namespace}
 				f.create(c.holder)
 				ing := f.createNamingIngress()
 				f.start()
@@ -90,6 +91,7 @@ func TestNamedHostCannotLeadToAnotherNamespace(t *testing.T) {
 
 func TestNamedHostLosesAddressThatForeignPodGains(t *testing.T) {
 	run(t, func(f *fixture) {
+		f.settings.tenant.ExternalHostNamespaces = []string{namespace}
 		ing := f.createNamingIngress()
 		delete(ing.Annotations, nginx+"auth-url")
 		f.must(f.tenant.Update(f.Context(), ing))

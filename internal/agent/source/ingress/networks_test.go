@@ -3,7 +3,9 @@ package ingress_test
 import (
 	"net/netip"
 	"testing"
+	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -18,6 +20,17 @@ func TestNamedHostNeedsOptIn(t *testing.T) {
 		f.wantWarning(ing, feedback.ReasonIngressRejected, "add shop to the Tenant's spec.externalHostNamespaces")
 		if got := f.countTargets(); got != 0 {
 			f.Errorf("got %d targets, want none", got)
+		}
+
+		for _, step := range []struct {
+			listed string
+			want   int
+		}{{namespace, 3}, {"bank", 0}, {"*", 3}} {
+			f.setTenant(v1alpha1.TenantSpec{ExternalHostNamespaces: []string{step.listed}})
+			f.advance(time.Minute)
+			if got := f.countTargets(); got != step.want {
+				f.Errorf("with %s: got %d targets, want %d", step.listed, got, step.want)
+			}
 		}
 	})
 }
@@ -62,6 +75,7 @@ func TestNamedHostCannotReachClusterNetworks(t *testing.T) {
 		t.Run(host, func(t *testing.T) {
 			run(t, func(f *fixture) {
 				f.pods = f.tenant
+				f.settings.tenant.ExternalHostNamespaces = []string{namespace}
 				f.dns = map[string]netip.Addr{"bridge.example.com": netip.MustParseAddr("10.244.0.1")}
 				external := newService("web", 80)
 				external.Spec.Type = v1.ServiceTypeExternalName
@@ -82,4 +96,24 @@ func TestNamedHostCannotReachClusterNetworks(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestNamedHostOptInAllowsNoForgedEndpoints(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.pods = f.tenant
+		f.settings.tenant.ExternalHostNamespaces = []string{namespace}
+		// The source for Services provides this index.
+		f.must(f.tenant.AddIndex(&v1.Pod{}, "address", func(client.Object) []string { return nil }))
+		forged := newEndpoints()
+		forged.Endpoints[0].Addresses = []string{"10.244.0.1"}
+		ing := newIngress("cart", "/")
+		ing.Annotations[v1alpha1.AnnotationTargetType] = "Pod"
+		f.create(newService("web", 80), forged, ing)
+		f.start()
+
+		f.wantWarning(ing, feedback.ReasonEndpointNotAllowed, "10.244.0.1")
+		if got := f.countTargets(); got != 0 {
+			f.Errorf("got %d targets, want none", got)
+		}
+	})
 }

@@ -275,14 +275,14 @@ func isGroup(g *v1alpha1.TargetGroup) bool {
 	return ok
 }
 
-// Trim is a cache transform that drops the Node fields that this package does not read.
+// Trim is a cache transform that drops the Node fields that the agent does not read.
 func Trim(obj any) (any, error) {
 	n, ok := obj.(*v1.Node)
 	if !ok {
 		return obj, nil
 	}
 	n.ManagedFields = nil
-	n.Spec = v1.NodeSpec{Taints: n.Spec.Taints}
+	n.Spec = v1.NodeSpec{Taints: n.Spec.Taints, PodCIDRs: n.Spec.PodCIDRs}
 	status := v1.NodeStatus{Addresses: n.Status.Addresses}
 	for _, c := range n.Status.Conditions {
 		if c.Type == v1.NodeReady {

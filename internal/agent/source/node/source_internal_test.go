@@ -79,7 +79,7 @@ func TestSameTargetDetectsDrainChanges(t *testing.T) {
 func TestTrim(t *testing.T) {
 	n := &v1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: "n", ManagedFields: []metav1.ManagedFieldsEntry{{}}},
-		Spec:       v1.NodeSpec{PodCIDR: "x", Taints: []v1.Taint{{Key: "k"}}},
+		Spec:       v1.NodeSpec{PodCIDRs: []string{"10.244.0.0/24"}, Taints: []v1.Taint{{Key: "k"}}},
 		Status: v1.NodeStatus{
 			Images:     []v1.ContainerImage{{SizeBytes: 1}},
 			Addresses:  []v1.NodeAddress{{Type: v1.NodeInternalIP, Address: "10.0.0.1"}},
@@ -92,6 +92,9 @@ func TestTrim(t *testing.T) {
 	}
 	if len(n.ManagedFields) > 0 || len(n.Status.Images) > 0 || len(n.Status.Conditions) != 1 || n.Status.Conditions[0].Message != "" {
 		t.Errorf("%+v", n)
+	}
+	if len(n.Spec.PodCIDRs) == 0 {
+		t.Error("Trim dropped the Pod network, which named hosts must not reach")
 	}
 	if !sameTarget(before, n) {
 		t.Error("Trim changed the Node's target")

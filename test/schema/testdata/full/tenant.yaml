@@ -21,6 +21,7 @@ spec:
   allowHubNodes: true
   shareTargets: true
   externalEndpointNamespaces: [legacy]
+  externalHostNamespaces: [shop]
 status:
   observedGeneration: 1
   namespaceState: Claimed
