@@ -64,6 +64,7 @@ func (b *binding) translate() {
 	for _, l := range listeners {
 		if b.rejected == nil {
 			l.attach(b.route)
+			b.model.claimServerNames(l, b.route)
 		}
 		// A rejected route still gets virtual hosts, because its rules may refuse requests.
 		if l.servesHosts() {

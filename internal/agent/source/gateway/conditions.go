@@ -14,6 +14,9 @@ const (
 	conditionProgrammed   = "Programmed"
 	conditionResolvedRefs = "ResolvedRefs"
 	reasonPending         = "Pending"
+
+	// reasonSuperseded is for an accepted route whose connections go to an older one.
+	reasonSuperseded = "Superseded"
 )
 
 // waitingForHub is the problem of an object whose last change has not reached the proxies yet.

@@ -22,6 +22,8 @@ type listener struct {
 	declared v1alpha1.RouteListener
 	// routes holds the attached routes, oldest first.
 	routes []*route
+	// serverNames holds the TLSRoutes that list each hostname, oldest first. The first gets the connections.
+	serverNames map[string][]*route
 	// policies holds the RoutePolicies of the listener and its Gateway, in that order. closed is set instead
 	// if a restriction cannot be enforced. The routes then stay attached, and refuse their traffic.
 	policies []*routePolicy
@@ -83,7 +85,7 @@ func protocolSupport(protocol gwv1.ProtocolType) (clusterv1.Mode, []gwv1.Kind) {
 }
 
 func (m *model) addListener(p *parent, spec gwv1.Listener) {
-	l := &listener{Listener: spec, parent: p}
+	l := &listener{Listener: spec, parent: p, serverNames: map[string][]*route{}}
 	l.mode, l.kinds = protocolSupport(spec.Protocol)
 	l.declared.ListenerReference = v1alpha1.ListenerReference{Port: spec.Port, Hostname: string(ptr.Deref(spec.Hostname, ""))}
 	p.listeners = append(p.listeners, l)

@@ -86,6 +86,7 @@ func (p *pass) attachmentProblem(a attachment) (problem, warning *diag.Problem) 
 			break
 		}
 	}
+	problem = firstProblem(problem, a.serverNameConflict())
 	if problem != nil {
 		return problem, nil
 	}
@@ -133,7 +134,7 @@ func (l *listener) checkSuperseded(r *route) *diag.Problem {
 	if !l.isLayer4() || l.routes[0] == r {
 		return nil
 	}
-	return problemf("Superseded", "the older %s %s gets all traffic of listener %s; delete one of the routes",
+	return problemf(reasonSuperseded, "the older %s %s gets all traffic of listener %s; delete one of the routes",
 		r.kind, keyOf(l.routes[0]), l.Name)
 }
 

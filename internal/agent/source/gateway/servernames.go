@@ -1,0 +1,65 @@
+package gateway
+
+// Proxies give each server name of a listener to the oldest TLSRoute. This file tells the other routes.
+
+import (
+	"cmp"
+	"slices"
+
+	"fairlead.dev/fairlead/internal/diag"
+)
+
+// serverNamesOf returns the names that a TLSRoute has on l, with "" for all unlisted names.
+func (l *listener) serverNamesOf(r *route) []string {
+	if r.kind != kindTLS {
+		return nil
+	}
+	names, _ := l.commonHostnames(r.hostnames)
+	if len(names) == 0 {
+		return []string{""}
+	}
+	return names
+}
+
+func (m *model) claimServerNames(l *listener, r *route) {
+	for _, name := range l.serverNamesOf(r) {
+		i, _ := slices.BinarySearchFunc(l.serverNames[name], r, compareRoutes)
+		l.serverNames[name] = slices.Insert(l.serverNames[name], i, r)
+		if i == 0 {
+			m.affectRoutes(l.serverNames[name])
+		}
+		r.onRemoval(func() { m.releaseServerName(l, r, name) })
+	}
+}
+
+func (m *model) releaseServerName(l *listener, r *route, name string) {
+	i := slices.Index(l.serverNames[name], r)
+	l.serverNames[name] = slices.Delete(l.serverNames[name], i, i+1)
+	if i == 0 {
+		m.affectRoutes(l.serverNames[name])
+	}
+	if len(l.serverNames[name]) == 0 {
+		delete(l.serverNames, name)
+	}
+}
+
+func (m *model) affectRoutes(routes []*route) {
+	for _, r := range routes {
+		m.affected.Insert(r.subject())
+	}
+}
+
+// serverNameConflict returns a problem if another route gets the connections for a name of an accepted route.
+func (a attachment) serverNameConflict() *diag.Problem {
+	r := a.binding.route
+	for _, l := range a.listeners {
+		for _, name := range l.serverNamesOf(r) {
+			if oldest := l.serverNames[name][0]; oldest != r {
+				return problemf(reasonSuperseded,
+					"the older TLSRoute %s gets the connections for %s on listener %s; change spec.hostnames of one of the routes",
+					keyOf(oldest), cmp.Or(name, "unlisted names"), l.Name)
+			}
+		}
+	}
+	return nil
+}
