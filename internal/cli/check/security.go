@@ -112,6 +112,7 @@ func (r *Report) checkSecurity(f *Facts) {
 		r.checkHostnameConflict(t)
 	}
 	r.checkRouteMemory(f)
+	r.checkKeyAccess(f)
 
 	for _, pool := range f.Pools {
 		if pool.Spec.SharingPolicy == v1alpha1.SharingAny {
