@@ -147,7 +147,17 @@ spec:
                 description: |-
                   externalEndpointNamespaces lists the namespaces of the tenant cluster whose EndpointSlices can
                   have any address within targetCIDRs. "*" matches all. Elsewhere, an endpoint must be a Pod of
-                  the Service's namespace.
+                  the Service's namespace. These namespaces can also name any host, even in the cluster's own networks.
+                items:
+                  maxLength: 63
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: set
+              externalHostNamespaces:
+                description: |-
+                  externalHostNamespaces lists the namespaces of the tenant cluster whose ExternalName Services,
+                  authenticators and mirrors can name hosts outside the cluster, within targetCIDRs. "*" matches all.
                 items:
                   maxLength: 63
                   type: string

@@ -3118,6 +3118,11 @@ func (in *TenantSpec) DeepCopyInto(out *TenantSpec) {
 		*out = make([]string, len(*in))
 		copy(*out, *in)
 	}
+	if in.ExternalHostNamespaces != nil {
+		in, out := &in.ExternalHostNamespaces, &out.ExternalHostNamespaces
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.Classes != nil {
 		in, out := &in.Classes, &out.Classes
 		*out = make([]string, len(*in))

@@ -70,7 +70,7 @@ func reasonText(reason string) string {
 	case "EndpointMismatch":
 		return "The provider's load balancer has an endpoint other than spec.endpoint; update spec.endpoint, or recreate the provider's load balancer."
 	case "EndpointNotAllowed":
-		return "An EndpointSlice lists an address that is not a Pod of the Service's namespace; remove it, or add the namespace to the Tenant's spec.externalEndpointNamespaces."
+		return "An EndpointSlice or a named host has an address that is not a Pod of the Service's namespace; remove it, or add the namespace to the Tenant's spec.externalEndpointNamespaces or spec.externalHostNamespaces, as the message says."
 	case "ExternallyManaged":
 		return "An external controller manages the load balancer; check that controller for its address and status."
 	case "FamilyNotInPool":
@@ -175,6 +175,8 @@ func reasonText(reason string) string {
 		return "A proxy preserves client addresses and receives no replies from the targets, or their replies do not reach clients; fix the return path that the message describes, or set the class's sourceIP to Masquerade."
 	case "NoTargets":
 		return "There is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector."
+	case "NodePortBypass":
+		return "A backend of a restricted Ingress or route has a node port, which checks neither authentication nor source ranges; use a ClusterIP Service with Pod targets, or admit only the proxies with a firewall rule."
 	case "NodesMissing":
 		return "Most Nodes disappeared, but the agent did not see them being deleted; check whether the cluster was restored from a backup. The missing Nodes remain targets for 24 hours."
 	case "NotAnnounced":
