@@ -264,4 +264,6 @@ func TestVirtualIPTakeover(t *testing.T) {
 	e.must(lan.WaitForResponses(e.ctx, routes))
 	t.Logf("the address answered again after %s", time.Since(removed).Round(100*time.Millisecond))
 	e.waitForDegraded("api", clusterv1.ReasonAsExpected)
+
+	e.step("pool with other hosts", testPoolWithOtherHosts)
 }

@@ -83,6 +83,7 @@ func TestScenarios(t *testing.T) {
 		"expired-proxy":      testExpiredProxyStatus,
 		"release-policy":     testReleasePolicy,
 		"pending-order":      testPendingOrder,
+		"host-addresses":     testHostAddressesInPool,
 		"range-removal":      testRangeRemoval,
 		"quota":              testAddressQuota,
 		"in-use":             testDeletionBlocked,
