@@ -159,6 +159,9 @@ const (
 	// ReasonDuplicateAddress: another host on the network answers for the address; remove the address
 	// from that host, or from the AddressPool.
 	ReasonDuplicateAddress = "DuplicateAddress"
+	// ReasonAddressReplaced: the load balancer got another address because a host on the network answered
+	// for its first one; remove that host's address from the AddressPool.
+	ReasonAddressReplaced = "AddressReplaced"
 	// ReasonConnectionLimitReached: a proxy refuses new connections because the tenant is at its
 	// connection limit; close connections, or ask the hub administrator to raise the limit.
 	ReasonConnectionLimitReached = "ConnectionLimitReached"

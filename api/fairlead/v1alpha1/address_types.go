@@ -169,7 +169,7 @@ type AllowedConsumers struct {
 type AddressPoolSpec struct {
 	// ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. In a CIDR other than a /32,
 	// addresses that end in .0 or .255 are allocated only on request, as is the first address of an
-	// IPv6 subnet.
+	// IPv6 subnet. The addresses of proxies, their gateways and Nodes are never allocated.
 	// +optional
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=64
@@ -361,6 +361,13 @@ type Holder struct {
 	// +kubebuilder:validation:items:MaxLength=63
 	// +listType=atomic
 	SharingNamespaces []string `json:"sharingNamespaces,omitempty"`
+	// replaces lists the addresses that the LoadBalancer gave up for this one, because other hosts
+	// answered for them.
+	// +optional
+	// +kubebuilder:validation:MaxItems=8
+	// +kubebuilder:validation:items:MaxLength=45
+	// +listType=atomic
+	Replaces []string `json:"replaces,omitempty"`
 }
 
 // AddressSpec describes an address allocation.

@@ -255,10 +255,44 @@ type ProxyAnnouncement struct {
 	// +kubebuilder:validation:items:MaxLength=45
 	// +listType=atomic
 	YieldedAddresses []string `json:"yieldedAddresses,omitempty"`
+	// foreignAddresses lists the allocated addresses for which another host has answered ever since this
+	// proxy learned of them. The proxy does not serve them. Addresses beyond the limit are omitted.
+	// +optional
+	// +kubebuilder:validation:MaxItems=1000
+	// +kubebuilder:validation:items:MaxLength=45
+	// +listType=atomic
+	ForeignAddresses []string `json:"foreignAddresses,omitempty"`
+	// links lists the host's address in each of its subnets, including those that the proxy does not use.
+	// Pools with spec.ranges do not allocate these addresses.
+	// +optional
+	// +kubebuilder:validation:MaxItems=256
+	// +listType=atomic
+	Links []HostLink `json:"links,omitempty"`
+	// gateways lists the host's default gateway in each IP family. Pools with spec.ranges do not allocate
+	// these addresses.
+	// +optional
+	// +kubebuilder:validation:MaxItems=2
+	// +kubebuilder:validation:items:MaxLength=45
+	// +listType=atomic
+	Gateways []string `json:"gateways,omitempty"`
 }
 
-// MaxYieldedAddresses is the length limit of ProxyAnnouncement.YieldedAddresses.
-const MaxYieldedAddresses = 1000
+// HostLink connects a proxy's host to a subnet.
+type HostLink struct {
+	// address is the host's address and prefix length, such as 192.0.2.11/24.
+	// +kubebuilder:validation:MaxLength=49
+	Address string `json:"address"`
+	// mac is the hardware address of the interface.
+	// +kubebuilder:validation:MaxLength=17
+	MAC string `json:"mac"`
+}
+
+// Length limits of the lists in a ProxyAnnouncement.
+const (
+	MaxYieldedAddresses = 1000
+	MaxForeignAddresses = 1000
+	MaxHostLinks        = 256
+)
 
 // IncomingTraffic says whether a drained proxy still gets new connections.
 //

@@ -5,6 +5,6 @@ spec:
   address: 192.0.2.7
   pool: public
   proxyPool: edge
-  holders: [{namespace: prod-eu, name: hello, ports: [TCP/80]}, {namespace: prod-eu, name: api, ports: [TCP/443], serviceNamespace: default, className: edge, sharingKey: dns, sharingNamespaces: [shop]}]
+  holders: [{namespace: prod-eu, name: hello, ports: [TCP/80], replaces: [192.0.2.6]}, {namespace: prod-eu, name: api, ports: [TCP/443], serviceNamespace: default, className: edge, sharingKey: dns, sharingNamespaces: [shop]}]
   phase: Releasing
   releasingSince: "2026-01-02T03:04:05Z"

@@ -31,5 +31,8 @@ status:
     bgpSummary: 1/1
     incomingTraffic: Arriving
     yieldedAddresses: [192.0.2.7]
+    foreignAddresses: [192.0.2.6]
+    links: [{address: 192.0.2.20/24, mac: "02:00:00:00:00:01"}]
+    gateways: [192.0.2.1]
     openConnections: 3
   conditions: [{type: Ready, status: "True", reason: Serving, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
