@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/diag"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // Allocations is an in-memory index of address pools and Address objects. It is not safe for
@@ -28,6 +29,11 @@ type Allocations struct {
 	inactiveHosts map[string][]netip.Addr  // addresses of proxy hosts that are out of service, by proxy pool
 	reserved      map[netip.Addr]time.Time // when each reservation ends
 	supplies      map[string]*supply       // by pool, for the pools that use IPAM
+	// occupants holds the arguments of SetOccupied.
+	occupants map[string][]netip.Addr
+	// suspects holds the addresses that any entry has replaced. It outlives those entries, so that a
+	// recreated Service does not try the same addresses again.
+	suspects sets.Set[netip.Addr]
 }
 
 type poolState struct {
@@ -39,6 +45,8 @@ type poolState struct {
 	addressesPerPort     map[familyPort]int
 	servedBy             map[string]int // number of allocations that each proxy pool serves
 	overlaps             []string
+	// occupied holds the occupants of the addresses in the pool's ranges.
+	occupied map[netip.Addr]map[string]struct{}
 }
 
 // addressPort is an address and a port number, regardless of protocol.
@@ -89,7 +97,7 @@ func New() *Allocations {
 	return &Allocations{
 		entries: map[string]Entry{}, byAddress: map[netip.Addr]string{}, byPort: map[Key]string{}, portEntries: map[netip.Addr]int{}, byHolder: map[Ref]map[string]struct{}{},
 		byKey: map[sharingGroup]map[string]struct{}{}, usage: map[string]*Usage{}, pools: map[string]*poolState{},
-		reserved: map[netip.Addr]time.Time{},
+		reserved: map[netip.Addr]time.Time{}, occupants: map[string][]netip.Addr{}, suspects: sets.New[netip.Addr](),
 	}
 }
 
@@ -165,6 +173,9 @@ func (l *Allocations) Set(e Entry) {
 		if p, i, a := l.poolAt(e.Address); !was && p != nil && i >= 0 {
 			a.markUsed(e.Address)
 		}
+	}
+	for _, h := range e.Holders {
+		l.suspects.Insert(h.Settings.Replaces...)
 	}
 	l.entries[e.Name] = e
 	l.count(e, 1)

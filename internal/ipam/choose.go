@@ -29,6 +29,7 @@ type chooser struct {
 	portsHeld                  int // number of distinct ports across all of the LoadBalancer's addresses
 
 	family Family // the IP family for which an address is being chosen
+	search search
 	// newAddresses counts the IP addresses that this Decide call has allocated so far. newEntries
 	// counts its new Address objects, by pool.
 	newAddresses  int
@@ -110,6 +111,8 @@ func (c *chooser) keepOrReplace(allocated []Entry) ([]Step, *diag.Problem) {
 		return keep()
 	case c.isMisplaced(kept):
 		s, rejection = c.allocateAny()
+	case c.shouldReplace(kept, allocated):
+		s, rejection = c.replace(kept, allocated)
 	default:
 		s, problem := keep()
 		return s, cmp.Or(problem, c.checkShared(kept))
@@ -135,8 +138,9 @@ func (c *chooser) preferred(allocated []Entry) Entry {
 		return allocated[0]
 	}
 
+	replaced := c.replacedAddresses(placed)
 	for _, e := range placed {
-		if e.ProxyPool == c.ProxyPool {
+		if e.ProxyPool == c.ProxyPool && !slices.Contains(replaced, e.Address) {
 			return e
 		}
 	}
@@ -270,7 +274,7 @@ func (c *chooser) tryAllocate(want netip.Addr, implicit bool) ([]Step, *diag.Pro
 		}
 	}
 	pool, _, _ := c.poolAt(want)
-	if hosts := c.poolOfHost(want); pool == nil && hosts != nil {
+	if hosts := c.poolOfHost(want); hosts != nil && (pool == nil || c.isOccupied(pool, want)) {
 		return c.allocatePorts(hosts, true) // Requesting one proxy host's IP allocates the ports on all hosts.
 	}
 	if pool == nil && slices.ContainsFunc(c.Pools, c.UsesIPAM) {
@@ -290,6 +294,9 @@ func (c *chooser) tryAllocate(want netip.Addr, implicit bool) ([]Step, *diag.Pro
 	}
 	if c.Owner.Tenant != "" && !implicit && !pool.Requestable && !pool.Restoring {
 		return nil, diag.Problemf(clusterv1.ReasonAddressNotRequestable, "Address pool %s does not allow requesting a specific address. Remove the request for %s, or ask the hub administrator to set the pool's requestable field to true.", pool.Name, want)
+	}
+	if p := c.checkVacant(pool, want); p != nil {
+		return nil, p
 	}
 	if p := c.checkReserved(want); p != nil {
 		return nil, p
@@ -325,7 +332,7 @@ func (c *chooser) tryReclaim(e Entry) []Step {
 	if len(e.Holders) != 1 || e.ProxyPool != c.ProxyPool || pool == nil || !slices.Contains(c.Pools, e.Pool) || pool.Unusable != "" || !pool.Allows(c.Owner) || !pool.contains(e) || c.lostHostFamily(e) {
 		return nil
 	}
-	if c.lacksClaim(e) || c.checkTakeOver(pool, e.Address) != nil {
+	if c.lacksClaim(e) || c.checkTakeOver(pool, e.Address) != nil || c.checkVacant(pool, e.Address) != nil {
 		return nil
 	}
 	requested := c.requested()
@@ -350,9 +357,9 @@ func (c *chooser) tryReclaim(e Entry) []Step {
 	return []Step{{Update, e}}
 }
 
-// allocateNew allocates the lowest free address of the first pool that has one. It prefers IPv4 if
+// allocateLowest allocates the lowest free address of the first pool that has one. It prefers IPv4 if
 // either family is acceptable.
-func (c *chooser) allocateNew() ([]Step, *diag.Problem) {
+func (c *chooser) allocateLowest() ([]Step, *diag.Problem) {
 	if len(c.Pools) == 0 {
 		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "The load balancer class has no address pools. Ask the hub administrator to add one to the class's addressPools.")
 	}
@@ -380,7 +387,7 @@ func (c *chooser) allocateNew() ([]Step, *diag.Problem) {
 		}
 		if p == nil {
 			for _, a := range pool.allocators(c.family) {
-				if free, ok := c.firstFree(a); ok {
+				if free, ok := c.firstFree(pool, a); ok {
 					return c.create(pool, free), nil
 				}
 			}

@@ -16,10 +16,14 @@ type Settings struct {
 	ServiceNamespace, Class string
 	SharingKey              string
 	SharingNamespaces       []string
+	// Replaces lists the foreign addresses that the LoadBalancer gave up for this allocation. A request
+	// does not set it.
+	Replaces []netip.Addr
 }
 
 func (s Settings) equal(o Settings) bool {
-	return s.ServiceNamespace == o.ServiceNamespace && s.Class == o.Class && s.SharingKey == o.SharingKey && slices.Equal(s.SharingNamespaces, o.SharingNamespaces)
+	return s.ServiceNamespace == o.ServiceNamespace && s.Class == o.Class && s.SharingKey == o.SharingKey &&
+		slices.Equal(s.SharingNamespaces, o.SharingNamespaces) && slices.Equal(s.Replaces, o.Replaces)
 }
 
 // admits reports whether s consents to sharing an address with o.
@@ -37,6 +41,7 @@ func (c *chooser) storeSettings(steps []Step) {
 		s, want := &steps[i], c.Settings
 		at := slices.IndexFunc(s.Entry.Holders, func(h Holder) bool { return h.Ref == c.Ref })
 		have := s.Entry.Holders[at].Settings
+		want.Replaces = have.Replaces
 		if c.isMisplaced(s.Entry) {
 			want.Class = have.Class
 		}
@@ -76,10 +81,12 @@ func (c *chooser) tryPublished() (steps []Step, problem *diag.Problem) {
 		}
 		e, held := c.At(a)
 		_, mine := e.Holder(c.Ref)
+		pool, _, _ := c.poolAt(a)
 		switch {
 		case c.checkFrozen(e.Pool) != nil:
 			problem = c.checkFrozen(e.Pool) // The Address may come from an outdated backup.
 		case mine && e.Phase == Releasing:
+		case c.isOccupied(pool, a): // The address is not lost, or a tenant could evict it by listing a Node.
 		case isInUseReason(problem.Reason), held && (c.isForeign(e) || c.checkPorts(e, c.Ports, 0) != nil) && problem.Reason != clusterv1.ReasonPending:
 			problem = diag.Problemf(clusterv1.ReasonAddressLost, "The address %s cannot be kept because it is allocated to another load balancer. Update DNS records and clients when this one has a new address.", a)
 		case problem.Reason == clusterv1.ReasonAddressNotInPool:
@@ -162,10 +169,18 @@ func (c *chooser) allocateAny() ([]Step, *diag.Problem) {
 }
 
 // firstFree returns the lowest free address that the request does not exclude.
-func (c *chooser) firstFree(a *rangeAllocator) (netip.Addr, bool) {
-	isAllowed := func(at netip.Addr) bool { return !c.Excluded.Has(at) && !c.isReserved(at) }
-	if at, ok := a.lowestFree(c.isHeld); !ok || isAllowed(at) {
+func (c *chooser) firstFree(pool *poolState, a *rangeAllocator) (netip.Addr, bool) {
+	inUse := func(at netip.Addr) bool { return c.isHeld(at) || c.isOccupied(pool, at) }
+	usable := func(at netip.Addr) bool {
+		return !inUse(at) && !c.Excluded.Has(at) && !c.isReserved(at) && !c.avoids(at)
+	}
+	if c.search == forAny {
+		return c.lowestSuspect(a, usable) // The previous search has tried the others.
+	}
+
+	at, ok := a.lowestFree(func(at netip.Addr) bool { return inUse(at) || c.suspects.Has(at) })
+	if !ok || usable(at) {
 		return at, ok
 	}
-	return a.find(func(at netip.Addr) bool { return !c.isHeld(at) && isAllowed(at) })
+	return a.find(usable)
 }

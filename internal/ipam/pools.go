@@ -2,6 +2,7 @@ package ipam
 
 import (
 	"cmp"
+	"math"
 	"net/netip"
 	"slices"
 )
@@ -94,6 +95,10 @@ func (l *Allocations) SetPools(pools []Pool) {
 		s.v4, s.v6 = newRangeAllocator(v4, cuts), newRangeAllocator(v6, cuts)
 		s.v4.setSubnets(p.Subnets)
 		s.v6.setSubnets(p.Subnets)
+		s.occupied = map[netip.Addr]map[string]struct{}{}
+		for occupant, addresses := range l.occupants {
+			s.countOccupied(occupant, addresses, 1)
+		}
 		l.pools[p.Name] = s
 	}
 	l.syncSupplies()
@@ -143,6 +148,9 @@ type Counts struct {
 	NoHosts bool
 	// Overlaps lists the older pools that own part of this pool's ranges.
 	Overlaps []string
+	// Occupied counts the addresses that are not free because they belong to the hosts in Occupants.
+	Occupied  int64
+	Occupants []string
 }
 
 // CountsOf returns the counts of a pool, or zero counts if the pool does not exist.
@@ -159,8 +167,9 @@ func (l *Allocations) CountsOf(pool string) Counts {
 		c.Free = int64(len(l.supplies[pool].spare))
 		return c
 	}
+	c.Occupied, c.Occupants = l.occupancy(p)
 	if p.ByPort {
-		c.Free = p.freePorts()
+		c.Free = max(p.freePorts()-c.Occupied*math.MaxUint16, 0)
 		return c
 	}
 	free := p.v4.free()
@@ -169,6 +178,6 @@ func (l *Allocations) CountsOf(pool string) Counts {
 	} else {
 		free += n
 	}
-	c.Free = max(free, 0)
+	c.Free = max(free-c.Occupied, 0)
 	return c
 }

@@ -148,11 +148,14 @@ func (c *chooser) allocatePorts(pool *poolState, explicit bool) ([]Step, *diag.P
 
 // firstAvailable returns the first address of the pool on which all requested ports are available.
 func (c *chooser) firstAvailable(pool *poolState) (netip.Addr, bool) {
+	usable := func(at netip.Addr) bool {
+		return !c.Excluded.Has(at) && !c.isOccupied(pool, at) && !c.avoids(at) && c.allAvailable(pool, at)
+	}
 	for _, a := range pool.allocators(c.family) {
 		if a.size == 0 || slices.ContainsFunc(c.Ports, func(p Port) bool { return c.portExhausted(pool, a, p) }) {
 			continue
 		}
-		if at, ok := a.find(func(at netip.Addr) bool { return !c.Excluded.Has(at) && c.allAvailable(pool, at) }); ok {
+		if at, ok := a.find(usable); ok {
 			return at, true
 		}
 	}
@@ -214,6 +217,10 @@ func portList(ports []Port) string {
 
 // portsAt allocates either all requested ports on one address or none.
 func (c *chooser) portsAt(pool *poolState, at netip.Addr) ([]Step, *diag.Problem) {
+	if p := c.checkVacant(pool, at); p != nil {
+		return nil, p
+	}
+
 	var steps []Step
 	for _, p := range c.Ports {
 		s, portProblem := c.portStep(pool, at, p)

@@ -48,10 +48,16 @@ func newRangeAllocator(ranges []Range, cuts []ownedRange) *rangeAllocator {
 			a.size += n
 		}
 	}
-	if len(ranges) > 0 {
-		a.next = ranges[0].First
-	}
+	a.rewind()
 	return a
+}
+
+// rewind restarts the search at the first address.
+func (a *rangeAllocator) rewind() {
+	a.rangeIndex, a.freed = 0, nil
+	if len(a.ranges) > 0 {
+		a.next = a.ranges[0].First
+	}
 }
 
 // index returns the index of the range that contains addr, or -1.

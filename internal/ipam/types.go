@@ -282,6 +282,9 @@ type Request struct {
 	Published []netip.Addr
 	// Excluded holds free addresses that must not be allocated.
 	Excluded sets.Set[netip.Addr]
+	// Foreign lists the LoadBalancer's addresses that have never served because other hosts answer for
+	// them. They are replaced unless they are requested or published.
+	Foreign []netip.Addr
 	// Denied is the result of [Allocations.Denied]. These addresses can be shared with consent, but not
 	// taken over.
 	Denied   []netip.Addr
