@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // Lease holds the annotations of a proxy's Lease, which say what resource versions the proxy has
@@ -68,15 +69,14 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 		Applied: ParseVector(p.Status.AppliedResourceVersions),
 		Reports: map[string]*v1alpha1.ProxyReport{},
 	}
-	for _, text := range p.Spec.Addresses {
-		if a, err := netip.ParseAddr(text); err == nil && !a.IsUnspecified() {
-			v.Addresses = append(v.Addresses, a.Unmap())
-		}
-	}
+	v.Addresses = parseAddresses(p.Spec.Addresses)
 	if a := p.Status.Announcement; a != nil {
-		for _, text := range a.YieldedAddresses {
-			if address, err := netip.ParseAddr(text); err == nil {
-				v.Yielded = append(v.Yielded, address)
+		v.Yielded = parseAddresses(a.YieldedAddresses)
+		v.Gateways = parseAddresses(a.Gateways)
+		v.Foreign = sets.New(parseAddresses(a.ForeignAddresses)...)
+		for _, l := range a.Links {
+			if address, err := netip.ParsePrefix(l.Address); err == nil {
+				v.Links = append(v.Links, address)
 			}
 		}
 		for _, s := range a.Subnets {
@@ -120,4 +120,14 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 		}
 	}
 	return v
+}
+
+// parseAddresses skips invalid and unspecified addresses.
+func parseAddresses(texts []string) (addresses []netip.Addr) {
+	for _, text := range texts {
+		if a, err := netip.ParseAddr(text); err == nil && !a.IsUnspecified() {
+			addresses = append(addresses, a.Unmap())
+		}
+	}
+	return addresses
 }

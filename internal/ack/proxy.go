@@ -6,6 +6,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // Proxy is the observed state of one proxy. It is shared and must not be modified.
@@ -17,6 +18,12 @@ type Proxy struct {
 	Subnets []Subnet
 	// Yielded lists the addresses that the proxy leaves to the others.
 	Yielded []netip.Addr
+	// Links holds the host's address in each of its subnets. It is empty unless the proxy announces.
+	Links []netip.Prefix
+	// Gateways are the host's default gateways.
+	Gateways []netip.Addr
+	// Foreign holds the addresses that the proxy has never served because other hosts answer for them.
+	Foreign sets.Set[netip.Addr]
 	// InstanceID identifies the process that wrote the status.
 	InstanceID string
 	// Live is true if a Lease renewal was observed within LeaseTimeout.

@@ -111,6 +111,20 @@ func (l *Allocations) Get(name string) (Entry, bool) {
 // ports.
 func (l *Allocations) At(a netip.Addr) (Entry, bool) { return l.Get(l.byAddress[a.Unmap()]) }
 
+// HoldersOf returns the holders of an address or of its ports. The caller must not modify the result.
+func (l *Allocations) HoldersOf(a netip.Addr) (holders []Holder) {
+	if l.portEntries[a] == 0 {
+		e, _ := l.At(a) // A free address has no holders.
+		return e.Holders
+	}
+	for key, name := range l.byPort {
+		if key.Address == a {
+			holders = append(holders, l.entries[name].Holders...)
+		}
+	}
+	return holders
+}
+
 // HeldBy returns the allocations of LoadBalancer r, oldest first, including those being released.
 func (l *Allocations) HeldBy(r Ref) []Entry {
 	names := l.byHolder[r]

@@ -105,6 +105,7 @@ func (s *state) logger(name string) *slog.Logger { return s.Logger.With("control
 // date.
 func (s *state) addEventHandlers(ctx context.Context) error {
 	observe := func(o client.Object) { s.versions.Of(o) }
+	nodes := allocator.NewNodeTracker(s.allocator)
 	for _, m := range []struct {
 		object  client.Object
 		handler toolscache.ResourceEventHandler
@@ -123,6 +124,8 @@ func (s *state) addEventHandlers(ctx context.Context) error {
 		{&v1alpha1.TargetGroup{}, kube.Handler(func(g *v1alpha1.TargetGroup) { s.versions.Of(g) }, s.groups.Forget)},
 		{&v1alpha1.LoadBalancerClass{}, kube.Handler(observe, s.versions.Forget)},
 		{&v1alpha1.Tenant{}, kube.Handler(observe, s.versions.Forget)},
+		{&v1alpha1.Tenant{}, kube.Handler(nodes.ObserveTenant, nodes.ForgetTenant)},
+		{&v1alpha1.TargetGroup{}, kube.Handler(nodes.ObserveGroup, nodes.ForgetGroup)},
 		{&v1alpha1.Route{}, kube.Handler(observe, s.versions.Forget)},
 		{&corev1.Service{}, kube.Handler(s.services.Observe, func(*corev1.Service) {})},
 		{&discoveryv1.EndpointSlice{}, kube.Handler(s.services.ObserveSlice, func(*discoveryv1.EndpointSlice) {})},

@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"iter"
 	"net/netip"
 	"slices"
 	"strings"
@@ -115,4 +116,21 @@ func filterResolved(known []netip.Addr, r allowlist) (used []netip.Addr, disallo
 	used = slices.Compact(used)
 	overLimit = max(len(used)-maxAddressesPerName, 0)
 	return used[:len(used)-overLimit], disallowed, overLimit
+}
+
+// NodeAddresses returns the addresses that a Tenant may use among the targets of its groups of Nodes, and
+// those of the hub's Nodes if it may use them. The result is sorted.
+func NodeAddresses(tenant *v1alpha1.Tenant, groups iter.Seq[*v1alpha1.TargetGroup]) []netip.Addr {
+	allowed := allowlistFor(tenant)
+	addresses := slices.Clone(allowed.hubNodes)
+	for g := range groups {
+		for i := range g.Spec.Targets {
+			v4, v6 := g.Spec.Targets[i].IPs()
+			addresses = append(addresses, v4, v6)
+		}
+	}
+
+	addresses = slices.DeleteFunc(addresses, func(a netip.Addr) bool { return !a.IsValid() || !allowed.allows(a) })
+	slices.SortFunc(addresses, netip.Addr.Compare)
+	return slices.Compact(addresses)
 }

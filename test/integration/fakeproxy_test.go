@@ -34,6 +34,9 @@ type fakeProxy struct {
 	targetConns     map[string]int64                      // open connections to draining targets, by "target" or "group/target"
 	extraNamespaces []string                              // other namespaces whose targets are reported
 
+	// announcement is reported in the status. Replace it instead of modifying it.
+	announcement *v1alpha1.ProxyAnnouncement
+
 	// hubChangedReason, if set, makes the proxy report that the hub was restored or replaced, and
 	// that it has stopped applying changes.
 	hubChangedReason string
@@ -292,6 +295,7 @@ func (s *fakeProxy) desiredReports() map[string]*v1alpha1.ProxyReport {
 
 func (s *fakeProxy) desiredStatus() v1alpha1.ProxyStatus {
 	status := v1alpha1.ProxyStatus{InstanceID: s.instanceID, Phase: v1alpha1.ProxyServing, Epoch: s.epoch, ResyncedEpoch: s.epoch}
+	status.Announcement = s.announcement
 	if s.hubChangedReason != "" {
 		meta.SetStatusCondition(&status.Conditions, metav1.Condition{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: s.hubChangedReason})
 		return status

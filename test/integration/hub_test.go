@@ -84,6 +84,7 @@ func TestScenarios(t *testing.T) {
 		"release-policy":     testReleasePolicy,
 		"pending-order":      testPendingOrder,
 		"host-addresses":     testHostAddressesInPool,
+		"foreign-address":    testForeignAddress,
 		"range-removal":      testRangeRemoval,
 		"quota":              testAddressQuota,
 		"in-use":             testDeletionBlocked,

@@ -249,6 +249,16 @@ func (k *Allocator) SetHosts(hosts, inactiveHosts map[string][]netip.Addr) {
 	k.unlockAndNotify()
 }
 
+// SetOccupied replaces the addresses of a group of hosts. See [ipam.Allocations.SetOccupied].
+func (k *Allocator) SetOccupied(occupant string, addresses []netip.Addr) {
+	k.mu.Lock()
+	for _, pool := range k.allocations.SetOccupied(occupant, addresses) {
+		k.changedPools[pool] = struct{}{}
+		k.dirty = true
+	}
+	k.unlockAndNotify()
+}
+
 // HostPortHolders returns the LoadBalancers that hold host ports in a proxy pool.
 func (k *Allocator) HostPortHolders(proxyPool string) []ipam.Ref {
 	k.mu.Lock()
@@ -263,12 +273,11 @@ func (k *Allocator) HoldersIn(proxyPool string) []ipam.Ref {
 	return k.allocations.HoldersIn(proxyPool)
 }
 
-// HoldersOf returns the holders of an address. The caller must not modify the result.
+// HoldersOf returns the holders of an address or of its ports. The caller must not modify the result.
 func (k *Allocator) HoldersOf(a netip.Addr) []ipam.Holder {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	entry, _ := k.allocations.At(a) // A free address has no holders.
-	return entry.Holders
+	return k.allocations.HoldersOf(a)
 }
 
 // ProxiesChanged retries the queued requests if any of them is waiting for proxies. Call it when a

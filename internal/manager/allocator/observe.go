@@ -142,6 +142,11 @@ func toEntry(a *v1alpha1.Address) (ipam.Entry, error) {
 			}
 			holder.Ports = append(holder.Ports, p)
 		}
+		for _, s := range h.Replaces {
+			if replaced, err := netip.ParseAddr(s); err == nil {
+				holder.Settings.Replaces = append(holder.Settings.Replaces, replaced)
+			}
+		}
 		holder.Ports = ipam.SortPorts(holder.Ports)
 		e.Holders = append(e.Holders, holder)
 	}
@@ -162,6 +167,9 @@ func toSpec(e ipam.Entry, since *metav1.Time) v1alpha1.AddressSpec {
 		}
 		for _, p := range h.Ports {
 			holder.Ports = append(holder.Ports, p.String())
+		}
+		for _, replaced := range h.Settings.Replaces {
+			holder.Replaces = append(holder.Replaces, replaced.String())
 		}
 		s.Holders = append(s.Holders, holder)
 	}

@@ -19,9 +19,13 @@ func (p *pass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
 	addresses := g.assignedAddresses()
 
 	notProgrammed := withReason(gwv1.GatewayReasonInvalid, firstProblem(g.rejected, listenersNotReady))
+	warning := g.warning
 	if g.rejected == nil {
 		// listenersNotReady already reports a LoadBalancer that is only pending.
-		hubProblem, _ := p.loadBalancerProblem(g)
+		hubProblem, hubWarning := p.loadBalancerProblem(g)
+		if concernsAddress(hubWarning) {
+			warning = firstProblem(warning, hubWarning)
+		}
 		if hubProblem != nil && !isPending(hubProblem) {
 			notProgrammed = withReason(g.failureReason(addresses), hubProblem)
 		}
@@ -35,9 +39,9 @@ func (p *pass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
 
 	conditions := newConditionList(g, g.status.Conditions)
 	conditions.addParentAccepted(g.parent)
-	conditions.addProgrammed(conditionProgrammed, notProgrammed, g.warning)
+	conditions.addProgrammed(conditionProgrammed, notProgrammed, warning)
 	if notProgrammed == nil {
-		p.emitNewWarning(kindGateway, g, g.status.Conditions, g.warning)
+		p.emitNewWarning(kindGateway, g, g.status.Conditions, warning)
 	}
 	conditions.addTrueUnless(conditionResolvedRefs, g.referenceProblem())
 	if g.allowsUnverifiedClients() {

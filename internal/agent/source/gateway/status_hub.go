@@ -47,6 +47,12 @@ func (p *pass) loadBalancerProblem(g *gateway) (problem, warning *diag.Problem) 
 	return nil, degradation(g.current, g.current.Status.Conditions)
 }
 
+// concernsAddress reports whether a LoadBalancer's warning, which may be nil, is about the address of the
+// Gateway instead of its routes.
+func concernsAddress(warning *diag.Problem) bool {
+	return warning != nil && (warning.Reason == clusterv1.ReasonAddressReplaced || warning.Reason == clusterv1.ReasonDuplicateAddress)
+}
+
 // writeProblem returns why the hub lacks the desired version of an object, or nil if it has it.
 func (p *pass) writeProblem(desired, current client.Object) *diag.Problem {
 	if syncer.Matches(current, desired) {

@@ -33,7 +33,9 @@ func (b *Backend) allocate(ctx context.Context, f *evaluation) error {
 		return nil
 	}
 	start := b.Now()
-	allocation, err := b.Allocator.Allocate(ctx, b.AllocationRequest(&f.Request))
+	request := b.AllocationRequest(&f.Request)
+	request.Foreign = b.replaceableAddresses(ctx, request)
+	allocation, err := b.Allocator.Allocate(ctx, request)
 	if err != nil {
 		b.Metrics.failed("Error")
 		return err

@@ -10,6 +10,7 @@ package proxy
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -25,6 +26,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	"fairlead.dev/fairlead/internal/translate"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -61,6 +63,7 @@ type Backend struct {
 	Options
 	hosts         hosts
 	announcements *announcements
+	neighbors     neighbors
 	// pending tracks LoadBalancers that are not Programmed yet. joining tracks Programmed
 	// LoadBalancers that use the proxy hosts' own addresses and cannot publish a new host's address
 	// until its proxy serves them.
@@ -77,6 +80,7 @@ var (
 // New returns a Backend that is subscribed to proxy changes.
 func New(o Options) *Backend {
 	b := &Backend{Options: o, pending: newPending(), joining: newPending(), announcements: newAnnouncements()}
+	b.neighbors.foreign = map[string]sets.Set[netip.Addr]{}
 	b.deferrer = throttle.NewDeferrer(func(ref ipam.Ref) string { return ref.Namespace }, b.enqueue)
 	o.Tracker.Subscribe(b.proxiesChanged)
 	return b
@@ -90,9 +94,11 @@ func (b *Backend) refreshStatus(ref ipam.Ref) { b.Queue.AddLowPriority(ref.Names
 func (b *Backend) proxiesChanged(c proxytracker.Change) {
 	if len(c.Pools) > 0 {
 		b.syncHosts()
+		b.syncOccupied()
 	}
 	for pool := range c.Pools {
 		b.syncAnnouncers(pool)
+		b.syncForeign(pool)
 		for _, waits := range []*pending{b.pending, b.joining} {
 			for _, ref := range waits.changed(pool, b.Tracker.Pool(pool)) {
 				b.enqueue(ref)
@@ -108,6 +114,7 @@ func (b *Backend) proxiesChanged(c proxytracker.Change) {
 // the oldest first.
 func (b *Backend) Prime(reqs []*backend.Request) {
 	b.syncHosts()
+	b.syncOccupied()
 	var needs []ipam.Request
 	for _, req := range reqs {
 		if !req.Rejected() && len(b.Allocator.HeldBy(req.Ref())) == 0 {
@@ -147,6 +154,7 @@ func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	if translate.RequestsDirect(req.LoadBalancer) && s.Programmed.OK {
 		f.setDirect(&s, b.Tracker.Pool(f.pool))
 	}
+	b.reportReplacement(&f, &s)
 	// Never postpone the status write if allocation failed, because the user may need to act.
 	s.Postpone = func() bool { return len(f.allocation.Entries) > 0 && b.deferrer.ShouldDefer(ref) }
 	s.Written = func() {

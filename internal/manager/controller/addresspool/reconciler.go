@@ -195,7 +195,16 @@ func ready(p *v1alpha1.AddressPool, counts ipam.Counts, supply ipam.SupplyStatus
 	if counts.OutOfRange > 0 && p.DeletionTimestamp == nil && p.Spec.DHCP == nil {
 		c.Message = strings.TrimSpace(c.Message + " " + outOfRangeMessage(counts.OutOfRange))
 	}
+	if counts.Occupied > 0 && p.DeletionTimestamp == nil {
+		c.Message = strings.TrimSpace(c.Message + " " + occupiedMessage(counts))
+	}
 	return c
+}
+
+func occupiedMessage(counts ipam.Counts) string {
+	return fmt.Sprintf("The pool skips %d of its addresses, which belong to %s. "+
+		"Remove them from spec.ranges or, if a Tenant lists Nodes that do not exist, from its spec.targetCIDRs.",
+		counts.Occupied, diag.List(counts.Occupants, 10))
 }
 
 // outOfRangeMessage describes the allocations whose address or port was removed from the pool.

@@ -1,0 +1,97 @@
+package allocator
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/translate"
+)
+
+// NodeTracker keeps an Allocator from allocating the addresses of the Tenants' Nodes. It handles informer
+// events, so that a new manager knows all Nodes before it allocates. It is safe for concurrent use.
+type NodeTracker struct {
+	allocator *Allocator
+
+	mu         sync.Mutex
+	namespaces map[string]*namespaceNodes
+}
+
+// namespaceNodes holds the Tenants that claim a namespace, and its TargetGroups of Nodes, by name.
+type namespaceNodes struct {
+	tenants map[string]*v1alpha1.Tenant
+	groups  map[string]*v1alpha1.TargetGroup
+}
+
+// NewNodeTracker returns a NodeTracker without Nodes.
+func NewNodeTracker(a *Allocator) *NodeTracker {
+	return &NodeTracker{allocator: a, namespaces: map[string]*namespaceNodes{}}
+}
+
+// ObserveTenant handles an add or update event for a Tenant.
+func (t *NodeTracker) ObserveTenant(tenant *v1alpha1.Tenant) {
+	t.update(tenant.NamespaceName(), func(n *namespaceNodes) bool {
+		old := n.tenants[tenant.Name]
+		n.tenants[tenant.Name] = tenant
+		return old == nil || old.InEffect() != tenant.InEffect() ||
+			!slices.Equal(old.Spec.TargetCIDRs, tenant.Spec.TargetCIDRs) || policy.ExclusionsChanged(old, tenant)
+	})
+}
+
+// ForgetTenant handles a delete event for a Tenant.
+func (t *NodeTracker) ForgetTenant(tenant *v1alpha1.Tenant) {
+	t.update(tenant.NamespaceName(), func(n *namespaceNodes) bool {
+		delete(n.tenants, tenant.Name)
+		return true
+	})
+}
+
+// ObserveGroup handles an add or update event for a TargetGroup.
+func (t *NodeTracker) ObserveGroup(g *v1alpha1.TargetGroup) {
+	if g.Labels[v1alpha1.LabelTargets] != v1alpha1.TargetsNodes {
+		t.ForgetGroup(g) // It may have had the label before.
+		return
+	}
+	t.update(g.Namespace, func(n *namespaceNodes) bool {
+		old := n.groups[g.Name]
+		n.groups[g.Name] = g
+		return old == nil || old.UID != g.UID || old.Generation != g.Generation
+	})
+}
+
+// ForgetGroup handles a delete event for a TargetGroup.
+func (t *NodeTracker) ForgetGroup(g *v1alpha1.TargetGroup) {
+	t.update(g.Namespace, func(n *namespaceNodes) bool {
+		_, known := n.groups[g.Name]
+		delete(n.groups, g.Name)
+		return known
+	})
+}
+
+// update edits the objects of a namespace. edit reports whether their addresses may have changed.
+func (t *NodeTracker) update(namespace string, edit func(*namespaceNodes) bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	n := t.namespaces[namespace]
+	if n == nil {
+		n = &namespaceNodes{tenants: map[string]*v1alpha1.Tenant{}, groups: map[string]*v1alpha1.TargetGroup{}}
+		t.namespaces[namespace] = n
+	}
+	changed := edit(n)
+	if len(n.tenants)+len(n.groups) == 0 {
+		delete(t.namespaces, namespace)
+	}
+	if !changed {
+		return
+	}
+
+	var addresses []netip.Addr
+	if tenant := policy.TenantOf(namespace, maps.Values(n.tenants)); tenant != nil {
+		addresses = translate.NodeAddresses(tenant, maps.Values(n.groups))
+	}
+	t.allocator.SetOccupied("the Nodes of namespace "+namespace, addresses)
+}
