@@ -61,7 +61,7 @@ func (l *loop) mayApply(base *lb.Config) bool {
 
 // needsApply reports whether the data planes may differ from base and the current health results.
 func (l *loop) needsApply(base *lb.Config) bool {
-	return base != l.base || l.healthDirty || l.failures > 0 || wake.Due(l.retry.at)
+	return base != l.base || l.healthDirty || l.failures > 0 || wake.Due(l.retry.at) || !l.foreign.Equal(l.withheld)
 }
 
 // apply adds the health results to base, applies it to the layer 4 data plane, and requests an HTTP
@@ -75,15 +75,20 @@ func (l *loop) apply(ctx context.Context, base *lb.Config, update *report.Update
 	update.State.PresumesHealth = len(l.presumedHealth) > 0
 	changes := lb.Diff(l.applied, &next)
 
-	if l.applied == nil || !changes.Empty() || wake.Due(l.retry.at) {
-		rejected, err := l.applyLayer4(ctx, &next, changes)
+	installed, installedChanges := withoutAddresses(&next, l.foreign), changes
+	if installed != &next || l.installed != l.applied {
+		installedChanges = lb.Diff(l.installed, installed)
+	}
+
+	if l.applied == nil || !installedChanges.Empty() || wake.Due(l.retry.at) {
+		rejected, err := l.applyLayer4(ctx, installed, installedChanges)
 		if err != nil {
 			return lb.Changes{}, err
 		}
 		l.retryRejected(update.State.Rejected, rejected)
 		update.Urgent = update.Urgent || !slices.Equal(update.State.Rejected, rejected)
 		update.State.Rejected = rejected
-		l.trackHTTP(l.applied, &next, changes)
+		l.trackHTTP(l.installed, installed, installedChanges)
 	}
 	if isStructural(&changes) {
 		l.builder.SetLastGood(&next)
@@ -94,8 +99,9 @@ func (l *loop) apply(ctx context.Context, base *lb.Config, update *report.Update
 	update.Health = update.Health || len(changes.Health) > 0
 
 	l.base, l.applied = base, &next
+	l.installed, l.withheld = installed, l.foreign
 	if l.o.Applied != nil {
-		l.o.Applied(&next)
+		l.o.Applied(installed)
 	}
 	l.updateProbes(&next)
 	l.o.Metrics.recordConfig(&next)

@@ -239,11 +239,12 @@ func (l *loop) capDrainTimeouts(ctx context.Context, timeout time.Duration) {
 		return
 	}
 	next := capDrainTimeouts(l.applied, timeout)
-	if _, err := l.o.Dataplane.Apply(ctx, next, lb.Diff(l.applied, next)); err != nil {
+	installed := withoutAddresses(next, l.withheld)
+	if _, err := l.o.Dataplane.Apply(ctx, installed, lb.Diff(l.installed, installed)); err != nil {
 		l.log.Warn("failed to shorten drain timeouts; remaining connections will be closed when decommissioning ends", "err", err)
 		return
 	}
-	l.applied = next
+	l.applied, l.installed = next, installed
 }
 
 // capDrainTimeouts returns a copy of p in which no drain timeout exceeds timeout.

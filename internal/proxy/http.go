@@ -61,9 +61,9 @@ func (u *httpUpdater) request() int {
 	return u.requested
 }
 
-// start begins to apply state, if an update was requested and none is running. It reports whether it
-// did.
-func (u *httpUpdater) start(ctx context.Context, state *report.State) bool {
+// start begins to apply config, the installed part of state, if an update was requested and none is
+// running. It reports whether it did.
+func (u *httpUpdater) start(ctx context.Context, state *report.State, config *lb.Config) bool {
 	if u.running || u.started == u.requested {
 		return false
 	}
@@ -73,7 +73,7 @@ func (u *httpUpdater) start(ctx context.Context, state *report.State) bool {
 	u.retry.at = time.Time{}
 
 	u.env.Go(func() {
-		problems, err := u.dataplane.Apply(ctx, state.Config)
+		problems, err := u.dataplane.Apply(ctx, config)
 		u.results <- httpResult{state: state, problems: problems, err: err}
 	})
 	return true
@@ -131,7 +131,7 @@ func (l *loop) trackHTTP(before, next *lb.Config, changes lb.Changes) {
 }
 
 func (l *loop) startHTTP(ctx context.Context) {
-	if l.http.start(ctx, l.state) {
+	if l.http.start(ctx, l.state, l.installed) {
 		l.unconfirmed.updateStarted()
 	}
 }

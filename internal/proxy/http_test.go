@@ -32,6 +32,7 @@ type fakeHTTP struct {
 	problems []lb.Problem
 	stale    chan struct{}
 	external bool
+	config   *lb.Config // The argument of the last Apply.
 }
 
 func (h *fakeHTTP) OutlivesProxy() bool               { return h.external }
@@ -41,8 +42,9 @@ func (h *fakeHTTP) Changed() <-chan struct{}          { return nil }
 func (h *fakeHTTP) Observe() dataplane.Observation    { return dataplane.Observation{} }
 func (h *fakeHTTP) Close(context.Context) error       { return nil }
 
-func (h *fakeHTTP) Apply(ctx context.Context, _ *lb.Config) ([]lb.Problem, error) {
+func (h *fakeHTTP) Apply(ctx context.Context, config *lb.Config) ([]lb.Problem, error) {
 	h.mu.Lock()
+	h.config = config
 	latency, resumed, problems, err := h.latency, h.resumed, h.problems, h.err
 	h.mu.Unlock()
 
@@ -83,12 +85,29 @@ type fakeAnnouncer struct {
 	announced sets.Set[string]
 	// withdrawn holds the addresses that were ever announced and then withdrawn.
 	withdrawn sets.Set[string]
+	// allocated lists the calls to Allocated.
+	allocated []string
+	foreign   sets.Set[netip.Addr]
+	changed   chan struct{}
 }
 
 func (*fakeAnnouncer) Start(func() bool) func(Exit)   { return func(Exit) {} }
-func (*fakeAnnouncer) Changed() <-chan struct{}       { return nil }
+func (a *fakeAnnouncer) Changed() <-chan struct{}     { return a.changed }
+func (*fakeAnnouncer) Freed(netip.Addr)               {}
 func (*fakeAnnouncer) Suspect([]dataplane.PoolRef)    {}
 func (*fakeAnnouncer) Describe(*v1alpha1.ProxyStatus) {}
+
+func (a *fakeAnnouncer) Allocated(address netip.Addr) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.allocated = append(a.allocated, address.String())
+}
+
+func (a *fakeAnnouncer) Foreign() sets.Set[netip.Addr] {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.foreign
+}
 
 func (*fakeAnnouncer) Failures(_ *lb.Config, diagnosed map[lb.ObjectRef]lb.Problem) map[lb.ObjectRef]lb.Problem {
 	return diagnosed
@@ -152,7 +171,7 @@ func newHTTPFixture(t *testing.T) *httpFixture {
 	w := &httpFixture{
 		fixture:   unstarted(t),
 		http:      &fakeHTTP{stale: make(chan struct{}, 1)},
-		announcer: &fakeAnnouncer{frontends: sets.New[lb.FrontendID]()},
+		announcer: &fakeAnnouncer{frontends: sets.New[lb.FrontendID](), changed: make(chan struct{})},
 		route:     &v1alpha1.Route{},
 	}
 	w.configure = func(o *Options) { o.HTTP, o.Announcer = w.http, w.announcer }

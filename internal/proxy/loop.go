@@ -4,12 +4,14 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	"fairlead.dev/fairlead/internal/proxy/recovery"
@@ -83,6 +85,12 @@ type loop struct {
 	// applied is the last applied Config. base is the same Config without health check results.
 	base    *lb.Config
 	applied *lb.Config
+	// installed is what the data planes have: applied without the addresses in withheld. foreign is the
+	// value of withheld for the next update.
+	installed         *lb.Config
+	withheld, foreign sets.Set[netip.Addr]
+	// allocated holds the ports of the Address objects of each IP address. A whole address has the zero Port.
+	allocated map[netip.Addr][]ipam.Port
 	// state describes applied, without the results of the HTTP data plane.
 	state *report.State
 	// fenced is the spec.fenced value in effect; while it is set, the proxy serves nothing.
@@ -133,6 +141,7 @@ func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint) *loop {
 		builder:       o.NewBuilder(),
 		index:         report.NewIndex(o.Pool, o.Addresses),
 		changes:       map[changeKey]watch.Change{},
+		allocated:     map[netip.Addr][]ipam.Port{},
 		calls:         make(chan func()),
 		http:          newHTTPUpdater(o),
 		unconfirmed:   newHTTPChanges(),
@@ -237,7 +246,10 @@ func (l *loop) run(ctx context.Context) error {
 			continue
 		case <-announced:
 			l.reportFailures(true)
-			continue
+			l.foreign = l.o.Announcer.Foreign()
+			if l.foreign.Equal(l.withheld) {
+				continue
+			}
 		case f := <-l.calls:
 			f()
 			continue
@@ -353,6 +365,7 @@ func modeChanged(a, b *report.State) bool {
 func (l *loop) commit(ctx context.Context, update report.Update, changes lb.Changes) {
 	state := update.State
 	state.Config = l.applied
+	state.Withheld = l.withheld
 	if l.observeDirty {
 		state.Observation = l.o.Dataplane.Observe()
 	}
@@ -441,6 +454,7 @@ func (l *loop) leaveCheckpoint() {
 
 func (l *loop) recordChange(c watch.Change) {
 	l.index.Apply(c)
+	l.trackAllocation(c)
 	if l.checkpointBuilder != nil {
 		return // See leaveCheckpoint.
 	}

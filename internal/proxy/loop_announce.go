@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -9,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // Exit is the reason why a process stops acting as the proxy.
@@ -29,7 +31,14 @@ type Announcer interface {
 	// configuration. It withdraws unused addresses before it returns, and so before the proxy
 	// confirms their release.
 	Apply(changes []lb.FrontendChange, s *report.State, versions watch.Versions)
-	// Changed is signaled when the result of Failures or Describe may have changed.
+	// Allocated reports an address that this host has never served, before Apply gets its frontends.
+	// Freed reports that an address is no longer allocated.
+	Allocated(netip.Addr)
+	Freed(netip.Addr)
+	// Foreign returns the addresses from Allocated for which another host has answered ever since. The
+	// result is immutable.
+	Foreign() sets.Set[netip.Addr]
+	// Changed is signaled when the result of Foreign, Failures or Describe may have changed.
 	Changed() <-chan struct{}
 	// Suspect reports the pools to which a test connection has failed.
 	Suspect([]dataplane.PoolRef)

@@ -19,6 +19,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // Protocol tells the network to send the traffic for an address to this host. Calls to Announce
@@ -44,6 +45,7 @@ type Peer struct {
 	PublicKey []byte
 	Fenced    bool
 	Subnets   []v1alpha1.AnnouncementSubnet
+	Links     []v1alpha1.HostLink
 	// Advertises is true if the peer has an established BGP session.
 	Advertises bool
 }
@@ -58,6 +60,8 @@ type Dataplane struct {
 	Rejected []lb.Problem
 	// Closing lists the removed frontends that still have connections.
 	Closing map[lb.FrontendID]int64
+	// Withheld holds the addresses whose frontends the data plane lacks because they were in Status.Foreign.
+	Withheld sets.Set[netip.Addr]
 }
 
 // Route is an address and the way in which it is announced.
@@ -79,6 +83,8 @@ type Status struct {
 	// Yielded is true for the addresses that this proxy leaves to its peers. It is false for those that it
 	// keeps despite a fault, and has no entry for the others.
 	Yielded map[netip.Addr]bool
+	// Foreign holds the addresses that this host has never served, and for which another host answers.
+	Foreign sets.Set[netip.Addr]
 	// Drained is true if the proxy is draining and announces no address that has frontends.
 	Drained bool
 }

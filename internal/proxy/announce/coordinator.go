@@ -16,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/announce/flowsync"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/proxy/fitness"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 const (
@@ -88,6 +89,8 @@ type Coordinator struct {
 	routes map[Route]*route
 	// probing holds the layer 2 routes whose address is not known to be unique.
 	probing map[*route]bool
+	// unserved holds the allocated addresses whose traffic cannot have reached this host yet.
+	unserved sets.Set[netip.Addr]
 	// retired holds the routes without frontends.
 	retired map[*route]bool
 	// digest identifies the routes that have frontends.
@@ -123,13 +126,14 @@ func New(o Options) *Coordinator { return newCoordinator(o, linuxHost{log: o.Log
 
 func newCoordinator(o Options, h host) *Coordinator {
 	c := &Coordinator{
-		options: o,
-		host:    h,
-		log:     o.Logger,
-		changed: make(chan struct{}, 1),
-		routes:  map[Route]*route{},
-		probing: map[*route]bool{},
-		retired: map[*route]bool{},
+		options:  o,
+		host:     h,
+		log:      o.Logger,
+		changed:  make(chan struct{}, 1),
+		routes:   map[Route]*route{},
+		probing:  map[*route]bool{},
+		retired:  map[*route]bool{},
+		unserved: sets.New[netip.Addr](),
 	}
 	if o.Flows != nil {
 		c.flows.exchange = flowsync.New(flowsync.Options{Name: o.Name, Flows: o.Flows, Logger: o.Logger, Metrics: o.Metrics.flows})
@@ -161,6 +165,7 @@ func (c *Coordinator) Apply(changes []lb.FrontendChange, d Dataplane) {
 	defer c.mu.Unlock()
 
 	fenceChanged := c.dataplane == nil || c.dataplane.Stopped != d.Stopped
+	withheldChanged := c.dataplane != nil && !c.dataplane.Withheld.Equal(d.Withheld)
 	c.dataplane = &d
 	if fenceChanged && !d.Stopped {
 		for _, s := range c.subnets {
@@ -180,7 +185,7 @@ func (c *Coordinator) Apply(changes []lb.FrontendChange, d Dataplane) {
 			c.place(r)
 		}
 	}
-	if fenceChanged || failedChanged {
+	if fenceChanged || failedChanged || withheldChanged {
 		c.decideAll()
 	}
 }

@@ -239,6 +239,7 @@ func (l *lan) configFor(n *node) *Config {
 			PublicKey:  key,
 			Fenced:     other.fenced,
 			Subnets:    other.reported.Subnets,
+			Links:      other.reported.Links,
 			Advertises: established && !other.draining,
 		})
 	}

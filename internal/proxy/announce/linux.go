@@ -105,15 +105,30 @@ func mayAffectLinks(m netlink.Message) bool {
 	return len(m.Data) < 8 || binary.NativeEndian.Uint32(m.Data[4:]) != loopbackIndex
 }
 
-// HasDefaultRoute looks up an address that is reserved for benchmarks (RFC 2544, RFC 5180). Connecting a UDP
-// socket sends no packet.
-func (linuxHost) HasDefaultRoute(f family) bool {
-	remote := "198.19.255.254:9"
+// distantAddress returns an address that only a default route covers, because it is reserved for benchmarks
+// (RFC 2544, RFC 5180).
+func distantAddress(f family) string {
 	if f == ipv6 {
-		remote = "[2001:2::1]:9"
+		return "2001:2::1"
 	}
+	return "198.19.255.254"
+}
 
-	conn, err := net.Dial("udp", remote)
+// DefaultGateways returns at most one gateway for each IP family. It omits link-local ones.
+func DefaultGateways() []string {
+	var gateways []string
+	for _, f := range []family{ipv4, ipv6} {
+		routes, err := rtnetlink.RouteGet(net.ParseIP(distantAddress(f)))
+		if err == nil && len(routes) > 0 && routes[0].Gw.IsGlobalUnicast() {
+			gateways = append(gateways, routes[0].Gw.String())
+		}
+	}
+	return gateways
+}
+
+// HasDefaultRoute connects a UDP socket, which sends no packet.
+func (linuxHost) HasDefaultRoute(f family) bool {
+	conn, err := net.Dial("udp", net.JoinHostPort(distantAddress(f), "9"))
 	if err == nil {
 		conn.Close()
 	}

@@ -2,9 +2,12 @@ package announce
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 const (
@@ -71,16 +74,37 @@ func (c *Coordinator) handleClaim(s *subnet, a netip.Addr, mac string) {
 	}
 
 	if s.isPeerAnnouncement(a, mac) {
-		// The peer has probed the address already. It may also be the host that seemed foreign, if
-		// the hub had not listed it yet.
-		if !r.probe.foundDuplicate() || r.probe.foreignMAC == mac {
+		// The peer has probed the address already, unless its kernel answers for one that was just added.
+		peerHasProbed := !r.kernelWouldAnswer() || !c.unserved.Has(a)
+		// It may also be the host that seemed foreign, if the hub had not listed it yet.
+		if r.probe.foreignMAC == mac || peerHasProbed && !r.probe.foundDuplicate() {
 			c.markUnique(r)
 		}
 		return
 	}
 
+	if !slices.ContainsFunc(c.config.Peers, func(p Peer) bool { return p.answersAsProxy(a, mac) }) {
+		c.markDuplicate(r, mac)
+	}
+}
+
+// answersAsProxy reports whether mac belongs to any interface of the peer, and a to none. This recognizes a
+// peer before it reports that it uses a subnet.
+func (p Peer) answersAsProxy(a netip.Addr, mac string) bool {
+	hasMAC := func(l v1alpha1.HostLink) bool { return l.MAC == mac }
+	hasAddress := func(l v1alpha1.HostLink) bool {
+		own, err := netip.ParsePrefix(l.Address)
+		return err == nil && own.Addr() == a
+	}
+	return slices.ContainsFunc(p.Links, hasMAC) && !slices.ContainsFunc(p.Links, hasAddress)
+}
+
+// markDuplicate records that the host at mac has the address.
+func (c *Coordinator) markDuplicate(r *route, mac string) {
 	if !r.probe.foundDuplicate() {
-		c.log.Warn("another host answers for a load balancer address", "address", a.String(), "mac", mac, "interface", s.name)
+		c.log.Warn("another host answers for a load balancer address",
+			"address", r.Address.String(), "mac", mac, "interface", r.subnet.name)
+		c.statusOutdated = true
 	}
 	r.probe.recordForeignHost(mac)
 	c.probing[r] = true
@@ -108,6 +132,10 @@ func (c *Coordinator) probeNewForDuplicates(maintenanceDue bool) {
 			continue
 		}
 		if r.probe.foundDuplicate() && !maintenanceDue {
+			continue
+		}
+		if r.Address == r.subnet.address.Addr() && c.unserved.Has(r.Address) {
+			c.markDuplicate(r, r.subnet.mac) // A host does not answer its own probes.
 			continue
 		}
 		if r.probe.unanswered >= probeCount {
@@ -150,7 +178,46 @@ func (c *Coordinator) markUnique(r *route) {
 		c.withdraw(r) // Announce it again, to take back the neighbors that learned the other host.
 	}
 
+	if r.probe.foundDuplicate() {
+		c.statusOutdated = true
+	}
+
 	r.probe = probe{state: unique}
+	c.unserved.Delete(r.Address)
 	delete(c.probing, r)
 	c.decide(r)
+}
+
+// Allocated records that this host has never served an address. Only such an address can become foreign,
+// because anyone on the subnet can forge a later conflict.
+func (c *Coordinator) Allocated(a netip.Addr) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if !slices.ContainsFunc(c.routesOf(a), func(r *route) bool { return r.probe.allowsAnnouncement() }) {
+		c.unserved.Insert(a)
+	}
+}
+
+// Freed undoes Allocated.
+func (c *Coordinator) Freed(a netip.Addr) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.unserved.Delete(a)
+}
+
+// describeForeign adds the foreign addresses to a status.
+func (c *Coordinator) describeForeign(status *Status) {
+	status.Foreign = sets.New[netip.Addr]()
+	var list []string
+	for r := range c.probing {
+		if r.probe.state == taken && c.unserved.Has(r.Address) {
+			status.Foreign.Insert(r.Address)
+			list = append(list, r.Address.String())
+		}
+	}
+
+	slices.Sort(list)
+	status.ForeignAddresses = list[:min(len(list), v1alpha1.MaxForeignAddresses)]
 }

@@ -28,6 +28,9 @@ type route struct {
 func (c *Coordinator) countFrontends(changes []lb.FrontendChange) []*route {
 	var touched []*route
 	for _, change := range changes {
+		if change.New != nil && change.New.Announce != lb.AnnounceLayer2 {
+			c.unserved.Delete(change.ID.Address) // Routers can send its traffic at once.
+		}
 		if isAnnounced(change.New) {
 			r := c.addFrontend(change.New)
 			touched = append(touched, r)
@@ -148,11 +151,17 @@ func (c *Coordinator) place(r *route) {
 		c.move(r, s)
 	}
 
-	kernelWouldAnswer := r.Mode == lb.AnnounceLayer2 && r.Address.Is4() && r.assigned > 0
-	if s != nil && kernelWouldAnswer {
+	if s == nil {
+		c.unserved.Delete(r.Address) // A static route may bring its traffic.
+	} else if r.kernelWouldAnswer() {
 		c.restrictARP(s)
 	}
 	c.decide(r)
+}
+
+// kernelWouldAnswer reports whether a proxy's host answers ARP requests for the address until restrictARP.
+func (r *route) kernelWouldAnswer() bool {
+	return r.Mode == lb.AnnounceLayer2 && r.Address.Is4() && r.assigned > 0
 }
 
 // linkFor returns the link on which a route is announced and relayed, or nil.
@@ -255,7 +264,7 @@ func (c *Coordinator) isStoppedOn(s *subnet) bool {
 
 // shouldAnswer reports whether this proxy is the one that answers ARP or NDP for a route.
 func (c *Coordinator) shouldAnswer(r *route) bool {
-	if !r.subnet.isUsable() || !r.probe.allowsAnnouncement() {
+	if !r.subnet.isUsable() || !r.probe.allowsAnnouncement() || c.dataplane.Withheld.Has(r.Address) {
 		return false
 	}
 	return r.subnet.group.Owner(r.Address) == c.options.Name

@@ -98,6 +98,7 @@ func (c *Coordinator) computeStatus() *Status {
 			Addresses:   announced,
 			PublicKey:   base64.StdEncoding.EncodeToString(c.key.PublicKey().Bytes()),
 			Subnets:     c.describeSubnets(),
+			Links:       c.hostLinks(),
 			BGPSessions: sessions.list,
 			BGPSummary:  sessions.summary,
 		},
@@ -106,6 +107,7 @@ func (c *Coordinator) computeStatus() *Status {
 		Drained:     c.config.Draining && !serving,
 	}
 	c.describeYields(status)
+	c.describeForeign(status)
 	if status.Drained {
 		status.IncomingTraffic = c.arrivals.traffic()
 	}
@@ -312,6 +314,19 @@ func (c *Coordinator) describeSubnets() []v1alpha1.AnnouncementSubnet {
 
 	slices.SortFunc(subnets, func(a, b v1alpha1.AnnouncementSubnet) int { return strings.Compare(a.Address, b.Address) })
 	return subnets
+}
+
+// hostLinks returns the first address of each interface in each of its subnets. An administrator may have
+// added further ones for load balancers.
+func (c *Coordinator) hostLinks() []v1alpha1.HostLink {
+	var links []v1alpha1.HostLink
+	for i, l := range c.links {
+		sameSubnet := func(earlier link) bool { return earlier.index == l.index && earlier.prefix() == l.prefix() }
+		if len(links) < v1alpha1.MaxHostLinks && !slices.ContainsFunc(c.links[:i], sameSubnet) {
+			links = append(links, v1alpha1.HostLink{Address: l.address.String(), MAC: l.mac})
+		}
+	}
+	return links
 }
 
 // sessionReport describes a proxy's BGP sessions.

@@ -17,6 +17,11 @@ func TestStatusAndMetricsDescribeAnnouncement(t *testing.T) {
 		l.start(manyFrontends()...)
 
 		want := v1alpha1.ProxyAnnouncement{
+			Links: []v1alpha1.HostLink{
+				{Address: "192.0.2.11/24", MAC: "02:00:00:00:00:61"},
+				{Address: "2001:db8::11/64", MAC: "02:00:00:00:00:61"},
+				{Address: "198.51.100.11/24", MAC: "02:00:00:00:01:61"},
+			},
 			Addresses: int32(len(a.owned())),
 			PublicKey: base64.StdEncoding.EncodeToString(a.key.PublicKey().Bytes()),
 			Subnets: []v1alpha1.AnnouncementSubnet{{

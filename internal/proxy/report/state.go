@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/recovery"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // State is an immutable snapshot of the proxy after it applied a configuration to the data plane.
@@ -32,6 +33,8 @@ type State struct {
 	// Decommissioning is true if the proxy serves nothing because it is being decommissioned.
 	Decommissioning bool
 	Config          *lb.Config
+	// Withheld holds the addresses in Config that the data planes do not serve because other hosts have them.
+	Withheld sets.Set[netip.Addr]
 	// PresumesHealth is true if Config treats a target as unhealthy until its first health check.
 	PresumesHealth bool
 	// Rejected lists the ports that the data plane could not apply.

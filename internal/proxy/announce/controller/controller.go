@@ -40,6 +40,7 @@ import (
 	"fairlead.dev/fairlead/internal/wake"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 const (
@@ -83,6 +84,8 @@ type saved struct {
 	Key    []byte
 	Config *announce.Config
 	Leases []dhcp.Lease
+	// Foreign lists the addresses of the checkpoint that this host has never served.
+	Foreign []netip.Addr
 }
 
 // Controller implements proxy.Announcer.
@@ -98,6 +101,8 @@ type Controller struct {
 	changed     chan struct{}
 	// open is the number of open connections once the proxy has drained, and nil otherwise.
 	open atomic.Pointer[int64]
+	// gateways holds the host's default gateways.
+	gateways atomic.Pointer[[]string]
 	// failure describes why the coordinator is not running, or is nil.
 	failure atomic.Pointer[string]
 	// synced is true if the data plane's configuration is from the hub, and not from the checkpoint.
@@ -140,6 +145,10 @@ func (c *Controller) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 		c.coordinator.Configure(state.Config)
 	}
 	c.dhcp.Hold(ctx, state.Leases)
+	for _, a := range state.Foreign {
+		c.coordinator.Allocated(a)
+	}
+	c.gateways.Store(new(announce.DefaultGateways()))
 
 	settings := &follower{Controller: c, hubTrusted: hubTrusted, state: state}
 	claims := &claimChecker{
@@ -239,6 +248,7 @@ func (f *follower) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		f.updateConfig(ctx)
 		f.updateLeases(ctx)
+		f.updateForeign()
 		f.save()
 		if f.state.Config == nil && time.Since(started) > settingsTimeout {
 			f.fail("the proxy cannot list ProxyPools and Proxies; install the current CRDs and RBAC roles in the hub")
@@ -290,6 +300,14 @@ func (f *follower) updateLeases(ctx context.Context) {
 		f.state.Leases = leases
 		f.unsaved = true
 		wake.Signal(f.changed)
+	}
+}
+
+func (f *follower) updateForeign() {
+	status := f.coordinator.Status()
+	if status != nil && !status.Foreign.Equal(sets.New(f.state.Foreign...)) {
+		f.state.Foreign = status.Foreign.UnsortedList()
+		f.unsaved = true
 	}
 }
 
@@ -358,6 +376,7 @@ func peerOf(p *v1alpha1.Proxy) announce.Peer {
 	peer.PublicKey, _ = base64.StdEncoding.DecodeString(status.PublicKey) // A peer with an invalid key is ignored.
 	established := slices.ContainsFunc(status.BGPSessions, func(s v1alpha1.BGPSession) bool { return s.Established })
 	peer.Advertises = established && !p.Spec.Draining
+	peer.Links = status.Links
 	for _, s := range status.Subnets {
 		if len(s.Announcers) > 0 {
 			s.Announcers = []string{p.Name} // Only whether the peer is working matters, not its view.
@@ -396,7 +415,7 @@ func (c *Controller) readPasswords(ctx context.Context, config *announce.Config)
 	return out
 }
 
-// watchStatus forwards the coordinator's changes, and counts the connections of a drained proxy.
+// watchStatus forwards the changes of the coordinator and the gateways, and counts the connections of a drained proxy.
 func (c *Controller) watchStatus(ctx context.Context) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -413,6 +432,7 @@ func (c *Controller) watchStatus(ctx context.Context) {
 			}
 			wake.Signal(c.changed)
 		case <-tick.C:
+			c.updateGateways()
 			if s := c.coordinator.Status(); s == nil || !s.Drained {
 				continue
 			}
@@ -422,6 +442,13 @@ func (c *Controller) watchStatus(ctx context.Context) {
 				c.countConnections()
 			}
 		}
+	}
+}
+
+func (c *Controller) updateGateways() {
+	gateways := announce.DefaultGateways()
+	if previous := c.gateways.Swap(&gateways); !slices.Equal(*previous, gateways) {
+		wake.Signal(c.changed)
 	}
 }
 
@@ -457,6 +484,7 @@ func (c *Controller) Apply(changes []lb.FrontendChange, s *report.State, version
 		Failing:  s.ApplyError != nil,
 		Rejected: s.Rejected,
 		Closing:  s.Observation.Closing,
+		Withheld: s.Withheld,
 	}
 	d.Version.Epoch = uint64(s.Epoch)
 	for _, text := range versions {
@@ -464,6 +492,20 @@ func (c *Controller) Apply(changes []lb.FrontendChange, s *report.State, version
 		d.Version.ResourceVersion = max(d.Version.ResourceVersion, v)
 	}
 	c.coordinator.Apply(changes, d)
+}
+
+// Allocated implements proxy.Announcer.
+func (c *Controller) Allocated(a netip.Addr) { c.coordinator.Allocated(a) }
+
+// Freed implements proxy.Announcer.
+func (c *Controller) Freed(a netip.Addr) { c.coordinator.Freed(a) }
+
+// Foreign implements proxy.Announcer.
+func (c *Controller) Foreign() sets.Set[netip.Addr] {
+	if s := c.coordinator.Status(); s != nil {
+		return s.Foreign
+	}
+	return nil
 }
 
 // Suspect implements proxy.Announcer.
@@ -537,5 +579,6 @@ func (c *Controller) Describe(status *v1alpha1.ProxyStatus) {
 	if s != nil {
 		status.Announcement = s.ProxyAnnouncement.DeepCopy()
 		status.Announcement.OpenConnections = c.open.Load()
+		status.Announcement.Gateways = slices.Clone(*c.gateways.Load())
 	}
 }

@@ -1,0 +1,122 @@
+package announce
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/lb"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// serveNew replaces the frontends by one whose address was just allocated.
+func (n *node) serveNew(f *lb.Frontend) {
+	n.process.coordinator.Allocated(f.ID.Address)
+	n.serve(f)
+}
+
+func (n *node) expectForeign(want ...netip.Addr) {
+	n.lan.t.Helper()
+	if s := n.status(); !s.Foreign.Equal(sets.New(want...)) || len(s.ForeignAddresses) != len(want) {
+		n.lan.t.Fatalf("%s reports the foreign addresses %v, want %v", n.name, s.ForeignAddresses, want)
+	}
+}
+
+func TestForeignAddressIsTakenOverOnceItsRulesAreBack(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a := l.add("a")
+		l.start()
+		l.foreign[address4] = true
+		a.serveNew(viaLayer2(address4))
+		l.settle()
+		a.expectForeign(address4)
+
+		a.dataplane.Withheld = sets.New(address4)
+		a.reportDataplane()
+		delete(l.foreign, address4)
+		l.settle()
+		a.expectForeign()
+		l.expectAnswering("", address4)
+
+		a.dataplane.Withheld = nil
+		a.reportDataplane()
+		l.expectAnswering("a", address4)
+	})
+}
+
+func TestServedAddressNeverBecomesForeign(t *testing.T) {
+	for name, c := range map[string]struct {
+		mode  lb.AnnounceMode
+		event func(*node)
+	}{
+		"later conflict":  {lb.AnnounceLayer2, func(*node) {}},
+		"suspension":      {lb.AnnounceLayer2, func(n *node) { n.serve() }},
+		"routed at first": {"", func(*node) {}},
+		"restart": {lb.AnnounceLayer2, func(n *node) {
+			n.kill()
+			n.start()
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, l *lan) {
+				a := l.add("a")
+				l.start()
+				a.serveNew(frontend(address4, c.mode))
+				l.settle()
+
+				l.foreign[address4] = true
+				c.event(a)
+				a.serve(viaLayer2(address4))
+				l.run(10 * time.Second)
+				a.expectProblem(clusterv1.ReasonDuplicateAddress, foreignMAC)
+				a.expectForeign()
+			})
+		})
+	}
+}
+
+func TestPeerIsNotForeignBeforeItReportsSubnet(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, b := l.add("a"), l.add("b")
+		l.start()
+		a.hubUnreachable = true
+		a.serveNew(viaLayer2(address4))
+		l.run(time.Minute)
+		l.expectAnswering("a", address4)
+
+		b.serveNew(viaLayer2(address4))
+		l.settle()
+		b.expectForeign()
+		b.expectAllReachable()
+	})
+}
+
+func TestKernelOfSlowPeerDoesNotHideForeignHost(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, b := l.add("a"), l.add("b")
+		l.start(manyFrontends()...)
+		l.foreign[address4] = true
+		web := viaLayer2(address4)
+		web.AssignAddress = true
+
+		a.serveNew(web)
+		a.process.responderOn(subnet4).hear(address4, b.linkOn(subnet4).mac)
+		l.settle()
+		a.expectForeign(address4)
+	})
+}
+
+func TestAddressOfProxyHostIsForeignToAllProxies(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, b := l.add("a"), l.add("b")
+		l.start()
+		own := a.linkOn(subnet4).address.Addr()
+
+		a.serveNew(viaLayer2(own))
+		b.serveNew(viaLayer2(own))
+		l.settle()
+		a.expectForeign(own)
+		b.expectForeign(own)
+	})
+}
