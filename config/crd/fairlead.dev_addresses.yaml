@@ -111,6 +111,16 @@ spec:
                       maxItems: 1000
                       type: array
                       x-kubernetes-list-type: atomic
+                    replaces:
+                      description: |-
+                        replaces lists the addresses that the LoadBalancer gave up for this one, because other hosts
+                        answered for them.
+                      items:
+                        maxLength: 45
+                        type: string
+                      maxItems: 8
+                      type: array
+                      x-kubernetes-list-type: atomic
                     serviceNamespace:
                       description: serviceNamespace is the namespace of the LoadBalancer's
                         Service in the tenant cluster.

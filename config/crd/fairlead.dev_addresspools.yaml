@@ -391,7 +391,7 @@ spec:
                 description: |-
                   ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. In a CIDR other than a /32,
                   addresses that end in .0 or .255 are allocated only on request, as is the first address of an
-                  IPv6 subnet.
+                  IPv6 subnet. The addresses of proxies, their gateways and Nodes are never allocated.
                 items:
                   maxLength: 91
                   type: string

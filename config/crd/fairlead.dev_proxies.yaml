@@ -188,6 +188,26 @@ spec:
                       BGP sessions, such as 1/2.
                     maxLength: 16
                     type: string
+                  foreignAddresses:
+                    description: |-
+                      foreignAddresses lists the allocated addresses for which another host has answered ever since this
+                      proxy learned of them. The proxy does not serve them. Addresses beyond the limit are omitted.
+                    items:
+                      maxLength: 45
+                      type: string
+                    maxItems: 1000
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  gateways:
+                    description: |-
+                      gateways lists the host's default gateway in each IP family. Pools with spec.ranges do not allocate
+                      these addresses.
+                    items:
+                      maxLength: 45
+                      type: string
+                    maxItems: 2
+                    type: array
+                    x-kubernetes-list-type: atomic
                   incomingTraffic:
                     description: |-
                       incomingTraffic says whether neighbors still send new connections to this host. It is set a few
@@ -196,6 +216,29 @@ spec:
                     - Arriving
                     - Stopped
                     type: string
+                  links:
+                    description: |-
+                      links lists the host's address in each of its subnets, including those that the proxy does not use.
+                      Pools with spec.ranges do not allocate these addresses.
+                    items:
+                      description: HostLink connects a proxy's host to a subnet.
+                      properties:
+                        address:
+                          description: address is the host's address and prefix length,
+                            such as 192.0.2.11/24.
+                          maxLength: 49
+                          type: string
+                        mac:
+                          description: mac is the hardware address of the interface.
+                          maxLength: 17
+                          type: string
+                      required:
+                      - address
+                      - mac
+                      type: object
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
                   openConnections:
                     description: |-
                       openConnections is the number of connections that still need this host. It is set only while

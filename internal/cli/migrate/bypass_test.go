@@ -25,7 +25,6 @@ func TestCheckReportsNodePortBypassWithoutBlocking(t *testing.T) {
 		{"client certificates of a neighbor", shop(nginxPrefix+"auth-tls-secret: ca"+pods) + ingressYAML("a/other", "", host), Changes},
 		{"own node port with Pod targets", shop(password+pods) + web("NodePort"), Changes},
 		{"alias of a Service", shop(password) + web("ExternalName\n  externalName: web.b.svc") + shared, Changes},
-		{"external host", shop(password) + web("ExternalName\n  externalName: www.example.org"), Ready},
 		{"Pod targets", shop(password+pods) + web("ClusterIP"), Ready},
 		{"no restriction", shop("") + web("NodePort"), Ready},
 	} {
@@ -41,5 +40,15 @@ func TestCheckReportsNodePortBypassWithoutBlocking(t *testing.T) {
 				t.Error("the check fails")
 			}
 		})
+	}
+}
+
+func TestCheckReportsNoNodePortForExternalHost(t *testing.T) {
+	restricted := ingressYAML("a/shop", nginxPrefix+"allowlist-source-range: 192.0.2.0/24", "shop.example.com")
+	external := strings.Replace(serviceYAML("a", "", ""), "LoadBalancer", "ExternalName\n  externalName: www.example.org", 1)
+
+	findings := Check(readText(t, restricted+external)).Hosts[0].Findings
+	if len(findings) != 1 || !strings.Contains(findings[0].Message, "externalHostNamespaces") {
+		t.Errorf("got %+v, want only the opt-in for external hosts", findings)
 	}
 }

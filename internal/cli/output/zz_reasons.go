@@ -21,6 +21,8 @@ func reasonText(reason string) string {
 		return "The address pool does not allow requests for specific addresses; remove the requested address."
 	case "AddressNotShared":
 		return "Load balancers with the same sharing key have different addresses; use different ports and the same pool, then request the address or recreate one of them."
+	case "AddressReplaced":
+		return "The load balancer got another address because a host on the network answered for its first one; remove that host's address from the AddressPool."
 	case "AddressesYielded":
 		return "Other proxies serve some addresses because this one cannot, so these have less redundancy; repair the route, firewall or setting of the host that the message names."
 	case "AgentConnected":

@@ -56,7 +56,7 @@ spec:
       fairlead.dev/targets: nodes
     tls:
       caBundle: $(ca)
-      clientCertificate: client-yl44mkibin
+      clientCertificate: client-gimdijugntcqp24gz5xznyun62
       serverName: web.example.com
   - name: shop/web:8444+tls
     nodePort: true
@@ -65,7 +65,7 @@ spec:
       fairlead.dev/targets: nodes
     tls:
       caBundle: $(ca)
-      clientCertificate: client-yl44mkibin
+      clientCertificate: client-gimdijugntcqp24gz5xznyun62
       serverName: admin.example.com
       subjectAltNames:
       - a.example.com
@@ -102,7 +102,7 @@ kind: RouteCertificate
 metadata:
   annotations:
     fairlead.dev/origin: GatewaySecret/shop/client
-  name: client-yl44mkibin
+  name: client-gimdijugntcqp24gz5xznyun62
   namespace: prod
 spec:
   certificate: $(certificate)

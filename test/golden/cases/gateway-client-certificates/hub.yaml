@@ -38,16 +38,16 @@ spec:
   className: default
   listeners:
   - certificates:
-    - site-ltup5qmok4
+    - site-ocg7zh6ojbexe3pr5wwnqncopx
     clientCABundle: $(ca)
     port: 443
   - allowUnverifiedClients: true
     certificates:
-    - site-ltup5qmok4
+    - site-ocg7zh6ojbexe3pr5wwnqncopx
     clientCABundle: $(ca)
     port: 8443
   - certificates:
-    - site-ltup5qmok4
+    - site-ocg7zh6ojbexe3pr5wwnqncopx
     port: 8444
   - port: 8445
   loadBalancer: edge-bowh3y5iwy
@@ -103,7 +103,7 @@ kind: RouteCertificate
 metadata:
   annotations:
     fairlead.dev/origin: GatewaySecret/shop/site
-  name: site-ltup5qmok4
+  name: site-ocg7zh6ojbexe3pr5wwnqncopx
   namespace: prod
 spec:
   certificate: $(certificate)

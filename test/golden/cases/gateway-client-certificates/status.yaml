@@ -71,7 +71,24 @@ status:
   - conditions:
     - Accepted=True (Accepted)
     - ResolvedRefs=True (ResolvedRefs)
-    - fairlead.dev/Programmed=True (Programmed)
+    - fairlead.dev/Programmed=True (Programmed) Hosts that reach the Nodes can bypass
+      authentication and source ranges through a node port of Service shop/web; use
+      a ClusterIP Service with the annotation fairlead.dev/target-type set to Pod,
+      or admit only the proxies with a firewall rule.
     controllerName: fairlead.dev/gateway
     parentRef:
       name: edge
+---
+event:
+  About:
+    apiVersion: gateway.networking.k8s.io/v1
+    kind: HTTPRoute
+    name: web
+    namespace: shop
+    uid: uid-8
+  Name: web-shfzc3vzxk
+  Note: Hosts that reach the Nodes can bypass authentication and source ranges through
+    a node port of Service shop/web; use a ClusterIP Service with the annotation fairlead.dev/target-type
+    set to Pod, or admit only the proxies with a firewall rule.
+  Reason: NodePortBypass
+  Warning: true

@@ -77,7 +77,7 @@ spec:
   className: default
   listeners:
   - certificates:
-    - team-uofgy4n7zu
+    - team-l65caevx5fmidxbjaexb375tfh
     hostname: team.example.com
     port: 443
   loadBalancer: edge-bowh3y5iwy
@@ -120,7 +120,7 @@ kind: RouteCertificate
 metadata:
   annotations:
     fairlead.dev/origin: GatewaySecret/team/team
-  name: team-uofgy4n7zu
+  name: team-l65caevx5fmidxbjaexb375tfh
   namespace: prod
 spec:
   certificate: $(certificate)

@@ -30,7 +30,7 @@ spec:
   className: default
   listeners:
   - certificates:
-    - shared-sfiour2mhq
+    - shared-5zqmcoiglzn4vdn3qlthlj24qa
     port: 443
   - port: 8443
   loadBalancer: edge-bowh3y5iwy
@@ -122,7 +122,7 @@ kind: RouteCertificate
 metadata:
   annotations:
     fairlead.dev/origin: GatewaySecret/vault/shared
-  name: shared-sfiour2mhq
+  name: shared-5zqmcoiglzn4vdn3qlthlj24qa
   namespace: prod
 spec:
   certificate: $(certificate)

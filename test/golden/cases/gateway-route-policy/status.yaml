@@ -28,7 +28,10 @@ status:
   - conditions:
     - Accepted=True (Accepted)
     - ResolvedRefs=True (ResolvedRefs)
-    - fairlead.dev/Programmed=True (Programmed)
+    - fairlead.dev/Programmed=True (Programmed) Hosts that reach the Nodes can bypass
+      authentication and source ranges through a node port of Service shop/web; use
+      a ClusterIP Service with the annotation fairlead.dev/target-type set to Pod,
+      or admit only the proxies with a firewall rule.
     - 'PartiallyInvalid=True (UnsupportedValue) Dropped Rule spec.rules[1]: the RoutePolicy
       shop/admin is invalid: the Secret shop/missing does not exist; create it, or
       correct spec.basicAuth.secretName.'
@@ -95,3 +98,17 @@ status:
   - Reconciling=True (Invalid) The target refuses all traffic because the Secret shop/missing
     does not exist; create it, or correct spec.basicAuth.secretName.
   observedGeneration: 1
+---
+event:
+  About:
+    apiVersion: gateway.networking.k8s.io/v1
+    kind: HTTPRoute
+    name: web
+    namespace: shop
+    uid: uid-4
+  Name: web-fjdppg2nnq
+  Note: Hosts that reach the Nodes can bypass authentication and source ranges through
+    a node port of Service shop/web; use a ClusterIP Service with the annotation fairlead.dev/target-type
+    set to Pod, or admit only the proxies with a firewall rule.
+  Reason: NodePortBypass
+  Warning: true

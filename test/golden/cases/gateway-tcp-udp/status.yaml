@@ -59,7 +59,10 @@ status:
     - Accepted=True (Accepted)
     - ResolvedRefs=False (BackendNotFound) Service shop/gone does not exist; create
       it, or correct the reference.
-    - fairlead.dev/Programmed=True (Programmed)
+    - fairlead.dev/Programmed=True (Programmed) Hosts that reach the Nodes can bypass
+      authentication and source ranges through a node port of Service shop/dns; use
+      a ClusterIP Service with the annotation fairlead.dev/target-type set to Pod,
+      or admit only the proxies with a firewall rule.
     controllerName: fairlead.dev/gateway
     parentRef:
       name: edge
@@ -84,7 +87,10 @@ status:
   - conditions:
     - Accepted=True (Accepted)
     - ResolvedRefs=True (ResolvedRefs)
-    - fairlead.dev/Programmed=True (Programmed)
+    - fairlead.dev/Programmed=True (Programmed) Hosts that reach the Nodes can bypass
+      authentication and source ranges through a node port of Service shop/dns; use
+      a ClusterIP Service with the annotation fairlead.dev/target-type set to Pod,
+      or admit only the proxies with a firewall rule.
     controllerName: fairlead.dev/gateway
     parentRef:
       name: edge
@@ -102,3 +108,31 @@ status:
     parentRef:
       name: edge
       port: 514
+---
+event:
+  About:
+    apiVersion: gateway.networking.k8s.io/v1
+    kind: UDPRoute
+    name: dns
+    namespace: shop
+    uid: uid-7
+  Name: dns-4cbvjrkqfz
+  Note: Hosts that reach the Nodes can bypass authentication and source ranges through
+    a node port of Service shop/dns; use a ClusterIP Service with the annotation fairlead.dev/target-type
+    set to Pod, or admit only the proxies with a firewall rule.
+  Reason: NodePortBypass
+  Warning: true
+---
+event:
+  About:
+    apiVersion: gateway.networking.k8s.io/v1
+    kind: TCPRoute
+    name: older
+    namespace: shop
+    uid: uid-5
+  Name: older-ydvap24t5w
+  Note: Hosts that reach the Nodes can bypass authentication and source ranges through
+    a node port of Service shop/dns; use a ClusterIP Service with the annotation fairlead.dev/target-type
+    set to Pod, or admit only the proxies with a firewall rule.
+  Reason: NodePortBypass
+  Warning: true

@@ -65,15 +65,15 @@ spec:
   className: default
   listeners:
   - certificates:
-    - site-ltup5qmok4
-    - second-trcmchfaxs
+    - site-ocg7zh6ojbexe3pr5wwnqncopx
+    - second-cj2peb2rpjrs7t64ekuua2vrhv
     hostname: www.example.com
     port: 443
   - hostname: '*.db.example.com'
     passthrough: true
     port: 443
   - certificates:
-    - site-ltup5qmok4
+    - site-ocg7zh6ojbexe3pr5wwnqncopx
     hostname: mq.example.com
     passthrough: true
     port: 443
@@ -121,7 +121,7 @@ kind: RouteCertificate
 metadata:
   annotations:
     fairlead.dev/origin: GatewaySecret/shop/second
-  name: second-trcmchfaxs
+  name: second-cj2peb2rpjrs7t64ekuua2vrhv
   namespace: prod
 spec:
   certificate: $(certificate)
@@ -132,7 +132,7 @@ kind: RouteCertificate
 metadata:
   annotations:
     fairlead.dev/origin: GatewaySecret/shop/site
-  name: site-ltup5qmok4
+  name: site-ocg7zh6ojbexe3pr5wwnqncopx
   namespace: prod
 spec:
   certificate: $(certificate)

@@ -1,4 +1,8 @@
 events:
+- Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
+  source ranges through a node port of Service api, web; use a ClusterIP Service with
+  the annotation fairlead.dev/target-type set to Pod, or admit only the proxies with
+  a firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for shop.example.com
 object: Ingress shop/all-splits
 status:
@@ -7,6 +11,10 @@ status:
     - ip: 192.0.2.1
 ---
 events:
+- Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
+  source ranges through a node port of Service api; use a ClusterIP Service with the
+  annotation fairlead.dev/target-type set to Pod, or admit only the proxies with a
+  firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for shop.example.com
 object: Ingress shop/header-pattern
 status:
@@ -17,6 +25,10 @@ status:
 events:
 - Warning (NoMainIngress) The path shop.example.com/unknown is ignored because the
   main Ingress shop does not have it; add it there
+- Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
+  source ranges through a node port of Service api; use a ClusterIP Service with the
+  annotation fairlead.dev/target-type set to Pod, or admit only the proxies with a
+  firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for shop.example.com
 object: Ingress shop/header-value
 status:
@@ -42,6 +54,10 @@ status:
   loadBalancer: {}
 ---
 events:
+- Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
+  source ranges through a node port of Service web; use a ClusterIP Service with the
+  annotation fairlead.dev/target-type set to Pod, or admit only the proxies with a
+  firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for shop.example.com
 object: Ingress shop/shop
 status:

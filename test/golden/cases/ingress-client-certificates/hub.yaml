@@ -56,7 +56,7 @@ spec:
   loadBalancer: ingress-default
   precedence: 2000-01-01T00:00:03Z/shop/api
   virtualHosts:
-  - certificate: server-dnab5fspuu
+  - certificate: server-cqmrxeygf6tkic7a7jij5kjcu6
     hostnames:
     - partners.example.com
     owner: shop
@@ -90,7 +90,7 @@ spec:
   loadBalancer: ingress-default
   precedence: 2000-01-01T00:00:04Z/shop/docs
   virtualHosts:
-  - certificate: server-dnab5fspuu
+  - certificate: server-cqmrxeygf6tkic7a7jij5kjcu6
     hostnames:
     - partners.example.com
     owner: shop
@@ -116,7 +116,7 @@ spec:
   loadBalancer: ingress-default
   precedence: 2000-01-01T00:00:06Z/shop/missing
   virtualHosts:
-  - certificate: server-dnab5fspuu
+  - certificate: server-cqmrxeygf6tkic7a7jij5kjcu6
     hostnames:
     - closed.example.com
     owner: shop
@@ -149,7 +149,7 @@ spec:
   loadBalancer: ingress-default
   precedence: 2000-01-01T00:00:07Z/shop/neighbor
   virtualHosts:
-  - certificate: server-dnab5fspuu
+  - certificate: server-cqmrxeygf6tkic7a7jij5kjcu6
     hostnames:
     - closed.example.com
     owner: shop
@@ -182,7 +182,7 @@ spec:
   loadBalancer: ingress-default
   precedence: 2000-01-01T00:00:05Z/shop/solver
   virtualHosts:
-  - certificate: server-dnab5fspuu
+  - certificate: server-cqmrxeygf6tkic7a7jij5kjcu6
     hostnames:
     - partners.example.com
     owner: shop
@@ -199,7 +199,7 @@ kind: RouteCertificate
 metadata:
   annotations:
     fairlead.dev/origin: Secret/shop/server
-  name: server-dnab5fspuu
+  name: server-cqmrxeygf6tkic7a7jij5kjcu6
   namespace: prod
 spec:
   certificate: $(certificate)

@@ -1,4 +1,8 @@
 events:
+- Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
+  source ranges through a node port of Service web; use a ClusterIP Service with the
+  annotation fairlead.dev/target-type set to Pod, or admit only the proxies with a
+  firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for partners.example.com
 object: Ingress shop/api
 status:
@@ -7,6 +11,10 @@ status:
     - ip: 192.0.2.1
 ---
 events:
+- Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
+  source ranges through a node port of Service web; use a ClusterIP Service with the
+  annotation fairlead.dev/target-type set to Pod, or admit only the proxies with a
+  firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for partners.example.com
 object: Ingress shop/docs
 status:
@@ -23,6 +31,10 @@ status:
   loadBalancer: {}
 ---
 events:
+- Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
+  source ranges through a node port of Service web; use a ClusterIP Service with the
+  annotation fairlead.dev/target-type set to Pod, or admit only the proxies with a
+  firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for closed.example.com
 object: Ingress shop/neighbor
 status:
@@ -31,6 +43,10 @@ status:
     - ip: 192.0.2.1
 ---
 events:
+- Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
+  source ranges through a node port of Service web; use a ClusterIP Service with the
+  annotation fairlead.dev/target-type set to Pod, or admit only the proxies with a
+  firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for partners.example.com
 object: Ingress shop/solver
 status:

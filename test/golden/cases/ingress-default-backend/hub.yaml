@@ -45,7 +45,7 @@ spec:
   loadBalancer: ingress-default
   precedence: 2000-01-01T00:00:03Z/shop/shop
   virtualHosts:
-  - certificate: tls-detuanraab
+  - certificate: tls-rr7xjys5bgicskmpeszj3holaa
     hostnames:
     - shop.example.com
     owner: shop
@@ -58,7 +58,7 @@ spec:
     - backend: web:80
       redirectToHTTPS: true
     strictTransportSecurity: max-age=31536000; includeSubDomains
-  - certificate: tls-detuanraab
+  - certificate: tls-rr7xjys5bgicskmpeszj3holaa
     hostnames:
     - tls-only.example.com
     owner: shop
@@ -75,7 +75,7 @@ kind: RouteCertificate
 metadata:
   annotations:
     fairlead.dev/origin: Secret/shop/tls
-  name: tls-detuanraab
+  name: tls-rr7xjys5bgicskmpeszj3holaa
   namespace: prod
 spec:
   certificate: $(certificate)

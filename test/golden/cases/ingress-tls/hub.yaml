@@ -70,7 +70,7 @@ spec:
   loadBalancer: ingress-default
   precedence: 2000-01-01T00:00:05Z/shop/no-redirect
   virtualHosts:
-  - certificate: wildcard-lhzwxorurj
+  - certificate: wildcard-m5tauoksxsxeyufrbbldebzt4p
     hostnames:
     - plain.example.com
     owner: shop
@@ -102,7 +102,7 @@ spec:
   loadBalancer: ingress-default
   precedence: 2000-01-01T00:00:04Z/shop/shop
   virtualHosts:
-  - certificate: exact-dhx55rjuet
+  - certificate: exact-4whnyqvbslfsoolnjxcpgolm5n
     hostnames:
     - shop.example.com
     owner: shop
@@ -118,7 +118,7 @@ spec:
         value: /.well-known/acme-challenge/token
       redirectToHTTPS: true
     strictTransportSecurity: max-age=31536000; includeSubDomains
-  - certificate: wildcard-lhzwxorurj
+  - certificate: wildcard-m5tauoksxsxeyufrbbldebzt4p
     hostnames:
     - blog.example.com
     owner: shop
@@ -129,7 +129,7 @@ spec:
         value: /
       redirectToHTTPS: true
     strictTransportSecurity: max-age=31536000; includeSubDomains
-  - certificate: others-34irvplxei
+  - certificate: others-ecslxryauwahj37nfynqk3s32b
     hostnames:
     - a.b.example.com
     owner: shop
@@ -162,7 +162,7 @@ spec:
   loadBalancer: ingress-default
   precedence: 2000-01-01T00:00:07Z/shop/wildcard
   virtualHosts:
-  - certificate: wildcard-lhzwxorurj
+  - certificate: wildcard-m5tauoksxsxeyufrbbldebzt4p
     hostnames:
     - '*.example.com'
     owner: shop
@@ -179,7 +179,7 @@ kind: RouteCertificate
 metadata:
   annotations:
     fairlead.dev/origin: Secret/shop/exact
-  name: exact-dhx55rjuet
+  name: exact-4whnyqvbslfsoolnjxcpgolm5n
   namespace: prod
 spec:
   certificate: $(certificate)
@@ -190,7 +190,7 @@ kind: RouteCertificate
 metadata:
   annotations:
     fairlead.dev/origin: Secret/shop/others
-  name: others-34irvplxei
+  name: others-ecslxryauwahj37nfynqk3s32b
   namespace: prod
 spec:
   certificate: $(certificate)
@@ -201,7 +201,7 @@ kind: RouteCertificate
 metadata:
   annotations:
     fairlead.dev/origin: Secret/shop/wildcard
-  name: wildcard-lhzwxorurj
+  name: wildcard-m5tauoksxsxeyufrbbldebzt4p
   namespace: prod
 spec:
   certificate: $(certificate)
