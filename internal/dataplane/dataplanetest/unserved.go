@@ -1,0 +1,231 @@
+package dataplanetest
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"regexp"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const (
+	// A daemon on the proxy's host listens on both ports, and a load balancer has the first. The imitated
+	// kube-proxy ignores them, as it does for a Service with the label service-proxy-name.
+	requestedPort, unusedPort = 6443, 22
+	// ownNode is the number of the target that is the proxy's host.
+	ownNode = 4
+	// experimentalProtocol is an IP protocol that neither a load balancer nor the kernel implements.
+	experimentalProtocol = 253
+)
+
+// forwardingMode is a way to serve a port.
+type forwardingMode struct {
+	name   string
+	front  lb.Frontend
+	pool   lb.Pool
+	target int
+}
+
+func forwardingModes() []forwardingMode {
+	return []forwardingMode{
+		{name: "NAT", target: 1},
+		{name: "NATToOwnNode", target: ownNode},
+		{name: "Preserve", target: ownNode, pool: lb.Pool{PreserveSourceIP: true}},
+		{name: "ProxyProtocol", target: 1, front: lb.Frontend{ProxyProtocol: 2}},
+		{name: "Direct", target: 1, front: lb.Frontend{Forwarding: lb.ForwardDirect}},
+		{name: "DirectToOwnNode", target: ownNode, front: lb.Frontend{Forwarding: lb.ForwardDirect}},
+	}
+}
+
+func bothFamilies(port int) []netip.AddrPort {
+	return []netip.AddrPort{vip(assignedVIP, port), vip6(assignedVIP, port)}
+}
+
+// services returns load balancers for port 80 and requestedPort.
+func (mode forwardingMode) services() (services []service) {
+	for _, at := range append(bothFamilies(80), bothFamilies(requestedPort)...) {
+		s := web(m(mode.target))
+		if at.Addr().Is6() {
+			s = web(m6(mode.target))
+			s.group = "web6"
+		}
+		s.addr, s.front, s.pool = at, mode.front, mode.pool
+		if s.front.ProxyProtocol != 0 {
+			s.port = proxyProtocolPort
+		}
+		services = append(services, s)
+	}
+	return services
+}
+
+// forEachMode runs a test for each mode that a data plane supports. The proxy's host is also a node.
+func forEachMode(t *testing.T, f Factory, test func(*testEnv, *proxy, forwardingMode)) {
+	for _, mode := range forwardingModes() {
+		t.Run(f.Name+"/"+mode.name, func(t *testing.T) {
+			t.Parallel()
+			w := newTestEnv(t, f)
+			p := w.serve(1)
+			if problems := p.check(buildConfig(mode.services()...)); len(problems) > 0 {
+				t.Log(problems[0].Message)
+				return
+			}
+
+			w.useNodes()
+			w.addNodeOn(p.host, ownNode)
+			test(w, p, mode)
+		})
+	}
+}
+
+// RunHostPorts checks that the addresses that a data plane adds expose no daemon of the host.
+func RunHostPorts(t *testing.T, f Factory) { forEachMode(t, f, testHostPorts) }
+
+func testHostPorts(w *testEnv, p *proxy, mode forwardingMode) {
+	h := p.host
+	w.startDaemon(h)
+	mode.front.AssignAddress = true
+	services := mode.services()
+
+	p.apply(services...)
+	w.expectPrivate(h, "after the start")
+
+	p = p.crash(services...)
+	w.expectPrivate(h, "after a restart")
+
+	p.kill()
+	w.deleteProxyTables(h)
+	w.forgetAddressProtocols(h)
+	for _, at := range bothFamilies(unusedPort) {
+		if got := w.dial(at).target; got != "daemon" {
+			w.Fatalf("control: got an answer from %s at %s without any rules, want the daemon", got, at)
+		}
+	}
+	p.crash(services...)
+	w.expectPrivate(h, "after a restart without tables and IFA_PROTO")
+}
+
+func (w *testEnv) startDaemon(h *host) {
+	daemon := &targetHost{w: w, ns: h.ns, conns: map[net.Conn]struct{}{}}
+	w.Cleanup(daemon.stop)
+	for _, port := range []int{requestedPort, unusedPort} {
+		daemon.serve(port, func(c net.Conn) { daemon.greet(c, "daemon") })
+	}
+}
+
+func (w *testEnv) deleteProxyTables(h *host) {
+	for table := range strings.Lines(w.command(h.ns, "nft", "list", "tables")) {
+		if strings.Contains(table, "fairlead") {
+			w.command(h.ns, "nft", "delete "+table)
+		}
+	}
+}
+
+// forgetAddressProtocols leaves the added addresses as Linux before 5.18 stores them.
+func (w *testEnv) forgetAddressProtocols(h *host) {
+	listed := w.command(h.ns, "ip", "address", "show", "dev", "lo")
+	added := regexp.MustCompile(`(\S+) metric (\d+)`).FindAllStringSubmatch(listed, -1)
+	if len(added) != 2 {
+		w.Fatalf("want two addresses with a metric:\n%s", listed)
+	}
+	for _, a := range added {
+		w.command(h.ns, "ip", "address", "delete", a[1], "dev", "lo")
+		w.command(h.ns, "ip", "address", "add", a[1], "dev", "lo", "metric", a[2], "preferred_lft", "0")
+	}
+}
+
+// expectPrivate watches the end of the input hook, so it need not wait for answers that never come.
+func (w *testEnv) expectPrivate(h *host, when string) {
+	w.Helper()
+	forDaemons := fmt.Sprintf("th dport { %d, %d } meta l4proto { tcp, udp } ct state new", requestedPort, unusedPort)
+	if counters := w.countUnserved(h, "input", forDaemons, fmt.Sprint("meta l4proto ", experimentalProtocol)); counters != "" {
+		w.Errorf("%s: packets reached the host:\n%s", when, counters)
+	}
+
+	for _, at := range bothFamilies(unusedPort) {
+		w.expectRejected(noSource, at)
+	}
+	w.dial(sourceAddr(h.frontAddress(), requestedPort)).abort()
+}
+
+// RunLoops checks that a data plane never sends traffic for a routed address back to the router.
+func RunLoops(t *testing.T, f Factory) {
+	forEachMode(t, f, func(w *testEnv, p *proxy, mode forwardingMode) {
+		mode.front.AssignAddress = mode.front.ProxyProtocol != 0
+		p.apply(mode.services()...)
+		if counters := w.countUnserved(p.host, "postrouting", "iif != 0"); counters != "" {
+			w.Errorf("packets went back to the router:\n%s", counters)
+		}
+	})
+}
+
+// countUnserved sends all kinds of packets to the load balancers' addresses. It returns the matches that
+// counted one at the end of a hook, or "".
+func (w *testEnv) countUnserved(h *host, hook string, matches ...string) string {
+	w.Helper()
+	rules := fmt.Sprintf("type filter hook %s priority 1000;", hook)
+	for _, match := range matches {
+		rules += fmt.Sprintf("ip daddr %[1]s %[3]s counter; ip6 daddr %[2]s %[3]s counter;", vips, vips6, match)
+	}
+	w.command(h.ns, "nft", "table inet watch { chain watch { "+rules+" }; }")
+	defer w.command(h.ns, "nft", "delete table inet watch")
+
+	for _, served := range bothFamilies(80) {
+		w.dial(served).abort() // This resolves the neighbors.
+		w.sendUnserved(served.Addr())
+		w.dial(served).abort() // This follows the other packets.
+	}
+
+	listed := w.command(h.ns, "nft", "list table inet watch")
+	return strings.Join(regexp.MustCompile(`.* packets [1-9].*`).FindAllString(listed, -1), "\n")
+}
+
+func (w *testEnv) sendUnserved(to netip.Addr) {
+	w.Helper()
+	for _, port := range []int{requestedPort, unusedPort} {
+		w.send(to, port, unix.SOCK_STREAM, unix.IPPROTO_TCP, nil)
+		w.send(to, port, unix.SOCK_DGRAM, unix.IPPROTO_UDP, []byte("?"))
+	}
+	w.send(to, 0, unix.SOCK_RAW, experimentalProtocol, []byte("payload"))
+
+	if to.Is4() {
+		echoRequest := []byte{8, 0, 0xf7, 0xff, 0, 0, 0, 0}
+		w.send(to, 0, unix.SOCK_RAW, unix.IPPROTO_ICMP, echoRequest)
+		return
+	}
+	const echoRequest, neighborSolicitation = 128, 135 // Conntrack, and therefore NAT, ignores the second.
+	for _, kind := range []byte{echoRequest, neighborSolicitation} {
+		w.send(to, 0, unix.SOCK_RAW, unix.IPPROTO_ICMPV6, []byte{kind, 0, 0, 0, 0, 0, 0, 0})
+	}
+}
+
+// send sends one packet from the client: the payload, or a SYN for a stream socket.
+func (w *testEnv) send(to netip.Addr, port, kind, protocol int, payload []byte) {
+	w.Helper()
+	family := unix.AF_INET6
+	var address unix.Sockaddr = &unix.SockaddrInet6{Addr: to.As16(), Port: port}
+	if to.Is4() {
+		family = unix.AF_INET
+		address = &unix.SockaddrInet4{Addr: to.As4(), Port: port}
+	}
+
+	w.must(w.client.Do(func() error {
+		fd, err := unix.Socket(family, kind|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, protocol)
+		if err != nil {
+			return err
+		}
+		defer unix.Close(fd)
+
+		if kind != unix.SOCK_STREAM {
+			return unix.Sendto(fd, payload, 0, address)
+		}
+		if err := unix.Connect(fd, address); err != unix.EINPROGRESS && err != unix.ECONNREFUSED {
+			return err
+		}
+		return nil
+	}))
+}

@@ -1,0 +1,23 @@
+//go:build e2e
+
+package dataplanetest_test
+
+import (
+	"testing"
+
+	"fairlead.dev/fairlead/internal/dataplane/dataplanetest"
+)
+
+func TestHostPortsStayPrivate(t *testing.T) {
+	for _, f := range factories() {
+		dataplanetest.RunHostPorts(t, f)
+	}
+}
+
+func TestUnservedTrafficDoesNotLoop(t *testing.T) {
+	for _, f := range factories() {
+		if f.Addresses == dataplanetest.Routed {
+			dataplanetest.RunLoops(t, f)
+		}
+	}
+}
