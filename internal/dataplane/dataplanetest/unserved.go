@@ -142,7 +142,8 @@ func (w *testEnv) forgetAddressProtocols(h *host) {
 func (w *testEnv) expectPrivate(h *host, when string) {
 	w.Helper()
 	forDaemons := fmt.Sprintf("th dport { %d, %d } meta l4proto { tcp, udp } ct state new", requestedPort, unusedPort)
-	if counters := w.countUnserved(h, "input", forDaemons, fmt.Sprint("meta l4proto ", experimentalProtocol)); counters != "" {
+	otherProtocol := fmt.Sprint("meta l4proto ", experimentalProtocol)
+	if counters := w.countUnserved(w.dialBothFamilies(), "input", forDaemons, otherProtocol); counters != "" {
 		w.Errorf("%s: packets reached the host:\n%s", when, counters)
 	}
 
@@ -157,16 +158,30 @@ func RunLoops(t *testing.T, f Factory) {
 	forEachMode(t, f, func(w *testEnv, p *proxy, mode forwardingMode) {
 		mode.front.AssignAddress = mode.front.ProxyProtocol != 0
 		p.apply(mode.services()...)
-		if counters := w.countUnserved(p.host, "postrouting", "iif != 0"); counters != "" {
+		open := w.dialBothFamilies()
+		if counters := w.countUnserved(open, "postrouting", "iif != 0"); counters != "" {
 			w.Errorf("packets went back to the router:\n%s", counters)
+		}
+
+		// The addresses stay announced while they drain. The second update removes unused set elements.
+		p.apply()
+		p.apply(web(m(1)))
+		if counters := w.countUnserved(open, "postrouting", "iif != 0"); counters != "" {
+			w.Errorf("packets for a draining address went back to the router:\n%s", counters)
 		}
 	})
 }
 
-// countUnserved sends all kinds of packets to the load balancers' addresses. It returns the matches that
-// counted one at the end of a hook, or "".
-func (w *testEnv) countUnserved(h *host, hook string, matches ...string) string {
+func (w *testEnv) dialBothFamilies() []*conn {
 	w.Helper()
+	return []*conn{w.dial(vip(assignedVIP, 80)), w.dial(vip6(assignedVIP, 80))}
+}
+
+// countUnserved sends all kinds of packets to the addresses of open connections. It returns the matches
+// that counted one at the end of a hook, or "".
+func (w *testEnv) countUnserved(open []*conn, hook string, matches ...string) string {
+	w.Helper()
+	h := w.hosts[0]
 	rules := fmt.Sprintf("type filter hook %s priority 1000;", hook)
 	for _, match := range matches {
 		rules += fmt.Sprintf("ip daddr %[1]s %[3]s counter; ip6 daddr %[2]s %[3]s counter;", vips, vips6, match)
@@ -174,10 +189,9 @@ func (w *testEnv) countUnserved(h *host, hook string, matches ...string) string 
 	w.command(h.ns, "nft", "table inet watch { chain watch { "+rules+" }; }")
 	defer w.command(h.ns, "nft", "delete table inet watch")
 
-	for _, served := range bothFamilies(80) {
-		w.dial(served).abort() // This resolves the neighbors.
-		w.sendUnserved(served.Addr())
-		w.dial(served).abort() // This follows the other packets.
+	for _, c := range open {
+		w.sendUnserved(netip.MustParseAddrPort(c.RemoteAddr().String()).Addr())
+		w.expectAlive("connection whose packets follow the others", c)
 	}
 
 	listed := w.command(h.ns, "nft", "list table inet watch")
