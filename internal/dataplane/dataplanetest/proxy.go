@@ -1,12 +1,16 @@
 package dataplanetest
 
 import (
+	"errors"
 	"net"
 	"net/rpc"
 	"os"
 	"os/exec"
+	"runtime"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
@@ -39,7 +43,7 @@ func (w *testEnv) start(h *host) *proxy {
 	cmd.Env = append(os.Environ(), hostEnv+"="+w.factory.Name)
 	cmd.Stderr = os.Stderr
 	cmd.ExtraFiles = []*os.File{theirs}
-	w.must(h.ns.Start(cmd))
+	w.must(h.startWithProxyCapabilities(cmd))
 	p := &proxy{w: w, host: h, cmd: cmd, rpcClient: rpc.NewClient(conn), exited: make(chan struct{})}
 	go func() {
 		_ = cmd.Wait()
@@ -47,6 +51,33 @@ func (w *testEnv) start(h *host) *proxy {
 	}()
 	w.Cleanup(p.kill)
 	return p
+}
+
+// startWithProxyCapabilities starts a process that has only the capabilities of an installed proxy.
+func (h *host) startWithProxyCapabilities(cmd *exec.Cmd) error {
+	started := make(chan error)
+	go func() {
+		runtime.LockOSThread() // The thread stays locked so that it exits with the goroutine.
+		if err := errors.Join(h.ns.Enter(), limitCapabilities()); err != nil {
+			started <- err
+			return
+		}
+		started <- cmd.Start()
+	}()
+	return <-started
+}
+
+// limitCapabilities affects the processes that the calling thread starts.
+func limitCapabilities() error {
+	for c := range uintptr(unix.CAP_LAST_CAP + 1) {
+		if c == unix.CAP_NET_ADMIN || c == unix.CAP_NET_RAW || c == unix.CAP_NET_BIND_SERVICE {
+			continue
+		}
+		if err := unix.Prctl(unix.PR_CAPBSET_DROP, c, 0, 0, 0); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // kill sends SIGKILL to the process and waits for it to exit.

@@ -40,9 +40,8 @@ func TestManifestCapabilitiesAreSufficient(t *testing.T) {
 	if unit := grantedCapabilities(t, "systemd/fairlead-proxy.service", `(?m)^CapabilityBoundingSet=(.*)$`); !slices.Equal(given, unit) {
 		t.Errorf("DaemonSet grants %q and systemd unit grants %q, want the same", given, unit)
 	}
-	// The tests need this to create their network namespaces. test/cluster runs the proxy without it.
+	// These tests create network namespaces. Package dataplanetest runs the data plane without SYS_ADMIN.
 	given = append(given, "SYS_ADMIN")
-
 	const cut = "TestDrainTimeoutTerminatesConnections"
 	work := []string{"TestConnectionsAreDistributed", "TestUDP", "TestIPv6", "TestHostAddressesAreAddedAndRemoved", "TestNamespaceOptionAcceptsPath",
 		"TestMetricsAreReadFromTheKernel", "TestRestartLeavesTableUnchanged", "TestFailoverResetsMasqueradedConnections", cut}

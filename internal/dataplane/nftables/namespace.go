@@ -11,6 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+const threadNamespace = "/proc/thread-self/ns/net"
+
 // namespace is the network namespace in which the data plane operates.
 type namespace struct{ file *os.File }
 
@@ -20,7 +22,7 @@ func openNamespace(name string) (*namespace, error) {
 	path := name
 	switch {
 	case name == "":
-		path = "/proc/thread-self/ns/net"
+		path = threadNamespace
 	case !strings.ContainsRune(name, '/'):
 		path = filepath.Join("/run/netns", name)
 	}
@@ -33,8 +35,15 @@ func openNamespace(name string) (*namespace, error) {
 	return &namespace{f}, nil
 }
 
-// do calls f on a thread that is in the namespace.
+// do calls f on a thread that is in the namespace. Entering one needs CAP_SYS_ADMIN, even if the thread
+// is already there, so do avoids that if it can.
 func (n *namespace) do(f func() error) error {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if n.isCurrent() {
+		return f()
+	}
+
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // The thread stays locked so that it exits with the goroutine.
@@ -45,6 +54,12 @@ func (n *namespace) do(f func() error) error {
 		done <- f()
 	}()
 	return <-done
+}
+
+func (n *namespace) isCurrent() bool {
+	wanted, wantedErr := n.file.Stat()
+	current, currentErr := os.Stat(threadNamespace)
+	return wantedErr == nil && currentErr == nil && os.SameFile(wanted, current)
 }
 
 func (n *namespace) close() { n.file.Close() }
