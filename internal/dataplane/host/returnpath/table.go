@@ -44,6 +44,7 @@ type table struct {
 	changedSysctl map[int]bool
 	// These describe the table in the kernel. installed is nil if it has to be replaced.
 	installed []nft.Chain
+	verifier  *nft.Verifier
 	addresses map[netip.Addr]bool
 	routers   []entrance
 }
@@ -202,7 +203,7 @@ func (t *table) syncSysctls(nics []*nic) error {
 // syncChains replaces the table in one transaction, unless it is up to date.
 func (t *table) syncChains(paths []path, addresses map[netip.Addr]bool) error {
 	chains := t.chains(paths)
-	if reflect.DeepEqual(chains, t.installed) && t.conn.HasRules(t.kernel, chainUnmarkInput) {
+	if reflect.DeepEqual(chains, t.installed) && t.verifier.VerifyRules() == nil {
 		return nil
 	}
 
@@ -221,8 +222,14 @@ func (t *table) syncChains(paths []path, addresses map[netip.Addr]bool) error {
 	t.kernel.Replace(&b, t.sets(paths), chains)
 	t.kernel.EnsureElements(&b, t.routerSet, routers)
 	t.kernel.EnsureElements(&b, t.interfaceSet, interfaces)
-	t.installed, t.addresses = chains, nil
-	return t.commitAddresses(&b, addresses)
+	t.installed, t.addresses = nil, nil
+	if err := t.commitAddresses(&b, addresses); err != nil {
+		return err
+	}
+
+	t.installed = chains
+	t.verifier = nft.NewVerifier(&t.conn, t.kernel, nil, chains)
+	return nil
 }
 
 func (t *table) sets(paths []path) []*nft.Set {

@@ -19,6 +19,9 @@ type Conn struct {
 	socket *nl.Conn
 }
 
+// ConnOf returns a Conn that uses an open socket.
+func ConnOf(socket *nl.Conn) *Conn { return &Conn{socket: socket} }
+
 func (c *Conn) connect() (err error) {
 	switch {
 	case c.socket != nil:
@@ -93,19 +96,15 @@ func (c *Conn) Chains(t Table) (names []string, err error) {
 	return names, err
 }
 
-// HasRules reports whether a chain can be read and has rules. It is a cheap way to notice that another
-// program has deleted or flushed the table.
-func (c *Conn) HasRules(t Table, chain string) bool {
-	found := false
-	err := c.dump(unix.NFT_MSG_GETRULE, t.Family, t.ruleAttrs(chain), func(uint8, nl.Attrs) { found = true })
-	return err == nil && found
+func isCounter(expression nl.Attrs) bool {
+	return expression.FindString(unix.NFTA_EXPR_NAME) == "counter"
 }
 
 // Packets returns the sum of a chain's CountInRule counters.
 func (c *Conn) Packets(t Table, chain string) (sum uint64, err error) {
 	err = c.dump(unix.NFT_MSG_GETRULE, t.Family, t.ruleAttrs(chain), func(_ uint8, rule nl.Attrs) {
 		for _, expression := range rule.Find(unix.NFTA_RULE_EXPRESSIONS).All() {
-			if nl.Attrs(expression).FindString(unix.NFTA_EXPR_NAME) == "counter" {
+			if isCounter(expression) {
 				packets, _ := decodeCounterExpr(expression)
 				sum += packets
 			}

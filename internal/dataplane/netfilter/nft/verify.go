@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -18,7 +19,7 @@ const elementsPerVerify = 1000
 var ErrModified = errors.New("modified by another program")
 
 // Verifier detects changes that other programs make to a table. It reads only that table, and only
-// after the ruleset has changed. The rules must have no state, such as counters.
+// after the ruleset has changed. It ignores the chains and sets that it was not given.
 type Verifier struct {
 	conn   *Conn
 	table  Table
@@ -34,7 +35,8 @@ type Verifier struct {
 	pause int
 }
 
-// NewVerifier returns a Verifier for a table that was just created with the given sets and chains.
+// NewVerifier returns a Verifier for a table that was just written with the given chains. sets lists
+// those whose elements Verify compares.
 func NewVerifier(c *Conn, t Table, sets []*Set, chains []Chain) *Verifier {
 	v := &Verifier{conn: c, table: t, sets: sets, chains: chains}
 	_ = v.verifyRules() // This records the encoding. After a failure, Verify tries again.
@@ -50,6 +52,11 @@ func (v *Verifier) Verify(expected func() map[*Set][]Element) error {
 		return fmt.Errorf("%w: %w", ErrModified, err)
 	}
 	return err
+}
+
+// VerifyRules is Verify for a Verifier without sets. Its cost does not depend on the table's elements.
+func (v *Verifier) VerifyRules() error {
+	return v.Verify(func() map[*Set][]Element { return nil })
 }
 
 func (v *Verifier) verify(expected func() map[*Set][]Element) error {
@@ -91,27 +98,12 @@ func (v *Verifier) verifyRules() error {
 	}
 
 	var encoding []byte
-	var filter nl.Attrs
-	filter.String(unix.NFTA_RULE_TABLE, v.table.Name)
-	counts := map[string]int{}
-	err = v.conn.dump(unix.NFT_MSG_GETRULE, v.table.Family, filter, func(_ uint8, rule nl.Attrs) {
-		counts[rule.FindString(unix.NFTA_RULE_CHAIN)]++
-		encoding = append(encoding, rule.Find(unix.NFTA_RULE_EXPRESSIONS)...)
-	})
-	if err != nil {
-		return fmt.Errorf("reading the rules: %w", err)
-	}
-
 	for _, c := range v.chains { // A dump of chains would include those of other tables.
-		chain, err := v.conn.get(unix.NFT_MSG_GETCHAIN, v.table.Family, v.table.chainAttrs(c.Name))
+		chain, err := v.readChain(c)
 		if err != nil {
-			return fmt.Errorf("reading chain %s: %w", c.Name, err)
+			return fmt.Errorf("chain %s: %w", c.Name, err)
 		}
-		if counts[c.Name] != len(c.Rules) {
-			return fmt.Errorf("chain %s was %w", c.Name, ErrModified)
-		}
-		encoding = append(encoding, chain.Find(unix.NFTA_CHAIN_HOOK)...)
-		encoding = append(encoding, chain.Find(unix.NFTA_CHAIN_POLICY)...)
+		encoding = append(encoding, chain...)
 	}
 
 	if v.encoding != nil && !bytes.Equal(encoding, v.encoding) {
@@ -119,6 +111,29 @@ func (v *Verifier) verifyRules() error {
 	}
 	v.encoding = encoding
 	return nil
+}
+
+// readChain returns the hook and the rules of a chain, without the counters in its rules.
+func (v *Verifier) readChain(c Chain) ([]byte, error) {
+	chain, err := v.conn.get(unix.NFT_MSG_GETCHAIN, v.table.Family, v.table.chainAttrs(c.Name))
+	if err != nil {
+		return nil, err
+	}
+	encoding := slices.Concat(chain.Find(unix.NFTA_CHAIN_HOOK), chain.Find(unix.NFTA_CHAIN_POLICY))
+
+	rules := 0
+	err = v.conn.dump(unix.NFT_MSG_GETRULE, v.table.Family, v.table.ruleAttrs(c.Name), func(_ uint8, rule nl.Attrs) {
+		rules++
+		for _, expression := range rule.Find(unix.NFTA_RULE_EXPRESSIONS).All() {
+			if !isCounter(expression) {
+				encoding = append(encoding, expression...)
+			}
+		}
+	})
+	if err == nil && rules != len(c.Rules) {
+		return nil, ErrModified
+	}
+	return encoding, err
 }
 
 func (v *Verifier) verifyElements(expected map[*Set][]Element) error {

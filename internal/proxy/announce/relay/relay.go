@@ -12,7 +12,7 @@
 //	    meta l4proto icmp ct state invalid ip daddr @addresses goto pass
 //	}
 //	chain pass {
-//	    ether saddr != PEER_1 ether saddr != PEER_2 ip ttl set 255
+//	    ether saddr != @peers ip ttl set 255
 //	    ip ttl > 255 - RING_SIZE counter dup to PEER_1 device INTERFACE drop
 //	}
 //
@@ -39,6 +39,8 @@ const (
 
 	preroutingChain = "prerouting"
 	passChain       = "pass"
+
+	macLength = 6
 )
 
 // Hop is another host in the ring.
@@ -69,6 +71,7 @@ type Ring struct {
 	ip        nft.IP
 	table     nft.Table
 	set       *nft.Set
+	peers     *nft.Set
 	addresses map[netip.Addr]bool
 	// settings and installed describe the rules in the kernel. pending holds the addresses that were added
 	// (true) or removed since the last Sync.
@@ -76,6 +79,7 @@ type Ring struct {
 	installed bool
 	pending   map[netip.Addr]bool
 	conn      nft.Conn
+	verifier  *nft.Verifier
 }
 
 // New returns the Ring of a subnet on an interface. It changes nothing until Sync is called.
@@ -89,6 +93,7 @@ func New(subnet netip.Prefix, ifindex int) *Ring {
 		ip:        ip,
 		table:     nft.Table{Family: ip.Family, Name: tableName(subnet)},
 		set:       ip.AddressSet("addresses"),
+		peers:     &nft.Set{Name: "peers", KeyType: nft.TypeEthernet, KeyLen: macLength, Userdata: nft.KeyOrder(nft.NetworkOrder)},
 		conn:      nft.Conn{NeedsLargeBatches: true},
 		addresses: map[netip.Addr]bool{},
 		pending:   map[netip.Addr]bool{},
@@ -132,9 +137,11 @@ func (r *Ring) Sync(settings Settings) error {
 		r.updateAddresses(&b, r.addresses)
 	}
 	var hopsErr error
+	var chains []nft.Chain
 	if !r.installed || settingsChanged {
-		hopsErr = r.replaceHops(&b, settings.Hops)
-		r.replaceOptionalChains(&b, settings)
+		var pass nft.Chain
+		pass, hopsErr = r.replaceHops(&b, settings.Hops)
+		chains = append(r.replaceOptionalChains(&b, settings), pass, r.hookChain())
 	}
 	clear(r.pending)
 	commitErr := r.conn.Commit(&b)
@@ -142,6 +149,9 @@ func (r *Ring) Sync(settings Settings) error {
 	if err := errors.Join(hopsErr, commitErr); err != nil {
 		r.Close()
 		return fmt.Errorf("installing nftables table %s: %w", r.table.Name, err)
+	}
+	if chains != nil {
+		r.verifier = nft.NewVerifier(&r.conn, r.table, nil, chains)
 	}
 	r.settings = settings
 	r.installed = true
@@ -164,9 +174,9 @@ func (r *Ring) updateAddresses(b *nl.Batch, changes map[netip.Addr]bool) {
 	r.table.DeleteElements(b, r.set, removed)
 }
 
-// Verify makes the next Sync restore the table if another program has deleted or flushed it.
+// Verify makes the next Sync restore the table if another program has changed its rules.
 func (r *Ring) Verify() {
-	if r.installed && !r.conn.HasRules(r.table, preroutingChain) {
+	if r.installed && r.verifier.VerifyRules() != nil {
 		r.Close()
 	}
 }
@@ -177,21 +187,24 @@ func (r *Ring) Close() {
 	r.installed = false
 }
 
-func (r *Ring) replaceTable(b *nl.Batch) {
+func (r *Ring) hookChain() nft.Chain {
 	pass := nft.Join(r.ip.Destination().In(r.set), nft.Goto(passChain))
 	hook := nft.FilterChain(preroutingChain, unix.NF_INET_PRE_ROUTING, netfilter.PriorityRelay)
 	hook.Add(nft.LacksState(nft.StateNew|nft.StateInvalid), nft.Accept())
 	hook.Add(nft.LacksTCPFlag(nft.SYN), pass)
 	// Path MTU discovery needs the ICMP errors of relayed connections.
 	hook.Add(nft.IsProtocol(r.ip.ICMP), nft.HasState(nft.StateInvalid), pass)
+	return hook
+}
 
-	sets := []*nft.Set{r.set, r.resetSet(delayedSet), r.resetSet(beforeSet)}
-	r.table.Replace(b, sets, []nft.Chain{{Name: passChain}, hook})
+func (r *Ring) replaceTable(b *nl.Batch) {
+	sets := []*nft.Set{r.set, r.peers, r.resetSet(delayedSet), r.resetSet(beforeSet)}
+	r.table.Replace(b, sets, []nft.Chain{{Name: passChain}, r.hookChain()})
 }
 
 // replaceOptionalChains installs the chains that the settings need, and deletes the others so that they
 // cost nothing.
-func (r *Ring) replaceOptionalChains(b *nl.Batch, settings Settings) {
+func (r *Ring) replaceOptionalChains(b *nl.Batch, settings Settings) (installed []nft.Chain) {
 	resets := nft.FilterChain(resetsChain, unix.NF_INET_POST_ROUTING, netfilter.PriorityRelayResets)
 	if settings.ResetDelay > 0 {
 		resets.Rules = r.resetRules(settings.ResetDelay)
@@ -207,36 +220,42 @@ func (r *Ring) replaceOptionalChains(b *nl.Batch, settings Settings) {
 	for _, c := range []nft.Chain{resets, arrivals} {
 		if len(c.Rules) > 0 {
 			r.table.ReplaceChain(b, c)
+			installed = append(installed, c)
 		} else {
 			r.table.AddChains(b, c) // Deleting a missing chain would fail the batch.
 			r.table.DeleteChains(b, c)
 		}
 	}
+	return installed
 }
 
 // replaceHops relays nothing if a hop is invalid.
-func (r *Ring) replaceHops(b *nl.Batch, hops []Hop) error {
+func (r *Ring) replaceHops(b *nl.Batch, hops []Hop) (nft.Chain, error) {
+	peers, err := peerElements(hops)
+	r.table.FlushSet(b, r.peers)
+	r.table.EnsureElements(b, r.peers, peers)
+
 	pass := nft.Chain{Name: passChain}
-	notFromPeer, err := notFrom(hops)
-	if err == nil && len(hops) > 0 {
-		pass.Add(notFromPeer, r.enterRing())
+	if len(peers) > 0 {
+		pass.Add(nft.IsEthernet(), nft.EtherSource().NotIn(r.peers), r.enterRing())
 		pass.Add(r.passToNextHop(hops))
 	}
 	r.table.ReplaceChain(b, pass)
-	return err
+	return pass, err
 }
 
-// notFrom matches the frames that none of the hosts sent.
-func notFrom(hops []Hop) (nft.Rule, error) {
-	var match nft.Rule
+func peerElements(hops []Hop) (elements []nft.Element, err error) {
 	for _, h := range hops {
 		mac, err := net.ParseMAC(h.MAC)
 		if err != nil {
 			return nil, err
 		}
-		match = nft.Join(match, nft.EtherSource().IsNot(mac...))
+		if len(mac) != macLength {
+			return nil, fmt.Errorf("%s is not an Ethernet address", mac)
+		}
+		elements = append(elements, nft.Element{Key: mac})
 	}
-	return match, nil
+	return elements, nil
 }
 
 // enterRing starts the count of hops.
