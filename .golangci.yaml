@@ -10,11 +10,17 @@ formatters:
   enable: [gofmt]
 linters:
   default: none
-  enable: [depguard, govet, ineffassign, misspell, staticcheck, unused]
+  enable: [depguard, forbidigo, govet, ineffassign, misspell, staticcheck, unused]
   exclusions:
     rules:
       - {path: _test\.go$, linters: [depguard]}
+      - {path: '_test\.go$|^test/|^internal/dataplane/host/host(addr|ports)/', linters: [forbidigo], text: AddAddress}
   settings:
+    forbidigo:
+      analyze-types: true
+      forbid:
+        - pattern: ^(hostaddr\.Owner\.Add|netlink\.(Handle\.)?Addr(Add|Replace)|(unix|syscall)\.RTM_NEWADDR)$
+          msg: use hostports.Table.AddAddress, which first closes the host's ports on the address
     misspell:
       locale: US
     staticcheck:

@@ -147,6 +147,10 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 			Metrics:   announce.NewMetrics(registry),
 		})
 	}
+	repairers := []dataplane.Repairer{ports}
+	if r, ok := dp.(dataplane.Repairer); ok {
+		repairers = append(repairers, r)
+	}
 	var replies returnpath.Router
 	p := proxy.New(proxy.Options{
 		Name: o.Name, Pool: o.Pool, Zone: o.Zone, Addresses: hostAddrs, Version: version.String(),
@@ -163,6 +167,7 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 		Probe:     health.CheckOnce,
 		Names:     names,
 		Announcer: announcements,
+		Repairers: repairers,
 		Applied:   replies.SetConfig,
 		Explain: func(probe lb.Probe) string {
 			d, ok := checker.Detail(probe)

@@ -23,7 +23,7 @@ type DataplaneOptions struct {
 	Registerer prometheus.Registerer
 	// BindAs maps load balancer addresses to local bind addresses, as FROM=TO prefixes.
 	BindAs []string
-	// Ports keeps listeners off the ports of the host. It may be nil.
+	// Ports keeps listeners off the ports of the host, and adds addresses. It is nil for a cleanup.
 	Ports *hostports.Table
 	// ConnectAttempts is the maximum number of targets to try per connection. Zero selects the
 	// default.
@@ -91,7 +91,7 @@ func newNftables(o DataplaneOptions) (dataplane.Dataplane, error) {
 	}
 
 	metrics := hybrid.NewMetrics(o.Registerer)
-	kernel, err := nftables.New(nftables.Options{Logger: o.Logger, Registerer: metrics.Kernel})
+	kernel, err := nftables.New(nftables.Options{Logger: o.Logger, Registerer: metrics.Kernel, Ports: o.Ports})
 	if err != nil {
 		return nil, err
 	}

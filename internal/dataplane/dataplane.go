@@ -145,6 +145,12 @@ type ConnectionCounter interface {
 	CountConnections() (int64, error)
 }
 
+// Repairer is implemented by components that undo the changes of other programs to their rules or addresses.
+type Repairer interface {
+	// RepairError returns why the last repair failed, or nil. It is safe for concurrent use.
+	RepairError() error
+}
+
 // ClientDrainer is implemented by data planes that can ask their clients to reconnect.
 type ClientDrainer interface {
 	// SetDraining sets whether responses ask the client to close its connection. Requests in progress

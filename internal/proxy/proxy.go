@@ -105,6 +105,8 @@ type Options struct {
 	Names Resolver
 	// Announcer is nil if the network routes the addresses to this host.
 	Announcer Announcer
+	// Repairers are the components whose failed repairs make the proxy not ready.
+	Repairers []dataplane.Repairer
 	// Applied is called with each Config that the layer 4 data plane has applied. It must not block, and may be nil.
 	Applied func(*lb.Config)
 	// Explain returns a readable reason for a probe's failure, or "" if it is unknown.

@@ -79,6 +79,9 @@ func (p *Proxy) serve(ctx context.Context) (*decommissionRequest, error) {
 	if p.o.LocalAddresses != nil {
 		go l.watchLocalAddresses(ctx)
 	}
+	if len(p.o.Repairers) > 0 {
+		go l.watchRepairs(ctx)
+	}
 
 	var running sync.WaitGroup
 	var loopErr error

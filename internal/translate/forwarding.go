@@ -77,7 +77,8 @@ func (in *inputs) forwarding(p clusterv1.Port, g allocatedSocket) lb.Forwarding 
 
 // exposesHostPort reports whether direct forwarding could deliver the packets of f to a program on one
 // of the hosts. They keep the frontend's port, and a host accepts them if it has the frontend's address.
-// The hub's own cluster is exempt, because its kube-proxy intercepts them.
+// The hub's own cluster is exempt, because its kube-proxy intercepts them. If it does not, package hostports
+// refuses them on the addresses that the proxy added.
 func (b *Builder) exposesHostPort(n *namespace, f *lb.Frontend, hosts []netip.Addr) bool {
 	if f.Forwarding == lb.ForwardNAT || len(hosts) == 0 || n.tenant != nil && n.tenant.Spec.AllowHubNodes {
 		return false

@@ -237,6 +237,8 @@ func reasonText(reason string) string {
 		return "The hub's API server rejected a write from the agent; give the message to the hub administrator."
 	case "ReleaseBlocked":
 		return "A proxy has not confirmed that it stopped serving the address; see the message for the proxy and the fix."
+	case "RepairFailed":
+		return "The proxy cannot restore its nftables rules or addresses, so its host's ports may be exposed; fix the error in the message, or fence the proxy."
 	case "ResolvesElsewhere":
 		return "The endpoint's host resolves to none of the LoadBalancer's addresses; correct its DNS record, or wait for the old record to expire."
 	case "Restoring":

@@ -33,7 +33,7 @@ type hostAddresses struct {
 func newHostAddresses(log *slog.Logger, ports *hostports.Table) *hostAddresses {
 	return &hostAddresses{
 		log:       log,
-		owner:     hostaddr.OwnerOf(Name),
+		owner:     hostaddr.BuiltinOwner(),
 		ports:     ports,
 		refs:      map[netip.Addr]int{},
 		owned:     map[netip.Addr]bool{},

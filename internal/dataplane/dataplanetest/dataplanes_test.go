@@ -34,11 +34,11 @@ func factories() []dataplanetest.Factory {
 		{
 			Name: nftables.Name,
 			New: func(o dataplanetest.Options) (dataplane.Dataplane, error) {
-				kernel, err := nftables.New(nftables.Options{Logger: o.Logger})
+				ports := hostports.New(hostports.Options{Proxy: "test", Logger: o.Logger})
+				kernel, err := nftables.New(nftables.Options{Logger: o.Logger, Ports: ports})
 				if err != nil {
 					return nil, err
 				}
-				ports := hostports.New(hostports.Options{Proxy: "test", Logger: o.Logger})
 				userSpace := builtin.New(builtin.Options{Logger: o.Logger, Suspect: o.Suspect, Ports: ports})
 				return hybrid.New(kernel, userSpace, ports), nil
 			},

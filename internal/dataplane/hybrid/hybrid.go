@@ -34,6 +34,7 @@ type Kernel interface {
 	dataplane.PathMonitor
 	dataplane.TargetMonitor
 	dataplane.FlowSharer
+	dataplane.Repairer
 	Purge() error
 	// KeepAddresses replaces the addresses that stay on the host even if no frontend of this data plane
 	// uses them. The next Apply adds the missing ones. It is safe for concurrent use.

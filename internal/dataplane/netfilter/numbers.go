@@ -2,6 +2,9 @@ package netfilter
 
 import "math"
 
+// MainTable is the name of the nftables data plane's table.
+const MainTable = "fairlead"
+
 // Hook priorities, in ascending order. At each hook, the chain with the lowest one runs first. The kernel
 // attaches all NAT chains of a hook at -100 or, for source NAT, at 100, so their priorities order
 // them only among themselves.
@@ -24,10 +27,10 @@ const (
 	PriorityMainFilter = -110
 	// PriorityReturnMark is after DNAT, and before the reverse path filter of firewalld.
 	PriorityReturnMark = -90
-	// PriorityPortsDeliver is before the host's firewall, which usually has 0.
-	PriorityPortsDeliver = -10
 	// PriorityDirect applies to the ingress hook, which comes before all others.
 	PriorityDirect = 0
+	// PriorityPortsDeliver is after IPVS, which has 99 and takes the connections of kube-proxy's IPVS mode.
+	PriorityPortsDeliver = 110
 	// PriorityRelayResets is after source NAT, so replies have the load balancer's address again.
 	PriorityRelayResets = 300
 	PriorityForwardLast = math.MaxInt16

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
@@ -64,6 +63,7 @@ func (d *Dataplane) ensureStarted() error {
 	if err := d.checkHost(); err != nil {
 		return err
 	}
+	d.drift = driftState{}
 	if err := d.reload(); err != nil {
 		return err
 	}
@@ -74,10 +74,7 @@ func (d *Dataplane) ensureStarted() error {
 	if err != nil {
 		return err
 	}
-	d.drift = driftState{generation: id, lastRead: time.Now()}
-	if d.drift.handle, err = d.layout.table.Handle(d.tables); err != nil {
-		return err
-	}
+	d.drift.generation, d.drift.lastRead = id, time.Now()
 	d.drains.fullScan = true
 	d.retainInherited()
 	d.started = true
@@ -92,7 +89,7 @@ func (d *Dataplane) ensureStarted() error {
 // reload replaces the cached kernel state with a fresh read of the table. The caller must then
 // rebuild the desired state.
 func (d *Dataplane) reload() error {
-	r, err := d.layout.read(d.tables)
+	r, err := d.readTable()
 	if err != nil {
 		return err
 	}
@@ -105,7 +102,7 @@ func (d *Dataplane) reload() error {
 		s.have = nil
 	}
 	for _, a := range d.vips {
-		a.have, a.haveAssigned = false, false
+		a.have = false
 	}
 	for _, a := range d.targetAddrs {
 		a.have = false
@@ -144,10 +141,6 @@ func (d *Dataplane) reload() error {
 		d.refVIP(a, 0, 0)
 		d.vips[a].have = r.current
 	}
-	for a := range r.assigned {
-		d.refVIP(a, 0, 0)
-		d.vips[a].haveAssigned = true
-	}
 	for a := range r.targetAddrs {
 		d.refTargetAddr(a, 0)
 		d.targetAddrs[a].have = true
@@ -185,12 +178,13 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 	d.retryRejected()
 	d.plan(work)
 	d.planDelegations()
+	d.retainDirectDrains()
 	replaced, err := d.commitAll(next)
 	if err != nil {
 		d.stale = true
 		return dataplane.Outcome{}, err
 	}
-	d.stale, d.drift.repairPending, d.config = false, false, next
+	d.stale, d.drift.repairErr, d.config = false, nil, next
 	d.counters.configured.Store(true)
 	d.updateDrains(&changes, replaced)
 	d.syncHostAddresses()
@@ -393,16 +387,8 @@ func (d *Dataplane) buildChange() *change {
 		s.appendDiff(c, d.layout)
 	}
 	d.sources.appendDiff(c, d.dirty.sockets)
-	hostAddresses := sync.OnceValues(d.listHostAddresses)
 	for a := range d.dirty.vips {
 		a.appendDiff(c, d.layout.familyOf(a.addr).vips)
-		a.wantAssigned = a.hostRefs > 0
-		if a.wantAssigned && !d.assigned.owned[a.addr] {
-			host, err := hostAddresses()
-			_, owned := host[a.addr]
-			a.wantAssigned = err == nil && !owned // syncHostAddresses reports a failure to list the host's addresses.
-		}
-		c.update(d.layout.familyOf(a.addr).assigned, a.addr.AsSlice(), a.haveAssigned, a.wantAssigned)
 	}
 	for a := range d.dirty.targetAddrs {
 		a.appendDiff(c, d.layout.familyOf(a.addr).targetAddrs)
@@ -439,7 +425,7 @@ func (d *Dataplane) markCommitted() replacedState {
 		replaced.sockets = append(replaced.sockets, s)
 	}
 	for a := range d.dirty.vips {
-		a.have, a.haveAssigned = a.refs > 0, a.wantAssigned
+		a.have = a.refs > 0
 		if !a.have && a.hostRefs == 0 {
 			delete(d.vips, a.addr)
 		}

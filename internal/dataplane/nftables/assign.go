@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"sync"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
 	"fairlead.dev/fairlead/internal/wake"
@@ -20,7 +21,7 @@ type hostAddressState struct {
 }
 
 func newHostAddressState(table string) hostAddressState {
-	return hostAddressState{owner: hostaddr.OwnerOf("nftables " + table), owned: map[netip.Addr]bool{}, pending: map[netip.Addr]struct{}{}}
+	return hostAddressState{owner: hostaddr.NFTablesOwner(table), owned: map[netip.Addr]bool{}, pending: map[netip.Addr]struct{}{}}
 }
 
 // KeepAddresses replaces the addresses that the data plane adds to the host for another data plane's
@@ -78,9 +79,9 @@ func (d *Dataplane) syncHostAddresses() {
 		v := d.vips[a]
 		wanted := v != nil && v.hostRefs > 0
 		switch {
-		case wanted && !d.assigned.owned[a]:
+		case wanted:
 			toAdd = append(toAdd, a)
-		case !wanted && d.assigned.owned[a]:
+		case d.assigned.owned[a]:
 			toRemove = append(toRemove, a)
 		default:
 			delete(d.assigned.pending, a)
@@ -99,60 +100,42 @@ func (d *Dataplane) syncHostAddresses() {
 	}
 }
 
-// restoreHostAddresses adds the addresses that another program, such as a network manager, has removed.
-func (d *Dataplane) restoreHostAddresses() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if !d.canCheckDrift() || len(d.assigned.owned) == 0 {
-		return
-	}
-
-	host, err := d.listHostAddresses()
-	if err != nil {
-		d.log.Debug("failed to check the host's addresses", "err", err)
-		return
-	}
-	for a := range d.assigned.owned {
-		if _, present := host[a]; present {
-			continue
-		}
-		if err := d.ns.do(func() error { return d.assigned.owner.Add(a) }); err != nil {
-			d.log.Error("failed to restore an address that another program removed", "address", a.String(), "err", err)
-			continue
-		}
-		d.log.Warn("restored an address that another program removed", "address", a.String())
-	}
-}
-
 // addHostAddresses adds addresses to the host. An address that fails stays pending and is retried.
 // Like removeHostAddresses, it must run in the data plane's network namespace.
 func (d *Dataplane) addHostAddresses(addresses []netip.Addr) {
-	if len(addresses) == 0 {
-		return
-	}
-	host, err := d.assigned.owner.List()
+	listHost := sync.OnceValues(d.assigned.owner.List)
 	for _, a := range addresses {
-		if _, exists := host[a]; exists { // Another program added the address, so never remove it.
-			delete(d.assigned.pending, a)
+		if err := d.addHostAddress(a, listHost); err != nil {
+			d.rejectAddress(a, err)
 			continue
 		}
-		failed := err
-		if failed == nil {
-			failed = d.assigned.owner.Add(a)
-		}
-		if failed != nil {
-			d.rejectAddress(a, failed)
-			continue
-		}
-		d.assigned.owned[a] = true
 		delete(d.assigned.pending, a)
-		d.log.Info("added address to the host", "address", a.String())
 	}
+}
+
+func (d *Dataplane) addHostAddress(a netip.Addr, listHost func() (map[netip.Addr]bool, error)) error {
+	if d.assigned.owned[a] {
+		return d.o.Ports.CloseAddress(d.assigned.owner, a)
+	}
+	host, err := listHost()
+	if err != nil {
+		return err
+	}
+	if _, exists := host[a]; exists { // Another program added the address, so never remove it.
+		return nil
+	}
+
+	if err := d.o.Ports.AddAddress(d.assigned.owner, a); err != nil {
+		return err
+	}
+	d.assigned.owned[a] = true
+	d.log.Info("added address to the host", "address", a.String())
+	return nil
 }
 
 func (d *Dataplane) removeHostAddresses(addresses []netip.Addr) {
 	for _, a := range addresses {
-		if err := d.assigned.owner.Remove(a); err != nil {
+		if err := d.o.Ports.RemoveAddress(d.assigned.owner, a); err != nil {
 			d.log.Error("failed to remove address from the host", "address", a.String(), "err", err)
 			continue
 		}
@@ -169,7 +152,7 @@ func (d *Dataplane) removeAllHostAddresses() error {
 	return d.ns.do(func() error {
 		var errs []error
 		for a := range d.assigned.owned {
-			if err := d.assigned.owner.Remove(a); err != nil {
+			if err := d.o.Ports.RemoveAddress(d.assigned.owner, a); err != nil {
 				errs = append(errs, err)
 				continue
 			}

@@ -13,7 +13,7 @@ const (
 	chainUnknownConnection = "unknown_connection"
 	chainTerminate         = "terminate"
 	chainInvalid           = "invalid"
-	chainStraySYNACK       = "stray_syn_ack"
+	chainUnserved          = "unserved"
 	chainSourceNAT         = "source_nat"
 )
 
@@ -24,7 +24,7 @@ func (l *layout) regularChains(w *ruleWriter) []nft.Chain {
 	sourceNAT.Add(markBitsAre(markMask|markPreserveSource, markBase), nft.Masquerade())
 
 	chains := append(rejectChains(), terminateChain(), l.reusedPortChain(), sourceNAT)
-	chains = append(chains, l.invalidChains()...)
+	chains = append(chains, l.invalidChain(), l.unservedChain())
 	for _, f := range l.families() {
 		chains = append(chains, l.vipChain(w, f), l.selectTargetChain(w, f), l.translateChain(f), f.dnatChain(w))
 	}
@@ -56,19 +56,15 @@ func rejectChains() []nft.Chain {
 	return []nft.Chain{noTarget, overLimit, denied, unknown}
 }
 
-// invalidChains drop the packets of load balancers and targets that conntrack considers invalid.
-func (l *layout) invalidChains() []nft.Chain {
+// invalidChain drops the packets of load balancers and targets that conntrack considers invalid.
+func (l *layout) invalidChain() nft.Chain {
 	invalid := nft.Chain{Name: chainInvalid}
 	invalid.Add(hasPacketMark(netfilter.PacketMarkSYNProxy), nft.Accept())
 	// Let this host reset a target's half-open connection after floodProtection has deleted its entry.
 	// The target would otherwise ignore the next connection from the same source port.
-	invalid.Add(nft.TCPFlagsAre(nft.SYN|nft.ACK, nft.SYN|nft.ACK), nft.DestinationIsLocal(), nft.Goto(chainStraySYNACK))
+	invalid.Add(nft.TCPFlagsAre(nft.SYN|nft.ACK, nft.SYN|nft.ACK), nft.DestinationIsLocal(), nft.Accept())
 
-	straySYNACK := nft.Chain{Name: chainStraySYNACK}
 	for _, f := range l.families() {
-		straySYNACK.Add(f.DestinationIn(f.assigned), nft.Drop())
-
-		invalid.Add(f.DestinationIn(f.assigned), nft.Drop())
 		invalid.Add(nft.DestinationIsNotLocal(), f.DestinationIn(f.vips), nft.Drop())
 		// If the destination is one of the host's own addresses, drop invalid packets only on load
 		// balancer ports. Before Linux 6.5, a rule cannot test whether a map has a key. As a
@@ -79,7 +75,19 @@ func (l *layout) invalidChains() []nft.Chain {
 		invalid.Add(nft.IsTCP(), f.Match(), nft.SetDestinationPort(splitPort), nft.Drop())
 		invalid.Add(f.SourceIn(f.targetAddrs), nft.Drop())
 	}
-	return []nft.Chain{invalid, straySYNACK}
+	return invalid
+}
+
+// unservedChain drops a packet that the host is about to forward to a load balancer address, because the
+// router would send it back. This covers what the NAT chains let pass or never see: other IP protocols,
+// untracked packets, and direct connections that kube-proxy has not taken.
+func (l *layout) unservedChain() nft.Chain {
+	c := nft.Chain{Name: chainUnserved}
+	c.Add(nft.HasStatus(nft.StatusDNAT), nft.Return())
+	for _, f := range l.families() {
+		c.Add(f.DestinationIn(f.vips), nft.Drop())
+	}
+	return c
 }
 
 // markFrom sets the conntrack mark to the value that a map has for the packet's socket.
@@ -99,12 +107,8 @@ func (l *layout) vipChain(w *ruleWriter, f *family) nft.Chain {
 	c.Add(f.markFrom(f.restricted), listAndClient.NotIn(f.sources), nft.Goto(chainDenied))
 	c.Add(f.markFrom(f.restrictedFrontends), nft.Goto(f.selectChain))
 
-	// No load balancer uses this port. If Fairlead added the address to the host, reject the
-	// connection so that it cannot reach host services such as SSH.
-	c.Add(f.DestinationIn(f.assigned), nft.Goto(chainNoTarget))
-	// Also reject incoming packets if the address is only routed to this host, because forwarding
-	// would send them back to the router in a loop. Traffic to the host's own addresses, and
-	// traffic that the host sends, is left alone.
+	// No load balancer uses this port. Reject incoming packets if the address is only routed to this
+	// host. Package hostports closes the addresses that Fairlead added, and the host's own stay open.
 	c.Add(isIncoming(), nft.DestinationIsNotLocal(), nft.Goto(chainNoTarget))
 	return c
 }

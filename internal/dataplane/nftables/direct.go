@@ -2,6 +2,7 @@ package nftables
 
 import (
 	"maps"
+	"net/netip"
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter"
@@ -32,6 +33,37 @@ func (d *Dataplane) planDelegations() {
 		if d.sockets[at] != nil {
 			d.planSocket(at)
 		}
+	}
+}
+
+// retainDirectDrains keeps the addresses of removed frontends in the table while they have directly
+// forwarded connections. Those addresses are still announced, so their other traffic would loop.
+func (d *Dataplane) retainDirectDrains() (released bool) {
+	draining := map[netip.Addr]bool{}
+	for id := range d.direct.Observe().Closing {
+		draining[id.Address] = true
+	}
+
+	for a := range draining {
+		if !d.directDrains[a] {
+			d.refVIP(a, 1, 0)
+		}
+	}
+	for a := range d.directDrains {
+		if !draining[a] {
+			d.refVIP(a, -1, 0)
+			released = true
+		}
+	}
+	d.directDrains = draining
+	return released
+}
+
+func (d *Dataplane) releaseDirectDrains() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.canCheckDrift() && d.retainDirectDrains() {
+		d.collectGarbage()
 	}
 }
 

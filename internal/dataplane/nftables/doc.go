@@ -85,5 +85,5 @@
 // The table stays in the kernel when the process exits. The next process reads it, and its first
 // Apply changes only the differences. Element comments record the tenant, target group and slot
 // table of each mark, and the LoadBalancer of each frontend. Package hostaddr recognizes the
-// addresses that the previous process added to the host.
+// addresses that the previous process added to the host, and package hostports closes them.
 package nftables

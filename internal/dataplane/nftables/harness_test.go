@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
@@ -97,6 +98,11 @@ func (w *testEnv) start() {
 
 func (w *testEnv) startIn(ns *netns.Namespace) {
 	w.t.Helper()
+	if w.options.Ports != nil {
+		w.options.Ports.Close()
+	}
+	w.options.Ports = hostports.New(hostports.Options{Proxy: "test", Logger: w.options.Logger, InNamespace: ns.Do})
+	w.t.Cleanup(w.options.Ports.Close)
 	err := ns.Do(func() (err error) {
 		w.dp, err = nftables.New(w.options)
 		return err

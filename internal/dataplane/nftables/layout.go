@@ -30,9 +30,7 @@ type family struct {
 	reply            pathCheck
 	// splitMarks and splitPorts hold the buckets of the frontends with weighted backends.
 	splitMarks, splitPorts *nft.Set
-	// assigned holds the load balancer addresses that Fairlead itself added to the host.
-	assigned    *nft.Set
-	targetAddrs *nft.Set
+	targetAddrs            *nft.Set
 	// restrictedFrontends replaces the frontends map for load balancer ports that accept only certain
 	// client IP ranges. The rules consult it after checking the client's address.
 	restrictedFrontends *nft.Set
@@ -108,7 +106,6 @@ func (l *layout) newFamily(f family) *family {
 	f.ports = l.add(&nft.Set{Name: "ports" + f.Suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypePort, DataLen: 2, Userdata: userdataNetData})
 	f.slots = l.add(&nft.Set{Name: "slots" + f.Suffix, KeyType: nft.Concat(nft.TypeMark, nft.TypeInteger), KeyLen: 8, DataType: f.AddressType, DataLen: f.AddressLen, Userdata: userdataTypeof(userdataNetData, f.typeofAddress, typeofMark, typeofHash)})
 	f.vips = l.add(&nft.Set{Name: "vips" + f.Suffix, KeyType: f.AddressType, KeyLen: f.AddressLen, Userdata: userdataNet})
-	f.assigned = l.add(&nft.Set{Name: "assigned" + f.Suffix, KeyType: f.AddressType, KeyLen: f.AddressLen, Userdata: userdataNet})
 	f.targetAddrs = l.add(&nft.Set{Name: "targets" + f.Suffix, KeyType: f.AddressType, KeyLen: f.AddressLen, Userdata: userdataNet})
 	f.restrictedFrontends = l.add(&nft.Set{Name: "restricted_frontends" + f.Suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Counter: true, Userdata: userdataHostData})
 	f.restricted = l.add(&nft.Set{Name: "restricted" + f.Suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Userdata: userdataHostData})

@@ -92,6 +92,8 @@ type Dataplane struct {
 
 	drains   drainState
 	assigned hostAddressState
+	// directDrains holds the addresses that retainDirectDrains keeps.
+	directDrains map[netip.Addr]bool
 }
 
 // dirty holds the objects whose desired state may differ from the kernel's.
@@ -219,7 +221,7 @@ func (d *Dataplane) Purge() error {
 	if d.closed {
 		return errClosed
 	}
-	r, err := d.layout.read(d.tables)
+	r, err := d.layout.read(d.tables, forReplacement)
 	if err != nil {
 		return err
 	}

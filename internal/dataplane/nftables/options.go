@@ -5,11 +5,14 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 )
 
 const (
 	// DefaultTable is the default for Options.Table.
-	DefaultTable = "fairlead"
+	DefaultTable = netfilter.MainTable
 	// DefaultOrphanTimeout is the default for Options.OrphanTimeout.
 	DefaultOrphanTimeout = 5 * time.Minute
 )
@@ -20,8 +23,10 @@ type Options struct {
 	// Registerer registers the metrics. If it is nil, no metrics are exported.
 	Registerer prometheus.Registerer
 	// Namespace is the network namespace to use, as a path or a name in /run/netns. It defaults to
-	// the namespace of the thread that calls New.
+	// the namespace of the thread that calls New. Any other than that of the process needs CAP_SYS_ADMIN.
 	Namespace string
+	// Ports adds addresses to the host. If it is nil, the frontends that need that are rejected.
+	Ports *hostports.Table
 	// Table is the name of the inet table to manage. During a SYN flood, the data plane adds a
 	// table with the suffix "_synproxy", and for direct forwarding one with "_direct". It modifies no others.
 	Table string

@@ -72,6 +72,7 @@ func (l *layout) pathChains() []nft.Chain {
 
 	last := nft.FilterChain("forward_last", unix.NF_INET_FORWARD, netfilter.PriorityForwardLast)
 	last.Add(isNew, ours, l.forward.succeeded.Record(nft.ConntrackMark()))
+	last.Add(nft.LacksState(nft.StateEstablished), nft.Jump(chainUnserved))
 	last.Add(hidesSource, nft.Accept())
 	// Most packets can skip the remaining rules.
 	last.Add(nft.LacksTCPFlag(nft.SYN|nft.RST), nft.Accept())

@@ -75,6 +75,9 @@ func (d *Dataplane) resetDesired() {
 	for _, c := range d.drains.drainingRoutes {
 		d.refVIP(c.socket.Address, 1, boolToInt(c.assign))
 	}
+	for a := range d.directDrains {
+		d.refVIP(a, 1, 0)
+	}
 	for a := range d.assigned.kept {
 		d.refVIP(a, 1, 1)
 	}

@@ -20,11 +20,11 @@ import (
 type kernelState struct {
 	// exists is true if the table exists. current is true if it has the sets and rules that this
 	// Fairlead version creates.
-	exists, current             bool
-	sockets                     map[lb.Socket]*kernelSocket
-	slotTables                  map[mark]*kernelSlotTable
-	vips, assigned, targetAddrs map[netip.Addr]bool
-	targetPorts                 map[uint16]bool
+	exists, current   bool
+	sockets           map[lb.Socket]*kernelSocket
+	slotTables        map[mark]*kernelSlotTable
+	vips, targetAddrs map[netip.Addr]bool
+	targetPorts       map[uint16]bool
 	// sources holds the first and last address of each range of each source list.
 	sources map[sourceListKey][]string
 }
@@ -78,20 +78,29 @@ func (r *kernelState) slotTable(m mark) *kernelSlotTable {
 // configured to use.
 var errForeign = errors.New("was not created by Fairlead; delete it or use another table name")
 
+// readPurpose says whether the caller wants to keep the table.
+type readPurpose int
+
+const (
+	forUpdate readPurpose = iota
+	// forReplacement treats the table like that of another Fairlead version.
+	forReplacement
+)
+
 // read returns a consistent snapshot of the table. It retries if the table changes during the read.
-func (l *layout) read(c *nl.Conn) (*kernelState, error) {
+func (l *layout) read(c *nl.Conn, purpose readPurpose) (*kernelState, error) {
 	var err error
 	for range 5 {
 		var r *kernelState
-		if r, err = l.readOnce(c); !errors.Is(err, nl.ErrInterrupted) {
+		if r, err = l.readOnce(c, purpose); !errors.Is(err, nl.ErrInterrupted) {
 			return r, err
 		}
 	}
 	return nil, err
 }
 
-func (l *layout) readOnce(c *nl.Conn) (*kernelState, error) {
-	r := &kernelState{sockets: map[lb.Socket]*kernelSocket{}, slotTables: map[mark]*kernelSlotTable{}, vips: map[netip.Addr]bool{}, assigned: map[netip.Addr]bool{}, targetAddrs: map[netip.Addr]bool{}, targetPorts: map[uint16]bool{}}
+func (l *layout) readOnce(c *nl.Conn, purpose readPurpose) (*kernelState, error) {
+	r := &kernelState{sockets: map[lb.Socket]*kernelSocket{}, slotTables: map[mark]*kernelSlotTable{}, vips: map[netip.Addr]bool{}, targetAddrs: map[netip.Addr]bool{}, targetPorts: map[uint16]bool{}}
 	r.sources = map[sourceListKey][]string{}
 	comment, exists, err := l.table.Comment(c)
 	if err != nil {
@@ -101,7 +110,7 @@ func (l *layout) readOnce(c *nl.Conn) (*kernelState, error) {
 		return nil, fmt.Errorf("nftables table inet %s %w", l.table.Name, errForeign)
 	}
 	r.exists = exists
-	r.current = comment == commentPrefix+l.version
+	r.current = purpose == forUpdate && comment == commentPrefix+l.version
 	if !r.exists {
 		return r, nil
 	}
@@ -220,8 +229,6 @@ func (r *kernelState) familyRecorder(f *family, set *nft.Set) func(nft.Element) 
 		}
 	case f.vips:
 		return address(r.vips)
-	case f.assigned:
-		return address(r.assigned)
 	case f.targetAddrs:
 		return address(r.targetAddrs)
 	}

@@ -28,10 +28,12 @@ type driftState struct {
 	generation uint32
 	// handle is the kernel's ID for the table. It changes if the table is recreated.
 	handle uint64
+	// verifier checks the rules of the table with that handle.
+	verifier *nft.Verifier
 	// commits counts the transactions that this process has committed.
 	commits int
-	// repairPending is true if a repair of the table failed and must be retried.
-	repairPending bool
+	// repairErr is set if a repair of the table failed and must be retried.
+	repairErr error
 	// changed is true if another program has modified the ruleset since the table was read at
 	// lastRead.
 	changed  bool
@@ -54,11 +56,43 @@ func (d *Dataplane) commit(c *change) error {
 	d.drift.generation = id
 	d.drift.commits++
 	if c.createTable {
-		if d.drift.handle, err = d.layout.table.Handle(d.tables); err != nil {
-			return fmt.Errorf("reading nftables table inet %s: %w", d.layout.table.Name, err)
-		}
+		return d.trackTable()
 	}
 	return nil
+}
+
+// trackTable starts to verify the kernel's table, unless that is already tracked.
+func (d *Dataplane) trackTable() error {
+	handle, err := d.layout.table.Handle(d.tables)
+	if err != nil {
+		return fmt.Errorf("reading nftables table inet %s: %w", d.layout.table.Name, err)
+	}
+	if d.drift.verifier == nil || handle != d.drift.handle {
+		d.drift.handle = handle
+		d.drift.verifier = nft.NewVerifier(nft.ConnOf(d.tables), d.layout.table, nil, d.layout.chains(&nl.Batch{}))
+	}
+	return nil
+}
+
+// readTable reads the kernel's table. The result is not current if another program has changed the rules.
+func (d *Dataplane) readTable() (*kernelState, error) {
+	if err := d.trackTable(); err != nil {
+		return nil, err
+	}
+	switch err := d.drift.verifier.VerifyRules(); {
+	case errors.Is(err, nft.ErrModified):
+		return d.layout.read(d.tables, forReplacement)
+	case err != nil:
+		return nil, fmt.Errorf("verifying nftables table inet %s: %w", d.layout.table.Name, err)
+	}
+	return d.layout.read(d.tables, forUpdate)
+}
+
+// RepairError implements dataplane.Repairer.
+func (d *Dataplane) RepairError() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.drift.repairErr
 }
 
 // checkDrift detects and reverts changes that other programs made to the table.
@@ -67,7 +101,7 @@ func (d *Dataplane) checkDrift(now time.Time) {
 	commits, full := d.drift.commits, false
 	var err error
 	switch {
-	case d.drift.repairPending && !d.closed:
+	case d.drift.repairErr != nil && !d.closed:
 		err = d.restore()
 	case d.canCheckDrift() && len(d.direct.TakeDelegationChanges()) > 0: // The host's addresses have changed.
 		err = d.restore()
@@ -91,7 +125,7 @@ func (d *Dataplane) canCheckDrift() bool { return !d.closed && d.config != nil &
 // slow and runs without the lock. commits is this process's transaction count before the read; if
 // the count has changed, the read is outdated and is discarded.
 func (d *Dataplane) compare(commits int) error {
-	r, err := d.layout.readOnce(d.reads)
+	r, err := d.layout.readOnce(d.reads, forUpdate)
 	if err != nil {
 		return err
 	}
@@ -112,7 +146,6 @@ func (d *Dataplane) compare(commits int) error {
 // table to contain.
 func (d *Dataplane) matches(r *kernelState) bool {
 	same := len(r.vips) == countAll(d.vips, func(a *address) bool { return a.have && r.vips[a.addr] }, func(a *address) bool { return a.have }) &&
-		len(r.assigned) == countAll(d.vips, func(a *address) bool { return a.haveAssigned && r.assigned[a.addr] }, func(a *address) bool { return a.haveAssigned }) &&
 		len(r.targetAddrs) == countAll(d.targetAddrs, func(a *address) bool { return a.have && r.targetAddrs[a.addr] }, func(a *address) bool { return a.have }) &&
 		len(r.targetPorts) == countAll(d.targetPorts, func(t *targetPort) bool { return t.have && r.targetPorts[t.port] }, func(t *targetPort) bool { return t.have })
 	if !same || !maps.EqualFunc(d.sources.byKey, newSourceLists(r).byKey, func(a, b *sourceList) bool { return a.bounds == b.bounds }) {
@@ -165,8 +198,8 @@ func (r *route) matches(s *kernelSocket) bool {
 }
 
 // checkGeneration reads the kernel's counter of nftables ruleset changes, and recreates the table
-// if another program deleted it. It returns true if it is time to compare the whole table with its
-// expected content.
+// if another program deleted it or changed its rules. It returns true if it is time to compare the
+// whole table with its expected content.
 func (d *Dataplane) checkGeneration(now time.Time) (full bool, err error) {
 	id, err := nft.Generation(d.tables)
 	if err != nil {
@@ -183,12 +216,23 @@ func (d *Dataplane) checkGeneration(now time.Time) (full bool, err error) {
 			return false, d.restore()
 		}
 	}
-	return d.drift.changed && now.Sub(d.drift.lastRead) >= fullReadInterval, nil
+
+	err = d.drift.verifier.VerifyRules()
+	if errors.Is(err, nft.ErrModified) {
+		d.log.Warn("nftables table needs repair", "table", d.layout.table.Name, "err", err)
+		return false, d.restore()
+	}
+	return d.drift.changed && now.Sub(d.drift.lastRead) >= fullReadInterval, err
 }
 
 // restore rereads the nftables table from the kernel and reapplies the last configuration.
 func (d *Dataplane) restore() error {
-	d.drift.lastRead, d.drift.changed, d.drift.repairPending = time.Now(), false, true
+	d.drift.lastRead, d.drift.changed = time.Now(), false
+	d.drift.repairErr = d.reapply()
+	return d.drift.repairErr
+}
+
+func (d *Dataplane) reapply() error {
 	if err := d.reload(); err != nil {
 		return err
 	}
@@ -199,7 +243,7 @@ func (d *Dataplane) restore() error {
 	if err != nil {
 		return err
 	}
-	d.stale, d.drift.repairPending = false, false
+	d.stale = false
 	d.updateDrains(&lb.Changes{}, replaced)
 	d.syncHostAddresses()
 	return nil

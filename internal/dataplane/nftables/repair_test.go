@@ -38,3 +38,13 @@ func TestDamagedRulesAreRepaired(t *testing.T) {
 		})
 	}
 }
+
+func TestFailedRepairIsReported(t *testing.T) {
+	w := newTestEnv(t)
+	w.apply(simple(newTarget(11, false)))
+
+	w.load("delete table inet fairlead; add table inet fairlead")
+	w.eventually("the repair fails", func() bool { return w.dp.RepairError() != nil })
+	w.load("delete table inet fairlead")
+	w.eventually("the repair succeeds", func() bool { return w.dp.RepairError() == nil })
+}

@@ -28,8 +28,13 @@ func (l *layout) addTo(b *nl.Batch, version string) {
 		l.table.AddSet(b, s)
 	}
 
+	l.table.AddChains(b, l.chains(b)...)
+}
+
+// chains returns all chains except those of idle timeouts. It adds their anonymous sets to b.
+func (l *layout) chains(b *nl.Batch) []nft.Chain {
 	w := &ruleWriter{b: b, table: l.table, nextID: uint32(len(l.sets) + 1)}
-	l.table.AddChains(b, slices.Concat(l.countChains(), l.regularChains(w), l.baseChains(w), l.pathChains())...)
+	return slices.Concat(l.countChains(), l.regularChains(w), l.baseChains(w), l.pathChains())
 }
 
 // ruleWriter adds the anonymous sets that rules need to a batch.

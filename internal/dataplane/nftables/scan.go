@@ -68,7 +68,7 @@ func (d *Dataplane) watch() {
 			return
 		case now := <-driftTicker.C:
 			d.checkDrift(now)
-			d.restoreHostAddresses()
+			d.releaseDirectDrains()
 			continue
 		case <-reuseTicker.C:
 			d.flushReusedPorts()

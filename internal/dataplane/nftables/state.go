@@ -170,9 +170,6 @@ type address struct {
 	// need it assigned to a host interface.
 	refs, hostRefs int
 	have           bool
-	// An nftables set records the addresses that Fairlead added to the host. wantAssigned is true if
-	// this address belongs in that set, and haveAssigned if it is there now.
-	wantAssigned, haveAssigned bool
 }
 
 // targetPort is a reference-counted element of the target_ports set.

@@ -116,6 +116,8 @@ type Reporter struct {
 	// interval is the minimum time between status updates, in nanoseconds. The Lease goroutine sets
 	// it.
 	interval atomic.Int64
+	// repairErr points to the last argument of SetRepairError.
+	repairErr atomic.Pointer[error]
 	// due is when the Reporter runs next, unless an event wakes it earlier.
 	due time.Time
 }
@@ -133,12 +135,20 @@ func New(o Options, instanceID string, inbox *watch.Inbox, self *watch.Self, fil
 	r := &Reporter{o: o, instanceID: instanceID, log: o.Logger, self: self, updates: newQueue(), inbox: inbox, file: file, markerErrGeneration: -1, reports: newReports(o, instanceID), due: time.Now()}
 	r.registeredGeneration.Store(unregistered)
 	r.interval.Store(int64(minStatusInterval))
+	r.repairErr.Store(new(error))
 	return r
 }
 
 // Submit queues the result of a data plane update for reporting. It never blocks, and may be called
 // from any goroutine.
 func (r *Reporter) Submit(p Update) { r.updates.put(p) }
+
+// SetRepairError sets why the proxy cannot restore its rules or addresses, or clears that with nil. It may
+// be called from any goroutine.
+func (r *Reporter) SetRepairError(err error) {
+	r.repairErr.Store(&err)
+	wake.Signal(r.self.WakeReporter)
+}
 
 // Run reports the proxy's status to the hub until ctx is done. Call Flush afterwards.
 func (r *Reporter) Run(ctx context.Context) {

@@ -35,6 +35,9 @@ const (
 	// ReasonApplyFailed: the data plane cannot apply the new configuration and keeps the previous
 	// one; check the message and the proxy's logs.
 	ReasonApplyFailed = "ApplyFailed"
+	// ReasonRepairFailed: the proxy cannot restore its nftables rules or addresses, so its host's ports may
+	// be exposed; fix the error in the message, or fence the proxy.
+	ReasonRepairFailed = "RepairFailed"
 	// ReasonCheckpointWriteFailed: the proxy cannot save its configuration to disk, so drains and
 	// address releases are blocked; free disk space or fix the error in the message.
 	ReasonCheckpointWriteFailed = "CheckpointWriteFailed"
@@ -355,6 +358,7 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		// up to date.
 		st.UnconfirmedNamespaces, st.AppliedResourceVersions = st.UnconfirmedNamespaces[:maxUnconfirmed], nil
 	}
+	repairErr := *r.repairErr.Load()
 	switch {
 	case r.state.Decommissioning:
 		// Report phase Starting so that new LoadBalancers can become ready without this proxy. The
@@ -376,6 +380,8 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		setReady(&st, metav1.ConditionFalse, ReasonApplyFailed, fmt.Sprintf("the data plane failed to apply the new configuration and keeps the previous one: %v", r.state.ApplyError))
 	case r.state.HTTPError != nil:
 		setReady(&st, metav1.ConditionFalse, ReasonApplyFailed, fmt.Sprintf("the HTTP data plane has not confirmed the new configuration and may still serve the previous one: %v", r.state.HTTPError))
+	case repairErr != nil:
+		setReady(&st, metav1.ConditionFalse, ReasonRepairFailed, fmt.Sprintf("failed to restore rules or addresses: %v", repairErr))
 	default:
 		setReady(&st, metav1.ConditionTrue, ReasonServing, r.servingMessage())
 	}

@@ -1,9 +1,10 @@
 // Package hostaddr adds and removes addresses on the host's loopback interface.
 //
-// The package marks each address with two kernel attributes. IFA_PROTO identifies Fairlead. The
-// route metric, which has no effect on a /32 or /128 address, identifies the Owner. After a
-// restart, a process can therefore recognize the addresses that it added and leave all others
-// alone.
+// The route metric of an address, which has no effect on a /32 or /128, identifies its Owner. After a
+// restart, a process can therefore recognize the addresses that it added and leave all others alone.
+// IFA_PROTO also marks them as Fairlead's, but Linux ignores that attribute before 5.18.
+//
+// An address exposes the host's daemons, so only package hostports may call Owner.Add.
 //
 // Changing addresses requires CAP_NET_ADMIN. Listing them requires no privileges.
 package hostaddr

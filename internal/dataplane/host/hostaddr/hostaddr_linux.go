@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"hash/fnv"
 	"net/netip"
+	"slices"
 	"syscall"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"golang.org/x/sys/unix"
 )
@@ -37,17 +39,23 @@ func OwnerOf(name string) Owner {
 // HTTPOwner returns the Owner of the addresses that the layer 7 data plane adds.
 func HTTPOwner() Owner { return OwnerOf("layer7") }
 
+// BuiltinOwner returns the Owner of the addresses that the builtin data plane adds.
+func BuiltinOwner() Owner { return OwnerOf("builtin") }
+
+// NFTablesOwner returns the Owner of the addresses that the nftables data plane with a given table adds.
+func NFTablesOwner(table string) Owner { return OwnerOf("nftables " + table) }
+
 // List returns the addresses of all interfaces. The map value is true if o added the address.
 func (o Owner) List() (map[netip.Addr]bool, error) {
-	return list(func(other Owner) bool { return other == o })
+	return list(o)
 }
 
-// Added is like Owner.List, but the map value is true if any Owner added the address.
+// Added is like Owner.List, but the map value is true if any of a proxy's data planes added the address.
 func Added() (map[netip.Addr]bool, error) {
-	return list(func(Owner) bool { return true })
+	return list(HTTPOwner(), BuiltinOwner(), NFTablesOwner(netfilter.MainTable))
 }
 
-func list(matches func(Owner) bool) (map[netip.Addr]bool, error) {
+func list(owners ...Owner) (map[netip.Addr]bool, error) {
 	c, err := nl.Dial(unix.NETLINK_ROUTE)
 	if err != nil {
 		return nil, err
@@ -55,26 +63,24 @@ func list(matches func(Owner) bool) (map[netip.Addr]bool, error) {
 	defer c.Close()
 	for range 5 { // Retry if the addresses change during the dump.
 		var out map[netip.Addr]bool
-		if out, err = dump(c, matches); !errors.Is(err, nl.ErrInterrupted) {
+		if out, err = dump(c, owners); !errors.Is(err, nl.ErrInterrupted) {
 			return out, err
 		}
 	}
 	return nil, err
 }
 
-func dump(c *nl.Conn, matches func(Owner) bool) (map[netip.Addr]bool, error) {
+func dump(c *nl.Conn, owners []Owner) (map[netip.Addr]bool, error) {
 	out := map[netip.Addr]bool{}
-	err := c.Dump(unix.RTM_GETADDR, make([]byte, unix.SizeofIfAddrmsg), nil, unix.SizeofIfAddrmsg, func(_ []byte, attrs nl.Attrs) error {
+	err := c.Dump(unix.RTM_GETADDR, make([]byte, unix.SizeofIfAddrmsg), nil, unix.SizeofIfAddrmsg, func(head []byte, attrs nl.Attrs) error {
 		local, address := netip.Addr{}, netip.Addr{}
-		fairlead, owner := false, Owner(0)
+		var owner Owner
 		for t, v := range attrs.All() {
 			switch t {
 			case unix.IFA_LOCAL:
 				local, _ = netip.AddrFromSlice(v)
 			case unix.IFA_ADDRESS:
 				address, _ = netip.AddrFromSlice(v)
-			case ifaProto:
-				fairlead = len(v) == 1 && v[0] == protoFairlead
 			case ifaMetric:
 				if len(v) == 4 {
 					owner = Owner(binary.NativeEndian.Uint32(v))
@@ -84,7 +90,8 @@ func dump(c *nl.Conn, matches func(Owner) bool) (map[netip.Addr]bool, error) {
 		if local.IsValid() { // On a point-to-point link, IFA_ADDRESS is the peer's address.
 			address = local
 		}
-		out[address] = out[address] || fairlead && matches(owner)
+		onLoopback := binary.NativeEndian.Uint32(head[4:]) == loopback
+		out[address] = out[address] || onLoopback && slices.Contains(owners, owner)
 		return nil
 	})
 	if err != nil {

@@ -57,8 +57,12 @@ func TestFailedRepairIsReported(t *testing.T) {
 	if strings.Count(log.String(), "level=ERROR") != 1 {
 		t.Errorf("want one error in the log:\n%s", &log)
 	}
+	if h.table.RepairError() == nil {
+		t.Error("got no RepairError")
+	}
 
 	unblock()
 	h.repair()
 	h.nft("list chain TABLE close")
+	h.do(h.table.RepairError)
 }

@@ -33,10 +33,13 @@ type Options struct {
 	// FirstPort and LastPort are the inclusive range of private ports. Zero selects the default.
 	FirstPort, LastPort uint16
 	Logger              *slog.Logger
+	// InNamespace runs the periodic repairs in the network namespace of the Table's callers. It defaults to
+	// the namespace of the process.
+	InNamespace func(func() error) error
 }
 
 // Table manages the private ports and the closed addresses of one proxy. It is safe for concurrent use.
-// A nil Table redirects and closes nothing.
+// A nil Table redirects nothing, and adds only loopback addresses.
 type Table struct {
 	o    Options
 	stop func()
@@ -56,6 +59,7 @@ type Table struct {
 	// with the value that it had then.
 	changedPorts     map[lb.Socket]uint16
 	changedAddresses map[netip.Addr]bool
+	repairErr        error
 }
 
 type redirect struct {
@@ -84,6 +88,9 @@ func New(o Options) *Table {
 	o.FirstPort = cmp.Or(o.FirstPort, DefaultFirstPort)
 	o.LastPort = cmp.Or(o.LastPort, DefaultLastPort)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	if o.InNamespace == nil {
+		o.InNamespace = func(f func() error) error { return f() }
+	}
 	t := &Table{
 		o:                o,
 		kernel:           newKernel(tablePrefix + o.Proxy),
@@ -199,6 +206,7 @@ func (t *Table) Release(public lb.Socket) {
 }
 
 // ReleaseInherited releases the redirects and holds of the previous process that this one has not reserved.
+// The next Sync also closes all addresses of that process, even those that no data plane claims.
 func (t *Table) ReleaseInherited() {
 	if t == nil {
 		return
@@ -224,9 +232,13 @@ func (t *Table) ReleaseInherited() {
 // AddAddress closes the ports of an address that have no load balancer, and then adds it to the host.
 // The Table restores the address if another program removes it.
 func (t *Table) AddAddress(owner hostaddr.Owner, a netip.Addr) error {
-	if !t.manages(a) {
+	if a.IsLoopback() {
 		return owner.Add(a)
 	}
+	if t == nil {
+		return fmt.Errorf("closing the unused ports of %s: %w", a, errors.ErrUnsupported)
+	}
+
 	// The lock covers both steps, because the other data plane may be removing the same address.
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -261,13 +273,14 @@ func (t *Table) closeAddress(a netip.Addr) error {
 	if t.state == unprivileged {
 		return fmt.Errorf("closing the unused ports of %s: %w", a, unix.EPERM)
 	}
-	if t.closed[a] {
+	wasClosed := t.closed[a]
+	if wasClosed && t.state == installed {
 		return nil
 	}
 
 	t.setClosed(a, true)
 	if err := t.commit(); err != nil {
-		t.setClosed(a, false)
+		t.setClosed(a, wasClosed)
 		return err
 	}
 	return nil
@@ -333,7 +346,8 @@ func withPort(s lb.Socket, port uint16) lb.Socket {
 	return s
 }
 
-// load reads the table of the previous process, once.
+// load reads the table and the addresses of the previous process, once. The addresses outlast a table
+// that another program has deleted.
 func (t *Table) load() error {
 	if t.state != unread {
 		return nil
@@ -345,17 +359,14 @@ func (t *Table) load() error {
 		return nil
 	case err != nil:
 		return fmt.Errorf("reading nftables table %s: %w", t.kernel.table.Name, err)
-	case !exists:
-		t.state = absent
-		return nil
 	}
 
 	added, err := hostaddr.Added()
 	if err != nil {
 		return err
 	}
-	for _, a := range previous.addresses {
-		if added[a] {
+	for a, ours := range added {
+		if ours && t.manages(a) {
 			t.closed[a] = true
 		}
 	}
@@ -366,7 +377,11 @@ func (t *Table) load() error {
 	for _, public := range previous.held {
 		t.held[public] = true
 	}
-	t.state = outdated
+
+	t.state = absent
+	if exists || len(t.closed) > 0 {
+		t.state = outdated
+	}
 	return nil
 }
 
@@ -380,7 +395,8 @@ func (t *Table) commit() error {
 	var err error
 	if t.state == installed {
 		err = t.kernel.update(t.difference())
-	} else {
+	}
+	if t.state != installed || err != nil { // An update fails if another program has just changed the table.
 		err = t.kernel.replace(t.everything())
 	}
 	if err != nil {
@@ -468,28 +484,49 @@ func (t *Table) keepRepairing(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			t.repair()
-			t.restoreAddresses()
+			if err := t.o.InNamespace(t.repair); err != nil {
+				t.o.Logger.Debug("retrying the repair of the host's ports and addresses", "err", err)
+			}
 		}
 	}
 }
 
-// repair restores the table after a failed commit, or after another program has changed it.
-func (t *Table) repair() {
+// RepairError returns why the last attempt to restore the table or an address failed, or nil.
+func (t *Table) RepairError() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	return t.repairErr
+}
+
+func (t *Table) repair() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	err := t.restoreTable()
+	if err == nil { // Without the table, an address would expose the host.
+		err = t.restoreAddresses()
+	}
+
+	if err != nil && t.repairErr == nil {
+		t.o.Logger.Error("failed to repair the host's ports and addresses; retrying", "err", err)
+	}
+	t.repairErr = err
+	return err
+}
+
+// restoreTable restores the table after a failed commit, or after another program has changed it.
+func (t *Table) restoreTable() error {
 	if t.state == installed {
 		t.verify()
 	}
 	if t.state != outdated || len(t.redirects)+len(t.closed) == 0 {
-		return
+		return nil
 	}
 
 	if err := t.commit(); err != nil {
-		t.o.Logger.Debug("failed to restore the redirects to private ports", "err", err)
-		return
+		return fmt.Errorf("the host's daemons may be reachable on load balancer addresses: %w", err)
 	}
 	t.o.Logger.Info("restored the redirects to private ports", "table", t.kernel.table.Name)
+	return nil
 }
 
 func (t *Table) verify() {
@@ -505,26 +542,26 @@ func (t *Table) verify() {
 }
 
 // restoreAddresses adds the addresses that another program, such as a network manager, has removed.
-func (t *Table) restoreAddresses() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if len(t.owners) == 0 || t.state != installed { // Without the table, an address would expose the host.
-		return
+func (t *Table) restoreAddresses() error {
+	if len(t.owners) == 0 {
+		return nil
 	}
-
 	host, err := hostaddr.Added()
 	if err != nil {
 		t.o.Logger.Debug("failed to check the host's addresses", "err", err)
-		return
+		return nil
 	}
+
+	var failed error
 	for a, owner := range t.owners {
 		if _, present := host[a]; present {
 			continue
 		}
 		if err := owner.Add(a); err != nil {
-			t.o.Logger.Error("failed to restore an address that another program removed", "address", a.String(), "err", err)
+			failed = err
 			continue
 		}
 		t.o.Logger.Warn("restored an address that another program removed", "address", a.String())
 	}
+	return failed
 }
