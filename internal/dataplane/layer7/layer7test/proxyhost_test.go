@@ -161,7 +161,7 @@ func (h *proxyHost) run(name string, args ...string) string {
 func (h *proxyHost) start() {
 	h.table = hostports.New(hostports.Options{Proxy: "edge-1", Logger: logger(h.T)})
 	if h.layer4Name == nftables.Name {
-		kernel, err := nftables.New(nftables.Options{Logger: logger(h.T)})
+		kernel, err := nftables.New(nftables.Options{Ports: h.table, Logger: logger(h.T)})
 		check(h.T, err)
 		h.layer4 = kernel
 	} else {
