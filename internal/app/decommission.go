@@ -58,16 +58,18 @@ func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 	if err != nil {
 		return err
 	}
+	ports := hostports.New(hostports.Options{Proxy: o.Name, Logger: o.Logger})
 	err = proxy.Decommission(ctx, proxy.DecommissionOptions{
 		Name: o.Name, StateDir: o.StateDir, Timeout: o.Timeout, Force: o.Force, Hub: hub, Logger: o.Logger,
 		Dataplane: o.Dataplane,
 		NewDataplane: func(name string) (dataplane.Dataplane, error) {
-			return newDataplane(name, DataplaneOptions{Logger: o.Logger})
+			return newDataplane(name, DataplaneOptions{Logger: o.Logger, Ports: ports})
 		},
 		NewBuilder: func(pool string, dp dataplane.Dataplane) proxy.Builder {
 			return translate.New(translate.Options{ProxyPool: pool, Check: dp.Check})
 		},
 	})
+	ports.Close() // Its repairs would undo the cleanup.
 	if err != nil {
 		return fmt.Errorf("proxy %s: %w", o.Name, err)
 	}
