@@ -1,4 +1,4 @@
-//go:build e2e
+//go:build e2e || long
 
 package layer7test
 
@@ -315,7 +315,7 @@ func (e *env) expect(want, url string, headers ...string) result {
 func (e *env) equal(what string, got, want any) {
 	e.Helper()
 	if fmt.Sprint(got) != fmt.Sprint(want) {
-		e.Errorf("%s: got %.200v, want %.200v", what, got, want)
+		e.Errorf("%s: got %.200s, want %.200s", what, fmt.Sprint(got), fmt.Sprint(want))
 	}
 }
 
