@@ -12,4 +12,5 @@
 //	admission.go   which Routes fit
 //	refusal.go     what replaces a Route that does not fit
 //	endpoints.go   how many targets each backend can use
+//	growth.go      the bytes that a rule adds to one request and its response
 package budget

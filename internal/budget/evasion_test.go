@@ -76,11 +76,11 @@ func TestForwardingHostsPayForTheTLSSettingsOfTheirListener(t *testing.T) {
 		limit        int64
 		fits         bool
 	}{
-		"passthrough":           {limit: 2 << 20, fits: true},
-		"termination":           {certificates: []string{"a"}, limit: 2 << 20},
-		"termination with room": {certificates: []string{"a"}, limit: 4 << 20, fits: true},
-		"several certificates":  {certificates: []string{"a", "b", "c"}, limit: 4 << 20},
-		"client certificates":   {certificates: []string{"a"}, bundle: strings.Repeat("a", 10_000), limit: 4 << 20},
+		"passthrough":           {limit: 3 << 20, fits: true},
+		"termination":           {certificates: []string{"a"}, limit: 3 << 20},
+		"termination with room": {certificates: []string{"a"}, limit: 5 << 20, fits: true},
+		"several certificates":  {certificates: []string{"a", "b", "c"}, limit: 5 << 20},
+		"client certificates":   {certificates: []string{"a"}, bundle: strings.Repeat("a", 10_000), limit: 5 << 20},
 	} {
 		gateway := candidate("gateway", 1, nil)
 		gateway.Route.Listeners = []lb.RouteListener{{ListenerID: id, Passthrough: true, Certificates: c.certificates, ClientCABundle: c.bundle}}

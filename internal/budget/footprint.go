@@ -17,10 +17,12 @@ const (
 	backendBytes    = 16 << 10
 	// countersBytes is the statistics of a Route with traffic.
 	countersBytes = 4 << 10
-	// tlsChainBytes is a filter chain that serves HTTPS, with its certificate.
-	tlsChainBytes = 104 << 10
-	// tlsHostBytes is a host's entries in a TLS listener and its draining versions, or a chain for passthrough.
+	// TLSChainBytes is a filter chain that serves HTTPS, with its certificate.
+	TLSChainBytes = 104 << 10
+	// tlsHostBytes is a host's entries in a TLS listener and its draining versions.
 	tlsHostBytes = 11 << 10
+	// PassthroughChainBytes is a filter chain that forwards connections, including tlsHostBytes.
+	PassthroughChainBytes = 20 << 10
 	// slashRouteBytes is the route for repeated slashes, which a host needs if its rules depend on the path.
 	slashRouteBytes = 3 << 10
 	// variableBytes applies to each variable of a template.
@@ -38,8 +40,8 @@ const (
 // The time that a request takes in the worst case.
 const (
 	// The data planes accept no longer path with its query, and no larger headers.
-	maxPathBytes   = 8 << 10
-	maxHeaderBytes = 32 << 10
+	maxPathBytes   = lb.MaxPathBytes
+	maxHeaderBytes = lb.MaxHeaderBytes
 
 	ruleTime      = 2 * time.Microsecond
 	conditionTime = time.Microsecond
@@ -156,9 +158,10 @@ func measure(route *lb.Route, ports Ports) *footprint {
 			f.fixedBytes += textBytes(backend.Verify.CABundle)
 		}
 	}
+	f.fixedBytes += passthroughBytes(route)
 	for _, listener := range route.Listeners {
 		all, tls := ports.copies(listener.ListenerID)
-		f.fixedBytes += all*ruleBytes + tls*(tlsChainBytes+textBytes(listener.ClientCABundle)+ports.sourceBytes())
+		f.fixedBytes += all*ruleBytes + tls*(TLSChainBytes+textBytes(listener.ClientCABundle)+ports.sourceBytes())
 		f.fixedBytes += tls * alternativeCertificatesBytes(listener)
 		f.listeners += int(tls)
 	}
@@ -224,10 +227,10 @@ func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, por
 		f.fixedBytes += tls * (tlsHostBytes + textBytes(v.HSTS))
 	}
 	if len(v.Passthrough) > 0 {
-		f.fixedBytes += tls * ports.sourceBytes()
+		f.fixedBytes += tls * (PassthroughChainBytes - tlsHostBytes + ports.sourceBytes())
 	}
 	if v.Listener == (lb.ListenerID{}) && len(v.Passthrough) == 0 {
-		chain := reservation{hostKey: keyOf(route, ""), certificate: v.Certificate, bytes: tls * tlsChainBytes}
+		chain := reservation{hostKey: keyOf(route, ""), certificate: v.Certificate, bytes: tls * TLSChainBytes}
 		if slices.ContainsFunc(v.Rules, verifiesClients) {
 			chain.hostKey = key
 			chain.bytes += tls * ports.sourceBytes()

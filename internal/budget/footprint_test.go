@@ -217,15 +217,15 @@ func TestHostPaysOnlyForTheSocketsThatServeIt(t *testing.T) {
 }
 
 func TestHostPaysForTLSUnlessItUsesTheChainOfItsListener(t *testing.T) {
-	const nothing, entry, entryAndChain = 0, tlsHostBytes, tlsHostBytes + tlsChainBytes
+	const nothing, entry, entryAndChain = 0, tlsHostBytes, tlsHostBytes + TLSChainBytes
 	for name, c := range map[string]struct {
 		host lb.VirtualHost
 		want int64
 	}{
 		"HTTPS":                     {lb.VirtualHost{}, entryAndChain},
-		"passthrough":               {lb.VirtualHost{Passthrough: oneShare}, entry},
+		"passthrough":               {lb.VirtualHost{Passthrough: oneShare}, PassthroughChainBytes},
 		"HTTPS on a listener":       {lb.VirtualHost{Listener: httpsListener}, nothing},
-		"passthrough on a listener": {lb.VirtualHost{Listener: httpsListener, Passthrough: oneShare}, entry},
+		"passthrough on a listener": {lb.VirtualHost{Listener: httpsListener, Passthrough: oneShare}, PassthroughChainBytes},
 	} {
 		route := routeWith(c.host)
 		if got := costAlone(route, Ports{TLS: 1}).bytes - costAlone(route, Ports{Plain: 1}).bytes; got != c.want {

@@ -9,7 +9,19 @@ const tlsContextBytes = 20 << 10
 // Each counts as a chain of its own, which also limits CPU time: Envoy reloads all of them when one is renewed.
 func alternativeCertificatesBytes(listener lb.RouteListener) int64 {
 	alternatives := int64(max(len(listener.Certificates)-1, 0))
-	return alternatives * (tlsChainBytes + parsedCopies*textBytes(listener.ClientCABundle))
+	return alternatives * (TLSChainBytes + parsedCopies*textBytes(listener.ClientCABundle))
+}
+
+// passthroughBytes is what a Route needs once if it forwards connections: the statistics of that filter, and
+// a second cluster for each backend.
+func passthroughBytes(route *lb.Route) int64 {
+	const statisticsBytes = 20 << 10
+	for _, v := range route.Hosts {
+		if len(v.Passthrough) > 0 {
+			return statisticsBytes + int64(len(route.Backends))*backendBytes
+		}
+	}
+	return 0
 }
 
 // listenerKey identifies a listener on a LoadBalancer.

@@ -1,6 +1,8 @@
 package lb
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"regexp"
 	"strings"
 )
@@ -24,17 +26,38 @@ type Passwords struct {
 	Text string
 	// Hashes holds the hash of each user. It omits those with an unsupported format or cost.
 	Hashes map[string]string
+
+	// decoys lists the hashes, and the secret key selects one for an unknown user.
+	decoys []string
+	key    [sha256.Size]byte
+}
+
+// HashFor returns the hash of a user. An unknown name gets that of some user, always the same, so that the
+// time for a check does not reveal who exists, even if the hashes differ in cost. It is empty without users.
+func (p *Passwords) HashFor(user string) (hash string, exists bool) {
+	if len(p.decoys) == 0 {
+		return "", false
+	}
+	digest := sha256.Sum256([]byte(string(p.key[:]) + user))
+	decoy := p.decoys[binary.BigEndian.Uint32(digest[:])%uint32(len(p.decoys))]
+
+	if own, ok := p.Hashes[user]; ok {
+		return own, true
+	}
+	return decoy, false
 }
 
 // ParsePasswords reads lines of the form USER:HASH or USER:HASH:COMMENT. The first line of a user counts.
 func ParsePasswords(text string) *Passwords {
-	p := &Passwords{Text: text, Hashes: map[string]string{}}
+	p := &Passwords{Text: text, Hashes: map[string]string{}, key: sha256.Sum256([]byte(text))}
 	seen := map[string]bool{}
 	for line := range strings.Lines(text) {
 		user, rest, _ := strings.Cut(strings.TrimRight(line, "\r\n"), ":")
 		hash, _, _ := strings.Cut(rest, ":")
-		if !seen[user] && !strings.HasPrefix(user, "#") && len(hash) <= maxHashBytes && supportedHash.MatchString(hash) {
+		fits := len(user) <= MaxUserBytes && len(hash) <= maxHashBytes
+		if !seen[user] && !strings.HasPrefix(user, "#") && fits && supportedHash.MatchString(hash) {
 			p.Hashes[user] = hash
+			p.decoys = append(p.decoys, hash)
 		}
 		seen[user] = true
 	}

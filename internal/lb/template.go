@@ -41,6 +41,16 @@ type TemplatePart struct {
 	Escaped bool
 }
 
+// IsShort reports whether p is a variable whose valid values fit in MaxShortValueBytes. In headers and
+// redirects, data planes cut off longer ones. They never shorten another variable.
+func (p TemplatePart) IsShort() bool {
+	switch p.Variable {
+	case VariableScheme, VariableHost, VariablePort, VariableMethod, VariableClient:
+		return true
+	}
+	return p.Variable == VariableHeader && strings.EqualFold(p.Name, "host")
+}
+
 var (
 	// templateToken matches every template from start to end. A single "$" is an error.
 	templateToken = regexp.MustCompile(`\$\$|\$\{[^}]*\}|\$|[^$]+`)

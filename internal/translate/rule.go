@@ -43,6 +43,7 @@ func convertRule(in *v1alpha1.RouteRule, backend backendResolver) (rule *lb.Rule
 		c.convertHeaderChanges,
 		c.convertResponseRewrites,
 		c.convertLimits,
+		c.checkGrowth, // It is last, because it measures all other features.
 	} {
 		if err := convert(); err != nil {
 			return c.out.Denied(), matchErr, err

@@ -102,7 +102,7 @@ func checkExternalAuth(auth *lb.ExternalAuth) error {
 		}
 	}
 	for _, name := range auth.ResponseHeaders {
-		if isReservedHeader(name) || strings.HasPrefix(name, lb.InternalHeaderPrefix) {
+		if isReservedHeader(name) {
 			return fmt.Errorf("header %q cannot be copied from the authenticator; remove it", name)
 		}
 	}

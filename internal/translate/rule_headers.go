@@ -90,5 +90,5 @@ func isReservedHeader(name string) bool {
 	case "host", "connection", "content-length", "transfer-encoding", "upgrade", "forwarded", "x-forwarded-for", "x-forwarded-host":
 		return true
 	}
-	return strings.HasPrefix(name, "x-envoy-")
+	return strings.HasPrefix(name, lb.EnvoyHeaderPrefix) || strings.HasPrefix(name, lb.InternalHeaderPrefix)
 }

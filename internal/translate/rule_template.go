@@ -1,14 +1,26 @@
 package translate
 
 import (
+	"errors"
 	"fmt"
 
+	"fairlead.dev/fairlead/internal/budget"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// maxVariables bounds the result of the templates for one message, because each variable can repeat a
-// large part of the request.
+// maxVariables bounds the work for the templates of one message. checkGrowth bounds their results.
 const maxVariables = 16
+
+// ErrGrowth is the cause for a rule that exceeds budget.MaxGrowthBytes.
+var ErrGrowth = errors.New("the rule adds too much to a request and its response")
+
+func (c *ruleConverter) checkGrowth() error {
+	if growth := budget.Growth(c.out); growth > budget.MaxGrowthBytes {
+		return fmt.Errorf("%w: up to %d KiB, but the limit is %d KiB; "+
+			"copy request headers and the URL less often, or remove mirrors", ErrGrowth, (growth+1023)>>10, budget.MaxGrowthBytes>>10)
+	}
+	return nil
+}
 
 // checkMessageTemplates checks the templates whose results the data plane writes into one message.
 func checkMessageTemplates(templates ...lb.Template) error {

@@ -107,6 +107,7 @@ func translateIngress(in Input) *translation {
 	case !t.rejected:
 		t.reportUnusedDenials()
 	}
+	t.reportGrowth()
 	return t
 }
 

@@ -1,0 +1,208 @@
+package budget
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// MaxGrowthBytes limits the Growth of a rule.
+const MaxGrowthBytes = 256 << 10
+
+const (
+	// maxCookies is the number of headers that a backend's response can have.
+	maxCookies = 100
+	// saturated keeps the size of a chain of templates from overflowing.
+	saturated = 1 << 40
+)
+
+var groupReference = regexp.MustCompile(`\$[1-9]`)
+
+// Growth returns the most bytes that all stages of a rule together add to one request, to its copies and to
+// its response. The templates must be valid.
+func Growth(rule *lb.Rule) int64 {
+	largest := growthWith(rule, lb.ShareHeaders{})
+	for _, share := range rule.Split {
+		if share.Headers != nil {
+			largest = max(largest, growthWith(rule, *share.Headers))
+		}
+	}
+	return largest
+}
+
+// growthWith follows a request to one backend through the stages, in Envoy's order.
+func growthWith(rule *lb.Rule, share lb.ShareHeaders) int64 {
+	r := &request{uriBytes: lb.MaxPathBytes, changed: map[string]size{}}
+	total := size{}
+	if auth := rule.ExternalAuth; auth != nil {
+		total[constant] += lb.MaxAuthenticatorTemplateBytes
+		if auth.GRPC { // It can add to the query.
+			r.uriBytes = lb.MaxHeaderBytes
+		}
+	}
+
+	forwarded := r.changeHeaders(share.Request)
+	forwarded.add(r.changeHeaders(rule.RequestHeaders))
+	forwarded.add(r.rewrite(rule))
+	for range 1 + len(rule.Mirrors) {
+		total.add(forwarded)
+	}
+	total[constant] += int64(len(rule.Mirrors)) * length(rule.MirrorHostname)
+
+	if pages := rule.ErrorPages; pages != nil {
+		total.add(r.expand("${header.accept}${uri}${uri}")) // The data plane's own headers for the page.
+		total.add(r.changeHeaders(lb.HeaderChanges{Set: pages.SetHeaders}))
+	}
+
+	total.add(r.addedBy(share.Response))
+	total.add(r.response(rule))
+	return total.bytes()
+}
+
+// size is the length of a text. It holds the number of copies of each header of the original request, and
+// under the key constant all other bytes.
+type size map[string]int64
+
+const constant = ""
+
+func (s size) add(other size) {
+	for key, n := range other {
+		s[key] = min(s[key]+n, saturated)
+	}
+}
+
+// bytes returns the worst case. Headers share one limit, so a client gains most by filling the one with
+// the most copies. An authenticator's headers count toward that limit, but those of a certificate do not.
+func (s size) bytes() int64 {
+	var sent, certificate int64
+	for name, copies := range s {
+		switch {
+		case strings.HasPrefix(name, "ssl-client-"):
+			certificate = max(certificate, copies)
+		case name != constant:
+			sent = max(sent, copies)
+		}
+	}
+	return s[constant] + (sent+certificate)*lb.MaxHeaderBytes
+}
+
+// request describes the largest request after some stages.
+type request struct {
+	uriBytes int64
+	changed  map[string]size
+}
+
+func (r *request) header(name string) size {
+	if s, ok := r.changed[name]; ok {
+		return s
+	}
+	return size{name: 1}
+}
+
+func (r *request) expand(template lb.Template) size {
+	parts, _ := template.Parts()
+	result := size{}
+	for _, part := range parts {
+		result.add(r.value(part))
+	}
+	return result
+}
+
+func (r *request) value(part lb.TemplatePart) size {
+	if part.IsShort() {
+		return size{constant: lb.MaxShortValueBytes}
+	}
+	switch part.Variable {
+	case "":
+		return size{constant: length(part.Text)}
+	case lb.VariableUser:
+		return size{constant: 3 * lb.MaxUserBytes} // Three bytes replace an invalid one.
+	case lb.VariablePath, lb.VariableURI, lb.VariableQuery:
+		return size{constant: r.uriBytes}
+	case lb.VariableHeader:
+		return r.header(strings.ToLower(part.Name))
+	default: // A variable whose length is unknown never fits.
+		return size{constant: saturated}
+	}
+}
+
+func (r *request) line(h lb.Header) size {
+	if !h.Template {
+		return size{constant: length(h.Name, h.Value)}
+	}
+	result := r.expand(lb.Template(h.Value))
+	result[constant] += length(h.Name)
+	return result
+}
+
+func (r *request) addedBy(changes lb.HeaderChanges) size {
+	added := size{}
+	for _, h := range slices.Concat(changes.Set, changes.Add) {
+		added.add(r.line(h))
+	}
+	return added
+}
+
+// changeHeaders returns what one stage adds. Only later stages can read its results.
+func (r *request) changeHeaders(changes lb.HeaderChanges) size {
+	before := &request{uriBytes: r.uriBytes, changed: maps.Clone(r.changed)}
+	for _, h := range changes.Set {
+		// A request that is not forwarded keeps the previous value.
+		larger := before.line(h)
+		for key, n := range r.header(h.Name) {
+			larger[key] = max(larger[key], n)
+		}
+		r.changed[h.Name] = larger
+	}
+	for _, h := range changes.Add {
+		both := before.line(h)
+		both.add(r.header(h.Name))
+		r.changed[h.Name] = both
+	}
+	return before.addedBy(changes)
+}
+
+// rewrite returns what the rule adds to the URL of a request or redirect.
+func (r *request) rewrite(rule *lb.Rule) size {
+	added := 3 * length(rule.RewritePath, rule.RewritePrefix) // Some characters are percent-encoded.
+	if rule.PathType == lb.PathRegex {
+		copies := len(groupReference.FindAllString(rule.RewritePath, -1))
+		added += int64(max(copies-1, 0)) * r.uriBytes
+	}
+	r.uriBytes += added
+	return size{constant: added + length(rule.RewriteHostname)}
+}
+
+// response returns what the rule adds to the response.
+func (r *request) response(rule *lb.Rule) size {
+	added := r.addedBy(rule.ResponseHeaders)
+	if rule.Response != nil {
+		added.add(r.expand(rule.Response.Location))
+	}
+	if rule.Redirect != nil {
+		added[constant] += lb.MaxPathBytes
+	}
+	if cors := rule.CORS; cors != nil {
+		added.add(r.expand("${header.origin}"))
+		added[constant] += length(cors.AllowMethods, cors.AllowHeaders, cors.ExposeHeaders)
+	}
+
+	// Each header gets at most one rewrite for each target.
+	longest := map[lb.RewriteTarget]int64{}
+	for _, rewrite := range rule.ResponseRewrites {
+		longest[rewrite.Target] = max(longest[rewrite.Target], r.expand(rewrite.To).bytes())
+	}
+	added[constant] += longest[lb.RewriteLocation]
+	added[constant] += maxCookies * (longest[lb.RewriteCookiePath] + longest[lb.RewriteCookieDomain])
+	return added
+}
+
+func length(texts ...string) (bytes int64) {
+	for _, text := range texts {
+		bytes += int64(len(text))
+	}
+	return bytes
+}

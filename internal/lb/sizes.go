@@ -1,0 +1,16 @@
+package lb
+
+// The data planes enforce these sizes, and package budget relies on them.
+const (
+	// MaxPathBytes limits the path of a request, with its query. A longer one gets status 414.
+	MaxPathBytes = 8 << 10
+	// MaxHeaderBytes limits the path and all headers of a request together. The headers that describe a
+	// client certificate have the same limit.
+	MaxHeaderBytes = 32 << 10
+	// MaxShortValueBytes fits a DNS name and a port. See TemplatePart.IsShort.
+	MaxShortValueBytes = 260
+	// MaxUserBytes limits a name in a password file.
+	MaxUserBytes = 256
+	// MaxAuthenticatorTemplateBytes limits the results of all templates of an ExternalAuth for one request.
+	MaxAuthenticatorTemplateBytes = 64 << 10
+)
