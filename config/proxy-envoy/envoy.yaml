@@ -36,7 +36,9 @@ spec:
       - name: envoy
         image: envoyproxy/envoy:distroless-v1.40.0
         imagePullPolicy: IfNotPresent
-        command: [envoy, --config-path, /etc/envoy/envoy.json, --disable-hot-restart, --ignore-unknown-dynamic-fields, --log-level, warn]
+        # Only components that see no requests log warnings and errors. The others would quote queries.
+        command: [envoy, --config-path, /etc/envoy/envoy.json, --disable-hot-restart, --ignore-unknown-dynamic-fields,
+          --log-level, critical, --component-log-level, "main:warn,config:warn,upstream:warn,runtime:warn,conn_handler:warn"]
         # Envoy sheds load as it approaches the container's memory limit.
         args:
         - --config-yaml

@@ -196,7 +196,8 @@ func (c *check) decide(ctx context.Context) Decision {
 // fail denies a request that could not be checked.
 func (c *check) fail(status int, err error) Decision {
 	c.tenant.logs.Do(func() {
-		c.log.Warn("failed to authenticate a request", "tenant", c.policy.Tenant, "route", c.policy.Route, "err", err)
+		cause := layer7.WithoutQueries(err.Error())
+		c.log.Warn("failed to authenticate a request", "tenant", c.policy.Tenant, "route", c.policy.Route, "err", cause)
 	})
 	if status == http.StatusServiceUnavailable {
 		return Decision{Status: status, Reason: layer7.ReasonAuthenticationBusy}

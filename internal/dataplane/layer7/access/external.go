@@ -180,12 +180,13 @@ func (c *check) authenticatorHeader() (http.Header, error) {
 
 	own := c.proxyHeaders()
 	for _, h := range auth.SetHeaders {
-		value := h.Value
-		if h.Template {
-			var err error
-			if value, err = c.expand(lb.Template(h.Value)); err != nil {
-				return nil, err
-			}
+		template := lb.Template(h.Value)
+		if !h.Template {
+			template = lb.LiteralTemplate(h.Value) // It counts toward the same limit.
+		}
+		value, err := c.expand(template)
+		if err != nil {
+			return nil, err
 		}
 		own[h.Name] = value
 	}

@@ -54,12 +54,12 @@ func (c *check) checkPassword(ctx context.Context) Decision {
 		challenge.Reason = layer7.ReasonNoPassword
 		return challenge
 	}
-	hash := file.Hashes[user]
+	hash, exists := file.HashFor(user)
 	if hash == "" || len(password) > maxPasswordBytes {
 		return challenge
 	}
 
-	correct, err := c.tenant.passwords.verify(ctx, hash, password, c.Size)
+	correct, err := c.tenant.passwords.verify(ctx, attempt{hash: hash, password: password, userExists: exists}, c.Size)
 	if err != nil {
 		return c.fail(http.StatusServiceUnavailable, err)
 	}
@@ -80,11 +80,18 @@ type passwordChecker struct {
 	threads chan struct{}
 }
 
-func (p *passwordChecker) verify(ctx context.Context, hash, password string, requestSize int) (bool, error) {
+// attempt is a password to verify. That of an unknown user takes the same steps as a wrong one.
+type attempt struct {
+	hash, password string
+	userExists     bool
+}
+
+func (p *passwordChecker) verify(ctx context.Context, a attempt, requestSize int) (bool, error) {
+	hash, password := a.hash, a.password
 	digest := sha256.Sum256([]byte(hash + password))
 	remembered := func() bool {
 		known, ok := p.correct.get(hash)
-		return ok && subtle.ConstantTimeCompare(known[:], digest[:]) == 1
+		return ok && subtle.ConstantTimeCompare(known[:], digest[:]) == 1 && a.userExists
 	}
 	if remembered() {
 		return true, nil
@@ -106,7 +113,8 @@ func (p *passwordChecker) verify(ctx context.Context, hash, password string, req
 	if remembered() {
 		return true, nil
 	}
-	correct, err := p.hashWithinBudget(ctx, hash, password)
+	matches, err := p.hashWithinBudget(ctx, hash, password)
+	correct := matches && a.userExists
 	if correct {
 		p.correct.put(strings.Clone(hash), digest, maxRemembered) // The original would keep its whole file in memory.
 	}

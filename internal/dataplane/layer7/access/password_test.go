@@ -152,7 +152,7 @@ func TestBusyCheckerAnswersOnlyTheRequestsThatNeedNoHashing(t *testing.T) {
 			occupy(&f.checker.tenant(blue).passwords)
 
 			f.equal(name+": remembered password", f.decide(policy, login("ann", "secret")).Status, 0)
-			f.equal(name+": unknown user", f.decide(policy, login("eve", "secret")).Status, http.StatusUnauthorized)
+			f.equal(name+": unknown user", f.decide(policy, login("eve", "secret")).Reason, layer7.ReasonAuthenticationBusy)
 			for range 2 { // A refused request must not free what another one holds.
 				f.equal(name+": new password", f.decide(policy, login("bob", "other")).Reason, layer7.ReasonAuthenticationBusy)
 			}

@@ -12,7 +12,7 @@ import (
 )
 
 // maxExpandedBytes bounds the results of all templates for a request, which can repeat a long header.
-const maxExpandedBytes = 64 << 10
+const maxExpandedBytes = lb.MaxAuthenticatorTemplateBytes
 
 // Request is a client's request.
 type Request struct {

@@ -73,7 +73,7 @@ func New(o Options) (*Server, error) {
 			Name: "fairlead_proxy_http_requests_total", Help: "HTTP requests for a tenant's backends, by class of status code.",
 		}, []string{"tenant", "code"}),
 	}
-	s.errorLog = slog.NewLogLogger(s.log.Handler(), slog.LevelDebug)
+	s.errorLog = layer7.MessageLog(s.log, slog.LevelDebug)
 	if o.AccessLog != nil {
 		s.accessLog = slog.New(slog.NewJSONHandler(o.AccessLog, nil))
 	}

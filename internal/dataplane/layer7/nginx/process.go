@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/wake"
 )
 
@@ -34,7 +35,7 @@ func (s *Server) start(f *file) error {
 	// A killed nginx leaves its socket behind.
 	os.Remove(s.path(f.socket()))
 	command := exec.Command(s.options.Binary, s.arguments(configFile)...)
-	command.Stderr = slog.NewLogLogger(s.options.Logger.With("program", "nginx").Handler(), slog.LevelWarn).Writer()
+	command.Stderr = layer7.MessageLog(s.options.Logger.With("program", "nginx"), slog.LevelWarn).Writer()
 	if s.options.AccessLog != nil {
 		// nginx opens /dev/stdout, which fails for a socket. The wrapper makes it a pipe.
 		command.Stdout = struct{ io.Writer }{s.options.AccessLog}
