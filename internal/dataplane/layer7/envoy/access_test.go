@@ -21,6 +21,7 @@ import (
 	procv3 "github.com/envoyproxy/go-control-plane/envoy/service/ext_proc/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/access"
@@ -274,9 +275,12 @@ func TestProcessRewritesOnlyTheResponsesOfBackends(t *testing.T) {
 	}{
 		"forwarded":     {"a.test", []string{"location: https://a.test/shop/cart", "set-cookie: a=1; Path=/shop/", "set-cookie: b=2"}},
 		"not forwarded": {"", nil},
-		"overlong host": {strings.Repeat("a", maxRewriteHostBytes+1), nil},
+		"overlong host": {strings.Repeat("a", lb.MaxShortValueBytes+1), nil},
 	} {
-		stream := newProcessorStream(t, response, rewritesKey, rewrites, schemeKey, "https", hostKey, c.host)
+		attributes, err := structpb.NewStruct(map[string]any{schemeAttribute: "https", hostAttribute: c.host})
+		must(t, err)
+		response.Attributes = map[string]*structpb.Struct{attributeNamespace: attributes}
+		stream := newProcessorStream(t, response, rewritesKey, rewrites)
 		must(t, accessServiceWith(nil).Process(stream))
 
 		answer := <-stream.answers

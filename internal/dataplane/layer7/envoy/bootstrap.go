@@ -67,6 +67,7 @@ func inlineHeaders() string {
 //
 // All tenants share the cluster of the proxy for authentication, so the proxy limits each one instead.
 // While the proxy is down, max_retries bounds the requests that wait for it, and so their memory.
+// Clients that end many requests at once must not trigger the flood protection of its connections.
 const bootstrap = `{
   "node": {"id": "fairlead", "cluster": "fairlead"},
   "admin": {"address": {"pipe": {"path": %s, "mode": 432}}, "ignore_global_conn_limit": true},
@@ -94,7 +95,7 @@ const bootstrap = `{
       },
       "typed_extension_protocol_options": {"envoy.extensions.upstreams.http.v3.HttpProtocolOptions": {
         "@type": "type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions",
-        "explicit_http_config": {"http2_protocol_options": {}}
+        "explicit_http_config": {"http2_protocol_options": {"max_outbound_frames": 1000000, "max_outbound_control_frames": 1000000}}
       }}
     }],
     "listeners": [{

@@ -2,7 +2,9 @@ package envoy
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"strings"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
@@ -22,7 +24,10 @@ import (
 
 const (
 	subjectHeader = "ssl-client-subject-dn"
-	verifyFormat  = "%CEL(!connection.mtls ? 'NONE' : connection.peer_certificate_valid ? 'SUCCESS' : 'FAILED:certificate is not trusted')%"
+	verifyHeader  = "ssl-client-verify"
+	verifyResult  = "!connection.mtls ? 'NONE' : connection.peer_certificate_valid ? 'SUCCESS' : 'FAILED:certificate is not trusted'"
+	// tooLarge replaces verifyResult. Envoy's own limit applies only to the headers that a client sends.
+	tooLarge = "FAILED:certificate is too large"
 )
 
 func clientValidation(auth *lb.ClientAuth) *tlsv3.CommonTlsContext_ValidationContext {
@@ -50,13 +55,13 @@ func requestClientCertificate(c *tlsv3.DownstreamTlsContext, auth *lb.ClientAuth
 // removeForgedHeaders, because Envoy keeps a header whose new value is empty.
 func describeClient(auth *lb.ClientAuth) *corev3.TypedExtensionConfig {
 	headers := []*corev3.HeaderValueOption{
-		setHeader("ssl-client-verify", verifyFormat),
 		setHeader(subjectHeader, "%DOWNSTREAM_PEER_SUBJECT%"),
 		setHeader("ssl-client-issuer-dn", "%DOWNSTREAM_PEER_ISSUER%"),
 	}
 	if auth.ForwardCertificate {
 		headers = append(headers, setHeader("ssl-client-cert", "%DOWNSTREAM_PEER_CERT%"))
 	}
+	headers = append(headers, setHeader(verifyHeader, verifyFormat(headers)))
 
 	config := &earlymutationv3.HeaderMutation{}
 	for _, header := range headers {
@@ -67,6 +72,15 @@ func describeClient(auth *lb.ClientAuth) *corev3.TypedExtensionConfig {
 	return &corev3.TypedExtensionConfig{Name: "client-certificate", TypedConfig: pack(config)}
 }
 
+// verifyFormat returns the format of verifyHeader, which must be set after the other headers.
+func verifyFormat(others []*corev3.HeaderValueOption) string {
+	var sizes []string
+	for _, option := range others {
+		sizes = append(sizes, fmt.Sprintf("('%s' in request.headers ? size(request.headers['%[1]s']) : 0)", option.Header.Key))
+	}
+	return fmt.Sprintf("%%CEL(%s > %d ? '%s' : %s)%%", strings.Join(sizes, " + "), lb.MaxHeaderBytes, tooLarge, verifyResult)
+}
+
 // clientAuthParts returns the routes that refuse the clients of h. If Envoy rejects those, the host
 // refuses all requests.
 func clientAuthParts(h *lb.Host) []*routePart {
@@ -75,7 +89,8 @@ func clientAuthParts(h *lb.Host) []*routePart {
 		return nil
 	}
 
-	var routes []*routev3.Route
+	isTooLarge := headerMatcher(verifyHeader, exactMatcher(tooLarge))
+	routes := []*routev3.Route{refuseClients(h, http.StatusRequestHeaderFieldsTooLarge, isTooLarge)}
 	if auth.Mode != lb.ClientAuthUnverified {
 		routes = append(routes, refuseUnverified(h))
 	}

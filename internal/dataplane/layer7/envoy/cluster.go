@@ -26,6 +26,9 @@ import (
 // maxAttempts is the number of endpoints that a request tries to connect to.
 const maxAttempts = 3
 
+// notReceived lists the retry conditions in which the server has not processed the request.
+const notReceived = "connect-failure,refused-stream,reset-before-request"
+
 // maxMirrorDuration ends a mirrored request, which no client cancels. It counts toward the quota until then.
 const maxMirrorDuration = time.Minute
 
@@ -227,8 +230,7 @@ func upstreamTLS(b *layer7.Backend, alpn ...string) *tlsv3.UpstreamTlsContext {
 // hosts of a table when one changes.
 func retryPolicy() *routev3.RetryPolicy {
 	return &routev3.RetryPolicy{
-		// In these cases the backend has not processed the request.
-		RetryOn:                       "connect-failure,refused-stream,reset-before-request",
+		RetryOn:                       notReceived,
 		NumRetries:                    wrapperspb.UInt32(maxAttempts - 1),
 		HostSelectionRetryMaxAttempts: 10,
 		RetryHostPredicate: []*routev3.RetryPolicy_RetryHostPredicate{{

@@ -57,7 +57,7 @@ type Options struct {
 // Server implements layer7.Server. It requires Envoy 1.40 or later, started with Bootstrap.
 type Server struct {
 	log       *slog.Logger
-	grpc      *grpc.Server
+	grpc      *grpcServer
 	admin     *admin
 	access    *access.Checker
 	socket    string
@@ -118,12 +118,11 @@ func New(o Options) (*Server, error) {
 			return nil, err
 		}
 	}
-	// A reconnecting Envoy lists all its resources of a type in one message.
-	s.grpc = grpc.NewServer(grpc.MaxRecvMsgSize(64<<20), grpc.MaxHeaderListSize(64<<10), grpc.WaitForHandlers(true))
+	s.grpc = newGRPCServer()
 	discoveryv3.RegisterAggregatedDiscoveryServiceServer(s.grpc, service{server: s})
 	logservicev3.RegisterAccessLogServiceServer(s.grpc, service{server: s})
 	s.access = access.NewChecker(s.log)
-	accessService{s.access}.register(s.grpc)
+	accessService{s.access}.register(s.grpc.Server)
 	return s, nil
 }
 
@@ -154,8 +153,8 @@ var _ layer7.ExternalServer = (*Server)(nil)
 func (*Server) External() {}
 
 // Close implements layer7.Server. Envoy keeps serving.
-func (s *Server) Close(context.Context) error {
-	s.grpc.Stop()
+func (s *Server) Close(ctx context.Context) error {
+	s.grpc.shutDown(ctx)
 	return nil
 }
 

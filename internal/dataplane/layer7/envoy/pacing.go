@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"fairlead.dev/fairlead/internal/budget"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 )
@@ -25,11 +26,9 @@ const (
 
 	// listenerBytes is Envoy's memory for a listener without hosts, rounded up.
 	listenerBytes = 104 << 10
-	// These are Envoy's memory for an entry of chainMatcher, and for the kinds of filter chains.
-	exactNameBytes        = 1536
-	wildcardNameBytes     = 8 << 10
-	passthroughChainBytes = 11 << 10
-	decryptingChainBytes  = 104 << 10
+	// These are Envoy's memory for an entry of chainMatcher.
+	exactNameBytes    = 1536
+	wildcardNameBytes = 8 << 10
 	// parsedCopies multiplies the size of a chain with large CA bundles, revocation lists or source ranges.
 	parsedCopies = 9
 )
@@ -58,8 +57,8 @@ func (p *pacer) charge(tenant lb.TenantID, bytes int) {
 
 // advance reduces the debts in equal parts, and returns the tenants that are paced.
 func (p *pacer) advance(now time.Time) map[lb.TenantID]bool {
-	budget := p.memoryLimit * drainingFraction
-	repaid := budget * now.Sub(p.now).Seconds() / drainTime.Seconds()
+	allowance := p.memoryLimit * drainingFraction
+	repaid := allowance * now.Sub(p.now).Seconds() / drainTime.Seconds()
 	repaidEach := repaid / float64(max(len(p.debts), 1))
 	p.now = now
 
@@ -72,7 +71,7 @@ func (p *pacer) advance(now time.Time) map[lb.TenantID]bool {
 		}
 	}
 
-	share := budget / float64(len(p.debts)+1) // One share is left for the next tenant.
+	share := allowance / float64(len(p.debts)+1) // One share is left for the next tenant.
 	paced := map[lb.TenantID]bool{}
 	for tenant, d := range p.debts {
 		if d.bytes > share {
@@ -103,10 +102,10 @@ func (p *pacer) chargeUpdate(previous, next *listener) {
 
 func (c *filterChain) bytes() int {
 	if len(c.certificates) == 0 {
-		return max(passthroughChainBytes, parsedCopies*len(c.Resource.Value))
+		return max(budget.PassthroughChainBytes, parsedCopies*len(c.Resource.Value))
 	}
 	// As in package budget, each certificate counts as a chain.
-	return len(c.certificates) * max(decryptingChainBytes, parsedCopies*len(c.Resource.Value))
+	return len(c.certificates) * max(budget.TLSChainBytes, parsedCopies*len(c.Resource.Value))
 }
 
 // selection says which filter chain each server name of a TLS listener selects. The key for clients

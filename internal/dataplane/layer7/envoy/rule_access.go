@@ -40,8 +40,10 @@ var authenticationFilter = httpFilter{name: "authentication", config: &extauthzv
 	Services: &extauthzv3.ExtAuthz_GrpcService{GrpcService: &corev3.GrpcService{
 		TargetSpecifier: proxyService(),
 		Timeout:         durationpb.New(access.Timeout + 5*time.Second),
+		// Envoy would otherwise use MaxInterval as the timeout of each attempt.
+		InitialMetadata: []*corev3.HeaderValue{{Key: "x-envoy-upstream-rq-per-try-timeout-ms", Value: "0"}},
 		RetryPolicy: &corev3.RetryPolicy{
-			RetryOn:    "connect-failure,reset,refused-stream",
+			RetryOn:    notReceived,
 			NumRetries: wrapperspb.UInt32(64),
 			RetryBackOff: &corev3.BackoffStrategy{
 				BaseInterval: durationpb.New(100 * time.Millisecond),

@@ -24,12 +24,11 @@ import (
 // These name the values that Envoy sends to the proxy.
 const (
 	rewritesKey = "fairlead-rewrites"
-	schemeKey   = "fairlead-scheme"
-	hostKey     = "fairlead-host"
+	// A client or tenant chooses these values, so they are in the message. See maxMetadataBytes.
+	schemeAttribute    = "request.headers['x-forwarded-proto']"
+	hostAttribute      = "request.headers['x-forwarded-host']"
+	attributeNamespace = "envoy.filters.http.ext_proc"
 )
-
-// maxRewriteHostBytes fits a DNS name and a port. A rewrite can copy the host into every cookie.
-const maxRewriteHostBytes = 260
 
 // responseRewritesFilter must follow sessionFilter, so that it does not see that filter's cookie.
 var responseRewritesFilter = httpFilter{name: "response-rewrites", config: &filterchainv3.FilterChainConfig{}}
@@ -44,12 +43,11 @@ func applyResponseRewrites(route *routev3.Route, rule *lb.Rule) {
 			TargetSpecifier: proxyService(),
 			InitialMetadata: []*corev3.HeaderValue{
 				{Key: rewritesKey, Value: escapeFormat(toJSON(rule.ResponseRewrites))},
-				{Key: schemeKey, Value: "%REQ(X-FORWARDED-PROTO)%"},
-				{Key: hostKey, Value: "%REQ(X-FORWARDED-HOST)%"},
 			},
 		},
-		FailureModeAllow: true,
-		MessageTimeout:   durationpb.New(5 * time.Second),
+		ResponseAttributes: []string{schemeAttribute, hostAttribute},
+		FailureModeAllow:   true,
+		MessageTimeout:     durationpb.New(5 * time.Second),
 		ProcessingMode: &extprocv3.ProcessingMode{
 			RequestHeaderMode:  extprocv3.ProcessingMode_SKIP,
 			ResponseHeaderMode: extprocv3.ProcessingMode_SEND,
@@ -65,11 +63,9 @@ func applyResponseRewrites(route *routev3.Route, rule *lb.Rule) {
 
 // rewriteResponse answers the filter of applyResponseRewrites.
 func rewriteResponse(stream procv3.ExternalProcessor_ProcessServer) error {
-	value := func(key string) string {
-		return strings.Join(metadata.ValueFromIncomingContext(stream.Context(), key), "")
-	}
-	rewriter := lb.ResponseRewriter{Scheme: value(schemeKey), Host: value(hostKey)}
-	if err := json.Unmarshal([]byte(value(rewritesKey)), &rewriter.Rewrites); err != nil {
+	var rewriter lb.ResponseRewriter
+	settings := strings.Join(metadata.ValueFromIncomingContext(stream.Context(), rewritesKey), "")
+	if err := json.Unmarshal([]byte(settings), &rewriter.Rewrites); err != nil {
 		return err
 	}
 	request, err := stream.Recv()
@@ -77,9 +73,13 @@ func rewriteResponse(stream procv3.ExternalProcessor_ProcessServer) error {
 		return err
 	}
 
+	attributes := request.GetAttributes()[attributeNamespace].GetFields()
+	rewriter.Scheme = attributes[schemeAttribute].GetStringValue()
+	rewriter.Host = attributes[hostAttribute].GetStringValue()
+
 	answer := &procv3.HeadersResponse{}
 	// Only a forwarded request has X-Forwarded-Host. A redirect to a sign-in page is not the backend's.
-	if rewriter.Host != "" && len(rewriter.Host) <= maxRewriteHostBytes {
+	if rewriter.Host != "" && max(len(rewriter.Host), len(rewriter.Scheme)) <= lb.MaxShortValueBytes {
 		headers := request.GetResponseHeaders().GetHeaders().GetHeaders()
 		answer.Response = &procv3.CommonResponse{HeaderMutation: rewriteHeaders(rewriter, headers)}
 	}

@@ -310,6 +310,11 @@ func (s *session) buildListeners(ctx context.Context, c *layer7.Config) error {
 			return err
 		}
 	}
+	if last := xds.routes.offered[validationTable]; len(last.GetResource().GetValue()) > maxKeptValidationBytes {
+		if err := s.validate(ctx, nil); err != nil {
+			return err
+		}
+	}
 
 	for _, l := range changed {
 		s.assemblePaced(l)
@@ -318,6 +323,10 @@ func (s *session) buildListeners(ctx context.Context, c *layer7.Config) error {
 	s.listeners = listeners
 	return nil
 }
+
+// maxKeptValidationBytes is the size above which the validation table is emptied after use. It holds a copy
+// of rules for which no budget pays, but a small change is not worth another exchange with Envoy.
+const maxKeptValidationBytes = 4 << 10
 
 // validate finds the parts that Envoy rejects, by bisection.
 func (s *session) validate(ctx context.Context, parts []*routePart) error {

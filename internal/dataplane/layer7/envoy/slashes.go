@@ -162,7 +162,10 @@ func answerRematch(in *authv3.AttributeContext) *authv3.CheckResponse {
 	allowed := &authv3.OkHttpResponse{}
 	switch settings := in.GetContextExtensions(); {
 	case settings[mergeKey] != "":
-		allowed.Headers = []*corev3.HeaderValueOption{setHeader(":path", validText(withMergedSlashes(accessRequest(in).URI)))}
+		// Replacing invalid bytes can lengthen a path. The route then redirects the client.
+		if merged := validText(withMergedSlashes(accessRequest(in).URI)); len(merged) <= lb.MaxPathBytes {
+			allowed.Headers = []*corev3.HeaderValueOption{setHeader(":path", merged)}
+		}
 	case len(settings) > 0:
 		return nil
 	}

@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"fmt"
 	"strings"
 
 	"fairlead.dev/fairlead/internal/lb"
@@ -20,13 +21,13 @@ func templateFormat(template lb.Template) string {
 func partFormat(part lb.TemplatePart) string {
 	switch part.Variable {
 	case lb.VariableScheme:
-		return "%REQ(X-FORWARDED-PROTO)%"
+		return shortHeaderFormat("X-FORWARDED-PROTO")
 	case lb.VariableHost:
-		return "%REQ(:AUTHORITY)%"
+		return shortHeaderFormat(":AUTHORITY")
 	case lb.VariablePort:
-		return "%REQ(X-FORWARDED-PORT)%"
+		return shortHeaderFormat("X-FORWARDED-PORT")
 	case lb.VariableMethod:
-		return "%REQ(:METHOD)%"
+		return shortHeaderFormat(":METHOD")
 	case lb.VariablePath:
 		return "%PATH(NQ:ORIG_OR_PATH)%"
 	case lb.VariableURI:
@@ -38,10 +39,18 @@ func partFormat(part lb.TemplatePart) string {
 	case lb.VariableUser:
 		return userFormat
 	case lb.VariableHeader:
+		if part.IsShort() {
+			return shortHeaderFormat(storedHeader(part.Name))
+		}
 		return "%REQ(" + storedHeader(part.Name) + ")%"
 	default:
 		return escapeFormat(part.Text)
 	}
+}
+
+// shortHeaderFormat reads a header whose valid values are short. See lb.TemplatePart.IsShort.
+func shortHeaderFormat(name string) string {
+	return fmt.Sprintf("%%REQ(%s):%d%%", name, lb.MaxShortValueBytes)
 }
 
 // storedHeader returns the name under which Envoy keeps a request header.

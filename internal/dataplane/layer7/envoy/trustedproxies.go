@@ -212,7 +212,7 @@ func believesScheme(l *layer7.Listener) bool { return l.TrustedProxies != nil &&
 
 // useClaimedScheme changes the formats of the proxy headers for a listener that believesScheme.
 func useClaimedScheme(formats map[lb.HeaderValue]string, l *layer7.Listener) {
-	formats[lb.ValueScheme] = "%REQ(X-FORWARDED-PROTO)%"
+	formats[lb.ValueScheme] = shortHeaderFormat("X-FORWARDED-PROTO") // A weighted backend can have changed it.
 	formats[lb.ValuePort] = fmt.Sprintf("%%CEL(request.headers['x-forwarded-proto'] == 'https' ? %d : %d)%%",
 		l.PortFor("https"), l.PortFor("http"))
 }

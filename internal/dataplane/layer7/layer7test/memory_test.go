@@ -9,6 +9,7 @@ import (
 	"sort"
 	"strings"
 	"testing"
+	"time"
 
 	"fairlead.dev/fairlead/internal/budget"
 	"fairlead.dev/fairlead/internal/lb"
@@ -36,10 +37,10 @@ func TestBudgetCoversEnvoysMemory(t *testing.T) {
 		}
 		return "[" + strings.Join(items, ",") + "]"
 	}
-	// withRules replaces NUMBER in each copy of the rule.
-	withRules := func(rule string) func(*env) []*lb.Route {
+	// withRules replaces NUMBER in each copy of the rule, and adds the other rules once.
+	withRules := func(rule string, others ...string) func(*env) []*lb.Route {
 		return func(e *env) []*lb.Route {
-			var rules []string
+			rules := slices.Clone(others)
 			for i := range 200 {
 				rules = append(rules, "{backend: web, "+strings.ReplaceAll(rule, "NUMBER", fmt.Sprint(i))+"}")
 			}
@@ -67,7 +68,7 @@ func TestBudgetCoversEnvoysMemory(t *testing.T) {
 		"headers":           withRules(path + "requestHeaders: {set: " + list("{name: h%d, value: a}") + "}"),
 		"variables":         withRules(path + "requestHeaders: {set: " + list(`{name: h%d, value: "${host}", template: true}`) + "}"),
 		"source ranges":     withRules(path + "sourceRanges: " + list("192.0.2.%d/32")),
-		"restricted paths":  withRules(path + "sourceRanges: [192.0.2.NUMBER/32]"),
+		"restricted paths":  withRules(path+"sourceRanges: [192.0.2.NUMBER/32]", "{backend: web}"),
 		"origins":           withRules(path + "cors: {allowOrigins: " + list(`"https://h%d.test"`) + "}"),
 		"authentication":    withRules(path + "externalAuth: {backend: web}"),
 		"client limits":     withRules(path + "clientLimits: {concurrentRequests: 1}"),
@@ -83,6 +84,14 @@ func TestBudgetCoversEnvoysMemory(t *testing.T) {
 		"client certificates": withRoutes(func(e *env, r *lb.Route) {
 			verifiedBy(e.issueIdentity("ca", nil), lb.ClientAuth{ForwardCertificate: true})(r.Hosts[0].Rules[0])
 		}),
+		"hosts of one passthrough Route": func(e *env) []*lb.Route {
+			route := e.translateRules("a", []string{"web"}, "{backend: web}")
+			shares := []lb.Share{{Backend: route.Hosts[0].Rules[0].Backend, Weight: 1}}
+			for i := range 250 {
+				route.Hosts = append(route.Hosts, lb.VirtualHost{Name: fmt.Sprintf("h%d.test", i), Passthrough: shares})
+			}
+			return []*lb.Route{route}
+		},
 		"passthrough": withRoutes(func(_ *env, r *lb.Route) {
 			r.Hosts[0].Passthrough = []lb.Share{{Backend: r.Hosts[0].Rules[0].Backend, Weight: 1}}
 			r.Hosts[0].Rules = nil
@@ -97,6 +106,11 @@ func TestBudgetCoversEnvoysMemory(t *testing.T) {
 			routes := build(e)
 			e.applyRoutes(routes)
 			used, estimated := e.envoyHeap()-before, estimate(routes)
+			// The workers may not have released the previous configuration yet.
+			for deadline := time.Now().Add(5 * time.Second); used > estimated && time.Now().Before(deadline); {
+				<-time.After(100 * time.Millisecond)
+				used = e.envoyHeap() - before
+			}
 			t.Logf("Envoy uses %d KiB, and the estimate is %d KiB", used>>10, estimated>>10)
 			// The estimate also covers the proxy's copies, and caches that only requests fill.
 			if used > estimated || used < estimated/5 {

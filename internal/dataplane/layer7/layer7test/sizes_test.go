@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
 )
@@ -28,19 +29,22 @@ type sizeCase struct {
 
 func TestDocumentedSizes(t *testing.T) {
 	cases := map[string]sizeCase{
-		"Path and query":                                    {send: sendLongPath, refusal: 414},
-		"Path and all headers":                              {send: sendLargeHeader, refusal: 431, margin: 64},
-		"Number of headers, on Envoy":                       {send: sendManyHeaders, refusal: 431},
-		"Concurrent requests on an HTTP/2 connection":       {send: sendConcurrentStreams},
-		"Headers that describe a client certificate":        {send: sendLargeCertificate, refusal: 431},
-		"Headers of an HTTP/1 response, on Envoy":           {send: fetchLargeHeader, refusal: 502, margin: 128},
-		"Number of headers of a response, on Envoy":         {send: fetchManyHeaders, refusal: 502},
-		"Body of a request that Envoy retries":              {send: sendRetriedBody, refusal: 503},
-		"User name":                                         {send: sendLongUser, refusal: 401},
-		"Password":                                          {send: sendLongPassword, refusal: 401},
-		"Results of an authenticator's templates":           {send: sendExpandedHeader, refusal: 500},
-		"Headers of an authenticator's answer":              {send: fetchLargeAnswer, refusal: 500, margin: 128},
-		"Requests of a tenant that wait for authenticators": {send: sendWaitingRequests, refusal: 503},
+		"Path and query":                              {send: sendLongPath, refusal: 414},
+		"Path and all headers":                        {send: sendLargeHeader, refusal: 431, margin: 64},
+		"Number of headers, on Envoy":                 {send: sendManyHeaders, refusal: 431},
+		"Concurrent requests on an HTTP/2 connection": {send: sendConcurrentStreams},
+		"Headers that describe a client certificate":  {send: sendLargeCertificate, refusal: 431},
+		"Headers of an HTTP/1 response, on Envoy":     {send: fetchLargeHeader, refusal: 502, margin: 128},
+		"Number of headers of a response, on Envoy":   {send: fetchManyHeaders, refusal: 502},
+		"Body of a request that Envoy retries":        {send: sendRetriedBody, refusal: 503},
+		"User name":                                   {send: sendLongUser, refusal: 401},
+		"Password":                                    {send: sendLongPassword, refusal: 401},
+		"Results of an authenticator's templates":     {send: sendExpandedHeader, refusal: 500},
+		"Headers of an authenticator's answer":        {send: fetchLargeAnswer, refusal: 500, margin: 128},
+
+		"Headers of a request, with those copied from an authenticator": {send: copyLargeAnswer, refusal: 500, margin: 512},
+		"Request that waits for a restarting proxy":                     {send: sendDuringRestart, refusal: 503, margin: 2048},
+		"Requests of a tenant that wait for authenticators":             {send: sendWaitingRequests, refusal: 503},
 	}
 	limits := documentedLimits(t, "Sizes", cases)
 	// The tenant chooses this limit. testExternalAuth covers that of the body for an authenticator.
@@ -114,6 +118,12 @@ func fetchLargeAnswer(e *env, size int) int {
 	return e.statusFrom(e.authenticatedHost(tenant, answerWithHeader(filler(size))), "/")
 }
 
+func copyLargeAnswer(e *env, size int) int {
+	h := e.authenticatedHost(tenant, answerWithHeader(filler(size/2)))
+	h.Rules[0].ExternalAuth.ResponseHeaders = []string{"a"}
+	return e.statusFrom(h, "/"+filler(1000), "B: "+filler(size/2-2*1000))
+}
+
 func (e *env) upload(h *lb.Host, size int) int {
 	e.apply(h)
 	return e.do(e.request(http.MethodPut, "http://"+h.Name, strings.NewReader(filler(size)))).status()
@@ -154,6 +164,26 @@ func sendExpandedHeader(e *env, size int) int {
 	value := strings.Repeat("${header.a}", 4) + filler(size%4)
 	h.Rules[0].ExternalAuth.SetHeaders = []lb.Header{{Name: "b", Value: value, Template: true}}
 	return e.statusFrom(h, "/", "A: "+filler(size/4))
+}
+
+func sendDuringRestart(e *env, size int) int {
+	h := e.authenticatedHost(tenant, echo("auth"))
+	h.Rules[0].ExternalAuth.MaxBodyBytes = 65535
+	e.apply(h)
+
+	e.restart()
+	const headerBytes = 1000
+	c := e.begin(h.Name, "/", "A: "+filler(headerBytes), fmt.Sprint("Content-Length: ", size-headerBytes))
+	fmt.Fprint(c, filler(size-headerBytes))
+	answer := make(chan int, 1)
+	go func() { answer <- readHeaders(c).status() }()
+	select {
+	case code := <-answer:
+		return code
+	case <-time.After(2 * time.Second):
+		e.apply(h)
+		return <-answer
+	}
 }
 
 func sendWaitingRequests(e *env, count int) int {

@@ -104,8 +104,8 @@ func TestDocumentedTimeouts(t *testing.T) {
 	running.Wait()
 }
 
-// exchange returns the status of a request on c, or 0 if c cannot carry another one.
-func exchange(c net.Conn) int {
+// statusOn returns the status of a request on c, or 0 if c cannot carry another one.
+func statusOn(c net.Conn) int {
 	writeRequest(c, "blue.test", "/")
 	r := readHeaders(c)
 	if r.err == nil && r.Close {
@@ -122,8 +122,8 @@ func delayFirstBytes(e *env, delay time.Duration) int {
 	e.apply(e.tenantHost(tenant, answerEmpty))
 	plain, secure := e.connect(e.plain.Bind), tls.Client(e.connect(e.secure.Bind), anyCertificate())
 	<-time.After(delay)
-	code := exchange(plain)
-	e.equal("status with TLS", exchange(secure), code)
+	code := statusOn(plain)
+	e.equal("status with TLS", statusOn(secure), code)
 	return code
 }
 
@@ -134,7 +134,7 @@ func delayHandshake(e *env, delay time.Duration) int {
 		<-time.After(delay)
 		return nil
 	}
-	return exchange(tls.Client(e.connect(e.secure.Bind), config))
+	return statusOn(tls.Client(e.connect(e.secure.Bind), config))
 }
 
 func delayHeaders(e *env, delay time.Duration) int {
@@ -146,9 +146,9 @@ func delayHeaders(e *env, delay time.Duration) int {
 }
 
 func (e *env) exchangeTwice(c net.Conn, pause time.Duration) int {
-	e.equal("status of the first request", exchange(c), http.StatusOK)
+	e.equal("status of the first request", statusOn(c), http.StatusOK)
 	<-time.After(pause)
-	return exchange(c)
+	return statusOn(c)
 }
 
 func delaySecondRequest(e *env, delay time.Duration) int {

@@ -1,0 +1,62 @@
+package envoy
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+const (
+	// maxMetadataBytes must exceed the metadata of every call, or gRPC closes the connection that all
+	// tenants share. Envoy rejects a rule with a value above 16 KiB, and only addresses vary by request.
+	maxMetadataBytes = 64 << 10
+	// answerTime is how long a stopping proxy works on the questions that it has received. New ones wait
+	// for the next process in the meantime.
+	answerTime = 5 * time.Second
+)
+
+// grpcServer is the server that Envoy calls.
+type grpcServer struct {
+	*grpc.Server
+	stopping   <-chan struct{}
+	endStreams func()
+	streams    sync.WaitGroup
+}
+
+func newGRPCServer() *grpcServer {
+	stopping := make(chan struct{})
+	s := &grpcServer{stopping: stopping, endStreams: sync.OnceFunc(func() { close(stopping) })}
+	s.Server = grpc.NewServer(
+		grpc.MaxRecvMsgSize(64<<20), // A reconnecting Envoy lists all its resources of a type in one message.
+		grpc.MaxHeaderListSize(maxMetadataBytes),
+		grpc.WaitForHandlers(true),
+		grpc.StreamInterceptor(s.serveUntilStopping))
+	return s
+}
+
+// serveUntilStopping keeps shutDown from waiting for streams, which can last forever.
+func (s *grpcServer) serveUntilStopping(service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, serve grpc.StreamHandler) error {
+	result := make(chan error, 1)
+	s.streams.Go(func() { result <- serve(service, stream) })
+	select {
+	case err := <-result:
+		return err
+	case <-s.stopping:
+		return status.Error(codes.Unavailable, "the proxy is stopping")
+	}
+}
+
+// shutDown first answers the received questions about authentication, because Envoy does not repeat them.
+func (s *grpcServer) shutDown(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
+	context.AfterFunc(ctx, s.Stop)
+
+	s.endStreams()
+	s.GracefulStop()
+	s.streams.Wait()
+}
