@@ -253,12 +253,15 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
             retry_policy:
               num_retries: 64
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
-              retry_on: connect-failure,reset,refused-stream
+              retry_on: connect-failure,refused-stream,reset-before-request
             timeout: 65s
           status_on_error:
             code: ServiceUnavailable
@@ -374,12 +377,15 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+              initial_metadata:
+              - key: x-envoy-upstream-rq-per-try-timeout-ms
+                value: "0"
               retry_policy:
                 num_retries: 64
                 retry_back_off:
                   base_interval: 0.100s
                   max_interval: 1s
-                retry_on: connect-failure,reset,refused-stream
+                retry_on: connect-failure,refused-stream,reset-before-request
               timeout: 65s
             status_on_error:
               code: ServiceUnavailable
@@ -600,12 +606,15 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
           retry_policy:
             num_retries: 64
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
-            retry_on: connect-failure,reset,refused-stream
+            retry_on: connect-failure,refused-stream,reset-before-request
           timeout: 65s
         status_on_error:
           code: ServiceUnavailable
@@ -721,12 +730,15 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
             retry_policy:
               num_retries: 64
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
-              retry_on: connect-failure,reset,refused-stream
+              retry_on: connect-failure,refused-stream,reset-before-request
             timeout: 65s
           status_on_error:
             code: ServiceUnavailable
@@ -954,12 +966,15 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
           retry_policy:
             num_retries: 64
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
-            retry_on: connect-failure,reset,refused-stream
+            retry_on: connect-failure,refused-stream,reset-before-request
           timeout: 65s
         status_on_error:
           code: ServiceUnavailable
@@ -1075,12 +1090,15 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
             retry_policy:
               num_retries: 64
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
-              retry_on: connect-failure,reset,refused-stream
+              retry_on: connect-failure,refused-stream,reset-before-request
             timeout: 65s
           status_on_error:
             code: ServiceUnavailable
@@ -1270,12 +1288,6 @@ filters:
         - append:
             append_action: OVERWRITE_IF_EXISTS_OR_ADD
             header:
-              key: ssl-client-verify
-              value: '%CEL(!connection.mtls ? ''NONE'' : connection.peer_certificate_valid
-                ? ''SUCCESS'' : ''FAILED:certificate is not trusted'')%'
-        - append:
-            append_action: OVERWRITE_IF_EXISTS_OR_ADD
-            header:
               key: ssl-client-subject-dn
               value: '%DOWNSTREAM_PEER_SUBJECT%'
         - append:
@@ -1288,6 +1300,16 @@ filters:
             header:
               key: ssl-client-cert
               value: '%DOWNSTREAM_PEER_CERT%'
+        - append:
+            append_action: OVERWRITE_IF_EXISTS_OR_ADD
+            header:
+              key: ssl-client-verify
+              value: '%CEL((''ssl-client-subject-dn'' in request.headers ? size(request.headers[''ssl-client-subject-dn''])
+                : 0) + (''ssl-client-issuer-dn'' in request.headers ? size(request.headers[''ssl-client-issuer-dn''])
+                : 0) + (''ssl-client-cert'' in request.headers ? size(request.headers[''ssl-client-cert''])
+                : 0) > 32768 ? ''FAILED:certificate is too large'' : !connection.mtls
+                ? ''NONE'' : connection.peer_certificate_valid ? ''SUCCESS'' : ''FAILED:certificate
+                is not trusted'')%'
     http_filters:
     - disabled: true
       name: mark
@@ -1333,12 +1355,15 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
           retry_policy:
             num_retries: 64
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
-            retry_on: connect-failure,reset,refused-stream
+            retry_on: connect-failure,refused-stream,reset-before-request
           timeout: 65s
         status_on_error:
           code: ServiceUnavailable
@@ -1454,12 +1479,15 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
             retry_policy:
               num_retries: 64
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
-              retry_on: connect-failure,reset,refused-stream
+              retry_on: connect-failure,refused-stream,reset-before-request
             timeout: 65s
           status_on_error:
             code: ServiceUnavailable
@@ -1745,6 +1773,19 @@ virtual_hosts:
         check_settings:
           context_extensions:
             merge-slashes: "true"
+  - direct_response:
+      status: 431
+    match:
+      headers:
+      - name: ssl-client-verify
+        string_match:
+          exact: FAILED:certificate is too large
+      prefix: /
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: the client certificate is missing or not accepted
+    name: prod/api-on5ebopynp
   - direct_response:
       status: 302
     match:

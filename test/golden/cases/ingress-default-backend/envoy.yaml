@@ -253,12 +253,15 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
             retry_policy:
               num_retries: 64
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
-              retry_on: connect-failure,reset,refused-stream
+              retry_on: connect-failure,refused-stream,reset-before-request
             timeout: 65s
           status_on_error:
             code: ServiceUnavailable
@@ -374,12 +377,15 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+              initial_metadata:
+              - key: x-envoy-upstream-rq-per-try-timeout-ms
+                value: "0"
               retry_policy:
                 num_retries: 64
                 retry_back_off:
                   base_interval: 0.100s
                   max_interval: 1s
-                retry_on: connect-failure,reset,refused-stream
+                retry_on: connect-failure,refused-stream,reset-before-request
               timeout: 65s
             status_on_error:
               code: ServiceUnavailable
@@ -600,12 +606,15 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
           retry_policy:
             num_retries: 64
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
-            retry_on: connect-failure,reset,refused-stream
+            retry_on: connect-failure,refused-stream,reset-before-request
           timeout: 65s
         status_on_error:
           code: ServiceUnavailable
@@ -721,12 +730,15 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
             retry_policy:
               num_retries: 64
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
-              retry_on: connect-failure,reset,refused-stream
+              retry_on: connect-failure,refused-stream,reset-before-request
             timeout: 65s
           status_on_error:
             code: ServiceUnavailable
@@ -954,12 +966,15 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
           retry_policy:
             num_retries: 64
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
-            retry_on: connect-failure,reset,refused-stream
+            retry_on: connect-failure,refused-stream,reset-before-request
           timeout: 65s
         status_on_error:
           code: ServiceUnavailable
@@ -1075,12 +1090,15 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
             retry_policy:
               num_retries: 64
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
-              retry_on: connect-failure,reset,refused-stream
+              retry_on: connect-failure,refused-stream,reset-before-request
             timeout: 65s
           status_on_error:
             code: ServiceUnavailable

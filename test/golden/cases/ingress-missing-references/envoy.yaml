@@ -214,12 +214,15 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
             retry_policy:
               num_retries: 64
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
-              retry_on: connect-failure,reset,refused-stream
+              retry_on: connect-failure,refused-stream,reset-before-request
             timeout: 65s
           status_on_error:
             code: ServiceUnavailable
@@ -335,12 +338,15 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+              initial_metadata:
+              - key: x-envoy-upstream-rq-per-try-timeout-ms
+                value: "0"
               retry_policy:
                 num_retries: 64
                 retry_back_off:
                   base_interval: 0.100s
                   max_interval: 1s
-                retry_on: connect-failure,reset,refused-stream
+                retry_on: connect-failure,refused-stream,reset-before-request
               timeout: 65s
             status_on_error:
               code: ServiceUnavailable

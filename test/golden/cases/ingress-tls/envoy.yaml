@@ -287,12 +287,15 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
             retry_policy:
               num_retries: 64
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
-              retry_on: connect-failure,reset,refused-stream
+              retry_on: connect-failure,refused-stream,reset-before-request
             timeout: 65s
           status_on_error:
             code: ServiceUnavailable
@@ -408,12 +411,15 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+              initial_metadata:
+              - key: x-envoy-upstream-rq-per-try-timeout-ms
+                value: "0"
               retry_policy:
                 num_retries: 64
                 retry_back_off:
                   base_interval: 0.100s
                   max_interval: 1s
-                retry_on: connect-failure,reset,refused-stream
+                retry_on: connect-failure,refused-stream,reset-before-request
               timeout: 65s
             status_on_error:
               code: ServiceUnavailable
@@ -634,12 +640,15 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
           retry_policy:
             num_retries: 64
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
-            retry_on: connect-failure,reset,refused-stream
+            retry_on: connect-failure,refused-stream,reset-before-request
           timeout: 65s
         status_on_error:
           code: ServiceUnavailable
@@ -755,12 +764,15 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
             retry_policy:
               num_retries: 64
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
-              retry_on: connect-failure,reset,refused-stream
+              retry_on: connect-failure,refused-stream,reset-before-request
             timeout: 65s
           status_on_error:
             code: ServiceUnavailable
@@ -988,12 +1000,15 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
           retry_policy:
             num_retries: 64
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
-            retry_on: connect-failure,reset,refused-stream
+            retry_on: connect-failure,refused-stream,reset-before-request
           timeout: 65s
         status_on_error:
           code: ServiceUnavailable
@@ -1109,12 +1124,15 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
             retry_policy:
               num_retries: 64
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
-              retry_on: connect-failure,reset,refused-stream
+              retry_on: connect-failure,refused-stream,reset-before-request
             timeout: 65s
           status_on_error:
             code: ServiceUnavailable
@@ -1342,12 +1360,15 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
           retry_policy:
             num_retries: 64
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
-            retry_on: connect-failure,reset,refused-stream
+            retry_on: connect-failure,refused-stream,reset-before-request
           timeout: 65s
         status_on_error:
           code: ServiceUnavailable
@@ -1463,12 +1484,15 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
             retry_policy:
               num_retries: 64
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
-              retry_on: connect-failure,reset,refused-stream
+              retry_on: connect-failure,refused-stream,reset-before-request
             timeout: 65s
           status_on_error:
             code: ServiceUnavailable
@@ -1696,12 +1720,15 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
           retry_policy:
             num_retries: 64
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
-            retry_on: connect-failure,reset,refused-stream
+            retry_on: connect-failure,refused-stream,reset-before-request
           timeout: 65s
         status_on_error:
           code: ServiceUnavailable
@@ -1817,12 +1844,15 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
             retry_policy:
               num_retries: 64
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
-              retry_on: connect-failure,reset,refused-stream
+              retry_on: connect-failure,refused-stream,reset-before-request
             timeout: 65s
           status_on_error:
             code: ServiceUnavailable
