@@ -66,6 +66,9 @@ type Ports struct {
 // that forwards connections.
 func (p Ports) sourceBytes() int64 { return int64(p.SourceRanges) * itemBytes }
 
+// tableBytes is a route table without its hosts.
+func (p Ports) tableBytes() int64 { return dotGuardTableBytes + p.sourceBytes() }
+
 // copies returns on how many sockets a virtual host is served, and how many of those may use TLS.
 func (p Ports) copies(listener lb.ListenerID) (all, tls int64) {
 	addresses := int64(max(p.Addresses, 1))
@@ -141,8 +144,9 @@ type ruleCost struct {
 	rewrite     time.Duration
 	audience    audience
 	// These are as in lb.PossibleGuards.
-	captures, spellings, narrowed cost
-	captureSteps, spellingSteps   int
+	dotGuard                    bool
+	captures, spellings         cost
+	captureSteps, spellingSteps int
 }
 
 func measure(route *lb.Route, ports Ports) *footprint {
@@ -161,7 +165,7 @@ func measure(route *lb.Route, ports Ports) *footprint {
 	f.fixedBytes += passthroughBytes(route)
 	for _, listener := range route.Listeners {
 		all, tls := ports.copies(listener.ListenerID)
-		f.fixedBytes += all*ruleBytes + tls*(TLSChainBytes+textBytes(listener.ClientCABundle)+ports.sourceBytes())
+		f.fixedBytes += all*ruleBytes + tls*(TLSChainBytes+textBytes(listener.ClientCABundle)+ports.tableBytes())
 		f.fixedBytes += tls * alternativeCertificatesBytes(listener)
 		f.listeners += int(tls)
 	}
@@ -233,7 +237,7 @@ func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, por
 		chain := reservation{hostKey: keyOf(route, ""), certificate: v.Certificate, bytes: tls * TLSChainBytes}
 		if slices.ContainsFunc(v.Rules, verifiesClients) {
 			chain.hostKey = key
-			chain.bytes += tls * ports.sourceBytes()
+			chain.bytes += tls * ports.tableBytes()
 		}
 		f.reserved = append(f.reserved, chain)
 	}
@@ -276,14 +280,14 @@ func (m *measurer) loads(v *lb.VirtualHost) (rules, denials load) {
 	rules.base = m.clientAuth(v)
 	rules.base.bytes += repeatedSlashesBytes(v.Rules)
 
-	var restricts, rewrites bool
+	var dotGuard bool
 	for _, rule := range v.Rules {
 		c := m.rule(rule)
 		match := c.match.plus(perStep)
 		spellings := c.spellings.plus(perStep.times(c.spellingSteps))
 		captures := c.captures.plus(perStep.times(c.captureSteps))
 
-		rules = rules.plus(load{match.plus(captures), spellings.plus(c.narrowed)})
+		rules = rules.plus(load{match.plus(captures), spellings})
 		rules.base.bytes += c.actionBytes
 		if rule.MaxBodyBytes > 0 { // Another route with the same match refuses large upgrades.
 			rules.base = rules.base.plus(match).plus(cost{itemBytes, conditionTime}.times(3))
@@ -292,18 +296,14 @@ func (m *measurer) loads(v *lb.VirtualHost) (rules, denials load) {
 			denials = denials.plus(load{match, spellings})
 		}
 
-		restricts = restricts || rule.Restricted()
-		rewrites = rewrites || rule.RewritePrefix != "" || strings.Contains(rule.RewritePath, "$")
+		dotGuard = dotGuard || c.dotGuard
 	}
 
-	switch {
-	case rewrites:
+	if dotGuard {
 		rules.base.bytes += dotGuardBytes
-	case restricts:
-		rules.guards.bytes += dotGuardBytes
 	}
 	if denials != (load{}) {
-		denials.guards.bytes += dotGuardBytes
+		denials.base.bytes += dotGuardBytes
 	}
 	return rules, denials
 }

@@ -85,12 +85,12 @@ func TestSettingsOfARuleCostMemory(t *testing.T) {
 			costly: lb.Rule{RequestHeaders: lb.HeaderChanges{Add: []lb.Header{{Value: "${uri}", Template: true}}}},
 		},
 		"rewrite that keeps the rest of the path": {
-			cheap:  lb.Rule{Match: lb.Match{Path: "/a/b"}, RewritePath: "/c"},
-			costly: lb.Rule{Match: lb.Match{Path: "/a/b"}, RewritePrefix: "/c"},
+			cheap:  lb.Rule{RewritePath: "/c"},
+			costly: lb.Rule{RewritePrefix: "/c"},
 		},
 		"rewrite that keeps a group": {
-			cheap:  lb.Rule{Match: regexPath("/(a)"), RewritePath: "/bc"},
-			costly: lb.Rule{Match: regexPath("/(a)"), RewritePath: "/$1"},
+			cheap:  lb.Rule{Match: regexPath("/(.*)"), RewritePath: "/bc"},
+			costly: lb.Rule{Match: regexPath("/(.*)"), RewritePath: "/$1"},
 		},
 	} {
 		if cheap, costly := costOfRule(c.cheap), costOfRule(c.costly); costly.bytes <= cheap.bytes {

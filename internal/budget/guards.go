@@ -19,9 +19,10 @@ const (
 	separatorStates = 10
 	separatorWidth  = 3
 
-	// A host has at most one guard for dot segments.
-	dotGuardBytes = ruleBytes + 8<<10
-	dotGuardTime  = ruleTime + maxPathBytes*dfaStepTime
+	// A host has at most one guard for dot segments. The hosts of a route table share its expression.
+	dotGuardBytes      = 704
+	dotGuardTableBytes = 18 << 10
+	dotGuardTime       = ruleTime + maxPathBytes*dfaStepTime
 )
 
 // load is the cost of some rules.
@@ -60,6 +61,7 @@ func audienceOf(rule *lb.Rule) audience {
 func (m *measurer) addGuards(c *ruleCost, rule *lb.Rule) {
 	step := m.conditions(&rule.Match)
 	guards := rule.PossibleGuards()
+	c.dotGuard = guards.DotSegments
 	c.captureSteps = len(guards.Captures)
 	c.spellingSteps = len(guards.Spellings)
 
@@ -69,9 +71,17 @@ func (m *measurer) addGuards(c *ruleCost, rule *lb.Rule) {
 	for _, text := range guards.Spellings {
 		c.spellings = c.spellings.plus(step).plus(searchPath(text, m.spellingExpression(text)))
 	}
-	for _, text := range guards.Narrowed {
-		c.narrowed = c.narrowed.plus(searchPath(text, m.guardExpression(text)))
+	if len(guards.Narrowed) == 0 {
+		return
 	}
+
+	// These steps replace the rule and its captures, so only the excess counts.
+	var narrowed cost
+	for _, text := range guards.Narrowed {
+		narrowed = narrowed.plus(step).plus(searchPath(text, m.guardExpression(text)))
+	}
+	c.match.bytes = max(c.match.bytes, narrowed.bytes-c.captures.bytes)
+	c.match.time = max(c.match.time, narrowed.time-c.captures.time)
 }
 
 func searchPath(text string, e expression) cost {

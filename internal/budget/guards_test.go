@@ -69,6 +69,8 @@ func randomRule(random *rand.Rand) *lb.Rule {
 		return rule.Denied()
 	case 1:
 		allowListed([]*lb.Rule{rule})
+	case 2:
+		rule.ClientLimits = pick[*lb.ClientLimits](random, nil, &lb.ClientLimits{RequestsPerMinute: 1})
 	}
 	return rule
 }
@@ -105,6 +107,9 @@ func leastCost(h *lb.Host) (total cost) {
 		c := cost{ruleBytes, ruleTime}
 		if step.PathType == lb.PathRegex {
 			c = c.plus(cost{expressionBytes, maxPathBytes * dfaStepTime})
+		}
+		if step.Guard == lb.GuardDotSegments {
+			c.bytes = dotGuardBytes
 		}
 		if step.MaxBodyBytes > 0 {
 			c = c.times(2)
@@ -149,6 +154,7 @@ func TestHostPaysForGuardsIfItsRulesHaveSeveralAudiences(t *testing.T) {
 	deep := lb.Match{PathType: lb.PathPrefix, Path: "/a/b/c/d/e/f/g/h"}
 	private := forwarding(lb.Rule{Match: deep, Sources: oneRange})
 	asksOwnHost := forwarding(lb.Rule{Match: deep, ExternalAuth: &lb.ExternalAuth{}})
+	limited := forwarding(lb.Rule{Match: deep, ClientLimits: &lb.ClientLimits{RequestsPerMinute: 1}})
 	open := forwarding(lb.Rule{})
 	host := func(name string, rule *lb.Rule) lb.VirtualHost {
 		return lb.VirtualHost{Name: name, Rules: []*lb.Rule{rule}}
@@ -163,6 +169,8 @@ func TestHostPaysForGuardsIfItsRulesHaveSeveralAudiences(t *testing.T) {
 	}{
 		"same allow list":                  {host("a.test", private), host("*.test", private), false},
 		"allow list and open rule":         {host("a.test", private), host("a.test", open), true},
+		"same limits":                      {host("a.test", limited), host("*.test", limited), false},
+		"limits and open rule":             {host("a.test", limited), host("a.test", open), true},
 		"denial and open rule":             {host("a.test", private.Denied()), host("a.test", open), true},
 		"open wildcard":                    {host("a.test", private), host("*.test", open), true},
 		"open default of a listener":       {host("a.test", private), listenerDefault, true},
@@ -175,6 +183,17 @@ func TestHostPaysForGuardsIfItsRulesHaveSeveralAudiences(t *testing.T) {
 	} {
 		if got := mergedBytes(c.host, c.other) > dfaCacheBytes; got != c.want {
 			t.Errorf("%s: the host pays for guards: %t, want %t", name, got, c.want)
+		}
+	}
+}
+
+func TestHostPaysForTheDotGuardIfItsRulesDependOnThePath(t *testing.T) {
+	for path, want := range map[string]int64{"/": 0, "/a": slashRouteBytes + dotGuardBytes} {
+		rule := forwarding(lb.Rule{Match: lb.Match{Path: path}})
+		m := emptyMeasurer()
+		own, _ := m.loads(&lb.VirtualHost{Rules: []*lb.Rule{rule}})
+		if got := own.base.bytes - m.rule(rule).match.bytes; got != want {
+			t.Errorf("%s: got %d bytes besides the rule, want %d", path, got, want)
 		}
 	}
 }

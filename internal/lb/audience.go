@@ -25,10 +25,10 @@ func (r *Rule) RequiredSources() []netip.Prefix {
 	return r.Sources
 }
 
-// Audience describes the restrictions of a rule that has a destination. Rules with the same Audience
-// need no guards against each other.
+// Audience describes the restrictions and client limits of a rule that has a destination. Rules with the
+// same Audience need no GuardSpelling against each other.
 func (r *Rule) Audience() string {
-	text, _ := json.Marshal([]any{r.Sources, r.DeniedSources, r.credentials(), r.ExternalAuth, r.SatisfyAny})
+	text, _ := json.Marshal([]any{r.Sources, r.DeniedSources, r.credentials(), r.ExternalAuth, r.SatisfyAny, r.ClientLimits})
 	if r.ClientAuth.RequiresCertificate() {
 		return string(text) + " with a certificate"
 	}
@@ -49,6 +49,8 @@ func allowsMore(a, b *Rule) bool {
 		return false
 	case b.RefusesAll() || !allWithin(b.DeniedSources, a.DeniedSources):
 		return true
+	case exceedsLimits(a.ClientLimits, b.ClientLimits):
+		return true
 	case b.ClientAuth.RequiresCertificate() && !a.ClientAuth.RequiresCertificate():
 		return true
 	case b.Authenticates() && !authenticateAlike(a, b):
@@ -60,6 +62,21 @@ func allowsMore(a, b *Rule) bool {
 	}
 	return len(a.RequiredSources()) == 0 || !allWithin(a.Sources, b.Sources)
 }
+
+// exceedsLimits reports whether a may admit more of a client's requests than b. Both can be nil.
+func exceedsLimits(a, b *ClientLimits) bool {
+	if a == nil || b == nil {
+		return b != nil
+	}
+	return exceedsLimit(a.RequestsPerSecond, b.RequestsPerSecond) ||
+		exceedsLimit(a.RequestsPerMinute, b.RequestsPerMinute) ||
+		exceedsLimit(a.ConcurrentRequests, b.ConcurrentRequests) ||
+		a.BurstMultiplier > b.BurstMultiplier ||
+		!allWithin(a.Exempt, b.Exempt)
+}
+
+// exceedsLimit takes 0 for no limit.
+func exceedsLimit(a, b int) bool { return b > 0 && (a == 0 || a > b) }
 
 func authenticateAlike(a, b *Rule) bool {
 	return a.SatisfyAny == b.SatisfyAny && a.credentials() == b.credentials() && reflect.DeepEqual(a.ExternalAuth, b.ExternalAuth)

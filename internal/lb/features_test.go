@@ -76,6 +76,17 @@ func TestGuardsCompareEveryAccessFeature(t *testing.T) {
 	}
 }
 
+func TestGuardsCompareEveryClientLimit(t *testing.T) {
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[ClientLimits]()) {
+		a := &Rule{Backend: BackendID{Pool: "web"}, ClientLimits: &ClientLimits{}}
+		b := &Rule{Backend: a.Backend, ClientLimits: &ClientLimits{}}
+		setNonzero(reflect.ValueOf(b.ClientLimits).Elem().FieldByIndex(field.Index))
+		if !restrictionsDiffer([]*Rule{a, b}) || a.Audience() == b.Audience() {
+			t.Errorf("guards ignore ClientLimits.%s; compare it in exceedsLimits", field.Name)
+		}
+	}
+}
+
 func TestDeniedRuleKeepsOnlyItsMatch(t *testing.T) {
 	var rule Rule
 	setNonzero(reflect.ValueOf(&rule).Elem())

@@ -9,8 +9,8 @@ import (
 )
 
 // Data planes compare paths almost literally, but backends decode them, ignore case or parameters, and
-// resolve dot segments again. A request could therefore match an open rule, and mean a restricted path
-// to the backend. Guards refuse such requests, and leave all others unchanged.
+// resolve dot segments again. A request could therefore match an open rule, and mean a restricted, limited
+// or unpublished path to the backend. Guards refuse such requests, and leave all others unchanged.
 
 // Guard says why a Step refuses its requests.
 type Guard int
@@ -18,12 +18,13 @@ type Guard int
 const (
 	// NoGuard marks a rule of the host.
 	NoGuard Guard = iota
-	// GuardDotSegments refuses NUL, and the dot segments that normalization does not resolve.
+	// GuardDotSegments refuses NUL, and the dot segments that normalization does not resolve. It is
+	// the first step, and the same for all hosts.
 	GuardDotSegments
 	// GuardCapture refuses the requests for which a rewrite would create a dot segment. It directly
 	// precedes its rule, and can be omitted with it.
 	GuardCapture
-	// GuardSpelling refuses the other spellings of the requests of a restricted rule.
+	// GuardSpelling refuses the other spellings of the requests of a rule that restricts or limits clients.
 	GuardSpelling
 )
 
@@ -43,7 +44,7 @@ type Step struct {
 }
 
 // Steps returns what a data plane evaluates for the host, in order: its rules, and the guards that they
-// need. A host gets no guards if it rewrites no paths, and all of its rules allow the same clients.
+// need. A host gets no guards if it serves all paths alike.
 func (h *Host) Steps(form PathForm) []Step {
 	rules := h.Rules
 	if i := slices.IndexFunc(rules, restrictsEverything); i >= 0 {
@@ -51,7 +52,7 @@ func (h *Host) Steps(form PathForm) []Step {
 	}
 
 	var steps []Step
-	if restrictionsDiffer(rules) || slices.ContainsFunc(rules, rewritesPartOfPath) {
+	if forwardsByPath(rules) || restrictionsDiffer(rules) || slices.ContainsFunc(rules, rewritesPartOfPath) {
 		steps = guardedSteps(rules, form)
 	} else {
 		steps = appendRules(nil, rules)
@@ -69,9 +70,10 @@ func appendRules(steps []Step, rules []*Rule) []Step {
 // guardedSteps puts each GuardSpelling as late as possible, so that rules with the same restriction
 // keep their requests.
 func guardedSteps(rules []*Rule, form PathForm) []Step {
-	dotSegments := &Rule{Match: Match{PathType: PathRegex, Path: form.hiddenDotSegments()}}
+	dotSegments := &Rule{Match: Match{PathType: PathRegex, Path: form.HiddenDotSegments()}}
 	steps := []Step{{Rule: dotSegments, Guard: GuardDotSegments}}
 
+	differ := restrictionsDiffer(rules)
 	var unguarded []foldedRule
 	for i, rule := range rules {
 		current := foldRule(rule)
@@ -91,20 +93,21 @@ func guardedSteps(rules []*Rule, form PathForm) []Step {
 		}
 		steps = append(steps, Step{Rule: served})
 
-		if needsSpellingGuards(rule) {
+		if differ && needsSpellingGuards(rule) {
 			unguarded = append(unguarded, current)
 		}
 	}
 	return steps
 }
 
-// PossibleGuards lists what Steps can add for a rule, with EscapedPaths. It omits GuardDotSegments.
+// PossibleGuards lists what Steps can add for a rule, with EscapedPaths.
 type PossibleGuards struct {
+	// DotSegments is true if the rule can be the reason for its host's GuardDotSegments.
+	DotSegments bool
 	// Captures holds the expressions of the rule's GuardCapture steps.
 	Captures []string
-	// The remaining fields apply only to a host whose rules do not all allow the same clients.
-
-	// Spellings holds the expressions of the rule's GuardSpelling steps.
+	// Spellings holds the expressions of the rule's GuardSpelling steps. A host needs them only if its
+	// rules differ in their Audience.
 	Spellings []string
 	// Narrowed holds the expressions that can replace the rule's path and its Captures.
 	Narrowed []string
@@ -112,7 +115,10 @@ type PossibleGuards struct {
 
 // PossibleGuards returns the guards that r needs in the worst case.
 func (r *Rule) PossibleGuards() PossibleGuards {
-	guards := PossibleGuards{Captures: escapingCaptures(r)}
+	guards := PossibleGuards{
+		DotSegments: dependsOnPath(r) || rewritesPartOfPath(r) || refusesSome(r),
+		Captures:    escapingCaptures(r),
+	}
 	if needsSpellingGuards(r) {
 		for _, step := range spellingGuards(r, EscapedPaths) {
 			guards.Spellings = append(guards.Spellings, step.Path)
@@ -134,7 +140,9 @@ func ReplaceSeparators(expression, text string) string {
 }
 
 // needsSpellingGuards is false for a rule for a share of the requests, which passes the others on anyway.
-func needsSpellingGuards(r *Rule) bool { return r.Restricted() && !r.Canary && r.Percent == 0 }
+func needsSpellingGuards(r *Rule) bool { return refusesSome(r) && !r.Canary && r.Percent == 0 }
+
+func refusesSome(r *Rule) bool { return r.Restricted() || r.ClientLimits != nil }
 
 // newGuard returns a guard with the Route and the conditions of rule, but another path.
 func newGuard(guard Guard, rule *Rule, expression string) Step {
@@ -161,11 +169,17 @@ func spellingGuards(rule *Rule, form PathForm) []Step {
 }
 
 // withoutParameterMatches keeps an expression such as /admin/.*\.css from taking /admin/secret;.css away
-// from a later rule that allows fewer clients.
+// from a later rule that allows fewer clients, and from forwarding it if the host does not publish all paths.
 func withoutParameterMatches(rule *Rule, later []*Rule) *Rule {
-	if rule.PathType != PathRegex || !slices.ContainsFunc(later, func(other *Rule) bool { return allowsMore(rule, other) }) {
+	if rule.PathType != PathRegex {
 		return rule
 	}
+	exposesRestricted := slices.ContainsFunc(later, func(other *Rule) bool { return allowsMore(rule, other) })
+	exposesUnpublished := forwardsManyPaths(rule) && !slices.ContainsFunc(later, (*Rule).MatchesAll)
+	if !exposesRestricted && !exposesUnpublished {
+		return rule
+	}
+
 	narrowed := *rule
 	narrowed.Path = excludeParameters(rule.Path)
 	return &narrowed
@@ -175,6 +189,16 @@ func withoutParameterMatches(rule *Rule, later []*Rule) *Rule {
 func restrictsEverything(r *Rule) bool {
 	return r.MatchesAll() && !r.Canary && r.Restricted()
 }
+
+// forwardsByPath reports whether a dot segment could lead a backend to a path that the rules send
+// elsewhere, or do not publish at all.
+func forwardsByPath(rules []*Rule) bool {
+	return slices.ContainsFunc(rules, dependsOnPath) && slices.ContainsFunc(rules, forwardsManyPaths)
+}
+
+func dependsOnPath(r *Rule) bool { return r.PathType != PathPrefix || r.Path != "/" }
+
+func forwardsManyPaths(r *Rule) bool { return r.PathType != PathExact && len(r.Destinations()) > 0 }
 
 func restrictionsDiffer(rules []*Rule) bool {
 	return slices.ContainsFunc(rules, func(r *Rule) bool { return allowsMore(r, rules[0]) || allowsMore(rules[0], r) })

@@ -145,16 +145,34 @@ func TestGuardsTreatHeadLikeGet(t *testing.T) {
 	}
 }
 
-func TestHostsWithOneRestrictionHaveNoGuards(t *testing.T) {
-	const office = "192.0.2.0/24"
-	for name, rules := range map[string][]*lb.Rule{
-		"no rules":         nil,
-		"open":             {openRule("a", "/a"), openRule("b", "/")},
-		"restricted alike": {pathRule("a", lb.PathPrefix, "/a", office), pathRule("b", lb.PathPrefix, "/b", office)},
-		"refused":          {lb.DenyHost("", "a"), openRule("b", "/")},
+func TestHostsWithOneRestrictionHaveAtMostOneGuard(t *testing.T) {
+	restricted := func(path string) *lb.Rule { return pathRule("a", lb.PathPrefix, path, "192.0.2.0/24") }
+	for name, c := range map[string]struct {
+		rules  []*lb.Rule
+		guards int
+	}{
+		"no rules":         {nil, 0},
+		"all paths":        {[]*lb.Rule{openRule("a", "/")}, 0},
+		"all restricted":   {[]*lb.Rule{restricted("/")}, 0},
+		"exact path":       {[]*lb.Rule{pathRule("a", lb.PathExact, "/a")}, 0},
+		"refused":          {[]*lb.Rule{lb.DenyHost("", "a"), openRule("b", "/b")}, 0},
+		"open":             {[]*lb.Rule{openRule("a", "/a"), openRule("b", "/")}, 1},
+		"restricted alike": {[]*lb.Rule{restricted("/a"), restricted("/b")}, 1},
 	} {
-		if steps := (&lb.Host{Rules: rules}).Steps(lb.EscapedPaths); len(steps) != len(rules) {
-			t.Errorf("%s: got %d steps for %d rules", name, len(steps), len(rules))
+		if got := len((&lb.Host{Rules: c.rules}).Steps(lb.EscapedPaths)) - len(c.rules); got != c.guards {
+			t.Errorf("%s: got %d guards, want %d", name, got, c.guards)
+		}
+	}
+}
+
+func TestHidesDotSegmentAgreesWithTheGuard(t *testing.T) {
+	guard := regexp.MustCompile("^(?:" + lb.EscapedPaths.HiddenDotSegments() + ")$")
+	for _, before := range []string{"", "/", `\`, "%2F", ";"} {
+		for _, segment := range []string{".", "..", "%2e.", "..;", "...", "%00", "b"} {
+			path := "/a" + before + segment
+			if got, want := lb.HidesDotSegment(path), guard.MatchString(path); got != want {
+				t.Errorf("%s: got %t, want %t", path, got, want)
+			}
 		}
 	}
 }

@@ -71,7 +71,17 @@ func isAlphanumeric(c rune) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
 }
 
-func (f PathForm) hiddenDotSegments() string {
+var hiddenDotSegments = regexp.MustCompile("^(?:" + EscapedPaths.HiddenDotSegments() + ")$")
+
+// HidesDotSegment reports whether GuardDotSegments refuses one of the EscapedPaths.
+func HidesDotSegment(path string) bool {
+	// Most paths are spared the expression.
+	suspicious := strings.ContainsAny(path, `%\`) || strings.Contains(path, "/.")
+	return suspicious && hiddenDotSegments.MatchString(path)
+}
+
+// HiddenDotSegments returns the expression of GuardDotSegments. Its only wildcards are ".*".
+func (f PathForm) HiddenDotSegments() string {
 	if f == DecodedPaths {
 		return `(?s).*(?:[/\x5c]\.{1,2}(?:[/\x5c;].*)?|\x00.*)`
 	}

@@ -19,7 +19,7 @@ func isValidHost(host string) bool { return shortHost.MatchString(host) && valid
 // step is an lb.Step that is ready to match requests.
 type step struct {
 	lb.Step
-	// expression is set for a guard.
+	// expression is set for a guard other than lb.GuardDotSegments.
 	expression *regexp.Regexp
 }
 
@@ -39,7 +39,7 @@ func compileHosts(hosts []*lb.Host, previous map[*lb.Host][]step) map[*lb.Host][
 func compileSteps(h *lb.Host) (steps []step) {
 	for _, s := range h.Steps(lb.EscapedPaths) {
 		compiled := step{Step: s}
-		if s.Guard != lb.NoGuard {
+		if s.Guard != lb.NoGuard && s.Guard != lb.GuardDotSegments {
 			// A guard without an expression refuses all requests.
 			compiled.expression, _ = regex.CompileAccepted(s.Path)
 		}
@@ -52,7 +52,12 @@ func (s step) matches(u *url.URL) bool {
 	if s.Guard == lb.NoGuard {
 		return matchesPath(s.Rule, u.Path)
 	}
-	return s.expression == nil || s.expression.MatchString(lb.DecodeAlphanumerics(u.EscapedPath()))
+
+	path := lb.DecodeAlphanumerics(u.EscapedPath())
+	if s.Guard == lb.GuardDotSegments {
+		return lb.HidesDotSegment(path)
+	}
+	return s.expression == nil || s.expression.MatchString(path)
 }
 
 // withoutFinalDot removes the dot at the end of the name in a Host header.

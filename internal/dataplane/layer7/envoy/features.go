@@ -72,10 +72,13 @@ func (f *httpFilter) enable(route *routev3.Route, settings proto.Message) {
 	route.TypedPerFilterConfig[f.name] = pack(settings)
 }
 
+// enabledWithoutSettings returns an entry of TypedPerFilterConfig that only makes its filter run.
+func enabledWithoutSettings() *anypb.Any { return pack(&routev3.FilterConfig{Config: &anypb.Any{}}) }
+
 // httpFilterChain returns the filters for requests, and the same ones for upgrades, apart from those
 // that opt out.
 func httpFilterChain(l *layer7.Listener) (requests, upgrades []*hcmv3.HttpFilter) {
-	filters := []*httpFilter{&markFilter, &listenerSourcesFilter, &mergeFilter}
+	filters := []*httpFilter{&markFilter, &listenerSourcesFilter, &dotSegmentsFilter, &mergeFilter}
 	for _, f := range ruleFeatures {
 		if f.filter != nil {
 			filters = append(filters, f.filter)

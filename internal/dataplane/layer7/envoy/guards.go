@@ -13,8 +13,11 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// encodeStep returns a VirtualHost message with the routes for a rule or guard.
+// encodeStep returns a VirtualHost message for a rule or guard.
 func encodeStep(h *lb.Host, step lb.Step) []byte {
+	if step.Guard == lb.GuardDotSegments {
+		return refuseDotSegments()
+	}
 	if step.Guard != lb.NoGuard {
 		return refuse(h, step.Rule, step.Guard.Status(), layer7.GuardReason(step.Guard))
 	}

@@ -45,6 +45,7 @@ var reasonsByDetails = map[string]string{
 	"internal_redirect": layer7.ReasonErrorPage,
 	"overload":          layer7.ReasonOverload,
 	clientLimitDetails:  layer7.ReasonClientLimit,
+	dotSegmentsDetails:  layer7.ReasonUnsafePath,
 }
 
 func reasonFields(reason string) *structpb.Struct {

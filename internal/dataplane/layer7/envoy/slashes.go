@@ -148,7 +148,7 @@ func filtersForAll(routes []*routev3.Route) (map[string]*anypb.Any, bool) {
 	for name, settings := range filters {
 		differs := func(r *routev3.Route) bool { return !proto.Equal(r.TypedPerFilterConfig[name], settings) }
 		if slices.Contains(rematchingFilters, name) {
-			filters[name] = pack(&routev3.FilterConfig{Config: &anypb.Any{}}) // Enabled, without settings.
+			filters[name] = enabledWithoutSettings()
 		} else if slices.ContainsFunc(routes, differs) {
 			return nil, false
 		}

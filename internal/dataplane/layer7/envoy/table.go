@@ -34,11 +34,12 @@ func tableHeader(l *layer7.Listener) []byte {
 		IgnorePortInHostMatching: true,
 		RequestHeadersToAdd:      append(setProxyHeaders(l), restoreUpgrade(), retryAfterReset()),
 		RequestHeadersToRemove:   []string{pathCopyHeader},
+		TypedPerFilterConfig:     map[string]*anypb.Any{dotSegmentsFault: pack(dotSegmentsSettings())},
 		// A route's own changes apply afterward.
 		MostSpecificHeaderMutationsWins: true,
 	}
 	if len(l.Sources) > 0 {
-		header.TypedPerFilterConfig = map[string]*anypb.Any{listenerSourcesFilter.name: pack(sourcesConfig(l.Sources))}
+		header.TypedPerFilterConfig[listenerSourcesFilter.name] = pack(sourcesConfig(l.Sources))
 	}
 	applyTrustedProxies(header, l)
 	return encode(header)

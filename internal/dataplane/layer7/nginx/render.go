@@ -76,7 +76,10 @@ proxy_set_header Connection $upgrade;
 const forwardNormalized = `if ($request_uri ~* "^[^?]*(//|(/|%2f)(\.|%2e))") { rewrite ^ $uri break; }`
 
 // Guards see the decoded path. It lacks a fragment, and does not show where a segment's parameters end.
-const refuseUndecodable = `if ($request_uri ~* "^[^?]*(#|;[^/?;]*%2f)") { return 400; }`
+const (
+	refuseFragments           = `if ($request_uri ~ "^[^?]*#") { return 400; }`
+	refuseSlashesInParameters = `if ($request_uri ~* "^[^?]*;[^/?;]*%2f") { return 400; }`
+)
 
 // renderer writes a configuration. Strings from tenants enter it only through quote, hash or a guard, or as
 // hostnames that have been checked.
@@ -261,7 +264,10 @@ func (r *renderer) allowOnly(sources []netip.Prefix) {
 func (r *renderer) rules(h *lb.Host) {
 	steps := h.Steps(lb.DecodedPaths)
 	if len(steps) > len(h.Rules) {
-		r.line("%s", refuseUndecodable)
+		r.line("%s", refuseFragments)
+	}
+	if slices.ContainsFunc(steps, func(s lb.Step) bool { return s.Guard == lb.GuardSpelling }) {
+		r.line("%s", refuseSlashesInParameters)
 	}
 	r.line("%s", forwardNormalized)
 

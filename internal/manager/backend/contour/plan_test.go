@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/policy"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
@@ -33,10 +34,11 @@ func describe(p *plan) string {
 }
 
 func TestPlanTranslatesVirtualHosts(t *testing.T) {
+	guard := "a.example.com regex:/{0}(?:" + lb.EscapedPaths.HiddenDotSegments() + ") directResponsePolicy\n"
 	for name, c := range map[string]struct{ hosts, want, failure string }{
 		"a prefix matches whole elements": {
 			hosts: `[{hostnames: [a.example.com], rules: [{path: {type: Prefix, value: /cart/}, backend: web}]}]`,
-			want:  "a.example.com exact:/cart services\na.example.com prefix:/cart/ services",
+			want:  guard + "a.example.com exact:/cart services\na.example.com prefix:/cart/ services",
 		},
 		"a wildcard's longer path does not bypass a host's source ranges": {
 			hosts: `[{hostnames: [a.b.example.com], rules: [{path: {type: Prefix, value: /}, backend: web, sourceRanges: [10.0.0.0/8]}]},
