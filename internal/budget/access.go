@@ -6,12 +6,14 @@ const (
 	authenticationBytes = 1 << 10
 	// clientLimitsBytes is large because each rule has its own instance of the filter.
 	clientLimitsBytes = 16 << 10
+	// headerAliasesBytes is a filter's settings with a short expression for lb.Rule.HeaderAliases.
+	headerAliasesBytes = 10 << 10
 	// escapedBytes is the size of the longest escape in JSON, the format of the proxy's instructions.
 	escapedBytes = 6
 )
 
-// accessBytes returns the memory for a rule's denied ranges, authentication, client limits and
-// response rewrites.
+// accessBytes returns the memory for a rule's denied ranges, authentication, client limits, header
+// aliases and response rewrites.
 func accessBytes(rule *lb.Rule) int64 {
 	bytes := int64(len(rule.DeniedSources)) * itemBytes
 	if rule.Authenticates() {
@@ -22,6 +24,9 @@ func accessBytes(rule *lb.Rule) int64 {
 	}
 	if rule.ClientLimits != nil {
 		bytes += clientLimitsBytes + int64(len(rule.ClientLimits.Exempt))*itemBytes
+	}
+	if aliases := rule.HeaderAliases(); aliases != "" {
+		bytes += headerAliasesBytes + int64(len(aliases))*(instructionBytes+dfaStateBytes)
 	}
 	if len(rule.ResponseRewrites) > 0 { // They use the same filter as client limits.
 		bytes += clientLimitsBytes

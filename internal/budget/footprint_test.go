@@ -56,6 +56,10 @@ func TestSettingsOfARuleCostMemory(t *testing.T) {
 		"affinity":       {costly: lb.Rule{Affinity: &lb.Affinity{Header: "a"}}},
 		"removed header": {costly: lb.Rule{ResponseHeaders: removal}},
 		"CORS":           {costly: lb.Rule{CORS: &lb.CORS{AllowMethods: "GET"}}},
+		"request header with aliases": {
+			cheap:  lb.Rule{RequestHeaders: lb.HeaderChanges{Remove: []string{"abc"}}},
+			costly: lb.Rule{RequestHeaders: lb.HeaderChanges{Remove: []string{"a-c"}}},
+		},
 		"longer realm": {
 			cheap:  lb.Rule{BasicAuth: &lb.BasicAuth{Realm: "a"}},
 			costly: lb.Rule{BasicAuth: &lb.BasicAuth{Realm: "ab"}},

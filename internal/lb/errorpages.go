@@ -1,5 +1,11 @@
 package lb
 
+// These request headers tell the backend for error pages the status, and the client's Accept header.
+const (
+	ErrorStatusHeader = "x-code"
+	ErrorFormatHeader = "x-format"
+)
+
 // ErrorPages replaces the responses that have one of Statuses. v1alpha1.ErrorPages describes the request
 // that Backend gets. A rule with ErrorPages has no RewriteHostname.
 type ErrorPages struct {

@@ -1,6 +1,10 @@
 package lb
 
-import "strings"
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
 
 // A valid Host header matches HostnamePattern, an optional dot that data planes remove, and PortPattern.
 // Other requests get status 400. The syntax suits RE2 and PCRE.
@@ -104,4 +108,51 @@ func (h ProxyHeader) Aliases(substitutes string) []string {
 		names = longer
 	}
 	return names[1:]
+}
+
+// maxAliasInstructions keeps the result of HeaderAliases within the 1,000 RE2 instructions that Envoy accepts.
+const maxAliasInstructions = 900
+
+// HeaderAliases returns an RE2 expression for the other spellings of the request headers that r sets or
+// removes, in lower case, or "" if there are none. A data plane must remove the headers that it matches.
+// If the names are too long for one expression, it matches every name with one of HyphenSubstitutes.
+func (r *Rule) HeaderAliases() string {
+	const substitute, anySeparator = "[" + HyphenSubstitutes + "]", "[-" + HyphenSubstitutes + "]"
+
+	var options []string
+	instructions := 0
+	for _, name := range r.replacedRequestHeaders() {
+		words := strings.Split(regexp.QuoteMeta(name), "-")
+		// Each option has its first substitute at another position.
+		for i := 1; i < len(words); i++ {
+			instructions += len(name) + len(words)
+			if instructions > maxAliasInstructions {
+				return ".*" + substitute + ".*"
+			}
+			options = append(options, strings.Join(words[:i], "-")+substitute+strings.Join(words[i:], anySeparator))
+		}
+	}
+	return strings.Join(options, "|")
+}
+
+// replacedRequestHeaders returns the names that r replaces for any of its backends. It omits the
+// ProxyHeaders, whose aliases never reach a rule.
+func (r *Rule) replacedRequestHeaders() []string {
+	names := r.RequestHeaders.Replaced()
+	for _, share := range r.Split {
+		if share.Headers != nil {
+			names = append(names, share.Headers.Request.Replaced()...)
+		}
+	}
+	if r.ErrorPages != nil {
+		names = append(names, ErrorStatusHeader, ErrorFormatHeader)
+		names = append(names, HeaderChanges{Set: r.ErrorPages.SetHeaders}.Replaced()...)
+	}
+
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), isProxyHeader)
+}
+
+func isProxyHeader(name string) bool {
+	return slices.ContainsFunc(ProxyHeaders(), func(h ProxyHeader) bool { return h.Name == name })
 }

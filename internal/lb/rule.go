@@ -143,6 +143,15 @@ type HeaderChanges struct {
 // Empty reports whether c changes nothing.
 func (c HeaderChanges) Empty() bool { return len(c.Remove)+len(c.Set)+len(c.Add) == 0 }
 
+// Replaced returns the names of the headers that c sets or removes.
+func (c HeaderChanges) Replaced() []string {
+	names := slices.Clone(c.Remove)
+	for _, h := range c.Set {
+		names = append(names, h.Name)
+	}
+	return names
+}
+
 // ShareHeaders holds the header changes of one Share.
 type ShareHeaders struct{ Request, Response HeaderChanges }
 

@@ -31,6 +31,7 @@ var ruleFeatures = []ruleFeature{
 	{implements: lb.FeatureCORS, apply: applyCORS, filter: &corsFilter},
 	// Preflight requests have no credentials. The limits also apply to attempts to guess a password.
 	{implements: lb.FeatureClientLimits, apply: applyClientLimits, filter: &clientLimitsFilter},
+	{implements: lb.FeatureHeaderChanges, apply: applyHeaderAliases, filter: &headerAliasesFilter},
 	{implements: lb.FeatureAuthentication, apply: applyAuthentication, filter: &authenticationFilter},
 	{implements: lb.FeatureBodyLimit, apply: applyBodyLimit, filter: &bodyLimitFilter},
 	{implements: lb.FeatureSplit, apply: applyDestination},

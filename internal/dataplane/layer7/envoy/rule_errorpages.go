@@ -42,8 +42,8 @@ func applyErrorPages(route *routev3.Route, rule *lb.Rule) {
 	headers := []*corev3.HeaderValueOption{
 		setHeader(errorPageHeader, escapeFormat(errorCluster(pages))),
 		setHeader("x-forwarded-for", "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"), // See keepClient.
-		setHeader("x-code", "%RESPONSE_CODE%"),
-		setHeader("x-format", "%REQ(ACCEPT)%"),
+		setHeader(lb.ErrorStatusHeader, "%RESPONSE_CODE%"),
+		setHeader(lb.ErrorFormatHeader, "%REQ(ACCEPT)%"),
 		setHeader("x-original-uri", originalURI),
 	}
 	// Without a scheme, Envoy would build the URL from X-Forwarded-Proto, which a rule can change.

@@ -44,12 +44,12 @@ func headerFormat(h lb.Header) string {
 	return escapeFormat(h.Value)
 }
 
-// headersToRemove includes the headers that a template sets, because Envoy keeps the previous value if the
-// result is empty. A client could then forge the header. A template that reads its own header keeps it.
+// headersToRemove includes the headers whose new value can be empty, because Envoy keeps the previous one in
+// that case. A client could then forge the header. A template that reads its own header keeps it.
 func headersToRemove(changes lb.HeaderChanges) []string {
 	names := slices.Clone(changes.Remove)
 	for _, h := range changes.Set {
-		if h.Template && !strings.Contains(strings.ToLower(h.Value), "${header."+h.Name+"}") {
+		if h.Value == "" || h.Template && !strings.Contains(strings.ToLower(h.Value), "${header."+h.Name+"}") {
 			names = append(names, h.Name)
 		}
 	}

@@ -57,6 +57,7 @@ var mergeFilter = httpFilter{name: "merge-slashes", config: &extauthzv3.ExtAuthz
 // on if there are none. Any other filter is assumed to keep the settings of the first route.
 var rematchingFilters = []string{
 	deniedSourcesFilter.name, ruleSourcesFilter.name, corsFilter.name, authenticationFilter.name, sessionFilter.name,
+	headerAliasesFilter.name,
 }
 
 // mergeSlashes returns a VirtualHost message with the route that precedes those of the parts. It is empty

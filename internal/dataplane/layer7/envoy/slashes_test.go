@@ -79,6 +79,7 @@ func TestMergedRequestSkipsNoRestriction(t *testing.T) {
 		ruleSourcesFilter.name:    {lb.Rule{Sources: peerRange}, true},
 		deniedSourcesFilter.name:  {lb.Rule{DeniedSources: peerRange}, true},
 		authenticationFilter.name: {*passwordRule(), true},
+		headerAliasesFilter.name:  {lb.Rule{RequestHeaders: lb.HeaderChanges{Remove: []string{"x-role"}}}, true},
 		clientLimitsFilter.name:   {lb.Rule{ClientLimits: &lb.ClientLimits{ConcurrentRequests: 1}}, false},
 	} {
 		c.rule.Match = lb.Match{PathType: lb.PathPrefix, Path: "/admin"}

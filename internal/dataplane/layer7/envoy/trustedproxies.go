@@ -138,13 +138,10 @@ func detectClient(hcm *hcmv3.HttpConnectionManager, trusted *lb.TrustedProxies) 
 	// Envoy's own extension for other headers believes every peer. The route table sets the header again.
 	if trusted.Header != "" {
 		spellings := strings.ReplaceAll(trusted.Header, "-", "[-"+lb.HyphenSubstitutes+"]")
-		removeSpellings := &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_RemoveOnMatch_{
-			RemoveOnMatch: &mutationrulesv3.HeaderMutation_RemoveOnMatch{KeyMatcher: regexMatcher(spellings)},
-		}}
 		rename := earlyMutations("client-header",
 			headerRemoval("x-forwarded-for"),
 			headerReplacement("x-forwarded-for", "%REQ("+trusted.Header+")%"),
-			removeSpellings)
+			removeMatching(regexMatcher(spellings)))
 		hcm.EarlyHeaderMutationExtensions = slices.Concat(rename, hcm.EarlyHeaderMutationExtensions)
 	}
 
