@@ -32,7 +32,7 @@ func table(name string, header, virtualHosts []byte) *resource {
 func tableHeader(l *layer7.Listener) []byte {
 	header := &routev3.RouteConfiguration{
 		IgnorePortInHostMatching: true,
-		RequestHeadersToAdd:      append(setProxyHeaders(l), restoreUpgrade(), retryAfterReset()),
+		RequestHeadersToAdd:      append(setProxyHeaders(l), restoreUpgrade(), dropConnectionOptions(), retryAfterReset()),
 		RequestHeadersToRemove:   []string{pathCopyHeader},
 		TypedPerFilterConfig:     map[string]*anypb.Any{dotSegmentsFault: pack(dotSegmentsSettings())},
 		// A route's own changes apply afterward.

@@ -28,6 +28,10 @@ func restoreUpgrade() *corev3.HeaderValueOption {
 	return replaceHeader("upgrade", "%REQ("+upgradeCopyHeader+")%")
 }
 
+// dropConnectionOptions keeps a client from naming trusted headers in Connection, which a further proxy
+// would remove. Envoy forwards that header only for an upgrade.
+func dropConnectionOptions() *corev3.HeaderValueOption { return replaceHeader("connection", "upgrade") }
+
 // matchedHeader returns the header that has the client's value of the named one during routing.
 func matchedHeader(name string) string {
 	if strings.EqualFold(name, "upgrade") {
