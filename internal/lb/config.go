@@ -251,6 +251,8 @@ type Frontend struct {
 	Shared bool
 	// TrustedProxies is nil unless Mode is set.
 	TrustedProxies *TrustedProxies
+	// AllowUnderscoresInHeaders is true if Mode is set, and Ingresses get header names with HyphenSubstitutes.
+	AllowUnderscoresInHeaders bool
 	// AffinityTimeout is how long a client sticks to its target if the Pool uses HashClientIP.
 	AffinityTimeout time.Duration
 	// IdleTimeout is how long a connection or UDP flow may be idle before it is closed. Zero means no

@@ -95,6 +95,7 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 			frontend := in.frontend(p, g, sources.forAddress(g.socket.Address))
 			if httpMode(p) != "" {
 				frontend.Shared = frontend.ID.Tenant == v1alpha1.SystemNamespace
+				frontend.AllowUnderscoresInHeaders = allowsUnderscoresInHeaders(in.class)
 				in.trustProxies(frontend, sources)
 				out.httpFrontends = append(out.httpFrontends, frontend)
 				continue
@@ -233,4 +234,8 @@ func (o *outputs) reuse(old *outputs) (frontends, pools, problems bool) {
 	pools = kept != len(o.pools) || kept != len(old.pools)
 	problems = !slices.Equal(o.problems, old.problems) || !slices.Equal(o.rejected, old.rejected)
 	return frontends, pools, problems
+}
+
+func allowsUnderscoresInHeaders(class *v1alpha1.LoadBalancerClass) bool {
+	return class != nil && class.Spec.Ingress != nil && class.Spec.Ingress.AllowUnderscoresInHeaders
 }

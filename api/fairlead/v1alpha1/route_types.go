@@ -50,6 +50,11 @@ type ClassIngress struct {
 	// Every connection must then come from a trusted proxy and start with that header. Others are closed.
 	// +optional
 	AcceptProxyProtocol bool `json:"acceptProxyProtocol,omitempty"`
+	// allowUnderscoresInHeaders forwards request headers with underscores or dots in their names to the
+	// backends of Ingresses. By default, proxies remove them, because many backends take X_User for X-User.
+	// Gateways and Contour always forward them.
+	// +optional
+	AllowUnderscoresInHeaders bool `json:"allowUnderscoresInHeaders,omitempty"`
 }
 
 // ClassContour serves Ingresses with a Contour installation in the hub. The manager writes an

@@ -19,6 +19,8 @@ var (
 	errDirectiveUnsupported = errors.New("is not supported there; use an annotation or the application instead, then remove the directive")
 	errDirectiveArguments   = errors.New("has unsupported arguments; simplify or remove it")
 	errNeedsAuthURL         = errors.New("needs a valid annotation auth-url; add or correct that")
+	errHeaderNames          = errors.New("is a setting of the LoadBalancerClass; " +
+		"ask the hub administrator about spec.ingress.allowUnderscoresInHeaders, then remove the directive")
 )
 
 // tuningDirectives affect only the resources and logs of nginx.
@@ -134,6 +136,8 @@ func (s *snippetParser) applyServerDirective(d directive) error {
 		return s.ifBlock(d, true)
 	case "client_max_body_size", "proxy_set_header":
 		return nil // ingress-nginx overrides these in every location.
+	case "underscores_in_headers", "ignore_invalid_headers":
+		return errHeaderNames
 	case "return", "rewrite":
 		return s.answerDirective(d, true)
 	}

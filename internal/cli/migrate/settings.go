@@ -22,6 +22,8 @@ type setting struct {
 
 const keyGlobalAuthURL = "global-auth-url"
 
+const allowUnderscores = ", which Fairlead removes by default; set spec.ingress.allowUnderscoresInHeaders in the LoadBalancerClass"
+
 // settings is searched in order.
 var settings = []setting{
 	{
@@ -88,6 +90,18 @@ var settings = []setting{
 		neutral: "false",
 		advice: "expects the PROXY protocol; if its sender stays in front of Fairlead, " +
 			"set spec.ingress.acceptProxyProtocol and spec.ingress.trustedProxies in the LoadBalancerClass",
+	},
+	{
+		keys:    []string{"enable-underscores-in-headers"},
+		state:   Changes,
+		neutral: "false",
+		advice:  "forwards header names with underscores" + allowUnderscores,
+	},
+	{
+		keys:    []string{"ignore-invalid-headers"},
+		state:   Changes,
+		neutral: "true",
+		advice:  "forwards header names with underscores or dots" + allowUnderscores,
 	},
 	{
 		keys:      []string{"proxy-body-size"},

@@ -190,7 +190,10 @@ func (c *compiler) listener(f *lb.Frontend, bind netip.AddrPort, routes []lb.Att
 			HasCertificate: func(id lb.CertificateID) bool { return in.certificates[id] != nil },
 		}))
 	}
-	sameClients := slices.Equal(previous.Sources, next.Sources) && previous.TrustedProxies.Equal(next.TrustedProxies)
+	// Users of ingress-nginx rely on this default. Gateways need such names, for example for gRPC metadata.
+	next.StrictHeaderNames = !f.AllowUnderscoresInHeaders && !next.ServesGateway()
+
+	sameClients := slices.Equal(previous.Sources, next.Sources) && previous.ReadsRequestsLike(next)
 	if samePort && sameDefault && sameClients && slices.Equal(previous.Hosts, next.Hosts) {
 		return previous
 	}

@@ -44,3 +44,32 @@ func TestListenersIsolateHosts(t *testing.T) {
 		t.Errorf("got problems %v, and hosts (-want +got):\n%s", problems, diff)
 	}
 }
+
+func TestOnlyIngressesHaveStrictHeaderNamesByDefault(t *testing.T) {
+	b := sharedHub()
+	c := testCompiler(lb.AllFeatures)
+	expect := func(step string, want bool) *Listener {
+		t.Helper()
+		config, _ := c.compile(compileInput{config: b.Config()})
+		if got := config.Listeners[0].StrictHeaderNames; got != want {
+			t.Errorf("%s: got %t, want %t", step, got, want)
+		}
+		return config.Listeners[0]
+	}
+	port := expect("default", true).ID.Port
+
+	for _, allow := range []bool{true, false} {
+		class := proxytest.Class()
+		class.Spec.Ingress = &v1alpha1.ClassIngress{SharedLoadBalancer: "ingress", AllowUnderscoresInHeaders: allow}
+		b.Set(class)
+		expect("edited class", !allow)
+	}
+
+	gateway := route(t, "fairlead-system/gateway", "[]")
+	gateway.Spec.Listeners = []v1alpha1.RouteListener{{
+		ListenerReference: v1alpha1.ListenerReference{Port: int32(port)},
+		Certificates:      []string{"own"},
+	}}
+	b.Set(gateway)
+	expect("Gateway", false)
+}

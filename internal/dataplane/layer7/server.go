@@ -67,7 +67,7 @@ type Listener struct {
 	// one, so whatever clients or backends see must use ID.Port.
 	Bind netip.AddrPort
 	TLS  bool
-	// Class is the LoadBalancerClass, from which TrustedProxies comes.
+	// Class is the LoadBalancerClass, from which TrustedProxies and StrictHeaderNames come.
 	Class string
 	// Shared is true if the listener can have hosts of other tenants. It never changes for an ID.
 	Shared bool
@@ -77,6 +77,8 @@ type Listener struct {
 	// TrustedProxies can be nil. Without TLS, a request from one of them with X-Forwarded-Proto: https
 	// counts as HTTPS, and RedirectToHTTPS does not apply to it.
 	TrustedProxies *lb.TrustedProxies
+	// StrictHeaderNames removes a client's headers whose names have one of lb.HyphenSubstitutes.
+	StrictHeaderNames bool
 	// Hosts is sorted by name. A request uses the host that lb.FindHost returns. It gets status 404 if
 	// there is no such host or no rule of that host matches. The port and the case of the Host header
 	// are ignored.
@@ -90,6 +92,14 @@ type Listener struct {
 	Hosts []*lb.Host
 	// DefaultCertificateWithoutSNI is true if clients without SNI may get lb.DefaultCertificate.
 	DefaultCertificateWithoutSNI bool
+}
+
+// ServesGateway reports whether the hosts belong to the listeners of a Gateway, rather than to Ingresses.
+func (l *Listener) ServesGateway() bool { return len(l.Hosts) > 0 && l.Hosts[0].Listener != nil }
+
+// ReadsRequestsLike reports whether two listeners have the same settings for a request before it is routed.
+func (l *Listener) ReadsRequestsLike(other *Listener) bool {
+	return l.TrustedProxies.Equal(other.TrustedProxies) && l.StrictHeaderNames == other.StrictHeaderNames
 }
 
 // Scheme returns "http" or "https".

@@ -164,7 +164,8 @@ func (l *listener) connectionManager(table, statPrefix string, extensions ...*co
 		// Close an HTTP/1 connection only after a response that says so.
 		Http1SafeMaxConnectionDuration: true,
 	}
-	hcm.EarlyHeaderMutationExtensions = append(removeForgedHeaders(), markLongPaths(), disguiseUpgrades(), listRetryConditions())
+	hcm.EarlyHeaderMutationExtensions = append(removeForgedHeaders(l.source),
+		markLongPaths(), disguiseUpgrades(), listRetryConditions())
 	hcm.HttpProtocolOptions.AllowCustomMethods = true
 	hcm.HttpProtocolOptions.DefaultHostForHttp_10 = unnamedHost
 	hcm.HttpProtocolOptions.IgnoreHttp_11Upgrade = ignoredUpgrades()

@@ -58,7 +58,7 @@ func listenerName(l *layer7.Listener) string { return l.Bind.String() }
 func (l *listener) encodeHosts(previous *listener) (added []*routePart) {
 	var reusable map[*lb.Host]*host
 	if previous != nil && previous.source.TLS == l.source.TLS && slices.Equal(previous.source.Sources, l.source.Sources) &&
-		previous.source.TrustedProxies.Equal(l.source.TrustedProxies) {
+		previous.source.ReadsRequestsLike(l.source) {
 		reusable = previous.hosts
 	}
 	l.hosts = make(map[*lb.Host]*host, len(l.source.Hosts))

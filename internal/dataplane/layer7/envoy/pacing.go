@@ -276,7 +276,7 @@ func (s *session) assemblePaced(l *listener) {
 	switch {
 	case previous == nil || !previous.source.TLS:
 		l.assemble(&listener{}, s.paced)
-	case rejected || !previous.source.TrustedProxies.Equal(l.source.TrustedProxies):
+	case rejected || !previous.source.ReadsRequestsLike(l.source):
 		// None of the previous chains can stay, and no tenant is the cause.
 		l.assemble(&listener{}, nil)
 	default:
@@ -294,7 +294,7 @@ func (s *session) chargeUpdates(next map[string]*listener) {
 
 		if successor == nil || isReplacedByOwner(previous.source, successor.source) {
 			s.pacer.charge(previous.source.ID.Tenant, listenerBytes)
-		} else if !previous.source.TrustedProxies.Equal(successor.source.TrustedProxies) {
+		} else if !previous.source.ReadsRequestsLike(successor.source) {
 			continue // The hub administrator has replaced every chain.
 		}
 		if previous.source.TLS && previous != successor {
@@ -303,10 +303,10 @@ func (s *session) chargeUpdates(next map[string]*listener) {
 	}
 }
 
-// isReplacedByOwner reports whether the owner's choice of a mode or class replaces the whole listener.
+// isReplacedByOwner reports whether the owner's choice of a mode, class or Gateway replaces the whole listener.
 func isReplacedByOwner(previous, next *layer7.Listener) bool {
-	choseOtherProxies := previous.Class != next.Class && !previous.TrustedProxies.Equal(next.TrustedProxies)
-	return previous.TLS != next.TLS || choseOtherProxies
+	ownerChose := previous.Class != next.Class || previous.ServesGateway() != next.ServesGateway()
+	return previous.TLS != next.TLS || ownerChose && !previous.ReadsRequestsLike(next)
 }
 
 // withoutDelayedListeners returns a copy of c that lacks the new and replaced listeners of paced tenants,

@@ -116,6 +116,15 @@ func TestSwitchToClassWithOtherTrustedProxiesIsCharged(t *testing.T) {
 	}
 }
 
+func TestOwnerPaysForOtherHeaderNamesOnlyIfItChoseThem(t *testing.T) {
+	strict := &layer7.Listener{StrictHeaderNames: true}
+	gateway := &layer7.Listener{Hosts: []*lb.Host{{Listener: &lb.RouteListener{}}}}
+
+	expectEqual(t, "Gateway", isReplacedByOwner(strict, gateway), true)
+	expectEqual(t, "other class", isReplacedByOwner(strict, &layer7.Listener{Class: "other"}), true)
+	expectEqual(t, "edited class", isReplacedByOwner(strict, &layer7.Listener{}), false)
+}
+
 func TestPacedHostDoesNotKeepRejectedCertificate(t *testing.T) {
 	f := newFixture(t)
 	shared := func(name string, certificate lb.CertificateID) *lb.Host {

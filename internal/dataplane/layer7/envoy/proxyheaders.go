@@ -8,20 +8,24 @@ import (
 
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
-	earlymutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/http/early_header_mutation/header_mutation/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// removeForgedHeaders returns the extension that removes a client's lb.ProxyHeaders before routing. One
-// expression is faster than a search for each spelling.
-func removeForgedHeaders() []*corev3.TypedExtensionConfig {
-	remove := &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_RemoveOnMatch_{
-		RemoveOnMatch: &mutationrulesv3.HeaderMutation_RemoveOnMatch{KeyMatcher: regexMatcher(forgedHeaderPattern())},
-	}}
-	config := &earlymutationv3.HeaderMutation{Mutations: []*mutationrulesv3.HeaderMutation{remove}}
-	return []*corev3.TypedExtensionConfig{{Name: "forged-headers", TypedConfig: pack(config)}}
+// removeForgedHeaders returns the extension that applies StrictHeaderNames and removes a client's
+// lb.ProxyHeaders before routing. One expression is faster than a search for each spelling.
+func removeForgedHeaders(l *layer7.Listener) []*corev3.TypedExtensionConfig {
+	var mutations []*mutationrulesv3.HeaderMutation
+	if l.StrictHeaderNames {
+		for _, substitute := range lb.HyphenSubstitutes {
+			contains := &matcherv3.StringMatcher_Contains{Contains: string(substitute)}
+			mutations = append(mutations, removeMatching(&matcherv3.StringMatcher{MatchPattern: contains}))
+		}
+	}
+	mutations = append(mutations, removeMatching(regexMatcher(forgedHeaderPattern())))
+	return earlyMutations("forged-headers", mutations...)
 }
 
 func forgedHeaderPattern() string {

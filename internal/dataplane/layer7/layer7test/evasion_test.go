@@ -92,6 +92,16 @@ func testHeaderSpellings(e *env) {
 	e.expectHeaders("http://a.test//other", map[string]string{"X_User": "client"})
 }
 
+func testStrictHeaderNames(e *env) {
+	e.plain.StrictHeaderNames = true
+	e.secure.StrictHeaderNames = true
+	e.apply(e.host("a.test", e.all("a")))
+
+	for _, url := range []string{"http://a.test/", "https://a.test/"} {
+		e.expectHeaders(url, map[string]string{"Api_Key": "", "Api.Key": "", "Api-Key": "client"})
+	}
+}
+
 func testConnectionOptions(e *env) {
 	e.apply(e.host("a.test", e.all("a")))
 

@@ -32,7 +32,6 @@ const (
 	normalizedPaths = "Normalized paths"
 	repeatedSlashes = "Repeated slashes"
 	rawBytes        = "Bytes above 127 in a path"
-	headerNames     = "Header names with underscores or dots"
 	httpUpgrades    = "Upgrades to HTTP/2 or TLS"
 	otherRetries    = "Retries of HEAD"
 	invalidResponse = "Status 204 with a body encoding"
@@ -52,6 +51,7 @@ type wireRequest struct {
 // TestSameAsNginx compares what clients and backends see through Envoy and through nginx.
 func TestSameAsNginx(t *testing.T) {
 	e := newEnv(t, startEnvoy(t), 250)
+	e.plain.StrictHeaderNames = true
 	backend := startWireBackend(t)
 	e.backends[backendID("wire")] = &layer7.Backend{Endpoints: []netip.AddrPort{backend}, MaxRequests: 100}
 	e.apply(e.host("a.test", e.rule(lb.PathPrefix, "/private", "wire", forOtherClients), e.all("wire")))
@@ -118,8 +118,8 @@ func requestCorpus() []wireRequest {
 		{target: "//a", difference: repeatedSlashes},
 		{headers: slices.Repeat([]string{"X-List: 1"}, 101), difference: largerLimits},
 		{target: "http://a.test/absolute?a=b"},
-		{headers: []string{"Api_Key: 1"}, difference: headerNames},
-		{headers: []string{"Api.Key: 1"}, difference: headerNames},
+		{headers: []string{"Api_Key: 1"}},
+		{headers: []string{"Api.Key: 1"}},
 		{headers: []string{"Cookie: " + strings.Repeat("a", 8000)}},
 		{headers: []string{"Cookie: " + strings.Repeat("a", 20000)}, difference: largerLimits},
 		{headers: []string{"X-List: 1", "X-List: 2"}},

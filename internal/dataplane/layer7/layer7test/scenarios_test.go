@@ -73,6 +73,8 @@ func scenarios() []scenario {
 			run: testHeaderSpellings, features: lb.FeatureHeaderChanges | lb.FeatureTemplates | lb.FeatureSplit},
 		{name: "connection-options", behavior: "Clients cannot name headers in the Connection header that a backend gets",
 			run: testConnectionOptions},
+		{name: "strict-header-names", behavior: "Ingresses get no header names with underscores or dots by default",
+			run: testStrictHeaderNames},
 		{name: "expression-spellings", behavior: "Other spellings cannot avoid a restricted expression or method, or leave a rewritten prefix",
 			run: testExpressionSpellings, features: lb.FeatureRegexPaths | lb.FeatureRewrite | lb.FeatureRequestMatches},
 		{name: "idle-timeout", behavior: "Request timeouts", run: testIdleTimeout, features: lb.FeatureIdleTimeout},

@@ -217,6 +217,9 @@ func (r *renderer) server(l *layer7.Listener, index int, h *lb.Host) {
 	} else {
 		r.line("listen %s%s;\nserver_name %s;", l.Bind, options, namePattern("", h.Name))
 	}
+	if l.StrictHeaderNames {
+		r.line("underscores_in_headers off;")
+	}
 	r.allowOnly(l.Sources)
 	r.line("if ($invalid_host) { return 400; }\nset $public_port %d;", l.ID.Port)
 

@@ -10,6 +10,7 @@ spec:
     trustedProxies: [198.51.100.0/24]
     clientAddressHeader: CF-Connecting-IP
     acceptProxyProtocol: true
+    allowUnderscoresInHeaders: true
   defaults:
     drainTimeout: 5m0s
     healthCheck: {type: HTTP, port: 80, path: /, interval: 2s, timeout: 1s, healthyThreshold: 2, unhealthyThreshold: 2, additionalStatusCodes: [404]}
