@@ -88,6 +88,7 @@ type tenant struct {
 	connections atomic.Int64
 	transports  boundedCache[transportKey, *http.Transport]
 	expressions boundedCache[string, *regexp.Regexp]
+	steps       boundedCache[*lb.Host, []lb.Step]
 	matching    timeBudget
 	logs        rate.Sometimes
 }
@@ -117,6 +118,9 @@ func (c *Checker) Update(config *layer7.Config) {
 				}
 			}
 		}
+	}
+	for _, t := range kept {
+		t.steps.clear() // The cache must not keep replaced hosts in memory.
 	}
 	c.tenants = kept
 }

@@ -30,3 +30,9 @@ func (c *boundedCache[K, V]) put(key K, value V, limit int) {
 	}
 	c.entries[key] = value
 }
+
+func (c *boundedCache[K, V]) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.entries = nil
+}

@@ -180,11 +180,7 @@ func (c *check) authenticatorHeader() (http.Header, error) {
 
 	own := c.proxyHeaders()
 	for _, h := range auth.SetHeaders {
-		template := lb.Template(h.Value)
-		if !h.Template {
-			template = lb.LiteralTemplate(h.Value) // It counts toward the same limit.
-		}
-		value, err := c.expand(template)
+		value, err := c.headerValue(h)
 		if err != nil {
 			return nil, err
 		}

@@ -50,6 +50,13 @@ func (c *check) expand(template lb.Template) (string, error) {
 	return text.String(), nil
 }
 
+func (c *check) headerValue(h lb.Header) (string, error) {
+	if h.Template {
+		return c.expand(lb.Template(h.Value))
+	}
+	return h.Value, nil
+}
+
 func (c *check) value(part lb.TemplatePart) string {
 	path, query, _ := strings.Cut(c.URI, "?")
 	switch part.Variable {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,28 +16,42 @@ import (
 	"fairlead.dev/fairlead/internal/regex"
 )
 
-const maxExpressions = 256
+// These bound the caches of a tenant.
+const (
+	maxExpressions = 256
+	maxHosts       = 256
+)
 
 var (
 	groupReference  = regexp.MustCompile(`\$[1-9]`)
 	repeatedSlashes = regexp.MustCompile(`//+`)
 
 	errNoRule         = errors.New("the tenant has no rule for the authenticator's host and path on this load balancer")
+	errRestricted     = errors.New("the rule for the authenticator's host and path restricts access")
+	errAmbiguousPath  = errors.New("the authenticator's path hides a dot segment, or is another spelling of a restricted path")
 	errMatchingBudget = errors.New("the regular expressions of the authenticator's host take too long")
 )
 
 // route returns the backend of the tenant's rule that serves a request to an authenticator, and applies
-// the rule's rewrites to the request.
+// the rule's header changes and rewrites to the request.
 func (c *check) route(request *http.Request) (lb.BackendID, error) {
 	ctx, cancel := context.WithTimeout(request.Context(), maxBudgetWait)
 	defer cancel()
-	path := repeatedSlashes.ReplaceAllLiteralString(request.URL.EscapedPath(), "/")
-	rule, groups, err := c.findRule(ctx, hostname(request.Host), path)
+	rule, groups, err := c.findRule(ctx, request)
 	if err != nil {
 		return lb.BackendID{}, err
 	}
-	if c.refusedBy(rule) {
-		return lb.BackendID{}, errors.New("the rule for the authenticator's host and path restricts access")
+
+	share := lb.Share{Backend: rule.Backend}
+	if len(rule.Split) > 0 {
+		share = slices.MaxFunc(rule.Split, func(a, b lb.Share) int { return cmp.Compare(a.Weight, b.Weight) })
+	}
+	err = c.changeHeaders(request, rule.RequestHeaders)
+	if err == nil && share.Headers != nil {
+		err = c.changeHeaders(request, share.Headers.Request)
+	}
+	if err != nil {
+		return lb.BackendID{}, err
 	}
 
 	target, err := parseURI(rewritePath(rule, groups))
@@ -46,11 +61,34 @@ func (c *check) route(request *http.Request) (lb.BackendID, error) {
 	target.RawQuery = request.URL.RawQuery
 	request.URL = target
 	request.Host = cmp.Or(rule.RewriteHostname, request.Host)
+	return share.Backend, nil
+}
 
-	if len(rule.Split) > 0 {
-		return slices.MaxFunc(rule.Split, func(a, b lb.Share) int { return cmp.Compare(a.Weight, b.Weight) }).Backend, nil
+// changeHeaders applies changes to a request to an authenticator. Their templates read that request.
+func (c *check) changeHeaders(request *http.Request, changes lb.HeaderChanges) error {
+	if changes.Empty() {
+		return nil
 	}
-	return rule.Backend, nil
+	question := *c
+	question.Method = request.Method
+	question.Host = request.Host
+	question.URI = request.URL.RequestURI()
+	question.Header = request.Header.Clone()
+
+	for _, name := range forgedHeaders(request.Header, changes.Replaced(), nil) {
+		delete(request.Header, name)
+	}
+	for _, h := range slices.Concat(changes.Set, changes.Add) {
+		value, err := question.headerValue(h)
+		if err != nil {
+			return err
+		}
+		if value != "" {
+			request.Header.Add(h.Name, value)
+		}
+	}
+	c.expanded = question.expanded
+	return nil
 }
 
 // refusedBy reports whether the client could not simply have sent the request to rule itself.
@@ -63,9 +101,10 @@ func (c *check) refusedBy(rule *lb.Rule) bool {
 	return rest.Restricted()
 }
 
-// findRule searches the request's own port, and then the other ports of its LoadBalancer. It skips the
-// rules that select only some of the requests for a path, such as canaries. groups is from matchPath.
-func (c *check) findRule(ctx context.Context, host, path string) (found *lb.Rule, groups []string, err error) {
+// findRule searches the request's own port, and then the other ports of its LoadBalancer. groups is from
+// matchPath.
+func (c *check) findRule(ctx context.Context, request *http.Request) (found *lb.Rule, groups []string, err error) {
+	host := hostname(request.Host)
 	own := c.listener.ID
 	for _, l := range slices.Concat([]*layer7.Listener{c.listener}, c.config.Listeners) {
 		if l.ID.Tenant != own.Tenant || l.ID.LoadBalancer != own.LoadBalancer {
@@ -76,20 +115,117 @@ func (c *check) findRule(ctx context.Context, host, path string) (found *lb.Rule
 		if h == nil || h.Name != host && host != hostname(c.Host) {
 			continue
 		}
-		for _, rule := range h.Rules {
-			if rule.Tenant != c.policy.Tenant {
-				return nil, nil, errNoRule
-			}
-			if rule.Method != "" || len(rule.Headers)+len(rule.Query) > 0 || rule.Percent > 0 || rule.Canary {
-				continue
-			}
-			groups, err = c.matchPath(ctx, rule, path)
-			if groups != nil || err != nil {
-				return rule, groups, err
-			}
+		if slices.ContainsFunc(h.Rules, func(r *lb.Rule) bool { return r.Tenant != c.policy.Tenant }) {
+			break
+		}
+		found, groups, err = c.findRuleOfHost(ctx, h, request)
+		if found != nil || err != nil {
+			return found, groups, err
 		}
 	}
 	return nil, nil, errNoRule
+}
+
+// findRuleOfHost returns nil if no rule matches, and an error if the host would refuse the request from the
+// client. A rule with conditions can refuse it, but never serves it, because clients could then choose
+// their authenticator.
+func (c *check) findRuleOfHost(ctx context.Context, h *lb.Host, request *http.Request) (*lb.Rule, []string, error) {
+	steps, err := c.tenant.stepsOf(ctx, h)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	path := lb.DecodeAlphanumerics(repeatedSlashes.ReplaceAllLiteralString(request.URL.EscapedPath(), "/"))
+	for _, step := range steps {
+		if step.Canary || step.Percent > 0 {
+			continue
+		}
+		groups, err := c.matchStep(ctx, step, request, path)
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case groups == nil:
+		case step.Guard != lb.NoGuard:
+			return nil, nil, errAmbiguousPath
+		case c.refusedBy(step.Rule):
+			return nil, nil, errRestricted
+		case step.Method == "" && len(step.Headers)+len(step.Query) == 0:
+			return step.Rule, groups, nil
+		}
+	}
+	return nil, nil, nil
+}
+
+func (t *tenant) stepsOf(ctx context.Context, h *lb.Host) ([]lb.Step, error) {
+	if steps, known := t.steps.get(h); known {
+		return steps, nil
+	}
+	done, err := t.startMatching(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+
+	steps := h.Steps(lb.EscapedPaths)
+	t.steps.put(h, steps, maxHosts)
+	return steps, nil
+}
+
+// matchStep is like matchPath, but also checks the conditions.
+func (c *check) matchStep(ctx context.Context, step lb.Step, request *http.Request, path string) ([]string, error) {
+	if step.Guard == lb.GuardDotSegments && !lb.HidesDotSegment(path) {
+		return nil, nil // Most hosts have no other expression, and so never wait for the budget.
+	}
+	if step.Method != "" && !strings.EqualFold(step.Method, request.Method) {
+		return nil, nil
+	}
+	for _, header := range step.Headers {
+		if ok, err := c.matchesAny(ctx, header, headerValues(request, header.Name)); !ok {
+			return nil, err
+		}
+	}
+	for _, parameter := range step.Query {
+		if ok, err := c.matchesAny(ctx, parameter, parameterValues(request, parameter.Name)); !ok {
+			return nil, err
+		}
+	}
+	return c.matchPath(ctx, step.Rule, path)
+}
+
+func (c *check) matchesAny(ctx context.Context, condition lb.HeaderMatch, values []string) (bool, error) {
+	if !condition.Regex {
+		return slices.Contains(values, condition.Value), nil
+	}
+	for _, value := range values {
+		groups, err := c.tenant.matchExpression(ctx, condition.Value, value)
+		if groups != nil || err != nil {
+			return groups != nil, err
+		}
+	}
+	return false, nil
+}
+
+// headerValues returns each value of a header, and also their list if there are several.
+func headerValues(request *http.Request, name string) []string {
+	if name == "host" {
+		return []string{request.Host}
+	}
+	values := request.Header.Values(name)
+	if len(values) > 1 {
+		return append(slices.Clip(values), strings.Join(values, ","))
+	}
+	return values
+}
+
+// parameterValues returns the first value of a query parameter with and without its escapes.
+func parameterValues(request *http.Request, name string) []string {
+	for pair := range strings.SplitSeq(request.URL.RawQuery, "&") {
+		if key, value, _ := strings.Cut(pair, "="); key == name {
+			decoded, _ := url.QueryUnescape(value) // It is empty after an error.
+			return []string{value, cmp.Or(decoded, value)}
+		}
+	}
+	return nil
 }
 
 // matchPath returns the path and the groups of the rule's expression, or nil if the rule does not match.
@@ -111,20 +247,33 @@ func (c *check) matchPath(ctx context.Context, rule *lb.Rule, path string) ([]st
 	return []string{path}, nil
 }
 
-// matchExpression needs a budget, because the tenant chooses both the expressions and the path.
-func (t *tenant) matchExpression(ctx context.Context, text, path string) ([]string, error) {
+// startMatching waits for the tenant's budget. Unless it fails, call done after the work.
+func (t *tenant) startMatching(ctx context.Context) (done func(), err error) {
 	if !acquire(ctx, t.matching.turn) {
 		return nil, errMatchingBudget
 	}
-	defer func() { <-t.matching.turn }()
 	if !t.matching.wait(ctx) {
+		<-t.matching.turn
 		return nil, errMatchingBudget
 	}
-	defer t.matching.charge(time.Now())
+
+	start := time.Now()
+	return func() {
+		t.matching.charge(start)
+		<-t.matching.turn
+	}, nil
+}
+
+// matchExpression needs a budget, because the tenant chooses both the expressions and the path.
+func (t *tenant) matchExpression(ctx context.Context, text, path string) ([]string, error) {
+	done, err := t.startMatching(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
 
 	expression, known := t.expressions.get(text)
 	if !known {
-		var err error
 		expression, err = regex.CompileAccepted(text)
 		if err != nil {
 			return nil, err
