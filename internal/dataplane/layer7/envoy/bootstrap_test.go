@@ -16,7 +16,8 @@ import (
 func TestHeadersChangedInEveryRequestAreInline(t *testing.T) {
 	var config bootstrapv3.Bootstrap
 	must(t, protojson.Unmarshal([]byte(`{"inline_headers": `+inlineHeaders()+`}`), &config))
-	inline := map[string]bool{"upgrade": true, "x-envoy-retry-on": true, "x-envoy-external-address": true} // Envoy's own.
+	// Envoy has its own slots for these.
+	inline := map[string]bool{"connection": true, "upgrade": true, "x-envoy-retry-on": true, "x-envoy-external-address": true}
 	for _, h := range config.InlineHeaders {
 		inline[h.InlineHeaderName] = true
 	}
