@@ -261,6 +261,12 @@ spec:
                       acceptProxyProtocol reads the client's address from a PROXY protocol header of version 1 or 2.
                       Every connection must then come from a trusted proxy and start with that header. Others are closed.
                     type: boolean
+                  allowUnderscoresInHeaders:
+                    description: |-
+                      allowUnderscoresInHeaders forwards request headers with underscores or dots in their names to the
+                      backends of Ingresses. By default, proxies remove them, because many backends take X_User for X-User.
+                      Gateways and Contour always forward them.
+                    type: boolean
                   clientAddressHeader:
                     description: |-
                       clientAddressHeader names the header in which trusted proxies send the client's address, such as

@@ -54,7 +54,7 @@ func (c *check) headerValue(h lb.Header) (string, error) {
 	if h.Template {
 		return c.expand(lb.Template(h.Value))
 	}
-	return h.Value, nil
+	return c.expand(lb.LiteralTemplate(h.Value)) // It counts toward the same limit.
 }
 
 func (c *check) value(part lb.TemplatePart) string {

@@ -153,6 +153,15 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -180,6 +189,10 @@ filter_chains:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -277,6 +290,15 @@ filter_chains:
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
+          name: dot-segments
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+            default_filter_chain:
+              filters:
+              - name: dot-segments-fault
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+        - disabled: true
           name: merge-slashes
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -304,6 +326,10 @@ filter_chains:
           name: client-limits
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        - disabled: true
+          name: header-aliases
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
         - disabled: true
           name: authentication
           typed_config:
@@ -397,12 +423,28 @@ request_headers_to_add:
   header:
     key: upgrade
     value: '%REQ(x-fairlead-upgrade)%'
+- append_action: OVERWRITE_IF_EXISTS
+  header:
+    key: connection
+    value: upgrade
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-envoy-retry-on
     value: '%REQ(x-fairlead-retry):10%,%REQ(x-fairlead-retry):13%,%REQ(x-fairlead-retry):14%'
 request_headers_to_remove:
 - x-fairlead-path
+typed_per_filter_config:
+  dot-segments-fault:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    abort:
+      http_status: 400
+      percentage:
+        numerator: 100
+    headers:
+    - name: :path
+      string_match:
+        safe_regex:
+          regex: (?:(?i)[^?]*(?:(?:/|\x5c|%2f|%5c)(?:\.|%2e){1,2}(?:(?:(?:/|\x5c|%2f|%5c)|(?:;|%3b))[^?]*)?|(?:%00|%(?:3[0-9]|[46][1-9a-f]|[57][0-9a]))[^?]*))(?:\?\C*)?
 virtual_hosts:
 - domains:
   - '*'
@@ -447,16 +489,6 @@ virtual_hosts:
         check_settings:
           context_extensions:
             merge-slashes: "true"
-  - direct_response:
-      status: 400
-    match:
-      safe_regex:
-        regex: (?i).*(?:(?:/|\x5c|%2f|%5c)(?:\.|%2e){1,2}(?:(?:(?:/|\x5c|%2f|%5c)|(?:;|%3b)).*)?|(?:%00|%(?:3[0-9]|[46][1-9a-f]|[57][0-9a])).*)
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: the path has a hidden dot segment or NUL
-    name: prod/web-ljg37vwo3m
   - match:
       path_separated_prefix: /system-ca
     name: prod/web-ljg37vwo3m
@@ -509,6 +541,10 @@ virtual_hosts:
     route:
       cluster: http/prod/Route/web-ljg37vwo3m/shop/web:443+tls
       timeout: 0s
+  typed_per_filter_config:
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod

@@ -252,6 +252,15 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
+      name: dot-segments
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: dot-segments-fault
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    - disabled: true
       name: merge-slashes
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -279,6 +288,10 @@ filters:
       name: client-limits
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+    - disabled: true
+      name: header-aliases
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
       name: authentication
       typed_config:
@@ -376,6 +389,15 @@ filters:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -403,6 +425,10 @@ filters:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -457,7 +483,7 @@ transport_socket:
       - h2
       - http/1.1
       tls_certificate_sds_secret_configs:
-      - name: prod/site-ltup5qmok4
+      - name: prod/site-ocg7zh6ojbexe3pr5wwnqncopx
         sds_config:
           ads: {}
       validation_context:
@@ -616,6 +642,15 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
+      name: dot-segments
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: dot-segments-fault
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    - disabled: true
       name: merge-slashes
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -643,6 +678,10 @@ filters:
       name: client-limits
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+    - disabled: true
+      name: header-aliases
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
       name: authentication
       typed_config:
@@ -740,6 +779,15 @@ filters:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -767,6 +815,10 @@ filters:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -821,7 +873,7 @@ transport_socket:
       - h2
       - http/1.1
       tls_certificate_sds_secret_configs:
-      - name: prod/site-ltup5qmok4
+      - name: prod/site-ocg7zh6ojbexe3pr5wwnqncopx
         sds_config:
           ads: {}
       validation_context:
@@ -981,6 +1033,15 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
+      name: dot-segments
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: dot-segments-fault
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    - disabled: true
       name: merge-slashes
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1008,6 +1069,10 @@ filters:
       name: client-limits
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+    - disabled: true
+      name: header-aliases
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
       name: authentication
       typed_config:
@@ -1105,6 +1170,15 @@ filters:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1132,6 +1206,10 @@ filters:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -1186,7 +1264,7 @@ transport_socket:
       - h2
       - http/1.1
       tls_certificate_sds_secret_configs:
-      - name: prod/site-ltup5qmok4
+      - name: prod/site-ocg7zh6ojbexe3pr5wwnqncopx
         sds_config:
           ads: {}
 transport_socket_connect_timeout: 10s
@@ -1232,12 +1310,28 @@ request_headers_to_add:
   header:
     key: upgrade
     value: '%REQ(x-fairlead-upgrade)%'
+- append_action: OVERWRITE_IF_EXISTS
+  header:
+    key: connection
+    value: upgrade
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-envoy-retry-on
     value: '%REQ(x-fairlead-retry):10%,%REQ(x-fairlead-retry):13%,%REQ(x-fairlead-retry):14%'
 request_headers_to_remove:
 - x-fairlead-path
+typed_per_filter_config:
+  dot-segments-fault:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    abort:
+      http_status: 400
+      percentage:
+        numerator: 100
+    headers:
+    - name: :path
+      string_match:
+        safe_regex:
+          regex: (?:(?i)[^?]*(?:(?:/|\x5c|%2f|%5c)(?:\.|%2e){1,2}(?:(?:(?:/|\x5c|%2f|%5c)|(?:;|%3b))[^?]*)?|(?:%00|%(?:3[0-9]|[46][1-9a-f]|[57][0-9a]))[^?]*))(?:\?\C*)?
 virtual_hosts:
 - domains:
   - '*'
@@ -1315,12 +1409,28 @@ request_headers_to_add:
   header:
     key: upgrade
     value: '%REQ(x-fairlead-upgrade)%'
+- append_action: OVERWRITE_IF_EXISTS
+  header:
+    key: connection
+    value: upgrade
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-envoy-retry-on
     value: '%REQ(x-fairlead-retry):10%,%REQ(x-fairlead-retry):13%,%REQ(x-fairlead-retry):14%'
 request_headers_to_remove:
 - x-fairlead-path
+typed_per_filter_config:
+  dot-segments-fault:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    abort:
+      http_status: 400
+      percentage:
+        numerator: 100
+    headers:
+    - name: :path
+      string_match:
+        safe_regex:
+          regex: (?:(?i)[^?]*(?:(?:/|\x5c|%2f|%5c)(?:\.|%2e){1,2}(?:(?:(?:/|\x5c|%2f|%5c)|(?:;|%3b))[^?]*)?|(?:%00|%(?:3[0-9]|[46][1-9a-f]|[57][0-9a]))[^?]*))(?:\?\C*)?
 virtual_hosts:
 - domains:
   - '*'
@@ -1398,12 +1508,28 @@ request_headers_to_add:
   header:
     key: upgrade
     value: '%REQ(x-fairlead-upgrade)%'
+- append_action: OVERWRITE_IF_EXISTS
+  header:
+    key: connection
+    value: upgrade
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-envoy-retry-on
     value: '%REQ(x-fairlead-retry):10%,%REQ(x-fairlead-retry):13%,%REQ(x-fairlead-retry):14%'
 request_headers_to_remove:
 - x-fairlead-path
+typed_per_filter_config:
+  dot-segments-fault:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    abort:
+      http_status: 400
+      percentage:
+        numerator: 100
+    headers:
+    - name: :path
+      string_match:
+        safe_regex:
+          regex: (?:(?i)[^?]*(?:(?:/|\x5c|%2f|%5c)(?:\.|%2e){1,2}(?:(?:(?:/|\x5c|%2f|%5c)|(?:;|%3b))[^?]*)?|(?:%00|%(?:3[0-9]|[46][1-9a-f]|[57][0-9a]))[^?]*))(?:\?\C*)?
 virtual_hosts:
 - domains:
   - '*'
@@ -1441,7 +1567,7 @@ virtual_hosts:
       timeout: 0s
 ---
 '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret
-name: prod/site-ltup5qmok4
+name: prod/site-ocg7zh6ojbexe3pr5wwnqncopx
 tls_certificate:
   certificate_chain:
     inline_bytes: $(certificate)

@@ -192,6 +192,15 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -219,6 +228,10 @@ filter_chains:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -316,6 +329,15 @@ filter_chains:
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
+          name: dot-segments
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+            default_filter_chain:
+              filters:
+              - name: dot-segments-fault
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+        - disabled: true
           name: merge-slashes
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -343,6 +365,10 @@ filter_chains:
           name: client-limits
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        - disabled: true
+          name: header-aliases
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
         - disabled: true
           name: authentication
           typed_config:
@@ -550,6 +576,15 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -577,6 +612,10 @@ filter_chains:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -674,6 +713,15 @@ filter_chains:
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
+          name: dot-segments
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+            default_filter_chain:
+              filters:
+              - name: dot-segments-fault
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+        - disabled: true
           name: merge-slashes
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -701,6 +749,10 @@ filter_chains:
           name: client-limits
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        - disabled: true
+          name: header-aliases
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
         - disabled: true
           name: authentication
           typed_config:
@@ -903,6 +955,15 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
+      name: dot-segments
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: dot-segments-fault
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    - disabled: true
       name: merge-slashes
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -930,6 +991,10 @@ filters:
       name: client-limits
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+    - disabled: true
+      name: header-aliases
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
       name: authentication
       typed_config:
@@ -1027,6 +1092,15 @@ filters:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1054,6 +1128,10 @@ filters:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -1108,7 +1186,7 @@ transport_socket:
       - h2
       - http/1.1
       tls_certificate_sds_secret_configs:
-      - name: prod/team-uofgy4n7zu
+      - name: prod/team-l65caevx5fmidxbjaexb375tfh
         sds_config:
           ads: {}
 transport_socket_connect_timeout: 10s
@@ -1154,12 +1232,28 @@ request_headers_to_add:
   header:
     key: upgrade
     value: '%REQ(x-fairlead-upgrade)%'
+- append_action: OVERWRITE_IF_EXISTS
+  header:
+    key: connection
+    value: upgrade
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-envoy-retry-on
     value: '%REQ(x-fairlead-retry):10%,%REQ(x-fairlead-retry):13%,%REQ(x-fairlead-retry):14%'
 request_headers_to_remove:
 - x-fairlead-path
+typed_per_filter_config:
+  dot-segments-fault:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    abort:
+      http_status: 400
+      percentage:
+        numerator: 100
+    headers:
+    - name: :path
+      string_match:
+        safe_regex:
+          regex: (?:(?i)[^?]*(?:(?:/|\x5c|%2f|%5c)(?:\.|%2e){1,2}(?:(?:(?:/|\x5c|%2f|%5c)|(?:;|%3b))[^?]*)?|(?:%00|%(?:3[0-9]|[46][1-9a-f]|[57][0-9a]))[^?]*))(?:\?\C*)?
 virtual_hosts:
 - domains:
   - team.example.com
@@ -1240,12 +1334,28 @@ request_headers_to_add:
   header:
     key: upgrade
     value: '%REQ(x-fairlead-upgrade)%'
+- append_action: OVERWRITE_IF_EXISTS
+  header:
+    key: connection
+    value: upgrade
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-envoy-retry-on
     value: '%REQ(x-fairlead-retry):10%,%REQ(x-fairlead-retry):13%,%REQ(x-fairlead-retry):14%'
 request_headers_to_remove:
 - x-fairlead-path
+typed_per_filter_config:
+  dot-segments-fault:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    abort:
+      http_status: 400
+      percentage:
+        numerator: 100
+    headers:
+    - name: :path
+      string_match:
+        safe_regex:
+          regex: (?:(?i)[^?]*(?:(?:/|\x5c|%2f|%5c)(?:\.|%2e){1,2}(?:(?:(?:/|\x5c|%2f|%5c)|(?:;|%3b))[^?]*)?|(?:%00|%(?:3[0-9]|[46][1-9a-f]|[57][0-9a]))[^?]*))(?:\?\C*)?
 virtual_hosts:
 - domains:
   - '*'
@@ -1344,12 +1454,28 @@ request_headers_to_add:
   header:
     key: upgrade
     value: '%REQ(x-fairlead-upgrade)%'
+- append_action: OVERWRITE_IF_EXISTS
+  header:
+    key: connection
+    value: upgrade
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-envoy-retry-on
     value: '%REQ(x-fairlead-retry):10%,%REQ(x-fairlead-retry):13%,%REQ(x-fairlead-retry):14%'
 request_headers_to_remove:
 - x-fairlead-path
+typed_per_filter_config:
+  dot-segments-fault:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    abort:
+      http_status: 400
+      percentage:
+        numerator: 100
+    headers:
+    - name: :path
+      string_match:
+        safe_regex:
+          regex: (?:(?i)[^?]*(?:(?:/|\x5c|%2f|%5c)(?:\.|%2e){1,2}(?:(?:(?:/|\x5c|%2f|%5c)|(?:;|%3b))[^?]*)?|(?:%00|%(?:3[0-9]|[46][1-9a-f]|[57][0-9a]))[^?]*))(?:\?\C*)?
 virtual_hosts:
 - domains:
   - '*'
@@ -1384,7 +1510,7 @@ virtual_hosts:
       prefix: /
 ---
 '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret
-name: prod/team-uofgy4n7zu
+name: prod/team-l65caevx5fmidxbjaexb375tfh
 tls_certificate:
   certificate_chain:
     inline_bytes: $(certificate)

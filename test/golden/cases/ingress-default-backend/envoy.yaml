@@ -16,13 +16,13 @@ filter_chain_matcher:
             name: chain
             typed_config:
               '@type': type.googleapis.com/google.protobuf.StringValue
-              value: 192.0.2.1:443/_tls-detuanraab/HASH
+              value: 192.0.2.1:443/_tls-rr7xjys5bgicskmpeszj3holaa/HASH
         tls-only.example.com:
           action:
             name: chain
             typed_config:
               '@type': type.googleapis.com/google.protobuf.StringValue
-              value: 192.0.2.1:443/_tls-detuanraab/HASH
+              value: 192.0.2.1:443/_tls-rr7xjys5bgicskmpeszj3holaa/HASH
     input:
       name: server-name
       typed_config:
@@ -168,6 +168,12 @@ filter_chains:
           mutations:
           - remove_on_match:
               key_matcher:
+                contains: _
+          - remove_on_match:
+              key_matcher:
+                contains: .
+          - remove_on_match:
+              key_matcher:
                 safe_regex:
                   regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))
       - name: path-length
@@ -218,6 +224,15 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -245,6 +260,10 @@ filter_chains:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -342,6 +361,15 @@ filter_chains:
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
+          name: dot-segments
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+            default_filter_chain:
+              filters:
+              - name: dot-segments-fault
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+        - disabled: true
           name: merge-slashes
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -369,6 +397,10 @@ filter_chains:
           name: client-limits
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        - disabled: true
+          name: header-aliases
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
         - disabled: true
           name: authentication
           typed_config:
@@ -521,6 +553,12 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
+              contains: _
+        - remove_on_match:
+            key_matcher:
+              contains: .
+        - remove_on_match:
+            key_matcher:
               safe_regex:
                 regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))
     - name: path-length
@@ -571,6 +609,15 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
+      name: dot-segments
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: dot-segments-fault
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    - disabled: true
       name: merge-slashes
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -598,6 +645,10 @@ filters:
       name: client-limits
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+    - disabled: true
+      name: header-aliases
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
       name: authentication
       typed_config:
@@ -695,6 +746,15 @@ filters:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -722,6 +782,10 @@ filters:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -881,6 +945,12 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
+              contains: _
+        - remove_on_match:
+            key_matcher:
+              contains: .
+        - remove_on_match:
+            key_matcher:
               safe_regex:
                 regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))
     - name: path-length
@@ -931,6 +1001,15 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
+      name: dot-segments
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: dot-segments-fault
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    - disabled: true
       name: merge-slashes
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -958,6 +1037,10 @@ filters:
       name: client-limits
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+    - disabled: true
+      name: header-aliases
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
       name: authentication
       typed_config:
@@ -1055,6 +1138,15 @@ filters:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1082,6 +1174,10 @@ filters:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -1126,7 +1222,7 @@ filters:
           suppress_envoy_headers: true
       upgrade_type: websocket
     use_remote_address: true
-name: 192.0.2.1:443/_tls-detuanraab/HASH
+name: 192.0.2.1:443/_tls-rr7xjys5bgicskmpeszj3holaa/HASH
 transport_socket:
   name: tls
   typed_config:
@@ -1136,7 +1232,7 @@ transport_socket:
       - h2
       - http/1.1
       tls_certificate_sds_secret_configs:
-      - name: prod/tls-detuanraab
+      - name: prod/tls-rr7xjys5bgicskmpeszj3holaa
         sds_config:
           ads: {}
 transport_socket_connect_timeout: 10s
@@ -1182,12 +1278,28 @@ request_headers_to_add:
   header:
     key: upgrade
     value: '%REQ(x-fairlead-upgrade)%'
+- append_action: OVERWRITE_IF_EXISTS
+  header:
+    key: connection
+    value: upgrade
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-envoy-retry-on
     value: '%REQ(x-fairlead-retry):10%,%REQ(x-fairlead-retry):13%,%REQ(x-fairlead-retry):14%'
 request_headers_to_remove:
 - x-fairlead-path
+typed_per_filter_config:
+  dot-segments-fault:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    abort:
+      http_status: 400
+      percentage:
+        numerator: 100
+    headers:
+    - name: :path
+      string_match:
+        safe_regex:
+          regex: (?:(?i)[^?]*(?:(?:/|\x5c|%2f|%5c)(?:\.|%2e){1,2}(?:(?:(?:/|\x5c|%2f|%5c)|(?:;|%3b))[^?]*)?|(?:%00|%(?:3[0-9]|[46][1-9a-f]|[57][0-9a]))[^?]*))(?:\?\C*)?
 virtual_hosts:
 - domains:
   - '*'
@@ -1286,6 +1398,10 @@ virtual_hosts:
     route:
       cluster: http/prod/Route/shop-bnsvh5bsiz/web:80
       timeout: 0s
+  typed_per_filter_config:
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
 - domains:
   - tls-only.example.com
   name: host
@@ -1370,12 +1486,28 @@ request_headers_to_add:
   header:
     key: upgrade
     value: '%REQ(x-fairlead-upgrade)%'
+- append_action: OVERWRITE_IF_EXISTS
+  header:
+    key: connection
+    value: upgrade
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-envoy-retry-on
     value: '%REQ(x-fairlead-retry):10%,%REQ(x-fairlead-retry):13%,%REQ(x-fairlead-retry):14%'
 request_headers_to_remove:
 - x-fairlead-path
+typed_per_filter_config:
+  dot-segments-fault:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    abort:
+      http_status: 400
+      percentage:
+        numerator: 100
+    headers:
+    - name: :path
+      string_match:
+        safe_regex:
+          regex: (?:(?i)[^?]*(?:(?:/|\x5c|%2f|%5c)(?:\.|%2e){1,2}(?:(?:(?:/|\x5c|%2f|%5c)|(?:;|%3b))[^?]*)?|(?:%00|%(?:3[0-9]|[46][1-9a-f]|[57][0-9a]))[^?]*))(?:\?\C*)?
 virtual_hosts:
 - domains:
   - '*'
@@ -1471,6 +1603,10 @@ virtual_hosts:
       host_redirect: shop.example.com
       response_code: PERMANENT_REDIRECT
       scheme_redirect: https
+  typed_per_filter_config:
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
 - domains:
   - tls-only.example.com
   name: host
@@ -1511,7 +1647,7 @@ virtual_hosts:
       scheme_redirect: https
 ---
 '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret
-name: prod/tls-detuanraab
+name: prod/tls-rr7xjys5bgicskmpeszj3holaa
 tls_certificate:
   certificate_chain:
     inline_bytes: $(certificate)

@@ -16,31 +16,31 @@ filter_chain_matcher:
             name: chain
             typed_config:
               '@type': type.googleapis.com/google.protobuf.StringValue
-              value: 192.0.2.1:443/_others-34irvplxei/HASH
+              value: 192.0.2.1:443/_others-ecslxryauwahj37nfynqk3s32b/HASH
         blog.example.com:
           action:
             name: chain
             typed_config:
               '@type': type.googleapis.com/google.protobuf.StringValue
-              value: 192.0.2.1:443/_wildcard-lhzwxorurj/HASH
+              value: 192.0.2.1:443/_wildcard-m5tauoksxsxeyufrbbldebzt4p/HASH
         forced.example.com:
           action:
             name: chain
             typed_config:
               '@type': type.googleapis.com/google.protobuf.StringValue
-              value: 192.0.2.1:443/_wildcard-lhzwxorurj/HASH
+              value: 192.0.2.1:443/_wildcard-m5tauoksxsxeyufrbbldebzt4p/HASH
         plain.example.com:
           action:
             name: chain
             typed_config:
               '@type': type.googleapis.com/google.protobuf.StringValue
-              value: 192.0.2.1:443/_wildcard-lhzwxorurj/HASH
+              value: 192.0.2.1:443/_wildcard-m5tauoksxsxeyufrbbldebzt4p/HASH
         shop.example.com:
           action:
             name: chain
             typed_config:
               '@type': type.googleapis.com/google.protobuf.StringValue
-              value: 192.0.2.1:443/_exact-dhx55rjuet/HASH
+              value: 192.0.2.1:443/_exact-4whnyqvbslfsoolnjxcpgolm5n/HASH
     input:
       name: server-name
       typed_config:
@@ -54,7 +54,7 @@ filter_chain_matcher:
               name: chain
               typed_config:
                 '@type': type.googleapis.com/google.protobuf.StringValue
-                value: 192.0.2.1:443/_wildcard-lhzwxorurj/HASH
+                value: 192.0.2.1:443/_wildcard-m5tauoksxsxeyufrbbldebzt4p/HASH
           predicate:
             single_predicate:
               input:
@@ -202,6 +202,12 @@ filter_chains:
           mutations:
           - remove_on_match:
               key_matcher:
+                contains: _
+          - remove_on_match:
+              key_matcher:
+                contains: .
+          - remove_on_match:
+              key_matcher:
                 safe_regex:
                   regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))
       - name: path-length
@@ -252,6 +258,15 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -279,6 +294,10 @@ filter_chains:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -376,6 +395,15 @@ filter_chains:
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
+          name: dot-segments
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+            default_filter_chain:
+              filters:
+              - name: dot-segments-fault
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+        - disabled: true
           name: merge-slashes
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -403,6 +431,10 @@ filter_chains:
           name: client-limits
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        - disabled: true
+          name: header-aliases
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
         - disabled: true
           name: authentication
           typed_config:
@@ -555,6 +587,12 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
+              contains: _
+        - remove_on_match:
+            key_matcher:
+              contains: .
+        - remove_on_match:
+            key_matcher:
               safe_regex:
                 regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))
     - name: path-length
@@ -605,6 +643,15 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
+      name: dot-segments
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: dot-segments-fault
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    - disabled: true
       name: merge-slashes
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -632,6 +679,10 @@ filters:
       name: client-limits
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+    - disabled: true
+      name: header-aliases
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
       name: authentication
       typed_config:
@@ -729,6 +780,15 @@ filters:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -756,6 +816,10 @@ filters:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -800,7 +864,7 @@ filters:
           suppress_envoy_headers: true
       upgrade_type: websocket
     use_remote_address: true
-name: 192.0.2.1:443/_exact-dhx55rjuet/HASH
+name: 192.0.2.1:443/_exact-4whnyqvbslfsoolnjxcpgolm5n/HASH
 transport_socket:
   name: tls
   typed_config:
@@ -810,7 +874,7 @@ transport_socket:
       - h2
       - http/1.1
       tls_certificate_sds_secret_configs:
-      - name: prod/exact-dhx55rjuet
+      - name: prod/exact-4whnyqvbslfsoolnjxcpgolm5n
         sds_config:
           ads: {}
 transport_socket_connect_timeout: 10s
@@ -915,6 +979,12 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
+              contains: _
+        - remove_on_match:
+            key_matcher:
+              contains: .
+        - remove_on_match:
+            key_matcher:
               safe_regex:
                 regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))
     - name: path-length
@@ -965,6 +1035,15 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
+      name: dot-segments
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: dot-segments-fault
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    - disabled: true
       name: merge-slashes
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -992,6 +1071,10 @@ filters:
       name: client-limits
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+    - disabled: true
+      name: header-aliases
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
       name: authentication
       typed_config:
@@ -1089,6 +1172,15 @@ filters:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1116,6 +1208,10 @@ filters:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -1275,6 +1371,12 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
+              contains: _
+        - remove_on_match:
+            key_matcher:
+              contains: .
+        - remove_on_match:
+            key_matcher:
               safe_regex:
                 regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))
     - name: path-length
@@ -1325,6 +1427,15 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
+      name: dot-segments
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: dot-segments-fault
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    - disabled: true
       name: merge-slashes
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1352,6 +1463,10 @@ filters:
       name: client-limits
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+    - disabled: true
+      name: header-aliases
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
       name: authentication
       typed_config:
@@ -1449,6 +1564,15 @@ filters:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1476,6 +1600,10 @@ filters:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -1520,7 +1648,7 @@ filters:
           suppress_envoy_headers: true
       upgrade_type: websocket
     use_remote_address: true
-name: 192.0.2.1:443/_others-34irvplxei/HASH
+name: 192.0.2.1:443/_others-ecslxryauwahj37nfynqk3s32b/HASH
 transport_socket:
   name: tls
   typed_config:
@@ -1530,7 +1658,7 @@ transport_socket:
       - h2
       - http/1.1
       tls_certificate_sds_secret_configs:
-      - name: prod/others-34irvplxei
+      - name: prod/others-ecslxryauwahj37nfynqk3s32b
         sds_config:
           ads: {}
 transport_socket_connect_timeout: 10s
@@ -1635,6 +1763,12 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
+              contains: _
+        - remove_on_match:
+            key_matcher:
+              contains: .
+        - remove_on_match:
+            key_matcher:
               safe_regex:
                 regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))
     - name: path-length
@@ -1685,6 +1819,15 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
+      name: dot-segments
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: dot-segments-fault
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    - disabled: true
       name: merge-slashes
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1712,6 +1855,10 @@ filters:
       name: client-limits
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+    - disabled: true
+      name: header-aliases
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
       name: authentication
       typed_config:
@@ -1809,6 +1956,15 @@ filters:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
         name: merge-slashes
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1836,6 +1992,10 @@ filters:
         name: client-limits
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
         name: authentication
         typed_config:
@@ -1880,7 +2040,7 @@ filters:
           suppress_envoy_headers: true
       upgrade_type: websocket
     use_remote_address: true
-name: 192.0.2.1:443/_wildcard-lhzwxorurj/HASH
+name: 192.0.2.1:443/_wildcard-m5tauoksxsxeyufrbbldebzt4p/HASH
 transport_socket:
   name: tls
   typed_config:
@@ -1890,7 +2050,7 @@ transport_socket:
       - h2
       - http/1.1
       tls_certificate_sds_secret_configs:
-      - name: prod/wildcard-lhzwxorurj
+      - name: prod/wildcard-m5tauoksxsxeyufrbbldebzt4p
         sds_config:
           ads: {}
 transport_socket_connect_timeout: 10s
@@ -1936,12 +2096,28 @@ request_headers_to_add:
   header:
     key: upgrade
     value: '%REQ(x-fairlead-upgrade)%'
+- append_action: OVERWRITE_IF_EXISTS
+  header:
+    key: connection
+    value: upgrade
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-envoy-retry-on
     value: '%REQ(x-fairlead-retry):10%,%REQ(x-fairlead-retry):13%,%REQ(x-fairlead-retry):14%'
 request_headers_to_remove:
 - x-fairlead-path
+typed_per_filter_config:
+  dot-segments-fault:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    abort:
+      http_status: 400
+      percentage:
+        numerator: 100
+    headers:
+    - name: :path
+      string_match:
+        safe_regex:
+          regex: (?:(?i)[^?]*(?:(?:/|\x5c|%2f|%5c)(?:\.|%2e){1,2}(?:(?:(?:/|\x5c|%2f|%5c)|(?:;|%3b))[^?]*)?|(?:%00|%(?:3[0-9]|[46][1-9a-f]|[57][0-9a]))[^?]*))(?:\?\C*)?
 virtual_hosts:
 - domains:
   - '*.example.com'
@@ -2030,6 +2206,10 @@ virtual_hosts:
       status: 421
     match:
       prefix: /
+  typed_per_filter_config:
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
 - domains:
   - a.b.example.com
   name: host
@@ -2133,6 +2313,10 @@ virtual_hosts:
     route:
       cluster: http/prod/Route/wildcard-lhzwxorurj/web:80
       timeout: 0s
+  typed_per_filter_config:
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
 - domains:
   - forced.example.com
   name: host
@@ -2189,6 +2373,10 @@ virtual_hosts:
     route:
       cluster: http/prod/Route/wildcard-lhzwxorurj/web:80
       timeout: 0s
+  typed_per_filter_config:
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
 - domains:
   - plain.example.com
   name: host
@@ -2250,6 +2438,10 @@ virtual_hosts:
     route:
       cluster: http/prod/Route/wildcard-lhzwxorurj/web:80
       timeout: 0s
+  typed_per_filter_config:
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
 - domains:
   - shop.example.com
   name: host
@@ -2322,6 +2514,10 @@ virtual_hosts:
     route:
       cluster: http/prod/Route/wildcard-lhzwxorurj/web:80
       timeout: 0s
+  typed_per_filter_config:
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
 - domains:
   - '*'
   name: host
@@ -2385,12 +2581,28 @@ request_headers_to_add:
   header:
     key: upgrade
     value: '%REQ(x-fairlead-upgrade)%'
+- append_action: OVERWRITE_IF_EXISTS
+  header:
+    key: connection
+    value: upgrade
 - append_action: OVERWRITE_IF_EXISTS_OR_ADD
   header:
     key: x-envoy-retry-on
     value: '%REQ(x-fairlead-retry):10%,%REQ(x-fairlead-retry):13%,%REQ(x-fairlead-retry):14%'
 request_headers_to_remove:
 - x-fairlead-path
+typed_per_filter_config:
+  dot-segments-fault:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    abort:
+      http_status: 400
+      percentage:
+        numerator: 100
+    headers:
+    - name: :path
+      string_match:
+        safe_regex:
+          regex: (?:(?i)[^?]*(?:(?:/|\x5c|%2f|%5c)(?:\.|%2e){1,2}(?:(?:(?:/|\x5c|%2f|%5c)|(?:;|%3b))[^?]*)?|(?:%00|%(?:3[0-9]|[46][1-9a-f]|[57][0-9a]))[^?]*))(?:\?\C*)?
 virtual_hosts:
 - domains:
   - '*'
@@ -2511,6 +2723,10 @@ virtual_hosts:
       status: 404
     match:
       prefix: /
+  typed_per_filter_config:
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
 - domains:
   - a.b.example.com
   name: host
@@ -2607,6 +2823,10 @@ virtual_hosts:
       host_redirect: blog.example.com
       response_code: PERMANENT_REDIRECT
       scheme_redirect: https
+  typed_per_filter_config:
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
 - domains:
   - forced.example.com
   name: host
@@ -2665,6 +2885,10 @@ virtual_hosts:
       host_redirect: forced.example.com
       response_code: PERMANENT_REDIRECT
       scheme_redirect: https
+  typed_per_filter_config:
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
 - domains:
   - plain.example.com
   name: host
@@ -2722,6 +2946,10 @@ virtual_hosts:
       host_redirect: plain.example.com
       response_code: PERMANENT_REDIRECT
       scheme_redirect: https
+  typed_per_filter_config:
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
 - domains:
   - shop.example.com
   name: host
@@ -2791,9 +3019,13 @@ virtual_hosts:
       host_redirect: shop.example.com
       response_code: PERMANENT_REDIRECT
       scheme_redirect: https
+  typed_per_filter_config:
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
 ---
 '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret
-name: prod/exact-dhx55rjuet
+name: prod/exact-4whnyqvbslfsoolnjxcpgolm5n
 tls_certificate:
   certificate_chain:
     inline_bytes: $(certificate)
@@ -2801,7 +3033,7 @@ tls_certificate:
     inline_bytes: $(privateKey)
 ---
 '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret
-name: prod/others-34irvplxei
+name: prod/others-ecslxryauwahj37nfynqk3s32b
 tls_certificate:
   certificate_chain:
     inline_bytes: $(certificate)
@@ -2809,7 +3041,7 @@ tls_certificate:
     inline_bytes: $(privateKey)
 ---
 '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret
-name: prod/wildcard-lhzwxorurj
+name: prod/wildcard-m5tauoksxsxeyufrbbldebzt4p
 tls_certificate:
   certificate_chain:
     inline_bytes: $(certificate)
