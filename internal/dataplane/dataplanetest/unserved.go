@@ -125,10 +125,16 @@ func (w *testEnv) deleteProxyTables(h *host) {
 	}
 }
 
+// These match the output of ip and nft.
+var (
+	addressWithMetric = regexp.MustCompile(`(\S+) metric (\d+)`)
+	ruleWithPackets   = regexp.MustCompile(`.* packets [1-9].*`)
+)
+
 // forgetAddressProtocols leaves the added addresses as Linux before 5.18 stores them.
 func (w *testEnv) forgetAddressProtocols(h *host) {
 	listed := w.command(h.ns, "ip", "address", "show", "dev", "lo")
-	added := regexp.MustCompile(`(\S+) metric (\d+)`).FindAllStringSubmatch(listed, -1)
+	added := addressWithMetric.FindAllStringSubmatch(listed, -1)
 	if len(added) != 2 {
 		w.Fatalf("want two addresses with a metric:\n%s", listed)
 	}
@@ -195,7 +201,7 @@ func (w *testEnv) countUnserved(open []*conn, hook string, matches ...string) st
 	}
 
 	listed := w.command(h.ns, "nft", "list table inet watch")
-	return strings.Join(regexp.MustCompile(`.* packets [1-9].*`).FindAllString(listed, -1), "\n")
+	return strings.Join(ruleWithPackets.FindAllString(listed, -1), "\n")
 }
 
 func (w *testEnv) sendUnserved(to netip.Addr) {

@@ -113,8 +113,10 @@ func (e *env) statusFrom(h *lb.Host, target string, headers ...string) int {
 	return readHeaders(e.begin(h.Name, target, headers...)).status()
 }
 
-// runtimeFile returns the path of a socket or file of the data plane.
-func (e *env) runtimeFile(name string) string { return filepath.Join(filepath.Dir(e.accessLog), name) }
+// runtimeFile returns the path of a file in Envoy's socket directory.
+func (e *env) runtimeFile(name string) string {
+	return filepath.Join(filepath.Dir(e.accessLog), "envoy", name)
+}
 
 // envoyHeap returns the bytes that Envoy has allocated.
 func (e *env) envoyHeap() int64 {
