@@ -4,6 +4,8 @@ import "fairlead.dev/fairlead/internal/lb"
 
 const (
 	authenticationBytes = 1 << 10
+	// passwordServiceBytes is the retry policy that a rule with a password has for its checks.
+	passwordServiceBytes = 1 << 10
 	// clientLimitsBytes is large because each rule has its own instance of the filter.
 	clientLimitsBytes = 16 << 10
 	// headerAliasesBytes is a filter's settings with a short expression for lb.Rule.HeaderAliases.
@@ -20,7 +22,7 @@ func accessBytes(rule *lb.Rule) int64 {
 		bytes += authenticationBytes + textBytes(rule.Audience())
 	}
 	if rule.BasicAuth != nil {
-		bytes += escapedBytes * textBytes(rule.BasicAuth.Realm)
+		bytes += passwordServiceBytes + escapedBytes*textBytes(rule.BasicAuth.Realm)
 	}
 	if rule.ClientLimits != nil {
 		bytes += clientLimitsBytes + int64(len(rule.ClientLimits.Exempt))*itemBytes

@@ -34,23 +34,28 @@ const (
 	clientKey = "fairlead-client"
 )
 
-// authenticationFilter answers with status 503 if the proxy stays unreachable for about 30 seconds, which
-// covers the replacement of its Pod. Each pause is random, and lasts half of its limit on average.
-var authenticationFilter = httpFilter{name: "authentication", config: &extauthzv3.ExtAuthz{
-	Services: &extauthzv3.ExtAuthz_GrpcService{GrpcService: &corev3.GrpcService{
+// authenticationService fails if the proxy stays unreachable for about 30 seconds, which covers the
+// replacement of its Pod. Each pause is random, and lasts half of its limit on average.
+func authenticationService(retryOn string) *corev3.GrpcService {
+	return &corev3.GrpcService{
 		TargetSpecifier: proxyService(),
 		Timeout:         durationpb.New(access.Timeout + 5*time.Second),
 		// Envoy would otherwise use MaxInterval as the timeout of each attempt.
 		InitialMetadata: []*corev3.HeaderValue{{Key: "x-envoy-upstream-rq-per-try-timeout-ms", Value: "0"}},
 		RetryPolicy: &corev3.RetryPolicy{
-			RetryOn:    notReceived,
+			RetryOn:    retryOn,
 			NumRetries: wrapperspb.UInt32(64),
 			RetryBackOff: &corev3.BackoffStrategy{
 				BaseInterval: durationpb.New(100 * time.Millisecond),
 				MaxInterval:  durationpb.New(time.Second),
 			},
 		},
-	}},
+	}
+}
+
+// authenticationFilter answers with status 503 if it gets no answer from the proxy.
+var authenticationFilter = httpFilter{name: "authentication", config: &extauthzv3.ExtAuthz{
+	Services:            &extauthzv3.ExtAuthz_GrpcService{GrpcService: authenticationService(notReceived)},
 	TransportApiVersion: corev3.ApiVersion_V3,
 	StatusOnError:       &typev3.HttpStatus{Code: typev3.StatusCode_ServiceUnavailable},
 	EncodeRawHeaders:    true,
@@ -85,6 +90,10 @@ func applyAuthentication(route *routev3.Route, rule *lb.Rule) {
 		}
 	} else {
 		settings.DisableRequestBodyBuffering = true
+	}
+	if rule.ExternalAuth == nil {
+		// A password check reaches no authenticator, so Envoy can repeat it if the proxy crashes.
+		settings.ServiceOverride = &extauthzv3.CheckSettings_GrpcService{GrpcService: authenticationService(notReceived + ",reset")}
 	}
 	authenticationFilter.enable(route, &extauthzv3.ExtAuthzPerRoute{
 		Override: &extauthzv3.ExtAuthzPerRoute_CheckSettings{CheckSettings: settings},

@@ -71,6 +71,7 @@ func TestBudgetCoversEnvoysMemory(t *testing.T) {
 		"restricted paths":  withRules(path+"sourceRanges: [192.0.2.NUMBER/32]", "{backend: web}"),
 		"origins":           withRules(path + "cors: {allowOrigins: " + list(`"https://h%d.test"`) + "}"),
 		"authentication":    withRules(path + "externalAuth: {backend: web}"),
+		"password":          withRules(path + "basicAuth: {credentials: users}"),
 		"client limits":     withRules(path + "clientLimits: {concurrentRequests: 1}"),
 		"response rewrites": withRules(path + "responseRewrites: [{target: Location, from: a, to: b}]"),
 		"retries by method": withRules(path + "retry: {attempts: 1, idempotentOnly: true}"),

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"google.golang.org/grpc"
 )
 
 // gate is a server that counts its requests, and answers them once open is closed.
@@ -82,6 +83,40 @@ func TestSlowAuthenticator(t *testing.T) {
 		e.equal("lost requests", e.lostRequests("http://green.test/", 200), 0)
 		e.equal("questions", slow.requests.Load(), waiting)
 	})
+}
+
+func TestProxyCrashRepeatsOnlyPasswordChecks(t *testing.T) {
+	e := newEnvoyEnv(t, 200)
+	external, password := e.authenticatedHost("green", answerEmpty), e.tenantHost(tenant, answerEmpty)
+	withPassword(password.Rules[0])
+	e.applyConfig(e.configWithUsers(external, password))
+	check(t, e.Close(t.Context()))
+
+	// This server takes the proxy's place, and stops when it has received both questions.
+	var questions atomic.Int64
+	crashing := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+		if method, _ := grpc.MethodFromServerStream(stream); strings.HasSuffix(method, "/Check") {
+			questions.Add(1)
+		}
+		<-stream.Context().Done()
+		return stream.Context().Err()
+	}))
+	t.Cleanup(crashing.Stop)
+	check(t, os.Remove(e.runtimeFile("xds.sock")))
+	socket, err := net.Listen("unix", e.runtimeFile("xds.sock"))
+	check(t, err)
+	go crashing.Serve(socket)
+
+	toExternal := e.begin(external.Name, "/")
+	toPassword := e.begin(password.Name, "/", "Authorization: "+basicCredentials("ann:secret"))
+	e.eventually("both questions", func() bool { return questions.Load() == 2 })
+	crashing.Stop()
+	e.Server = nil
+	e.restart()
+	e.applyConfig(e.configWithUsers(external, password))
+
+	e.equal("status with an authenticator", readHeaders(toExternal).status(), http.StatusServiceUnavailable)
+	e.equal("status with a password", readHeaders(toPassword).status(), http.StatusOK)
 }
 
 func TestTenantCannotBreakEnvoysConnectionToTheProxy(t *testing.T) {
