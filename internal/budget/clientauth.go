@@ -25,7 +25,7 @@ func (m *measurer) clientAuth(v *lb.VirtualHost) cost {
 	auth := v.Rules[i].ClientAuth
 	c := cost{clientAuthBytes + parsedCopies*textBytes(auth.CABundle, auth.CRL) + textBytes(auth.ErrorURL), 2 * ruleTime}
 	if auth.Subject != "" {
-		c = c.plus(m.search(auth.Subject, maxHeaderBytes))
+		c = c.plus(m.search(auth.Subject, lb.MaxHeaderBytes))
 	}
 	return c
 }

@@ -39,10 +39,6 @@ const (
 
 // The time that a request takes in the worst case.
 const (
-	// The data planes accept no longer path with its query, and no larger headers.
-	maxPathBytes   = lb.MaxPathBytes
-	maxHeaderBytes = lb.MaxHeaderBytes
-
 	ruleTime      = 2 * time.Microsecond
 	conditionTime = time.Microsecond
 	// queryTime is the time to parse the query, which is repeated for each rule that matches on it.
@@ -332,7 +328,7 @@ func (m *measurer) rule(rule *lb.Rule) ruleCost {
 	case rule.RewritePath != "" && rule.PathType == lb.PathRegex:
 		e := m.expression(rule.Path)
 		c.actionBytes += e.bytes
-		c.rewrite = maxPathBytes * e.capture
+		c.rewrite = lb.MaxPathBytes * e.capture
 	case rule.RewritePath != "" || rule.RewritePrefix != "":
 		c.actionBytes += 2*expressionBytes + textBytes(rule.Path)
 	}
@@ -345,7 +341,7 @@ func (m *measurer) match(match *lb.Match) cost {
 	c := m.conditions(match)
 	c.bytes += textBytes(match.Path)
 	if match.PathType == lb.PathRegex {
-		c = c.plus(m.search(match.Path, maxPathBytes))
+		c = c.plus(m.search(match.Path, lb.MaxPathBytes))
 	}
 	return c
 }
@@ -354,10 +350,10 @@ func (m *measurer) match(match *lb.Match) cost {
 func (m *measurer) conditions(match *lb.Match) cost {
 	c := cost{ruleBytes, ruleTime}
 	for _, header := range match.Headers {
-		c = c.plus(m.condition(header, maxHeaderBytes))
+		c = c.plus(m.condition(header, lb.MaxHeaderBytes))
 	}
 	for _, parameter := range match.Query {
-		c = c.plus(m.condition(parameter, maxPathBytes))
+		c = c.plus(m.condition(parameter, lb.MaxPathBytes))
 	}
 	if len(match.Query) > 0 {
 		c.time += queryTime

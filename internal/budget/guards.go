@@ -22,7 +22,7 @@ const (
 	// A host has at most one guard for dot segments. The hosts of a route table share its expression.
 	dotGuardBytes      = 704
 	dotGuardTableBytes = 18 << 10
-	dotGuardTime       = ruleTime + maxPathBytes*dfaStepTime
+	dotGuardTime       = ruleTime + lb.MaxPathBytes*dfaStepTime
 )
 
 // load is the cost of some rules.
@@ -85,7 +85,7 @@ func (m *measurer) addGuards(c *ruleCost, rule *lb.Rule) {
 }
 
 func searchPath(text string, e expression) cost {
-	return cost{e.bytes + textBytes(text), maxPathBytes * e.match}
+	return cost{e.bytes + textBytes(text), lb.MaxPathBytes * e.match}
 }
 
 // guardStates returns the regex.ProgramSize of a guard and the states of its DFA, which are 0 if it is large.

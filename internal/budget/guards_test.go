@@ -106,7 +106,7 @@ func leastCost(h *lb.Host) (total cost) {
 	for _, step := range h.Steps(lb.EscapedPaths) {
 		c := cost{ruleBytes, ruleTime}
 		if step.PathType == lb.PathRegex {
-			c = c.plus(cost{expressionBytes, maxPathBytes * dfaStepTime})
+			c = c.plus(cost{expressionBytes, lb.MaxPathBytes * dfaStepTime})
 		}
 		if step.Guard == lb.GuardDotSegments {
 			c.bytes = dotGuardBytes

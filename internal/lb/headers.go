@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"fairlead.dev/fairlead/internal/regex"
 )
 
 // A valid Host header matches HostnamePattern, an optional dot that data planes remove, and PortPattern.
@@ -110,8 +112,8 @@ func (h ProxyHeader) Aliases(substitutes string) []string {
 	return names[1:]
 }
 
-// maxAliasInstructions keeps the result of HeaderAliases within the 1,000 RE2 instructions that Envoy accepts.
-const maxAliasInstructions = 900
+// maxAliasInstructions keeps the result of HeaderAliases within the size that Envoy accepts, with a margin.
+const maxAliasInstructions = regex.MaxProgramSize - 100
 
 // HeaderAliases returns an RE2 expression for the other spellings of the request headers that r sets or
 // removes, in lower case, or "" if there are none. A data plane must remove the headers that it matches.

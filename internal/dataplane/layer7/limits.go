@@ -19,10 +19,6 @@ import (
 const (
 	// MaxConnections is the most client connections that a proxy serves, whatever its resources.
 	MaxConnections = 100_000
-	// MaxPathBytes limits the path of a request, with its query. A longer one gets status 414.
-	MaxPathBytes = lb.MaxPathBytes
-	// MaxHeaderBytes limits the path and all headers of a request together.
-	MaxHeaderBytes = lb.MaxHeaderBytes
 	// MaxStreams limits the concurrent requests on an HTTP/2 connection.
 	MaxStreams = 128
 	// HandshakeTimeout limits each wait that precedes a request: for the first bytes, for the TLS

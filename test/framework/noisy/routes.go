@@ -11,7 +11,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/test/framework/poll"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -80,12 +80,12 @@ func (t *Tenant) ServeCostliest(ctx context.Context) ([]Request, error) {
 		{
 			Description: fmt.Sprintf("an expression with %d repetitions", repetitions),
 			Host:        t.hostname("expression"),
-			Path:        randomPath("/", layer7.MaxPathBytes),
+			Path:        randomPath("/", lb.MaxPathBytes),
 		},
 		{
 			Description: fmt.Sprintf("a rewrite with %d references", references),
 			Host:        t.hostname("rewrite"),
-			Path:        randomPath("/z", layer7.MaxPathBytes),
+			Path:        randomPath("/z", lb.MaxPathBytes),
 		},
 	}, nil
 }

@@ -96,7 +96,7 @@ func (t *tenant) transport(key transportKey) *http.Transport {
 		TLSClientConfig:        clientTLS(key),
 		TLSHandshakeTimeout:    timeout,
 		DisableCompression:     true,
-		MaxResponseHeaderBytes: layer7.MaxHeaderBytes,
+		MaxResponseHeaderBytes: lb.MaxHeaderBytes,
 		MaxIdleConns:           64,
 		MaxIdleConnsPerHost:    64,
 		IdleConnTimeout:        idleTimeout,

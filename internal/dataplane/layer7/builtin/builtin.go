@@ -156,7 +156,7 @@ func (s *Server) start(ctx context.Context, t *table) error {
 		BaseContext:       func(net.Listener) context.Context { return s.lifetime },
 		ReadHeaderTimeout: layer7.HandshakeTimeout,
 		IdleTimeout:       5 * time.Minute,
-		MaxHeaderBytes:    layer7.MaxHeaderBytes,
+		MaxHeaderBytes:    lb.MaxHeaderBytes,
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: layer7.MaxStreams},
 		ErrorLog:          s.errorLog,
 	}

@@ -35,7 +35,7 @@ func (t *table) host(name string) *lb.Host {
 func (t *table) match(r *http.Request) (*lb.Rule, answer) {
 	client, _ := netip.ParseAddrPort(r.RemoteAddr)
 	switch {
-	case len(r.RequestURI) > layer7.MaxPathBytes:
+	case len(r.RequestURI) > lb.MaxPathBytes:
 		return nil, answer{http.StatusRequestURITooLong, layer7.ReasonPathTooLong}
 	case !allowed(t.Sources, client.Addr()):
 		return nil, answer{http.StatusForbidden, layer7.ReasonAllowList}

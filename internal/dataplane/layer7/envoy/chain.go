@@ -151,7 +151,7 @@ func (l *listener) connectionManager(table, statPrefix string, extensions ...*co
 		ServerHeaderTransformation: hcmv3.HttpConnectionManager_APPEND_IF_ABSENT,
 		ServerName:                 "fairlead",
 
-		MaxRequestHeadersKb:   wrapperspb.UInt32(layer7.MaxHeaderBytes >> 10),
+		MaxRequestHeadersKb:   wrapperspb.UInt32(lb.MaxHeaderBytes >> 10),
 		RequestHeadersTimeout: durationpb.New(layer7.HandshakeTimeout),
 		StreamIdleTimeout:     durationpb.New(lb.DefaultRequestIdleTimeout),
 		HttpProtocolOptions:   &corev3.Http1ProtocolOptions{AcceptHttp_10: true},

@@ -59,7 +59,7 @@ func markLongPaths() *corev3.TypedExtensionConfig {
 	}
 	mutations := []*mutationrulesv3.HeaderMutation{
 		set("%REQ(:PATH)%" + pathEnd),
-		set(fmt.Sprintf("%%REQ(%s):%d%%", pathCopyHeader, layer7.MaxPathBytes+len(pathEnd))),
+		set(fmt.Sprintf("%%REQ(%s):%d%%", pathCopyHeader, lb.MaxPathBytes+len(pathEnd))),
 	}
 	return &corev3.TypedExtensionConfig{
 		Name:        "path-length",

@@ -137,7 +137,7 @@ func detectClient(hcm *hcmv3.HttpConnectionManager, trusted *lb.TrustedProxies) 
 
 	// Envoy's own extension for other headers believes every peer. The route table sets the header again.
 	if trusted.Header != "" {
-		spellings := strings.ReplaceAll(trusted.Header, "-", "[-"+lb.HyphenSubstitutes+"]")
+		spellings := strings.ReplaceAll(trusted.Header, "-", anySeparator)
 		rename := earlyMutations("client-header",
 			headerRemoval("x-forwarded-for"),
 			headerReplacement("x-forwarded-for", "%REQ("+trusted.Header+")%"),

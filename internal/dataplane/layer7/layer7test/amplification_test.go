@@ -14,7 +14,6 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/translate"
@@ -141,7 +140,7 @@ func TestRequestAmplification(t *testing.T) {
 
 	for _, h := range hosts {
 		before := e.envoyHeap()
-		paths := slices.Repeat([]int{0, layer7.MaxPathBytes - 1}, 8)
+		paths := slices.Repeat([]int{0, lb.MaxPathBytes - 1}, 8)
 		for _, pathBytes := range paths {
 			r := hold(h, pathBytes)
 			check(t, r.err)

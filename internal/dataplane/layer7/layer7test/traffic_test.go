@@ -219,7 +219,7 @@ func reasonCases() []reasonCase {
 		{reason: layer7.ReasonBackendTLS, status: 502, needs: lb.FeatureVerifyBackends, change: to("plain")},
 		{reason: layer7.ReasonNoBackend, status: 503, change: func(r *lb.Rule) { r.Backend = lb.BackendID{} }},
 		{reason: layer7.ReasonNoRule, status: 404, change: func(r *lb.Rule) { r.Path = "/other" }},
-		{reason: layer7.ReasonPathTooLong, status: 414, path: strings.Repeat("x", layer7.MaxPathBytes), change: to("a")},
+		{reason: layer7.ReasonPathTooLong, status: 414, path: strings.Repeat("x", lb.MaxPathBytes), change: to("a")},
 		{reason: layer7.ReasonHTTPSRedirect, status: 308, change: func(r *lb.Rule) { r.RedirectToHTTPS = true }},
 		{reason: layer7.ReasonBodyTooLarge, status: 413, change: func(r *lb.Rule) { r.MaxBodyBytes = 1 }},
 		{reason: layer7.ReasonAllowList, status: 403, change: func(r *lb.Rule) { r.Sources = prefixes("192.0.2.0/24") }},
