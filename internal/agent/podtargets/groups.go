@@ -47,7 +47,9 @@ func InSet(groups []v1alpha1.TargetGroup, set string) map[int]*v1alpha1.TargetGr
 // Groups returns the desired Pod TargetGroups, and how long to wait for the cache to show
 // earlier writes. Pods never move between TargetGroups, so a change to one Pod updates only one
 // TargetGroup.
-func Groups(w *syncer.Writer, origin, set string, pods []v1alpha1.Target, have map[int]*v1alpha1.TargetGroup) (changes []syncer.Change, wait time.Duration) {
+func Groups(
+	w *syncer.Writer, origin, set string, pods []v1alpha1.Target, have map[int]*v1alpha1.TargetGroup,
+) (changes []syncer.Change, wait time.Duration) {
 	name := func(index int) string { return hubname.PodGroup(set, index) }
 	placed := map[int][]v1alpha1.Target{}
 	for index, g := range have {
@@ -55,7 +57,9 @@ func Groups(w *syncer.Writer, origin, set string, pods []v1alpha1.Target, have m
 	}
 	specs := nodetargets.AssignGroups(placed, pods, &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP})
 	for _, index := range slices.Sorted(maps.Keys(specs)) {
-		g := syncer.TargetGroup(name(index), map[string]string{v1alpha1.LabelPods: set}, map[string]string{v1alpha1.AnnotationOrigin: origin}, specs[index])
+		groupLabels := map[string]string{v1alpha1.LabelPods: set}
+		annotations := map[string]string{v1alpha1.AnnotationOrigin: origin}
+		g := syncer.TargetGroup(name(index), groupLabels, annotations, specs[index])
 		changes = append(changes, syncer.Change{Desired: g, Current: have[index], Frequent: len(have) > 0})
 	}
 	for index, g := range have {

@@ -261,7 +261,8 @@ func (w *Writer) createOrPatch(ctx context.Context, c Change) (client.Object, er
 	deleteOwnedAnnotations(next)
 	next.SetLabels(labels.Merge(next.GetLabels(), desired.GetLabels()))
 	next.SetAnnotations(labels.Merge(next.GetAnnotations(), desired.GetAnnotations()))
-	return next, w.hub().Patch(ctx, next, client.MergeFromWithOptions(c.Current, client.MergeFromWithOptimisticLock{}), client.FieldOwner(FieldManager))
+	patch := client.MergeFromWithOptions(c.Current, client.MergeFromWithOptimisticLock{})
+	return next, w.hub().Patch(ctx, next, patch, client.FieldOwner(FieldManager))
 }
 
 // delete deletes objects unless they are already terminating, gone or replaced. Each must have one of origins.

@@ -176,7 +176,7 @@ func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {
 // owns reports whether route exists and was created for ing.
 func (*adapter) owns(ing *networkingv1.Ingress, route *v1alpha1.Route) bool {
 	origin := routing.OriginOf(kindIngress, client.ObjectKeyFromObject(ing))
-	return route != nil && route.Annotations[v1alpha1.AnnotationOrigin] == origin
+	return route != nil && syncer.OriginOf(route) == origin
 }
 
 // routeOf returns the Route of ing, or nil.

@@ -67,7 +67,8 @@ func (r *nodes) Controllers() []syncer.Controller {
 				if e.Type == syncer.Deleted {
 					r.deleted.Add(string(e.Object.UID))
 				}
-				return enqueueIf(e.Old == nil || !sameTarget(e.Old, e.Object) || !sameTarget(nodetargets.IncludeControlPlane(e.Old), nodetargets.IncludeControlPlane(e.Object)))
+				return enqueueIf(e.Old == nil || !sameTarget(e.Old, e.Object) ||
+					!sameTarget(nodetargets.IncludeControlPlane(e.Old), nodetargets.IncludeControlPlane(e.Object)))
 			}),
 			syncer.WatchSource(source.Channel(r.Defaults.SettingsChanged(), handler.EnqueueRequestsFromMapFunc(allNodes))),
 			syncer.WatchWritten(r.writer, func(e groupEvent) []syncer.Key { return enqueueIf(isGroup(e.Object)) }),
@@ -173,7 +174,8 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 		if reason := mode.Reason(r.KubeProxyPort); reason != "" {
 			groupAnnotations[v1alpha1.AnnotationTCPHealthCheckFallback] = reason
 		}
-		set.Dependencies = append(set.Dependencies, syncer.Change{Desired: syncer.TargetGroup(nodetargets.GroupName(index), nodetargets.Labels(), groupAnnotations, spec), Current: groups[index]})
+		desired := syncer.TargetGroup(nodetargets.GroupName(index), nodetargets.Labels(), groupAnnotations, spec)
+		set.Dependencies = append(set.Dependencies, syncer.Change{Desired: desired, Current: groups[index]})
 	}
 	for index, g := range groups {
 		if _, wanted := want[index]; !wanted {
@@ -238,7 +240,9 @@ func (r *nodes) targets(all *v1.NodeList, have map[int][]v1alpha1.Target) (targe
 // retainTargets returns the targets to keep although their Nodes are missing. The returned
 // annotations record when these targets will be removed; the caller sets them on the first
 // TargetGroup.
-func (r *nodes) retainTargets(have map[int][]v1alpha1.Target, first *v1alpha1.TargetGroup, all *v1.NodeList) (retained []v1alpha1.Target, annotations map[string]string, requeueAfter time.Duration) {
+func (r *nodes) retainTargets(
+	have map[int][]v1alpha1.Target, first *v1alpha1.TargetGroup, all *v1.NodeList,
+) (retained []v1alpha1.Target, annotations map[string]string, requeueAfter time.Duration) {
 	retainUntil := ""
 	if first != nil {
 		retainUntil = first.Annotations[v1alpha1.AnnotationRetainUntil]
@@ -256,7 +260,10 @@ func (r *nodes) retainTargets(have map[int][]v1alpha1.Target, first *v1alpha1.Ta
 	if !m.Retention.Recorded {
 		r.Log.Warn("keeping targets because most Nodes are missing and the agent did not see them being deleted", "nodes", len(retained), "until", text)
 		r.Emit(syncer.Event{Name: fmt.Sprintf("fairlead-agent.nodes.%x", until.Unix()), Warning: true, Reason: syncer.ReasonNodesMissing,
-			Note: fmt.Sprintf("Most Nodes (%d) are missing, but the agent did not see them being deleted; the cluster may have been restored from a backup. They remain load balancer targets until %s. To remove them sooner, ask the hub administrator to set an earlier time in annotation %s of TargetGroup %s in the hub",
+			Note: fmt.Sprintf("Most Nodes (%d) are missing, but the agent did not see them being deleted; "+
+				"the cluster may have been restored from a backup. They remain load balancer targets until %s. "+
+				"To remove them sooner, ask the hub administrator to set an earlier time "+
+				"in annotation %s of TargetGroup %s in the hub",
 				len(retained), text, v1alpha1.AnnotationRetainUntil, nodetargets.GroupName(0))})
 	}
 	return retained, map[string]string{v1alpha1.AnnotationRetainUntil: text}, min(time.Until(until), syncer.RetentionPollInterval)

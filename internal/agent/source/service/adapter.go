@@ -167,11 +167,18 @@ func (r *adapter) Decide(s *v1.Service, l *clusterv1.LoadBalancer) syncer.Action
 	return syncer.Sync
 }
 
-func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, snapshot *syncer.Snapshot) (syncer.Objects, syncer.ReportFunc, error) {
+func nameConflictMessage(name string) string {
+	return fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; "+
+		"rename the Service or contact the hub administrator", name)
+}
+
+func (r *adapter) Desired(
+	ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, snapshot *syncer.Snapshot,
+) (syncer.Objects, syncer.ReportFunc, error) {
 	if l != nil && !serviceclaim.CreatedFrom(l, s) {
 		return syncer.Objects{}, func(ctx context.Context, _ syncer.Result) (time.Duration, error) {
-			return r.report(ctx, s, nil, stateNAT, []Problem{{Reason: feedback.ReasonNameConflict, Fatal: true,
-				Message: fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the hub administrator", l.Name)}})
+			conflict := Problem{Reason: feedback.ReasonNameConflict, Message: nameConflictMessage(l.Name), Fatal: true}
+			return r.report(ctx, s, nil, stateNAT, []Problem{conflict})
 		}, nil
 	}
 	want, err := r.desiredState(ctx, s, l)
@@ -194,7 +201,7 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 				})
 			}
 			if p.Reason == feedback.ReasonNameConflict {
-				p.Message = fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the hub administrator (%s)", hubname.For(Key(s)), p.Message)
+				p.Message = fmt.Sprintf("%s (%s)", nameConflictMessage(hubname.For(Key(s))), p.Message)
 			}
 			want.Problems = append(want.Problems, Problem{Reason: p.Reason, Message: p.Message, Fatal: true, External: p.Reason != clusterv1.ReasonInvalid})
 		case res.RequeueAfter == 0 && state.spec() != clusterv1.ForwardingProbeDirect:
@@ -276,8 +283,11 @@ func (r *adapter) Forget(key syncer.Key) {
 
 func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {
 	return syncer.Event{Name: fmt.Sprintf("fairlead-agent.held.%x", until.Unix()), Warning: true, Reason: feedback.ReasonServicesMissing,
-		Note: fmt.Sprintf("Service %s and possibly others disappeared without an observed deletion, for example because this cluster was restored from a backup. Their load balancers are kept until %s; the hub administrator can list those load balancers. "+
-			"Recreate a Service to keep its address, or recreate and delete it to release the address now", key, until.UTC().Format(time.RFC3339))}
+		Note: fmt.Sprintf("Service %s and possibly others disappeared without an observed deletion, "+
+			"for example because this cluster was restored from a backup. "+
+			"Their load balancers are kept until %s; the hub administrator can list those load balancers. "+
+			"Recreate a Service to keep its address, or recreate and delete it to release the address now",
+			key, until.UTC().Format(time.RFC3339))}
 }
 
 // desiredState returns the desired hub state for s. l is the existing LoadBalancer, or nil.

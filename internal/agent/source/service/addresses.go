@@ -25,9 +25,14 @@ var foreignAddressAnnotations = []string{
 
 // These annotations select pools and shared addresses, in order of precedence.
 var (
-	poolAnnotations              = []string{v1alpha1.AnnotationAddressPool, "metallb.io/address-pool", "metallb.universe.tf/address-pool"}
-	sharingKeyAnnotations        = []string{v1alpha1.AnnotationSharingKey, "metallb.io/allow-shared-ip", "metallb.universe.tf/allow-shared-ip", "lbipam.cilium.io/sharing-key", "io.cilium/lb-ipam-sharing-key"}
-	sharingNamespacesAnnotations = []string{v1alpha1.AnnotationSharingNamespaces, "lbipam.cilium.io/sharing-cross-namespace", "io.cilium/lb-ipam-sharing-cross-namespace"}
+	poolAnnotations       = []string{v1alpha1.AnnotationAddressPool, "metallb.io/address-pool", "metallb.universe.tf/address-pool"}
+	sharingKeyAnnotations = []string{
+		v1alpha1.AnnotationSharingKey, "metallb.io/allow-shared-ip", "metallb.universe.tf/allow-shared-ip",
+		"lbipam.cilium.io/sharing-key", "io.cilium/lb-ipam-sharing-key",
+	}
+	sharingNamespacesAnnotations = []string{
+		v1alpha1.AnnotationSharingNamespaces, "lbipam.cilium.io/sharing-cross-namespace", "io.cilium/lb-ipam-sharing-cross-namespace",
+	}
 )
 
 // firstAnnotation returns the value and path of the first of keys that s sets. If another load
@@ -46,13 +51,22 @@ func (w *Desired) setPoolsAndSharing(s *v1.Service) {
 	pools, _ := w.firstAnnotation(s, poolAnnotations)
 	w.Spec.AddressPools = commalist.Split(pools)
 	if key, field := w.firstAnnotation(s, sharingKeyAnnotations); len(key) > 253 {
-		w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: "the sharing key is too long and was ignored; use at most 253 characters"})
+		w.Problems = append(w.Problems, Problem{
+			Field:   field,
+			Reason:  clusterv1.ReasonInvalid,
+			Message: "the sharing key is too long and was ignored; use at most 253 characters",
+		})
 	} else {
 		w.Spec.SharingKey = key
 	}
 	text, field := w.firstAnnotation(s, sharingNamespacesAnnotations)
-	if names := commalist.Split(text); len(names) > 64 || slices.ContainsFunc(names, func(n string) bool { return n != "*" && len(validation.IsDNS1123Label(n)) > 0 }) {
-		w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: `the value is invalid and was ignored; list up to 64 namespaces, separated by commas, or use "*"`})
+	isInvalid := func(name string) bool { return name != "*" && len(validation.IsDNS1123Label(name)) > 0 }
+	if names := commalist.Split(text); len(names) > 64 || slices.ContainsFunc(names, isInvalid) {
+		w.Problems = append(w.Problems, Problem{
+			Field:   field,
+			Reason:  clusterv1.ReasonInvalid,
+			Message: `the value is invalid and was ignored; list up to 64 namespaces, separated by commas, or use "*"`,
+		})
 	} else {
 		w.Spec.SharingNamespaces = names
 	}

@@ -75,7 +75,7 @@ func (r *adapter) groups(ctx context.Context, key syncer.Key, snapshot *syncer.S
 }
 
 func ownsGroup(key syncer.Key, g *v1alpha1.TargetGroup) bool {
-	return g != nil && g.Annotations[v1alpha1.AnnotationOrigin] == hubname.ServiceOrigin(key)
+	return g != nil && syncer.OriginOf(g) == hubname.ServiceOrigin(key)
 }
 
 // Dependencies returns the Service's TargetGroups. It may miss a Pod TargetGroup that is not cached

@@ -52,7 +52,9 @@ func releasePatch(s *v1.Service, finalizer string) map[string]any {
 // patch is enough even if the addresses go into an annotation, because the status subresource also
 // accepts annotations. direct is the value of AnnotationDirectAddresses. A nil condition leaves the
 // existing one unchanged.
-func publishPatch(s *v1.Service, at serviceclaim.PublishMode, ingress []v1.LoadBalancerIngress, direct string, condition *metav1.Condition) map[string]any {
+func publishPatch(
+	s *v1.Service, at serviceclaim.PublishMode, ingress []v1.LoadBalancerIngress, direct string, condition *metav1.Condition,
+) map[string]any {
 	meta, status := map[string]any{"uid": s.UID}, map[string]any{}
 	published := ""
 	if at == serviceclaim.InStatus {
