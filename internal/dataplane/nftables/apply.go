@@ -184,7 +184,9 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 		d.stale = true
 		return dataplane.Outcome{}, err
 	}
-	d.stale, d.drift.repairErr, d.config = false, nil, next
+	d.stale = false
+	d.drift.repairErr = nil
+	d.config = next
 	d.counters.configured.Store(true)
 	d.updateDrains(&changes, replaced)
 	d.syncHostAddresses()

@@ -100,8 +100,14 @@ func (l *layout) read(c *nl.Conn, purpose readPurpose) (*kernelState, error) {
 }
 
 func (l *layout) readOnce(c *nl.Conn, purpose readPurpose) (*kernelState, error) {
-	r := &kernelState{sockets: map[lb.Socket]*kernelSocket{}, slotTables: map[mark]*kernelSlotTable{}, vips: map[netip.Addr]bool{}, targetAddrs: map[netip.Addr]bool{}, targetPorts: map[uint16]bool{}}
-	r.sources = map[sourceListKey][]string{}
+	r := &kernelState{
+		sockets:     map[lb.Socket]*kernelSocket{},
+		slotTables:  map[mark]*kernelSlotTable{},
+		vips:        map[netip.Addr]bool{},
+		targetAddrs: map[netip.Addr]bool{},
+		targetPorts: map[uint16]bool{},
+		sources:     map[sourceListKey][]string{},
+	}
 	comment, exists, err := l.table.Comment(c)
 	if err != nil {
 		return nil, fmt.Errorf("listing nftables tables: %w", err)
