@@ -168,7 +168,7 @@ func Start(ctx context.Context, o Options) (*Fleet, error) {
 		do    func(context.Context) error
 	}{
 		{"preparing the network and data directory", f.prepare},
-		{fmt.Sprintf("starting a hub and %d tenant clusters of %d nodes each", o.Tenants, nodeCount), f.startClusters},
+		{fmt.Sprintf("starting a hub, and a cluster of %d nodes for each tenant", nodeCount), f.startClusters},
 		{"installing CRDs and RBAC roles", f.install},
 		{"starting the manager", f.startManager},
 		{"applying examples/hub.yaml: pools, classes, tenants", f.applyHub},
