@@ -1,0 +1,25 @@
+package translate
+
+import (
+	"net/netip"
+	"testing"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// A user of the hub's cluster gives a Service the number of another namespace's node port, and makes
+// kube-proxy ignore that Service. kube-proxy serves node ports on all addresses of the host.
+func TestDirectForwardingCannotReachNodePortsOfTheHub(t *testing.T) {
+	for hostHasAddress, want := range map[bool]lb.Forwarding{true: lb.ForwardNAT, false: lb.ForwardDirect} {
+		o := directObjects()
+		o.Tenants[0].Spec.AllowHubNodes = true
+		o.Classes[0].Spec.Proxy.AssignAddresses = hostHasAddress
+		o.LoadBalancers[0].Spec.Ports[0].Port = 31999
+		o.Addresses[0].Spec.Holders[0].Ports = []string{"TCP/31999"}
+
+		s := Build(o, Options{ProxyPool: "edge", Addresses: []netip.Addr{netip.MustParseAddr("10.1.0.4")}}).Tenants["shop"]
+		if got, reported := s.Frontends[0].Forwarding, len(s.Rejected) > 0; got != want || reported != hostHasAddress {
+			t.Errorf("host has the address: %t: got %q with problems %v, want %q", hostHasAddress, got, s.Rejected, want)
+		}
+	}
+}
