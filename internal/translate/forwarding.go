@@ -77,10 +77,8 @@ func (in *inputs) forwarding(p clusterv1.Port, g allocatedSocket) lb.Forwarding 
 
 // exposesHostPort reports whether direct forwarding could deliver the packets of f to a program on one
 // of the hosts. They keep the frontend's port, and a host accepts them if it has the frontend's address.
-// The hub's own cluster is exempt, because its kube-proxy intercepts them. If it does not, package hostports
-// refuses them on the addresses that the proxy added.
 func (b *Builder) exposesHostPort(n *namespace, f *lb.Frontend, hosts []netip.Addr) bool {
-	if f.Forwarding == lb.ForwardNAT || len(hosts) == 0 || n.tenant != nil && n.tenant.Spec.AllowHubNodes {
+	if f.Forwarding == lb.ForwardNAT || len(hosts) == 0 {
 		return false
 	}
 
@@ -89,8 +87,15 @@ func (b *Builder) exposesHostPort(n *namespace, f *lb.Frontend, hosts []netip.Ad
 	}
 	hostHasAddress := b.targetRules.local.Contains(f.ID.Address) ||
 		slices.ContainsFunc(n.snapshot.Frontends, assigns) || slices.ContainsFunc(n.snapshot.HTTPFrontends, assigns)
+	if n.isHubCluster() {
+		// kube-proxy intercepts the packets. If it has no rule for the Service, package hostports refuses them on
+		// the addresses that the proxy added, but only after kube-proxy has taken those that match any node port.
+		return hostHasAddress && defaultNodePorts.Contains(int32(f.ID.Port))
+	}
 	return hostHasAddress && !b.isHostPortAllowed(n.tenant != nil, f.ID.Protocol, f.ID.Port, hosts)
 }
+
+func (n *namespace) isHubCluster() bool { return n.tenant != nil && n.tenant.Spec.AllowHubNodes }
 
 // natFrontend returns f without direct forwarding. It reuses an equal frontend from the sorted list previous.
 func natFrontend(f *lb.Frontend, previous []*lb.Frontend) *lb.Frontend {
@@ -104,13 +109,17 @@ func natFrontend(f *lb.Frontend, previous []*lb.Frontend) *lb.Frontend {
 	return &next
 }
 
-func hostPortProblem(object lb.ObjectRef, f *lb.Frontend) lb.Problem {
+func hostPortProblem(n *namespace, object lb.ObjectRef, f *lb.Frontend) lb.Problem {
+	remedy := "ask the hub administrator to add the port to the proxy's --host-target-ports"
+	if n.isHubCluster() {
+		remedy = "use a port outside the node port range"
+	}
 	return lb.Problem{
 		Object: object,
 		Field:  forwardingField,
 		Effect: lb.Degraded,
 		Reason: clusterv1.ReasonDirectForwardingUnavailable,
-		Message: fmt.Sprintf("a target is a load balancer host, whose own port %d could be reached by direct forwarding; "+
-			"ask the hub administrator to add the port to the proxy's --host-target-ports", f.ID.Port),
+		Message: fmt.Sprintf("a target is a load balancer host, whose own port %d could be reached by direct forwarding; %s",
+			f.ID.Port, remedy),
 	}
 }

@@ -215,10 +215,12 @@ func (b *Builder) isHostPortAllowed(forTenant bool, protocol lb.Protocol, port u
 		})
 }
 
+var defaultNodePorts = ipam.PortRange{First: 30000, Last: 32767}
+
 // defaultHostTargetPorts returns the port of kube-proxy's health endpoint and the node ports. A
 // namespace without a Tenant can also use the API server's port.
 func defaultHostTargetPorts(forTenant bool) []ipam.PortRange {
-	ports := []ipam.PortRange{{First: 10256, Last: 10256}, {First: 30000, Last: 32767}}
+	ports := []ipam.PortRange{{First: 10256, Last: 10256}, defaultNodePorts}
 	if !forTenant {
 		ports = append(ports, ipam.PortRange{First: 6443, Last: 6443})
 	}
@@ -342,7 +344,7 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 		c := check(use)
 		if len(c.onHost) > 0 {
 			forTenant := n.tenant != nil || slices.ContainsFunc(c.group.Targets, func(m lb.Target) bool { return n.copiedFrom(m) != "" })
-			discards := p.Port == DiscardPort && n.tenant != nil && n.tenant.Spec.AllowHubNodes
+			discards := p.Port == DiscardPort && n.isHubCluster()
 			if !discards && !b.isHostPortAllowed(forTenant, protocol, p.Port, c.onHost) || p.Check.Port != 0 && !b.isHostPortAllowed(forTenant, lb.TCP, p.Check.Port, c.onHost) {
 				use.allowHost = false
 				c = check(use)
@@ -377,7 +379,7 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 			onHost := narrow(p, n.loadBalancers[f.ID.LoadBalancer].object.Spec.ClassName, f.ID.Protocol, object, port)
 			if b.exposesHostPort(n, f, onHost) {
 				withNAT[i] = natFrontend(f, old.Frontends)
-				problems = append(problems, hostPortProblem(object, f))
+				problems = append(problems, hostPortProblem(n, object, f))
 			}
 		}
 	}
