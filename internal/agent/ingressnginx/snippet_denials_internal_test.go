@@ -86,3 +86,21 @@ func TestGeneratedNameKeepsDenialOfForeignHost(t *testing.T) {
 		t.Errorf("got %q, want 403", got)
 	}
 }
+
+func TestUntranslatableRestrictionOfServerRefusesHost(t *testing.T) {
+	for _, snippet := range []string{
+		`allow 192.0.2.0/24; deny all;`,
+		`return 403;`,
+		`if ($http_x_key != a) { return 403; }`,
+		`auth_request /check;`,
+		`ssl_verify_client on;`,
+		`location /admin { auth_basic staff; }`,
+		`location /admin { deny all; } set_by_lua_block $a { return 1 }`,
+		`location /admin { deny all; } #` + strings.Repeat("x", 33_000),
+	} {
+		got := Translate(Input{Main: newIngress("a.test Prefix /app web", "server-snippet="+snippet)})
+		if len(routespec.RefusedHosts(got.Hosts)) == 0 {
+			t.Errorf("%.80s: the paths of other Ingresses stay open", snippet)
+		}
+	}
+}
