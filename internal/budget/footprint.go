@@ -129,7 +129,8 @@ type measurer struct {
 	expressions   map[string]expression
 	analyzedBytes int64
 	// guardSteps bounds the analysis of guards, most of which are never needed.
-	guardSteps int
+	guardSteps   int
+	derivedBytes int
 	// rules avoids repeated work, because the hostnames of a virtual host share their rules.
 	rules map[*lb.Rule]ruleCost
 }

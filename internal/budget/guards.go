@@ -13,6 +13,8 @@ const (
 	maxGuardSteps  = 2_000_000
 	// parseSteps is the work to parse one byte of a guard.
 	parseSteps = 4
+	// maxDerivedBytes ends the derivation of a Route's guards, each of which copies its rule's expression.
+	maxDerivedBytes = 1 << 20
 
 	// For each slash of a path, its guard has this many DFA states, and active instructions. A parameter can
 	// end at an escaped slash or continue past it, so each slash also doubles the states.
@@ -59,8 +61,14 @@ func audienceOf(rule *lb.Rule) audience {
 
 // addGuards adds the guards that a rule may need to its cost.
 func (m *measurer) addGuards(c *ruleCost, rule *lb.Rule) {
+	if rule.PathType == lb.PathRegex && m.derivedBytes > maxDerivedBytes {
+		c.match = c.match.plus(searchPath(rule.Path, largeExpression(regex.MaxProgramSize))) // No host can afford this.
+		return
+	}
+
 	step := m.conditions(&rule.Match)
 	guards := rule.PossibleGuards()
+	m.derivedBytes += len(rule.Path) * (1 + len(guards.Captures) + len(guards.Narrowed))
 	c.dotGuard = guards.DotSegments
 	c.captureSteps = len(guards.Captures)
 	c.spellingSteps = len(guards.Spellings)

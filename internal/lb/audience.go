@@ -82,6 +82,20 @@ func authenticateAlike(a, b *Rule) bool {
 	return a.SatisfyAny == b.SatisfyAny && a.credentials() == b.credentials() && reflect.DeepEqual(a.ExternalAuth, b.ExternalAuth)
 }
 
+// allWithin runs for each pair of a host's rules. It takes linear time if both lists are sorted.
 func allWithin(inner, outer []netip.Prefix) bool {
-	return slices.Equal(inner, outer) || !slices.ContainsFunc(inner, func(p netip.Prefix) bool { return !withinAny(p, outer) })
+	if slices.Equal(inner, outer) {
+		return true
+	}
+
+	rest := outer
+	for _, p := range inner {
+		covers := func(r netip.Prefix) bool { return r.Bits() <= p.Bits() && r.Contains(p.Addr()) }
+		if i := slices.IndexFunc(rest, covers); i >= 0 {
+			rest = rest[i:]
+		} else if !slices.ContainsFunc(outer, covers) {
+			return false
+		}
+	}
+	return true
 }

@@ -2,7 +2,6 @@ package lb
 
 import (
 	"net/http"
-	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -208,10 +207,6 @@ func restrictionsDiffer(rules []*Rule) bool {
 func rewritesPartOfPath(r *Rule) bool {
 	usesGroups := r.PathType == PathRegex && strings.Contains(r.RewritePath, "$")
 	return r.Redirect == nil && (r.RewritePrefix != "" || usesGroups)
-}
-
-func withinAny(p netip.Prefix, ranges []netip.Prefix) bool {
-	return slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Bits() <= p.Bits() && r.Contains(p.Addr()) })
 }
 
 // foldedRule is a rule with the form that all spellings of its path have in common.

@@ -135,6 +135,7 @@ func (c *ruleConverter) convertClientLimits() error {
 		}
 		out.Exempt = append(out.Exempt, prefix.Masked())
 	}
+	slices.SortFunc(out.Exempt, netip.Prefix.Compare)
 	c.out.ClientLimits = out
 	return nil
 }

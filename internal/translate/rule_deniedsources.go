@@ -3,6 +3,7 @@ package translate
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 )
 
 func (c *ruleConverter) convertDeniedSourceRanges() error {
@@ -13,5 +14,6 @@ func (c *ruleConverter) convertDeniedSourceRanges() error {
 		}
 		c.out.DeniedSources = append(c.out.DeniedSources, prefix.Masked())
 	}
+	slices.SortFunc(c.out.DeniedSources, netip.Prefix.Compare)
 	return nil
 }

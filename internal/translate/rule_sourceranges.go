@@ -3,6 +3,7 @@ package translate
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 )
 
 func (c *ruleConverter) convertSourceRanges() error {
@@ -13,5 +14,6 @@ func (c *ruleConverter) convertSourceRanges() error {
 		}
 		c.out.Sources = append(c.out.Sources, prefix.Masked())
 	}
+	slices.SortFunc(c.out.Sources, netip.Prefix.Compare)
 	return nil
 }
