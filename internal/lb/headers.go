@@ -96,6 +96,10 @@ func ProxyHeaders() []ProxyHeader {
 // header's name.
 const HyphenSubstitutes = "_."
 
+// HeaderPunctuation holds all characters of valid header names other than letters, digits and hyphens.
+// Some CGI servers take each of them for a hyphen. It needs no escapes in a character class.
+const HeaderPunctuation = HyphenSubstitutes + "!#$%&'*+^`|~"
+
 // Aliases returns the names that have characters of substitutes in place of some hyphens of h.Name.
 func (h ProxyHeader) Aliases(substitutes string) []string {
 	words := strings.Split(h.Name, "-")

@@ -77,7 +77,7 @@ type Listener struct {
 	// TrustedProxies can be nil. Without TLS, a request from one of them with X-Forwarded-Proto: https
 	// counts as HTTPS, and RedirectToHTTPS does not apply to it.
 	TrustedProxies *lb.TrustedProxies
-	// StrictHeaderNames removes a client's headers whose names have one of lb.HyphenSubstitutes.
+	// StrictHeaderNames removes a client's headers whose names have one of lb.HeaderPunctuation.
 	StrictHeaderNames bool
 	// Hosts is sorted by name. A request uses the host that lb.FindHost returns. It gets status 404 if
 	// there is no such host or no rule of that host matches. The port and the case of the Host header

@@ -35,7 +35,7 @@ func newProxyHeaders() proxyHeaders {
 // apply runs after ReverseProxy has removed the headers that Connection names.
 func (p proxyHeaders) apply(l *layer7.Listener, r *httputil.ProxyRequest) {
 	for name := range r.Out.Header {
-		isAmbiguous := l.StrictHeaderNames && strings.ContainsAny(name, lb.HyphenSubstitutes)
+		isAmbiguous := l.StrictHeaderNames && strings.ContainsAny(name, lb.HeaderPunctuation)
 		if isAmbiguous || p.removed[name] || isEnvoyHeader(name) {
 			delete(r.Out.Header, name)
 		}

@@ -6,9 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
-	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
@@ -17,15 +15,11 @@ import (
 // removeForgedHeaders returns the extension that applies StrictHeaderNames and removes a client's
 // lb.ProxyHeaders before routing. One expression is faster than a search for each spelling.
 func removeForgedHeaders(l *layer7.Listener) []*corev3.TypedExtensionConfig {
-	var mutations []*mutationrulesv3.HeaderMutation
+	pattern := forgedHeaderPattern()
 	if l.StrictHeaderNames {
-		for _, substitute := range lb.HyphenSubstitutes {
-			contains := &matcherv3.StringMatcher_Contains{Contains: string(substitute)}
-			mutations = append(mutations, removeMatching(&matcherv3.StringMatcher{MatchPattern: contains}))
-		}
+		pattern += "|.*[" + lb.HeaderPunctuation + "].*"
 	}
-	mutations = append(mutations, removeMatching(regexMatcher(forgedHeaderPattern())))
-	return earlyMutations("forged-headers", mutations...)
+	return earlyMutations("forged-headers", removeMatching(regexMatcher(pattern)))
 }
 
 func forgedHeaderPattern() string {

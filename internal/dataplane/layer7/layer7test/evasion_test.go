@@ -98,7 +98,7 @@ func testStrictHeaderNames(e *env) {
 	e.apply(e.host("a.test", e.all("a")))
 
 	for _, url := range []string{"http://a.test/", "https://a.test/"} {
-		e.expectHeaders(url, map[string]string{"Api_Key": "", "Api.Key": "", "Api-Key": "client"})
+		e.expectHeaders(url, map[string]string{"Api_Key": "", "Api.Key": "", "Api~Key": "", "Api^Key": "", "Api-Key": "client"})
 	}
 }
 
