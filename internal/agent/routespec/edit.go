@@ -40,6 +40,8 @@ type comparison struct {
 	currentHosts, desiredHosts map[hostKey]indexedHost
 	// added holds the matches that each host gains.
 	added map[hostKey][]match
+	// overtaken holds the result of overtakenMatches for each host.
+	overtaken map[hostKey]sets.Set[match]
 	// refused holds the hosts that the fallback starts to refuse.
 	refused sets.Set[hostKey]
 	// narrowed caches the results of narrows, because several hostnames share their rules.
@@ -55,11 +57,13 @@ func newComparison(current, desired *v1alpha1.RouteSpec) *comparison {
 		currentHosts: indexHosts(current),
 		desiredHosts: indexHosts(desired),
 		added:        map[hostKey][]match{},
+		overtaken:    map[hostKey]sets.Set[match]{},
 		refused:      sets.New[hostKey](),
 		narrowed:     map[[2]*v1alpha1.RouteRule]bool{},
 	}
 	for key, next := range c.desiredHosts {
 		old := c.currentHosts[key]
+		c.overtaken[key] = overtakenMatches(old, next)
 		for m := range next.rules {
 			if old.rules[m] == nil {
 				c.added[key] = append(c.added[key], m)
@@ -73,6 +77,42 @@ func newComparison(current, desired *v1alpha1.RouteSpec) *comparison {
 		}
 	}
 	return c
+}
+
+// overtakenMatches returns the matches that may lose requests to a restricted rule that moves ahead of them.
+// The order decides only within a rank.
+func overtakenMatches(old, next indexedHost) sets.Set[match] {
+	if slices.EqualFunc(old.order, next.order, func(a, b *match) bool { return *a == *b }) {
+		return nil
+	}
+
+	positions := map[match]int{}
+	for i, m := range old.order {
+		positions[*m] = i
+	}
+
+	overtaken := sets.New[match]()
+	// passed holds the old positions of the restricted rules so far, and last the highest one.
+	var passed []int
+	last := 0
+	for _, m := range next.order {
+		position, existed := positions[*m]
+		if !existed {
+			continue
+		}
+
+		overtakes := func(i int) bool {
+			return i > position && old.order[i].path.Rank == m.path.Rank && m.mayOverlap(*old.order[i])
+		}
+		if position < last && slices.ContainsFunc(passed, overtakes) {
+			overtaken.Insert(*m)
+		}
+		if translate.Restricted(next.rules[*m]) {
+			passed = append(passed, position)
+			last = max(last, position)
+		}
+	}
+	return overtaken
 }
 
 func (c *comparison) edit() Edit {
@@ -195,7 +235,7 @@ func (c *comparison) outcomeOf(key hostKey, m match) ruleOutcome {
 	old, next := c.currentHosts[key].rules[m], c.desiredHosts[key].rules[m]
 	hostStaysOpen := !c.leavesClass() && !c.refused.Has(key)
 	switch {
-	case next != nil && hostStaysOpen && !c.narrows(old, next):
+	case next != nil && hostStaysOpen && !c.overtaken[key].Has(m) && !c.narrows(old, next):
 		return ruleKept
 	case translate.RefusesAll(old):
 		return ruleKept

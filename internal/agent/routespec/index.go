@@ -67,6 +67,8 @@ type indexedHost struct {
 	passesThrough bool
 	// rules holds the first rule with each match, because later ones get no requests.
 	rules map[match]*v1alpha1.RouteRule
+	// order holds the keys of rules, in the order of the Route.
+	order []*match
 }
 
 func (h indexedHost) isRefused() bool { return h.rules[match{wholeHost: true}] != nil }
@@ -90,6 +92,7 @@ func indexHosts(spec *v1alpha1.RouteSpec) map[hostKey]indexedHost {
 			for i, m := range matches {
 				if entry.rules[m] == nil {
 					entry.rules[m] = &host.Rules[i]
+					entry.order = append(entry.order, &matches[i])
 				}
 			}
 			index[key] = entry
