@@ -73,8 +73,12 @@ func (p *parser) parseSnippets() {
 
 // applySnippet rejects the Ingress unless it can apply every directive, because any might restrict access.
 func (s *snippetParser) applySnippet(name string, apply func(directive) error) {
-	directives, err := parseDirectives(cookieForwardingLua.ReplaceAllString(s.take(name), ""))
+	text := cookieForwardingLua.ReplaceAllString(s.take(name), "")
+	directives, err := parseDirectives(text)
 	if err != nil {
+		if name == "server-snippet" && restriction.MatchString(text) {
+			s.lostDenial = true
+		}
 		s.reject(name, err.Error())
 		return
 	}
@@ -118,7 +122,7 @@ func (d directive) needsBlock() bool { return d.name == "location" || d.name == 
 
 func (s *snippetParser) serverDirective(d directive) error {
 	err := s.applyServerDirective(d)
-	if err != nil && d.deniesPaths() {
+	if err != nil && d.denies() {
 		s.lostDenial = true // Rejecting the Ingress does not close the paths of the others.
 	}
 	return err

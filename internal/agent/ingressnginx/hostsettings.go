@@ -7,6 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/lb"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -101,8 +102,7 @@ func (in Input) expectsDefaultCertificate(host string) bool {
 
 // certifies reports whether the certificate in a Secret is valid for host.
 func (in Input) certifies(secret, host string) bool {
-	leaf := in.Leaves[secret]
-	return leaf != nil && host != "" && leaf.VerifyHostname(host) == nil
+	return in.CertifiedNames[secret].HasAny(host, routespec.WildcardOver(host))
 }
 
 // defaultHSTS is also the default of ingress-nginx.

@@ -197,19 +197,15 @@ func prefixLocation(path string) v1alpha1.PathMatch {
 	return v1alpha1.PathMatch{Type: v1alpha1.PathRegularExpression, Value: regexp.QuoteMeta(path) + ".*", Rank: int32(len(path))}
 }
 
-// deniesPaths reports whether d is a block that refuses the requests for some paths. d need not be supported.
-func (d directive) deniesPaths() bool {
-	_, path := splitLocation(d.args)
-	variable, _, _ := splitCondition(d.args)
-	selectsPaths := (d.name == "location" && !strings.HasPrefix(path, "@")) || variable == "$uri" || variable == "$request_uri"
-	return selectsPaths && d.denies()
-}
+// restriction matches the directives that refuse requests, even in a snippet that cannot be parsed.
+var restriction = regexp.MustCompile(`(?m)(?:^|[;{}])\s*` +
+	`(?:deny|internal|auth_basic|auth_request|ssl_verify_client|access_by_lua\w*|return\s+[45]\d\d)\b`)
 
-// denies reports whether d, or a directive in its block, refuses requests.
+// denies reports whether d, or a directive in its block, refuses requests. d need not be supported.
 func (d directive) denies() bool {
-	if d.name == "return" {
-		r, _ := returnReply(d.args, false) // An invalid one has no status.
-		return r.denies()
+	args := strings.Join(d.args, " ")
+	if args == "off" || (d.name == "location" && strings.HasPrefix(args, "@")) {
+		return false
 	}
-	return d.name == "deny" || d.name == "internal" || slices.ContainsFunc(d.block, directive.denies)
+	return restriction.MatchString(d.name+" "+args) || slices.ContainsFunc(d.block, directive.denies)
 }

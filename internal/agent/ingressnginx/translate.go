@@ -2,7 +2,6 @@ package ingressnginx
 
 import (
 	"cmp"
-	"crypto/x509"
 	"fmt"
 	"net/http"
 	"slices"
@@ -44,8 +43,8 @@ type Input struct {
 	SharedByTenants bool
 	// Certificates maps the names of usable Secrets to RouteCertificates.
 	Certificates map[string]string
-	// Leaves holds the server certificates of those Secrets, if they can be parsed.
-	Leaves map[string]*x509.Certificate
+	// CertifiedNames holds the DNS names in the server certificates of those Secrets, in lower case.
+	CertifiedNames map[string]sets.Set[string]
 	// Access says which hosts the namespace may use.
 	Access Access
 	// Neighbors holds what other Ingresses enable for the hosts of Main.

@@ -2,7 +2,6 @@ package ingressnginx
 
 import (
 	"cmp"
-	"crypto/x509"
 	"fmt"
 	"regexp"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
 )
 
@@ -128,7 +128,7 @@ func TestTranslate(t *testing.T) {
 			want: lines{"a.test Prefix /x other:80 passthrough=web:80", "a.test Prefix / web:80 passthrough=web:80"}},
 		"unknown annotation":      {main: lines{root, "no-such-annotation=1"}, want: lines{"a.test Prefix / web:80"}, reasons: "SettingIgnored"},
 		"authentication":          {main: lines{root, "auth-type=digest"}, want: closed, reasons: "IngressRejected"},
-		"snippet":                 {main: lines{root, "server-snippet=deny all;"}, want: closed, reasons: "IngressRejected"},
+		"snippet":                 {main: lines{root, "server-snippet=root /srv;"}, want: closed, reasons: "IngressRejected"},
 		"denylist":                {main: lines{root, "denylist-source-range=office"}, want: closed, reasons: "IngressRejected"},
 		"invalid range":           {main: lines{root, "allowlist-source-range=10.0.0.0/8,office"}, want: closed, reasons: "IngressRejected"},
 		"ranges with passthrough": {main: lines{root, "allowlist-source-range=10.0.0.0/8", "ssl-passthrough=true"}, want: closed, reasons: "IngressRejected"},
@@ -224,9 +224,9 @@ func TestHSTSAppliesToHostsWithTLS(t *testing.T) {
 
 func TestCertificateIsSelectedByItsNames(t *testing.T) {
 	in := Input{
-		Main:         newIngress("tls first", "tls second other.example"),
-		Certificates: map[string]string{"first": "one", "second": "two"},
-		Leaves:       map[string]*x509.Certificate{"second": {DNSNames: []string{"*.shop.test"}}},
+		Main:           newIngress("tls first", "tls second other.example"),
+		Certificates:   map[string]string{"first": "one", "second": "two"},
+		CertifiedNames: map[string]sets.Set[string]{"second": sets.New("*.shop.test")},
 	}
 	for host, want := range map[string]string{"www.shop.test": "two", "blog.test": "one"} {
 		if got := certificateFor(in, host); got != want {

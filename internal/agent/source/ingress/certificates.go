@@ -115,23 +115,23 @@ func (b *builder) reportHostsWithoutCertificate(in ingressnginx.Input, tenant *v
 		diag.List(hosts, 3))
 }
 
-// readLeaves returns the server certificates in spec.tls, by Secret. An invalid one is nil.
-func (b *builder) readLeaves(ctx context.Context, ing *networkingv1.Ingress) (map[string]*x509.Certificate, error) {
-	leaves := map[string]*x509.Certificate{}
+// readCertifiedNames returns the names in the server certificates of spec.tls, by Secret.
+func (b *builder) readCertifiedNames(ctx context.Context, ing *networkingv1.Ingress) (map[string]sets.Set[string], error) {
+	names := map[string]sets.Set[string]{}
 	for _, key := range ingressnginx.TLSSecretsOf(ing) {
 		secret, err := syncer.Get[*v1.Secret](ctx, b.Tenant, key)
 		if err != nil {
 			return nil, err
 		}
 		if secret != nil {
-			leaves[key.Name] = parseLeaf(secret.Data[v1.TLSCertKey])
+			names[key.Name] = certifiedNames(secret.Data[v1.TLSCertKey])
 		}
 	}
-	return leaves, nil
+	return names, nil
 }
 
-// parseLeaf returns the first certificate of a PEM chain, or nil.
-func parseLeaf(chain []byte) *x509.Certificate {
+// certifiedNames returns the DNS names in the first certificate of a PEM chain. It can have thousands.
+func certifiedNames(chain []byte) sets.Set[string] {
 	block, _ := pem.Decode(chain)
 	if block == nil {
 		return nil
@@ -140,5 +140,10 @@ func parseLeaf(chain []byte) *x509.Certificate {
 	if err != nil {
 		return nil
 	}
-	return leaf
+
+	names := sets.New[string]()
+	for _, name := range leaf.DNSNames {
+		names.Insert(strings.ToLower(name))
+	}
+	return names.Delete("")
 }

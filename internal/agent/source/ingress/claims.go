@@ -94,6 +94,7 @@ type arbiter struct {
 
 	// These keep the work for an Ingress from being repeated for each of its hosts.
 	listedHosts  memo[sets.Set[string]]
+	coveredHosts memo[map[string][]string]
 	restrictions memo[bool]
 }
 
@@ -279,16 +280,22 @@ func (a arbiter) assignOlderHosts(ctx context.Context, wildcard string, winner *
 		if ing.Namespace == winner.Namespace || byAge(ing, winner) > 0 {
 			continue
 		}
-		for _, host := range ingressnginx.ListedHosts(ing, "") {
-			if routespec.WildcardOver(host) != wildcard {
-				continue
-			}
+		for _, host := range a.coveredHosts.get(ing, hostsByWildcard)[wildcard] {
 			if _, err := a.owner(ctx, host); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+func hostsByWildcard(ing *networkingv1.Ingress) map[string][]string {
+	hosts := map[string][]string{}
+	for _, host := range ingressnginx.ListedHosts(ing, "") {
+		wildcard := routespec.WildcardOver(host)
+		hosts[wildcard] = append(hosts[wildcard], host)
+	}
+	return hosts
 }
 
 // admittedByWildcard returns the candidates that may take the requests for host from the wildcard over it.

@@ -305,7 +305,7 @@ func (b *builder) gatherInput(
 		SharedByTenants: at.loadBalancer == "",
 		Certificates:    certificates,
 	}
-	in.Leaves, err = b.readLeaves(ctx, main)
+	in.CertifiedNames, err = b.readCertifiedNames(ctx, main)
 	if err != nil {
 		return ingressnginx.Input{}, err
 	}

@@ -70,7 +70,7 @@ metadata:
   annotations:
     nginx.ingress.kubernetes.io/enable-modsecurity: "true"
     nginx.ingress.kubernetes.io/denylist-source-range: "10.0.0.0/8"
-    nginx.ingress.kubernetes.io/server-snippet: "deny all;"
+    nginx.ingress.kubernetes.io/server-snippet: "root /srv;"
 spec:
   rules:
   - host: shop.example.com

@@ -45,7 +45,7 @@ status:
 ---
 events:
 - Warning (IngressRejected) The Ingress answers with status 503 because the annotation
-  nginx.ingress.kubernetes.io/server-snippet has the directive "deny", which is not
+  nginx.ingress.kubernetes.io/server-snippet has the directive "root", which is not
   supported there; use an annotation or the application instead, then remove the directive
 - Warning (IngressRejected) The Ingress answers with status 503 because the annotation
   nginx.ingress.kubernetes.io/enable-modsecurity is not supported, so no web application
