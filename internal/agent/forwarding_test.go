@@ -112,6 +112,27 @@ func TestLocalServiceIsForwardedDirectly(t *testing.T) {
 	w.waitForForwarding("web", clusterv1.ForwardingProbeDirect)
 }
 
+// Without kube-proxy's rules, the packets would reach a node port or a hostPort with the same number.
+func TestServiceThatKubeProxyIgnoresUsesNAT(t *testing.T) {
+	w := newTestEnv(t)
+	w.createProxyClass("auto")
+	w.answerProbes(metav1.ConditionTrue)
+
+	for name, metadata := range map[string]string{
+		"other-proxy": `"labels":{"service.kubernetes.io/service-proxy-name":""}`,
+		"headless":    `"labels":{"service.kubernetes.io/headless":""}`,
+		"no-class":    `"labels":{"service.kubernetes.io/service-proxy-name":"x"},"annotations":{"fairlead.dev/class":"missing"}`,
+	} {
+		w.create(name, annotate(v1alpha1.AnnotationClass, "auto"), local)
+		w.waitForIPMode(name, v1.LoadBalancerIPModeVIP)
+
+		w.patch(name, `{"metadata":{`+metadata+`}}`)
+		w.waitForForwarding(name, "")
+	}
+	w.waitForIPMode("other-proxy", v1.LoadBalancerIPModeProxy)
+	w.expectNote("other-proxy", "SourceNAT", "service-proxy-name")
+}
+
 func TestFallbackLastsUntilUserRetries(t *testing.T) {
 	w := newTestEnv(t)
 	w.createProxyClass("auto")

@@ -19,6 +19,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -139,6 +140,22 @@ func testAgentForeignObjects(t *testing.T, h *hub, agent dryRun) {
 	agent.patch(service, externalIPs, "spec.externalIPs")
 }
 
+// createWithForeignMetadata creates o with a label and an annotation that instruct other controllers. It
+// checks that the agent can neither set nor change them.
+func createWithForeignMetadata(t *testing.T, h *hub, agent dryRun, o client.Object) {
+	t.Helper()
+	const label, annotation = "multicluster.kubernetes.io/service-name", "external-dns.alpha.kubernetes.io/hostname"
+
+	o.SetAnnotations(map[string]string{annotation: "login.example.com"})
+	agent.create(o, "own annotations")
+	o.SetLabels(labels.Merge(o.GetLabels(), labels.Set{label: "db"}))
+	agent.create(o, "labels")
+
+	h.Create(t, o)
+	agent.patch(o, fmt.Sprintf(`{"metadata":{"labels":{%q:"other"}}}`, label), "labels")
+	agent.patch(o, fmt.Sprintf(`{"metadata":{"annotations":{%q:"other"}}}`, annotation), "own annotations")
+}
+
 func testAgentCompanions(t *testing.T, h *hub, agent dryRun) {
 	namespace := h.namespace(t)
 	companion := func(name, spec string) client.Object {
@@ -157,7 +174,9 @@ func testAgentCompanions(t *testing.T, h *hub, agent dryRun) {
 	agent.create(companion(name, "type: NodePort, externalIPs: [192.0.2.1]"), "spec.externalIPs")
 
 	existing := companion(name, "type: NodePort")
-	h.Create(t, existing)
+	createWithForeignMetadata(t, h, agent, existing)
+	agent.patch(existing, `{"metadata":{"annotations":{"users.fairlead.dev/user-a":"shop/web"}}}`, "")
+	agent.patchStatus(existing, `{"metadata":{"annotations":{"a":"b"}}}`, "own annotations")
 	agent.patch(existing, `{"spec":{"type":"LoadBalancer"}}`, "spec.type")
 	agent.patch(existing, `{"spec":{"externalIPs":["192.0.2.1"]}}`, "spec.externalIPs")
 	agent.patch(existing, `{"spec":{"selector":{"app":"web"}}}`, "")
@@ -170,7 +189,7 @@ func testAgentProbe(t *testing.T, h *hub, agent dryRun) {
 	probe := serviceWithSpec(t, v1alpha1.SystemNamespace, directprobe.Name, spec+", loadBalancerClass: probe.fairlead.dev/none")
 	agent.create(probe, "")
 
-	h.Create(t, probe)
+	createWithForeignMetadata(t, h, agent, probe)
 	agent.patchStatus(probe, addressPatch("192.0.2.1"), "probe addresses")
 	for _, ipv6 := range []bool{false, true} {
 		agent.patchStatus(probe, addressPatch(lb.DirectProbeAddress(ipv6).String()), "")
@@ -198,7 +217,8 @@ func testAgentSlices(t *testing.T, h *hub, agent dryRun) {
 	companion := hubname.Hashed("web-ingress")
 	own, foreign := sliceOf(namespace, companion), sliceOf(namespace, "db")
 	agent.create(own, "")
-	h.Create(t, own, foreign)
+	createWithForeignMetadata(t, h, agent, own)
+	h.Create(t, foreign)
 	agent.patch(own, moveTo("db"), denial)
 	agent.patch(foreign, moveTo(companion), denial)
 	agent.delete(foreign, denial)
