@@ -132,7 +132,7 @@ spec:
 ---
 # The agent can change only its own fields of the users' Services and Ingresses, whose status subresources
 # also accept metadata. It can write only the data of its Secret, because Helm and other tools act on the
-# labels and annotations of Secrets.
+# labels and annotations of Secrets. For the same reason, its own Services and EndpointSlices get only known ones.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -143,8 +143,12 @@ spec:
     resourceRules:
     - apiGroups: [""]
       apiVersions: ["*"]
-      operations: [UPDATE]
+      operations: [CREATE, UPDATE]
       resources: [services, services/status]
+    - apiGroups: [discovery.k8s.io]
+      apiVersions: ["*"]
+      operations: [CREATE, UPDATE]
+      resources: [endpointslices]
     - apiGroups: [networking.k8s.io]
       apiVersions: ["*"]
       operations: [UPDATE]
@@ -158,14 +162,24 @@ spec:
   - name: by-the-agent
     expression: >-
       request.userInfo.username == 'system:serviceaccount:fairlead-system:fairlead-agent'
-  - name: not-a-companion
-    expression: >-
-      request.resource.resource != 'services' || !has(oldObject.metadata.labels) ||
-      !('fairlead.dev/ingress-backend' in oldObject.metadata.labels)
   variables:
   - name: old
     expression: >-
       request.operation == 'CREATE' ? dyn({}) : oldObject.metadata
+  - name: labels
+    expression: >-
+      has(object.metadata.labels) ? object.metadata.labels : dyn({})
+  - name: oldLabels
+    expression: >-
+      has(variables.old.labels) ? variables.old.labels : dyn({})
+  # The policy above decides which EndpointSlices the agent can write, and which Services it can create.
+  - name: isOwn
+    expression: >-
+      request.resource.resource == 'endpointslices' || (request.resource.resource == 'services' &&
+      (request.operation == 'CREATE' || 'fairlead.dev/ingress-backend' in variables.oldLabels))
+  - name: ownLabels
+    expression: >-
+      ['fairlead.dev/ingress-backend', 'kubernetes.io/service-name', 'endpointslice.kubernetes.io/managed-by']
   - name: annotations
     expression: >-
       has(object.metadata.annotations) ? object.metadata.annotations : dyn({})
@@ -176,6 +190,10 @@ spec:
     expression: >-
       ['fairlead.dev/loadbalancer', 'fairlead.dev/adopted-addresses',
       'fairlead.dev/published-addresses', 'fairlead.dev/direct-addresses']
+  - name: probeAnnotations
+    expression: >-
+      ['kubernetes.io/description', 'fairlead.dev/expose-loadbalancer',
+      'external-dns.kubernetes.io/controller', 'external-dns.alpha.kubernetes.io/controller']
   - name: finalizers
     expression: >-
       has(object.metadata.finalizers) ? object.metadata.finalizers : dyn([])
@@ -187,38 +205,40 @@ spec:
       ['fairlead.dev/ingress', 'fairlead.dev/loadbalancer', 'service.kubernetes.io/load-balancer-cleanup']
   validations:
   - expression: >-
-      request.resource.resource == 'secrets' || object.spec == oldObject.spec
+      variables.isOwn || request.resource.resource == 'secrets' || object.spec == oldObject.spec
     message: >-
       the agent cannot change the spec;
       if a mutating webhook made the change, see docs/reference/rbac.md
     reason: Forbidden
   - expression: >-
-      has(object.metadata.labels) ?
-      has(variables.old.labels) && object.metadata.labels == variables.old.labels :
-      !has(variables.old.labels)
+      variables.labels.all(k, (variables.isOwn && k in variables.ownLabels) ||
+      (k in variables.oldLabels && variables.oldLabels[k] == variables.labels[k])) &&
+      (variables.isOwn || variables.oldLabels.all(k, k in variables.labels))
     message: >-
-      the agent cannot change labels;
+      the agent can change only its own labels on its own objects;
       if a mutating webhook made the change, see docs/reference/rbac.md
     reason: Forbidden
   - expression: >-
-      has(object.metadata.ownerReferences) ?
+      variables.isOwn || (has(object.metadata.ownerReferences) ?
       has(variables.old.ownerReferences) && object.metadata.ownerReferences == variables.old.ownerReferences :
-      !has(variables.old.ownerReferences)
+      !has(variables.old.ownerReferences))
     message: >-
       the agent cannot change owner references;
       if a mutating webhook made the change, see docs/reference/rbac.md
     reason: Forbidden
   - expression: >-
       variables.annotations.all(k, k in variables.ownAnnotations ||
+      (variables.isOwn && k.startsWith('users.fairlead.dev/')) ||
+      (variables.isOwn && object.metadata.name == 'fairlead-direct-probe' && k in variables.probeAnnotations) ||
       (k in variables.oldAnnotations && variables.oldAnnotations[k] == variables.annotations[k])) &&
-      variables.oldAnnotations.all(k, k in variables.ownAnnotations || k in variables.annotations)
+      (variables.isOwn || variables.oldAnnotations.all(k, k in variables.ownAnnotations || k in variables.annotations))
     message: >-
       the agent can change only its own annotations;
       if a mutating webhook made the change, see docs/reference/rbac.md
     reason: Forbidden
   - expression: >-
       variables.finalizers.all(f, f in variables.ownFinalizers || f in variables.oldFinalizers) &&
-      variables.oldFinalizers.all(f, f in variables.ownFinalizers || f in variables.finalizers)
+      (variables.isOwn || variables.oldFinalizers.all(f, f in variables.ownFinalizers || f in variables.finalizers))
     message: >-
       the agent can change only its own finalizers;
       if a mutating webhook made the change, see docs/reference/rbac.md
