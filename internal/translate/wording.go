@@ -105,10 +105,19 @@ func targetNoun(g *v1alpha1.TargetGroup) string {
 	switch {
 	case g.Labels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes:
 		return "Node"
+	case isExternalHost(g):
+		return "external host"
 	case g.Labels[v1alpha1.LabelPods] != "":
 		return "Pod"
 	}
 	return genericTarget
+}
+
+// isExternalHost reports whether g has the addresses of a named host. The set of a Service's Pods can
+// have the same prefix, but more than a hash follows it.
+func isExternalHost(g *v1alpha1.TargetGroup) bool {
+	rest, found := strings.CutPrefix(g.Labels[v1alpha1.LabelPods], v1alpha1.ExternalHostSetPrefix+"-")
+	return found && !strings.Contains(rest, "-")
 }
 
 // targetValidator returns a validator for g and its targets.

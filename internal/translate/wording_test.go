@@ -69,7 +69,7 @@ func TestRejectedTargetsAreDescribedInTermsOfUser(t *testing.T) {
 }
 
 func TestMessagesTellExternalHostsFromPods(t *testing.T) {
-	for set, want := range map[string]string{"external-abcdefghij": "external host", "pods-abcdefghij": "Pod"} {
+	for set, want := range map[string]string{"external-abcdefghij": "external host", "external-pods-abcdefghij": "Pod"} {
 		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPods: set}}}
 		if got := targetNoun(g); got != want {
 			t.Errorf("set %s: got %q, want %q", set, got, want)

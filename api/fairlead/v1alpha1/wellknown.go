@@ -57,6 +57,9 @@ const (
 // TargetsNodes is LabelTargets' value for the Nodes of a tenant cluster.
 const TargetsNodes = "nodes"
 
+// ExternalHostSetPrefix starts LabelPods' value if the targets are the addresses of a host outside the cluster.
+const ExternalHostSetPrefix = "external"
+
 // Annotations.
 const (
 	// AnnotationOrigin identifies the source of an object that Fairlead created, such as

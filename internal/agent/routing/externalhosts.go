@@ -28,8 +28,6 @@ import (
 
 const (
 	maxHostAddresses = 32
-	// hostSetPrefix starts the name of the set of TargetGroups for a host.
-	hostSetPrefix = "external"
 	// ipIndex indexes objects by the result of addressesOf.
 	ipIndex = "ip"
 )
@@ -49,7 +47,7 @@ type HostRequest struct {
 // apply the changes even then, because they remove the addresses that are no longer allowed.
 func (r *Resolver) ResolveHost(ctx context.Context, request HostRequest) (Targets, *diag.Problem, error) {
 	answer := r.Lookup(ctx, request.Namespace, request.Host)
-	set := hubname.Hashed(hostSetPrefix, request.Origin, request.Purpose, request.Host)
+	set := hubname.Hashed(v1alpha1.ExternalHostSetPrefix, request.Origin, request.Purpose, request.Host)
 	targets := Targets{PodSet: set, RequeueAfter: answer.RequeueAfter, Pods: syncer.PodsMissing}
 	groups := podtargets.InSet(request.Groups, set)
 
@@ -123,8 +121,12 @@ func usableAddresses(addresses []netip.Addr) (usable []netip.Addr) {
 
 func addressTargets(addresses []netip.Addr) (targets []v1alpha1.Target) {
 	for _, address := range addresses {
-		id := hubname.Hashed("address", address)
-		targets = append(targets, v1alpha1.Target{Name: id, UID: id, Addresses: []string{address.String()}, State: v1alpha1.TargetServing})
+		targets = append(targets, v1alpha1.Target{
+			Name:      address.String(),
+			UID:       hubname.Hashed("address", address),
+			Addresses: []string{address.String()},
+			State:     v1alpha1.TargetServing,
+		})
 	}
 	return targets
 }
@@ -194,7 +196,7 @@ func addressesOf(object client.Object) (keys []string) {
 	case *v1.Service:
 		texts = o.Spec.ClusterIPs
 	case *v1alpha1.TargetGroup:
-		if strings.HasPrefix(o.Labels[v1alpha1.LabelPods], hostSetPrefix) {
+		if strings.HasPrefix(o.Labels[v1alpha1.LabelPods], v1alpha1.ExternalHostSetPrefix) {
 			for _, target := range o.Spec.Targets {
 				texts = append(texts, target.Addresses...)
 			}
