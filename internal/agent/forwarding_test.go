@@ -201,4 +201,7 @@ func TestHubServiceIsDirectWithoutNodePorts(t *testing.T) {
 	if l := w.waitForForwarding("web", clusterv1.ForwardingDirect); len(l.Spec.Ports) != 1 || podtargets.SetOf(&l.Spec) != "" {
 		t.Errorf("got %+v, want one port with Node targets", l.Spec)
 	}
+
+	w.patch("web", `{"metadata":{"labels":{"service.kubernetes.io/service-proxy-name":"other"}}}`)
+	w.waitForForwarding("web", "")
 }

@@ -90,6 +90,7 @@ func (b *Builder) exposesHostPort(n *namespace, f *lb.Frontend, hosts []netip.Ad
 	if n.isHubCluster() {
 		// kube-proxy intercepts the packets. If it has no rule for the Service, package hostports refuses them on
 		// the addresses that the proxy added, but only after kube-proxy has taken those that match any node port.
+		// The agent ends direct forwarding for a Service that kube-proxy ignores, but kube-proxy can be faster.
 		return hostHasAddress && defaultNodePorts.Contains(int32(f.ID.Port))
 	}
 	return hostHasAddress && !b.isHostPortAllowed(n.tenant != nil, f.ID.Protocol, f.ID.Port, hosts)

@@ -23,3 +23,18 @@ func TestDirectForwardingCannotReachNodePortsOfTheHub(t *testing.T) {
 		}
 	}
 }
+
+func TestRejectedUpdateEndsDirectForwarding(t *testing.T) {
+	options := Options{ProxyPool: "edge"}
+	options.LastGood = Build(directObjects(), options)
+
+	o := directObjects()
+	o.LoadBalancers[0].Spec.Forwarding = ""
+	options.Check = func(*lb.Snapshot) []lb.Problem {
+		object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: "shop", Name: o.LoadBalancers[0].Name}
+		return []lb.Problem{{Object: object, Effect: lb.Rejected}}
+	}
+	if got := Build(o, options).Tenants["shop"].Frontends[0].Forwarding; got != lb.ForwardNAT {
+		t.Errorf("got forwarding %q, want NAT", got)
+	}
+}

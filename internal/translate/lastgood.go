@@ -2,7 +2,6 @@ package translate
 
 import (
 	"maps"
-	"net/netip"
 	"slices"
 
 	"fairlead.dev/fairlead/internal/lb"
@@ -43,7 +42,7 @@ func (n *namespace) applyDataplaneCheck(opts Options) {
 				continue
 			}
 			at, _ := findFrontend(from, f.ID)
-			f = n.withSources(from.Frontends[at], f.Sources)
+			f = n.withRestrictions(from.Frontends[at], f)
 		}
 		served := false
 		for _, p := range from.PoolsOf(f) {
@@ -66,14 +65,18 @@ func (n *namespace) applyDataplaneCheck(opts Options) {
 	n.retain(keep)
 }
 
-// withSources returns f with the given source ranges. A restriction takes effect even if the rest
-// of the update is rejected.
-func (n *namespace) withSources(f *lb.Frontend, sources []netip.Prefix) *lb.Frontend {
-	if slices.Equal(f.Sources, sources) {
+// withRestrictions returns f with the source ranges of its rejected update, and with NAT if that has it.
+// Direct forwarding is unsafe once kube-proxy ignores the Service.
+func (n *namespace) withRestrictions(f, update *lb.Frontend) *lb.Frontend {
+	next := *f
+	next.Sources = update.Sources
+	if update.Forwarding == lb.ForwardNAT {
+		next.Forwarding = lb.ForwardNAT
+	}
+
+	if f.Equal(&next) {
 		return f
 	}
-	next := *f
-	next.Sources = sources
 	if n.snapshot != nil {
 		if at, ok := findFrontend(n.snapshot, f.ID); ok && n.snapshot.Frontends[at].Equal(&next) {
 			return n.snapshot.Frontends[at]

@@ -14,7 +14,8 @@ func isRejection(err error) bool {
 }
 
 // restrict keeps a LoadBalancer from staying open to clients that the rejected change c excludes.
-// It writes only the new source ranges, and removes all ports if the hub rejects that too.
+// It writes only the new source ranges and the end of direct forwarding, which is unsafe once kube-proxy
+// ignores the Service. It removes all ports if the hub rejects that too.
 func (w *Writer) restrict(ctx context.Context, c Change) {
 	desired, _ := c.Desired.(*clusterv1.LoadBalancer)
 	current, _ := c.Current.(*clusterv1.LoadBalancer)
@@ -22,12 +23,17 @@ func (w *Writer) restrict(ctx context.Context, c Change) {
 		return
 	}
 	closing := len(desired.Spec.Ports) == 0
-	if !closing && !policy.NarrowsSources(current.Spec.SourceRanges, desired.Spec.SourceRanges) {
+	endsDirect := current.Spec.Forwarding == clusterv1.ForwardingDirect && desired.Spec.Forwarding == ""
+	if !closing && !endsDirect && !policy.NarrowsSources(current.Spec.SourceRanges, desired.Spec.SourceRanges) {
 		return
 	}
 	narrowed, closed := desired.DeepCopy(), desired.DeepCopy()
 	narrowed.Spec, closed.Spec = current.Spec, current.Spec
 	narrowed.Spec.SourceRanges, closed.Spec.Ports = desired.Spec.SourceRanges, nil
+	if endsDirect {
+		narrowed.Spec.Forwarding = ""
+	}
+
 	var err error
 	if !closing {
 		_, _, err = w.apply(ctx, Change{Desired: narrowed, Current: current, Locked: c.Locked, Serial: true})

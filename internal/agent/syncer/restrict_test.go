@@ -28,12 +28,17 @@ func TestRejectedRestrictionFailsClosed(t *testing.T) {
 		rejects         func(spec) bool
 		next, wantRange string
 		wantPorts       int
+		wasDirect       bool
 	}{
-		"another field is rejected":    {func(s spec) bool { return len(s.Ports) > 1 }, "10.0.0.0/24", "10.0.0.0/24", 1},
-		"a narrower range is rejected": {otherRange, "10.0.0.0/24", old, 0},
-		"a wider range is rejected":    {otherRange, "10.0.0.0/8", old, 1},
+		"another field is rejected":    {func(s spec) bool { return len(s.Ports) > 1 }, "10.0.0.0/24", "10.0.0.0/24", 1, false},
+		"direct forwarding ends":       {func(s spec) bool { return len(s.Ports) > 1 }, old, old, 1, true},
+		"a narrower range is rejected": {otherRange, "10.0.0.0/24", old, 0, false},
+		"a wider range is rejected":    {otherRange, "10.0.0.0/8", old, 1, false},
 	} {
 		stored := LoadBalancer("web", nil, spec{Ports: []clusterv1.Port{{Port: 80}}, SourceRanges: []string{old}})
+		if c.wasDirect {
+			stored.Spec.Forwarding = clusterv1.ForwardingDirect
+		}
 		hub := fake.NewClientBuilder().WithScheme(scheme).WithInterceptorFuncs(interceptor.Funcs{
 			Apply: func(_ context.Context, _ client.WithWatch, o runtime.ApplyConfiguration, _ ...client.ApplyOption) error {
 				l := &clusterv1.LoadBalancer{}
@@ -53,6 +58,9 @@ func TestRejectedRestrictionFailsClosed(t *testing.T) {
 		_, err := w.Apply(t.Context(), Objects{Primary: &Change{Desired: desired, Current: stored}})
 		if !apierrors.IsForbidden(err) || len(stored.Spec.Ports) != c.wantPorts || stored.Spec.SourceRanges[0] != c.wantRange {
 			t.Errorf("%s: got error %v and spec %+v", name, err, stored.Spec)
+		}
+		if stored.Spec.Forwarding != "" {
+			t.Errorf("%s: got forwarding %q, want NAT", name, stored.Spec.Forwarding)
 		}
 	}
 }

@@ -237,6 +237,8 @@ func directObstacle(f serviceclaim.Filter, s *v1.Service, class *v1alpha1.LoadBa
 		return "the load balancer class does not allow it; ask the hub administrator for a class that does"
 	case s.Spec.Type != v1.ServiceTypeLoadBalancer:
 		return "it needs a Service of type LoadBalancer; change spec.type"
+	case kubeProxyOptOut(s) != "":
+		return "kube-proxy ignores the Service; remove the label " + kubeProxyOptOut(s)
 	case f.TakesOver(s) && slices.ContainsFunc(s.Status.LoadBalancer.Ingress, isProxied):
 		return "the other load balancer publishes the address with ipMode Proxy; let Fairlead manage the Service"
 	case hasPort(v1.ProtocolTCP) && annotation(v1alpha1.AnnotationProxyProtocol)+annotation(v1alpha1.AnnotationProxyProtocolPorts) != "":
@@ -245,6 +247,17 @@ func directObstacle(f serviceclaim.Filter, s *v1.Service, class *v1alpha1.LoadBa
 		return sctpObstacle
 	case targetType != "" && targetType != v1alpha1.TargetTypeNodePort:
 		return "it needs Nodes as targets; remove the annotation " + v1alpha1.AnnotationTargetType
+	}
+	return ""
+}
+
+// kubeProxyOptOut returns the label that makes kube-proxy ignore s, or "". On a Node that has the address of
+// such a Service, directly forwarded packets would reach a node port or a hostPort with the same number.
+func kubeProxyOptOut(s *v1.Service) string {
+	for _, label := range []string{"service.kubernetes.io/service-proxy-name", v1.IsHeadlessService} {
+		if metav1.HasLabel(s.ObjectMeta, label) {
+			return label
+		}
 	}
 	return ""
 }

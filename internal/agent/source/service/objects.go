@@ -131,6 +131,9 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 		if l != nil && podtargets.SetOf(&l.Spec) != podSet {
 			kept := *want
 			kept.KeepTargets(l)
+			if kubeProxyOptOut(s) != "" {
+				kept.Spec.Forwarding = want.Spec.Forwarding // The manager may never accept the Pods.
+			}
 			set.Fallback = r.loadBalancer(key, kept, l)
 			if len(have) == 0 || podWait > 0 || !accepted && podtargets.SetOf(&l.Spec) == "" {
 				set.Primary = set.Fallback
