@@ -33,6 +33,22 @@ func Growth(rule *lb.Rule) int64 {
 	return largest
 }
 
+// ExtraRequests returns how many further requests each request of a rule counts as, because of its Growth.
+func ExtraRequests(rule *lb.Rule) int {
+	// freeBytes has room for one copy of the headers, or four of the URL.
+	const freeBytes = lb.MaxHeaderBytes + lb.MaxPathBytes
+	const bytesPerRequest = 24 << 10
+
+	growth := Growth(rule)
+	if rule.ExternalAuth != nil { // The question has ended when the request reaches a backend.
+		growth -= lb.MaxAuthenticatorTemplateBytes
+	}
+	if growth < freeBytes {
+		return 0
+	}
+	return int(growth / bytesPerRequest)
+}
+
 // growthWith follows a request to one backend through the stages, in Envoy's order.
 func growthWith(rule *lb.Rule, share lb.ShareHeaders) int64 {
 	r := &request{uriBytes: lb.MaxPathBytes, changed: map[string]size{}}

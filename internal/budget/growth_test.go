@@ -114,3 +114,18 @@ func TestGrowthSeparatesOrdinaryRulesFromAmplifiers(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAmplifiedRequestsCountMoreThanOnce(t *testing.T) {
+	for value, want := range map[string]int{
+		"text":                           0,
+		"${scheme}://${host}${uri}":      0,
+		"${header.x-request-id}":         0,
+		strings.Repeat("${header.a}", 7): 9,
+	} {
+		rule := &lb.Rule{ExternalAuth: &lb.ExternalAuth{}}
+		rule.RequestHeaders.Set = []lb.Header{{Name: "b", Value: value, Template: true}}
+		if got := ExtraRequests(rule); got != want {
+			t.Errorf("%s: got %d extra requests, want %d", value, got, want)
+		}
+	}
+}

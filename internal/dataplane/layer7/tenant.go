@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/budget"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -36,6 +37,8 @@ type servedRoute struct {
 	active *lb.Route
 	// mirrors holds the backends that supported mirrors requests to.
 	mirrors map[lb.PoolID]bool
+	// extraRequests holds the positive values of Backend.ExtraRequests.
+	extraRequests map[lb.PoolID]int
 }
 
 // tenant returns the state of a tenant that has Routes. Unchanged Routes and backends keep their pointers.
@@ -58,6 +61,7 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 		if !known {
 			served.supported, served.unsupported = c.support.Restrict(id, r)
 			served.mirrors = mirrorsOf(served.supported)
+			served.extraRequests = extraRequestsOf(served.supported)
 		}
 		served.active = failOver(served.supported, served.active, snapshot, in.config.Health)
 		t.routes[r] = served
@@ -85,6 +89,7 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 			}
 
 			backend := c.backend(backendID, r, t.maxEndpoints, in)
+			backend.ExtraRequests = served.extraRequests[pool]
 			if mirrors[pool] {
 				// Mirrors multiply requests faster than a periodic count can follow, so they divide half
 				// of the limit among themselves in advance.
@@ -106,6 +111,9 @@ func (t *tenantState) canReuse(previous *tenantState, r *lb.Route, id lb.Backend
 	if old == nil || old.Backend != r.Backends[id.Pool] || old.Verify != nil || old.MaxMirrored > 0 {
 		return false
 	}
+	if old.ExtraRequests != t.routes[r].extraRequests[id.Pool] {
+		return false
+	}
 
 	before, now := previous.snapshot, t.snapshot
 	pool := now.Pools[id.Pool]
@@ -120,6 +128,35 @@ func mirrorsOf(r *lb.Route) map[lb.PoolID]bool {
 			for _, mirror := range rule.Mirrors {
 				pools[mirror.Backend.Pool] = true
 			}
+		}
+	}
+	return pools
+}
+
+func extraRequestsOf(r *lb.Route) map[lb.PoolID]int {
+	rules := map[*lb.Rule]bool{} // The hostnames of a virtual host share their rules.
+	for _, h := range r.Hosts {
+		for _, rule := range h.Rules {
+			rules[rule] = true
+		}
+	}
+
+	pools := map[lb.PoolID]int{}
+	for rule := range rules {
+		extra := budget.ExtraRequests(rule)
+		if extra == 0 {
+			continue
+		}
+
+		backends := rule.Destinations()
+		for _, mirror := range rule.Mirrors {
+			backends = append(backends, mirror.Backend)
+		}
+		if rule.ErrorPages != nil {
+			backends = append(backends, rule.ErrorPages.Backend)
+		}
+		for _, backend := range backends {
+			pools[backend.Pool] = max(pools[backend.Pool], extra)
 		}
 	}
 	return pools
@@ -159,6 +196,7 @@ func (b *Backend) equal(other *Backend) bool {
 		b.ClientCertificate == other.ClientCertificate &&
 		b.MaxRequests == other.MaxRequests &&
 		b.MaxMirrored == other.MaxMirrored &&
+		b.ExtraRequests == other.ExtraRequests &&
 		slices.Equal(b.Endpoints, other.Endpoints)
 }
 

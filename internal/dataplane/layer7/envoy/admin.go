@@ -176,10 +176,17 @@ func (a *admin) Describe(out chan<- *prometheus.Desc) { out <- a.requests }
 func (a *admin) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
-	stats, _ := a.stats(ctx, `^cluster\.[^.]*\.upstream_rq_[1-5]xx$`)
+	stats, _ := a.stats(ctx, `^cluster\.(extra\.\d+\.)?[^.]*\.upstream_rq_[1-5]xx$`)
+
+	type labels struct{ tenant, code string }
+	sums := map[labels]float64{} // See clusterStatName.
 	for name, value := range stats {
-		if tenant, code, ok := strings.Cut(strings.TrimPrefix(name, "cluster."), ".upstream_rq_"); ok {
-			out <- prometheus.MustNewConstMetric(a.requests, prometheus.CounterValue, value, tenant, code)
+		if prefix, code, ok := strings.Cut(name, ".upstream_rq_"); ok {
+			tenant := prefix[strings.LastIndex(prefix, ".")+1:]
+			sums[labels{tenant, code}] += value
 		}
+	}
+	for l, sum := range sums {
+		out <- prometheus.MustNewConstMetric(a.requests, prometheus.CounterValue, sum, l.tenant, l.code)
 	}
 }

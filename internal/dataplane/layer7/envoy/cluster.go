@@ -124,9 +124,8 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 	// If the proxy stops between a cluster and its endpoints, the default timeout unblocks Envoy.
 	endpointSource.InitialFetchTimeout = nil
 	c := &clusterv3.Cluster{
-		Name: use.clusterName(),
-		// The clusters of a tenant share their statistics.
-		AltStatName:          string(use.id.Tenant),
+		Name:                 use.clusterName(),
+		AltStatName:          clusterStatName(use.id.Tenant, b),
 		ClusterDiscoveryType: &clusterv3.Cluster_Type{Type: clusterv3.Cluster_EDS},
 		EdsClusterConfig:     &clusterv3.Cluster_EdsClusterConfig{EdsConfig: endpointSource},
 		ConnectTimeout:       durationpb.New(cmp.Or(b.ConnectTimeout, 5*time.Second)),
@@ -163,10 +162,11 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 }
 
 func circuitBreakers(use backendUse, b *layer7.Backend) *clusterv3.CircuitBreakers {
-	limit := wrapperspb.UInt32(uint32(cmp.Or(b.MaxRequests, math.MaxInt32)))
+	requests := cmp.Or(b.MaxRequests, math.MaxInt32)
 	if use.kind == forMirrors {
-		limit = wrapperspb.UInt32(uint32(b.MaxMirrored))
+		requests = b.MaxMirrored
 	}
+	limit := wrapperspb.UInt32(uint32(max(requests/(1+b.ExtraRequests), 1)))
 	thresholds := &clusterv3.CircuitBreakers_Thresholds{
 		MaxRequests:        limit,
 		MaxPendingRequests: limit,

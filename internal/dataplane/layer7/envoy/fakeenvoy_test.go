@@ -66,7 +66,8 @@ func startServer(t *testing.T, o Options, initial *layer7.Config) (*Server, stri
 	socket, err := net.Listen("unix", filepath.Join(dir, adminSocket))
 	must(t, err)
 	admin := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprint(w, "listener_manager.workers_started: 1\nlistener_manager.total_listeners_warming: 0\ncluster.blue.upstream_rq_2xx: 7\n")
+		fmt.Fprint(w, "listener_manager.workers_started: 1\nlistener_manager.total_listeners_warming: 0\n")
+		fmt.Fprint(w, "cluster.blue.upstream_rq_2xx: 4\ncluster.extra.2.blue.upstream_rq_2xx: 3\n")
 	})}
 	go admin.Serve(socket)
 	t.Cleanup(func() { admin.Close() })

@@ -40,7 +40,7 @@ const (
 	// guestStatPrefix precedes the tenant in the statistics of its hosts on a shared TLS listener.
 	guestStatPrefix = "guest."
 	// loadStats selects the statistics that Load reads. The bootstrap file must include them.
-	loadStats = `^(cluster|http\.guest|local_rate_limit)\.[^.]+\.[a-z_]+(_active|_overflow|_limited)$`
+	loadStats = `^(cluster|cluster\.extra\.\d+|http\.guest|local_rate_limit)\.[^.]+\.[a-z_]+(_active|_overflow|_limited)$`
 
 	// pathCopyHeader is set by markLongPaths. The route table removes it.
 	pathCopyHeader = "x-fairlead-path"
@@ -113,6 +113,20 @@ func memoryLimit(runtime map[string]string) float64 {
 	return limit
 }
 
+// clusterStatName lets the clusters of a tenant share their statistics if their requests count alike.
+func clusterStatName(tenant lb.TenantID, b *layer7.Backend) string {
+	if b.ExtraRequests == 0 {
+		return string(tenant)
+	}
+	return fmt.Sprintf("extra.%d.%s", b.ExtraRequests, tenant)
+}
+
+// extraRequestsIn takes the parts of a statistic's name, and reverses clusterStatName.
+func extraRequestsIn(parts []string) int {
+	extra, _ := strconv.Atoi(parts[len(parts)-3]) // Other names have no number before the tenant.
+	return extra
+}
+
 // tenantLoads takes statistics whose names end with a tenant and a measure.
 func tenantLoads(stats map[string]float64) map[lb.TenantID]layer7.TenantLoad {
 	loads := map[lb.TenantID]layer7.TenantLoad{}
@@ -128,7 +142,7 @@ func tenantLoads(stats map[string]float64) map[lb.TenantID]layer7.TenantLoad {
 		case "downstream_cx_active":
 			load.SharedConnections += int(value)
 		case "upstream_rq_active", "upstream_rq_pending_active":
-			load.Requests += int(value)
+			load.Requests += int(value) * (1 + extraRequestsIn(parts))
 		case "upstream_cx_active":
 			load.BackendConnections += int(value)
 		case "rate_limited", "upstream_rq_active_overflow", "upstream_rq_pending_overflow":
