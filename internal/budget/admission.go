@@ -57,6 +57,8 @@ type Verdict struct {
 
 type entry struct {
 	Candidate
+	measurement measurement
+	// footprint is the result of measurement that was last used, or nil.
 	footprint *footprint
 	verdict   Verdict
 	// refusals is computed when it is first needed.
@@ -108,7 +110,7 @@ func (a *Admission) Set(c Candidate) {
 	}
 
 	a.Delete(c.Route.Name)
-	e := &entry{Candidate: c, footprint: measure(c.Route, c.Ports), verdict: Verdict{Route: c.Route}}
+	e := &entry{Candidate: c, measurement: newMeasurement(c.Route, c.Ports), verdict: Verdict{Route: c.Route}}
 	e.refusals = lazyRefusals(c.Route, c.Ports)
 	a.entries[c.Route.Name] = e
 
@@ -116,7 +118,8 @@ func (a *Admission) Set(c Candidate) {
 		a.invalidate()
 		return
 	}
-	if rejection, _ := a.admit(a.ledger, e); rejection != "" {
+	e.footprint = e.measurement.analyzed()
+	if rejection, _ := a.admit(a.ledger, e); rejection != "" || a.ledger.work > a.maxWork() {
 		a.invalidate()
 	}
 }
@@ -152,10 +155,11 @@ func (a *Admission) Decide() (changed []string) {
 	}
 	a.stale = false
 
-	d := &decision{ledger: newLedger(), verdicts: map[*entry]Verdict{}}
+	d := &decision{ledger: newLedger(), verdicts: map[*entry]Verdict{}, workLeft: a.maxWork()}
 	ordered := slices.SortedFunc(maps.Values(a.entries), compareEntries)
 	var admitted, rejected []*entry
 	for _, e := range ordered {
+		e.footprint = d.footprintOf(e.measurement)
 		rejection := a.admitUnlessExhausted(d, e)
 		if rejection == "" {
 			admitted = append(admitted, e)
@@ -166,7 +170,7 @@ func (a *Admission) Decide() (changed []string) {
 		}
 	}
 
-	if len(rejected) == 0 {
+	if len(rejected) == 0 && d.workLeft >= 0 {
 		a.ledger = d.ledger
 	} else {
 		d.failClosed(admitted, rejected, a.limit)
@@ -186,6 +190,7 @@ type decision struct {
 	ledger      *ledger
 	verdicts    map[*entry]Verdict
 	wastedHosts int
+	workLeft    int64
 }
 
 func compareEntries(a, b *entry) int {
@@ -197,8 +202,12 @@ func (a *Admission) admitUnlessExhausted(d *decision, e *entry) (rejection strin
 		return "the rules are not served because too many other routes of this cluster exceed its budget; delete or correct those"
 	}
 	rejection, affected := a.admit(d.ledger, e)
-	if rejection != "" {
-		d.wastedHosts += affected
+	if rejection == "" {
+		return ""
+	}
+	d.wastedHosts += affected
+	if d.workLeft < 0 {
+		return notAnalyzed
 	}
 	return rejection
 }

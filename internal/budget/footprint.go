@@ -94,6 +94,8 @@ type footprint struct {
 	reserved     []reservation
 	// slowestRewrite is the time of the most expensive rewrite. A request meets at most one.
 	slowestRewrite time.Duration
+	// work is the number of steps that the analysis took.
+	work int64
 }
 
 // reservation is memory that all Routes share which need it: an empty host for an entry of
@@ -131,6 +133,10 @@ type measurer struct {
 	// guardSteps bounds the analysis of guards, most of which are never needed.
 	guardSteps   int
 	derivedBytes int
+	// spellings holds the results of spellingExpression.
+	spellings map[string]expression
+	// stopped makes all further expressions count as the most expensive kind.
+	stopped bool
 	// rules avoids repeated work, because the hostnames of a virtual host share their rules.
 	rules map[*lb.Rule]ruleCost
 }
@@ -146,8 +152,13 @@ type ruleCost struct {
 	captureSteps, spellingSteps int
 }
 
-func measure(route *lb.Route, ports Ports) *footprint {
-	m := &measurer{expressions: map[string]expression{}, rules: map[*lb.Rule]ruleCost{}}
+func newMeasurer() *measurer {
+	return &measurer{expressions: map[string]expression{}, spellings: map[string]expression{}, rules: map[*lb.Rule]ruleCost{}}
+}
+
+func measure(route *lb.Route, ports Ports) *footprint { return newMeasurer().route(route, ports) }
+
+func (m *measurer) route(route *lb.Route, ports Ports) *footprint {
 	f := &footprint{hosts: map[hostKey]*hostFootprint{}, fixedBytes: countersBytes, terminations: terminationsOf(route, ports)}
 
 	for _, backend := range route.Backends {
@@ -202,6 +213,7 @@ func measure(route *lb.Route, ports Ports) *footprint {
 	for _, name := range route.Reserved {
 		f.reserved = append(f.reserved, reservation{hostKey: keyOf(route, name), bytes: all*hostBytes + tls*tlsHostBytes})
 	}
+	f.work = m.analyzedBytes + int64(m.guardSteps+m.derivedBytes*deriveSteps)
 	return f
 }
 
@@ -380,7 +392,7 @@ func (m *measurer) expression(text string) expression {
 	if known {
 		return e
 	}
-	if m.analyzedBytes > maxAnalyzedBytes {
+	if m.stopped || m.analyzedBytes > maxAnalyzedBytes {
 		return largeExpression(regex.MaxProgramSize)
 	}
 

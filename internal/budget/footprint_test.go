@@ -29,10 +29,6 @@ func regexPath(text string) lb.Match { return lb.Match{PathType: lb.PathRegex, P
 
 func routeWith(hosts ...lb.VirtualHost) *lb.Route { return &lb.Route{Hosts: hosts} }
 
-func emptyMeasurer() *measurer {
-	return &measurer{expressions: map[string]expression{}, rules: map[*lb.Rule]ruleCost{}}
-}
-
 // costAlone returns the cost of a tenant's only Route.
 func costAlone(route *lb.Route, ports Ports) cost {
 	result := newLedger().change(measure(route, ports), 1)
@@ -130,7 +126,7 @@ func TestConditionsOfARuleCostTime(t *testing.T) {
 }
 
 func TestPlainRulePaysForNoActions(t *testing.T) {
-	if got := emptyMeasurer().rule(forwarding(lb.Rule{})).actionBytes; got != 0 {
+	if got := newMeasurer().rule(forwarding(lb.Rule{})).actionBytes; got != 0 {
 		t.Errorf("got %d bytes, want none", got)
 	}
 }
@@ -156,7 +152,7 @@ func TestPathRewritesPayForAnExpression(t *testing.T) {
 		"prefix":     {rule: lb.Rule{RewritePrefix: "/a"}, expression: true},
 		"groups":     {rule: lb.Rule{Match: regexPath("/(a)"), RewritePath: "/$1"}, expression: true, takesTime: true},
 	} {
-		got := emptyMeasurer().rule(forwarding(c.rule))
+		got := newMeasurer().rule(forwarding(c.rule))
 		if (got.actionBytes >= expressionBytes) != c.expression {
 			t.Errorf("%s: got %d bytes, want those of an expression: %t", name, got.actionBytes, c.expression)
 		}
@@ -280,7 +276,7 @@ func TestCostDoesNotDependOnTheOrderOfRules(t *testing.T) {
 }
 
 func TestSharedRulesAndExpressionsAreAnalyzedOnce(t *testing.T) {
-	m := emptyMeasurer()
+	m := newMeasurer()
 	rule := forwarding(lb.Rule{Match: regexPath("/a.*"), Sources: oneRange})
 	m.rule(rule)
 	steps, bytes := m.guardSteps, m.analyzedBytes
@@ -293,7 +289,7 @@ func TestSharedRulesAndExpressionsAreAnalyzedOnce(t *testing.T) {
 }
 
 func TestExhaustedAnalysisAssumesTheWorst(t *testing.T) {
-	m := emptyMeasurer()
+	m := newMeasurer()
 	m.analyzedBytes = maxAnalyzedBytes
 	m.guardSteps = maxAnalyzedBytes
 

@@ -13,6 +13,8 @@ const (
 	maxGuardSteps  = 2_000_000
 	// parseSteps is the work to parse one byte of a guard.
 	parseSteps = 4
+	// deriveSteps is the work to derive one byte of a guard.
+	deriveSteps = 16
 	// maxDerivedBytes ends the derivation of a Route's guards, each of which copies its rule's expression.
 	maxDerivedBytes = 1 << 20
 
@@ -61,7 +63,7 @@ func audienceOf(rule *lb.Rule) audience {
 
 // addGuards adds the guards that a rule may need to its cost.
 func (m *measurer) addGuards(c *ruleCost, rule *lb.Rule) {
-	if rule.PathType == lb.PathRegex && m.derivedBytes > maxDerivedBytes {
+	if rule.PathType == lb.PathRegex && (m.stopped || m.derivedBytes > maxDerivedBytes) {
 		c.match = c.match.plus(searchPath(rule.Path, largeExpression(regex.MaxProgramSize))) // No host can afford this.
 		return
 	}
@@ -77,7 +79,13 @@ func (m *measurer) addGuards(c *ruleCost, rule *lb.Rule) {
 		c.captures = c.captures.plus(step).plus(searchPath(text, m.guardExpression(text)))
 	}
 	for _, text := range guards.Spellings {
-		c.spellings = c.spellings.plus(step).plus(searchPath(text, m.spellingExpression(text)))
+		if _, known := m.spellings[text]; !known {
+			m.spellings[text] = m.spellingExpression(text)
+		}
+		if rule.PathType == lb.PathRegex {
+			m.derivedBytes += len(text)
+		}
+		c.spellings = c.spellings.plus(step).plus(searchPath(text, m.spellings[text]))
 	}
 	if len(guards.Narrowed) == 0 {
 		return
@@ -98,7 +106,7 @@ func searchPath(text string, e expression) cost {
 
 // guardStates returns the regex.ProgramSize of a guard and the states of its DFA, which are 0 if it is large.
 func (m *measurer) guardStates(text string) (size, states int) {
-	if m.guardSteps > maxAnalyzedBytes {
+	if m.stopped || m.guardSteps > maxAnalyzedBytes {
 		return regex.MaxProgramSize, 0
 	}
 
@@ -113,16 +121,21 @@ func (m *measurer) guardStates(text string) (size, states int) {
 
 func (m *measurer) guardExpression(text string) expression {
 	size, states := m.guardStates(text)
-	if states == 0 {
-		return largeExpression(size)
+	if states > 0 {
+		return smallGuard(size, states)
 	}
-	return smallGuard(size, states)
+
+	e := largeExpression(size)
+	if searchPath(text, e).time > 2*maxMatchTime { // The Route cannot fit, even with the reserve for refusals.
+		m.stopped = true
+	}
+	return e
 }
 
 // spellingExpression analyzes a guard with plain slashes and extrapolates, because the whole DFA takes too
 // long to construct.
 func (m *measurer) spellingExpression(text string) expression {
-	if m.guardSteps > maxAnalyzedBytes {
+	if m.stopped || m.guardSteps > maxAnalyzedBytes {
 		return largeExpression(regex.MaxProgramSize)
 	}
 

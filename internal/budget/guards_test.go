@@ -190,7 +190,7 @@ func TestHostPaysForGuardsIfItsRulesHaveSeveralAudiences(t *testing.T) {
 func TestHostPaysForTheDotGuardIfItsRulesDependOnThePath(t *testing.T) {
 	for path, want := range map[string]int64{"/": 0, "/a": slashRouteBytes + dotGuardBytes} {
 		rule := forwarding(lb.Rule{Match: lb.Match{Path: path}})
-		m := emptyMeasurer()
+		m := newMeasurer()
 		own, _ := m.loads(&lb.VirtualHost{Rules: []*lb.Rule{rule}})
 		if got := own.base.bytes - m.rule(rule).match.bytes; got != want {
 			t.Errorf("%s: got %d bytes besides the rule, want %d", path, got, want)
@@ -211,7 +211,7 @@ func TestSearchForAudiencesEndsAtTheSecond(t *testing.T) {
 
 func TestDenialsNeedTheSameGuardsAsTheirRules(t *testing.T) {
 	for name, list := range map[string][]*lb.Rule{"open": prefixes(2), "restricted": allowListed(prefixes(2))} {
-		own, copied := emptyMeasurer().loads(&lb.VirtualHost{Rules: list})
+		own, copied := newMeasurer().loads(&lb.VirtualHost{Rules: list})
 		if own.guards != copied.guards {
 			t.Errorf("%s: got %+v for the rules, and %+v for their denials", name, own.guards, copied.guards)
 		}
@@ -219,9 +219,11 @@ func TestDenialsNeedTheSameGuardsAsTheirRules(t *testing.T) {
 }
 
 func TestGuardWithALargeDFAPaysForTheWholeCache(t *testing.T) {
-	m := emptyMeasurer()
 	for text, large := range map[string]bool{"/admin": false, "/[ab]*a[ab]{16}c": true, "(invalid": true} {
-		for kind, got := range map[string]expression{"capture": m.guardExpression(text), "spelling": m.spellingExpression(text)} {
+		for kind, got := range map[string]expression{
+			"capture":  newMeasurer().guardExpression(text),
+			"spelling": newMeasurer().spellingExpression(text),
+		} {
 			if (got.bytes == dfaCacheBytes) != large || (got.match > dfaStepTime) != large {
 				t.Errorf("%s guard %s: got %+v, want it to be large and slow: %t", kind, text, got, large)
 			}

@@ -108,6 +108,7 @@ type ledger struct {
 
 	bytes     int64
 	listeners int
+	work      int64
 }
 
 func newLedger() *ledger {
@@ -160,6 +161,7 @@ func (l *ledger) remove(f *footprint) { l.change(f, -1) }
 // change adds f if sign is 1, and removes it if sign is -1.
 func (l *ledger) change(f *footprint, sign int) usage {
 	l.bytes += int64(sign) * f.fixedBytes
+	l.work += int64(sign) * f.work
 	l.listeners += sign * f.listeners
 	for key, host := range f.hosts {
 		l.declare(key, host, sign)

@@ -15,8 +15,8 @@ import (
 
 // refusal is a replacement for a rejected Route.
 type refusal struct {
-	route     *lb.Route
-	footprint *footprint
+	route       *lb.Route
+	measurement measurement
 }
 
 // mustBeReplaced reports whether omitting a rule could expose its requests.
@@ -40,7 +40,10 @@ func lazyRefusals(route *lb.Route, ports Ports) func() []refusal {
 		for i := range byHost.Unserved {
 			refuseHost(&byHost.Unserved[i])
 		}
-		return []refusal{{byRule, measure(byRule, ports)}, {&byHost, measure(&byHost, ports)}}
+		// Without the tenant's paths, the analysis is always affordable.
+		hosts := newMeasurement(&byHost, ports)
+		hosts.worstCase = hosts.analyzed
+		return []refusal{{byRule, newMeasurement(byRule, ports)}, {&byHost, hosts}}
 	})
 }
 
@@ -116,7 +119,7 @@ func (d *decision) firstThatFits(refusals []refusal, limit cost) *lb.Route {
 		if d.wastedHosts > 2*maxWastedHosts {
 			return nil
 		}
-		result := d.ledger.tryAdd(r.footprint, limit)
+		result := d.ledger.tryAdd(d.footprintOf(r.measurement), limit)
 		if result.within(limit) {
 			return r.route
 		}
@@ -148,7 +151,7 @@ func ownersOf(entries []*entry) map[hostKey]string {
 }
 
 func (u unprotectedHosts) add(r refusal, l *ledger) {
-	for key := range r.footprint.hosts {
+	for key := range r.measurement.worstCase().hosts {
 		u.names[key] = r.route.Name
 		for ancestor := range key.lineage() {
 			inUse := l.rules[ancestor].plus(l.unlisted[ancestor]) != (load{}) || len(l.aliases[ancestor]) > 0
