@@ -58,6 +58,7 @@ func (a *admission) decide(quotas map[lb.TenantID]lb.Limits, open map[lb.TenantI
 		usedByAll += used(id)
 		onOwnListeners += len(open[id])
 	}
+	available := min(capacity, load.measuredCapacity(usedByAll))
 
 	for id, quota := range quotas {
 		// This comes first, so that a client's excess does not cost other clients their new connections.
@@ -65,7 +66,7 @@ func (a *admission) decide(quotas map[lb.TenantID]lb.Limits, open map[lb.TenantI
 		remaining := slices.DeleteFunc(slices.Clone(open[id]), func(c connection) bool { return v.resets[c] })
 
 		// The lower bound keeps small tenants unblocked if another one overshoots its share.
-		share := max(dataplane.TenantShare(capacity, usedByAll-used(id)), capacity/100)
+		share := max(dataplane.TenantShare(available, usedByAll-used(id)), capacity/100)
 		a.limitTenant(&v, id, dataplane.ConnectionLimit(quota, share), remaining, load.Tenants[id])
 	}
 
@@ -76,6 +77,18 @@ func (a *admission) decide(quotas map[lb.TenantID]lb.Limits, open map[lb.TenantI
 	a.load = load
 	a.usage = v.usage
 	return v
+}
+
+// measuredCapacity returns the connections in use, plus those that fit in the free memory. Unlike
+// Capacity, it accounts for requests that are larger than usual.
+func (l Load) measuredCapacity(used int) int {
+	// Slightly above this, Envoy refuses the requests of all tenants.
+	const usablePercent = 80
+
+	if l.MemoryPercent == 0 {
+		return math.MaxInt
+	}
+	return used + l.Capacity*max(usablePercent-l.MemoryPercent, 0)/100
 }
 
 // record starts a round.

@@ -141,3 +141,15 @@ func TestMirrorsDivideHalfOfQuota(t *testing.T) {
 		}
 	}
 }
+
+func TestFullMemoryStopsOnlyTheLargeTenant(t *testing.T) {
+	quotas := map[lb.TenantID]lb.Limits{"large": {}, "small": {}}
+	tenants := map[lb.TenantID]TenantLoad{"large": {Requests: 4000}, "small": {Requests: 90}}
+	for percent, want := range map[int]bool{0: false, 50: false, 72: true, 95: true} {
+		load := Load{Capacity: 10_000, MemoryPercent: percent, Tenants: tenants}
+		refusals := new(admission).decide(quotas, nil, load, load.Capacity).refusals
+		if refusals["large"].Requests != want || refusals["small"].Requests {
+			t.Errorf("with %d%% of the memory in use, got %+v", percent, refusals)
+		}
+	}
+}

@@ -53,7 +53,9 @@ type TenantLimiter interface {
 type Load struct {
 	// Capacity is the number of client connections that fit in the Server's memory, or 0 if unknown.
 	Capacity int
-	Tenants  map[lb.TenantID]TenantLoad
+	// MemoryPercent is the part of its memory limit that the Server uses, or 0 if unknown.
+	MemoryPercent int
+	Tenants       map[lb.TenantID]TenantLoad
 }
 
 // TenantLoad is one tenant's part of a Load.

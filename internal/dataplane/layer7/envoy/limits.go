@@ -40,7 +40,9 @@ const (
 	// guestStatPrefix precedes the tenant in the statistics of its hosts on a shared TLS listener.
 	guestStatPrefix = "guest."
 	// loadStats selects the statistics that Load reads. The bootstrap file must include them.
-	loadStats = `^(cluster|cluster\.extra\.\d+|http\.guest|local_rate_limit)\.[^.]+\.[a-z_]+(_active|_overflow|_limited)$`
+	loadStats = `^(cluster|cluster\.extra\.\d+|http\.guest|local_rate_limit)\.[^.]+\.[a-z_]+(_active|_overflow|_limited)$|^` + heapStat + `$`
+	// heapStat is the heap's size as a percentage of the memory limit.
+	heapStat = "overload.heap.pressure"
 
 	// pathCopyHeader is set by markLongPaths. The route table removes it.
 	pathCopyHeader = "x-fairlead-path"
@@ -101,7 +103,11 @@ func (s *Server) Load(ctx context.Context) (layer7.Load, error) {
 	if err != nil {
 		return layer7.Load{}, err
 	}
-	return layer7.Load{Capacity: int(memoryLimit(runtime) / memoryPerConnection), Tenants: tenantLoads(stats)}, nil
+	return layer7.Load{
+		Capacity:      int(memoryLimit(runtime) / memoryPerConnection),
+		MemoryPercent: int(stats[heapStat]),
+		Tenants:       tenantLoads(stats),
+	}, nil
 }
 
 // memoryLimit takes Envoy's runtime keys, and returns bytes.
@@ -132,7 +138,7 @@ func tenantLoads(stats map[string]float64) map[lb.TenantID]layer7.TenantLoad {
 	loads := map[lb.TenantID]layer7.TenantLoad{}
 	for name, value := range stats {
 		parts := strings.Split(name, ".")
-		if len(parts) < 3 {
+		if len(parts) < 3 || name == heapStat {
 			continue
 		}
 		tenant, measure := lb.TenantID(parts[len(parts)-2]), parts[len(parts)-1]

@@ -5,6 +5,7 @@ package layer7test
 import (
 	"fmt"
 	"net/http"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -13,8 +14,23 @@ import (
 )
 
 func TestHeldAmplifiedRequestsSpareOtherTenants(t *testing.T) {
-	// These are an eighth of the defaults.
-	const memoryLimit, requests = 256 << 20, 1250
+	const requests = 1250 // An eighth of the default.
+	e := holdLargeRequests(t, requests, func(blue *lb.Snapshot) {
+		blue.Limits.Connections = requests
+		for _, h := range blue.Routes[0].Hosts[:2] {
+			h.Rules[0].RequestHeaders.Set = []lb.Header{{Name: "b", Value: strings.Repeat("${header.a}", 7), Template: true}}
+		}
+	})
+	e.eventually("the requests to both backends to fill the quota", func() bool { return e.plane.Usage()[tenant].Open >= requests })
+}
+
+func TestHeldLargeRequestsSpareOtherTenantsWithoutQuota(t *testing.T) {
+	holdLargeRequests(t, 2500, func(*lb.Snapshot) {})
+}
+
+// holdLargeRequests sends requests that never end until many are refused, and checks that another tenant is served.
+func holdLargeRequests(t *testing.T, requests int, configure func(*lb.Snapshot)) *limitsEnv {
+	const memoryLimit = 256 << 20 // An eighth of the default.
 	e := newLimitsEnv(newEnvoyEnv(t, 199, "--config-yaml", envoy.MemoryLimitOption(fmt.Sprint(memoryLimit))))
 	green := e.snapshot("green", landlord)
 
@@ -24,10 +40,7 @@ func TestHeldAmplifiedRequestsSpareOtherTenants(t *testing.T) {
 	})
 	e.backend = e.backends[sink].Endpoints[0]
 	blue := e.snapshot(tenant, landlord)
-	blue.Limits.Connections = requests
-	for _, h := range blue.Routes[0].Hosts[:2] {
-		h.Rules[0].RequestHeaders.Set = []lb.Header{{Name: "b", Value: strings.Repeat("${header.a}", 7), Template: true}}
-	}
+	configure(blue)
 
 	frontend := &lb.Frontend{ID: e.plain.ID, Mode: lb.ModeHTTP}
 	frontend.ID.Tenant = landlord
@@ -39,20 +52,34 @@ func TestHeldAmplifiedRequestsSpareOtherTenants(t *testing.T) {
 		return err == nil && len(problems) == 0
 	})
 
-	victim := e.connect(e.plain.Bind)
+	const batch = 100
 	held := 0
-	for i := range requests {
-		c := e.dial(fmt.Sprint("127.0.1.", 1+i%250), e.plain.Bind)
-		writeRequest(c, fmt.Sprintf("%d.blue.test", i%2), "/", "A: "+strings.Repeat("a", 31_000))
+	for sent := 1; sent <= requests && sent-held <= 2*batch; sent++ {
+		c := e.dial(fmt.Sprint("127.0.1.", 1+sent%250), e.plain.Bind)
+		writeRequest(c, fmt.Sprintf("%d.blue.test", sent%2), "/", "A: "+strings.Repeat("a", 31_000))
 		if readHeaders(c).status() == http.StatusOK {
 			held++
 		} else {
 			c.Close()
 		}
-		if status := ask(victim, "0.green.test"); status != http.StatusOK {
-			t.Fatalf("the other tenant gets status %d after %d held requests, with a heap of %d MiB", status, held, e.envoyHeap()>>20)
+		if sent%batch != 0 {
+			continue
+		}
+
+		heap := e.envoyHeap()
+		if heap > memoryLimit/2 { // This is not a test of bursts.
+			e.awaitCount()
+		}
+		if status := ask(e.connect(e.plain.Bind), "0.green.test"); status != http.StatusOK {
+			t.Fatalf("the other tenant gets status %d after %d held requests, with a heap of %d MiB", status, held, heap>>20)
 		}
 	}
 	t.Logf("%d requests are held, with a heap of %d MiB", held, e.envoyHeap()>>20)
-	e.eventually("the requests to both backends to fill the quota", func() bool { return e.plane.Usage()[tenant].Open >= requests })
+	return e
+}
+
+// awaitCount waits until the proxy has counted the tenants' requests again. Each count has its own map.
+func (e *limitsEnv) awaitCount() {
+	last := reflect.ValueOf(e.plane.Usage())
+	e.eventually("the next count", func() bool { return reflect.ValueOf(e.plane.Usage()).Pointer() != last.Pointer() })
 }
