@@ -107,14 +107,14 @@ func (b *bench) regression() {
 	before := &bench{ctx: b.ctx, checkout: b.previous}
 	defer before.stop()
 
+	// A cluster avoids the node ports that are in use, so both start before the backend.
+	before.start("regression")
+	b.start("regression")
+	before.startBackend(1)
+	b.applyServices(1)
+
 	var variants []*variant
 	for _, build := range []*bench{before, b} {
-		build.start("regression")
-		if build == before {
-			build.startBackend(1)
-		} else {
-			build.applyServices(1)
-		}
 		must(build.applyIngress("shop", "static-0", ""))
 		variants = append(variants, &variant{
 			url:     fmt.Sprintf("http://%s:%d/catalog/shoes?page=2", build.address(), httpPort),
