@@ -35,10 +35,23 @@ func testUnpublishedPaths(e *env) {
 
 func testLimitSpellings(e *env) {
 	limited := func(r *lb.Rule) { r.ClientLimits = &lb.ClientLimits{RequestsPerMinute: 100, BurstMultiplier: 1} }
-	e.apply(e.host("a.test", e.rule(lb.PathPrefix, "/login", "a", limited), e.all("a")))
+	const burst = 10
+	equally := func(r *lb.Rule) { r.ClientLimits = &lb.ClientLimits{RequestsPerMinute: 1, BurstMultiplier: burst} }
+	e.apply(
+		e.host("a.test", e.rule(lb.PathPrefix, "/login", "a", limited), e.all("a")),
+		e.host("equal.test", e.rule(lb.PathPrefix, "/login", "login", equally), e.all("site", equally)))
 
 	e.expectRefused("a.test", "/LOGIN", "/login;x", "/%2Flogin", "/a/..%2Flogin")
 	e.expectUnchanged("a.test", "/login", "/logins", "/a%2Fb")
+
+	e.expect("site", "https://equal.test/LOGIN")
+	for range burst - 1 {
+		e.expect("login", "http://equal.test/login")
+	}
+	for _, path := range []string{"/login", "/LOGIN", "/%4Cogin", "/login;x", "/%2Flogin", "/Login?\xff"} {
+		e.equal(path+" after the burst", e.getRaw("EQUAL.test.:80", path), "503")
+	}
+	e.expectUnchanged("equal.test", "/", "/Docs/README;v=1")
 }
 
 // expectHeaders sends each header with the value "client", and compares what the backend "a" gets.
