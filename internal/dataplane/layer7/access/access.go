@@ -71,12 +71,18 @@ func (d Decision) Allowed() bool { return d.Status == 0 }
 // Checker makes the decisions. It is safe for concurrent use.
 type Checker struct {
 	log    *slog.Logger
-	config atomic.Pointer[layer7.Config]
+	config atomic.Pointer[snapshot]
 	// hashing has an element for each hash that is being computed.
 	hashing chan struct{}
 
 	mu      sync.Mutex
 	tenants map[lb.TenantID]*tenant
+}
+
+// snapshot is a configuration with what Update derives from it.
+type snapshot struct {
+	*layer7.Config
+	limited limitedPaths
 }
 
 // tenant holds what one tenant's requests share.
@@ -96,13 +102,13 @@ type tenant struct {
 // NewChecker returns a Checker that knows no passwords and no authenticators.
 func NewChecker(log *slog.Logger) *Checker {
 	c := &Checker{log: log, hashing: make(chan struct{}, hashingThreads()), tenants: map[lb.TenantID]*tenant{}}
-	c.config.Store(&layer7.Config{})
+	c.config.Store(&snapshot{Config: &layer7.Config{}})
 	return c
 }
 
 // Update replaces the passwords, backends and listeners, and forgets the tenants that have no rules.
 func (c *Checker) Update(config *layer7.Config) {
-	c.config.Store(config)
+	c.config.Store(&snapshot{Config: config, limited: c.config.Load().limited.updated(config)})
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -143,7 +149,7 @@ func (c *Checker) Authenticate(ctx context.Context, p Policy, r Request) Decisio
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 
-	config := c.config.Load()
+	config := c.config.Load().Config
 	check := &check{Request: r, policy: p, config: config, tenant: c.tenant(p.Tenant), log: c.log, listener: listenerAt(config, r.Local)}
 	decision := check.decide(ctx)
 	if decision.Allowed() && p.External != nil {

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"context"
 	"net/netip"
 	"sync"
 	"time"
@@ -22,12 +23,43 @@ type Limits struct {
 	lb.ClientLimits
 }
 
-// Admit counts a request, unless it exceeds a limit. If ok is true, call done once when the request ends.
-func (c *Checker) Admit(limits Limits, client netip.Addr, now time.Time) (done func(), ok bool) {
-	if contains(limits.Exempt, client) {
+// LimitsOf returns the limits of a rule that has some.
+func LimitsOf(rule *lb.Rule) Limits {
+	return Limits{Tenant: rule.Tenant, Route: rule.Route, ClientLimits: *rule.ClientLimits}
+}
+
+// Admit counts a request toward limits, and then toward those of the paths of which it is another spelling,
+// until it exceeds one. r needs no headers. If ok is true, call done once when the request ends.
+func (c *Checker) Admit(ctx context.Context, limits Limits, r Request, now time.Time) (done func(), ok bool) {
+	if contains(limits.Exempt, r.Client) {
 		return func() {}, true
 	}
-	return c.tenant(limits.Tenant).clients.admit(limits.keyOf(client), limits.ClientLimits, now)
+	t := c.tenant(limits.Tenant)
+	release, ok := t.clients.admit(limits.keyOf(r.Client), limits.ClientLimits, now)
+	if !ok {
+		return nil, false
+	}
+	releases := []func(){release}
+	releaseAll := func() {
+		for _, release := range releases {
+			release()
+		}
+	}
+
+	others, ok := t.otherLimits(ctx, c.config.Load().limitedPathsFor(limits.Tenant, r), limits, r)
+	if !ok {
+		releaseAll()
+		return nil, false
+	}
+	for _, other := range others {
+		release, ok := t.clients.admit(other.keyOf(r.Client), other.ClientLimits, now)
+		if !ok {
+			releaseAll()
+			return nil, false
+		}
+		releases = append(releases, release)
+	}
+	return releaseAll, true
 }
 
 type clientKey struct {

@@ -12,7 +12,7 @@ import (
 // admitted sends 100 requests at once, and returns how many pass. They stay in progress.
 func (f *fixture) admitted(limits Limits, client netip.Addr, now time.Time) (count int) {
 	for range 100 {
-		if _, ok := f.checker.Admit(limits, client, now); ok {
+		if _, ok := f.checker.Admit(f.Context(), limits, Request{Client: client}, now); ok {
 			count++
 		}
 	}
@@ -51,12 +51,12 @@ func TestClientTableIsBoundedAndKeepsActiveClients(t *testing.T) {
 	f := newFixture(t)
 	now := time.Now()
 	limits := Limits{Tenant: blue, ClientLimits: lb.ClientLimits{ConcurrentRequests: 1, BurstMultiplier: 1}}
-	finish, _ := f.checker.Admit(limits, clientAddress, now)
+	finish, _ := f.checker.Admit(f.Context(), limits, Request{Client: clientAddress}, now)
 
 	other := netip.MustParseAddr("2001:db8::")
 	for range 2 * maxClients {
 		other = other.Next()
-		done, ok := f.checker.Admit(limits, other, now)
+		done, ok := f.checker.Admit(f.Context(), limits, Request{Client: other}, now)
 		if !ok {
 			t.Fatalf("the new client %s was refused", other)
 		}

@@ -189,7 +189,7 @@ func (c *check) matchStep(ctx context.Context, step lb.Step, request *http.Reque
 			return nil, err
 		}
 	}
-	return c.matchPath(ctx, step.Rule, path)
+	return c.tenant.matchPath(ctx, step.Rule, path)
 }
 
 func (c *check) matchesAny(ctx context.Context, condition lb.HeaderMatch, values []string) (bool, error) {
@@ -229,13 +229,13 @@ func parameterValues(request *http.Request, name string) []string {
 }
 
 // matchPath returns the path and the groups of the rule's expression, or nil if the rule does not match.
-func (c *check) matchPath(ctx context.Context, rule *lb.Rule, path string) ([]string, error) {
+func (t *tenant) matchPath(ctx context.Context, rule *lb.Rule, path string) ([]string, error) {
 	var matches bool
 	switch {
 	case rule.PathType == lb.PathExact:
 		matches = path == rule.Path
 	case rule.PathType == lb.PathRegex:
-		return c.tenant.matchExpression(ctx, rule.Path, path)
+		return t.matchExpression(ctx, rule.Path, path)
 	case rule.Path == "/" || rule.StringPrefix:
 		matches = strings.HasPrefix(path, rule.Path)
 	default:
@@ -249,7 +249,7 @@ func (c *check) matchPath(ctx context.Context, rule *lb.Rule, path string) ([]st
 
 // startMatching waits for the tenant's budget. Unless it fails, call done after the work.
 func (t *tenant) startMatching(ctx context.Context) (done func(), err error) {
-	if !acquire(ctx, t.matching.turn) {
+	if ctx.Err() != nil || !acquire(ctx, t.matching.turn) {
 		return nil, errMatchingBudget
 	}
 	if !t.matching.wait(ctx) {

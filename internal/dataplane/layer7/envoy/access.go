@@ -81,14 +81,17 @@ func (s accessService) Check(ctx context.Context, in *authv3.CheckRequest) (*aut
 }
 
 func accessRequest(in *authv3.AttributeContext) access.Request {
-	r := access.Request{
-		Client: peerAddress(in.GetSource()).Addr(),
-		Local:  peerAddress(in.GetDestination()),
-		Header: http.Header{},
-		Body:   in.GetRequest().GetHttp().GetRawBody(),
-		Size:   proto.Size(in),
-	}
-	for _, h := range in.GetRequest().GetHttp().GetHeaderMap().GetHeaders() {
+	r := requestWithHeaders(in.GetRequest().GetHttp().GetHeaderMap())
+	r.Client = peerAddress(in.GetSource()).Addr()
+	r.Local = peerAddress(in.GetDestination())
+	r.Body = in.GetRequest().GetHttp().GetRawBody()
+	r.Size = proto.Size(in)
+	return r
+}
+
+func requestWithHeaders(headers *corev3.HeaderMap) access.Request {
+	r := access.Request{Header: http.Header{}}
+	for _, h := range headers.GetHeaders() {
 		value := string(h.RawValue)
 		switch {
 		case h.Key == ":method":
@@ -146,11 +149,15 @@ func (s accessService) limit(stream procv3.ExternalProcessor_ProcessServer) erro
 	if err := errors.Join(clientErr, json.Unmarshal([]byte(value(limitsKey)), &limits)); err != nil {
 		return err
 	}
-	if _, err := stream.Recv(); err != nil {
+	message, err := stream.Recv()
+	if err != nil {
 		return err
 	}
+	request := requestWithHeaders(message.GetRequestHeaders().GetHeaders())
+	request.Client = client.Unmap()
+	request.Local, _ = netip.ParseAddrPort(value(listenerKey)) // Without it, the rule's own limits still apply.
 
-	done, ok := s.checker.Admit(limits, client.Unmap(), time.Now())
+	done, ok := s.checker.Admit(stream.Context(), limits, request, time.Now())
 	if !ok {
 		refusal := &procv3.ImmediateResponse{Status: &typev3.HttpStatus{Code: typev3.StatusCode_ServiceUnavailable}, Details: clientLimitDetails}
 		return stream.Send(&procv3.ProcessingResponse{Response: &procv3.ProcessingResponse_ImmediateResponse{ImmediateResponse: refusal}})

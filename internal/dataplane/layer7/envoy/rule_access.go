@@ -105,13 +105,14 @@ func applyClientLimits(route *routev3.Route, rule *lb.Rule) {
 		return
 	}
 
-	limits := access.Limits{Tenant: rule.Tenant, Route: rule.Route, ClientLimits: *rule.ClientLimits}
+	limits := access.LimitsOf(rule)
 	processor := &extprocv3.ExternalProcessor{
 		GrpcService: &corev3.GrpcService{
 			TargetSpecifier: proxyService(),
 			InitialMetadata: []*corev3.HeaderValue{
 				{Key: limitsKey, Value: escapeFormat(toJSON(limits))},
 				{Key: clientKey, Value: "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"},
+				{Key: listenerKey, Value: "%DOWNSTREAM_DIRECT_LOCAL_ADDRESS%"},
 			},
 		},
 		// Otherwise a restart of the proxy would end the requests and WebSockets in progress.
@@ -119,7 +120,9 @@ func applyClientLimits(route *routev3.Route, rule *lb.Rule) {
 		MessageTimeout:   durationpb.New(5 * time.Second),
 		ProcessingMode:   &extprocv3.ProcessingMode{ResponseHeaderMode: extprocv3.ProcessingMode_SKIP},
 		ForwardRules: &extprocv3.HeaderForwardingRules{
-			AllowedHeaders: &matcherv3.ListStringMatcher{Patterns: []*matcherv3.StringMatcher{exactMatcher(":method")}},
+			AllowedHeaders: &matcherv3.ListStringMatcher{Patterns: []*matcherv3.StringMatcher{
+				exactMatcher(":method"), exactMatcher(":authority"), exactMatcher(":path"),
+			}},
 		},
 	}
 	if limits.ConcurrentRequests > 0 {
