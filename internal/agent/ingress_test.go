@@ -191,7 +191,7 @@ func TestIngressLifecycle(t *testing.T) {
 	})
 	program(route)
 	w.waitFor(w.tenant, shop, "the address", func() bool { return len(shop.Status.LoadBalancer.Ingress) == 1 })
-	for _, reason := range []string{feedback.ReasonInvalidBackend, feedback.ReasonInvalidCertificate, clusterv1.ReasonProgrammed} {
+	for _, reason := range []string{feedback.ReasonInvalidBackend, feedback.ReasonInvalidCertificate} {
 		w.waitForIngressEvent("shop", reason, "")
 	}
 
@@ -206,6 +206,8 @@ func TestIngressLifecycle(t *testing.T) {
 	w.waitFor(w.hub, blogRoute, "the same backend", func() bool {
 		return len(blogRoute.Spec.Backends) == 1 && blogRoute.Spec.Backends[0].Port == route.Spec.Backends[0].Port
 	})
+	program(route)
+	w.waitForIngressEvent("shop", clusterv1.ReasonProgrammed, "")
 	patch(slice, `{"endpoints":[{"addresses":["10.1.0.2"]}]}`)
 	companion := &v1.Service{}
 	w.eventually("a copy of the EndpointSlice", func(ctx context.Context) error {

@@ -303,13 +303,28 @@ func TestAddressIsPublishedOnceRouteIsProgrammed(t *testing.T) {
 func TestRestartRepeatsOnlyWarnings(t *testing.T) {
 	run(t, func(f *fixture) {
 		ing := newIngress("cart", "/")
-		f.create(ing)
+		ing.Spec.Rules = append(ing.Spec.Rules, newRule(shopHost, "absent", "/absent"))
+		f.create(newService("web", 80), ing)
 		f.start()
 		f.advance(time.Minute)
 		f.wantReasons(ing, feedback.ReasonInvalidBackend, clusterv1.ReasonProgrammed)
 
 		f.start()
 		f.wantReasons(ing, feedback.ReasonInvalidBackend, clusterv1.ReasonProgrammed, feedback.ReasonInvalidBackend)
+	})
+}
+
+func TestIngressWithoutUsableBackendIsNotReady(t *testing.T) {
+	run(t, func(f *fixture) {
+		ing := newIngress("cart", "/")
+		f.create(ing)
+		f.start()
+		f.advance(time.Minute)
+		f.wantReasons(ing, feedback.ReasonInvalidBackend)
+
+		f.create(newService("web", 80))
+		f.advance(time.Minute)
+		f.wantReasons(ing, feedback.ReasonInvalidBackend, clusterv1.ReasonProgrammed)
 	})
 }
 

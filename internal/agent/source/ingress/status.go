@@ -33,7 +33,14 @@ type observation struct {
 }
 
 func (o observation) isReady() bool {
-	return o.route != nil && isProgrammed(o.route) && len(o.route.Status.Addresses) > 0 && !o.refusesRequests && !o.awaitsNodePorts
+	served := o.route != nil && isProgrammed(o.route) && len(o.route.Status.Addresses) > 0
+	return served && !o.refusesRequests && !o.awaitsNodePorts && !o.lacksBackends()
+}
+
+// lacksBackends is false for an Ingress that needs none, such as a redirect.
+func (o observation) lacksBackends() bool {
+	isInvalidBackend := func(p diag.Problem) bool { return p.Reason == feedback.ReasonInvalidBackend }
+	return len(o.route.Spec.Backends) == 0 && slices.ContainsFunc(o.problems, isInvalidBackend)
 }
 
 // outcome is what the owner of an Ingress has been told. Ingresses have no conditions, so only the
