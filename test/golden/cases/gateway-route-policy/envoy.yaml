@@ -577,6 +577,8 @@ virtual_hosts:
                 allowed_headers:
                   patterns:
                   - exact: :method
+                  - exact: :authority
+                  - exact: :path
               grpc_service:
                 envoy_grpc:
                   cluster_name: fairlead.xds
@@ -585,6 +587,8 @@ virtual_hosts:
                   value: '{"Tenant":"prod","Route":"web-ljg37vwo3m","RequestsPerSecond":10,"RequestsPerMinute":0,"BurstMultiplier":5,"ConcurrentRequests":4,"Exempt":null}'
                 - key: fairlead-client
                   value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+                - key: fairlead-listener
+                  value: '%DOWNSTREAM_DIRECT_LOCAL_ADDRESS%'
               message_timeout: 5s
               processing_mode:
                 response_header_mode: SKIP
