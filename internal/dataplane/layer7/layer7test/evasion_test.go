@@ -48,9 +48,10 @@ func testLimitSpellings(e *env) {
 	for range burst - 1 {
 		e.expect("login", "http://equal.test/login")
 	}
-	for _, path := range []string{"/login", "/LOGIN", "/%4Cogin", "/login;x", "/%2Flogin", "/Login?\xff"} {
+	for _, path := range []string{"/login", "/LOGIN", "/%4Cogin", "/login;x", "/%2Flogin", "/Login?a"} {
 		e.equal(path+" after the burst", e.getRaw("EQUAL.test.:80", path), "503")
 	}
+	e.equal("invalid UTF-8", e.getRaw("equal.test", "/Login?\xff"), "400")
 	e.expectUnchanged("equal.test", "/", "/Docs/README;v=1")
 }
 
