@@ -22,8 +22,8 @@ var (
 // -scale. Growth is relative to a hub with 1,000 LoadBalancers.
 var (
 	serviceCPUGrowthBounds = report.AtMost(1.5, 3.2)                // 2.6 to 3.0
-	fillCPUGrowthBounds    = report.AtMost(1.5, 1.5)                // no recent result
-	fillExtraWritesBounds  = report.AtMost(0.5, 0.5).AllowingZero() // no recent result
+	fillCPUGrowthBounds    = report.AtMost(1.5, 1.45)               // 1.01 and 1.22
+	fillExtraWritesBounds  = report.AtMost(0.5, 0.1).AllowingZero() // -0.12
 	idleCPUPercentBounds   = report.AtMost(3, 8)                    // 6.6; 5.0 and 5.2 with -fleet
 	managerMemoryBounds    = report.AtMost(300, 190)                // 168 and 169 at this size with -fleet
 	proxyMemoryBounds      = report.AtMost(150, 160)                // 142 to 150.4
