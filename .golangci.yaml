@@ -14,7 +14,8 @@ linters:
   exclusions:
     rules:
       - {path: _test\.go$, linters: [depguard]}
-      - {path: '_test\.go$|^test/|^internal/dataplane/host/host(addr|ports)/', linters: [forbidigo], text: AddAddress}
+      # The paths have no anchor, because cached results can come from another checkout.
+      - {path: '_test\.go$|test/framework/|internal/dataplane/host/host(addr|ports)/', linters: [forbidigo], text: AddAddress}
   settings:
     forbidigo:
       analyze-types: true
