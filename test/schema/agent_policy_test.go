@@ -47,6 +47,8 @@ func testAgentConfinement(t *testing.T, h *hub) {
 	for name, run := range map[string]func(*testing.T, *hub, dryRun){
 		"identities":      testAgentIdentities,
 		"foreign objects": testAgentForeignObjects,
+		"classes":         testAgentClasses,
+		"ClusterIPs":      testAgentClusterIPs,
 		"companions":      testAgentCompanions,
 		"probe":           testAgentProbe,
 		"EndpointSlices":  testAgentSlices,
@@ -138,6 +140,47 @@ func testAgentForeignObjects(t *testing.T, h *hub, agent dryRun) {
 	kubetest.Must(t, h.API.Patch(t.Context(), kubetest.Namespace(namespace), exempt))
 	agent.patch(service, selector, "")
 	agent.patch(service, externalIPs, "spec.externalIPs")
+}
+
+func testAgentClasses(t *testing.T, h *hub, agent dryRun) {
+	const spec = "type: LoadBalancer, allocateLoadBalancerNodePorts: false, loadBalancerClass: "
+	published := client.RawPatch(types.MergePatchType, []byte(addressPatch("192.0.2.1")))
+	namespace := h.namespace(t)
+
+	for name, c := range map[string]struct{ class, denial string }{
+		"own":     {"fairlead.dev/public", ""},
+		"other":   {"example.com/public", "another loadBalancerClass"},
+		"similar": {"fairlead.dev.example.com/public", "another loadBalancerClass"},
+	} {
+		service := serviceWithSpec(t, namespace, name, spec+c.class)
+		h.Create(t, service)
+		agent.patchStatus(service, addressPatch("192.0.2.1"), c.denial)
+
+		kubetest.Must(t, h.API.Status().Patch(t.Context(), service, published))
+		agent.patchStatus(service, addressPatch("192.0.2.2"), c.denial)
+		agent.patchStatus(service, fmt.Sprintf(`{"metadata":{"annotations":{%q:"x"}}}`, v1alpha1.AnnotationPublishedAddresses), "")
+		agent.patchStatus(service, `{"status":{"loadBalancer":{"ingress":null}}}`, "")
+	}
+}
+
+func testAgentClusterIPs(t *testing.T, h *hub, agent dryRun) {
+	namespace := h.namespace(t)
+	deleted := &corev1.Service{
+		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "database"},
+		Spec:       corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 80}}},
+	}
+	kubetest.Must(t, h.API.Create(t.Context(), deleted))
+	spec := fmt.Sprintf("type: NodePort, clusterIP: %q", deleted.Spec.ClusterIP)
+	kubetest.Must(t, h.API.Delete(t.Context(), deleted))
+
+	companion := serviceWithSpec(t, namespace, hubname.Hashed("web-ingress"), spec)
+	companion.SetLabels(map[string]string{routing.LabelBackend: "web"})
+	agent.create(companion, "choose a ClusterIP")
+	agent.apply(companion, "choose a ClusterIP")
+
+	// One empty entry asks the API server to reset the managed fields.
+	companion.SetManagedFields([]metav1.ManagedFieldsEntry{{}})
+	agent.create(companion, "choose a ClusterIP")
 }
 
 // createWithForeignMetadata creates o with a label and an annotation that instruct other controllers. It
