@@ -30,7 +30,7 @@ type Allocations struct {
 	reserved      map[netip.Addr]time.Time // when each reservation ends
 	supplies      map[string]*supply       // by pool, for the pools that use IPAM
 	// occupants holds the arguments of SetOccupied.
-	occupants map[string][]netip.Addr
+	occupants map[string]Hosts
 	// suspects holds the addresses that any entry has replaced. It outlives those entries, so that a
 	// recreated Service does not try the same addresses again.
 	suspects sets.Set[netip.Addr]
@@ -47,6 +47,8 @@ type poolState struct {
 	overlaps             []string
 	// occupied holds the occupants of the addresses in the pool's ranges.
 	occupied map[netip.Addr]map[string]struct{}
+	// overLimit holds the occupants that claim more addresses than the pool skips for them.
+	overLimit sets.Set[string]
 }
 
 // addressPort is an address and a port number, regardless of protocol.
@@ -97,7 +99,7 @@ func New() *Allocations {
 	return &Allocations{
 		entries: map[string]Entry{}, byAddress: map[netip.Addr]string{}, byPort: map[Key]string{}, portEntries: map[netip.Addr]int{}, byHolder: map[Ref]map[string]struct{}{},
 		byKey: map[sharingGroup]map[string]struct{}{}, usage: map[string]*Usage{}, pools: map[string]*poolState{},
-		reserved: map[netip.Addr]time.Time{}, occupants: map[string][]netip.Addr{}, suspects: sets.New[netip.Addr](),
+		reserved: map[netip.Addr]time.Time{}, occupants: map[string]Hosts{}, suspects: sets.New[netip.Addr](),
 	}
 }
 

@@ -39,18 +39,18 @@ func expectHost(t *testing.T, l *Allocations, n Request, want byte) singleDecisi
 
 func TestOccupiedAddressIsSkippedUntilAllOccupantsLeave(t *testing.T) {
 	forEachGranularity(t, "192.0.2.1-192.0.2.9", func(t *testing.T, l *Allocations) {
-		l.SetOccupied("proxies", endingIn(1))
-		l.SetOccupied("nodes", endingIn(1, 2))
+		l.SetOccupied("proxies", Hosts{Trusted: endingIn(1)})
+		l.SetOccupied("nodes", Hosts{Trusted: endingIn(1, 2)})
 		expectHost(t, l, newRequest("a", "first", 80), 3)
 
-		l.SetOccupied("nodes", nil)
+		l.SetOccupied("nodes", Hosts{})
 		expectHost(t, l, newRequest("a", "second", 80), 2)
 	})
 }
 
 func TestNoRequestGetsOccupiedAddress(t *testing.T) {
 	forEachGranularity(t, "192.0.2.1/32", func(t *testing.T, l *Allocations) {
-		l.SetOccupied("nodes", endingIn(1))
+		l.SetOccupied("nodes", Hosts{Trusted: endingIn(1)})
 		for name, edit := range map[string]func(*Request){
 			"automatic": func(*Request) {},
 			"requested": func(n *Request) { n.Addresses = endingIn(1) },
@@ -67,10 +67,41 @@ func TestNoRequestGetsOccupiedAddress(t *testing.T) {
 	})
 }
 
+func TestPoolLimitsClaimedAddresses(t *testing.T) {
+	for name, c := range map[string]struct {
+		quota, maxPerTenant int
+		firstFree           byte
+		overLimit           []string
+	}{
+		"no limit":     {Unlimited, Unlimited, 15, nil},
+		"exact fit":    {3, 3, 15, nil},
+		"quota":        {1, 2, 13, []string{"nodes"}},
+		"maxPerTenant": {Unlimited, 2, 14, []string{"nodes"}},
+		"zero quota":   {0, Unlimited, 12, []string{"nodes"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := pool(t, "public", 1, "192.0.2.11-192.0.2.19")
+			p.MaxPerTenant = c.maxPerTenant
+			l := withPools(p)
+
+			l.SetOccupied("nodes", Hosts{Trusted: endingIn(11), Claimed: endingIn(1, 2, 12, 13, 14), Quota: c.quota})
+			expectHost(t, l, newRequest("other", "web", 80), c.firstFree)
+			if got := l.CountsOf("public").OverLimit; !slices.Equal(got, c.overLimit) {
+				t.Errorf("over the limit: got %v, want %v", got, c.overLimit)
+			}
+
+			l.SetOccupied("nodes", Hosts{})
+			if got := l.CountsOf("public"); got.Occupied > 0 || len(got.OverLimit) > 0 {
+				t.Errorf("without Nodes: got %+v", got)
+			}
+		})
+	}
+}
+
 func TestOccupantEvictsNobody(t *testing.T) {
 	forEachGranularity(t, "192.0.2.1-192.0.2.9", func(t *testing.T, l *Allocations) {
 		expectHost(t, l, newRequest("a", "web", 80), 1)
-		l.SetOccupied("nodes", endingIn(1))
+		l.SetOccupied("nodes", Hosts{Trusted: endingIn(1)})
 		if d := expectHost(t, l, newRequest("a", "web", 80, 443), 1); d.Reason != "" {
 			t.Errorf("got problem %q", d.Message)
 		}
@@ -79,8 +110,8 @@ func TestOccupantEvictsNobody(t *testing.T) {
 
 func TestNewPoolCountsOccupiedAddresses(t *testing.T) {
 	l := New()
-	l.SetOccupied("nodes", endingIn(1, 2))
-	l.SetOccupied("elsewhere", endingIn(200))
+	l.SetOccupied("nodes", Hosts{Trusted: endingIn(1, 2)})
+	l.SetOccupied("elsewhere", Hosts{Trusted: endingIn(200)})
 	l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.1-192.0.2.9")})
 	if c := l.CountsOf("public"); c.Free != 7 || c.Occupied != 2 || !slices.Equal(c.Occupants, []string{"nodes"}) {
 		t.Errorf("got %+v", c)
@@ -92,7 +123,7 @@ func TestProxyAddressIsAvailableThroughHostPool(t *testing.T) {
 	hosts.ByPort, hosts.Hosts, hosts.HostPorts = true, "edge", PortRange{80, 89}
 	l := withPools(pool(t, "public", 1, "192.0.2.1-192.0.2.9"), hosts)
 	l.SetHosts(map[string][]netip.Addr{"edge": endingIn(1)}, nil)
-	l.SetOccupied("proxies", endingIn(1))
+	l.SetOccupied("proxies", Hosts{Trusted: endingIn(1)})
 
 	n := newRequest("a", "web", 80)
 	n.Pools, n.Addresses = []string{"public", "hosts"}, endingIn(1)

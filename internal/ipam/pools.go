@@ -2,9 +2,12 @@ package ipam
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"net/netip"
 	"slices"
+
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // poolAt returns the pool, range index and range allocator for addr, or nil, -1, nil if no pool
@@ -96,8 +99,9 @@ func (l *Allocations) SetPools(pools []Pool) {
 		s.v4.setSubnets(p.Subnets)
 		s.v6.setSubnets(p.Subnets)
 		s.occupied = map[netip.Addr]map[string]struct{}{}
-		for occupant, addresses := range l.occupants {
-			s.countOccupied(occupant, addresses, 1)
+		s.overLimit = sets.New[string]()
+		for occupant, hosts := range l.occupants {
+			s.countOccupied(occupant, hosts, 1)
 		}
 		l.pools[p.Name] = s
 	}
@@ -151,6 +155,8 @@ type Counts struct {
 	// Occupied counts the addresses that are not free because they belong to the hosts in Occupants.
 	Occupied  int64
 	Occupants []string
+	// OverLimit lists the occupants that claim more addresses than the pool skips for them.
+	OverLimit []string
 }
 
 // CountsOf returns the counts of a pool, or zero counts if the pool does not exist.
@@ -168,6 +174,7 @@ func (l *Allocations) CountsOf(pool string) Counts {
 		return c
 	}
 	c.Occupied, c.Occupants = l.occupancy(p)
+	c.OverLimit = slices.Sorted(maps.Keys(p.overLimit))
 	if p.ByPort {
 		c.Free = max(p.freePorts()-c.Occupied*math.MaxUint16, 0)
 		return c

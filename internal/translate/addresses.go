@@ -118,19 +118,25 @@ func filterResolved(known []netip.Addr, r allowlist) (used []netip.Addr, disallo
 	return used[:len(used)-overLimit], disallowed, overLimit
 }
 
-// NodeAddresses returns the addresses that a Tenant may use among the targets of its groups of Nodes, and
-// those of the hub's Nodes if it may use them. The result is sorted.
-func NodeAddresses(tenant *v1alpha1.Tenant, groups iter.Seq[*v1alpha1.TargetGroup]) []netip.Addr {
-	allowed := allowlistFor(tenant)
-	addresses := slices.Clone(allowed.hubNodes)
+// NodeAddresses returns the addresses of the hub's Nodes that a Tenant may use, and the other addresses that it
+// may use among the targets of its groups of Nodes. Both are sorted.
+func NodeAddresses(tenant *v1alpha1.Tenant, groups iter.Seq[*v1alpha1.TargetGroup]) (hub, listed []netip.Addr) {
 	for g := range groups {
 		for i := range g.Spec.Targets {
 			v4, v6 := g.Spec.Targets[i].IPs()
-			addresses = append(addresses, v4, v6)
+			listed = append(listed, v4, v6)
 		}
 	}
 
-	addresses = slices.DeleteFunc(addresses, func(a netip.Addr) bool { return !a.IsValid() || !allowed.allows(a) })
-	slices.SortFunc(addresses, netip.Addr.Compare)
-	return slices.Compact(addresses)
+	allowed := allowlistFor(tenant)
+	usable := func(addresses []netip.Addr) []netip.Addr {
+		addresses = slices.DeleteFunc(addresses, func(a netip.Addr) bool { return !a.IsValid() || !allowed.allows(a) })
+		slices.SortFunc(addresses, netip.Addr.Compare)
+		return slices.Compact(addresses)
+	}
+	hub = usable(slices.Clone(allowed.hubNodes))
+	return hub, slices.DeleteFunc(usable(listed), func(a netip.Addr) bool {
+		_, inHub := slices.BinarySearchFunc(hub, a, netip.Addr.Compare)
+		return inHub
+	})
 }

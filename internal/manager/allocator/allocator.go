@@ -250,9 +250,9 @@ func (k *Allocator) SetHosts(hosts, inactiveHosts map[string][]netip.Addr) {
 }
 
 // SetOccupied replaces the addresses of a group of hosts. See [ipam.Allocations.SetOccupied].
-func (k *Allocator) SetOccupied(occupant string, addresses []netip.Addr) {
+func (k *Allocator) SetOccupied(occupant string, hosts ipam.Hosts) {
 	k.mu.Lock()
-	for _, pool := range k.allocations.SetOccupied(occupant, addresses) {
+	for _, pool := range k.allocations.SetOccupied(occupant, hosts) {
 		k.changedPools[pool] = struct{}{}
 		k.dirty = true
 	}

@@ -2,11 +2,11 @@ package allocator
 
 import (
 	"maps"
-	"net/netip"
 	"slices"
 	"sync"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 )
@@ -36,7 +36,7 @@ func (t *NodeTracker) ObserveTenant(tenant *v1alpha1.Tenant) {
 	t.update(tenant.NamespaceName(), func(n *namespaceNodes) bool {
 		old := n.tenants[tenant.Name]
 		n.tenants[tenant.Name] = tenant
-		return old == nil || old.InEffect() != tenant.InEffect() ||
+		return old == nil || old.InEffect() != tenant.InEffect() || addressQuota(old) != addressQuota(tenant) ||
 			!slices.Equal(old.Spec.TargetCIDRs, tenant.Spec.TargetCIDRs) || policy.ExclusionsChanged(old, tenant)
 	})
 }
@@ -89,9 +89,17 @@ func (t *NodeTracker) update(namespace string, edit func(*namespaceNodes) bool) 
 		return
 	}
 
-	var addresses []netip.Addr
+	var hosts ipam.Hosts
 	if tenant := policy.TenantOf(namespace, maps.Values(n.tenants)); tenant != nil {
-		addresses = translate.NodeAddresses(tenant, maps.Values(n.groups))
+		hosts.Quota = addressQuota(tenant)
+		hosts.Trusted, hosts.Claimed = translate.NodeAddresses(tenant, maps.Values(n.groups))
 	}
-	t.allocator.SetOccupied("the Nodes of namespace "+namespace, addresses)
+	t.allocator.SetOccupied("the Nodes of namespace "+namespace, hosts)
+}
+
+func addressQuota(tenant *v1alpha1.Tenant) int {
+	if q := tenant.Spec.Quota; q != nil && q.Addresses != nil {
+		return int(*q.Addresses)
+	}
+	return ipam.Unlimited
 }

@@ -37,7 +37,7 @@ func (b *Backend) syncOccupied() {
 
 	if occupied := ack.HostsAndGateways(b.Tracker.All()); !slices.Equal(occupied, b.neighbors.occupied) {
 		b.neighbors.occupied = occupied
-		b.Allocator.SetOccupied("proxies or their gateways", occupied)
+		b.Allocator.SetOccupied("proxies or their gateways", ipam.Hosts{Trusted: occupied})
 	}
 }
 

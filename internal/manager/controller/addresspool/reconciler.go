@@ -198,6 +198,9 @@ func ready(p *v1alpha1.AddressPool, counts ipam.Counts, supply ipam.SupplyStatus
 	if counts.Occupied > 0 && p.DeletionTimestamp == nil {
 		c.Message = strings.TrimSpace(c.Message + " " + occupiedMessage(counts))
 	}
+	if len(counts.OverLimit) > 0 && p.DeletionTimestamp == nil {
+		c.Message = strings.TrimSpace(c.Message + " " + overLimitMessage(counts.OverLimit))
+	}
 	return c
 }
 
@@ -205,6 +208,11 @@ func occupiedMessage(counts ipam.Counts) string {
 	return fmt.Sprintf("The pool skips %d of its addresses, which belong to %s. "+
 		"Remove them from spec.ranges or, if a Tenant lists Nodes that do not exist, from its spec.targetCIDRs.",
 		counts.Occupied, diag.List(counts.Occupants, 10))
+}
+
+func overLimitMessage(occupants []string) string {
+	return fmt.Sprintf("The pool can allocate some addresses of %s, because they exceed spec.maxPerTenant or the Tenant's "+
+		"spec.quota.addresses. If these Nodes exist, remove their addresses from spec.ranges.", diag.List(occupants, 10))
 }
 
 // outOfRangeMessage describes the allocations whose address or port was removed from the pool.
