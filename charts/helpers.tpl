@@ -25,6 +25,12 @@ and Argo CD would run the upgrade Job before its namespace exists.
 {{- $_ := set $object.metadata.annotations "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" }}
 {{- $_ = set $object.metadata.annotations "kustomize.toolkit.fluxcd.io/prune" "disabled" }}
 {{ toYaml $object }}
+{{- else if eq $object.metadata.name "fairlead-agent-objects" }}
+{{- $prefix := "fairlead.dev" }}
+{{- range regexFindAll `--class-prefix[= ]\S+` (join " " $.root.Values.agent.extraArgs) -1 }}
+{{- $prefix = regexReplaceAll `^--class-prefix[= ]` . "" }}
+{{- end }}
+{{ replace `"'fairlead.dev'"` (squote $prefix | quote) . }}
 {{- else }}
 {{ . }}
 {{- end -}}

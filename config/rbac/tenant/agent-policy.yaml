@@ -63,6 +63,8 @@ spec:
   - name: hasCompanionLabel
     expression: >-
       'fairlead.dev/ingress-backend' in variables.labels
+  # The agent's --class-prefix. The charts replace this line.
+  - {name: classPrefix, expression: "'fairlead.dev'"}
   validations:
   # Kubernetes fills a Secret of the type service-account-token with the token of any ServiceAccount.
   - expression: >-
@@ -113,6 +115,17 @@ spec:
       object.status.loadBalancer.ingress.all(i, has(i.ip) && i.ip in ['192.0.0.8', '100:0:0:1::8'])
     message: >-
       the agent can publish only the probe addresses in its probe Service
+    reason: Forbidden
+  # Removals are allowed, so that the agent can release its Services after a change of --class-prefix.
+  - expression: >-
+      variables.resource != 'services' || request.operation != 'UPDATE' || variables.isProbe ||
+      !has(object.spec.loadBalancerClass) || object.spec.loadBalancerClass.startsWith(variables.classPrefix + '/') ||
+      !has(object.status) || !has(object.status.loadBalancer) || !has(object.status.loadBalancer.ingress) ||
+      object.status.loadBalancer.ingress.all(i, has(oldObject.status) && has(oldObject.status.loadBalancer) &&
+      has(oldObject.status.loadBalancer.ingress) && i in oldObject.status.loadBalancer.ingress)
+    message: >-
+      the agent cannot publish an address in a Service of another loadBalancerClass;
+      if you changed --class-prefix, see docs/reference/rbac.md
     reason: Forbidden
   - expression: >-
       variables.resource != 'endpointslices' || ((variables.hasCompanionName || variables.isProbe) &&
@@ -242,6 +255,18 @@ spec:
     message: >-
       the agent can change only its own finalizers;
       if a mutating webhook made the change, see docs/reference/rbac.md
+    reason: Forbidden
+  # Clients may still use the ClusterIP of a deleted Service. The API server records the request's fields before
+  # it allocates one. A request can add forged entries or lose its own, but only its own can have spec.type.
+  - expression: >-
+      request.resource.resource != 'services' || request.operation != 'CREATE' ||
+      (has(dyn(object.metadata).managedFields) && dyn(object.metadata).managedFields.exists(m,
+      has(m.fieldsV1) && 'f:spec' in m.fieldsV1 && 'f:type' in m.fieldsV1['f:spec'] &&
+      !('f:clusterIP' in m.fieldsV1['f:spec']) && !('f:clusterIPs' in m.fieldsV1['f:spec'])) &&
+      size(dyn(object.metadata).managedFields) == 1)
+    message: >-
+      the agent cannot choose a ClusterIP;
+      if a mutating webhook changes metadata.managedFields, see docs/reference/rbac.md
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
