@@ -27,10 +27,10 @@ func TestAddressIsForeignOnlyIfAllProxiesOnItsSubnetAgree(t *testing.T) {
 		"is partitioned":        {func(p *Proxy) { p.Live = false }, false},
 		"has not renewed":       {func(p *Proxy) { p.Renewed = false }, false},
 	} {
-		witness := Proxy{Live: true, Renewed: true, Reported: true, Links: nearby, Foreign: sets.New(address)}
-		peer := witness
+		reporter := Proxy{Live: true, Renewed: true, Reported: true, Links: nearby, Foreign: sets.New(address)}
+		peer := reporter
 		c.edit(&peer)
-		if got := ForeignAddresses([]*Proxy{&witness, &peer}).Has(address); got != c.want {
+		if got := ForeignAddresses([]*Proxy{&reporter, &peer}).Has(address); got != c.want {
 			t.Errorf("the peer %s: foreign = %t, want %t", name, got, c.want)
 		}
 	}

@@ -70,15 +70,15 @@ type entry struct {
 type Admission struct {
 	limit   cost
 	entries map[string]*entry
-	// ledger holds all entries, as long as they all fit. Otherwise it is nil, and each change needs a
+	// tracker holds all entries, as long as they all fit. Otherwise it is nil, and each change needs a
 	// new decision about all of them.
-	ledger *ledger
-	stale  bool
+	tracker *tracker
+	stale   bool
 }
 
 // NewAdmission returns an Admission without Routes and with the default budget.
 func NewAdmission() *Admission {
-	return &Admission{limit: cost{DefaultBytes, maxMatchTime}, entries: map[string]*entry{}, ledger: newLedger()}
+	return &Admission{limit: cost{DefaultBytes, maxMatchTime}, entries: map[string]*entry{}, tracker: newTracker()}
 }
 
 // Empty reports whether a has no Routes.
@@ -94,7 +94,7 @@ func (a *Admission) SetLimit(bytes int64) {
 }
 
 func (a *Admission) invalidate() {
-	a.ledger = nil
+	a.tracker = nil
 	a.stale = true
 }
 
@@ -103,7 +103,7 @@ func (a *Admission) Set(c Candidate) {
 	old := a.entries[c.Route.Name]
 	if old != nil && old.Ports == c.Ports && reflect.DeepEqual(old.Route, c.Route) {
 		reordered := old.Standing != c.Standing || !old.Created.Equal(c.Created)
-		a.stale = a.stale || reordered && a.ledger == nil
+		a.stale = a.stale || reordered && a.tracker == nil
 		old.Standing = c.Standing
 		old.Created = c.Created
 		return
@@ -114,12 +114,12 @@ func (a *Admission) Set(c Candidate) {
 	e.refusals = lazyRefusals(c.Route, c.Ports)
 	a.entries[c.Route.Name] = e
 
-	if a.ledger == nil {
+	if a.tracker == nil {
 		a.invalidate()
 		return
 	}
 	e.footprint = e.measurement.analyzed()
-	if rejection, _ := a.admit(a.ledger, e); rejection != "" || a.ledger.work > a.maxWork() {
+	if rejection, _ := a.admit(a.tracker, e); rejection != "" || a.tracker.work > a.maxWork() {
 		a.invalidate()
 	}
 }
@@ -132,10 +132,10 @@ func (a *Admission) Delete(name string) {
 	}
 	delete(a.entries, name)
 
-	if a.ledger == nil {
+	if a.tracker == nil {
 		a.invalidate()
 	} else {
-		a.ledger.remove(old.footprint)
+		a.tracker.remove(old.footprint)
 	}
 }
 
@@ -155,7 +155,7 @@ func (a *Admission) Decide() (changed []string) {
 	}
 	a.stale = false
 
-	d := &decision{ledger: newLedger(), verdicts: map[*entry]Verdict{}, workLeft: a.maxWork()}
+	d := &decision{tracker: newTracker(), verdicts: map[*entry]Verdict{}, workLeft: a.maxWork()}
 	ordered := slices.SortedFunc(maps.Values(a.entries), compareEntries)
 	var admitted, rejected []*entry
 	for _, e := range ordered {
@@ -171,7 +171,7 @@ func (a *Admission) Decide() (changed []string) {
 	}
 
 	if len(rejected) == 0 && d.workLeft >= 0 {
-		a.ledger = d.ledger
+		a.tracker = d.tracker
 	} else {
 		d.failClosed(admitted, rejected, a.limit)
 	}
@@ -187,7 +187,7 @@ func (a *Admission) Decide() (changed []string) {
 
 // decision is the state of one call to Decide.
 type decision struct {
-	ledger      *ledger
+	tracker     *tracker
 	verdicts    map[*entry]Verdict
 	wastedHosts int
 	workLeft    int64
@@ -201,7 +201,7 @@ func (a *Admission) admitUnlessExhausted(d *decision, e *entry) (rejection strin
 	if d.wastedHosts > maxWastedHosts {
 		return "the rules are not served because too many other routes of this cluster exceed its budget; delete or correct those"
 	}
-	rejection, affected := a.admit(d.ledger, e)
+	rejection, affected := a.admit(d.tracker, e)
 	if rejection == "" {
 		return ""
 	}
@@ -212,15 +212,15 @@ func (a *Admission) admitUnlessExhausted(d *decision, e *entry) (rejection strin
 	return rejection
 }
 
-// admit adds e to l, or returns why it does not fit. affected is the number of hosts that it computed.
+// admit adds e to tr, or returns why it does not fit. affected is the number of hosts that it computed.
 // The messages quote no totals, so that a change to one Route does not change the status of others.
-func (a *Admission) admit(l *ledger, e *entry) (rejection string, affected int) {
+func (a *Admission) admit(tr *tracker, e *entry) (rejection string, affected int) {
 	if e.footprint.slowestRewrite > maxRewriteTime {
 		return fmt.Sprintf("the rules are not served because rewriting one path could take more than %v; "+
 			"simplify the regular expression of the rewrite", maxRewriteTime), 0
 	}
 
-	result := l.tryAdd(e.footprint, a.limit)
+	result := tr.tryAdd(e.footprint, a.limit)
 	switch {
 	case result.time > a.limit.time:
 		rejection = fmt.Sprintf("the rules are not served because matching one request for %s could take more than %v; "+

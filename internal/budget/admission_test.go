@@ -167,11 +167,11 @@ func TestRejectedRouteFailsClosedWithinTheBudget(t *testing.T) {
 	}
 }
 
-func TestLedgerBoundsMergedRules(t *testing.T) {
+func TestTrackerBoundsMergedRules(t *testing.T) {
 	refused := []*lb.Rule{lb.DenyHost("", "")}
 	var attachments []lb.Attachment
 	var footprints []*footprint
-	l := newLedger()
+	tr := newTracker()
 	for i, hosts := range [][]lb.VirtualHost{
 		subdomains(20, lb.VirtualHost{AliasOf: new("a.test")}),
 		{{Name: "*.example.com", AliasOf: new("b.test"), Rules: denials(30)}},
@@ -183,22 +183,22 @@ func TestLedgerBoundsMergedRules(t *testing.T) {
 		route := candidate(fmt.Sprint(i), 0, hosts).Route
 		attachments = append(attachments, lb.Attachment{Route: route})
 		footprints = append(footprints, measure(route, Ports{Plain: 1}))
-		l.change(footprints[i], 1)
+		tr.change(footprints[i], 1)
 	}
 
 	var merged int64
 	for _, host := range lb.MergeHosts(attachments, lb.HTTPPort{HasCertificate: func(lb.CertificateID) bool { return false }}) {
 		merged += int64(len(host.Rules)) * ruleBytes
 	}
-	if got := l.totalBytes(); got < merged || got > 3*merged {
+	if got := tr.totalBytes(); got < merged || got > 3*merged {
 		t.Errorf("got %d bytes, want between one and three times %d", got, merged)
 	}
 
 	for _, f := range footprints {
-		l.remove(f)
+		tr.remove(f)
 	}
-	if left := len(l.merged) + len(l.heirs) + len(l.aliases) + len(l.originals); l.totalBytes() != 0 || left > 0 {
-		t.Errorf("an empty ledger has %d bytes and %d entries", l.totalBytes(), left)
+	if left := len(tr.merged) + len(tr.descendants) + len(tr.aliases) + len(tr.originals); tr.totalBytes() != 0 || left > 0 {
+		t.Errorf("an empty tracker has %d bytes and %d entries", tr.totalBytes(), left)
 	}
 }
 
@@ -238,8 +238,8 @@ func TestAdmissionDecidesAgainOnlyIfAVerdictCanChange(t *testing.T) {
 	route := func(name string, created int64) Candidate {
 		return candidate(name, created, onHost(name+".test", prefixes(10)))
 	}
-	roomForOne := ledgerWith(route("a", 1).Route).totalBytes()
-	roomForTwo := ledgerWith(route("a", 1).Route, route("b", 2).Route).totalBytes()
+	roomForOne := trackerWith(route("a", 1).Route).totalBytes()
+	roomForTwo := trackerWith(route("a", 1).Route, route("b", 2).Route).totalBytes()
 
 	edited := route("a", 1)
 	edited.Standing = Edited
@@ -271,7 +271,7 @@ func TestAdmissionDecidesAgainOnlyIfAVerdictCanChange(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := decide(c.limit, route("a", 1), route("b", 2))
-			before := a.ledger
+			before := a.tracker
 			if c.newLimit != 0 {
 				a.SetLimit(c.newLimit)
 			}
@@ -286,7 +286,7 @@ func TestAdmissionDecidesAgainOnlyIfAVerdictCanChange(t *testing.T) {
 			if got := slices.Sorted(slices.Values(a.Decide())); !slices.Equal(got, c.changed) {
 				t.Errorf("got new verdicts for %q, want %q", got, c.changed)
 			}
-			if len(c.changed) == 0 && (stale || a.ledger != before) {
+			if len(c.changed) == 0 && (stale || a.tracker != before) {
 				t.Error("all Routes were computed again")
 			}
 		})
@@ -304,7 +304,7 @@ func TestDeletedRouteHasNoVerdict(t *testing.T) {
 func TestRejectedRoutesExhaustADecision(t *testing.T) {
 	a := NewAdmission()
 	a.SetLimit(1 << 20)
-	d := &decision{ledger: newLedger(), wastedHosts: maxWastedHosts}
+	d := &decision{tracker: newTracker(), wastedHosts: maxWastedHosts}
 
 	for i, step := range []struct {
 		rules int

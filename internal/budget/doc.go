@@ -8,7 +8,7 @@
 //	expression.go  the cost of one regular expression
 //	guards.go      the cost of the guards that lb.Host.Steps adds
 //	footprint.go   the cost of one Route on its own
-//	ledger.go      the cost of several Routes, which inherit each other's rules
+//	tracker.go     the cost of several Routes, which inherit each other's rules
 //	admission.go   which Routes fit
 //	refusal.go     what replaces a Route that does not fit
 //	endpoints.go   how many targets each backend can use

@@ -31,7 +31,7 @@ const (
 	hostLengthBytes = 48 << 10
 	// itemBytes applies to each element of a list, such as a header, an origin or a source range.
 	itemBytes = 256
-	// labelBytes pays for the ledger's own entry for each label of a hostname.
+	// labelBytes pays for the tracker's own entry for each label of a hostname.
 	labelBytes = 128
 	// textCopies is the number of copies of a string: in the proxy, in Envoy's message, and compiled.
 	textCopies = 3

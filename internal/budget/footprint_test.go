@@ -31,7 +31,7 @@ func routeWith(hosts ...lb.VirtualHost) *lb.Route { return &lb.Route{Hosts: host
 
 // costAlone returns the cost of a tenant's only Route.
 func costAlone(route *lb.Route, ports Ports) cost {
-	result := newLedger().change(measure(route, ports), 1)
+	result := newTracker().change(measure(route, ports), 1)
 	return cost{result.bytes, result.time}
 }
 

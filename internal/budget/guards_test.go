@@ -119,32 +119,32 @@ func leastCost(h *lb.Host) (total cost) {
 	return total
 }
 
-func TestLedgerBoundsTheStepsOfRandomRoutes(t *testing.T) {
+func TestTrackerBoundsTheStepsOfRandomRoutes(t *testing.T) {
 	port := lb.HTTPPort{HasCertificate: func(lb.CertificateID) bool { return false }}
 	for seed := range uint64(100) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		l := newLedger()
+		tr := newTracker()
 		var attachments []lb.Attachment
 		var footprints []*footprint
 		for i := range 3 {
 			route := randomRoute(random, fmt.Sprint(i))
 			attachments = append(attachments, lb.Attachment{Route: route})
 			footprints = append(footprints, measure(route, Ports{Plain: 1}))
-			l.change(footprints[i], 1)
+			tr.change(footprints[i], 1)
 		}
 
 		for _, h := range lb.MergeHosts(attachments, port) {
-			got, least := l.merged[keyOf(attachments[0].Route, h.Name)], leastCost(h)
+			got, least := tr.merged[keyOf(attachments[0].Route, h.Name)], leastCost(h)
 			if got.bytes < least.bytes || got.time < least.time {
 				t.Errorf("seed %d, host %q: got %+v, want at least %+v", seed, h.Name, got, least)
 			}
 		}
 
 		for _, f := range footprints {
-			l.remove(f)
+			tr.remove(f)
 		}
-		if left := len(l.merged) + len(l.audiences) + len(l.ownDenials); l.totalBytes() != 0 || left > 0 {
-			t.Errorf("seed %d: an empty ledger has %d bytes and %d entries", seed, l.totalBytes(), left)
+		if left := len(tr.merged) + len(tr.audiences) + len(tr.ownDenials); tr.totalBytes() != 0 || left > 0 {
+			t.Errorf("seed %d: an empty tracker has %d bytes and %d entries", seed, tr.totalBytes(), left)
 		}
 	}
 }
@@ -200,10 +200,10 @@ func TestHostPaysForTheDotGuardIfItsRulesDependOnThePath(t *testing.T) {
 
 func TestSearchForAudiencesEndsAtTheSecond(t *testing.T) {
 	three := slices.Concat(prefixes(1), denials(1), allowListed(prefixes(1)))
-	l := ledgerWith(routeWith(lb.VirtualHost{Name: "a.test", Rules: three}))
+	tr := trackerWith(routeWith(lb.VirtualHost{Name: "a.test", Rules: three}))
 
 	found := map[audience]bool{}
-	l.collectAudiences(found, keyFor("a.test"), keyFor("a.test"))
+	tr.collectAudiences(found, keyFor("a.test"), keyFor("a.test"))
 	if len(found) != 2 {
 		t.Errorf("got %v, want two audiences", found)
 	}

@@ -102,7 +102,7 @@ func (d *decision) failClosed(admitted, rejected []*entry, limit cost) {
 		verdict.Route = d.firstThatFits(refusals, limit)
 		d.verdicts[e] = verdict
 		if verdict.Route == nil {
-			unprotected.add(refusals[0], d.ledger)
+			unprotected.add(refusals[0], d.tracker)
 		}
 	}
 
@@ -119,7 +119,7 @@ func (d *decision) firstThatFits(refusals []refusal, limit cost) *lb.Route {
 		if d.wastedHosts > 2*maxWastedHosts {
 			return nil
 		}
-		result := d.ledger.tryAdd(d.footprintOf(r.measurement), limit)
+		result := d.tracker.tryAdd(d.footprintOf(r.measurement), limit)
 		if result.within(limit) {
 			return r.route
 		}
@@ -150,11 +150,11 @@ func ownersOf(entries []*entry) map[hostKey]string {
 	return owners
 }
 
-func (u unprotectedHosts) add(r refusal, l *ledger) {
+func (u unprotectedHosts) add(r refusal, tr *tracker) {
 	for key := range r.measurement.worstCase().hosts {
 		u.names[key] = r.route.Name
 		for ancestor := range key.lineage() {
-			inUse := l.rules[ancestor].plus(l.unlisted[ancestor]) != (load{}) || len(l.aliases[ancestor]) > 0
+			inUse := tr.rules[ancestor].plus(tr.unlisted[ancestor]) != (load{}) || len(tr.aliases[ancestor]) > 0
 			if inUse && u.owners[ancestor] == u.owners[key] {
 				u.patterns[ancestor] = r.route.Name
 			}

@@ -67,7 +67,7 @@ func TestHostsThatShareARuleShareItsDenial(t *testing.T) {
 func TestExhaustedDecisionTriesNoReplacements(t *testing.T) {
 	refusals := lazyRefusals(routeWith(lb.VirtualHost{Name: "a.test", Rules: denials(1)}), bothPorts)()
 	for wasted, want := range map[int]bool{2 * maxWastedHosts: true, 2*maxWastedHosts + 1: false} {
-		d := &decision{ledger: newLedger(), wastedHosts: wasted}
+		d := &decision{tracker: newTracker(), wastedHosts: wasted}
 		if got := d.firstThatFits(refusals, cost{DefaultBytes, maxMatchTime}) != nil; got != want {
 			t.Errorf("after %d hosts: got a replacement: %t, want %t", wasted, got, want)
 		}
@@ -94,7 +94,7 @@ func TestUnprotectedHostClosesTheHostsThatShareItsRequests(t *testing.T) {
 		"alias of its wildcard":      {"a.test", lb.VirtualHost{Name: "a.net", AliasOf: new("*.test"), Rules: open}, true},
 		"alias of another host":      {"a.test", lb.VirtualHost{Name: "a.net", AliasOf: new("b.test"), Rules: open}, false},
 		"alias with its name":        {"a.net", lb.VirtualHost{Name: "a.net", AliasOf: new("b.test"), Rules: open}, true},
-		"heir":                       {"*.test", lb.VirtualHost{Name: "a.test", Rules: open}, true},
+		"descendant":                 {"*.test", lb.VirtualHost{Name: "a.test", Rules: open}, true},
 		"subdomain of another owner": {"*.test", lb.VirtualHost{Name: "a.test", Owner: "shop", Rules: open}, false},
 		"listed host":                {"", lb.VirtualHost{Name: "a.test", Rules: open}, false},
 		"listed host on a listener":  {"", lb.VirtualHost{Name: "a.test", Listener: httpsListener, Rules: open}, true},
@@ -115,7 +115,7 @@ func TestUnprotectedHostsRecordNoUnusedPatterns(t *testing.T) {
 	for _, name := range []string{"a.b.test", ""} {
 		route := &lb.Route{Name: "heavy", Hosts: onHost(name, denials(1))}
 		u := unprotectedHosts{names: map[hostKey]string{}, patterns: map[hostKey]string{}}
-		u.add(refusal{route, newMeasurement(route, bothPorts)}, newLedger())
+		u.add(refusal{route, newMeasurement(route, bothPorts)}, newTracker())
 
 		if len(u.patterns) > 0 {
 			t.Errorf("%q: got the patterns %v, want none", name, u.patterns)

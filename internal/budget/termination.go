@@ -63,17 +63,17 @@ func terminationsOf(route *lb.Route, ports Ports) map[listenerKey]termination {
 	return terminations
 }
 
-func (l *ledger) addTermination(key listenerKey, change termination, sign int) {
-	previous := l.terminations[key]
+func (tr *tracker) addTermination(key listenerKey, change termination, sign int) {
+	previous := tr.terminations[key]
 	next := termination{
 		hosts:        previous.hosts + int64(sign)*change.hosts,
 		bytesPerHost: previous.bytesPerHost + int64(sign)*change.bytesPerHost,
 	}
-	l.bytes += next.bytes() - previous.bytes()
+	tr.bytes += next.bytes() - previous.bytes()
 
 	if next == (termination{}) {
-		delete(l.terminations, key)
+		delete(tr.terminations, key)
 	} else {
-		l.terminations[key] = next
+		tr.terminations[key] = next
 	}
 }

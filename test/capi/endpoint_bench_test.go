@@ -54,7 +54,7 @@ func BenchmarkEndpoint(b *testing.B) {
 	round(0) // Controllers start their watches on first use.
 	clusters, services = nil, nil
 	for b.Loop() {
-		for done := 0; report.NeedsRound(done, endpointRounds, endpointBounds.JudgeRatios(clusters, services)); done++ {
+		for done := 0; report.NeedsRound(done, endpointRounds, endpointBounds.EvaluateRatios(clusters, services)); done++ {
 			round(len(clusters) + 1)
 		}
 	}

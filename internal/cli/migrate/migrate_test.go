@@ -87,7 +87,7 @@ func wantStates(t *testing.T, results []Result, want map[string]State) {
 	}
 }
 
-func TestCheckJudgesHosts(t *testing.T) {
+func TestCheckEvaluatesHosts(t *testing.T) {
 	const (
 		host      = "shop.example.com"
 		allowList = "nginx.ingress.kubernetes.io/allowlist-source-range: 192.0.2.0/24, fairlead.dev/target-type: Pod"
@@ -149,7 +149,7 @@ func TestCheckSkipsIngressesOfOtherProducts(t *testing.T) {
 	wantStates(t, r.Hosts, nil)
 }
 
-func TestCheckJudgesServices(t *testing.T) {
+func TestCheckEvaluatesServices(t *testing.T) {
 	const shared = "metallb.io/loadBalancerIPs: 192.0.2.9, metallb.io/allow-shared-ip: key"
 	r := Check(readText(t, serviceYAML("metallb", "metallb.io/loadBalancerIPs: 192.0.2.7, metallb.io/address-pool: edge", "")+
 		serviceYAML("dhcp", "kube-vip.io/loadbalancerIPs: 0.0.0.0", "")+

@@ -152,13 +152,13 @@ func TestSlotIsPendingBeforeItMoves(t *testing.T) {
 	}
 }
 
-func TestJudgeEndsFlowsThatLostTheirTarget(t *testing.T) {
+func TestCheckFlowEndsFlowsThatLostTheirTarget(t *testing.T) {
 	f := newOffline()
 	f.planConfig(configFor("shop", vip, nodeAddress(2), nodeAddress(3)), epoch)
 	f.planConfig(configFor("shop", vip, nodeAddress(2)), epoch)
 	c, front := onlyCache(f), f.frontends[lb.Socket{Address: vip, Protocol: lb.UDP, Port: 53}]
 	keeps := func(c *cache, node int) bool {
-		_, keep := f.judge(c, front, f.nodes[nodeAddress(node)], epoch)
+		_, keep := f.checkFlow(c, front, f.nodes[nodeAddress(node)], epoch)
 		return keep
 	}
 

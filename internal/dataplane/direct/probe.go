@@ -394,15 +394,15 @@ func (f *Forwarder) verdictFor(front *lb.Frontend) verdict {
 	key := verdictKey{targets, f.host.subnetOf(front.ID.Address).device}
 	v, isKnown := f.verdicts[key]
 	if !isKnown {
-		v = f.judgeTargets(key)
+		v = f.evaluateTargets(key)
 		f.verdicts[key] = v
 	}
 	return v
 }
 
-// judgeTargets decides whether direct forwarding would work. One failing node rules it out, because Pods can
+// evaluateTargets decides whether direct forwarding would work. One failing node rules it out, because Pods can
 // run on any node.
-func (f *Forwarder) judgeTargets(key verdictKey) verdict {
+func (f *Forwarder) evaluateTargets(key verdictKey) verdict {
 	var passed, undecided int
 	for _, t := range key.targets.Targets {
 		if t.Draining {

@@ -160,7 +160,7 @@ func (f *Forwarder) evaluate(c *cache, entries []entry, now time.Time) (ended []
 
 	for _, e := range entries {
 		front, n := f.frontends[e.key.socket], f.byMark[e.node]
-		d, keep := f.judge(c, front, n, now)
+		d, keep := f.checkFlow(c, front, n, now)
 		if !keep || !front.AllowsClient(e.key.client.Addr()) {
 			ended = append(ended, e)
 			continue
@@ -190,9 +190,9 @@ func (f *Forwarder) evaluate(c *cache, entries []entry, now time.Time) (ended []
 	return ended
 }
 
-// judge decides whether a flow from a frontend to a node may continue. Both may be nil. It also returns the
+// checkFlow decides whether a flow from a frontend to a node may continue. Both may be nil. It also returns the
 // drain that the flow delays, if any.
-func (f *Forwarder) judge(c *cache, front *frontend, n *node, now time.Time) (d *drain, keep bool) {
+func (f *Forwarder) checkFlow(c *cache, front *frontend, n *node, now time.Time) (d *drain, keep bool) {
 	if front == nil || n == nil || front.profile.cache != c || !n.isReachable() {
 		return nil, false
 	}

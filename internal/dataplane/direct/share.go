@@ -180,7 +180,7 @@ func (f *Forwarder) learnableNode(c *cache, flow dataplane.Flow, now time.Time) 
 	}
 
 	n := f.nodes[flow.Target]
-	if _, keep := f.judge(c, front, n, now); !keep || !front.AllowsClient(flow.Client.Addr()) {
+	if _, keep := f.checkFlow(c, front, n, now); !keep || !front.AllowsClient(flow.Client.Addr()) {
 		return nil
 	}
 	return n

@@ -250,7 +250,7 @@ func (b *bench) measureDirectPackets(ctx context.Context, proxies []*replayProxy
 	var data []float64
 	planned := b.flows * roundsPerFlowsFlag
 	verdicts := func() []report.Verdict {
-		return []report.Verdict{connection.judge(directConnectionBounds), downloadCost(ack, data, 2).judge(directDownloadBounds)}
+		return []report.Verdict{connection.evaluate(directConnectionBounds), downloadCost(ack, data, 2).evaluate(directDownloadBounds)}
 	}
 	for round := 0; report.NeedsRound(len(data), planned, verdicts()...); round++ {
 		if err := ctx.Err(); err != nil {
@@ -324,7 +324,7 @@ func (b *bench) measureDirectChanges(ctx context.Context, proxies []*replayProxy
 			forwarded, control := results[directForwarding], results[masquerading]
 			elapsed[i].add(microseconds(forwarded.Diff+forwarded.Apply), microseconds(control.Diff+control.Apply))
 			cpu[i].add(microseconds(forwarded.CPU), microseconds(control.CPU))
-			verdicts[i] = elapsed[i].judge(directChangeBounds[kind])
+			verdicts[i] = elapsed[i].evaluate(directChangeBounds[kind])
 		}
 	}
 
@@ -346,8 +346,8 @@ func (c *comparison) add(forwarded, control float64) {
 	c.control = append(c.control, control)
 }
 
-func (c comparison) judge(bounds report.Bounds) report.Verdict {
-	return bounds.JudgeRatios(c.direct, c.control)
+func (c comparison) evaluate(bounds report.Bounds) report.Verdict {
+	return bounds.EvaluateRatios(c.direct, c.control)
 }
 
 func (c comparison) summary(unit string) (ratio stats.Interval, details string) {

@@ -66,7 +66,7 @@ func (t *traffic) compareLimits(ctx context.Context, name string) error {
 // the ratio of a to b, and the number of failed requests.
 func (t *traffic) compare(ctx context.Context, a, b string, m workload, n int, bounds report.Bounds) (x stats.Interval, failed int, err error) {
 	order, results := []string{a, b}, rounds{}
-	for report.NeedsRound(x.Count, n, bounds.Judge(x)) {
+	for report.NeedsRound(x.Count, n, bounds.Evaluate(x)) {
 		samples := map[string][]loadResult{}
 		for range limitSamples {
 			for _, variant := range order {

@@ -73,8 +73,8 @@ func (b *bench) trafficVerdicts() (verdicts []report.Verdict) {
 	for _, m := range workloads {
 		r := b.traffic[m.name]
 		verdicts = append(verdicts,
-			nftablesBounds[m.name].JudgeRatios(r.values(nftablesPlane), r.values(handwritten)),
-			builtinBounds[m.name].JudgeRatios(r.values(builtinPlane), r.values(haproxy)))
+			nftablesBounds[m.name].EvaluateRatios(r.values(nftablesPlane), r.values(handwritten)),
+			builtinBounds[m.name].EvaluateRatios(r.values(builtinPlane), r.values(haproxy)))
 	}
 	return verdicts
 }

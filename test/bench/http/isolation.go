@@ -76,7 +76,7 @@ func (b *bench) noisy() {
 
 	verdicts := func() (all []report.Verdict) {
 		for _, a := range attacks {
-			all = append(all, a.bounds.JudgeRatios(a.latencies, baseline.latencies))
+			all = append(all, a.bounds.EvaluateRatios(a.latencies, baseline.latencies))
 		}
 		return all
 	}

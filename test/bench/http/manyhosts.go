@@ -69,7 +69,7 @@ func (b *bench) https() {
 
 	var few, many []float64
 	var closed int
-	for report.NeedsRound(len(many), min(b.rounds, changeRounds), httpsGrowthBounds.JudgeRatios(many, few)) {
+	for report.NeedsRound(len(many), min(b.rounds, changeRounds), httpsGrowthBounds.EvaluateRatios(many, few)) {
 		round := len(many)
 		b.settle()
 		few = append(few, small.timeHTTPSHost(smallAddress, fewHosts+round, small.addHTTPSHost))
@@ -103,7 +103,7 @@ func (b *bench) compareHTTPSWithContour(address string, first int) {
 
 	bounds := httpsToContourBounds
 	var own, theirs []float64
-	for report.NeedsRound(len(own), min(b.rounds, changeRounds), bounds.JudgeRatios(own, theirs)) {
+	for report.NeedsRound(len(own), min(b.rounds, changeRounds), bounds.EvaluateRatios(own, theirs)) {
 		round := len(own)
 		b.settle()
 		must(syscall.Kill(contour.PID(), syscall.SIGSTOP))
@@ -263,7 +263,7 @@ func (b *bench) httpRoute() {
 	url := b.addHTTPRoutes()
 
 	var few, many []float64
-	for report.NeedsRound(len(many), min(b.rounds, changeRounds), httpRouteGrowthBounds.JudgeRatios(many, few)) {
+	for report.NeedsRound(len(many), min(b.rounds, changeRounds), httpRouteGrowthBounds.EvaluateRatios(many, few)) {
 		round := len(many)
 		b.settle()
 		few = append(few, small.timePathChange(smallURL, round))

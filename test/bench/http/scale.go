@@ -47,7 +47,7 @@ func (b *bench) scale() {
 			b.await(url, hostname(routeName(i)))
 		})
 	}
-	for report.NeedsRound(len(own), b.rounds, ingressToContourBounds.JudgeRatios(own, theirs)) {
+	for report.NeedsRound(len(own), b.rounds, ingressToContourBounds.EvaluateRatios(own, theirs)) {
 		i := b.routes + len(own)
 		own = append(own, measure(b.addIngress, url, i))
 		theirs = append(theirs, measure(b.addHTTPProxy, contourURL, i))

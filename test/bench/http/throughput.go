@@ -97,7 +97,7 @@ func (v *variant) compareWith(baseline *variant, bounds report.Bounds) {
 func verdictsOf(variants []*variant) (verdicts []report.Verdict) {
 	for _, v := range variants {
 		if v.baseline != nil {
-			verdicts = append(verdicts, v.bounds.JudgeRatios(v.rates, v.baseline.rates))
+			verdicts = append(verdicts, v.bounds.EvaluateRatios(v.rates, v.baseline.rates))
 		}
 	}
 	return verdicts

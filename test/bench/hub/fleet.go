@@ -228,7 +228,7 @@ func (f *fleetBench) needsSample(latencies []float64) bool {
 	if f.created < f.plan.loadBalancers || f.isOutOfTime() {
 		return len(latencies) < f.plan.samples
 	}
-	verdict := latencyGrowthBounds.Judge(f.latencyGrowth(stats.IntervalOf(latencies)))
+	verdict := latencyGrowthBounds.Evaluate(f.latencyGrowth(stats.IntervalOf(latencies)))
 	return report.NeedsRound(len(latencies), f.plan.samples, verdict)
 }
 

@@ -73,8 +73,8 @@ func measureHubNodes(ctx context.Context, o options) error {
 
 	verdicts := func() []report.Verdict {
 		return []report.Verdict{
-			hubNodeWritesBounds.JudgeRatios(large.writes, small.writes),
-			hubNodeCPUBounds.JudgeRatios(large.idleCPU, small.idleCPU),
+			hubNodeWritesBounds.EvaluateRatios(large.writes, small.writes),
+			hubNodeCPUBounds.EvaluateRatios(large.idleCPU, small.idleCPU),
 		}
 	}
 	for round := 0; report.NeedsRound(round, hubNodeRounds, verdicts()...); round++ {

@@ -95,7 +95,7 @@ const (
 	NotApplied LimitVerdict = "not applied"
 )
 
-// Verdict judges a result. A field is empty if the row lacks that bound.
+// Verdict evaluates a result. A field is empty if the row lacks that bound.
 type Verdict struct {
 	Goal  GoalVerdict  `json:"goal,omitempty"`
 	Limit LimitVerdict `json:"limit,omitempty"`
@@ -104,9 +104,9 @@ type Verdict struct {
 	mayBeNoise bool
 }
 
-// Judge compares the interval with the goal, and the median with the limit. A limit already allows
+// Evaluate compares the interval with the goal, and the median with the limit. A limit already allows
 // for noise, so a wide interval cannot excuse a regression.
-func (b Bounds) Judge(x stats.Interval) Verdict {
+func (b Bounds) Evaluate(x stats.Interval) Verdict {
 	if b.isMissing(x) {
 		return Verdict{Limit: Missing}
 	}
@@ -116,7 +116,7 @@ func (b Bounds) Judge(x stats.Interval) Verdict {
 
 	verdict := Verdict{Limit: Within}
 	if b.hasGoal() {
-		verdict.Goal = b.judgeGoal(x)
+		verdict.Goal = b.evaluateGoal(x)
 	}
 	if !b.operator.holds(x.Median, b.Limit) {
 		verdict.Limit = Regressed
@@ -125,9 +125,9 @@ func (b Bounds) Judge(x stats.Interval) Verdict {
 	return verdict
 }
 
-// JudgeRatios judges the ratios of values to a baseline from the same rounds.
-func (b Bounds) JudgeRatios(values, baseline []float64) Verdict {
-	return b.Judge(stats.IntervalOf(stats.Ratios(values, baseline)))
+// EvaluateRatios evaluates the ratios of values to a baseline from the same rounds.
+func (b Bounds) EvaluateRatios(values, baseline []float64) Verdict {
+	return b.Evaluate(stats.IntervalOf(stats.Ratios(values, baseline)))
 }
 
 func (b Bounds) isMissing(x stats.Interval) bool {
@@ -140,7 +140,7 @@ func (b Bounds) isMissing(x stats.Interval) bool {
 	return x.Count == 0 || mustBePositive && x.Low <= 0
 }
 
-func (b Bounds) judgeGoal(x stats.Interval) GoalVerdict {
+func (b Bounds) evaluateGoal(x stats.Interval) GoalVerdict {
 	lowMeets := b.operator.holds(x.Low, b.Goal)
 	highMeets := b.operator.holds(x.High, b.Goal)
 	isPrecise := x.Count >= minRounds && max(x.Median-x.Low, x.High-x.Median) <= maxUncertainty*x.Median

@@ -29,7 +29,7 @@ func TestGoalInsideIntervalNeedsPrecision(t *testing.T) {
 		{AtMost(2, 5), stats.Interval{}, ""},
 		{AtMost(NoGoal, 5), single(1), ""},
 	} {
-		if got := c.bounds.Judge(c.x).Goal; got != c.want {
+		if got := c.bounds.Evaluate(c.x).Goal; got != c.want {
 			t.Errorf("%+v with %+v is %q, want %q", c.bounds, c.x, got, c.want)
 		}
 	}
@@ -89,7 +89,7 @@ func TestOnlyUndecidedMeasurementGetsMoreRounds(t *testing.T) {
 		{"clear regression", interval(6, 7, 8, 10), 10, 10},
 	} {
 		done := 0
-		for NeedsRound(done, c.planned, Verdict{Goal: Met}, AtMost(2, 5).Judge(c.x)) {
+		for NeedsRound(done, c.planned, Verdict{Goal: Met}, AtMost(2, 5).Evaluate(c.x)) {
 			done++
 		}
 		if done != c.want {

@@ -1,4 +1,4 @@
-// Package report judges and prints the results of all benchmarks.
+// Package report evaluates and prints the results of all benchmarks.
 //
 // A row can have a goal and a limit. The goal is what Fairlead should reach, and is only printed.
 // The limit lies just beyond the recorded result and its noise. A benchmark fails if a result is
@@ -65,7 +65,7 @@ func single(value float64) stats.Interval {
 }
 
 func (r *Report) add(next row) {
-	next.verdict = next.bounds.Judge(next.result)
+	next.verdict = next.bounds.Evaluate(next.result)
 	isCompared := next.verdict.Limit == Within || next.verdict.Limit == Regressed
 	if isCompared && r.IsTrial && !next.bounds.atEverySize {
 		next.verdict.Limit = NotApplied

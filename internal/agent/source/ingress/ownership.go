@@ -116,7 +116,7 @@ func (b *builder) claimHosts(ctx context.Context, in *ingressnginx.Input, mainRo
 		if _, known := in.Access[host]; known {
 			continue
 		}
-		v, err := a.judge(ctx, in.Main, host)
+		v, err := a.checkHost(ctx, in.Main, host)
 		if err != nil {
 			return err
 		}
@@ -152,8 +152,8 @@ func (a arbiter) generatedHostname(ctx context.Context, ing *networkingv1.Ingres
 	return preferred, nil
 }
 
-// judge decides whether ing may use host.
-func (a arbiter) judge(ctx context.Context, ing *networkingv1.Ingress, host string) (verdict, error) {
+// checkHost decides whether ing may use host.
+func (a arbiter) checkHost(ctx context.Context, ing *networkingv1.Ingress, host string) (verdict, error) {
 	owner, err := a.owner(ctx, host)
 	if err != nil {
 		return verdict{}, err

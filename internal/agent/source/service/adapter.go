@@ -203,7 +203,12 @@ func (r *adapter) Desired(
 			if p.Reason == feedback.ReasonNameConflict {
 				p.Message = fmt.Sprintf("%s (%s)", nameConflictMessage(hubname.For(Key(s))), p.Message)
 			}
-			want.Problems = append(want.Problems, Problem{Reason: p.Reason, Message: p.Message, Fatal: true, External: p.Reason != clusterv1.ReasonInvalid})
+			want.Problems = append(want.Problems, Problem{
+				Reason:   p.Reason,
+				Message:  p.Message,
+				Fatal:    true,
+				External: p.Reason != clusterv1.ReasonInvalid,
+			})
 		case res.RequeueAfter == 0 && state.spec() != clusterv1.ForwardingProbeDirect:
 			r.finishPropagation(s, Evaluate(s, want.Problems, l))
 		}
@@ -439,7 +444,13 @@ func nextCondition(s *v1.Service, v Outcome) (*metav1.Condition, bool) {
 	if v == (Outcome{}) {
 		return nil, false
 	}
-	next := metav1.Condition{Type: feedback.ConditionProgrammed, Status: v.Status, Reason: v.Reason, Message: v.Message, LastTransitionTime: metav1.Now()}
+	next := metav1.Condition{
+		Type:               feedback.ConditionProgrammed,
+		Status:             v.Status,
+		Reason:             v.Reason,
+		Message:            v.Message,
+		LastTransitionTime: metav1.Now(),
+	}
 	if old := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed); old != nil {
 		if old.Status == next.Status && old.Reason == next.Reason && old.Message == next.Message {
 			return nil, false

@@ -80,15 +80,15 @@ func (g *Group) updateClaim(local Local) {
 	case local.Status == Stopped:
 		g.claim = Claim{}
 	case accuser != nil && !onlyLagIsDue:
-		g.claim = Claim{Kind: ClaimFenced, Peer: accuser.Name, Verdict: g.judgeFence(local)}
+		g.claim = Claim{Kind: ClaimFenced, Peer: accuser.Name, Verdict: g.evaluateFence(local)}
 	case g.lag.ticks > 0:
-		g.claim = Claim{Kind: ClaimOutdated, Peer: g.lag.peer, Verdict: g.judgeLag(local)}
+		g.claim = Claim{Kind: ClaimOutdated, Peer: g.lag.peer, Verdict: g.evaluateLag(local)}
 	default:
 		g.claim = Claim{}
 	}
 }
 
-func (g *Group) judgeFence(local Local) Verdict {
+func (g *Group) evaluateFence(local Local) Verdict {
 	switch {
 	case g.fenceTicks <= g.ticks(staleAfter):
 		return Pending
@@ -99,7 +99,7 @@ func (g *Group) judgeFence(local Local) Verdict {
 	}
 }
 
-func (g *Group) judgeLag(local Local) Verdict {
+func (g *Group) evaluateLag(local Local) Verdict {
 	switch {
 	case !local.HubReachable && g.lag.ticks > g.ticks(staleAfter):
 		return Followed

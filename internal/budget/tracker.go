@@ -89,9 +89,9 @@ func (c costs[T]) set(key hostKey, value T) {
 	}
 }
 
-// ledger holds an upper bound for the cost of the result of lb.MergeHosts. A change takes time in
+// tracker holds an upper bound for the cost of the result of lb.MergeHosts. A change takes time in
 // proportion to the hosts that it affects.
-type ledger struct {
+type tracker struct {
 	// rules, unlisted and denials hold what the Routes declare. merged also includes what each host inherits.
 	rules, unlisted, denials costs[load]
 	merged                   costs[cost]
@@ -100,8 +100,8 @@ type ledger struct {
 	audiences  relation[scopedAudience]
 	// reserved counts the Routes that have each reservation.
 	reserved map[reservation]int
-	// heirs relates a name to the declared hosts that it covers, including itself.
-	heirs relation[hostKey]
+	// descendants relates a name to the declared hosts that it covers, including itself.
+	descendants relation[hostKey]
 	// aliases relates a name to the aliases of the hosts that it covers. originals is the reverse.
 	aliases, originals relation[hostKey]
 	terminations       map[listenerKey]termination
@@ -111,28 +111,28 @@ type ledger struct {
 	work      int64
 }
 
-func newLedger() *ledger {
-	return &ledger{
-		rules:      costs[load]{},
-		unlisted:   costs[load]{},
-		denials:    costs[load]{},
-		merged:     costs[cost]{},
-		ownDenials: costs[load]{},
-		audiences:  relation[scopedAudience]{},
-		reserved:   map[reservation]int{},
-		heirs:      relation[hostKey]{},
-		aliases:    relation[hostKey]{},
-		originals:  relation[hostKey]{},
+func newTracker() *tracker {
+	return &tracker{
+		rules:       costs[load]{},
+		unlisted:    costs[load]{},
+		denials:     costs[load]{},
+		merged:      costs[cost]{},
+		ownDenials:  costs[load]{},
+		audiences:   relation[scopedAudience]{},
+		reserved:    map[reservation]int{},
+		descendants: relation[hostKey]{},
+		aliases:     relation[hostKey]{},
+		originals:   relation[hostKey]{},
 
 		terminations: map[listenerKey]termination{},
 	}
 }
 
-func (l *ledger) totalBytes() int64 {
-	return l.bytes + int64(l.listeners)*int64(l.listeners)*listenerPairBytes
+func (tr *tracker) totalBytes() int64 {
+	return tr.bytes + int64(tr.listeners)*int64(tr.listeners)*listenerPairBytes
 }
 
-// usage is the state of a ledger after a change.
+// usage is the state of a tracker after a change.
 type usage struct {
 	bytes int64
 	// slowestHost is the affected host on which a request takes longest, and time is how long.
@@ -145,88 +145,88 @@ type usage struct {
 func (u usage) within(limit cost) bool { return u.bytes <= limit.bytes && u.time <= limit.time }
 
 // tryAdd adds f if the result is within limit, and returns that result either way.
-func (l *ledger) tryAdd(f *footprint, limit cost) usage {
-	if bytes := l.totalBytes() + f.fixedBytes; bytes > limit.bytes {
+func (tr *tracker) tryAdd(f *footprint, limit cost) usage {
+	if bytes := tr.totalBytes() + f.fixedBytes; bytes > limit.bytes {
 		return usage{bytes: bytes}
 	}
-	result := l.change(f, 1)
+	result := tr.change(f, 1)
 	if !result.within(limit) {
-		l.remove(f)
+		tr.remove(f)
 	}
 	return result
 }
 
-func (l *ledger) remove(f *footprint) { l.change(f, -1) }
+func (tr *tracker) remove(f *footprint) { tr.change(f, -1) }
 
 // change adds f if sign is 1, and removes it if sign is -1.
-func (l *ledger) change(f *footprint, sign int) usage {
-	l.bytes += int64(sign) * f.fixedBytes
-	l.work += int64(sign) * f.work
-	l.listeners += sign * f.listeners
+func (tr *tracker) change(f *footprint, sign int) usage {
+	tr.bytes += int64(sign) * f.fixedBytes
+	tr.work += int64(sign) * f.work
+	tr.listeners += sign * f.listeners
 	for key, host := range f.hosts {
-		l.declare(key, host, sign)
+		tr.declare(key, host, sign)
 		for _, original := range host.originals {
 			if own := f.hosts[original]; own != nil {
-				l.ownDenials.set(key, l.ownDenials[key].plus(own.denials.times(sign)))
+				tr.ownDenials.set(key, tr.ownDenials[key].plus(own.denials.times(sign)))
 			}
 		}
 	}
 	for _, r := range f.reserved {
-		l.reserve(r, sign)
+		tr.reserve(r, sign)
 	}
 	for key, t := range f.terminations {
-		l.addTermination(key, t, sign)
+		tr.addTermination(key, t, sign)
 	}
 
-	affected := l.affectedBy(f)
+	affected := tr.affectedBy(f)
 	result := usage{affected: len(affected)}
 	for key := range affected {
-		next := l.mergedCost(key)
-		l.bytes += next.bytes - l.merged[key].bytes
-		l.merged.set(key, next)
+		next := tr.mergedCost(key)
+		tr.bytes += next.bytes - tr.merged[key].bytes
+		tr.merged.set(key, next)
 
 		if next.time > result.time || next.time == result.time && key.domain < result.slowestHost.domain {
 			result.slowestHost = key
 			result.time = next.time
 		}
 	}
-	result.bytes = l.totalBytes()
+	result.bytes = tr.totalBytes()
 	return result
 }
 
-func (l *ledger) reserve(r reservation, sign int) {
-	if l.reserved[r] == 0 {
-		l.bytes += r.bytes
+func (tr *tracker) reserve(r reservation, sign int) {
+	if tr.reserved[r] == 0 {
+		tr.bytes += r.bytes
 	}
-	l.reserved[r] += sign
-	if l.reserved[r] == 0 {
-		l.bytes -= r.bytes
-		delete(l.reserved, r)
+	tr.reserved[r] += sign
+	if tr.reserved[r] == 0 {
+		tr.bytes -= r.bytes
+		delete(tr.reserved, r)
 	}
 }
 
-func (l *ledger) declare(key hostKey, host *hostFootprint, sign int) {
-	l.rules.set(key, l.rules[key].plus(host.rules.times(sign)))
-	l.unlisted.set(key, l.unlisted[key].plus(host.unlisted.times(sign)))
-	l.denials.set(key, l.denials[key].plus(host.denials.times(sign)))
+func (tr *tracker) declare(key hostKey, host *hostFootprint, sign int) {
+	tr.rules.set(key, tr.rules[key].plus(host.rules.times(sign)))
+	tr.unlisted.set(key, tr.unlisted[key].plus(host.unlisted.times(sign)))
+	tr.denials.set(key, tr.denials[key].plus(host.denials.times(sign)))
 	for a := range host.audiences {
-		l.audiences.add(key, a, sign)
+		tr.audiences.add(key, a, sign)
 	}
 	if host.inherits {
 		for ancestor := range key.lineage() {
-			l.heirs.add(ancestor, key, sign)
+			tr.descendants.add(ancestor, key, sign)
 		}
 	}
 	for _, original := range host.originals {
 		for ancestor := range original.lineage() {
-			l.aliases.add(ancestor, key, sign)
-			l.originals.add(key, ancestor, sign)
+			tr.aliases.add(ancestor, key, sign)
+			tr.originals.add(key, ancestor, sign)
 		}
 	}
 }
 
 // affectedBy returns the hosts whose merged cost depends on f.
-func (l *ledger) affectedBy(f *footprint) map[hostKey]bool {
+func (tr *tracker) affectedBy(f *footprint) map[hostKey]bool {
 	sources := map[hostKey]bool{}
 	affected := map[hostKey]bool{}
 	for key, host := range f.hosts {
@@ -235,15 +235,15 @@ func (l *ledger) affectedBy(f *footprint) map[hostKey]bool {
 			sources[key] = true
 		}
 		if host.denials != (load{}) {
-			for alias := range l.aliases[key] {
+			for alias := range tr.aliases[key] {
 				sources[alias] = true
 			}
 		}
 	}
 
 	for source := range sources {
-		for heir := range l.heirs[source] {
-			affected[heir] = true
+		for descendant := range tr.descendants[source] {
+			affected[descendant] = true
 		}
 	}
 	return affected
@@ -251,27 +251,27 @@ func (l *ledger) affectedBy(f *footprint) map[hostKey]bool {
 
 // mergedCost returns the cost of all rules and guards that a request for a host can meet. It ignores the
 // owners of wildcards, which only reduce inheritance.
-func (l *ledger) mergedCost(key hostKey) cost {
-	if l.heirs[key][key] == 0 {
+func (tr *tracker) mergedCost(key hostKey) cost {
+	if tr.descendants[key][key] == 0 {
 		return cost{}
 	}
 
 	var total load
 	audiences := map[audience]bool{}
 	for ancestor := range key.lineage() {
-		denials := l.aliasDenials(ancestor)
+		denials := tr.aliasDenials(ancestor)
 		if denials != (load{}) {
 			audiences[nobody] = true
 		}
-		l.collectAudiences(audiences, ancestor, key)
+		tr.collectAudiences(audiences, ancestor, key)
 
-		inherited := l.rules[ancestor].plus(denials)
+		inherited := tr.rules[ancestor].plus(denials)
 		// A wildcard has a second copy, for the names with more labels than it matches.
 		if key.isPattern && ancestor != key {
 			inherited = inherited.copied(2)
 		}
 		if key.isPattern {
-			inherited = inherited.plus(l.unlisted[ancestor])
+			inherited = inherited.plus(tr.unlisted[ancestor])
 		}
 		total = total.plus(inherited)
 	}
@@ -284,21 +284,21 @@ func (l *ledger) mergedCost(key hostKey) cost {
 }
 
 // aliasDenials returns the denials that a host gets. It gets those of a wildcard once for each original.
-func (l *ledger) aliasDenials(alias hostKey) load {
-	total := l.ownDenials[alias].times(-1)
-	for original, count := range l.originals[alias] {
-		total = total.plus(l.denials[original].times(count))
+func (tr *tracker) aliasDenials(alias hostKey) load {
+	total := tr.ownDenials[alias].times(-1)
+	for original, count := range tr.originals[alias] {
+		total = total.plus(tr.denials[original].times(count))
 	}
 	return total
 }
 
-// collectAudiences adds the audiences that heir gets from ancestor, until there are two.
-func (l *ledger) collectAudiences(audiences map[audience]bool, ancestor, heir hostKey) {
-	for a := range l.audiences[ancestor] {
+// collectAudiences adds the audiences that descendant gets from ancestor, until there are two.
+func (tr *tracker) collectAudiences(audiences map[audience]bool, ancestor, descendant hostKey) {
+	for a := range tr.audiences[ancestor] {
 		if len(audiences) > 1 {
 			return
 		}
-		if heir.isPattern || !a.unlisted {
+		if descendant.isPattern || !a.unlisted {
 			audiences[a.audience] = true
 		}
 	}

@@ -8,19 +8,19 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-func ledgerWith(routes ...*lb.Route) *ledger {
-	l := newLedger()
+func trackerWith(routes ...*lb.Route) *tracker {
+	tr := newTracker()
 	for _, route := range routes {
-		l.change(measure(route, bothPorts), 1)
+		tr.change(measure(route, bothPorts), 1)
 	}
-	return l
+	return tr
 }
 
 func keyFor(hostname string) hostKey { return keyOf(&lb.Route{}, hostname) }
 
 // mergedBytes returns the memory for the rules of host, if another Route has the other hosts.
 func mergedBytes(host lb.VirtualHost, others ...lb.VirtualHost) int64 {
-	return ledgerWith(routeWith(host), routeWith(others...)).merged[keyFor(host.Name)].bytes
+	return trackerWith(routeWith(host), routeWith(others...)).merged[keyFor(host.Name)].bytes
 }
 
 func TestLineageLeadsFromAHostToUnlistedHosts(t *testing.T) {
@@ -45,9 +45,9 @@ func TestHostPaysForEachCopyOfInheritedRules(t *testing.T) {
 	refused := []*lb.Rule{lb.DenyHost("", "")}
 
 	for name, c := range map[string]struct {
-		from   string
-		heir   lb.VirtualHost
-		copies int64
+		from       string
+		descendant lb.VirtualHost
+		copies     int64
 	}{
 		"host below a wildcard":          {"*.com", lb.VirtualHost{Name: "a.com"}, 1},
 		"unrelated host":                 {"*.com", lb.VirtualHost{Name: "a.test"}, 0},
@@ -60,7 +60,7 @@ func TestHostPaysForEachCopyOfInheritedRules(t *testing.T) {
 		"refused wildcard":               {"*.com", lb.VirtualHost{Name: "*.a.com", Rules: refused}, 2},
 	} {
 		source := lb.VirtualHost{Name: c.from, Depth: lb.AnyLabels, Rules: inherited}
-		if got := mergedBytes(c.heir, source) / oneCopy; got != c.copies {
+		if got := mergedBytes(c.descendant, source) / oneCopy; got != c.copies {
 			t.Errorf("%s: got %d copies, want %d", name, got, c.copies)
 		}
 	}
@@ -73,7 +73,7 @@ func TestAliasPaysOnlyForTheDenialsOfOtherRoutes(t *testing.T) {
 	if mergedBytes(alias, original) == 0 {
 		t.Error("the denials of another Route are free")
 	}
-	if got := ledgerWith(routeWith(alias, original)).merged[keyFor(alias.Name)].bytes; got != 0 {
+	if got := trackerWith(routeWith(alias, original)).merged[keyFor(alias.Name)].bytes; got != 0 {
 		t.Errorf("got %d bytes for the denials of its own Route, want none", got)
 	}
 }
@@ -90,24 +90,24 @@ func TestChangeComputesOnlyTheHostsThatItAffects(t *testing.T) {
 		"restricted original":       {lb.VirtualHost{Name: "a.test", Rules: denials(1)}, 1},
 		"open original":             {lb.VirtualHost{Name: "a.test", Rules: prefixes(1)}, 0},
 	} {
-		result := ledgerWith(routeWith(existing...)).change(measure(routeWith(c.added), bothPorts), 1)
+		result := trackerWith(routeWith(existing...)).change(measure(routeWith(c.added), bothPorts), 1)
 		if got := result.affected - 1; got != c.others {
 			t.Errorf("%s: computed %d other hosts, want %d", name, got, c.others)
 		}
 	}
 }
 
-func TestLedgerAlwaysNamesTheFirstOfTheSlowestHosts(t *testing.T) {
+func TestTrackerAlwaysNamesTheFirstOfTheSlowestHosts(t *testing.T) {
 	hosts := slices.Concat(onHost("a.test", prefixes(1)), subdomains(5, lb.VirtualHost{Rules: prefixes(2)}))
 	f := measure(routeWith(hosts...), bothPorts)
-	for range 100 { // The ledger visits the hosts in random order.
-		if got := newLedger().change(f, 1).slowestHost.String(); got != "h0.example.com" {
+	for range 100 { // The tracker visits the hosts in random order.
+		if got := newTracker().change(f, 1).slowestHost.String(); got != "h0.example.com" {
 			t.Fatalf("got %s, want h0.example.com", got)
 		}
 	}
 }
 
-func TestLedgerKeepsARouteOnlyWithinBothLimits(t *testing.T) {
+func TestTrackerKeepsARouteOnlyWithinBothLimits(t *testing.T) {
 	route := routeWith(
 		lb.VirtualHost{Name: "a.test", Rules: denials(1)},
 		lb.VirtualHost{Name: "a.net", AliasOf: new("a.test")},
@@ -117,18 +117,18 @@ func TestLedgerKeepsARouteOnlyWithinBothLimits(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		limit          cost
-		want           *ledger
+		want           *tracker
 		computesNoHost bool
 	}{
-		"exact fit":             {limit: needed, want: ledgerWith(route)},
-		"one byte less":         {limit: cost{needed.bytes - 1, needed.time}, want: newLedger()},
-		"one nanosecond less":   {limit: cost{needed.bytes, needed.time - 1}, want: newLedger()},
-		"far too little memory": {limit: cost{1, needed.time}, want: newLedger(), computesNoHost: true},
+		"exact fit":             {limit: needed, want: trackerWith(route)},
+		"one byte less":         {limit: cost{needed.bytes - 1, needed.time}, want: newTracker()},
+		"one nanosecond less":   {limit: cost{needed.bytes, needed.time - 1}, want: newTracker()},
+		"far too little memory": {limit: cost{1, needed.time}, want: newTracker(), computesNoHost: true},
 	} {
-		l := newLedger()
-		result := l.tryAdd(measure(route, bothPorts), c.limit)
-		if !reflect.DeepEqual(l, c.want) {
-			t.Errorf("%s: got %+v, want %+v", name, l, c.want)
+		tr := newTracker()
+		result := tr.tryAdd(measure(route, bothPorts), c.limit)
+		if !reflect.DeepEqual(tr, c.want) {
+			t.Errorf("%s: got %+v, want %+v", name, tr, c.want)
 		}
 		if (result.affected == 0) != c.computesNoHost {
 			t.Errorf("%s: computed %d hosts, want none: %t", name, result.affected, c.computesNoHost)
@@ -152,8 +152,8 @@ func TestOnlyDecryptedAndForwardedHostsCopyTheirListener(t *testing.T) {
 		gateway := &lb.Route{Listeners: []lb.RouteListener{c.listener}}
 		route := routeWith(lb.VirtualHost{Name: "a.test", Listener: httpsListener, Passthrough: c.passthrough})
 
-		apart := ledgerWith(gateway).totalBytes() + ledgerWith(route).totalBytes()
-		if got := ledgerWith(gateway, route).totalBytes() > apart; got != c.want {
+		apart := trackerWith(gateway).totalBytes() + trackerWith(route).totalBytes()
+		if got := trackerWith(gateway, route).totalBytes() > apart; got != c.want {
 			t.Errorf("%s: the Routes cost more together than apart: %t, want %t", name, got, c.want)
 		}
 	}
