@@ -297,6 +297,7 @@ func testDirectOnNodes(w *testEnv, p *proxy) {
 		services := directServices(targets...)
 		for i := range services {
 			services[i].front.AssignAddress = services[i].addr.Addr().Is6()
+			services[i].port = nodePort
 		}
 		p.apply(services...)
 	}
@@ -309,6 +310,7 @@ func testDirectOnNodes(w *testEnv, p *proxy) {
 	}
 	w.openDirect(10)
 	w.withClient(w.hosts[0].ns).expectTargets(vip(1, 80), 4)
+	w.withClient(w.hosts[0].ns).expectTargets(vip6(1, 80), 4)
 
 	p = p.restart()
 	apply(p, 4, 5)

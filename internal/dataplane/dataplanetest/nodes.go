@@ -18,13 +18,18 @@ const (
 	routerBack, routerBack6   = "10.3.0.254", "fd03::254"
 )
 
-// serviceRules imitate kube-proxy. They translate the load balancer addresses and the probe address to the
-// node's own. test/cluster covers the real kube-proxy.
+// The imitated kube-proxy has rules for nodePort, but not for ignoredNodePort.
+const nodePort, ignoredNodePort = 30080, 30443
+
+// serviceRules imitate kube-proxy. They translate the load balancer addresses, nodePort and the probe address
+// to the node's own. test/cluster covers the real kube-proxy.
 const serviceRules = `
 table inet services {
 	chain services {
 		ip daddr %[1]s th dport { 53, 80 } meta l4proto { tcp, udp } dnat ip to %[3]s:%[5]d
 		ip6 daddr %[2]s th dport { 53, 80 } meta l4proto { tcp, udp } dnat ip6 to [%[4]s]:%[5]d
+		ip daddr %[3]s th dport %[9]d meta l4proto { tcp, udp } dnat ip to %[3]s:%[5]d
+		ip6 daddr %[4]s th dport %[9]d meta l4proto { tcp, udp } dnat ip6 to [%[4]s]:%[5]d
 	}
 	chain probe {
 		ip daddr %[6]s tcp dport %[8]d dnat ip to %[3]s:1
@@ -62,7 +67,7 @@ func (w *testEnv) useNodes() {
 func (m *targetHost) addServiceRules() {
 	m.w.Helper()
 	m.w.command(m.ns, "nft", fmt.Sprintf(serviceRules, vips, vips6, targetAddress(m.n), targetAddress6(m.n), echoPort,
-		lb.DirectProbeAddress(false), lb.DirectProbeAddress(true), lb.DirectProbePort))
+		lb.DirectProbeAddress(false), lb.DirectProbeAddress(true), lb.DirectProbePort, nodePort))
 }
 
 // addNodeOn makes a load balancer host also node n.

@@ -55,8 +55,13 @@ func (mode forwardingMode) services() (services []service) {
 			s.group = "web6"
 		}
 		s.addr, s.front, s.pool = at, mode.front, mode.pool
-		if s.front.ProxyProtocol != 0 {
+		switch {
+		case s.front.ProxyProtocol != 0:
 			s.port = proxyProtocolPort
+		case s.front.Forwarding == lb.ForwardDirect && at.Port() == requestedPort:
+			s.port = ignoredNodePort
+		case s.front.Forwarding == lb.ForwardDirect:
+			s.port = nodePort
 		}
 		services = append(services, s)
 	}
@@ -107,6 +112,48 @@ func testHostPorts(w *testEnv, p *proxy, mode forwardingMode) {
 	}
 	p.crash(services...)
 	w.expectPrivate(h, "after a restart without tables and IFA_PROTO")
+}
+
+// hostPortRules imitate a Pod's hostPort or another Service's node port. Both match all addresses of the host.
+const hostPortRules = `
+table inet services {
+	chain host_ports {
+		meta nfproto ipv4 th dport { 80, %[1]d } meta l4proto { tcp, udp } counter dnat ip to %[2]s:%[4]d
+		meta nfproto ipv6 th dport { 80, %[1]d } meta l4proto { tcp, udp } counter dnat ip6 to [%[3]s]:%[4]d
+	}
+	chain prerouting { fib daddr type local jump host_ports; }
+	chain output { fib daddr type local jump host_ports; }
+}`
+
+// RunTranslatedHostPorts checks that the addresses that a data plane adds expose no hostPort or node port.
+func RunTranslatedHostPorts(t *testing.T, f Factory) { forEachMode(t, f, testTranslatedHostPorts) }
+
+func testTranslatedHostPorts(w *testEnv, p *proxy, mode forwardingMode) {
+	h := p.host
+	w.startDaemon(h)
+	rules := fmt.Sprintf(hostPortRules, requestedPort, targetAddress(ownNode), targetAddress6(ownNode), unusedPort)
+	w.command(h.ns, "nft", rules)
+	mode.front.AssignAddress = true
+
+	attack := func(when string) {
+		for _, from := range []*testEnv{w, w.withClient(h.ns)} {
+			for _, at := range bothFamilies(80) {
+				from.send(at.Addr(), requestedPort, unix.SOCK_STREAM, unix.IPPROTO_TCP, nil)
+				w.dial(at).abort() // Its packets follow the attacker's.
+			}
+		}
+		if counters := ruleWithPackets.FindAllString(w.command(h.ns, "nft", "list table inet services"), -1); counters != nil {
+			w.Fatalf("%s: packets reached the hostPort:\n%s", when, strings.Join(counters, "\n"))
+		}
+	}
+	p.apply(mode.services()...)
+	attack("after the start")
+	p.crash(mode.services()...)
+	attack("after a restart")
+
+	if got := w.dial(sourceAddr(h.frontAddress(), 80)).target; got != "daemon" {
+		w.Errorf("control: got an answer from %s on the host's own address, want the daemon", got)
+	}
 }
 
 func (w *testEnv) startDaemon(h *host) {

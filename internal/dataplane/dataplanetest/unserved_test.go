@@ -14,6 +14,12 @@ func TestHostPortsStayPrivate(t *testing.T) {
 	}
 }
 
+func TestTranslatedHostPortsStayPrivate(t *testing.T) {
+	for _, f := range factories() {
+		dataplanetest.RunTranslatedHostPorts(t, f)
+	}
+}
+
 func TestUnservedTrafficDoesNotLoop(t *testing.T) {
 	for _, f := range factories() {
 		if f.Addresses == dataplanetest.Routed {
