@@ -80,7 +80,14 @@ func newLayout(table string) *layout {
 	})
 	l.targetPorts = l.add(&nft.Set{Name: "target_ports", KeyType: nft.Concat(nft.TypeProtocol, nft.TypePort), KeyLen: 8})
 	l.marks = l.add(&nft.Set{Name: "marks", KeyType: nft.TypeMark, KeyLen: 4, Userdata: userdataHost})
-	l.limited = l.add(&nft.Set{Name: "limited", KeyType: nft.TypeMark, KeyLen: 4, Timeout: limitTimeout, Counter: true, Userdata: userdataHost})
+	l.limited = l.add(&nft.Set{
+		Name:     "limited",
+		KeyType:  nft.TypeMark,
+		KeyLen:   4,
+		Timeout:  limitTimeout,
+		Counter:  true,
+		Userdata: userdataHost,
+	})
 	l.reused = l.add(&nft.Set{Name: "reused", KeyType: nft.TypeMark, KeyLen: 4, Timeout: reuseTimeout, Userdata: userdataHost})
 	l.forward = l.newForwardCheck()
 	l.v4.reply = l.newReplyCheck(l.v4)
@@ -102,18 +109,84 @@ func (l *layout) add(s *nft.Set) *nft.Set {
 func (l *layout) newFamily(f family) *family {
 	frontend := f.SocketType()
 	length := f.SocketLen()
-	f.frontends = l.add(&nft.Set{Name: "frontends" + f.Suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Counter: true, Userdata: userdataHostData})
-	f.ports = l.add(&nft.Set{Name: "ports" + f.Suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypePort, DataLen: 2, Userdata: userdataNetData})
-	f.slots = l.add(&nft.Set{Name: "slots" + f.Suffix, KeyType: nft.Concat(nft.TypeMark, nft.TypeInteger), KeyLen: 8, DataType: f.AddressType, DataLen: f.AddressLen, Userdata: userdataTypeof(userdataNetData, f.typeofAddress, typeofMark, typeofHash)})
+	f.frontends = l.add(&nft.Set{
+		Name:     "frontends" + f.Suffix,
+		KeyType:  frontend,
+		KeyLen:   length,
+		DataType: nft.TypeMark,
+		DataLen:  4,
+		Counter:  true,
+		Userdata: userdataHostData,
+	})
+	f.ports = l.add(&nft.Set{
+		Name:     "ports" + f.Suffix,
+		KeyType:  frontend,
+		KeyLen:   length,
+		DataType: nft.TypePort,
+		DataLen:  2,
+		Userdata: userdataNetData,
+	})
+	f.slots = l.add(&nft.Set{
+		Name:     "slots" + f.Suffix,
+		KeyType:  nft.Concat(nft.TypeMark, nft.TypeInteger),
+		KeyLen:   8,
+		DataType: f.AddressType,
+		DataLen:  f.AddressLen,
+		Userdata: userdataTypeof(userdataNetData, f.typeofAddress, typeofMark, typeofHash),
+	})
 	f.vips = l.add(&nft.Set{Name: "vips" + f.Suffix, KeyType: f.AddressType, KeyLen: f.AddressLen, Userdata: userdataNet})
-	f.targetAddrs = l.add(&nft.Set{Name: "targets" + f.Suffix, KeyType: f.AddressType, KeyLen: f.AddressLen, Userdata: userdataNet})
-	f.restrictedFrontends = l.add(&nft.Set{Name: "restricted_frontends" + f.Suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Counter: true, Userdata: userdataHostData})
-	f.restricted = l.add(&nft.Set{Name: "restricted" + f.Suffix, KeyType: frontend, KeyLen: length, DataType: nft.TypeMark, DataLen: 4, Userdata: userdataHostData})
-	f.sources = l.add(&nft.Set{Name: "sources" + f.Suffix, KeyType: nft.Concat(nft.TypeMark, f.AddressType), KeyLen: 4 + f.AddressLen, Interval: []uint32{4, f.AddressLen}})
-	f.idleTimeouts = l.add(&nft.Set{Name: "idle_timeouts" + f.Suffix, KeyType: frontend, KeyLen: length, DataType: unix.NFT_DATA_VERDICT})
+	f.targetAddrs = l.add(&nft.Set{
+		Name:     "targets" + f.Suffix,
+		KeyType:  f.AddressType,
+		KeyLen:   f.AddressLen,
+		Userdata: userdataNet,
+	})
+	f.restrictedFrontends = l.add(&nft.Set{
+		Name:     "restricted_frontends" + f.Suffix,
+		KeyType:  frontend,
+		KeyLen:   length,
+		DataType: nft.TypeMark,
+		DataLen:  4,
+		Counter:  true,
+		Userdata: userdataHostData,
+	})
+	f.restricted = l.add(&nft.Set{
+		Name:     "restricted" + f.Suffix,
+		KeyType:  frontend,
+		KeyLen:   length,
+		DataType: nft.TypeMark,
+		DataLen:  4,
+		Userdata: userdataHostData,
+	})
+	f.sources = l.add(&nft.Set{
+		Name:     "sources" + f.Suffix,
+		KeyType:  nft.Concat(nft.TypeMark, f.AddressType),
+		KeyLen:   4 + f.AddressLen,
+		Interval: []uint32{4, f.AddressLen},
+	})
+	f.idleTimeouts = l.add(&nft.Set{
+		Name:     "idle_timeouts" + f.Suffix,
+		KeyType:  frontend,
+		KeyLen:   length,
+		DataType: unix.NFT_DATA_VERDICT,
+	})
 	bucket, key := nft.Concat(frontend, nft.TypeInteger), [][]byte{f.typeofAddress, typeofProtocol, typeofPort, typeofHash}
-	f.splitMarks = l.add(&nft.Set{Name: "split_marks" + f.Suffix, KeyType: bucket, KeyLen: length + 4, DataType: nft.TypeMark, DataLen: 4, Userdata: userdataTypeof(userdataHostData, typeofMark, key...)})
-	f.splitPorts = l.add(&nft.Set{Name: "split_ports" + f.Suffix, KeyType: bucket, KeyLen: length + 4, DataType: nft.TypePort, DataLen: 2, Userdata: userdataTypeof(userdataNetData, typeofPort, key...)})
+	f.splitMarks = l.add(&nft.Set{
+		Name:     "split_marks" + f.Suffix,
+		KeyType:  bucket,
+		KeyLen:   length + 4,
+		DataType: nft.TypeMark,
+		DataLen:  4,
+		Userdata: userdataTypeof(userdataHostData, typeofMark, key...),
+	})
+	f.splitPorts = l.add(&nft.Set{
+		Name:     "split_ports" + f.Suffix,
+		KeyType:  bucket,
+		KeyLen:   length + 4,
+		DataType: nft.TypePort,
+		DataLen:  2,
+		Userdata: userdataTypeof(userdataNetData, typeofPort, key...),
+	})
 
 	f.counters = portcount.NewSets(f.frontends, f.Suffix, portcount.Sent)
 	for _, s := range f.counters {
@@ -189,6 +262,6 @@ func userdataTypeof(byteOrders, value []byte, key ...[]byte) []byte {
 	for i, k := range key {
 		fields = append(fields, userdataItem(i, k)...)
 	}
-	return slices.Concat(byteOrders, userdataItem(3, append(userdataItem(0, nft.Host32(concatenation)), userdataItem(1, fields)...)),
-		userdataItem(4, value), userdataItem(6, nft.Host32(0)))
+	typeofKey := append(userdataItem(0, nft.Host32(concatenation)), userdataItem(1, fields)...)
+	return slices.Concat(byteOrders, userdataItem(3, typeofKey), userdataItem(4, value), userdataItem(6, nft.Host32(0)))
 }

@@ -92,7 +92,8 @@ func (l *layout) read(c *nl.Conn, purpose readPurpose) (*kernelState, error) {
 	var err error
 	for range 5 {
 		var r *kernelState
-		if r, err = l.readOnce(c, purpose); !errors.Is(err, nl.ErrInterrupted) {
+		r, err = l.readOnce(c, purpose)
+		if !errors.Is(err, nl.ErrInterrupted) {
 			return r, err
 		}
 	}
@@ -196,7 +197,8 @@ func (r *kernelState) familyRecorder(f *family, set *nft.Set) func(nft.Element) 
 		return func(e nft.Element) {
 			withSocket(e, func(s *kernelSocket) {
 				s.mark, s.comment, s.accepts = markOf(e.Value), e.Comment, e.Packets
-				s.inFrontends, s.inRestrictedFrontends = s.inFrontends || set == f.frontends, s.inRestrictedFrontends || set == f.restrictedFrontends
+				s.inFrontends = s.inFrontends || set == f.frontends
+				s.inRestrictedFrontends = s.inRestrictedFrontends || set == f.restrictedFrontends
 			})
 		}
 	case f.ports:
@@ -210,7 +212,8 @@ func (r *kernelState) familyRecorder(f *family, set *nft.Set) func(nft.Element) 
 	case f.splitMarks, f.splitPorts:
 		return func(e nft.Element) {
 			withSocket(nft.Element{Key: e.Key[:max(len(e.Key)-4, 0)]}, func(s *kernelSocket) {
-				if b := s.bucket(e.Key); set == f.splitMarks {
+				b := s.bucket(e.Key)
+				if set == f.splitMarks {
 					b.mark = markOf(e.Value)
 				} else if len(e.Value) >= 2 {
 					b.port = binary.BigEndian.Uint16(e.Value)

@@ -63,7 +63,8 @@ func list(owners ...Owner) (map[netip.Addr]bool, error) {
 	defer c.Close()
 	for range 5 { // Retry if the addresses change during the dump.
 		var out map[netip.Addr]bool
-		if out, err = dump(c, owners); !errors.Is(err, nl.ErrInterrupted) {
+		out, err = dump(c, owners)
+		if !errors.Is(err, nl.ErrInterrupted) {
 			return out, err
 		}
 	}
