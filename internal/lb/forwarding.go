@@ -28,3 +28,7 @@ func DirectProbeAddress(ipv6 bool) netip.Addr {
 	}
 	return netip.MustParseAddr("192.0.0.8")
 }
+
+// DiscardPort is the target port of a Service that is forwarded directly and has no node ports. Nodes
+// refuse it, so the hub's own cluster may use it on the hub's hosts.
+const DiscardPort = 9

@@ -12,10 +12,6 @@ import (
 
 const forwardingField = "spec.forwarding"
 
-// DiscardPort is the target port of a Service that is forwarded directly and has no node ports. Nodes
-// refuse it, so the hub's own cluster may use it on the hub's hosts.
-const DiscardPort = 9
-
 // RequestsDirect reports whether l asks for direct forwarding, or for a probe of it.
 func RequestsDirect(l *clusterv1.LoadBalancer) bool {
 	return l.Spec.Forwarding == clusterv1.ForwardingDirect || l.Spec.Forwarding == clusterv1.ForwardingProbeDirect
@@ -77,7 +73,7 @@ func (in *inputs) forwarding(p clusterv1.Port, g allocatedSocket) lb.Forwarding 
 
 // exposesHostPort reports whether direct forwarding could deliver the packets of f to a program on one
 // of the hosts. They keep the frontend's port, and a host accepts them if it has the frontend's address.
-func (b *Builder) exposesHostPort(n *namespace, f *lb.Frontend, hosts []netip.Addr) bool {
+func (b *Builder) exposesHostPort(n *namespace, f *lb.Frontend, p *lb.Pool, hosts []netip.Addr) bool {
 	if f.Forwarding == lb.ForwardNAT || len(hosts) == 0 {
 		return false
 	}
@@ -85,14 +81,12 @@ func (b *Builder) exposesHostPort(n *namespace, f *lb.Frontend, hosts []netip.Ad
 	assigns := func(other *lb.Frontend) bool {
 		return other.ID.Address == f.ID.Address && (other.AssignAddress || other.ProxyProtocol != 0)
 	}
-	hostHasAddress := b.targetRules.local.Contains(f.ID.Address) ||
-		slices.ContainsFunc(n.snapshot.Frontends, assigns) || slices.ContainsFunc(n.snapshot.HTTPFrontends, assigns)
+	isAdded := slices.ContainsFunc(n.snapshot.Frontends, assigns) || slices.ContainsFunc(n.snapshot.HTTPFrontends, assigns)
 	if n.isHubCluster() {
-		// kube-proxy intercepts the packets. If it has no rule for the Service, package hostports refuses them on
-		// the addresses that the proxy added, but only after kube-proxy has taken those that match any node port.
-		// The agent ends direct forwarding for a Service that kube-proxy ignores, but kube-proxy can be faster.
-		return hostHasAddress && defaultNodePorts.Contains(int32(f.ID.Port))
+		// On an added address, the data plane passes the packets to the Service's node port, or refuses them.
+		return isAdded && p.Port == lb.DiscardPort
 	}
+	hostHasAddress := isAdded || b.targetRules.local.Contains(f.ID.Address)
 	return hostHasAddress && !b.isHostPortAllowed(n.tenant != nil, f.ID.Protocol, f.ID.Port, hosts)
 }
 
@@ -113,7 +107,7 @@ func natFrontend(f *lb.Frontend, previous []*lb.Frontend) *lb.Frontend {
 func hostPortProblem(n *namespace, object lb.ObjectRef, f *lb.Frontend) lb.Problem {
 	remedy := "ask the hub administrator to add the port to the proxy's --host-target-ports"
 	if n.isHubCluster() {
-		remedy = "use a port outside the node port range"
+		remedy = "set the Service's spec.allocateLoadBalancerNodePorts to true"
 	}
 	return lb.Problem{
 		Object: object,

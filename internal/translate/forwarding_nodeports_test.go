@@ -4,17 +4,21 @@ import (
 	"net/netip"
 	"testing"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
 // A user of the hub's cluster gives a Service the number of another namespace's node port, and makes
-// kube-proxy ignore that Service. kube-proxy serves node ports on all addresses of the host.
+// kube-proxy ignore that Service. kube-proxy serves node ports on all addresses of the host. The data
+// plane prevents this with the Service's own node port, so the user allocates none.
 func TestDirectForwardingCannotReachNodePortsOfTheHub(t *testing.T) {
 	for hostHasAddress, want := range map[bool]lb.Forwarding{true: lb.ForwardNAT, false: lb.ForwardDirect} {
 		o := directObjects()
 		o.Tenants[0].Spec.AllowHubNodes = true
 		o.Classes[0].Spec.Proxy.AssignAddresses = hostHasAddress
 		o.LoadBalancers[0].Spec.Ports[0].Port = 31999
+		o.LoadBalancers[0].Spec.Ports[0].TargetPort = lb.DiscardPort
+		o.LoadBalancers[0].Spec.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: 32000}
 		o.Addresses[0].Spec.Holders[0].Ports = []string{"TCP/31999"}
 
 		s := Build(o, Options{ProxyPool: "edge", Addresses: []netip.Addr{netip.MustParseAddr("10.1.0.4")}}).Tenants["shop"]

@@ -86,10 +86,10 @@ func TestDirectForwardingCannotReachHostPorts(t *testing.T) {
 		"no Tenant":        {change: func(o *Objects) { o.Tenants = nil }},
 		"address not held": {change: func(o *Objects) { o.Classes[0].Spec.Proxy.AssignAddresses = false }, want: lb.ForwardDirect},
 		"hub's cluster":    {change: func(o *Objects) { o.Tenants[0].Spec.AllowHubNodes = true }, want: lb.ForwardDirect},
-		"hub's cluster without node ports": {want: lb.ForwardDirect, change: func(o *Objects) {
+		"hub's cluster without node ports": {change: func(o *Objects) {
 			o.Tenants[0].Spec.AllowHubNodes = true
 			spec := &o.LoadBalancers[0].Spec
-			spec.Ports[0].TargetPort = DiscardPort
+			spec.Ports[0].TargetPort = lb.DiscardPort
 			spec.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: 32000}
 		}},
 	} {

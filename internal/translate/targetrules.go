@@ -344,7 +344,7 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 		c := check(use)
 		if len(c.onHost) > 0 {
 			forTenant := n.tenant != nil || slices.ContainsFunc(c.group.Targets, func(m lb.Target) bool { return n.copiedFrom(m) != "" })
-			discards := p.Port == DiscardPort && n.isHubCluster()
+			discards := p.Port == lb.DiscardPort && n.isHubCluster()
 			if !discards && !b.isHostPortAllowed(forTenant, protocol, p.Port, c.onHost) || p.Check.Port != 0 && !b.isHostPortAllowed(forTenant, lb.TCP, p.Check.Port, c.onHost) {
 				use.allowHost = false
 				c = check(use)
@@ -377,7 +377,7 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 		}
 		for _, p := range s.PoolsOf(f) {
 			onHost := narrow(p, n.loadBalancers[f.ID.LoadBalancer].object.Spec.ClassName, f.ID.Protocol, object, port)
-			if b.exposesHostPort(n, f, onHost) {
+			if b.exposesHostPort(n, f, p, onHost) {
 				withNAT[i] = natFrontend(f, old.Frontends)
 				problems = append(problems, hostPortProblem(n, object, f))
 			}

@@ -148,8 +148,17 @@ func testTranslatedHostPorts(w *testEnv, p *proxy, mode forwardingMode) {
 	}
 	p.apply(mode.services()...)
 	attack("after the start")
-	p.crash(mode.services()...)
+	p = p.crash(mode.services()...)
 	attack("after a restart")
+
+	services := mode.services()
+	for i := range services {
+		if services[i].addr.Port() == requestedPort {
+			services[i].port = lb.DiscardPort
+		}
+	}
+	p.apply(services...)
+	attack("without node ports")
 
 	if got := w.dial(sourceAddr(h.frontAddress(), 80)).target; got != "daemon" {
 		w.Errorf("control: got an answer from %s on the host's own address, want the daemon", got)

@@ -72,7 +72,7 @@ type Forwarder struct {
 	// of which the last was at completeRoundAt.
 	undecided       map[*node]bool
 	completeRoundAt time.Time
-	// delegationChanges holds the sockets for which the result of IsDelegated may have changed.
+	// delegationChanges holds the sockets for which the result of LocalNode may have changed.
 	delegationChanges []lb.Socket
 
 	// denied is the last value of counterDenied.
@@ -227,15 +227,18 @@ func (f *Forwarder) problems() (problems []lb.Problem) {
 	return problems
 }
 
-// IsDelegated reports whether this host is a node of a directly forwarded socket. kube-proxy must then get the
-// socket's packets that reach the IP stack. Otherwise they come from local clients, and need NAT.
-func (f *Forwarder) IsDelegated(s lb.Socket) bool {
+// LocalNode returns this host's address if it is a node of a directly forwarded socket. kube-proxy must then get
+// the socket's packets that reach the IP stack. Otherwise they come from local clients, and need NAT.
+func (f *Forwarder) LocalNode(s lb.Socket) netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.kernel.err == nil && f.frontends[s].isDelegated()
+	if f.kernel.err != nil {
+		return netip.Addr{}
+	}
+	return f.frontends[s].localNode()
 }
 
-// TakeDelegationChanges returns the sockets for which the result of IsDelegated may have changed since the
+// TakeDelegationChanges returns the sockets for which the result of LocalNode may have changed since the
 // last call.
 func (f *Forwarder) TakeDelegationChanges() []lb.Socket {
 	f.mu.Lock()

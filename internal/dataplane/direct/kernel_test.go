@@ -208,7 +208,7 @@ func TestNewHostAddressNeedsNoRebuild(t *testing.T) {
 		t.Error("the table was rebuilt")
 	}
 	socket := lb.Socket{Address: vip, Protocol: lb.UDP, Port: 53}
-	if !b.IsDelegated(socket) || b.frontends[socket].profile.want[0]&markLocal == 0 {
+	if !b.LocalNode(socket).IsValid() || b.frontends[socket].profile.want[0]&markLocal == 0 {
 		t.Error("the node is not local")
 	}
 	if s := b.layout.v4.nodes; !maps.Equal(b.read(s), b.wantedSets()[s]) {

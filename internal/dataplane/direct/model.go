@@ -118,8 +118,8 @@ type group struct {
 	// serving holds the addresses of the targets that are not draining.
 	serving map[netip.Addr]bool
 	drains  map[netip.Addr]*drain
-	// hasLocalTarget is true if this host is one of the targets.
-	hasLocalTarget bool
+	// localTarget is the target that is this host, or the zero value.
+	localTarget netip.Addr
 }
 
 // profileKey holds the settings that frontends must share to use the same slots. Frontends that were removed
@@ -168,9 +168,12 @@ type frontend struct {
 	closed *drain
 }
 
-// isDelegated reports whether kube-proxy on this host has rules for the frontend.
-func (f *frontend) isDelegated() bool {
-	return f != nil && f.profile != nil && f.profile.group != nil && f.profile.group.hasLocalTarget
+// localNode returns the frontend's target that is this host, or the zero value.
+func (f *frontend) localNode() netip.Addr {
+	if f == nil || f.profile == nil || f.profile.group == nil {
+		return netip.Addr{}
+	}
+	return f.profile.group.localTarget
 }
 
 // node is a target address.

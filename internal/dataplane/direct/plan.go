@@ -188,10 +188,10 @@ func (f *Forwarder) moveFrontend(front *frontend, to *profile) {
 		return
 	}
 
-	wasDelegated := front.isDelegated()
+	previousNode := front.localNode()
 	front.profile = to
 	f.kernel.dirty.frontends[front] = struct{}{}
-	if front.isDelegated() != wasDelegated {
+	if front.localNode() != previousNode {
 		f.delegationChanges = append(f.delegationChanges, front.ID.Socket())
 	}
 
@@ -332,8 +332,13 @@ func (f *Forwarder) clearServing(g *group) {
 // locateGroup finds out whether this host is one of the group's targets.
 func (f *Forwarder) locateGroup(g *group) {
 	isLocal := func(t lb.Target) bool { return f.nodes[t.Address].isLocal }
-	if hasLocalTarget := slices.ContainsFunc(g.Targets, isLocal); hasLocalTarget != g.hasLocalTarget {
-		g.hasLocalTarget = hasLocalTarget
+	var localTarget netip.Addr
+	if i := slices.IndexFunc(g.Targets, isLocal); i >= 0 {
+		localTarget = g.Targets[i].Address
+	}
+
+	if localTarget != g.localTarget {
+		g.localTarget = localTarget
 		for p := range g.profiles {
 			for front := range p.frontends {
 				f.delegationChanges = append(f.delegationChanges, front.ID.Socket())

@@ -61,7 +61,6 @@ const (
 	ConntrackMarkMain = 0x1b000000
 	ConntrackMarkMask = 0xff000000
 	// ConntrackMarkKubeProxy identifies a connection to a load balancer that kube-proxy on this host serves.
-	// It reaches kube-proxy's rules even if its address is closed, and is refused unless they translate it.
 	ConntrackMarkKubeProxy = 0x1c000000
 
 	// FirstReturnLabel is the label of the first return path. The others follow, up to 127.

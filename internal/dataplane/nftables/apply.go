@@ -126,7 +126,7 @@ func (d *Dataplane) reload() error {
 		s.have = &route{
 			mark: have.mark, inFrontends: have.inFrontends, inRestrictedFrontends: have.inRestrictedFrontends, port: have.port, hasPort: have.hasPort, idle: have.idle,
 			sources: d.sources.byKey[have.sources], comment: have.comment, id: idOf(have.comment, at), drainTimeout: d.o.OrphanTimeout, buckets: have.buckets,
-			counters: have.counters,
+			counters: have.counters, localNode: have.localNode,
 		}
 		d.recoverBackends(s.have)
 		d.dirty.sockets[s] = struct{}{}
@@ -362,7 +362,8 @@ func (d *Dataplane) revertTenants(tenants map[lb.TenantID]bool, message string) 
 // equal reports whether both routes produce the same nftables set elements.
 func (r *route) equal(have *route) bool {
 	return have != nil && r.inFrontends == have.inFrontends && r.inRestrictedFrontends == have.inRestrictedFrontends && r.mark == have.mark && r.hasPort == have.hasPort && r.port == have.port &&
-		r.idle == have.idle && r.comment == have.comment && r.sources == have.sources && slices.Equal(r.buckets, have.buckets) && r.counters == have.counters
+		r.idle == have.idle && r.comment == have.comment && r.sources == have.sources && slices.Equal(r.buckets, have.buckets) &&
+		r.counters == have.counters && r.localNode == have.localNode
 }
 
 // revertSocket discards the pending change to load balancer port s, which keeps forwarding as

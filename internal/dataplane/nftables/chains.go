@@ -26,7 +26,7 @@ func (l *layout) regularChains(w *ruleWriter) []nft.Chain {
 	chains := append(rejectChains(), terminateChain(), l.reusedPortChain(), sourceNAT)
 	chains = append(chains, l.invalidChain(), l.unservedChain())
 	for _, f := range l.families() {
-		chains = append(chains, l.vipChain(w, f), l.selectTargetChain(w, f), l.translateChain(f), f.dnatChain(w))
+		chains = append(chains, l.vipChain(w, f), l.selectTargetChain(w, f), l.translateChain(f), f.dnatChain(w), f.kubeProxyChain())
 	}
 	return chains
 }
@@ -121,7 +121,7 @@ func (l *layout) vipChain(w *ruleWriter, f *family) nft.Chain {
 // so it is reset.
 func (l *layout) selectTargetChain(w *ruleWriter, f *family) nft.Chain {
 	c := nft.Chain{Name: f.selectChain}
-	c.Add(nft.ConntrackMark().Is(markKey(markForKubeProxy)...), nft.Accept())
+	c.Add(isForKubeProxy(), nft.Goto(chainKubeProxy+f.Suffix))
 	c.Add(f.selectBackend(markHashFlow))
 	c.Add(f.selectBackend(markHashClientIP))
 	if !l.disableLimits {

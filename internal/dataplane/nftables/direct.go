@@ -6,6 +6,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -16,15 +17,42 @@ import (
 // leave the connection to kube-proxy, like those of any other node.
 const markForKubeProxy = mark(netfilter.ConntrackMarkKubeProxy)
 
+const chainKubeProxy = "to_kube_proxy"
+
 // directTable returns the name of the table for direct forwarding.
 func directTable(table string) string { return table + "_direct" }
 
-// leaveToKubeProxy changes a route so that it only enforces the source ranges.
-func (r *route) leaveToKubeProxy() {
+// leaveToKubeProxy changes a route so that it enforces the source ranges, but chooses no target.
+func (r *route) leaveToKubeProxy(node netip.Addr) {
 	r.mark = markForKubeProxy
-	r.port, r.hasPort = 0, false
+	r.localNode = node
 	r.backends = nil
 	r.idle = idleTimeout{}
+
+	// Without a node port, the destination stays. Package hostports refuses it on an added address.
+	if r.port == lb.DiscardPort {
+		r.localNode, r.port = r.id.Address, r.id.Port
+	}
+}
+
+func isForKubeProxy() nft.Rule { return nft.ConntrackMark().Is(markKey(markForKubeProxy)...) }
+
+// kubeProxyChain passes a new connection to kube-proxy on this host.
+//
+// The rules for hostPorts and node ports match every address of the host. If the host has the load balancer's
+// address, they would take the connection whenever kube-proxy has no rule for the Service. The other NAT chains
+// therefore see the Service's own node port, which kube-proxy treats like the load balancer's address.
+func (f *family) kubeProxyChain() nft.Chain {
+	c := nft.Chain{Name: chainKubeProxy + f.Suffix}
+	c.Add(nft.DestinationIsNotLocal(), nft.Accept())
+
+	socket := nft.Key(f.OriginalDestination(), nft.TransportProtocol(), nft.DestinationPort())
+	toNodePort := nft.Join(f.SetDestination(f.localNodes.Lookup(socket)), nft.SetDestinationPort(f.ports.Lookup(socket)))
+	for _, p := range ipProtocols { // See translateChain.
+		c.Add(f.Match(), nft.IsProtocol(p), toNodePort, nft.Accept())
+	}
+	c.Add(nft.Drop()) // The port was removed while the packet was being processed.
+	return c
 }
 
 // planDelegations plans the sockets that kube-proxy on this host has begun or ceased to serve.

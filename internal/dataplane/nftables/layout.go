@@ -38,6 +38,8 @@ type family struct {
 	restricted, sources *nft.Set
 	// counters is separate from the maps, whose elements are replaced when a port changes.
 	counters portcount.Sets
+	// localNodes maps a port with markForKubeProxy to this host's address as a node.
+	localNodes *nft.Set
 	// idleTimeouts maps a port to the chain that sets its conntrack timeout.
 	idleTimeouts                *nft.Set
 	vip, selectChain, translate string // chain names
@@ -124,6 +126,14 @@ func (l *layout) newFamily(f family) *family {
 		KeyLen:   length,
 		DataType: nft.TypePort,
 		DataLen:  2,
+		Userdata: userdataNetData,
+	})
+	f.localNodes = l.add(&nft.Set{
+		Name:     "local_nodes" + f.Suffix,
+		KeyType:  frontend,
+		KeyLen:   length,
+		DataType: f.AddressType,
+		DataLen:  f.AddressLen,
 		Userdata: userdataNetData,
 	})
 	f.slots = l.add(&nft.Set{

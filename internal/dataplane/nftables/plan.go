@@ -439,8 +439,10 @@ func (d *Dataplane) route(s *socket) *route {
 	if len(f.f.Split) > 0 {
 		r.split(f)
 	}
-	if f.f.Forwarding == lb.ForwardDirect && d.direct.IsDelegated(s.key) {
-		r.leaveToKubeProxy()
+	if f.f.Forwarding == lb.ForwardDirect {
+		if node := d.direct.LocalNode(s.key); node.IsValid() {
+			r.leaveToKubeProxy(node)
+		}
 	}
 	// Package direct passes some packets on to this table after it has counted them.
 	if f.f.Forwarding != lb.ForwardDirect || !d.direct.Serves(s.key) {

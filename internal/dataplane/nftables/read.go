@@ -38,6 +38,7 @@ type kernelSocket struct {
 	idle                               idleTimeout
 	comment                            string
 	counters                           counterElements
+	localNode                          netip.Addr
 	accepts                            uint64
 	buckets                            []bucket
 }
@@ -200,6 +201,10 @@ func (r *kernelState) familyRecorder(f *family, set *nft.Set) func(nft.Element) 
 				s.inFrontends = s.inFrontends || set == f.frontends
 				s.inRestrictedFrontends = s.inRestrictedFrontends || set == f.restrictedFrontends
 			})
+		}
+	case f.localNodes:
+		return func(e nft.Element) {
+			withSocket(e, func(s *kernelSocket) { s.localNode, _ = netip.AddrFromSlice(e.Value) })
 		}
 	case f.ports:
 		return func(e nft.Element) {

@@ -194,7 +194,8 @@ func countAll[K comparable, V any](all map[K]V, found, expected func(V) bool) (n
 // implements route r.
 func (r *route) matches(s *kernelSocket) bool {
 	return s != nil && s.mark == r.mark && s.port == r.port && s.inFrontends == r.inFrontends && s.inRestrictedFrontends == r.inRestrictedFrontends && s.hasPort == r.hasPort &&
-		s.comment == r.comment && s.sources == r.sources.key() && s.idle == r.idle && slices.Equal(s.buckets, r.buckets) && s.counters == r.counters
+		s.comment == r.comment && s.sources == r.sources.key() && s.idle == r.idle && slices.Equal(s.buckets, r.buckets) &&
+		s.counters == r.counters && s.localNode == r.localNode
 }
 
 // checkGeneration reads the kernel's counter of nftables ruleset changes, and recreates the table

@@ -50,6 +50,9 @@ func (r *route) split(f *frontend) {
 
 // recoverBackends derives the backends of a route that was read from the kernel.
 func (d *Dataplane) recoverBackends(r *route) {
+	if r.mark == markForKubeProxy {
+		return
+	}
 	buckets := r.buckets
 	if buckets == nil {
 		buckets = []bucket{{r.mark, r.port}}

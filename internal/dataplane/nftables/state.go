@@ -131,6 +131,8 @@ type route struct {
 	class string
 	mark  mark
 	port  uint16
+	// localNode is set only with markForKubeProxy.
+	localNode netip.Addr
 	// buckets is nil unless the frontend has weighted backends.
 	buckets []bucket
 	// backends includes those that get no new connections.
@@ -256,6 +258,14 @@ func (s *socket) appendDiff(c *change, l *layout) {
 		}
 		if want.hasPort {
 			c.add(f.ports, o, key, nft.Network16(want.port), "")
+		}
+	}
+	if have.localNode != want.localNode {
+		if have.localNode.IsValid() {
+			c.delete(f.localNodes, o, key)
+		}
+		if want.localNode.IsValid() {
+			c.add(f.localNodes, o, key, want.localNode.AsSlice(), "")
 		}
 	}
 	s.appendCounterDiff(c, f, want.counters, have.counters)

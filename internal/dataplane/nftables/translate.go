@@ -48,6 +48,9 @@ func (f *family) dnatChain(w *ruleWriter) nft.Chain {
 // traffic.
 func (l *layout) localChain(w *ruleWriter, name string, hook uint32) nft.Chain {
 	c := nft.NATChain(name, hook, netfilter.PriorityMainLocalDNAT)
+	for _, f := range l.families() {
+		c.Add(isForKubeProxy(), nft.DestinationIsLocal(), f.dnat(w))
+	}
 	c.Add(markBitsAreNot(markMask|markDelegated, markBase|markDelegated), nft.Accept())
 	c.Add(setMarkBits(markDelegated, 0))
 	c.Add(l.v4.dnat(w))

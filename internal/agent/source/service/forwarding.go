@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/translate"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -251,8 +252,7 @@ func directObstacle(f serviceclaim.Filter, s *v1.Service, class *v1alpha1.LoadBa
 	return ""
 }
 
-// kubeProxyOptOut returns the label that makes kube-proxy ignore s, or "". On a Node that has the address of
-// such a Service, directly forwarded packets would reach a node port or a hostPort with the same number.
+// kubeProxyOptOut returns the label that makes kube-proxy ignore s, or "".
 func kubeProxyOptOut(s *v1.Service) string {
 	for _, label := range []string{"service.kubernetes.io/service-proxy-name", v1.IsHeadlessService} {
 		if metav1.HasLabel(s.ObjectMeta, label) {
@@ -280,14 +280,14 @@ func needsNodePorts(s *v1.Service, tenant *v1alpha1.Tenant, in forwardingInput) 
 func withDiscardPorts(s *v1.Service) *v1.Service {
 	s = s.DeepCopy()
 	for i := range s.Spec.Ports {
-		s.Spec.Ports[i].NodePort = translate.DiscardPort
+		s.Spec.Ports[i].NodePort = lb.DiscardPort
 	}
 	return s
 }
 
 // usesDiscardPorts reports whether l was built from the result of withDiscardPorts.
 func usesDiscardPorts(l *clusterv1.LoadBalancer) bool {
-	isDiscard := func(p clusterv1.Port) bool { return p.TargetPort == translate.DiscardPort }
+	isDiscard := func(p clusterv1.Port) bool { return p.TargetPort == lb.DiscardPort }
 	return translate.RequestsDirect(l) && slices.ContainsFunc(l.Spec.Ports, isDiscard)
 }
 

@@ -93,7 +93,6 @@ func (k *kernel) closeChain() nft.Chain {
 	// The nftables data plane may have chosen a listener on this host as the target.
 	c.Add(nft.Jump(chainRedirect))
 	acceptICMP(&c)
-	c.Add(nft.ConntrackMark().Is(nft.Host32(netfilter.ConntrackMarkKubeProxy)...), nft.Accept())
 	for _, f := range k.families() {
 		c.Add(f.DestinationIn(f.addresses), nft.DestinationIsLocal(), nft.Goto(chainRefuse))
 	}
