@@ -2,8 +2,8 @@ package budget
 
 import (
 	"maps"
-	"regexp"
 	"slices"
+	"sort"
 	"strings"
 
 	"fairlead.dev/fairlead/internal/lb"
@@ -12,6 +12,10 @@ import (
 // MaxGrowthBytes limits the Growth of a rule.
 const MaxGrowthBytes = 256 << 10
 
+// FreeGrowthBytes is the growth from which a request needs more than the limits of a plain one. It has room
+// for one copy of the headers, or four of the URL.
+const FreeGrowthBytes = lb.MaxHeaderBytes + lb.MaxPathBytes
+
 const (
 	// maxCookies is the number of headers that a backend's response can have.
 	maxCookies = 100
@@ -19,15 +23,31 @@ const (
 	saturated = 1 << 40
 )
 
-var groupReference = regexp.MustCompile(`\$[1-9]`)
-
 // Growth returns the most bytes that all stages of a rule together add to one request, to its copies and to
 // its response. The templates must be valid.
 func Growth(rule *lb.Rule) int64 {
-	largest := growthWith(rule, lb.ShareHeaders{})
+	if rule.ExternalAuth != nil {
+		return HeldGrowth(rule) + lb.MaxAuthenticatorTemplateBytes
+	}
+	return HeldGrowth(rule)
+}
+
+// HeldGrowth is Growth without the question to an authenticator, which has ended when the request reaches a backend.
+func HeldGrowth(rule *lb.Rule) int64 { return growthOf(rule, lb.MaxHeaderBytes) }
+
+// SmallRequestBytes returns a size of the path and headers up to which a request grows by less than
+// FreeGrowthBytes. It is 0 if the rule adds that much to any request.
+func SmallRequestBytes(rule *lb.Rule) int64 {
+	const step = 1 << 10
+	tooLarge := func(i int) bool { return growthOf(rule, int64(i+1)*step) >= FreeGrowthBytes }
+	return step * int64(sort.Search(lb.MaxHeaderBytes/step, tooLarge))
+}
+
+func growthOf(rule *lb.Rule, requestBytes int64) int64 {
+	largest := growthWith(rule, lb.ShareHeaders{}, requestBytes)
 	for _, share := range rule.Split {
 		if share.Headers != nil {
-			largest = max(largest, growthWith(rule, *share.Headers))
+			largest = max(largest, growthWith(rule, *share.Headers, requestBytes))
 		}
 	}
 	return largest
@@ -35,34 +55,27 @@ func Growth(rule *lb.Rule) int64 {
 
 // ExtraRequests returns how many further requests each request of a rule counts as, because of its Growth.
 func ExtraRequests(rule *lb.Rule) int {
-	// freeBytes has room for one copy of the headers, or four of the URL.
-	const freeBytes = lb.MaxHeaderBytes + lb.MaxPathBytes
 	const bytesPerRequest = 24 << 10
 
-	growth := Growth(rule)
-	if rule.ExternalAuth != nil { // The question has ended when the request reaches a backend.
-		growth -= lb.MaxAuthenticatorTemplateBytes
-	}
-	if growth < freeBytes {
+	growth := HeldGrowth(rule)
+	if growth < FreeGrowthBytes {
 		return 0
 	}
 	return int(growth / bytesPerRequest)
 }
 
 // growthWith follows a request to one backend through the stages, in Envoy's order.
-func growthWith(rule *lb.Rule, share lb.ShareHeaders) int64 {
-	r := &request{uriBytes: lb.MaxPathBytes, changed: map[string]size{}}
-	total := size{}
-	if auth := rule.ExternalAuth; auth != nil {
-		total[constant] += lb.MaxAuthenticatorTemplateBytes
-		if auth.GRPC { // It can add to the query.
-			r.uriBytes = lb.MaxHeaderBytes
-		}
+func growthWith(rule *lb.Rule, share lb.ShareHeaders, requestBytes int64) int64 {
+	r := &request{headerBytes: requestBytes, uriBytes: min(requestBytes, lb.MaxPathBytes)}
+	if auth := rule.ExternalAuth; auth != nil && auth.GRPC { // It can add to the query.
+		r.uriBytes = requestBytes
 	}
 
-	forwarded := r.changeHeaders(share.Request)
+	total := size{}
+	forwarded := size{}
+	forwarded.add(r.changeHeaders(share.Request))
 	forwarded.add(r.changeHeaders(rule.RequestHeaders))
-	forwarded.add(r.rewrite(rule))
+	forwarded[constant] += r.rewrite(rule)
 	for range 1 + len(rule.Mirrors) {
 		total.add(forwarded)
 	}
@@ -74,8 +87,8 @@ func growthWith(rule *lb.Rule, share lb.ShareHeaders) int64 {
 	}
 
 	total.add(r.addedBy(share.Response))
-	total.add(r.response(rule))
-	return total.bytes()
+	r.countResponse(total, rule)
+	return total.bytes(requestBytes)
 }
 
 // size is the length of a text. It holds the number of copies of each header of the original request, and
@@ -92,7 +105,7 @@ func (s size) add(other size) {
 
 // bytes returns the worst case. Headers share one limit, so a client gains most by filling the one with
 // the most copies. An authenticator's headers count toward that limit, but those of a certificate do not.
-func (s size) bytes() int64 {
+func (s size) bytes(headerBytes int64) int64 {
 	var sent, certificate int64
 	for name, copies := range s {
 		switch {
@@ -102,13 +115,14 @@ func (s size) bytes() int64 {
 			sent = max(sent, copies)
 		}
 	}
-	return s[constant] + (sent+certificate)*lb.MaxHeaderBytes
+	return s[constant] + (sent+certificate)*headerBytes
 }
 
 // request describes the largest request after some stages.
 type request struct {
-	uriBytes int64
-	changed  map[string]size
+	headerBytes int64
+	uriBytes    int64
+	changed     map[string]size
 }
 
 func (r *request) header(name string) size {
@@ -155,6 +169,10 @@ func (r *request) line(h lb.Header) size {
 }
 
 func (r *request) addedBy(changes lb.HeaderChanges) size {
+	if len(changes.Set)+len(changes.Add) == 0 {
+		return nil
+	}
+
 	added := size{}
 	for _, h := range slices.Concat(changes.Set, changes.Add) {
 		added.add(r.line(h))
@@ -164,6 +182,13 @@ func (r *request) addedBy(changes lb.HeaderChanges) size {
 
 // changeHeaders returns what one stage adds. Only later stages can read its results.
 func (r *request) changeHeaders(changes lb.HeaderChanges) size {
+	if len(changes.Set)+len(changes.Add) == 0 {
+		return nil
+	}
+
+	if r.changed == nil {
+		r.changed = map[string]size{}
+	}
 	before := &request{uriBytes: r.uriBytes, changed: maps.Clone(r.changed)}
 	for _, h := range changes.Set {
 		// A request that is not forwarded keeps the previous value.
@@ -182,19 +207,29 @@ func (r *request) changeHeaders(changes lb.HeaderChanges) size {
 }
 
 // rewrite returns what the rule adds to the URL of a request or redirect.
-func (r *request) rewrite(rule *lb.Rule) size {
+func (r *request) rewrite(rule *lb.Rule) int64 {
 	added := 3 * length(rule.RewritePath, rule.RewritePrefix) // Some characters are percent-encoded.
 	if rule.PathType == lb.PathRegex {
-		copies := len(groupReference.FindAllString(rule.RewritePath, -1))
+		copies := groupReferences(rule.RewritePath)
 		added += int64(max(copies-1, 0)) * r.uriBytes
 	}
 	r.uriBytes += added
-	return size{constant: added + length(rule.RewriteHostname)}
+	return added + length(rule.RewriteHostname)
 }
 
-// response returns what the rule adds to the response.
-func (r *request) response(rule *lb.Rule) size {
-	added := r.addedBy(rule.ResponseHeaders)
+// groupReferences counts $1 to $9. It runs for every rule, so it does not allocate.
+func groupReferences(path string) (count int) {
+	for i := 1; i < len(path); i++ {
+		if path[i-1] == '$' && '1' <= path[i] && path[i] <= '9' {
+			count++
+		}
+	}
+	return count
+}
+
+// countResponse increases added by what the rule adds to the response.
+func (r *request) countResponse(added size, rule *lb.Rule) {
+	added.add(r.addedBy(rule.ResponseHeaders))
 	if rule.Response != nil {
 		added.add(r.expand(rule.Response.Location))
 	}
@@ -209,11 +244,10 @@ func (r *request) response(rule *lb.Rule) size {
 	// Each header gets at most one rewrite for each target.
 	longest := map[lb.RewriteTarget]int64{}
 	for _, rewrite := range rule.ResponseRewrites {
-		longest[rewrite.Target] = max(longest[rewrite.Target], r.expand(rewrite.To).bytes())
+		longest[rewrite.Target] = max(longest[rewrite.Target], r.expand(rewrite.To).bytes(r.headerBytes))
 	}
 	added[constant] += longest[lb.RewriteLocation]
 	added[constant] += maxCookies * (longest[lb.RewriteCookiePath] + longest[lb.RewriteCookieDomain])
-	return added
 }
 
 func length(texts ...string) (bytes int64) {

@@ -129,3 +129,22 @@ func TestOnlyAmplifiedRequestsCountMoreThanOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestSmallRequestsGrowLittle(t *testing.T) {
+	for name, c := range map[string]struct {
+		value   string
+		mirrors int
+		want    int64
+	}{
+		"two copies":    {value: strings.Repeat("${header.a}", 2), want: 19 << 10},
+		"seven copies":  {value: strings.Repeat("${header.a}", 7), want: 5 << 10},
+		"many URLs":     {value: strings.Repeat("${uri}", 30), want: 1 << 10},
+		"mirrored text": {value: strings.Repeat("a", 10<<10), mirrors: 4, want: 0},
+	} {
+		rule := &lb.Rule{Mirrors: make([]lb.Share, c.mirrors)}
+		rule.RequestHeaders.Set = []lb.Header{{Name: "b", Value: c.value, Template: true}}
+		if got := SmallRequestBytes(rule); got != c.want {
+			t.Errorf("%s: got %d bytes, want %d", name, got, c.want)
+		}
+	}
+}

@@ -26,7 +26,10 @@ import (
 )
 
 // accessService answers the filters of rule_access.go.
-type accessService struct{ checker *access.Checker }
+type accessService struct {
+	checker      *access.Checker
+	reservations *reservations
+}
 
 func (s accessService) register(server *grpc.Server) {
 	authv3.RegisterAuthorizationServer(server, s)
@@ -131,10 +134,13 @@ func headerOptions(header http.Header) (options []*corev3.HeaderValueOption) {
 // validText returns text that a protobuf string can hold.
 func validText(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
 
-// Process answers the filters for client limits and for response rewrites.
+// Process answers the filters for client limits, reservations and response rewrites.
 func (s accessService) Process(stream procv3.ExternalProcessor_ProcessServer) error {
 	if len(metadata.ValueFromIncomingContext(stream.Context(), rewritesKey)) > 0 {
 		return rewriteResponse(stream)
+	}
+	if settings := metadata.ValueFromIncomingContext(stream.Context(), reservationKey); len(settings) > 0 {
+		return s.reservations.serve(stream, settings[0])
 	}
 	return s.limit(stream)
 }
@@ -159,19 +165,30 @@ func (s accessService) limit(stream procv3.ExternalProcessor_ProcessServer) erro
 
 	done, ok := s.checker.Admit(stream.Context(), limits, request, time.Now())
 	if !ok {
-		refusal := &procv3.ImmediateResponse{Status: &typev3.HttpStatus{Code: typev3.StatusCode_ServiceUnavailable}, Details: clientLimitDetails}
-		return stream.Send(&procv3.ProcessingResponse{Response: &procv3.ProcessingResponse_ImmediateResponse{ImmediateResponse: refusal}})
+		return refuseRequest(stream, clientLimitDetails)
 	}
 	defer done()
 
-	proceed := &procv3.ProcessingResponse_RequestHeaders{RequestHeaders: &procv3.HeadersResponse{}}
-	if err := stream.Send(&procv3.ProcessingResponse{Response: proceed}); err != nil {
+	if err := continueRequest(stream); err != nil {
 		return err
 	}
 	if limits.ConcurrentRequests == 0 {
 		return nil
 	}
+	return awaitResponseEnd(stream)
+}
 
+func refuseRequest(stream procv3.ExternalProcessor_ProcessServer, details string) error {
+	refusal := &procv3.ImmediateResponse{Status: &typev3.HttpStatus{Code: typev3.StatusCode_ServiceUnavailable}, Details: details}
+	return stream.Send(&procv3.ProcessingResponse{Response: &procv3.ProcessingResponse_ImmediateResponse{ImmediateResponse: refusal}})
+}
+
+func continueRequest(stream procv3.ExternalProcessor_ProcessServer) error {
+	proceed := &procv3.ProcessingResponse_RequestHeaders{RequestHeaders: &procv3.HeadersResponse{}}
+	return stream.Send(&procv3.ProcessingResponse{Response: proceed})
+}
+
+func awaitResponseEnd(stream procv3.ExternalProcessor_ProcessServer) error {
 	// The only further message has the response's trailers. Envoy sends them on when the stream ends.
 	if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
 		return err

@@ -52,7 +52,7 @@ func accessServiceWith(backends map[lb.BackendID]*layer7.Backend) accessService 
 		Backends:  backends,
 		Passwords: map[lb.CertificateID]*lb.Passwords{{Tenant: "blue", Name: "users"}: lb.ParsePasswords("ann:{PLAIN}secret")},
 	})
-	return accessService{checker}
+	return accessService{checker: checker}
 }
 
 func passwordRule() *lb.Rule {

@@ -60,6 +60,7 @@ type Server struct {
 	grpc      *grpcServer
 	admin     *admin
 	access    *access.Checker
+	reserved  reservations
 	socket    string
 	reporting reporting
 	logged    atomic.Pointer[layer7.LogSelection]
@@ -122,7 +123,7 @@ func New(o Options) (*Server, error) {
 	discoveryv3.RegisterAggregatedDiscoveryServiceServer(s.grpc, service{server: s})
 	logservicev3.RegisterAccessLogServiceServer(s.grpc, service{server: s})
 	s.access = access.NewChecker(s.log)
-	accessService{s.access}.register(s.grpc.Server)
+	accessService{checker: s.access, reservations: &s.reserved}.register(s.grpc.Server)
 	return s, nil
 }
 

@@ -34,6 +34,7 @@ var ruleFeatures = []ruleFeature{
 	{implements: lb.FeatureHeaderChanges, apply: applyHeaderAliases, filter: &headerAliasesFilter},
 	{implements: lb.FeatureAuthentication, apply: applyAuthentication, filter: &authenticationFilter},
 	{implements: lb.FeatureBodyLimit, apply: applyBodyLimit, filter: &bodyLimitFilter},
+	{implements: lb.FeatureTemplates, apply: applyReservation, filter: &reservationFilter},
 	{implements: lb.FeatureSplit, apply: applyDestination},
 	{implements: lb.FeatureMirrors, apply: applyMirrors},
 	{implements: lb.FeatureRedirect, apply: applyRedirect},

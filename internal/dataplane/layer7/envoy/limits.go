@@ -103,6 +103,7 @@ func (s *Server) Load(ctx context.Context) (layer7.Load, error) {
 	if err != nil {
 		return layer7.Load{}, err
 	}
+	s.reserved.setMemoryLimit(memoryLimit(runtime))
 	return layer7.Load{
 		Capacity:      int(memoryLimit(runtime) / memoryPerConnection),
 		MemoryPercent: int(stats[heapStat]),

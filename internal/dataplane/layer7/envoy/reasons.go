@@ -20,6 +20,8 @@ const (
 	reasonKey = "reason"
 	// clientLimitDetails are the response code details of a request that exceeds a client's limits.
 	clientLimitDetails = "client_limit"
+	// tenantLimitDetails are those of a request whose reservation is refused.
+	tenantLimitDetails = "tenant_limit"
 	grpcStatusHeader   = "grpc-status"
 )
 
@@ -45,6 +47,7 @@ var reasonsByDetails = map[string]string{
 	"internal_redirect": layer7.ReasonErrorPage,
 	"overload":          layer7.ReasonOverload,
 	clientLimitDetails:  layer7.ReasonClientLimit,
+	tenantLimitDetails:  layer7.ReasonTenantLimit,
 	dotSegmentsDetails:  layer7.ReasonUnsafePath,
 }
 

@@ -14,6 +14,7 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/proto"
 
+	"fairlead.dev/fairlead/internal/budget"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 )
@@ -111,7 +112,11 @@ func errorPageRoutes(l *layer7.Listener, parts []*routePart) []byte {
 			if rule.ErrorPages != nil && !seen[rule.ErrorPages.Backend] {
 				seen[rule.ErrorPages.Backend] = true
 				page := errorPageRoute(l, rule)
-				host.Routes = append(host.Routes, routeForOriginal(page, rule), page)
+				original := routeForOriginal(page, rule)
+				// The request for the page keeps the headers that any rule has added, but not its reservation.
+				largest := reservation{Tenant: rule.Tenant, Bytes: budget.MaxGrowthBytes}
+				requireReservation(page, largest, budget.FreeGrowthBytes)
+				host.Routes = append(host.Routes, original, page)
 			}
 		}
 	}

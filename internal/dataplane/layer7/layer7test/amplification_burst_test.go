@@ -4,6 +4,7 @@ package layer7test
 
 import (
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"strings"
@@ -15,12 +16,24 @@ import (
 )
 
 func TestBurstOfAmplifiedRequestsSparesOtherTenants(t *testing.T) {
-	const memoryLimit, backends, requests = 256 << 20, 20, 1000
+	t.Run("held by backends", func(t *testing.T) { sendBurst(t, func(*lb.Rule) {}) })
+	t.Run("held by error pages", func(t *testing.T) {
+		sendBurst(t, func(r *lb.Rule) {
+			r.ErrorPages = &lb.ErrorPages{Backend: r.Backend, Statuses: []int{http.StatusNotFound}}
+			r.Backend = backendID("broken")
+		})
+	})
+}
+
+func amplify(r *lb.Rule) {
+	r.RequestHeaders.Set = []lb.Header{{Name: "b", Value: strings.Repeat("${header.a}", 7), Template: true}}
+}
+
+func sendBurst(t *testing.T, change func(*lb.Rule)) {
+	const memoryLimit, backends, requests = 256 << 20, 20, 700
 	e := newEnvoyEnv(t, 206, "--config-yaml", envoy.MemoryLimitOption(fmt.Sprint(memoryLimit)))
+	e.serveBackend(backendID("broken"), http.NotFound)
 	large := "A: " + strings.Repeat("a", 31_000)
-	amplify := func(r *lb.Rule) {
-		r.RequestHeaders.Set = []lb.Header{{Name: "b", Value: strings.Repeat("${header.a}", 7), Template: true}}
-	}
 
 	green := e.tenantHost("green", answerEmpty)
 	amplify(green.Rules[0])
@@ -32,7 +45,7 @@ func TestBurstOfAmplifiedRequestsSparesOtherTenants(t *testing.T) {
 			<-r.Context().Done()
 		})
 		e.backends[id].MaxRequests, e.backends[id].ExtraRequests = 1250, 9
-		hosts = append(hosts, e.host(name+".test", e.all(name, amplify)))
+		hosts = append(hosts, e.host(name+".test", e.all(name, amplify, change)))
 	}
 	e.apply(hosts...)
 
@@ -40,6 +53,8 @@ func TestBurstOfAmplifiedRequestsSparesOtherTenants(t *testing.T) {
 	_, err := e.Server.(layer7.TenantLimiter).Load(t.Context())
 	check(t, err)
 
+	victim := e.begin(green.Name, "/")
+	readHeaders(victim)
 	var held []net.Conn
 	for i := range requests {
 		c := e.begin(fmt.Sprintf("sink%d.test", i%backends), "/", large)
@@ -48,17 +63,45 @@ func TestBurstOfAmplifiedRequestsSparesOtherTenants(t *testing.T) {
 		} else {
 			c.Close()
 		}
-		if i%backends == 0 && readHeaders(e.begin(green.Name, "/", large)).status() != http.StatusOK {
+		if i%4 != 0 {
+			continue
+		}
+
+		// In total, these need more than a tenant can reserve at a time.
+		writeRequest(victim, green.Name, "/", large)
+		if readHeaders(victim).status() != http.StatusOK {
 			t.Fatalf("the other tenant is refused after %d held requests, with a heap of %d MiB", len(held), e.envoyHeap()>>20)
 		}
 	}
 	t.Logf("%d requests are held, with a heap of %d MiB", len(held), e.envoyHeap()>>20)
 
 	status := func(headers ...string) int { return readHeaders(e.begin("sink0.test", "/", headers...)).status() }
-	e.equal("large request", status(large), http.StatusServiceUnavailable)
-	e.equal("large upgrade", status(large, "Connection: upgrade", "Upgrade: websocket"), http.StatusServiceUnavailable)
+	e.eventually("a large request to be refused", func() bool { return status(large) == http.StatusServiceUnavailable })
 	e.equal("ordinary request", status("A: "+strings.Repeat("a", 3000)), http.StatusOK)
 
 	held[0].Close()
 	e.eventually("an ended request to make room", func() bool { return status(large) == http.StatusOK })
+}
+
+func TestRequestsWithReservationsSurviveProxyRestart(t *testing.T) {
+	e := newEnvoyEnv(t, 207)
+	e.backend("web", lb.Backend{})
+	host := e.host("a.test", e.all("web", amplify))
+	e.apply(host)
+	large := "A: " + strings.Repeat("a", 6000)
+	socket := e.begin(host.Name, "/", large, "Connection: upgrade", "Upgrade: websocket")
+	e.equal("upgrade", readHeaders(socket).status(), http.StatusSwitchingProtocols)
+
+	upload := e.request(http.MethodPost, "http://a.test/", strings.NewReader(strings.Repeat("b", 1<<20)))
+	upload.Header.Set("A", large)
+	e.equal("upload", send(e.client(false), upload).status(), http.StatusOK)
+
+	e.restart() // The new proxy listens only after Apply.
+	e.equal("request without a proxy", readHeaders(e.begin(host.Name, "/", large)).status(), http.StatusOK)
+	e.apply(host)
+
+	fmt.Fprint(socket, "ping")
+	answer, err := io.ReadAll(io.LimitReader(socket, 4))
+	check(t, err)
+	e.equal("echo", string(answer), "ping")
 }

@@ -76,6 +76,7 @@ func TestBudgetCoversEnvoysMemory(t *testing.T) {
 		"response rewrites": withRules(path + "responseRewrites: [{target: Location, from: a, to: b}]"),
 		"retries by method": withRules(path + "retry: {attempts: 1, idempotentOnly: true}"),
 		"error pages":       withRules(path + "errorPages: {backend: web, statusCodes: " + list("4%d") + "}"),
+		"reservations":      withRules(path + `requestHeaders: {set: [{name: b, value: "${header.a}${uri}", template: true}]}`),
 		"body limit":        withRules(path + "maxBodyBytes: 1"),
 		"affinity":          withRules(path + "affinity: {cookie: {name: a}}"),
 
