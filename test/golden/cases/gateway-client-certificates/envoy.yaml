@@ -323,6 +323,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
+      name: reservation
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+    - disabled: true
       name: session
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -455,6 +459,10 @@ filters:
             allow_partial_message: true
             max_request_bytes: 1
             pack_as_bytes: true
+      - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
       - disabled: true
         name: session
         typed_config:
@@ -713,6 +721,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
+      name: reservation
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+    - disabled: true
       name: session
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -845,6 +857,10 @@ filters:
             allow_partial_message: true
             max_request_bytes: 1
             pack_as_bytes: true
+      - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
       - disabled: true
         name: session
         typed_config:
@@ -1104,6 +1120,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
+      name: reservation
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+    - disabled: true
       name: session
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -1236,6 +1256,10 @@ filters:
             allow_partial_message: true
             max_request_bytes: 1
             pack_as_bytes: true
+      - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
       - disabled: true
         name: session
         typed_config:

@@ -263,6 +263,10 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
       - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+      - disabled: true
         name: session
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -395,6 +399,10 @@ filter_chains:
               allow_partial_message: true
               max_request_bytes: 1
               pack_as_bytes: true
+        - disabled: true
+          name: reservation
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
         - disabled: true
           name: session
           typed_config:
@@ -647,6 +655,10 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
       - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+      - disabled: true
         name: session
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -779,6 +791,10 @@ filter_chains:
               allow_partial_message: true
               max_request_bytes: 1
               pack_as_bytes: true
+        - disabled: true
+          name: reservation
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
         - disabled: true
           name: session
           typed_config:
@@ -1026,6 +1042,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
+      name: reservation
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+    - disabled: true
       name: session
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -1158,6 +1178,10 @@ filters:
             allow_partial_message: true
             max_request_bytes: 1
             pack_as_bytes: true
+      - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
       - disabled: true
         name: session
         typed_config:

@@ -250,6 +250,10 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
       - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+      - disabled: true
         name: session
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -382,6 +386,10 @@ filter_chains:
               allow_partial_message: true
               max_request_bytes: 1
               pack_as_bytes: true
+        - disabled: true
+          name: reservation
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
         - disabled: true
           name: session
           typed_config:

@@ -289,6 +289,10 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
       - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+      - disabled: true
         name: session
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -421,6 +425,10 @@ filter_chains:
               allow_partial_message: true
               max_request_bytes: 1
               pack_as_bytes: true
+        - disabled: true
+          name: reservation
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
         - disabled: true
           name: session
           typed_config:
@@ -668,6 +676,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
+      name: reservation
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+    - disabled: true
       name: session
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -800,6 +812,10 @@ filters:
             allow_partial_message: true
             max_request_bytes: 1
             pack_as_bytes: true
+      - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
       - disabled: true
         name: session
         typed_config:
@@ -1054,6 +1070,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
+      name: reservation
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+    - disabled: true
       name: session
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -1186,6 +1206,10 @@ filters:
             allow_partial_message: true
             max_request_bytes: 1
             pack_as_bytes: true
+      - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
       - disabled: true
         name: session
         typed_config:

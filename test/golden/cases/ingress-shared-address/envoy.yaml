@@ -263,6 +263,10 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
       - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+      - disabled: true
         name: session
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -402,6 +406,10 @@ filter_chains:
               allow_partial_message: true
               max_request_bytes: 1
               pack_as_bytes: true
+        - disabled: true
+          name: reservation
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
         - disabled: true
           name: session
           typed_config:
@@ -649,6 +657,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
+      name: reservation
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+    - disabled: true
       name: session
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -781,6 +793,10 @@ filters:
             allow_partial_message: true
             max_request_bytes: 1
             pack_as_bytes: true
+      - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
       - disabled: true
         name: session
         typed_config:

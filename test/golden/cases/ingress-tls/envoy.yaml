@@ -323,6 +323,10 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
       - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+      - disabled: true
         name: session
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -455,6 +459,10 @@ filter_chains:
               allow_partial_message: true
               max_request_bytes: 1
               pack_as_bytes: true
+        - disabled: true
+          name: reservation
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
         - disabled: true
           name: session
           typed_config:
@@ -702,6 +710,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
+      name: reservation
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+    - disabled: true
       name: session
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -834,6 +846,10 @@ filters:
             allow_partial_message: true
             max_request_bytes: 1
             pack_as_bytes: true
+      - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
       - disabled: true
         name: session
         typed_config:
@@ -1088,6 +1104,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
+      name: reservation
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+    - disabled: true
       name: session
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -1220,6 +1240,10 @@ filters:
             allow_partial_message: true
             max_request_bytes: 1
             pack_as_bytes: true
+      - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
       - disabled: true
         name: session
         typed_config:
@@ -1474,6 +1498,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
+      name: reservation
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+    - disabled: true
       name: session
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -1606,6 +1634,10 @@ filters:
             allow_partial_message: true
             max_request_bytes: 1
             pack_as_bytes: true
+      - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
       - disabled: true
         name: session
         typed_config:
@@ -1860,6 +1892,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
+      name: reservation
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+    - disabled: true
       name: session
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
@@ -1992,6 +2028,10 @@ filters:
             allow_partial_message: true
             max_request_bytes: 1
             pack_as_bytes: true
+      - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
       - disabled: true
         name: session
         typed_config:
