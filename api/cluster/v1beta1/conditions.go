@@ -134,6 +134,9 @@ const (
 	// ReasonTargetsUnreachable: a target passes its health check but refuses or drops connections;
 	// check the Pods, and check that firewalls allow the port that the message names.
 	ReasonTargetsUnreachable = "TargetsUnreachable"
+	// ReasonConnectionsFailing means that a sustained share of the clients' connections fails. Clients can
+	// forge that, so it is only a warning.
+	ReasonConnectionsFailing = "ConnectionsFailing"
 	// ReasonForwardingBlocked: the firewall of a proxy host drops forwarded connections; allow these
 	// connections in the firewall's forward chain.
 	ReasonForwardingBlocked = "ForwardingBlocked"
