@@ -91,6 +91,24 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 	return model, f.problems
 }
 
+// PreviewRoute is like Route for a caller that knows neither the class nor the Tenant. It assumes that they
+// allow the Route and its hostnames, so its result must not be served.
+func PreviewRoute(r *v1alpha1.Route) *lb.Route {
+	c := &routeConverter{
+		validator:   &validator{},
+		in:          r,
+		delegations: func() policy.Delegations { return nil },
+		out: &lb.Route{
+			Name:         r.Name,
+			Precedence:   r.Spec.Precedence,
+			Parent:       lb.TenantID(r.Namespace),
+			LoadBalancer: r.Spec.LoadBalancer,
+			Backends:     map[lb.PoolID]lb.Backend{},
+		},
+	}
+	return c.convert()
+}
+
 // RoutePool returns the ID of a backend in the result of Route.
 func RoutePool(r *v1alpha1.Route, backend string) lb.PoolID {
 	return lb.PoolID(routeKey(r.Name) + "/" + backend)

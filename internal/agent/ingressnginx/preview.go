@@ -3,8 +3,10 @@ package ingressnginx
 import (
 	"slices"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
 	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // Preview is what the agent would make of an Ingress, if its Secrets and Services are usable.
@@ -26,6 +28,8 @@ type Preview struct {
 	// AuthHost and MirrorHost are the hosts in auth-url and mirror-target.
 	AuthHost, MirrorHost string
 	Problems             []diag.Problem
+	// Route holds the virtual hosts, and a placeholder for each of their backends.
+	Route v1alpha1.RouteSpec
 }
 
 // PreviewIngress translates main, or its canary unless that is nil. It needs no cluster. byHost holds
@@ -58,6 +62,7 @@ func PreviewIngress(main, canary *networkingv1.Ingress, byHost map[string][]*net
 	preview.MirrorHost = s.mirror.Host
 
 	t := Translate(in)
+	preview.Route = v1alpha1.RouteSpec{VirtualHosts: t.Hosts, Backends: placeholderBackends(t)}
 	preview.Rejected = t.Rejected
 	preview.SelectsClients = t.SelectsClients
 	preview.Problems = slices.Clone([]diag.Problem(t.Problems))
@@ -78,6 +83,23 @@ func PreviewIngress(main, canary *networkingv1.Ingress, byHost map[string][]*net
 		}
 	}
 	return preview
+}
+
+func placeholderBackends(t *Result) (backends []v1alpha1.RouteBackend) {
+	names := sets.KeySet(t.Services)
+	for name := range t.translation.borrowed {
+		names.Insert(borrowedPrefix + name)
+	}
+	if auth := t.translation.rule.ExternalAuth; auth != nil && auth.Backend != "" {
+		names.Insert(auth.Backend)
+	}
+
+	for _, name := range sets.List(names) {
+		backend := v1alpha1.RouteBackend{Name: name}
+		t.ConfigureBackend(&backend)
+		backends = append(backends, backend)
+	}
+	return backends
 }
 
 // previewInput assumes that the Secrets in spec.tls are usable, and that all neighbors may use their hosts.

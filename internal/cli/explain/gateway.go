@@ -117,7 +117,7 @@ func GatewayRoute(o *inspect.Objects, namespace, kind string, key types.Namespac
 	for _, r := range o.Routes {
 		if r.Namespace == namespace && v1alpha1.OriginOf(r) == origin {
 			found = true
-			e.Stages = append(e.Stages, routeStages(o, r, r.Spec.VirtualHosts)...)
+			e.Stages = append(e.Stages, routeStages(newRouteModel(o, r.Namespace), r, "")...)
 		}
 	}
 	if !found {

@@ -132,7 +132,7 @@ func TestLayer4RouteChecksEachOfItsGatewaysOnce(t *testing.T) {
 
 func TestRuleThatFailsItsRequestsIsBroken(t *testing.T) {
 	hosts := []v1alpha1.VirtualHost{{Rules: []v1alpha1.RouteRule{{Split: []v1alpha1.WeightedBackend{{Weight: 1}}}}}}
-	if stage, _ := rulesStage(&inspect.Objects{}, &v1alpha1.Route{}, hosts); stage.State != output.Broken {
+	if stage := rulesStageOf(&v1alpha1.Route{}, hosts); stage.State != output.Broken {
 		t.Errorf("got state %v, want %v", stage.State, output.Broken)
 	}
 }
@@ -150,7 +150,7 @@ func TestRouteOnTwoListenersNamesItsHostOnceAndEachPort(t *testing.T) {
 	if got := inspect.HostnamesOf(r); len(got) != 1 {
 		t.Errorf("got the hostnames %v, want one", got)
 	}
-	stage, _ := rulesStage(&inspect.Objects{}, r, r.Spec.VirtualHosts)
+	stage := rulesStageOf(r, r.Spec.VirtualHosts)
 	for i, want := range []string{"shop.example.com on port 80 ", "shop.example.com on port 443 "} {
 		if got := stage.Evidence[i].Text; !strings.HasPrefix(got, want) {
 			t.Errorf("got the rule %q, want it to start with %q", got, want)

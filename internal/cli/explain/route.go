@@ -13,7 +13,6 @@ import (
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -64,29 +63,30 @@ func Hostname(o *inspect.Objects, hostname string) Explanation {
 	hostname = strings.ToLower(strings.TrimSuffix(hostname, "."))
 	e := Explanation{Kind: kindHostname, Subject: "Hostname " + hostname, Now: o.Now}
 
-	matches := matchRoutes(o, hostname)
-	denied := map[types.NamespacedName]bool{} // Keyed by LoadBalancer.
-	for _, m := range matches {
-		if isServed(m.route) && slices.ContainsFunc(m.hosts, hasDenyRule) {
-			denied[o.ParentOf(m.route)] = true
+	var routes []*v1alpha1.Route
+	var namespaces []string
+	for _, r := range o.Routes {
+		if len(listedNames(r, hostname)) > 0 {
+			routes = append(routes, r)
+			namespaces = append(namespaces, r.Namespace)
 		}
 	}
 
-	// An overridden Route has no fault of its own, but another Route denies the hostname.
-	var working, failing, overridden [][]output.Stage
-	for _, m := range matches {
-		stages := routeStages(o, m.route, m.hosts)
-		switch {
-		case slices.ContainsFunc(stages, func(s output.Stage) bool { return s.State.IsFailing() }):
+	model := newRouteModel(o, namespaces...)
+	var working, failing [][]output.Stage
+	for _, r := range routes {
+		if !slices.Contains(inspect.HostnamesOf(r), hostname) && model.isHidden(r, hostname) {
+			continue
+		}
+		stages := routeStages(model, r, hostname)
+		if slices.ContainsFunc(stages, func(s output.Stage) bool { return s.State.IsFailing() }) {
 			failing = append(failing, stages)
-		case denied[o.ParentOf(m.route)]:
-			overridden = append(overridden, stages)
-		default:
+		} else {
 			working = append(working, stages)
 		}
 	}
 
-	all := slices.Concat(working, failing, overridden)
+	all := slices.Concat(working, failing)
 	e.Stages = slices.Concat(all[:min(len(all), maxExplainedRoutes)]...)
 	for i := range e.Stages {
 		if s := &e.Stages[i]; len(working) > 0 && s.State.IsFailing() {
@@ -103,88 +103,46 @@ func Hostname(o *inspect.Objects, hostname string) Explanation {
 		}}
 	case len(all) > maxExplainedRoutes:
 		omitted := len(all) - maxExplainedRoutes
-		message := fmt.Sprintf("and %d more, of which %d fail", omitted, min(len(failing)+len(overridden), omitted))
+		message := fmt.Sprintf("and %d more, of which %d fail", omitted, min(len(failing), omitted))
 		e.Stages = append(e.Stages, output.Stage{Name: "route", State: output.Skipped, Message: message})
 	}
 	e.conclude()
 	return e
 }
 
-// routeMatch is a Route and those of its virtual hosts that match a hostname.
-type routeMatch struct {
-	route *v1alpha1.Route
-	hosts []v1alpha1.VirtualHost
-}
-
-// matchRoutes returns the Routes that match hostname. On each LoadBalancer, a served Route with the
-// exact name hides the wildcards.
-func matchRoutes(o *inspect.Objects, hostname string) []routeMatch {
-	hasExactName := map[types.NamespacedName]bool{} // Keyed by LoadBalancer.
-	for _, r := range o.Routes {
-		if isServed(r) && len(hostsNamed(r, hostname)) > 0 {
-			hasExactName[o.ParentOf(r)] = true
-		}
-	}
-
-	var matches []routeMatch
-	for _, r := range o.Routes {
-		hosts := hostsCovering(r, hostname)
-		if hasExactName[o.ParentOf(r)] {
-			hosts = hostsNamed(r, hostname)
-		}
-		if len(hosts) > 0 {
-			matches = append(matches, routeMatch{route: r, hosts: hosts})
-		}
-	}
-	return matches
-}
-
-func isServed(r *v1alpha1.Route) bool { return !inspect.RouteCondition(r).State.IsFailing() }
-
-// hostsCovering returns the virtual hosts of r with the most specific name that covers hostname.
-func hostsCovering(r *v1alpha1.Route, hostname string) []v1alpha1.VirtualHost {
-	for _, pattern := range lb.HostPatterns(hostname) {
-		hosts := slices.DeleteFunc(hostsNamed(r, pattern), func(h v1alpha1.VirtualHost) bool {
-			return !lb.HostCovers(pattern, translate.WildcardDepth(h.WildcardDepth), hostname)
-		})
-		if len(hosts) > 0 {
-			return hosts
-		}
-	}
-	return nil
-}
-
-// hostsNamed returns the virtual hosts of r that list name, without their other names.
-func hostsNamed(r *v1alpha1.Route, name string) (out []v1alpha1.VirtualHost) {
+// listedNames returns the names in the spec of r that cover hostname, or all of them if hostname is empty.
+func listedNames(r *v1alpha1.Route, hostname string) (names []string) {
 	for _, h := range r.Spec.VirtualHosts {
-		if slices.Contains(h.Hostnames, name) {
-			h.Hostnames = []string{name}
-			out = append(out, h)
+		for _, name := range h.Hostnames {
+			if hostname == "" || lb.HostCovers(name, translate.WildcardDepth(h.WildcardDepth), hostname) {
+				names = append(names, name)
+			}
 		}
 	}
-	return out
+	return names
 }
 
 func namedRouteStages(o *inspect.Objects, key types.NamespacedName, fixIfMissing string) []output.Stage {
 	stages := []output.Stage{tenantStage(o, key.Namespace)}
 	for _, r := range o.Routes {
 		if r.Namespace == key.Namespace && r.Name == key.Name {
-			return append(stages, routeStages(o, r, r.Spec.VirtualHosts)...)
+			return append(stages, routeStages(newRouteModel(o, r.Namespace), r, "")...)
 		}
 	}
 	return append(stages, output.Stage{Name: "route", State: output.Broken, Message: "the hub has no Route " + key.String(), Fix: fixIfMissing})
 }
 
-// routeStages checks the conditions of r, the rules of the given hosts, and their backends.
-func routeStages(o *inspect.Objects, r *v1alpha1.Route, hosts []v1alpha1.VirtualHost) []output.Stage {
+// routeStages checks the conditions, rules and backends of r. A hostname limits it to the rules for that name.
+func routeStages(m *routeModel, r *v1alpha1.Route, hostname string) []output.Stage {
+	o := m.objects
 	on := ""
 	if parent := o.ParentOf(r); parent.Name != "" {
 		on = " on LoadBalancer " + parent.String()
 	}
-	rules, used := rulesStage(o, r, hosts)
+	rules, used := m.rulesStage(r, hostname)
 	backends := output.Stage{Name: "backends", State: output.Skipped}
 	for _, b := range r.Spec.Backends {
-		if used[b.Name] {
+		if used[translate.RoutePool(r, b.Name)] {
 			backends.Evidence = append(backends.Evidence, backendEvidence(o, r, b))
 		}
 	}
@@ -196,7 +154,8 @@ func routeStages(o *inspect.Objects, r *v1alpha1.Route, hosts []v1alpha1.Virtual
 		}
 	}
 	route := output.Stage{Name: "route", State: output.OK, Message: inspect.DescribeRoute(r) + on + ", class " + r.Spec.ClassName}
-	return append([]output.Stage{route, inspect.RouteCondition(r), rules, backends}, routeProxyStages(o, r)...)
+	stages := []output.Stage{route, inspect.RouteCondition(r), rules, backends}
+	return slices.Concat(stages, m.mergedStages(r, hostname), routeProxyStages(o, r))
 }
 
 // routeProxyStages lists the proxies that have a fault which concerns r. It returns nil if there are none.
@@ -227,77 +186,6 @@ func routeProxyStages(o *inspect.Objects, r *v1alpha1.Route) []output.Stage {
 	return []output.Stage{s}
 }
 
-// rulesStage lists the rules of hosts. It also returns the names of the backends that they use.
-func rulesStage(o *inspect.Objects, r *v1alpha1.Route, hosts []v1alpha1.VirtualHost) (output.Stage, map[string]bool) {
-	s, used := output.Stage{Name: "rules"}, map[string]bool{}
-	var owners policy.Delegations
-	if o.RouteClass(r) != nil && !o.IsForbidden("tenants") {
-		owners = policy.Delegate(slices.Values(o.Tenants), slices.Values(o.Classes))
-	}
-	needsDelegation := owners != nil && o.ParentOf(r).Namespace != r.Namespace
-	for _, h := range hosts {
-		names := slices.DeleteFunc(slices.Clone(h.Hostnames), func(name string) bool {
-			foreign := owners.BelongsToOther(name, r.Namespace) || needsDelegation && owners.Owner(name) != r.Namespace
-			if foreign {
-				s.Reason = v1alpha1.ReasonHostnameNotAllowed
-				s.Evidence = append(s.Evidence, output.Evidence{State: output.Broken, Text: name + " is not delegated to this Tenant"})
-			}
-			return foreign
-		})
-		if len(names) == 0 && len(h.Hostnames) > 0 {
-			continue
-		}
-		host := cmp.Or(strings.Join(names, ","), "any host")
-		if h.Listener != nil {
-			host += fmt.Sprintf(" on port %d", h.Listener.Port)
-		}
-		for _, share := range h.Passthrough {
-			used[share.Backend] = true
-			s.Evidence = append(s.Evidence, output.Evidence{State: output.OK, Text: host + " TLS passthrough to " + cmp.Or(share.Backend, "no backend")})
-		}
-		denied := isDenied(h, hosts)
-		for _, rule := range h.Rules {
-			if rule.DenyHost {
-				text := host + " refuses all requests (status 503), because a rule that restricts access cannot be applied"
-				s.Evidence = append(s.Evidence, output.Evidence{State: output.Broken, Text: text})
-			}
-			if denied {
-				continue // The denial overrides the other rules.
-			}
-			used[rule.Backend] = true
-			if rule.ExternalAuth != nil {
-				used[rule.ExternalAuth.Backend] = true
-			}
-			for _, share := range rule.Split {
-				used[share.Backend] = true
-			}
-			s.Evidence = append(s.Evidence, output.Evidence{State: output.StateIf(!hasDestination(&rule), output.Broken), Text: host + " " + describeRule(&rule, h.Certificate)})
-		}
-	}
-	summarize(&s, "rule")
-	if s.State == output.Broken && s.Reason == "" {
-		s.Fix = rulesFix(r)
-	}
-	return s, used
-}
-
-// hasDestination reports whether rule forwards or answers at least some of its requests.
-func hasDestination(rule *v1alpha1.RouteRule) bool {
-	splits := slices.ContainsFunc(rule.Split, func(share v1alpha1.WeightedBackend) bool { return share.Backend != "" })
-	return rule.Backend != "" || splits || rule.Redirect != nil || rule.Response != nil
-}
-
-// isDenied reports whether one of hosts refuses all requests for the hostnames of h.
-func isDenied(h v1alpha1.VirtualHost, hosts []v1alpha1.VirtualHost) bool {
-	return slices.ContainsFunc(hosts, func(other v1alpha1.VirtualHost) bool {
-		return hasDenyRule(other) && slices.Equal(other.Hostnames, h.Hostnames)
-	})
-}
-
-func hasDenyRule(h v1alpha1.VirtualHost) bool {
-	return slices.ContainsFunc(h.Rules, func(rule v1alpha1.RouteRule) bool { return rule.DenyHost })
-}
-
 // rulesFix says where to find out why the rules of r fail: on the tenant's object from which an
 // agent created r, or else on r itself.
 func rulesFix(r *v1alpha1.Route) string {
@@ -318,41 +206,6 @@ func describeInTenant(kind string, key types.NamespacedName) string {
 	}
 	command := fmt.Sprintf("kubectl describe %s %s -n %s", strings.ToLower(kind), key.Name, key.Namespace)
 	return fmt.Sprintf("Run %s in the tenant cluster. Its %s give the cause.", command, reportedIn)
-}
-
-func describeRule(rule *v1alpha1.RouteRule, certificate string) string {
-	text := "default"
-	if rule.Path != nil {
-		text = string(rule.Path.Type) + " " + rule.Path.Value
-	}
-	text = strings.TrimSpace(rule.Method + " " + text)
-	for _, h := range slices.Concat(rule.Headers, rule.QueryParams) {
-		text += " with " + h.Name + "=" + h.Value
-	}
-	var shares []string
-	for _, s := range rule.Split {
-		shares = append(shares, fmt.Sprintf("%s (weight %d)", cmp.Or(s.Backend, "status 500"), s.Weight))
-	}
-	if rule.Redirect != nil {
-		shares = []string{"a redirect"}
-	}
-	if rule.Response != nil {
-		shares = []string{fmt.Sprintf("status %d", rule.Response.StatusCode)}
-	}
-	text += " to " + cmp.Or(rule.Backend, strings.Join(shares, ", "), "no backend (status 503)")
-	if rule.Percent > 0 {
-		text += fmt.Sprintf(", %d%% of requests", rule.Percent)
-	}
-	if len(rule.SourceRanges) > 0 {
-		text += ", only from " + diag.List(rule.SourceRanges, output.MaxListedNames)
-	}
-	if certificate != "" {
-		text += ", certificate " + certificate
-	}
-	if rule.RedirectToHTTPS {
-		text += ", HTTPS only"
-	}
-	return text
 }
 
 // backendEvidence reports the targets of b according to the status of their TargetGroups.

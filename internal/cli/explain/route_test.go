@@ -1,10 +1,13 @@
 package explain
 
 import (
+	"strings"
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/lb"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -25,9 +28,25 @@ func TestFixForFailingRulesNamesRouteOrigin(t *testing.T) {
 		}}
 		withoutBackend := []v1alpha1.VirtualHost{{Rules: []v1alpha1.RouteRule{{}}}}
 
-		stage, _ := rulesStage(&inspect.Objects{}, route, withoutBackend)
+		stage := rulesStageOf(route, withoutBackend)
 		if stage.Fix != want {
 			t.Errorf("origin %q: got fix %q, want %q", origin, stage.Fix, want)
+		}
+	}
+}
+
+func rulesStageOf(r *v1alpha1.Route, hosts []v1alpha1.VirtualHost) output.Stage {
+	r.Spec.VirtualHosts = hosts
+	stage, _ := newRouteModel(&inspect.Objects{Routes: []*v1alpha1.Route{r}}, r.Namespace).rulesStage(r, "")
+	return stage
+}
+
+func TestRuleDescriptionNamesEveryFeature(t *testing.T) {
+	rule := &lb.Rule{Match: lb.Match{Headers: []lb.HeaderMatch{{Name: "x-key", Value: "private"}}}}
+	for feature := lb.Features(1); lb.AllFeatures.Has(feature) && feature != 0; feature <<= 1 {
+		got := describeRule(rule, feature)
+		if feature.String() == "" || !strings.Contains(got, (feature|rule.Features()).String()) || strings.Contains(got, "private") {
+			t.Errorf("got %q, want the feature %q and no header value", got, feature)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/budget"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -93,6 +94,8 @@ type hostCheck struct {
 	// neighbors holds the Ingresses whose rules list each host, except canaries.
 	neighbors map[string][]*networkingv1.Ingress
 	results   map[string]*Result
+	// admission holds a Route for each candidate, under its NAMESPACE/NAME.
+	admission *budget.Admission
 }
 
 func checkHosts(o *Objects, controllers []*controller) []Result {
@@ -102,6 +105,7 @@ func checkHosts(o *Objects, controllers []*controller) []Result {
 		byHost:    map[string][]*candidate{},
 		neighbors: map[string][]*networkingv1.Ingress{},
 		results:   map[string]*Result{},
+		admission: budget.NewAdmission(),
 	}
 	for i := range o.Services {
 		h.services[nameOf(&o.Services[i])] = &o.Services[i]
@@ -126,6 +130,7 @@ func checkHosts(o *Objects, controllers []*controller) []Result {
 	for _, c := range h.candidates {
 		h.checkIngress(c)
 	}
+	h.checkBudget()
 	for host := range h.byHost {
 		h.checkOwnership(host)
 		h.checkWildcard(host)
@@ -158,6 +163,7 @@ func (h *hostCheck) checkIngress(c *candidate) {
 	preview, findings := predict(c)
 	findings = slices.Concat(previewFindings(c, preview), h.backendFindings(c, preview), h.bypassFindings(c, preview), findings)
 
+	h.addToBudget(c, preview.Route)
 	c.hosts.Insert(preview.Hosts...)
 	for host := range c.hosts {
 		h.byHost[host] = append(h.byHost[host], c)
@@ -166,8 +172,12 @@ func (h *hostCheck) checkIngress(c *candidate) {
 		r.add(findings...)
 	}
 	for _, host := range preview.DeniedHosts {
-		h.result(cmp.Or(host, unlistedHosts)).add(c.finding(Blocked, "It would make Fairlead refuse all requests for this host"))
+		h.denyHost(c, host)
 	}
+}
+
+func (h *hostCheck) denyHost(c *candidate, host string) {
+	h.result(cmp.Or(host, unlistedHosts)).add(c.finding(Blocked, "It would make Fairlead refuse all requests for this host"))
 }
 
 // previewMain translates an Ingress that is not a canary, and checks the objects that it depends on.
