@@ -3,11 +3,13 @@ package command
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"fairlead.dev/fairlead/internal/cli/explain"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -22,7 +24,9 @@ func newExplainCommand() *cobra.Command {
 		Use:   "explain",
 		Short: "Diagnose a Service, Ingress, Gateway, HTTPRoute, hostname, LoadBalancer, Route, Node, address or proxy",
 		Long: `Check each stage that an object needs to serve traffic, and suggest a fix for the first stage that
-fails. The output includes only the objects that your kubeconfig has permission to read.
+fails. The output includes only the objects that your kubeconfig has permission to read. In a tenant
+cluster's context, it shows what the agent reported there. If requests fail or time out, the command
+prints what it has read and exits with code 2.
 ` + symbolLegend + exitCodes,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -68,7 +72,9 @@ With --tenant-context or --tenant-kubeconfig, also inspect the Service and its e
 		Args: cobra.ExactArgs(1),
 		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
 			key := types.NamespacedName{Namespace: namespace, Name: name}
-			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error { return t.ReadService(ctx, key, objects) })
+			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error {
+				return t.ReadService(ctx, key, objects)
+			})
 			if err != nil {
 				return explain.Explanation{}, err
 			}
@@ -76,7 +82,7 @@ With --tenant-context or --tenant-kubeconfig, also inspect the Service and its e
 				return explain.Explanation{}, err
 			}
 			e := explain.Service(objects, hubNamespace, key)
-			if connect {
+			if connect && ctx.Err() == nil {
 				e.Connect(context.WithoutCancel(ctx), objects, hubNamespace, key) // Connect has its own timeout.
 			}
 			return e, nil
@@ -134,7 +140,9 @@ copied from the hub. Use --hub-kubeconfig to inspect the hub directly.
 	o.add(c, "json", "yaml")
 	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the LoadBalancer in the hub, or in the management cluster")
 	remoteFlags.add(c)
-	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.candidates(cmd, inspect.NamesOfLoadBalancers, namespace) })
+	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string {
+		return o.candidates(cmd, inspect.NamesOfLoadBalancers, namespace)
+	})
 	return withUsageExitCode(c)
 }
 
@@ -150,7 +158,9 @@ use it. With --tenant-context, also inspect the Node in the tenant cluster.
   fairlead explain node node-2 --tenant-context prod-eu`,
 		Args: cobra.ExactArgs(1),
 		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
-			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error { return t.ReadNode(ctx, name, objects) })
+			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error {
+				return t.ReadNode(ctx, name, objects)
+			})
 			if err != nil {
 				return explain.Explanation{}, err
 			}
@@ -190,7 +200,9 @@ serve it. ADDRESS is an IP address or the name of an Address object. With tenant
 	}
 	o.add(c, "json", "yaml")
 	c.Flags().StringVar(&namespace, "hub-namespace", "", "read LoadBalancers only from this hub namespace; use if you cannot list all namespaces")
-	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.candidates(cmd, inspect.NamesOfAddresses, "") })
+	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string {
+		return o.candidates(cmd, inspect.NamesOfAddresses, "")
+	})
 	return withUsageExitCode(c)
 }
 
@@ -211,13 +223,16 @@ ports, unhealthy targets, and address releases that the proxy has not confirmed.
 				return explain.Explanation{}, err
 			}
 			if objects.AnyForbidden("proxies", "leases", "proxyreports") {
-				return explain.Explanation{}, errors.New("no permission to list Proxies, Leases or ProxyReports; use a hub administrator's kubeconfig")
+				return explain.Explanation{}, fmt.Errorf("%s; this needs a hub administrator's kubeconfig",
+					objects.Cannot("list Proxies, Leases or ProxyReports"))
 			}
 			return explain.Proxy(objects, name), nil
 		}),
 	}
 	o.add(c, "json", "yaml")
-	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.candidates(cmd, inspect.NamesOfProxies, "") })
+	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string {
+		return o.candidates(cmd, inspect.NamesOfProxies, "")
+	})
 	return withUsageExitCode(c)
 }
 
@@ -231,7 +246,9 @@ func readScope(ctx context.Context, hub *inspect.Hub, namespace string) (*inspec
 
 // runExplain returns a cobra RunE function that explains the named object, prints the result and
 // sets the exit code.
-func runExplain(o *hubFlags, diagnose func(context.Context, *inspect.Hub, string) (explain.Explanation, error)) func(*cobra.Command, []string) error {
+func runExplain(
+	o *hubFlags, diagnose func(context.Context, *inspect.Hub, string) (explain.Explanation, error),
+) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		hub, err := o.hub()
 		if err != nil {
@@ -239,9 +256,19 @@ func runExplain(o *hubFlags, diagnose func(context.Context, *inspect.Hub, string
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 		defer cancel()
+
+		hub.Partial = true
 		e, err := diagnose(ctx, hub, args[0])
+		if meta.IsNoMatchError(err) {
+			err = fmt.Errorf("this context is not a hub; select the hub with --context: %w", err)
+		}
+		failures := errors.Join(hub.Failures...)
 		if err != nil {
-			return ExitError{2, err}
+			return ExitError{2, errors.Join(failures, err)}
+		}
+		if failures != nil {
+			e.AddFailures(hub.Failures)
+			return ExitError{2, errors.Join(o.print(cmd, e, e.WriteText), fmt.Errorf("the result is incomplete: %w", hub.Failures[0]))}
 		}
 		return exitStatus(e.Served && !e.Degraded, o.print(cmd, e, e.WriteText))
 	}

@@ -11,7 +11,6 @@ import (
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
 // tenantFlags extends hubFlags with the flags that select a tenant and its cluster.
@@ -93,26 +92,6 @@ func (o *tenantFlags) locate(ctx context.Context, hub *inspect.Hub) (string, *in
 		return "", nil, fmt.Errorf("%w; select the Tenant with --tenant or --hub-namespace", err)
 	}
 	return namespace, cluster, nil
-}
-
-// read returns the objects in the Tenant's hub namespace and the name of that namespace. If the
-// tenant cluster is known, it also calls readTenant.
-func (o *tenantFlags) read(ctx context.Context, hub *inspect.Hub, readTenant func(*inspect.Tenant, *inspect.Objects) error) (*inspect.Objects, string, error) {
-	namespace, cluster, err := o.locate(ctx, hub)
-	if err != nil {
-		return nil, "", err
-	}
-	objects, err := hub.ReadNamespace(ctx, namespace)
-	if err != nil || cluster == nil {
-		return objects, namespace, err
-	}
-
-	hubOnly := *objects
-	err = readTenant(cluster, objects)
-	if apierrors.IsForbidden(err) && o.tenantKubeconfig == "" && o.tenantContext == "" {
-		return &hubOnly, namespace, nil // The role fairlead-operator does not cover the hub's workloads.
-	}
-	return objects, namespace, err
 }
 
 // names returns completion candidates from the Tenant's hub namespace, or nil on error.

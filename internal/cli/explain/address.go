@@ -155,7 +155,7 @@ func requestsAddress(l *clusterv1.LoadBalancer, a netip.Addr) bool {
 func poolStage(o *inspect.Objects, a netip.Addr) output.Stage {
 	r := output.Stage{Name: "pool", State: output.Broken, Reason: clusterv1.ReasonAddressNotInPool}
 	if o.IsForbidden("addresspools") {
-		return output.Stage{Name: "pool", State: output.Skipped, Message: "no permission to list AddressPools"}
+		return output.Stage{Name: "pool", State: output.Skipped, Message: o.Cannot("list AddressPools")}
 	}
 	entry := allocationFor(o, a)
 	var pools []*v1alpha1.AddressPool
@@ -272,7 +272,7 @@ func affectsHolder(o *inspect.Objects, health *inspect.ProxyHealth, entry *v1alp
 func servingStage(o *inspect.Objects, a netip.Addr, entry *v1alpha1.Address) output.Stage {
 	r := output.Stage{Name: "proxies", State: output.OK}
 	if o.IsForbidden("proxies") || o.IsForbidden("leases") {
-		return output.Stage{Name: "proxies", State: output.Skipped, Message: "no permission to read proxy status"}
+		return output.Stage{Name: "proxies", State: output.Skipped, Message: o.Cannot("read proxy status")}
 	}
 	serving := 0
 	for _, v := range inspect.ProxyViews(o, entry.Spec.ProxyPool) {

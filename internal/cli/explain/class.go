@@ -17,7 +17,7 @@ func classStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 	case translate.BackendOf(l, nil).Type != translate.BackendUnknown: // spec.infrastructureRef replaces the class.
 		r.State, r.Message = output.Skipped, "the LoadBalancer needs no class: "+summary
 	case class == nil && o.IsForbidden("loadbalancerclasses"):
-		r.State, r.Message = output.Skipped, name+" (no permission to list LoadBalancerClasses)"
+		r.State, r.Message = output.Skipped, name+" ("+o.Cannot("list LoadBalancerClasses")+")"
 	case name == "":
 		r.State, r.Reason, r.Message = output.Broken, clusterv1.ReasonNoClass, "no class is specified and there is no default LoadBalancerClass"
 	case class == nil:

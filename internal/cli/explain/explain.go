@@ -39,6 +39,9 @@ func Service(o *inspect.Objects, namespace string, key types.NamespacedName) Exp
 			e.EventsForbidden = append(e.EventsForbidden, inspect.KindService+" "+key.String())
 		}
 	}
+	if o.HubUnread != "" {
+		return e.withoutHub(o, s, reportedServiceStage(findService(o, key)))
+	}
 	e.Stages = append(e.Stages, s, tenantStage(o, namespace))
 	l := findLoadBalancerFor(o, namespace, key)
 	if l == nil {
@@ -152,7 +155,7 @@ func tenantStage(o *inspect.Objects, namespace string) output.Stage {
 	t := o.TenantOf(namespace)
 	switch {
 	case t == nil && o.IsForbidden("tenants"):
-		r.State, r.Message = output.Skipped, "no permission to list Tenants"
+		r.State, r.Message = output.Skipped, o.Cannot("list Tenants")
 		return r
 	case t == nil:
 		r.Message = fmt.Sprintf("namespace %s does not belong to a Tenant, so there is no Tenant to check", namespace)
@@ -357,10 +360,7 @@ func publishedStage(o *inspect.Objects, namespace string, key types.NamespacedNa
 	if s == nil || l == nil || len(l.Status.Addresses) == 0 {
 		return r
 	}
-	at, where := serviceclaim.InStatus, "status"
-	if s.Spec.Type == corev1.ServiceTypeNodePort || slices.Contains(s.Finalizers, serviceclaim.OwnFinalizer) {
-		at, where = serviceclaim.InAnnotation, "annotation "+v1alpha1.AnnotationPublishedAddresses
-	}
+	at, where := publishedIn(s)
 	var shown []string
 	for _, i := range serviceclaim.PublishedIngress(s, at) {
 		shown = append(shown, cmp.Or(i.IP, i.Hostname))
@@ -394,4 +394,12 @@ func publishedStage(o *inspect.Objects, namespace string, key types.NamespacedNa
 		}
 	}
 	return r
+}
+
+// publishedIn returns where the agent publishes the addresses of s, and a name for that place.
+func publishedIn(s *corev1.Service) (serviceclaim.PublishMode, string) {
+	if s.Spec.Type == corev1.ServiceTypeNodePort || slices.Contains(s.Finalizers, serviceclaim.OwnFinalizer) {
+		return serviceclaim.InAnnotation, "annotation " + v1alpha1.AnnotationPublishedAddresses
+	}
+	return serviceclaim.InStatus, "status"
 }

@@ -45,6 +45,9 @@ func gatewayStages(o *inspect.Objects, namespace string, key types.NamespacedNam
 		stages = append(stages, gatewayStage(o.Gateways[0], key))
 		stages = append(stages, policyStages(o, targetsGateway(key))...)
 	}
+	if o.HubUnread != "" {
+		return append(stages, unreadHubStage(o))
+	}
 	stages = append(stages, tenantStage(o, namespace))
 	return append(stages, gatewayLoadBalancerStages(o, namespace, key)...)
 }
@@ -79,6 +82,9 @@ func Layer4Route(o *inspect.Objects, namespace, kind string, key types.Namespace
 		gateways = parentGateways(o.GatewayRoutes[0])
 	}
 
+	if o.HubUnread != "" {
+		return e.withoutHub(o)
+	}
 	e.Stages = append(e.Stages, tenantStage(o, namespace))
 	for _, parent := range gateways {
 		e.Stages = append(e.Stages, gatewayLoadBalancerStages(o, namespace, parent)...)
@@ -109,6 +115,9 @@ func GatewayRoute(o *inspect.Objects, namespace, kind string, key types.Namespac
 	} else {
 		e.Stages = append(e.Stages, routeParentStages(kind, o.GatewayRoutes[0], key)...)
 		e.Stages = append(e.Stages, policyStages(o, targetsRouteOrParent(kind, o.GatewayRoutes[0]))...)
+	}
+	if o.HubUnread != "" {
+		return e.withoutHub(o)
 	}
 	e.Stages = append(e.Stages, tenantStage(o, namespace))
 

@@ -28,6 +28,9 @@ func Node(o *inspect.Objects, namespace, name string) Explanation {
 	if n != nil && nodetargets.UsesControlPlane(o.TenantOf(namespace)) {
 		n = nodetargets.IncludeControlPlane(n)
 	}
+	if o.HubUnread != "" {
+		return e.withoutHub(o, nodeStage(o, name, n))
+	}
 	e.Stages = append(e.Stages, nodeStage(o, name, n), tenantStage(o, namespace))
 	g, i := inspect.FindTarget(o, namespace, name)
 	e.Stages = append(e.Stages, targetStage(o, namespace, name, n, g, i))

@@ -38,7 +38,7 @@ func programmedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage
 		return r
 	}
 	if o.IsForbidden("proxies") || o.IsForbidden("loadbalancerclasses") || o.IsForbidden("leases") {
-		r.Evidence = append(r.Evidence, output.Evidence{State: output.Skipped, Text: "no permission to read proxy status"})
+		r.Evidence = append(r.Evidence, output.Evidence{State: output.Skipped, Text: o.Cannot("read proxy status")})
 		return r
 	}
 	if class == nil || class.Spec.Proxy == nil {

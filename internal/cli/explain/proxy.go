@@ -185,7 +185,7 @@ func proxyTargetsStage(o *inspect.Objects, v *ack.Proxy) output.Stage {
 func releasesStage(o *inspect.Objects, v *ack.Proxy) output.Stage {
 	r := output.Stage{Name: "releases", State: output.OK, Message: "the proxy does not block the reuse of any address"}
 	if o.IsForbidden("addresses") {
-		return output.Stage{Name: "releases", State: output.Skipped, Message: "no permission to list Addresses"}
+		return output.Stage{Name: "releases", State: output.Skipped, Message: o.Cannot("list Addresses")}
 	}
 	for _, a := range o.Addresses {
 		if a.Spec.Phase == v1alpha1.AddressReleasing && a.Spec.ProxyPool == v.Pool && len(inspect.ReleaseBlockers(o, a, v)) > 0 {

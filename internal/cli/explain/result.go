@@ -18,6 +18,8 @@ type Explanation struct {
 	Subject string `json:"subject"`
 	// Served is true if none of the Stages has the state Broken or Waiting.
 	Served bool `json:"served"`
+	// Partial is true if the hub was not read, or if requests failed. The Stages may then miss a fault.
+	Partial bool `json:"partial,omitempty"`
 	// Degraded is true if a proxy that should serve the object has a fault, even if others serve it.
 	Degraded bool           `json:"degraded,omitempty"`
 	Stages   []output.Stage `json:"stages"`
@@ -65,6 +67,9 @@ func (e *Explanation) conclude() {
 	e.Degraded = e.proxyFault() != nil
 	for i := range e.Stages {
 		r := &e.Stages[i]
+		if r.Name == requestsStageName || r.Reason == reasonHubNotRead {
+			e.Partial = true
+		}
 		if !r.State.IsFailing() {
 			continue
 		}

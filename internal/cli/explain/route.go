@@ -43,6 +43,9 @@ func Ingress(o *inspect.Objects, namespace string, key types.NamespacedName) Exp
 			e.EventsForbidden = append(e.EventsForbidden, inspect.KindIngress+" "+key.String())
 		}
 	}
+	if o.HubUnread != "" {
+		return e.withoutHub(o, s, reportedIngressStage(o, e.Events))
+	}
 	e.Stages = append([]output.Stage{s}, namedRouteStages(o, types.NamespacedName{Namespace: namespace, Name: hubname.IngressRoute(key)},
 		"Check that the agent runs with --ingress, and that the Ingress has Fairlead's IngressClass. "+describeInTenant(inspect.KindIngress, key))...)
 	e.conclude()

@@ -58,6 +58,10 @@ func (e *Explanation) WriteText(w io.Writer) error {
 	switch first := e.FirstFailure(); {
 	case first == nil && e.Degraded:
 		p.Line("%s, but a proxy has a fault; see the %q line above.", words.ok, e.proxyFault().Name)
+	case first == nil && e.Partial:
+		p.Line("The status in the tenant cluster shows no failure. The hub was not checked.")
+	case first != nil && first.Name == requestsStageName:
+		p.Line("The result is incomplete; see the %q line above.", first.Name)
 	case first == nil:
 		p.Line("%s.", words.ok)
 	case first.Name == connectStage:

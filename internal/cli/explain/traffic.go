@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"strconv"
@@ -17,6 +18,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -56,6 +58,9 @@ func withTrafficFailure(targets output.Stage, l *clusterv1.LoadBalancer) []outpu
 // to its explanation. namespace is the Tenant's namespace in the hub.
 func (e *Explanation) Connect(ctx context.Context, o *inspect.Objects, namespace string, key types.NamespacedName) {
 	l := findLoadBalancerFor(o, namespace, key)
+	if svc := findService(o, key); svc != nil && o.HubUnread != "" {
+		l = publishedLoadBalancer(svc)
+	}
 	if l == nil || len(l.Status.Addresses) == 0 {
 		return
 	}
@@ -77,7 +82,8 @@ func (e *Explanation) Connect(ctx context.Context, o *inspect.Objects, namespace
 	}
 	wg.Wait()
 
-	r := output.Stage{Name: connectStage, State: output.OK, Message: fmt.Sprintf("connected over TCP from this host (%s)", host)}
+	r := output.Stage{Name: connectStage, State: output.OK}
+	r.Message = fmt.Sprintf("the TCP handshake from this host (%s) was answered; no request was sent", host)
 	for i, err := range errs {
 		c := &e.Connections[i]
 		text := c.Address
@@ -96,6 +102,14 @@ func (e *Explanation) Connect(ctx context.Context, o *inspect.Objects, namespace
 	case i >= 0:
 		r.State, r.Reason, r.Message = output.Broken, "ConnectionFailed", fmt.Sprintf("cannot connect from this host (%s)", host)
 		r.Fix = connectFix(l, e.Connections[i].Address, errs[i])
+	}
+	if r.State == output.OK && repliesBypassRouter(o, l, localSubnets()) {
+		r.State = output.Warning
+		r.Evidence = append(r.Evidence, output.Evidence{
+			State: output.Warning,
+			Text: "the address is routed, but a proxy on this host's subnet replies directly. A stateful router then drops " +
+				"what follows the handshake; if requests hang, see docs/guides/bgp.md#stateful-routers",
+		})
 	}
 	e.Stages = append(e.Stages, r)
 	e.conclude()
@@ -137,4 +151,46 @@ func connectFix(l *clusterv1.LoadBalancer, address string, err error) string {
 		fix = "Check that spec.loadBalancerSourceRanges includes this host. " + fix
 	}
 	return fix + " If this host is not meant to reach the Service, use --connect=false."
+}
+
+// localSubnets returns this host's addresses with their prefix lengths, or nil if they are unknown.
+func localSubnets() (subnets []netip.Prefix) {
+	addresses, err := net.InterfaceAddrs()
+	if err != nil {
+		return nil
+	}
+	for _, a := range addresses {
+		if subnet, err := netip.ParsePrefix(a.String()); err == nil && subnet.Addr().IsGlobalUnicast() {
+			subnets = append(subnets, subnet)
+		}
+	}
+	return subnets
+}
+
+// repliesBypassRouter reports whether one of the subnets contains a proxy of l, but no address of l.
+func repliesBypassRouter(o *inspect.Objects, l *clusterv1.LoadBalancer, subnets []netip.Prefix) bool {
+	_, class := o.ClassOf(l)
+	if class == nil || class.Spec.Proxy == nil || translate.AnnounceMode(class) == lb.AnnounceLayer2 {
+		return false
+	}
+	onLink := func(text string) bool {
+		ip, _, _ := strings.Cut(text, "/")
+		address, err := netip.ParseAddr(ip)
+		return err == nil && slices.ContainsFunc(subnets, func(subnet netip.Prefix) bool { return subnet.Contains(address) })
+	}
+
+	var proxies []string
+	for _, p := range o.Proxies {
+		if p.Spec.Pool != class.Spec.Proxy.Pool {
+			continue
+		}
+		proxies = append(proxies, p.Spec.Addresses...)
+		if a := p.Status.Announcement; a != nil {
+			for _, subnet := range a.Subnets {
+				proxies = append(proxies, subnet.Address)
+			}
+		}
+	}
+	routed := !slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool { return onLink(a.Value) })
+	return routed && slices.ContainsFunc(proxies, onLink)
 }

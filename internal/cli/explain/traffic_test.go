@@ -2,9 +2,11 @@ package explain
 
 import (
 	"net"
+	"net/netip"
 	"strings"
 	"testing"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/clitest"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -49,5 +51,20 @@ func TestConnectSetsServed(t *testing.T) {
 				t.Errorf("served = %v with connections %+v", e.Served, e.Connections)
 			}
 		})
+	}
+}
+
+func TestRoutedAddressWarnsOnlyOnTheSubnetOfAProxy(t *testing.T) {
+	o := clitest.BaseObjects(t)
+	l := findLoadBalancerFor(o, "prod-eu", types.NamespacedName{Namespace: "default", Name: "web"})
+	l.Status.Addresses[0].Value = "10.77.1.1"
+	_, class := o.ClassOf(l)
+	class.Spec.Proxy.Announce = v1alpha1.AnnounceBGP
+	o.Proxy("edge-1").Spec.Addresses = []string{"10.77.0.3"}
+
+	for subnet, want := range map[string]bool{"10.77.0.2/24": true, "10.78.0.2/24": false, "10.77.0.2/16": false} {
+		if got := repliesBypassRouter(o, l, []netip.Prefix{netip.MustParsePrefix(subnet)}); got != want {
+			t.Errorf("client %s: got %t, want %t", subnet, got, want)
+		}
 	}
 }

@@ -30,7 +30,10 @@ func eventListOptions(kind string, key types.NamespacedName) []client.ListOption
 // ReadEvents adds a LoadBalancer's events to o. A Forbidden error is recorded in o instead of being
 // returned.
 func (h *Hub) ReadEvents(ctx context.Context, key types.NamespacedName, o *Objects) error {
-	return readEvents(ctx, h.Client, KindLoadBalancer, key, o)
+	if o.HubUnread != "" {
+		return nil
+	}
+	return h.tolerate(readEvents(ctx, h.Client, KindLoadBalancer, key, o))
 }
 
 // LoadBalancerOf returns the key of the LoadBalancer that the agent creates for a Service.

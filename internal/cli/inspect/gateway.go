@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -47,7 +48,11 @@ func (t *Tenant) ReadListenerSet(ctx context.Context, key types.NamespacedName, 
 	if len(o.ListenerSets) == 0 {
 		return err
 	}
-	return t.ReadGateway(ctx, GatewayOf(o.ListenerSets[0]), o)
+	err = t.ReadGateway(ctx, GatewayOf(o.ListenerSets[0]), o)
+	if apierrors.IsForbidden(err) {
+		return nil // The Gateway can be in another team's namespace.
+	}
+	return err
 }
 
 // GatewayOf returns the key of the Gateway to which a ListenerSet refers.
@@ -82,8 +87,11 @@ func readGatewayAPI[T any](ctx context.Context, t *Tenant, kind string, key type
 	raw.SetAPIVersion(gwv1.GroupName + "/v1")
 	raw.SetKind(kind)
 	found, err := t.Read(ctx, key, raw, kind+" "+key.String())
+	if err != nil {
+		return nil, err
+	}
 	if !found {
-		return []*T{}, err
+		return []*T{}, nil
 	}
 
 	object := new(T)

@@ -29,7 +29,11 @@ import (
 type Hub struct {
 	Client client.Client
 	Config *rest.Config
-	clock  clock
+	// Partial makes reads continue without the objects that only add detail. Failures collects their errors.
+	Partial  bool
+	Failures []error
+
+	clock clock
 }
 
 // NewHub returns a Hub that connects with cfg.
@@ -88,6 +92,10 @@ func List[T any, L client.ObjectList](ctx context.Context, h *Hub, o *Objects, r
 				o.Forbidden = append(o.Forbidden, resource)
 			}
 			return nil, nil
+		case err != nil && h.Partial && !isEssential(resource) && !meta.IsNoMatchError(err):
+			o.Forbidden = append(o.Forbidden, resource)
+			o.Failed = append(o.Failed, resource)
+			return nil, h.tolerate(fmt.Errorf("listing %s: %w", resource, err))
 		case err != nil:
 			return nil, fmt.Errorf("listing %s: %w", resource, err)
 		}
@@ -152,16 +160,13 @@ func (h *Hub) ReadProxies(ctx context.Context) (*Objects, error) {
 // ReadAll reads the Fairlead objects in all namespaces.
 func (h *Hub) ReadAll(ctx context.Context) (*Objects, error) {
 	o := &Objects{}
-	if err := h.readCommon(ctx, o); err != nil {
-		return nil, err
-	}
-	if err := h.readNamespaced(ctx, o, metav1.NamespaceAll); err != nil {
+	if err := h.readObjects(ctx, o, metav1.NamespaceAll); err != nil {
 		return nil, err
 	}
 	if err := h.readDNSRecords(ctx, o); err != nil {
 		return nil, err
 	}
-	if err := h.readManagerPlacement(ctx, o); err != nil {
+	if err := h.tolerate(h.readManagerPlacement(ctx, o)); err != nil {
 		return nil, err
 	}
 	kube := &corev1.Namespace{}
@@ -169,7 +174,9 @@ func (h *Hub) ReadAll(ctx context.Context) (*Objects, error) {
 	case err == nil:
 		o.HubUID = string(kube.UID)
 	case !apierrors.IsForbidden(err):
-		return nil, fmt.Errorf("reading the hub's namespace %s: %w", metav1.NamespaceSystem, err)
+		if err := h.tolerate(fmt.Errorf("reading the hub's namespace %s: %w", metav1.NamespaceSystem, err)); err != nil {
+			return nil, err
+		}
 	}
 	o.Now = h.Now()
 	return o, nil
@@ -205,11 +212,6 @@ func (h *Hub) readNamespaced(ctx context.Context, o *Objects, namespace string) 
 		return err
 	}
 	o.TargetGroups, err = List(ctx, h, o, "targetgroups", &v1alpha1.TargetGroupList{}, func(l *v1alpha1.TargetGroupList) []v1alpha1.TargetGroup { return l.Items }, in)
-	if o.IsForbidden("tenants") {
-		for _, g := range o.TargetGroups {
-			g.Status.Tenant = "" // Do not mistake an unreadable Tenant for a deleted one.
-		}
-	}
 	return err
 }
 
@@ -219,7 +221,7 @@ func (h *Hub) ReadNamespace(ctx context.Context, namespace string) (*Objects, er
 	o := &Objects{}
 	// Read ProxyReports in all namespaces if allowed. If a LoadBalancer waits for an address that
 	// another tenant released, that tenant's reports show why the address is not free yet.
-	if err := h.readCommon(ctx, o); err != nil {
+	if err := h.readObjects(ctx, o, namespace); err != nil {
 		return nil, err
 	}
 	if o.IsForbidden("proxyreports") {
@@ -229,15 +231,14 @@ func (h *Hub) ReadNamespace(ctx context.Context, namespace string) (*Objects, er
 			return nil, err
 		}
 	}
-	if err := h.readNamespaced(ctx, o, namespace); err != nil {
-		return nil, err
-	}
 	lease := &coordinationv1.Lease{}
 	switch err := h.Client.Get(ctx, types.NamespacedName{Namespace: namespace, Name: v1alpha1.AgentLease}, lease); {
 	case err == nil:
 		o.Leases = append(o.Leases, lease)
 	case !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err):
-		return nil, fmt.Errorf("reading the agent's Lease: %w", err)
+		if err := h.tolerate(fmt.Errorf("reading the agent's Lease: %w", err)); err != nil {
+			return nil, err
+		}
 	}
 	o.Now = h.Now()
 	return o, nil

@@ -71,6 +71,10 @@ type Objects struct {
 	UnschedulableManager string
 	// Forbidden lists the resources that the user cannot list, such as "proxies".
 	Forbidden []string
+	// Failed is the part of Forbidden that is missing because a request failed. See Hub.Partial.
+	Failed []string
+	// HubUnread says why only the tenant cluster was read. It is empty if the hub was read.
+	HubUnread string
 }
 
 // IsForbidden reports whether the user lacks permission to list a resource, such as "proxies".

@@ -1,0 +1,67 @@
+package command
+
+import (
+	"context"
+	"errors"
+
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+)
+
+// read returns the objects in the Tenant's hub namespace and the name of that namespace. If the tenant
+// cluster is known, it also calls readTenant. If only one of the clusters answers, it returns that part.
+func (o *tenantFlags) read(
+	ctx context.Context, hub *inspect.Hub, readTenant func(*inspect.Tenant, *inspect.Objects) error,
+) (*inspect.Objects, string, error) {
+	cluster, err := o.cluster()
+	if err != nil {
+		return nil, "", err
+	}
+	sameContext := cluster == nil
+	if sameContext {
+		if o.tenant != "" || o.hubNamespace != "" {
+			return o.readHub(ctx, hub)
+		}
+		cluster = &inspect.Tenant{Client: hub.Client, Config: hub.Config}
+	}
+
+	// A slow cluster must not use up the other's time.
+	local, done := &inspect.Objects{}, make(chan error, 1)
+	go func() { done <- readTenant(cluster, local) }()
+	objects, namespace, hubErr := o.readHub(ctx, hub)
+	tenantErr := <-done
+	tenantRead := tenantErr == nil || local.HasTenantObject()
+
+	switch {
+	case hubErr == nil:
+	case tenantRead && meta.IsNoMatchError(hubErr):
+		objects = &inspect.Objects{Now: hub.Now(), HubUnread: "this context is not a hub"}
+	case tenantRead && apierrors.IsForbidden(hubErr):
+		objects = &inspect.Objects{Now: hub.Now(), HubUnread: "no permission to find this cluster's Tenant"}
+	case local.HasTenantObject():
+		objects = &inspect.Objects{Now: hub.Now(), HubUnread: "the hub could not be read"}
+		hub.Failures = append(hub.Failures, hubErr)
+	default:
+		return nil, "", errors.Join(tenantErr, hubErr)
+	}
+
+	if tenantRead {
+		objects.AddTenantObjects(local)
+	}
+	// The role fairlead-operator does not cover the hub's workloads.
+	expected := sameContext && apierrors.IsForbidden(tenantErr)
+	if tenantErr != nil && !expected {
+		hub.Failures = append(hub.Failures, tenantErr)
+	}
+	return objects, namespace, nil
+}
+
+func (o *tenantFlags) readHub(ctx context.Context, hub *inspect.Hub) (*inspect.Objects, string, error) {
+	namespace, _, err := o.locate(ctx, hub)
+	if err != nil {
+		return nil, "", err
+	}
+	objects, err := hub.ReadNamespace(ctx, namespace)
+	return objects, namespace, err
+}

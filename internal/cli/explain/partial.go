@@ -1,0 +1,117 @@
+package explain
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+)
+
+const (
+	reasonHubNotRead  = "NotRead"
+	requestsStageName = "requests"
+)
+
+// AddFailures records the requests that failed while the objects were read.
+func (e *Explanation) AddFailures(failures []error) {
+	s := output.Stage{
+		Name:    requestsStageName,
+		State:   output.Broken,
+		Message: "some objects could not be read",
+		Fix:     "Run the command again, or raise --timeout.",
+	}
+	for _, err := range failures {
+		s.Evidence = append(s.Evidence, output.Evidence{State: output.Broken, Text: err.Error()})
+	}
+	e.Stages = append(e.Stages, s)
+	e.conclude()
+}
+
+func unreadHubStage(o *inspect.Objects) output.Stage {
+	return output.Stage{
+		Name:    "hub",
+		Reason:  reasonHubNotRead,
+		State:   output.Skipped,
+		Message: o.HubUnread + ", so proxies, rules and targets were not checked; that needs the hub's --context and --tenant",
+	}
+}
+
+// withoutHub completes an explanation with stages that need only the tenant cluster.
+func (e *Explanation) withoutHub(o *inspect.Objects, stages ...output.Stage) Explanation {
+	e.Stages = append(e.Stages, stages...)
+	e.Stages = append(e.Stages, unreadHubStage(o))
+	e.conclude()
+	return *e
+}
+
+// reportedServiceStage shows what the agent reported on a Service, which may be nil.
+func reportedServiceStage(svc *corev1.Service) output.Stage {
+	s := output.Stage{Name: "programmed", State: output.Skipped}
+	if svc == nil {
+		return s
+	}
+	c := meta.FindStatusCondition(svc.Status.Conditions, feedback.ConditionProgrammed)
+	switch {
+	case c == nil:
+		s.State, s.Message = output.Waiting, "the agent has not reported on this Service"
+		s.Fix = "Check that Fairlead's agent runs in this cluster, and that it handles the Service's class."
+		return s
+	case clusterv1.IsTransient(c.Reason):
+		s.FromCondition(c, output.Waiting)
+	default:
+		s.FromCondition(c, output.Broken)
+	}
+
+	if clusterv1.IsTrafficFailure(c.Reason) || c.Reason == clusterv1.ReasonNoTargets {
+		s.State = output.Broken
+	}
+	for _, a := range publishedLoadBalancer(svc).Status.Addresses {
+		s.Evidence = append(s.Evidence, output.Evidence{State: output.OK, Text: "address " + a.Value})
+	}
+	return s
+}
+
+// publishedLoadBalancer returns the addresses, ports and source ranges that a Service shows.
+func publishedLoadBalancer(svc *corev1.Service) *clusterv1.LoadBalancer {
+	l := &clusterv1.LoadBalancer{}
+	l.Spec.SourceRanges = svc.Spec.LoadBalancerSourceRanges
+	at, _ := publishedIn(svc)
+	for _, ingress := range serviceclaim.PublishedIngress(svc, at) {
+		l.Status.Addresses = append(l.Status.Addresses, clusterv1.LoadBalancerAddress{Value: cmp.Or(ingress.IP, ingress.Hostname)})
+	}
+	for _, p := range svc.Spec.Ports {
+		l.Spec.Ports = append(l.Spec.Ports, clusterv1.Port{Port: p.Port, Protocol: clusterv1.Protocol(p.Protocol)})
+	}
+	return l
+}
+
+// reportedIngressStage shows what the agent reported on the Ingress. An Ingress has no conditions, and its
+// events can be out of date, so they only cause a warning.
+func reportedIngressStage(o *inspect.Objects, events []EventLine) output.Stage {
+	s := output.Stage{Name: "published", State: output.Skipped}
+	if len(o.Ingresses) == 0 {
+		return s
+	}
+	var addresses []string
+	for _, ingress := range o.Ingresses[0].Status.LoadBalancer.Ingress {
+		addresses = append(addresses, cmp.Or(ingress.IP, ingress.Hostname))
+	}
+
+	s.State, s.Message = output.OK, "the Ingress's status shows "+strings.Join(addresses, ", ")
+	switch {
+	case len(addresses) == 0:
+		s.State, s.Message = output.Waiting, "the Ingress has no address"
+		s.Fix = "Check the Ingress's events, that it has Fairlead's IngressClass, and that the agent runs with --ingress."
+	case slices.ContainsFunc(events, func(e EventLine) bool { return e.State == output.Warning }):
+		s.State = output.Warning
+		s.Message += ", but it has Warning events"
+	}
+	return s
+}
