@@ -62,16 +62,24 @@ func Service(o *inspect.Objects, namespace string, key types.NamespacedName) Exp
 // optionally holds the objects of the remote hub that serves it.
 func LoadBalancer(o *inspect.Objects, key types.NamespacedName, hub *RemoteHub) Explanation {
 	e := Explanation{Kind: inspect.KindLoadBalancer, Subject: "LoadBalancer " + key.String(), Now: o.Now}
-	i := slices.IndexFunc(o.LoadBalancers, func(l *clusterv1.LoadBalancer) bool { return l.Namespace == key.Namespace && l.Name == key.Name })
+	i := slices.IndexFunc(o.LoadBalancers, func(l *clusterv1.LoadBalancer) bool {
+		return l.Namespace == key.Namespace && l.Name == key.Name
+	})
 	mirrored := i >= 0 && isMirrored(o.LoadBalancers[i])
 	if !mirrored {
 		e.Stages = append(e.Stages, tenantStage(o, key.Namespace))
 	}
 	if i < 0 {
-		e.Stages = append(e.Stages, output.Stage{Name: "accepted", State: output.Broken, Message: "there is no LoadBalancer " + key.String(), Fix: "List LoadBalancers with: kubectl get lb -A"})
+		e.Stages = append(e.Stages, output.Stage{
+			Name:    "accepted",
+			State:   output.Broken,
+			Message: "there is no LoadBalancer " + key.String(),
+			Fix:     "List LoadBalancers with: kubectl get lb -A",
+		})
 	} else {
 		l := o.LoadBalancers[i]
-		if origin, ok := hubname.ServiceOf(l); ok { // The events for this LoadBalancer are recorded on its Service, so it does not matter whether the hub's events are readable.
+		if origin, ok := hubname.ServiceOf(l); ok {
+			// Its events are recorded on the Service, so the hub's events need not be readable.
 			e.Subject += ", created for Service " + origin.String()
 		} else if slices.Contains(o.EventsForbidden, inspect.KindLoadBalancer) {
 			e.EventsForbidden = append(e.EventsForbidden, inspect.KindLoadBalancer+" "+key.String())
@@ -118,9 +126,11 @@ func serviceStage(o *inspect.Objects, key types.NamespacedName) output.Stage {
 	s := findService(o, key)
 	switch {
 	case o.Services == nil:
-		r.State, r.Message = output.Skipped, "the Service was not inspected; pass --tenant-context to read it from the tenant cluster"
+		r.State = output.Skipped
+		r.Message = "the Service was not inspected; pass --tenant-context to read it from the tenant cluster"
 	case s == nil:
-		r.Message, r.Fix = "the tenant cluster has no Service "+key.String(), "Create the Service, or check its name with: kubectl get services -A"
+		r.Message = "the tenant cluster has no Service " + key.String()
+		r.Fix = "Create the Service, or check its name with: kubectl get services -A"
 	case s.DeletionTimestamp != nil:
 		r.Reason, r.Message, r.Since = clusterv1.ReasonDeleting, "the Service is being deleted", s.DeletionTimestamp
 	default:
@@ -128,21 +138,25 @@ func serviceStage(o *inspect.Objects, key types.NamespacedName) output.Stage {
 		class, ours := filter.Class(s)
 		switch {
 		case !ours && s.Spec.Type == corev1.ServiceTypeNodePort:
-			r.Message, r.Fix = "the Service has type NodePort, so it needs an annotation to get a load balancer", "Set the annotation "+v1alpha1.AnnotationExposeNodePort+" to \"true\", or spec.type to LoadBalancer."
+			r.Message = "the Service has type NodePort, so it needs an annotation to get a load balancer"
+			r.Fix = "Set the annotation " + v1alpha1.AnnotationExposeNodePort + " to \"true\", or spec.type to LoadBalancer."
 			return r
 		case !ours && s.Spec.Type != corev1.ServiceTypeLoadBalancer:
-			r.Message, r.Fix = fmt.Sprintf("the Service has type %s, so it gets no load balancer", s.Spec.Type), "Set spec.type to LoadBalancer."
+			r.Message = fmt.Sprintf("the Service has type %s, so it gets no load balancer", s.Spec.Type)
+			r.Fix = "Set spec.type to LoadBalancer."
 			return r
 		case !ours:
 			r.State = output.Warning
-			r.Message = fmt.Sprintf("spec.loadBalancerClass is %q; the agent handles the Service only if the part before the slash equals the agent's --class-prefix", *s.Spec.LoadBalancerClass)
+			r.Message = fmt.Sprintf("spec.loadBalancerClass is %q; the agent handles the Service only if "+
+				"the part before the slash equals the agent's --class-prefix", *s.Spec.LoadBalancerClass)
 			return r
 		}
 		r.State, r.Message = output.OK, fmt.Sprintf("type %s, %s", s.Spec.Type, output.Count(len(s.Spec.Ports), "port"))
 		if class != "" {
 			r.Message += ", class " + class
 		}
-		if c := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed); c != nil && c.Status == metav1.ConditionTrue && c.Reason != clusterv1.ReasonProgrammed {
+		c := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed)
+		if c != nil && c.Status == metav1.ConditionTrue && c.Reason != clusterv1.ReasonProgrammed {
 			r.Evidence = append(r.Evidence, output.Evidence{State: output.Warning, Text: c.Reason + ": " + c.Message})
 		}
 	}
@@ -161,12 +175,15 @@ func tenantStage(o *inspect.Objects, namespace string) output.Stage {
 		r.Message = fmt.Sprintf("namespace %s does not belong to a Tenant, so there is no Tenant to check", namespace)
 		return r
 	case t.Spec.Suspend:
-		r.State, r.Reason, r.Message = output.Broken, clusterv1.ReasonSuspended, fmt.Sprintf("Tenant %s is suspended, so its load balancers are not served", t.Name)
+		r.State = output.Broken
+		r.Reason = clusterv1.ReasonSuspended
+		r.Message = fmt.Sprintf("Tenant %s is suspended, so its load balancers are not served", t.Name)
 		return r
 	}
 	r.Message = t.Name
-	if c := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
-		r.FromCondition(c, output.Broken)
+	ready := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation)
+	if ready != nil && ready.Status != metav1.ConditionTrue {
+		r.FromCondition(ready, output.Broken)
 		return r
 	}
 	c := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation)
@@ -187,18 +204,28 @@ func tenantStage(o *inspect.Objects, namespace string) output.Stage {
 
 // noLoadBalancerStage explains why the hub has no LoadBalancer for a Service.
 func noLoadBalancerStage(o *inspect.Objects, namespace string, key types.NamespacedName) output.Stage {
-	r := output.Stage{Name: "accepted", State: output.Broken, Message: fmt.Sprintf("hub namespace %s has no LoadBalancer for Service %s", namespace, key)}
+	r := output.Stage{
+		Name:    "accepted",
+		State:   output.Broken,
+		Message: fmt.Sprintf("hub namespace %s has no LoadBalancer for Service %s", namespace, key),
+	}
 	s, t := findService(o, key), o.TenantOf(namespace)
-	r.Fix = "Check that the Service exists with type LoadBalancer and that the agent is running. Look for errors in the Service's events and the agent's logs."
+	r.Fix = "Check that the Service exists with type LoadBalancer and that the agent is running. " +
+		"Look for errors in the Service's events and the agent's logs."
 	if t != nil {
-		if c := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
+		c := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation)
+		if c != nil && c.Status != metav1.ConditionTrue {
 			r.Reason, r.Fix = c.Reason, output.Fix(c.Reason)
 		}
 	}
 	if s != nil {
 		if c := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed); c != nil {
 			r.Reason, r.Fix = c.Reason, cmp.Or(output.Fix(c.Reason), r.Fix)
-			r.Evidence = append(r.Evidence, output.Evidence{State: output.Broken, Text: "Service condition: " + c.Message, Since: &c.LastTransitionTime})
+			r.Evidence = append(r.Evidence, output.Evidence{
+				State: output.Broken,
+				Text:  "Service condition: " + c.Message,
+				Since: &c.LastTransitionTime,
+			})
 		} else if len(s.Status.LoadBalancer.Ingress) > 0 && r.Reason == "" {
 			r.Fix = "Another load balancer has assigned the Service's address. To move it to Fairlead, see docs/guides/trial.md."
 		}
@@ -223,7 +250,8 @@ func loadBalancerStages(o *inspect.Objects, l *clusterv1.LoadBalancer) []output.
 		return append(stages, skippedStages("programmed", "targets")...)
 	}
 	stages = append(append(stages, programmedStage(o, l)), machinesStages(l)...)
-	if c := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionDNSResolvable, l.Generation); c != nil && c.Status != metav1.ConditionTrue {
+	c := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionDNSResolvable, l.Generation)
+	if c != nil && c.Status != metav1.ConditionTrue {
 		dns := output.Stage{Name: "dns"}
 		dns.FromCondition(c, output.Warning) // Clients may use another resolver than the manager.
 		stages = append(stages, dns)
@@ -242,7 +270,10 @@ func loadBalancerStages(o *inspect.Objects, l *clusterv1.LoadBalancer) []output.
 func acceptedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 	r := output.Stage{Name: "accepted", State: output.OK}
 	if l.DeletionTimestamp != nil {
-		r.State, r.Reason, r.Message, r.Since = output.Broken, clusterv1.ReasonDeleting, "the LoadBalancer is being deleted and is no longer served", l.DeletionTimestamp
+		r.State = output.Broken
+		r.Reason = clusterv1.ReasonDeleting
+		r.Message = "the LoadBalancer is being deleted and is no longer served"
+		r.Since = l.DeletionTimestamp
 		return r
 	}
 	if c := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionAccepted, l.Generation); c != nil {
@@ -259,7 +290,9 @@ func acceptedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 			return r
 		}
 	}
-	r.State, r.Reason, r.Message = output.Waiting, clusterv1.ReasonPending, fmt.Sprintf("the manager has not reconciled generation %d yet", l.Generation)
+	r.State = output.Waiting
+	r.Reason = clusterv1.ReasonPending
+	r.Message = fmt.Sprintf("the manager has not reconciled generation %d yet", l.Generation)
 	if ev, dead := inspect.ManagerEvidence(o); dead {
 		r.State, r.Evidence, r.Fix = output.Broken, []output.Evidence{ev}, "Check that the manager is running, and check its logs."
 	}
@@ -296,19 +329,25 @@ func addressStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 	allocated := allocatedAddresses(o, l)
 	lost := slices.DeleteFunc(l.Status.DeepCopy().Addresses, func(a clusterv1.LoadBalancerAddress) bool { return allocated[a.Value] })
 	if len(lost) > 0 && !o.IsForbidden("addresses") && !o.BackendOf(l).Delegated {
-		r.State, r.Message, r.Since = output.Broken, r.Message+": status shows "+lost[0].Value+", but no Address object allocates it to this LoadBalancer", nil
-		r.Fix = "Wait for the manager to allocate an address and update the LoadBalancer's status to match. The address may change. If this persists, check the manager's logs."
+		r.State = output.Broken
+		r.Message += ": status shows " + lost[0].Value + ", but no Address object allocates it to this LoadBalancer"
+		r.Since = nil
+		r.Fix = "Wait for the manager to allocate an address and update the LoadBalancer's status to match. " +
+			"The address may change. If this persists, check the manager's logs."
 	}
 	return r
 }
 
 // allocatedAddresses returns the set of addresses that are allocated to l.
 func allocatedAddresses(o *inspect.Objects, l *clusterv1.LoadBalancer) map[string]bool {
+	isHolder := func(h v1alpha1.Holder) bool { return h.Namespace == l.Namespace && h.Name == l.Name }
 	allocated := map[string]bool{}
 	for _, a := range o.Addresses {
-		if a.Spec.Phase == v1alpha1.AddressAllocated && slices.ContainsFunc(a.Spec.Holders, func(h v1alpha1.Holder) bool { return h.Namespace == l.Namespace && h.Name == l.Name }) {
+		if a.Spec.Phase == v1alpha1.AddressAllocated && slices.ContainsFunc(a.Spec.Holders, isHolder) {
 			allocated[a.Spec.Address] = true
-			for _, shown := range l.Status.Addresses { // If the pool uses the proxy hosts' own IPs, one Address object allocates a port on all hosts, so it covers several addresses in the status.
+			for _, shown := range l.Status.Addresses {
+				// If the pool uses the proxy hosts' own IPs, one Address object allocates a port on all hosts,
+				// so it covers several addresses in the status.
 				if at, err := netip.ParseAddr(shown.Value); err == nil && shown.Pool == a.Spec.Pool && coversHostAddress(o, a, at) {
 					allocated[shown.Value] = true
 				}
@@ -334,10 +373,17 @@ func poolEvidence(o *inspect.Objects, l *clusterv1.LoadBalancer) []output.Eviden
 			continue
 		}
 		s := o.Pools[i].Status
-		out = append(out, output.Evidence{State: output.StateIf(s.Free == 0, output.Broken), Text: fmt.Sprintf("address pool %s: %d free, %d allocated, %d being released", name, s.Free, s.Allocated, s.Releasing)})
+		out = append(out, output.Evidence{
+			State: output.StateIf(s.Free == 0, output.Broken),
+			Text:  fmt.Sprintf("address pool %s: %d free, %d allocated, %d being released", name, s.Free, s.Allocated, s.Releasing),
+		})
 		for _, a := range o.Addresses {
 			if a.Spec.Pool == name && a.Spec.Phase == v1alpha1.AddressReleasing {
-				out = append(out, output.Evidence{State: output.Waiting, Text: fmt.Sprintf("%s is being released%s", describeAllocation(a), inspect.DescribeReleaseBlockers(o, a)), Since: a.Spec.ReleasingSince})
+				out = append(out, output.Evidence{
+					State: output.Waiting,
+					Text:  fmt.Sprintf("%s is being released%s", describeAllocation(a), inspect.DescribeReleaseBlockers(o, a)),
+					Since: a.Spec.ReleasingSince,
+				})
 			}
 		}
 	}
@@ -366,7 +412,10 @@ func publishedStage(o *inspect.Objects, namespace string, key types.NamespacedNa
 		shown = append(shown, cmp.Or(i.IP, i.Hostname))
 		for _, p := range i.Ports {
 			if p.Error != nil {
-				r.Evidence = append(r.Evidence, output.Evidence{State: output.Broken, Text: fmt.Sprintf("port %d: %s", p.Port, *p.Error)})
+				r.Evidence = append(r.Evidence, output.Evidence{
+					State: output.Broken,
+					Text:  fmt.Sprintf("port %d: %s", p.Port, *p.Error),
+				})
 			}
 		}
 	}
@@ -383,14 +432,21 @@ func publishedStage(o *inspect.Objects, namespace string, key types.NamespacedNa
 	case len(missing) == 0:
 		r.State, r.Message = output.OK, fmt.Sprintf("the Service's %s shows %s", where, strings.Join(want, ", "))
 	default:
-		r.State, r.Reason, r.Message = output.Waiting, clusterv1.ReasonPending, fmt.Sprintf("the Service's %s does not show %s yet", where, strings.Join(missing, ", "))
+		r.State = output.Waiting
+		r.Reason = clusterv1.ReasonPending
+		r.Message = fmt.Sprintf("the Service's %s does not show %s yet", where, strings.Join(missing, ", "))
 		if t := o.TenantOf(namespace); t != nil {
-			if c := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
+			c := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation)
+			if c != nil && c.Status != metav1.ConditionTrue {
 				r.State, r.Reason, r.Since = output.Broken, c.Reason, &c.LastTransitionTime
 			}
 		}
 		if c != nil {
-			r.Evidence = append(r.Evidence, output.Evidence{State: output.Waiting, Text: "Service condition: " + c.Message, Since: &c.LastTransitionTime})
+			r.Evidence = append(r.Evidence, output.Evidence{
+				State: output.Waiting,
+				Text:  "Service condition: " + c.Message,
+				Since: &c.LastTransitionTime,
+			})
 		}
 	}
 	return r

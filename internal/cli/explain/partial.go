@@ -69,7 +69,7 @@ func reportedServiceStage(svc *corev1.Service) output.Stage {
 		s.FromCondition(c, output.Broken)
 	}
 
-	if clusterv1.IsTrafficFailure(c.Reason) || c.Reason == clusterv1.ReasonNoTargets {
+	if clusterv1.IsTrafficFailure(c.Reason) {
 		s.State = output.Broken
 	}
 	for _, a := range publishedLoadBalancer(svc).Status.Addresses {
