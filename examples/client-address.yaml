@@ -43,10 +43,11 @@ spec:
     spec:
       tolerations:
       - {key: node-role.kubernetes.io/control-plane, effect: NoSchedule}
-      securityContext: {runAsUser: 101, runAsGroup: 101}
+      securityContext: {runAsNonRoot: true, runAsUser: 101, runAsGroup: 101, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: nginx
         image: nginx:1.28-alpine
+        securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         command: [nginx, -c, /config/nginx.conf, -e, stderr, -g, "daemon off;"]
         ports:
         - {name: http, containerPort: 8080}

@@ -13,9 +13,11 @@ spec:
     spec:
       tolerations:
       - {key: node-role.kubernetes.io/control-plane, effect: NoSchedule}
+      securityContext: {runAsNonRoot: true, runAsUser: 101, runAsGroup: 101, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: nginx
         image: nginxinc/nginx-unprivileged:1.28-alpine
+        securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         ports:
         - {name: http, containerPort: 8080}
 ---

@@ -25,10 +25,12 @@ spec:
     metadata:
       labels: {app: shop-errors}
     spec:
+      securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
       containers:
       # This server always answers with its Pod's name and status 200. A real one returns the status in X-Code.
       - name: pages
         image: registry.k8s.io/e2e-test-images/agnhost:2.55
+        securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         args: [serve-hostname, --port=8080]
         ports:
         - containerPort: 8080

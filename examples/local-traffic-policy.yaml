@@ -14,9 +14,11 @@ spec:
     metadata:
       labels: {app: local}
     spec:
+      securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: echo
         image: registry.k8s.io/e2e-test-images/agnhost:2.55
+        securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         args: [netexec, --http-port=8080]
         ports:
         - containerPort: 8080

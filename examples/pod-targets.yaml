@@ -12,11 +12,13 @@ spec:
     metadata:
       labels: {app: direct}
     spec:
+      securityContext: {runAsNonRoot: true, runAsUser: 101, runAsGroup: 101, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: web
-        image: nginx:1.28-alpine
+        image: nginxinc/nginx-unprivileged:1.28-alpine
+        securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         ports:
-        - {name: http, containerPort: 80}
+        - {name: http, containerPort: 8080}
         readinessProbe:
           httpGet: {path: /, port: http}
         lifecycle:

@@ -16,15 +16,18 @@ spec:
     metadata:
       labels: {app: echo}
     spec:
+      securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: echo
         image: registry.k8s.io/e2e-test-images/agnhost:2.55
+        securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         args: [netexec, --http-port=5353, --udp-port=5353]
         ports:
         - {name: udp, containerPort: 5353, protocol: UDP}
         - {name: tcp, containerPort: 5353}
       - name: admin
         image: registry.k8s.io/e2e-test-images/agnhost:2.55
+        securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         args: [netexec, --http-port=9153]
         ports:
         - {name: admin, containerPort: 9153}

@@ -51,9 +51,11 @@ spec:
     metadata:
       labels: {app: store-v1}
     spec:
+      securityContext: {runAsNonRoot: true, runAsUser: 101, runAsGroup: 101, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: web
         image: nginxinc/nginx-unprivileged:1.28-alpine
+        securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         readinessProbe:
           httpGet: {port: 8080}
           periodSeconds: 2
@@ -78,9 +80,11 @@ spec:
     metadata:
       labels: {app: store-v2}
     spec:
+      securityContext: {runAsNonRoot: true, runAsUser: 101, runAsGroup: 101, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: web
         image: nginxinc/nginx-unprivileged:1.28-alpine
+        securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         readinessProbe:
           httpGet: {port: 8080}
           periodSeconds: 2
