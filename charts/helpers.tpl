@@ -109,7 +109,7 @@ metadata:
   annotations:
     helm.sh/hook: {{ .event }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    helm.sh/hook-output-log-policy: hook-failed
+    helm.sh/hook-output-log-policy: hook-failed{{ if eq .name "uninstall-hub" }},hook-succeeded{{ end }}
 spec:
   backoffLimit: 0
   ttlSecondsAfterFinished: 3600

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"fairlead.dev/fairlead/internal/cli/command"
 )
@@ -14,6 +15,10 @@ import (
 // Usage and connection errors exit with code 2, so that scripts can distinguish them from an
 // unhealthy result (code 1).
 func TestExitCodes(t *testing.T) {
+	synctest.Test(t, testExitCodes) // The commands retry until their timeouts.
+}
+
+func testExitCodes(t *testing.T) {
 	unreachable := filepath.Join(t.TempDir(), "kubeconfig")
 	if err := os.WriteFile(unreachable, []byte(`
 apiVersion: v1
@@ -40,7 +45,7 @@ current-context: c
 		"explain proxy edge-1":                          "connection refused",
 		"explain proxy edge-1 --timeout -1s":            "--timeout -1s: must be greater than 0",
 		"check extra":                                   "extra",
-		"check --tenant prod-eu":                        "--tenant and --tenant-kubeconfig must be used together",
+		"check --tenant prod-eu":                        "require --tenant-context or --tenant-kubeconfig",
 		"check":                                         "connection refused",
 		"drain node node-1 --hub-namespace a":           "--tenant-kubeconfig is required",
 		"drain node node-1 --tenant a --undo --dry-run": "--undo cannot be used with --dry-run or --force",

@@ -8,6 +8,7 @@ import (
 
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/internal/install"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -31,7 +32,12 @@ func newHookCommand() *cobra.Command {
 				return err
 			}
 			hub := &install.Hub{Progress: func(s string) { fmt.Fprintln(cmd.ErrOrStderr(), s) }}
-			if hub.Cluster, err = install.Connect(ctx, cfg); err != nil {
+			cfg = apiretry.WithRetries(cfg, apiretry.Command{
+				Context: func() (context.Context, context.CancelFunc) { return context.WithCancel(ctx) },
+				OnRetry: func(err error) { hub.Progress("Waiting for the API server: " + err.Error()) },
+			})
+			hub.Cluster, err = install.ConnectWithoutTimeout(ctx, cfg)
+			if err != nil {
 				return err
 			}
 
@@ -39,7 +45,9 @@ func newHookCommand() *cobra.Command {
 			if !errors.As(err, &install.InUseError{}) || release.Name == "" {
 				return err
 			}
-			if keepErr := hub.KeepRelease(ctx, release); keepErr != nil {
+			keepCtx, cancelKeep := context.WithTimeout(cmd.Context(), 30*time.Second) // ctx may have ended.
+			defer cancelKeep()
+			if keepErr := hub.KeepRelease(keepCtx, release); keepErr != nil {
 				return fmt.Errorf("%w. To keep the release instead, run helm rollback with its current revision (%w)", err, keepErr)
 			}
 			return fmt.Errorf("%w. The release stays installed", err)
@@ -56,7 +64,7 @@ func newHookCommand() *cobra.Command {
 		return h.RemoveProxyPods(ctx)
 	})
 	add("uninstall-agent", "Fail if the agent serves Services, Ingresses or Gateways in this cluster; otherwise, stop it and clean up", func(ctx context.Context, h *install.Hub) error {
-		if err := h.CheckAgentUnused(ctx); err != nil {
+		if err := h.WaitUntilAgentUnused(ctx, h.Cluster); err != nil {
 			return err
 		}
 		return h.StopAgent(ctx, h.Cluster)

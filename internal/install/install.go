@@ -32,14 +32,19 @@ type Cluster struct {
 
 // Connect returns a Cluster, or an error if the cluster is unreachable.
 func Connect(ctx context.Context, cfg *rest.Config) (*Cluster, error) {
+	cfg = rest.CopyConfig(cfg)
+	cfg.Timeout = requestTimeout
+	return ConnectWithoutTimeout(ctx, cfg)
+}
+
+// ConnectWithoutTimeout is like Connect, for a configuration that limits and retries requests itself.
+func ConnectWithoutTimeout(ctx context.Context, cfg *rest.Config) (*Cluster, error) {
 	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return nil, err
 	}
 
-	config := rest.CopyConfig(cfg)
-	config.Timeout = requestTimeout
-	c, err := client.New(config, client.Options{Scheme: scheme, FieldOwner: fieldManager})
+	c, err := client.New(cfg, client.Options{Scheme: scheme, FieldOwner: fieldManager})
 	if err != nil {
 		return nil, fmt.Errorf("connecting to %s: %w", cfg.Host, err)
 	}
@@ -48,7 +53,7 @@ func Connect(ctx context.Context, cfg *rest.Config) (*Cluster, error) {
 	if err := c.Get(ctx, client.ObjectKey{Name: metav1.NamespaceSystem}, system); err != nil {
 		return nil, fmt.Errorf("connecting to %s: %w", cfg.Host, err)
 	}
-	return &Cluster{Client: c, Config: config, UID: string(system.UID)}, nil
+	return &Cluster{Client: c, Config: cfg, UID: string(system.UID)}, nil
 }
 
 // Hub performs the operations of a hub administrator.

@@ -20,9 +20,10 @@ type remedy string
 
 // A Service that belongs to another load balancer must outlive Fairlead.
 const (
-	deleteObject remedy = "delete"
-	giveBack     remedy = "remove the label " + v1alpha1.LabelTakeOver + " from"
-	stopExposing remedy = "set the annotation " + v1alpha1.AnnotationExposeLoadBalancer + "=false on"
+	deleteObject  remedy = "delete"
+	awaitDeletion remedy = "wait for the deletion of"
+	giveBack      remedy = "remove the label " + v1alpha1.LabelTakeOver + " from"
+	stopExposing  remedy = "set the annotation " + v1alpha1.AnnotationExposeLoadBalancer + "=false on"
 )
 
 // use is an object that prevents a removal.
@@ -41,13 +42,18 @@ func (e InUseError) Error() string {
 	}
 
 	var steps []string
-	for _, r := range []remedy{giveBack, stopExposing, deleteObject} {
+	for _, r := range []remedy{giveBack, stopExposing, deleteObject, awaitDeletion} {
 		if len(names[r]) > 0 {
 			steps = append(steps, string(r)+" "+listNames(names[r]))
 		}
 	}
 	// Helm prints a hook's output as one quoted line.
 	return "nothing was removed, because load balancers are in use; first " + strings.Join(steps, "; then ")
+}
+
+// needsAction is false if all objects are being deleted.
+func (e InUseError) needsAction() bool {
+	return slices.ContainsFunc(e, func(u use) bool { return u.remedy != awaitDeletion })
 }
 
 func (e InUseError) orNil() error {
@@ -67,6 +73,9 @@ func listNames(names []string) string {
 
 // remedyFor returns the remedy for an object that the agent serves, or for a LoadBalancer or Route in the hub.
 func remedyFor(o client.Object) remedy {
+	if o.GetDeletionTimestamp() != nil {
+		return awaitDeletion
+	}
 	switch o := o.(type) {
 	case *corev1.Service:
 		return remedyForService(o)

@@ -73,7 +73,11 @@ func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	if err != nil {
 		return nil, err
 	}
-	if err := h.checkBinding(ctx, o.Name, cluster); err != nil {
+	err = h.checkBinding(ctx, o.Name, cluster)
+	if errors.Is(err, errBoundElsewhere) {
+		return nil, fmt.Errorf("%w\n\n%s", err, rebindAdvice(o.Name, cluster))
+	}
+	if err != nil {
 		return nil, err
 	}
 
@@ -110,6 +114,7 @@ func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	if err != nil {
 		return nil, err
 	}
+	h.progress("Installing the agent")
 	if err := h.installAgent(ctx, cluster, o, token); err != nil {
 		return nil, fmt.Errorf("installing the agent: %w", err)
 	}
@@ -130,22 +135,33 @@ func (h *Hub) managerImage(ctx context.Context) (string, error) {
 	return manager.Spec.Template.Spec.Containers[0].Image, nil
 }
 
+var errBoundElsewhere = errors.New("in use by another cluster")
+
+func rebindAdvice(tenant string, cluster *Cluster) string {
+	return fmt.Sprintf(`If this cluster replaces that one, run these commands in the hub:
+  kubectl fairlead token revoke tenant %[1]s
+  kubectl annotate tenant %[1]s --overwrite %[2]s=%[3]s
+Then join again. Add --target-cidr if the nodes are in other subnets now.`, tenant, v1alpha1.AnnotationClusterUID, cluster.UID)
+}
+
 // checkBinding fails if the name belongs to another cluster, or the cluster has another name.
 func (h *Hub) checkBinding(ctx context.Context, name string, cluster *Cluster) error {
 	tenants := &v1alpha1.TenantList{}
 	if err := h.List(ctx, tenants); err != nil {
 		return fmt.Errorf("listing Tenants: %w", err)
 	}
+
+	var conflict error
 	for _, t := range tenants.Items {
 		switch uid := t.BoundClusterUID(); {
 		case t.Name == name && uid != "" && uid != cluster.UID:
-			return fmt.Errorf("the name %s is in use by another cluster; check --tenant-context, or choose another name", name)
+			conflict = fmt.Errorf("the name %s is %w; check --tenant-context, or choose another name", name, errBoundElsewhere)
 		case t.Name != name && uid == cluster.UID:
 			return fmt.Errorf("the cluster at %s has already joined as %s; check --tenant-context, or use that name",
 				cluster.Config.Host, t.Name)
 		}
 	}
-	return nil
+	return conflict
 }
 
 // agent returns the agent's Deployment, or nil. It fails if Helm manages the agent.
@@ -374,6 +390,10 @@ func (c *Cluster) lastError(ctx context.Context, p *corev1.Pod) (problem string)
 	if err != nil {
 		return ""
 	}
+
+	// The log is optional, and the API server may never reach the kubelet.
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
 	log, _ := core.Pods(p.Namespace).GetLogs(p.Name, &corev1.PodLogOptions{SinceSeconds: new(int64(30))}).DoRaw(ctx)
 	for line := range strings.Lines(string(log)) {
 		var entry struct{ Level, Msg, Err string }

@@ -25,6 +25,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -32,6 +33,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/client-go/util/retry"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -121,6 +123,19 @@ func isRefused(o client.Object) bool {
 	return addresses == 0 && slices.ContainsFunc(conditions, failed)
 }
 
+// WaitUntilAgentUnused is like CheckAgentUnused, but waits for objects that are being deleted.
+func (h *Hub) WaitUntilAgentUnused(ctx context.Context, cluster *Cluster) error {
+	var result error
+	err := h.wait(ctx, "the agent to release deleted objects", func() error {
+		result = cluster.CheckAgentUnused(ctx)
+		if used, ok := errors.AsType[InUseError](result); ok && !used.needsAction() {
+			return fmt.Errorf("%s still exists", used[0].object)
+		}
+		return nil
+	})
+	return errors.Join(err, result)
+}
+
 // CheckAgentUnused returns an InUseError if the agent serves Services, Ingresses or Gateways of the cluster.
 func (c *Cluster) CheckAgentUnused(ctx context.Context) error {
 	services, err := c.servedObjects(ctx, "Service", &corev1.ServiceList{})
@@ -185,7 +200,7 @@ func (c *Cluster) servedGateways(ctx context.Context) (InUseError, error) {
 	var served InUseError
 	for _, g := range gateways.Items {
 		if ours[string(g.Spec.GatewayClassName)] && len(g.Status.Addresses) > 0 {
-			served = append(served, use{object: fmt.Sprintf("Gateway %s/%s", g.Namespace, g.Name), remedy: deleteObject})
+			served = append(served, use{object: fmt.Sprintf("Gateway %s/%s", g.Namespace, g.Name), remedy: remedyFor(&g)})
 		}
 	}
 	return served, nil
@@ -200,13 +215,15 @@ func (h *Hub) StopAgent(ctx context.Context, cluster *Cluster) error {
 	}
 
 	log := slog.New(slog.DiscardHandler)
-	if _, err := service.Cleanup(ctx, cluster, serviceclaim.Filter{}, log); err != nil {
-		return err
-	}
-	if err := directprobe.Remove(ctx, cluster); err != nil {
-		return err
-	}
-	return ingress.Cleanup(ctx, cluster, log)
+	return retry.RetryOnConflict(retry.DefaultRetry, func() error {
+		if _, err := service.Cleanup(ctx, cluster, serviceclaim.Filter{}, log); err != nil {
+			return err
+		}
+		if err := directprobe.Remove(ctx, cluster); err != nil {
+			return err
+		}
+		return ingress.Cleanup(ctx, cluster, log)
+	})
 }
 
 // remove deletes an object and waits until it is gone.
@@ -223,6 +240,10 @@ func (h *Hub) remove(ctx context.Context, in *Cluster, o client.Object, options 
 	}
 	if err != nil {
 		return fmt.Errorf("deleting %s: %w", what, err)
+	}
+
+	if kind.Group == rbacv1.GroupName {
+		return nil // Fairlead's roles and bindings have no finalizers, and there are many.
 	}
 
 	return h.wait(ctx, what+" to be deleted", func() error {
@@ -269,7 +290,7 @@ func (h *Hub) Leave(ctx context.Context, name string, cluster *Cluster, force bo
 		}
 	}
 	if cluster != nil && !force {
-		if err := cluster.CheckAgentUnused(ctx); err != nil {
+		if err := h.WaitUntilAgentUnused(ctx, cluster); err != nil {
 			return err
 		}
 	}
@@ -348,11 +369,13 @@ func inSystemNamespace(name string) metav1.ObjectMeta {
 
 // removeAgent deletes the agent, and then its companion Services, credentials and permissions.
 func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
+	h.progress("Removing the agent")
 	if err := h.StopAgent(ctx, cluster); err != nil {
 		return err
 	}
 	// This is not part of StopAgent, because Helm's hooks may not write to Gateway API objects.
-	if err := gateway.Cleanup(ctx, cluster, slog.New(slog.DiscardHandler)); err != nil {
+	cleanUpGateways := func() error { return gateway.Cleanup(ctx, cluster, slog.New(slog.DiscardHandler)) }
+	if err := retry.RetryOnConflict(retry.DefaultRetry, cleanUpGateways); err != nil {
 		return err
 	}
 
@@ -415,6 +438,9 @@ func (c *Cluster) agentManifests(ctx context.Context) ([]*unstructured.Unstructu
 	if apierrors.IsNotFound(err) {
 		return manifests, nil
 	}
+	if err != nil {
+		return nil, fmt.Errorf("checking whether the cluster is a hub: %w", err)
+	}
 
 	neededByHub := func(o *unstructured.Unstructured) bool {
 		return slices.ContainsFunc(hub, func(other *unstructured.Unstructured) bool {
@@ -435,7 +461,14 @@ func (h *Hub) PrepareUninstall(ctx context.Context) error {
 		return err
 	}
 
-	removeTenant := func(o client.Object) error { return h.removeTenant(ctx, o.(*v1alpha1.Tenant), refused) }
+	removeTenant := func(o client.Object) error {
+		t := o.(*v1alpha1.Tenant)
+		if uid := t.BoundClusterUID(); uid != "" && uid != h.UID {
+			h.progress("The agent of Tenant %[1]s stays in its cluster. Uninstall its Helm release, or run this before you "+
+				"delete the CRDs: kubectl fairlead leave %[1]s --tenant-context CONTEXT", t.Name)
+		}
+		return h.removeTenant(ctx, t, refused)
+	}
 	if err := h.each(ctx, &v1alpha1.TenantList{}, "", removeTenant); err != nil {
 		return err
 	}

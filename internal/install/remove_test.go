@@ -260,8 +260,8 @@ func TestPrepareUninstallDeletesProxiesAfterTenantsAndPools(t *testing.T) {
 		if diff := cmp.Diff(want, f.hubAPI.writes); diff != "" {
 			f.Errorf("writes (-want +got):\n%s", diff)
 		}
-		if len(f.progress) != 1 || !strings.HasPrefix(f.progress[0], "Proxy edge-2 was not decommissioned") {
-			f.Errorf("got progress %q, want only a warning about edge-2", f.progress)
+		if len(f.progress) != 2 || !strings.HasPrefix(f.progress[1], "Proxy edge-2 was not decommissioned") {
+			f.Errorf("got progress %q, want only warnings about the agent and edge-2", f.progress)
 		}
 	})
 }

@@ -104,6 +104,9 @@ func (h *Hub) createTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tena
 	}
 	namespace := &corev1.Namespace{}
 	err := h.Get(ctx, client.ObjectKey{Name: o.Name}, namespace)
+	if client.IgnoreNotFound(err) != nil && !apierrors.IsForbidden(err) {
+		return nil, fmt.Errorf("reading namespace %s: %w", o.Name, err)
+	}
 	if err == nil && namespace.Labels[v1alpha1.LabelTenant] != o.Name {
 		return nil, fmt.Errorf("the name %s is in use by a namespace in the hub; choose another name", o.Name)
 	}
@@ -343,10 +346,15 @@ func (h *Hub) RevokeProxy(ctx context.Context, name string) error {
 		return err
 	}
 
-	err := h.Delete(ctx, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: name}})
+	// NotFound from the deletion could also mean that an earlier attempt has succeeded.
+	account := &corev1.ServiceAccount{}
+	err := h.Get(ctx, client.ObjectKey{Namespace: v1alpha1.ProxyNamespace, Name: name}, account)
 	if apierrors.IsNotFound(err) {
 		return fmt.Errorf("proxy %s has no tokens to revoke; list those that have with kubectl -n %s get serviceaccounts",
 			name, v1alpha1.ProxyNamespace)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return client.IgnoreNotFound(h.Delete(ctx, account))
 }

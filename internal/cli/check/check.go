@@ -34,6 +34,7 @@ const (
 
 	areaManagement   = "management"
 	areaConnectivity = "connectivity"
+	areaIncomplete   = "incomplete"
 )
 
 // oldestTestedMinor is the oldest minor version of Kubernetes that Fairlead is tested with.
@@ -45,9 +46,17 @@ const maxClockSkew = 5 * time.Second
 
 // Diagnose verifies installation, connectivity and RBAC permissions from the collected facts.
 func Diagnose(f *Facts) Report {
-	r := Report{Now: f.Now, Checks: []Result{}}
+	r := Report{Checks: []Result{}}
+	if f.Objects == nil && f.Server.Version == "" {
+		return r
+	}
 	r.checkServer(areaHub, "hub", f.Server)
 	r.checkInstalled(f.Installed)
+	if f.Objects == nil {
+		return r
+	}
+
+	r.Now = f.Now
 	r.checkPermissions(f.Permissions)
 	r.checkVersions(f)
 	r.checkManager(f)
@@ -64,6 +73,12 @@ func Diagnose(f *Facts) Report {
 	}
 	r.OK = !slices.ContainsFunc(r.Checks, func(c Result) bool { return c.State.IsFailing() })
 	return r
+}
+
+// MarkIncomplete records that some checks did not run, so that a partial report never passes.
+func (r *Report) MarkIncomplete() {
+	r.OK = false
+	r.add(Result{Area: areaIncomplete, Object: "other checks", State: output.Waiting, Message: "not run", Fix: "Run the check again."})
 }
 
 func (r *Report) add(c Result) { r.Checks = append(r.Checks, c) }
@@ -352,8 +367,18 @@ const agentLeaseTimeout = 3 * time.Minute
 func (r *Report) checkTenantCluster(f *Facts) {
 	x := f.Cluster
 	r.checkServer(areaTenant, "cluster", x.Server)
-	i := slices.IndexFunc(f.Tenants, func(t *v1alpha1.Tenant) bool { return t.Name == x.Tenant })
+	i := slices.IndexFunc(f.Tenants, func(t *v1alpha1.Tenant) bool {
+		return t.Name == x.Tenant || (x.Tenant == "" && t.Status.ClusterUID == x.UID)
+	})
 	switch {
+	case i < 0 && x.Tenant == "" && x.UID != "" && !f.IsForbidden("tenants"):
+		r.add(Result{
+			Area:    areaTenant,
+			Object:  "cluster",
+			State:   output.Broken,
+			Message: "no Tenant is bound to this cluster",
+			Fix:     "Check --tenant-context, or add the cluster with fairlead join.",
+		})
 	case i < 0 || x.UID == "":
 	case f.Tenants[i].Status.ClusterUID == "":
 		r.add(Result{Area: areaTenant, Object: "Tenant " + x.Tenant, State: output.Waiting, Message: "no cluster has connected as this Tenant yet", Fix: "Start the agent. The Tenant is bound to the first cluster that connects."})
@@ -362,7 +387,7 @@ func (r *Report) checkTenantCluster(f *Facts) {
 			Message: fmt.Sprintf("wrong cluster: the Tenant is bound to cluster %s, but this cluster's UID is %s", f.Tenants[i].Status.ClusterUID, x.UID),
 			Fix:     fmt.Sprintf("Check --tenant-kubeconfig. If the cluster was replaced, run: kubectl annotate tenant %s --overwrite %s=%s", x.Tenant, v1alpha1.AnnotationClusterUID, x.UID)})
 	default:
-		r.add(Result{Area: areaTenant, Object: "Tenant " + x.Tenant, State: output.OK, Message: "the Tenant is bound to this cluster"})
+		r.add(Result{Area: areaTenant, Object: "Tenant " + f.Tenants[i].Name, State: output.OK, Message: "the Tenant is bound to this cluster"})
 	}
 	r.checkInstalled(x.Installed)
 	r.checkPermissions(x.Permissions)

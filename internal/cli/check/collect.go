@@ -2,6 +2,7 @@ package check
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -35,7 +36,7 @@ import (
 // agentRole is the ClusterRole to which the manager binds each Tenant's agent in the Tenant's namespace.
 const agentRole = "fairlead-agent"
 
-const maxConcurrentRequests = 16
+const maxConcurrentRequests = 64
 
 // inspector queries an API server for its version, installed manifests and RBAC permissions.
 type inspector struct {
@@ -43,59 +44,72 @@ type inspector struct {
 	client client.Client
 }
 
-// CollectHub reads the hub state that Diagnose evaluates.
-func CollectHub(ctx context.Context, h *inspect.Hub, version string) (*Facts, error) {
+// CollectHub reads the hub state that Diagnose evaluates. With an error, it returns the facts that it has.
+func CollectHub(ctx context.Context, h *inspect.Hub, version string, progress func(string)) (*Facts, error) {
 	a := &inspector{h.Config, h.Client}
 	f := &Facts{Version: version}
-	var err error
+	kinds, kindsErr := crd.All()
+	roles, rolesErr := rbac.Hub()
+	err := errors.Join(kindsErr, rolesErr)
+	if err != nil {
+		return f, err
+	}
+
 	// Check connectivity and CRDs first. If either is broken, later requests fail with confusing
 	// errors.
-	if f.Server, err = a.serverVersion(); err != nil {
-		return nil, err
-	}
-	kinds, err := crd.All()
+	progress("Checking the hub's CRDs and roles")
+	f.Server, err = a.serverVersion()
 	if err != nil {
-		return nil, err
+		return f, err
 	}
-	roles, err := rbac.Hub()
+	installed, err := a.compareManifests(ctx, areaCRDs, kinds, crd.FieldManager)
 	if err != nil {
-		return nil, err
+		return f, err
 	}
-	if f.Installed, err = a.compareManifests(ctx, areaCRDs, kinds, crd.FieldManager); err != nil {
-		return nil, err
-	}
+	f.Installed = installed
 	if slices.ContainsFunc(f.Installed, func(i Installed) bool { return i.State == InstalledMissing }) {
 		// The remaining checks need the CRDs.
 		f.Objects = &inspect.Objects{Now: h.Now(), Forbidden: []string{"leases", "proxies", "proxyreports", "tenants"}}
 		return f, nil
 	}
-	more, err := a.compareManifests(ctx, areaRoles, roles, rbac.FieldManager)
+	installed, err = a.compareManifests(ctx, areaRoles, roles, rbac.FieldManager)
 	if err != nil {
-		return nil, err
+		return f, err
 	}
-	f.Installed = append(f.Installed, more...)
-	if f.Objects, err = h.ReadAll(ctx); err != nil {
-		return nil, err
+	f.Installed = append(f.Installed, installed...)
+
+	progress("Checking the hub's components")
+	if err := f.readComponents(ctx, h); err != nil {
+		return f, err
 	}
-	if f.Server.ResourceVersions, err = sampleResourceVersions(ctx, h); err != nil {
-		return nil, err
-	}
-	if f.AgentLeases, err = agentLeases(ctx, h); err != nil {
-		return nil, err
-	}
-	if f.OptIns, err = collectOptIns(ctx, h.Client); err != nil {
-		return nil, err
-	}
-	f.EnvoyMemory, err = collectEnvoyMemory(ctx, h.Client)
-	if err != nil {
-		return nil, err
-	}
+
+	progress("Checking permissions in the hub")
 	requirements := requirementsFromBindings(areaRoles, roles)
 	for _, t := range f.Tenants {
 		requirements = append(requirements, agentRequirement(roles, t))
 	}
 	f.Permissions, err = a.reviewAccess(ctx, requirements)
 	return f, err
+}
+
+// readComponents sets f.Objects only if all of its requests succeed.
+func (f *Facts) readComponents(ctx context.Context, h *inspect.Hub) error {
+	var versionsErr, optInsErr, memoryErr error
+	var others sync.WaitGroup
+	others.Go(func() { f.Server.ResourceVersions, versionsErr = sampleResourceVersions(ctx, h) })
+	others.Go(func() { f.OptIns, optInsErr = collectOptIns(ctx, h.Client) })
+	others.Go(func() { f.EnvoyMemory, memoryErr = collectEnvoyMemory(ctx, h.Client) })
+
+	objects, err := h.ReadAll(ctx)
+	if err == nil {
+		f.AgentLeases, err = agentLeases(ctx, h)
+	}
+	others.Wait()
+	if err := cmp.Or(err, versionsErr, optInsErr, memoryErr); err != nil {
+		return err
+	}
+	f.Objects = objects
+	return nil
 }
 
 // sampleResourceVersions returns a few resource versions, oldest first, so that the check command
@@ -134,7 +148,7 @@ func agentLeases(ctx context.Context, h *inspect.Hub) (map[string]AgentLease, er
 }
 
 // CollectTenant collects the facts about a tenant cluster that Diagnose needs. tenant is the
-// Tenant's name.
+// Tenant's name, or empty for the one that is bound to the cluster.
 func CollectTenant(ctx context.Context, t *inspect.Tenant, tenant string) (*ClusterFacts, error) {
 	a := &inspector{t.Config, t.Client}
 	f := &ClusterFacts{Tenant: tenant}
@@ -207,7 +221,12 @@ func CollectManagement(ctx context.Context, t *inspect.Tenant, hub *inspect.Hub)
 }
 
 func (a *inspector) serverVersion() (Server, error) {
-	d, err := discovery.NewDiscoveryClientForConfig(a.config)
+	// The default client for discovery has a timeout of its own.
+	httpClient, err := rest.HTTPClientFor(a.config)
+	if err != nil {
+		return Server{}, fmt.Errorf("creating client for %s: %w", a.config.Host, err)
+	}
+	d, err := discovery.NewDiscoveryClientForConfigAndClient(a.config, httpClient)
 	if err != nil {
 		return Server{}, fmt.Errorf("creating client for %s: %w", a.config.Host, err)
 	}

@@ -36,7 +36,9 @@ const (
 	// requestTimeout is how long a programmed address may take to answer.
 	requestTimeout = 30 * time.Second
 	// cleanupTimeout starts when the check ends, so that cleanup also follows a timeout.
-	cleanupTimeout = time.Minute
+	cleanupTimeout = 3 * time.Minute
+	// createGracePeriod is how long the creation of the namespace can continue after the check ends.
+	createGracePeriod = 10 * time.Second
 )
 
 // ConnectivityOptions configures Connectivity.
@@ -81,10 +83,15 @@ func Connectivity(ctx context.Context, t *inspect.Tenant, o ConnectivityOptions,
 	}
 
 	// A canceled request could create the namespace after cleanup has looked for it.
-	create, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
-	defer cancel()
+	create, cancelCreate := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelCreate()
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(createGracePeriod, cancelCreate) })
+	defer stop()
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: c.namespace, Labels: map[string]string{"pod-security.kubernetes.io/enforce": "restricted"}}}
 	if err := c.client.Create(create, namespace); err != nil {
+		if apierrors.ReasonForError(err) == metav1.StatusReasonUnknown {
+			c.cleanUp(ctx, namespace) // Only the response may have been lost.
+		}
 		return fmt.Errorf("creating namespace %s for the connectivity check: %w", c.namespace, err)
 	}
 	defer c.cleanUp(ctx, namespace)

@@ -8,6 +8,7 @@ import (
 
 // Facts is the cluster state that Diagnose evaluates.
 type Facts struct {
+	// Objects is nil if the collection ended early.
 	*inspect.Objects
 	Server Server
 	// Installed records whether each of Fairlead's CRDs and RBAC objects is installed in the hub.
@@ -27,7 +28,7 @@ type Facts struct {
 
 // ClusterFacts describes a tenant cluster.
 type ClusterFacts struct {
-	// Tenant is the name of the Tenant that the cluster is expected to be bound to.
+	// Tenant is the name of the Tenant that the cluster is expected to be bound to, or "" for any.
 	Tenant      string
 	UID         string
 	Server      Server

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// connectivityTimeout is the default --timeout with --connectivity, which may have to pull an image.
-const connectivityTimeout = 3 * time.Minute
+// checkTimeout is the default --timeout. With --connectivity, a Node may have to pull an image.
+const checkTimeout = 5 * time.Minute
 
 type checkFlags struct {
 	tenantFlags
@@ -32,15 +32,16 @@ func newCheckCommand() *cobra.Command {
   - the proxies' health checks of the Nodes
   - settings that weaken the isolation of tenants, which are reported as warnings
 
-With --tenant and --tenant-kubeconfig, also check that tenant's cluster. Add --management if it is a
+With --tenant-context or --tenant-kubeconfig, also check that cluster. Add --management if it is a
 Cluster API management cluster.
 
 With --connectivity, also run a Pod in a temporary namespace of the tenant cluster (default: the
 hub), expose it with a Service of type LoadBalancer, and request it from this machine on --port.
 The Pod uses the agent's image and a copy of its pull secrets. The namespace is deleted afterward,
-even after a failure or Ctrl-C. This needs no --tenant, and raises the default --timeout to 3m.
+even after a failure or Ctrl-C.
 
 Otherwise, the command is read-only. Checks that you lack permission to run are reported as skipped.
+After a timeout or Ctrl-C, the command prints the results that it has.
 
 Exit codes:
   0  the checks passed, possibly with warnings
@@ -50,7 +51,7 @@ Exit codes:
   fairlead check
 
   # Also check a tenant cluster
-  fairlead check --tenant prod-eu --tenant-kubeconfig prod-eu.kubeconfig
+  fairlead check --tenant-context prod-eu
 
   # Send a request through a new load balancer
   fairlead check --connectivity --tenant-context prod-eu
@@ -59,24 +60,10 @@ Exit codes:
   fairlead check -o json | jq '.checks[] | select(.state == "broken")'`,
 		Args:              cobra.NoArgs,
 		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			hub, err := o.hub()
-			if err != nil {
-				return ExitError{2, err}
-			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
-			defer cancel()
-			r, err := o.check(ctx, hub)
-			if err == nil && o.connectivity {
-				err = o.checkConnectivity(cmd, &r)
-			}
-			if err != nil {
-				return ExitError{2, err}
-			}
-			return exitStatus(r.OK, o.print(cmd, r, r.WriteText))
-		},
+		RunE:              func(cmd *cobra.Command, _ []string) error { return exitStatus(o.run(cmd)) },
 	}
-	o.add(c, "name of the Tenant to check; requires --tenant-kubeconfig")
+	o.add(c, "name of the Tenant that the tenant cluster must be bound to (default: any)")
+	o.setDefaultTimeout(c, checkTimeout)
 	c.Flags().BoolVar(&o.management, "management", false, "also check the prerequisites of an agent that runs with --management")
 	c.Flags().BoolVar(&o.connectivity, "connectivity", false, "also send a request through a temporary load balancer")
 	c.Flags().StringVar(&o.workload.Class, "class", "", "LoadBalancerClass for --connectivity, as NAME or PREFIX/NAME (default: the tenant's default class)")
@@ -85,56 +72,68 @@ Exit codes:
 	return withUsageExitCode(c)
 }
 
-func (o *checkFlags) checkConnectivity(cmd *cobra.Command, r *check.Report) error {
-	target := o.tenantFlags
-	if o.tenantKubeconfig+o.tenantContext == "" {
-		target.tenantKubeconfig, target.tenantContext = o.kubeconfig, o.context
+func (o *checkFlags) validate() error {
+	switch {
+	case !o.connectivity && (o.workload.Class+o.workload.Image != "" || o.workload.Port != check.ConnectivityPort):
+		return errors.New("--port, --class and --image require --connectivity")
+	case o.workload.Port == 0:
+		return errors.New("--port must be between 1 and 65535")
+	case (o.management || o.tenant != "") && !o.hasTenantCluster():
+		return errors.New("--tenant and --management require --tenant-context or --tenant-kubeconfig")
 	}
-	cluster, err := target.connectCluster()
-	if err != nil {
-		return err
-	}
-	o.workload.Timeout = connectivityTimeout
-	if cmd.Flags().Changed("timeout") {
-		o.workload.Timeout = o.timeout
-	}
-	o.workload.Progress = func(s string) { fmt.Fprintln(cmd.ErrOrStderr(), s) }
-	return check.Connectivity(cmd.Context(), cluster, o.workload, r)
+	return nil
 }
 
-func (o *checkFlags) check(ctx context.Context, hub *inspect.Hub) (check.Report, error) {
-	cluster, err := o.cluster()
+func (o *checkFlags) run(cmd *cobra.Command) (passed bool, err error) {
+	if err := o.validate(); err != nil {
+		return false, err
+	}
+	hub, err := o.hub()
 	if err != nil {
-		return check.Report{}, err
+		return false, err
 	}
-	if !o.connectivity && (o.workload.Class+o.workload.Image != "" || o.workload.Port != check.ConnectivityPort) {
-		return check.Report{}, errors.New("--port, --class and --image require --connectivity")
-	}
-	if o.workload.Port == 0 {
-		return check.Report{}, errors.New("--port must be between 1 and 65535")
-	}
-	if o.connectivity && o.tenant == "" {
-		cluster = nil // The other checks of a tenant cluster need the name of its Tenant.
-	}
-	if o.management && cluster == nil {
-		return check.Report{}, errors.New("--management requires --tenant and --tenant-kubeconfig")
-	}
-	if (cluster == nil) != (o.tenant == "") {
-		return check.Report{}, errors.New("--tenant and --tenant-kubeconfig must be used together")
-	}
-	facts, err := check.CollectHub(ctx, hub, version.String())
+	cluster, err := o.connectCluster()
 	if err != nil {
-		return check.Report{}, err
+		return false, err
 	}
-	if cluster != nil {
-		if facts.Cluster, err = check.CollectTenant(ctx, cluster, o.tenant); err != nil {
-			return check.Report{}, err
-		}
-		if o.management {
-			if facts.Cluster.Management, err = check.CollectManagement(ctx, cluster, hub); err != nil {
-				return check.Report{}, err
-			}
+
+	ctx, cancel := o.queryContext()
+	defer cancel()
+	progress := func(s string) {
+		if o.output == "" || o.connectivity {
+			fmt.Fprintln(cmd.ErrOrStderr(), s)
 		}
 	}
-	return check.Diagnose(facts), nil
+	facts, err := o.collect(ctx, hub, cluster, progress)
+	if err != nil && ctx.Err() == nil && !o.running.timedOut() {
+		return false, err
+	}
+
+	r := check.Diagnose(facts)
+	if err == nil && o.connectivity {
+		o.workload.Timeout, o.workload.Progress = o.timeout, progress
+		err = check.Connectivity(ctx, cluster, o.workload, &r)
+	}
+	if err != nil {
+		r.MarkIncomplete()
+	}
+	return r.OK, errors.Join(err, o.print(cmd, r, r.WriteText))
+}
+
+// collect returns the facts that it has read, even with an error.
+func (o *checkFlags) collect(ctx context.Context, hub *inspect.Hub, cluster *inspect.Tenant, progress func(string)) (*check.Facts, error) {
+	facts, err := check.CollectHub(ctx, hub, version.String(), progress)
+	if err != nil || !o.hasTenantCluster() {
+		return facts, err
+	}
+
+	progress("Checking the tenant cluster")
+	facts.Cluster, err = check.CollectTenant(ctx, cluster, o.tenant)
+	if err != nil || !o.management {
+		return facts, err
+	}
+
+	progress("Checking the prerequisites of a management cluster")
+	facts.Cluster.Management, err = check.CollectManagement(ctx, cluster, hub)
+	return facts, err
 }

@@ -2,6 +2,7 @@ package command
 
 import (
 	"fmt"
+	"time"
 
 	"fairlead.dev/fairlead/internal/cli/dashboard"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
@@ -47,6 +48,8 @@ login, so it listens only on a loopback address. Other users of this machine can
 		},
 	}
 	o.addConnection(c)
+	o.continuous = true
+	o.setDefaultTimeout(c, 30*time.Second) // The page shows the error, and tries again.
 	c.Flags().StringVar(&address, "listen", "127.0.0.1:8780", "loopback address and port to serve on")
 	return c
 }

@@ -49,10 +49,7 @@ func (o *drainFlags) addDrain(c *cobra.Command) {
 	f.BoolVar(&o.force, "force", false, "drain even if a LoadBalancer would have no healthy targets")
 	f.BoolVar(&o.undo, "undo", false, "cancel the drain and resume sending connections")
 	f.BoolVar(&o.wait, "wait", true, "wait until no proxy has open connections to the targets")
-	timeout := f.Lookup("timeout")
-	timeout.Usage = "how long to wait for the drain to finish"
-	timeout.DefValue = "10m0s"
-	o.timeout = 10 * time.Minute
+	o.setDefaultTimeout(c, 10*time.Minute)
 }
 
 func newDrainNodeCommand() *cobra.Command {
@@ -71,23 +68,19 @@ loadbalancer.cluster.x-k8s.io/disabled. This does not evict Pods; use "kubectl d
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.run(cmd, func(ctx context.Context, hub *inspect.Hub) (drain.Targets, func(context.Context) (string, error), error) {
-				namespace, err := o.namespace(ctx, hub)
+				if !o.hasTenantCluster() && !o.dryRun {
+					return drain.Targets{}, nil, errors.New("--tenant-context or --tenant-kubeconfig is required, except with --dry-run")
+				}
+				namespace, cluster, err := o.locate(ctx, hub)
 				if err != nil {
 					return drain.Targets{}, nil, err
-				}
-				cluster, err := o.cluster()
-				if err != nil {
-					return drain.Targets{}, nil, err
-				}
-				if cluster == nil && !o.dryRun {
-					return drain.Targets{}, nil, errors.New("--tenant-kubeconfig is required to drain a Node, except with --dry-run")
 				}
 				t := drain.Targets{Namespace: namespace, Node: args[0]}
 				return t, func(ctx context.Context) (string, error) { return drain.ApplyToNode(ctx, cluster, args[0], o.undo) }, nil
 			})
 		},
 	}
-	o.add(c, "name of the Tenant that owns the Node")
+	o.add(c, "name of the Tenant that owns the Node"+tenantDefault)
 	o.addDrain(c)
 	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.names(cmd, inspect.NamesOfNodes) })
 	return withUsageExitCode(c)

@@ -21,7 +21,7 @@ func newDrainProxyCommand() *cobra.Command {
 spec.draining. Open TCP connections continue through this host. The command waits until they have
 closed. If it is interrupted or times out, the drain continues.
 
-If no other proxy is ready to take over, the command waits up to 15 seconds for one, and then
+If no other proxy is ready to take over, the command waits about 15 seconds for one, and then
 rejects the drain.
 
 The exit code is 0 on success, 1 if the drain was rejected or timed out, and 2 for other errors.`,

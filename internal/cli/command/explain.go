@@ -130,7 +130,7 @@ copied from the hub. Use --hub-kubeconfig to inspect the hub directly.
 			if err := hub.ReadEvents(ctx, key, objects); err != nil {
 				return explain.Explanation{}, err
 			}
-			remote, err := remoteFlags.read(ctx)
+			remote, err := remoteFlags.read(ctx, &o.clusterFlags)
 			if err != nil {
 				return explain.Explanation{}, err
 			}

@@ -10,7 +10,6 @@ import (
 
 	"fairlead.dev/fairlead/internal/credential"
 	"fairlead.dev/fairlead/internal/install"
-	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
 )
 
@@ -22,8 +21,7 @@ type installFlags struct {
 
 func (o *installFlags) add(c *cobra.Command) {
 	o.hubFlags.add(c, "json", "yaml")
-	timeout := c.Flags().Lookup("timeout")
-	o.timeout, timeout.DefValue, timeout.Usage = 5*time.Minute, "5m0s", "how long to wait"
+	o.setDefaultTimeout(c, 10*time.Minute)
 }
 
 func (o *installFlags) addServer(c *cobra.Command) {
@@ -37,19 +35,19 @@ func addTenantOptions(c *cobra.Command, o *install.TenantOptions, defaultCIDRs s
 		"let the Ingresses of all namespaces use the same hosts, as in ingress-nginx")
 }
 
-func connect(ctx context.Context, kubeconfig, name string) (*install.Cluster, error) {
-	cfg, err := kubeclient.LoadConfig(kubeconfig, name, "cli")
+func (o *installFlags) connect(ctx context.Context, kubeconfig, name string) (*install.Cluster, error) {
+	cfg, _, err := o.load(kubeconfig, name)
 	if err != nil {
 		return nil, err
 	}
-	return install.Connect(ctx, cfg)
+	return install.ConnectWithoutTimeout(ctx, cfg)
 }
 
 // run returns a RunE function that connects to the hub and the tenant cluster, if there is one.
 // do returns a result for --output, and a sentence for people.
 func (o *installFlags) run(do func(ctx context.Context, hub *install.Hub, cluster *install.Cluster, name string) (any, string, error)) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		if _, err := o.hub(); err != nil { // This validates the flags.
+		if err := o.checkOutput(); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
@@ -57,8 +55,9 @@ func (o *installFlags) run(do func(ctx context.Context, hub *install.Hub, cluste
 		hub := &install.Hub{Server: o.server, Progress: func(s string) { fmt.Fprintln(cmd.ErrOrStderr(), s) }}
 		var cluster *install.Cluster
 		var err error
-		if hub.Cluster, err = connect(ctx, o.kubeconfig, o.context); err == nil && o.tenantKubeconfig+o.tenantContext != "" {
-			cluster, err = connect(ctx, o.tenantKubeconfig, o.tenantContext)
+		hub.Cluster, err = o.connect(ctx, o.kubeconfig, o.context)
+		if err == nil && o.hasTenantCluster() {
+			cluster, err = o.connect(ctx, o.tenantKubeconfig, o.tenantContext)
 		}
 		if err != nil {
 			return err
@@ -82,7 +81,9 @@ func newJoinCommand() *cobra.Command {
 		Long: `Create the Tenant NAME in the hub, install the agent in the tenant cluster, and wait until it
 connects. The agent renews its own credentials. Run the command again to upgrade the agent to the
 hub's version, or after a failure. It needs administrator access to both clusters; otherwise, use
-"fairlead token create tenant".`,
+"fairlead token create tenant".
+
+A Tenant is bound to one cluster. For a rebuilt cluster, the command prints how to rebind the Tenant.`,
 		Example: "  fairlead join prod-eu --context hub --tenant-context prod-eu",
 		Args:    cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, hub *install.Hub, cluster *install.Cluster, name string) (any, string, error) {
@@ -98,7 +99,6 @@ hub's version, or after a failure. It needs administrator access to both cluster
 		}),
 	}
 	o.add(c)
-	o.addCluster(c)
 	o.addServer(c)
 	addTenantOptions(c, &join.TenantOptions, " (default: the /24 and /64 subnets of its nodes)")
 	c.Flags().StringVar(&join.Image, "image", "", "the agent's image (default: the image of the hub's manager)")
@@ -144,7 +144,6 @@ command lists them and changes nothing, unless you use --force.`,
 		}),
 	}
 	o.add(c)
-	o.addCluster(c)
 	c.Flags().BoolVar(&force, "force", false, "also delete the tenant's load balancers, which stops their traffic")
 	return c
 }

@@ -54,9 +54,7 @@ Exit codes:
 		},
 	}
 	o.add(c, "json", "yaml")
-	timeout := c.Flags().Lookup("timeout")
-	timeout.Usage, timeout.DefValue = "how long to wait for the cleanup to finish", "10m0s"
-	o.timeout = 10 * time.Minute
+	o.setDefaultTimeout(c, 10*time.Minute)
 	f := c.Flags()
 	f.BoolVar(&options.DryRun, "dry-run", false, "print what would be removed without changing anything")
 	f.BoolVar(&options.Force, "force", false, "skip the check for a running manager")

@@ -64,7 +64,6 @@ Exit codes:
 		},
 	}
 	o.add(c, "json", "yaml")
-	c.Flags().Lookup("kubeconfig").Usage = "path to the cluster's kubeconfig (default: $KUBECONFIG or ~/.kube/config)"
 	c.Flags().StringArrayVarP(&o.filenames, "filename", "f", nil, "file or directory to check instead of a cluster, or - for standard input; can be repeated")
 	return withUsageExitCode(c)
 }
@@ -74,8 +73,7 @@ func (o *migrateFlags) readObjects(cmd *cobra.Command) (*migrate.Objects, error)
 		return migrate.ReadFiles(o.filenames, cmd.InOrStdin())
 	}
 
-	target := tenantFlags{tenantKubeconfig: o.kubeconfig, tenantContext: o.context}
-	cluster, err := target.connectCluster()
+	cluster, err := o.connectCluster()
 	if err != nil {
 		return nil, err
 	}

@@ -23,14 +23,14 @@ func (o *remoteHubFlags) add(c *cobra.Command) {
 }
 
 // read returns the management cluster's objects in the hub, or nil if no hub was specified.
-func (o *remoteHubFlags) read(ctx context.Context) (*explain.RemoteHub, error) {
+func (o *remoteHubFlags) read(ctx context.Context, clusters *clusterFlags) (*explain.RemoteHub, error) {
 	if o.kubeconfig == "" && o.context == "" {
 		if o.namespace != "" {
 			return nil, errors.New("--hub-namespace requires --hub-kubeconfig")
 		}
 		return nil, nil
 	}
-	cfg, namespace, err := kubeclient.LoadConfigAndNamespace(o.kubeconfig, o.context, "cli")
+	cfg, namespace, err := clusters.load(o.kubeconfig, o.context)
 	if err != nil {
 		return nil, err
 	}

@@ -17,17 +17,10 @@ import (
 
 // hubFlags holds the hub connection and output flags.
 type hubFlags struct {
-	kubeconfig, context, output string
-	timeout                     time.Duration
+	clusterFlags
+	output string
 	// outputs lists the valid values of --output.
 	outputs []string
-}
-
-func (h *hubFlags) addConnection(c *cobra.Command) {
-	f := c.Flags()
-	f.StringVar(&h.kubeconfig, "kubeconfig", "", "path to the hub's kubeconfig (default: $KUBECONFIG or ~/.kube/config)")
-	f.StringVar(&h.context, "context", "", "name of the kubeconfig context to use")
-	f.DurationVar(&h.timeout, "timeout", 30*time.Second, "how long to wait for the API server")
 }
 
 func (h *hubFlags) add(c *cobra.Command, outputs ...string) {
@@ -54,10 +47,7 @@ func (h *hubFlags) hub() (*inspect.Hub, error) {
 	if err := h.checkOutput(); err != nil {
 		return nil, err
 	}
-	if h.timeout <= 0 {
-		return nil, fmt.Errorf("--timeout %s: must be greater than 0", h.timeout)
-	}
-	cfg, err := kubeclient.LoadConfig(h.kubeconfig, h.context, "cli")
+	cfg, _, err := h.load(h.kubeconfig, h.context)
 	if err != nil {
 		return nil, err
 	}
@@ -109,6 +99,7 @@ proxy and the hub are synchronized.
 			if watch <= 0 {
 				return exitStatus(o.status(cmd.Context(), hub, cmd.OutOrStdout()))
 			}
+			o.continuous = true
 			return o.watchStatus(cmd.Context(), hub, cmd.OutOrStdout(), watch)
 		},
 	}
@@ -120,11 +111,13 @@ proxy and the hub are synchronized.
 func (h *hubFlags) status(ctx context.Context, hub *inspect.Hub, out io.Writer) (healthy bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, h.timeout)
 	defer cancel()
+	hub.Partial, hub.Failures = true, nil
 	objects, err := hub.ReadAll(ctx)
 	if err != nil {
 		return false, err
 	}
 	v := status.Summarize(objects)
+	v.Healthy = v.Healthy && len(hub.Failures) == 0
 	switch h.output {
 	case "":
 		err = v.WriteText(out, objects.Now, status.Narrow)
@@ -132,6 +125,9 @@ func (h *hubFlags) status(ctx context.Context, hub *inspect.Hub, out io.Writer) 
 		err = v.WriteText(out, objects.Now, status.Wide)
 	default:
 		err = output.WriteAs(out, h.output, v)
+	}
+	if err == nil && len(hub.Failures) > 0 {
+		err = fmt.Errorf("the result is incomplete: %w", hub.Failures[0])
 	}
 	return v.Healthy, err
 }

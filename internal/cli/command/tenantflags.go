@@ -13,11 +13,10 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// tenantFlags extends hubFlags with the flags that select a tenant and its cluster.
+// tenantFlags extends hubFlags with the flags that select a Tenant.
 type tenantFlags struct {
 	hubFlags
-	tenant, hubNamespace            string
-	tenantKubeconfig, tenantContext string
+	tenant, hubNamespace string
 }
 
 func (o *tenantFlags) add(c *cobra.Command, tenantUsage string) {
@@ -25,19 +24,12 @@ func (o *tenantFlags) add(c *cobra.Command, tenantUsage string) {
 	f := c.Flags()
 	f.StringVar(&o.tenant, "tenant", "", tenantUsage)
 	f.StringVar(&o.hubNamespace, "hub-namespace", "", "the Tenant's namespace in the hub; use instead of --tenant if you cannot read Tenants")
-	o.addCluster(c)
 	err := c.RegisterFlagCompletionFunc("tenant", func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return o.candidates(cmd, inspect.NamesOfTenants, ""), cobra.ShellCompDirectiveNoFileComp
 	})
 	if err != nil {
 		panic(err)
 	}
-}
-
-func (o *tenantFlags) addCluster(c *cobra.Command) {
-	f := c.Flags()
-	f.StringVar(&o.tenantKubeconfig, "tenant-kubeconfig", "", "path to the tenant cluster's kubeconfig")
-	f.StringVar(&o.tenantContext, "tenant-context", "", "name of the tenant cluster's kubeconfig context")
 }
 
 // namespace returns the Tenant's namespace in the hub.
@@ -53,15 +45,15 @@ func (o *tenantFlags) namespace(ctx context.Context, hub *inspect.Hub) (string, 
 
 // cluster returns a client for the tenant cluster, or nil if none was specified.
 func (o *tenantFlags) cluster() (*inspect.Tenant, error) {
-	if o.tenantKubeconfig == "" && o.tenantContext == "" {
+	if !o.hasTenantCluster() {
 		return nil, nil
 	}
 	return o.connectCluster()
 }
 
-// connectCluster is like cluster, but defaults to the current kubeconfig context.
-func (o *tenantFlags) connectCluster() (*inspect.Tenant, error) {
-	cfg, err := kubeclient.LoadConfig(o.tenantKubeconfig, o.tenantContext, "cli")
+// connectCluster is like cluster, but defaults to the cluster of --context.
+func (o *clusterFlags) connectCluster() (*inspect.Tenant, error) {
+	cfg, _, err := o.loadWorkloadCluster()
 	if err != nil {
 		return nil, err
 	}

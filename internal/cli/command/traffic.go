@@ -9,12 +9,13 @@ import (
 	"os"
 	"time"
 
+	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/cli/traffic"
-	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/telemetry"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+	"k8s.io/client-go/rest"
 )
 
 // trafficFlags holds the flags with which top and logs select a cluster and objects.
@@ -25,10 +26,8 @@ type trafficFlags struct {
 }
 
 func (o *trafficFlags) add(c *cobra.Command) {
-	o.connection.timeout = 30 * time.Second
+	o.connection.addConnection(c)
 	f := c.Flags()
-	f.StringVar(&o.connection.kubeconfig, "kubeconfig", "", "path to the kubeconfig (default: $KUBECONFIG or ~/.kube/config)")
-	f.StringVar(&o.connection.context, "context", "", "name of the kubeconfig context to use")
 	f.StringVarP(&o.namespace, "namespace", "n", "", "namespace in the tenant cluster (default: that of the context)")
 	f.StringVar(&o.connection.tenant, "tenant", "", "name of a Tenant; the context must be the hub's")
 	f.StringVar(&o.connection.hubNamespace, "hub-namespace", "", "a namespace in the hub; use instead of --tenant if you cannot read Tenants")
@@ -47,7 +46,7 @@ func (o *trafficFlags) connect(ctx context.Context, args []string) (*stream.Clie
 	if err := o.connection.checkOutput(); err != nil {
 		return nil, telemetry.Selector{}, err
 	}
-	cfg, contextNamespace, err := kubeclient.LoadConfigAndNamespace(o.connection.kubeconfig, o.connection.context, "cli")
+	cfg, contextNamespace, err := o.loadConfig()
 	if err != nil {
 		return nil, telemetry.Selector{}, err
 	}
@@ -62,6 +61,28 @@ func (o *trafficFlags) connect(ctx context.Context, args []string) (*stream.Clie
 	}
 	client, err := stream.NewClient(cfg, endpoint)
 	return client, selector, err
+}
+
+func (o *trafficFlags) loadConfig() (*rest.Config, string, error) {
+	if o.usesHub() {
+		return o.connection.load(o.connection.kubeconfig, o.connection.context)
+	}
+	return o.connection.loadWorkloadCluster()
+}
+
+// show calls run until it has opened its stream, or --timeout ends. An open stream reconnects by itself.
+func (o *trafficFlags) show(ctx context.Context, client *stream.Client, run func(context.Context, traffic.Source) error) error {
+	for {
+		err := run(ctx, client)
+		if !stream.IsUnavailable(err) {
+			o.connection.continuous = true // The timeout did not end the command.
+			return o.withAdvice(err)
+		}
+		if o.connection.running.timedOut() || !backoff.Sleep(ctx, time.Second) {
+			return err
+		}
+		o.connection.running.reportRetry("traffic data", err)
+	}
 }
 
 func (o *trafficFlags) selector(ctx context.Context, args []string, contextNamespace string) (telemetry.Selector, error) {
@@ -165,7 +186,7 @@ that you name. You need no access to the hub.`,
 			if top.Redraw && !cmd.Flags().Changed("limit") {
 				top.Limit = max(1, height-traffic.TopOverhead)
 			}
-			return o.withAdvice(top.Run(cmd.Context(), client))
+			return o.show(cmd.Context(), client, top.Run)
 		},
 	}
 	o.add(c)
@@ -213,7 +234,7 @@ In a tenant cluster, you need permission to get the object. You need no access t
 			logs.JSON = o.connection.output == "json"
 			logs.Out = cmd.OutOrStdout()
 			logs.ErrOut = cmd.ErrOrStderr()
-			return o.withAdvice(logs.Run(cmd.Context(), client))
+			return o.show(cmd.Context(), client, logs.Run)
 		},
 	}
 	o.add(c)

@@ -76,10 +76,10 @@ func PlanProxy(o *inspect.Objects, name string, force bool) (*ProxyResult, error
 // The state is Rejected at once if the pool has no other proxy in service, and otherwise after
 // takeoverTimeout or when ctx is done. It calls onWait once if it has to wait.
 func WaitForTakeover(ctx context.Context, read ProxyReader, name string, onWait func()) (*ProxyResult, error) {
-	deadline := time.Now().Add(takeoverTimeout)
 	onWait = sync.OnceFunc(onWait)
 
-	for {
+	// The time of requests does not count, because the proxies cannot report during an outage of the hub.
+	for waited := time.Duration(0); ; waited += takeoverPollInterval {
 		o, err := read(ctx)
 		if err != nil {
 			return nil, err
@@ -88,7 +88,7 @@ func WaitForTakeover(ctx context.Context, read ProxyReader, name string, onWait 
 		if err != nil {
 			return nil, err
 		}
-		if d.State != Rejected || !hasPeerInService(o, o.Proxy(name)) || !time.Now().Before(deadline) {
+		if d.State != Rejected || !hasPeerInService(o, o.Proxy(name)) || waited >= takeoverTimeout {
 			return d, nil
 		}
 

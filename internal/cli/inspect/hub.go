@@ -1,11 +1,13 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,7 +27,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Hub is a client for the hub cluster. It is not safe for concurrent use.
+// Hub is a client for the hub cluster.
 type Hub struct {
 	Client client.Client
 	Config *rest.Config
@@ -33,6 +35,8 @@ type Hub struct {
 	Partial  bool
 	Failures []error
 
+	// mu protects Failures during concurrent reads.
+	mu    sync.Mutex
 	clock clock
 }
 
@@ -114,47 +118,73 @@ func List[T any, L client.ObjectList](ctx context.Context, h *Hub, o *Objects, r
 
 func newOf[L client.ObjectList](l L) L { return l.DeepCopyObject().(L) }
 
+// query lists one resource. It records in denied if that is forbidden.
+type query func(denied *Objects) error
+
+func listInto[T any, L client.ObjectList](ctx context.Context, h *Hub, into *[]*T, resource string, page L, items func(L) []T) query {
+	return func(denied *Objects) (err error) {
+		*into, err = List(ctx, h, denied, resource, page, items)
+		return err
+	}
+}
+
+// runQueries runs queries concurrently, adds the forbidden resources to o, and returns the first error.
+func runQueries(o *Objects, queries ...query) error {
+	denied := make([]Objects, len(queries))
+	errs := make([]error, len(queries))
+	var all sync.WaitGroup
+	for i, q := range queries {
+		all.Go(func() { errs[i] = q(&denied[i]) })
+	}
+	all.Wait()
+
+	for i := range denied {
+		o.Forbidden = append(o.Forbidden, denied[i].Forbidden...)
+		o.Failed = append(o.Failed, denied[i].Failed...)
+	}
+	return cmp.Or(errs...)
+}
+
 // readCommon reads the objects that every command needs. It reads ProxyReports after Proxies, so
 // that each report is at least as recent as the Proxy status that refers to it.
-func (h *Hub) readCommon(ctx context.Context, o *Objects, reports ...client.ListOption) error {
-	err := h.readProxies(ctx, o)
-	if err != nil {
+func (h *Hub) readCommon(ctx context.Context, o *Objects) error {
+	if err := h.readProxies(ctx, o); err != nil {
 		return err
 	}
-	if o.Reports, err = List(ctx, h, o, "proxyreports", &v1alpha1.ProxyReportList{}, func(l *v1alpha1.ProxyReportList) []v1alpha1.ProxyReport { return l.Items }, reports...); err != nil {
-		return err
-	}
-	if o.Classes, err = List(ctx, h, o, "loadbalancerclasses", &v1alpha1.LoadBalancerClassList{}, func(l *v1alpha1.LoadBalancerClassList) []v1alpha1.LoadBalancerClass { return l.Items }); err != nil {
-		return err
-	}
-	if o.Pools, err = List(ctx, h, o, "addresspools", &v1alpha1.AddressPoolList{}, func(l *v1alpha1.AddressPoolList) []v1alpha1.AddressPool { return l.Items }); err != nil {
-		return err
-	}
-	if o.Addresses, err = List(ctx, h, o, "addresses", &v1alpha1.AddressList{}, func(l *v1alpha1.AddressList) []v1alpha1.Address { return l.Items }); err != nil {
-		return err
-	}
-	o.Tenants, err = List(ctx, h, o, "tenants", &v1alpha1.TenantList{}, func(l *v1alpha1.TenantList) []v1alpha1.Tenant { return l.Items })
+	return runQueries(o,
+		listInto(ctx, h, &o.Reports, "proxyreports", &v1alpha1.ProxyReportList{},
+			func(l *v1alpha1.ProxyReportList) []v1alpha1.ProxyReport { return l.Items }),
+		listInto(ctx, h, &o.Classes, "loadbalancerclasses", &v1alpha1.LoadBalancerClassList{},
+			func(l *v1alpha1.LoadBalancerClassList) []v1alpha1.LoadBalancerClass { return l.Items }),
+		listInto(ctx, h, &o.Pools, "addresspools", &v1alpha1.AddressPoolList{},
+			func(l *v1alpha1.AddressPoolList) []v1alpha1.AddressPool { return l.Items }),
+		listInto(ctx, h, &o.Addresses, "addresses", &v1alpha1.AddressList{},
+			func(l *v1alpha1.AddressList) []v1alpha1.Address { return l.Items }),
+		listInto(ctx, h, &o.Tenants, "tenants", &v1alpha1.TenantList{},
+			func(l *v1alpha1.TenantList) []v1alpha1.Tenant { return l.Items }),
+	)
+}
+
+func (h *Hub) readProxies(ctx context.Context, o *Objects) (err error) {
+	o.Proxies, err = List(ctx, h, o, "proxies", &v1alpha1.ProxyList{}, func(l *v1alpha1.ProxyList) []v1alpha1.Proxy { return l.Items })
 	return err
 }
 
-func (h *Hub) readProxies(ctx context.Context, o *Objects) error {
-	var err error
-	if o.Proxies, err = List(ctx, h, o, "proxies", &v1alpha1.ProxyList{}, func(l *v1alpha1.ProxyList) []v1alpha1.Proxy { return l.Items }); err != nil {
-		return err
-	}
-	if o.Leases, err = List(ctx, h, o, "leases", &coordinationv1.LeaseList{}, func(l *coordinationv1.LeaseList) []coordinationv1.Lease { return l.Items },
-		client.InNamespace(v1alpha1.SystemNamespace)); err != nil {
-		return err
-	}
-	return nil
+// readLeases also sets o.Now, so that the duration of other requests does not make Leases look expired.
+func (h *Hub) readLeases(ctx context.Context, o *Objects) (err error) {
+	items := func(l *coordinationv1.LeaseList) []coordinationv1.Lease { return l.Items }
+	o.Leases, err = List(ctx, h, o, "leases", &coordinationv1.LeaseList{}, items, client.InNamespace(v1alpha1.SystemNamespace))
+	o.Now = h.Now()
+	return err
 }
 
 // ReadProxies reads the Proxies and their Leases.
 func (h *Hub) ReadProxies(ctx context.Context) (*Objects, error) {
 	o := &Objects{}
-	err := h.readProxies(ctx, o)
-	o.Now = h.Now()
-	return o, err
+	if err := h.readProxies(ctx, o); err != nil {
+		return nil, err
+	}
+	return o, h.readLeases(ctx, o)
 }
 
 // ReadAll reads the Fairlead objects in all namespaces.
@@ -178,7 +208,9 @@ func (h *Hub) ReadAll(ctx context.Context) (*Objects, error) {
 			return nil, err
 		}
 	}
-	o.Now = h.Now()
+	if err := h.readLeases(ctx, o); err != nil {
+		return nil, err
+	}
 	return o, nil
 }
 
@@ -231,6 +263,9 @@ func (h *Hub) ReadNamespace(ctx context.Context, namespace string) (*Objects, er
 			return nil, err
 		}
 	}
+	if err := h.readLeases(ctx, o); err != nil {
+		return nil, err
+	}
 	lease := &coordinationv1.Lease{}
 	switch err := h.Client.Get(ctx, types.NamespacedName{Namespace: namespace, Name: v1alpha1.AgentLease}, lease); {
 	case err == nil:
@@ -240,7 +275,6 @@ func (h *Hub) ReadNamespace(ctx context.Context, namespace string) (*Objects, er
 			return nil, err
 		}
 	}
-	o.Now = h.Now()
 	return o, nil
 }
 

@@ -15,6 +15,8 @@ func (h *Hub) tolerate(err error) error {
 	if err == nil || !h.Partial {
 		return err
 	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	h.Failures = append(h.Failures, err)
 	return nil
 }

@@ -19,7 +19,11 @@ import (
 
 // Summarize turns the hub's objects into an overview.
 func Summarize(o *inspect.Objects) Overview {
-	v := Overview{Forbidden: slices.Clone(o.Forbidden)}
+	failed := func(resource string) bool { return slices.Contains(o.Failed, resource) }
+	v := Overview{Forbidden: slices.DeleteFunc(slices.Clone(o.Forbidden), failed)}
+	for _, resource := range o.Failed {
+		v.add(Problem{State: output.Waiting, Object: "hub", Message: "could not list " + resource + ", so this status is incomplete"})
+	}
 	if ev, dead := inspect.ManagerEvidence(o); dead {
 		v.add(Problem{State: output.Broken, Object: "manager", Message: ev.Text + "; check that the manager is running"})
 	}

@@ -5,4 +5,6 @@
 // ends.
 //
 // [WithRetryAfter] delays requests as the API server's Retry-After header demands.
+//
+// [WithRetries] repeats all requests of a command-line program.
 package apiretry

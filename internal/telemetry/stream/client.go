@@ -120,6 +120,12 @@ type openError struct {
 
 func (e *openError) Unwrap() error { return e.error }
 
+// IsUnavailable reports whether a stream could not be opened, for a reason that may be temporary.
+func IsUnavailable(err error) bool {
+	_, notOpened := errors.AsType[*openError](err)
+	return notOpened && !IsRefused(err) && !errors.Is(err, ErrNotInstalled) && !apierrors.IsUnauthorized(err)
+}
+
 // open sends the request on a new connection. audience is that of the connection's tokens.
 func (c *Client) open(ctx context.Context, request Request) (_ *Conn, audience string, err error) {
 	access, err := c.endpoint.accessFor(request)

@@ -1,0 +1,119 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"fairlead.dev/fairlead/internal/kube/apiretry"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"github.com/spf13/cobra"
+	"k8s.io/client-go/rest"
+)
+
+const (
+	// defaultTimeout outlasts the restart of an API server.
+	defaultTimeout = 3 * time.Minute
+	// retryNoticeInterval limits the messages about failed requests.
+	retryNoticeInterval = 10 * time.Second
+)
+
+// clusterFlags holds the flags that all commands accept, and is their source of client configurations.
+type clusterFlags struct {
+	kubeconfig, context             string
+	tenantKubeconfig, tenantContext string
+	timeout                         time.Duration
+	// continuous is true if the command runs until it is interrupted. The timeout then limits each query.
+	continuous bool
+	// running is nil during shell completion.
+	running *invocation
+}
+
+// invocation is one run of a command.
+type invocation struct {
+	cmd      *cobra.Command
+	deadline time.Time
+
+	mu         sync.Mutex
+	lastNotice time.Time
+}
+
+// addConnection adds the flags to c, whose RunE must be set.
+func (o *clusterFlags) addConnection(c *cobra.Command) {
+	const unused = "; ignored by commands that need only the hub"
+	f := c.Flags()
+	f.StringVar(&o.kubeconfig, "kubeconfig", "", "path to the kubeconfig, usually the hub's (default: $KUBECONFIG or ~/.kube/config)")
+	f.StringVar(&o.context, "context", "", "name of the kubeconfig context to use")
+	f.StringVar(&o.tenantKubeconfig, "tenant-kubeconfig", "", "path to the tenant cluster's kubeconfig"+unused)
+	f.StringVar(&o.tenantContext, "tenant-context", "", "name of the tenant cluster's kubeconfig context"+unused)
+	f.DurationVar(&o.timeout, "timeout", defaultTimeout, "how long to wait for a result; failed API requests are retried until then")
+
+	run := c.RunE
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		if o.timeout <= 0 {
+			return ExitError{2, fmt.Errorf("--timeout %s: must be greater than 0", o.timeout)}
+		}
+
+		o.running = &invocation{cmd: cmd, deadline: time.Now().Add(o.timeout)}
+		err := run(cmd, args)
+		if err != nil && !o.continuous && o.running.timedOut() {
+			fmt.Fprintf(cmd.ErrOrStderr(), "Timed out after %s. You can run the command again, with a longer --timeout.\n", o.timeout)
+		}
+		return err
+	}
+}
+
+func (o *clusterFlags) setDefaultTimeout(c *cobra.Command, timeout time.Duration) {
+	o.timeout = timeout
+	c.Flags().Lookup("timeout").DefValue = timeout.String()
+}
+
+func (o *clusterFlags) hasTenantCluster() bool {
+	return o.tenantKubeconfig != "" || o.tenantContext != ""
+}
+
+// loadWorkloadCluster is like load for the tenant cluster, which defaults to the cluster of --context.
+func (o *clusterFlags) loadWorkloadCluster() (*rest.Config, string, error) {
+	if o.hasTenantCluster() {
+		return o.load(o.tenantKubeconfig, o.tenantContext)
+	}
+	return o.load(o.kubeconfig, o.context)
+}
+
+// load returns a configuration that retries failed requests, and the namespace of the kubeconfig context.
+func (o *clusterFlags) load(kubeconfig, contextName string) (*rest.Config, string, error) {
+	cfg, namespace, err := kubeclient.LoadConfigAndNamespace(kubeconfig, contextName, "cli")
+	if err != nil {
+		return nil, "", err
+	}
+	if o.running == nil {
+		cfg.Timeout = completionTimeout
+		return cfg, namespace, nil
+	}
+
+	command := apiretry.Command{
+		Context: o.queryContext,
+		OnRetry: func(err error) { o.running.reportRetry(cfg.Host, err) },
+	}
+	return apiretry.WithRetries(cfg, command), namespace, nil
+}
+
+// queryContext returns a context that ends with --timeout or an interrupt.
+func (o *clusterFlags) queryContext() (context.Context, context.CancelFunc) {
+	if o.continuous {
+		return context.WithTimeout(o.running.cmd.Context(), o.timeout)
+	}
+	return context.WithDeadline(o.running.cmd.Context(), o.running.deadline)
+}
+
+func (i *invocation) timedOut() bool { return !time.Now().Before(i.deadline) }
+
+func (i *invocation) reportRetry(server string, err error) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if time.Since(i.lastNotice) >= retryNoticeInterval {
+		i.lastNotice = time.Now()
+		fmt.Fprintf(i.cmd.ErrOrStderr(), "Waiting for %s: %v\n", server, err)
+	}
+}
