@@ -133,6 +133,24 @@ func TestServiceThatKubeProxyIgnoresUsesNAT(t *testing.T) {
 	w.expectNote("other-proxy", "SourceNAT", "service-proxy-name")
 }
 
+func TestOwnerSelectsNATAndKeepsLocal(t *testing.T) {
+	w := newTestEnv(t)
+	w.createProxyClass("auto")
+	w.answerProbes(metav1.ConditionTrue)
+	w.create("web", class("fairlead.dev/auto"), local)
+	w.waitForIPMode("web", v1.LoadBalancerIPModeVIP)
+
+	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/forwarding":"NAT"}}}`)
+	w.waitForIPMode("web", v1.LoadBalancerIPModeProxy)
+	if l := w.waitForForwarding("web", ""); podtargets.SetOf(&l.Spec) != "" || l.Spec.HealthCheck == nil {
+		t.Errorf("got spec %+v, want Node targets with the Service's health check", l.Spec)
+	}
+
+	w.answerProbes(metav1.ConditionUnknown)
+	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/forwarding":null}}}`)
+	w.waitForForwarding("web", clusterv1.ForwardingProbeDirect)
+}
+
 func TestFallbackLastsUntilUserRetries(t *testing.T) {
 	w := newTestEnv(t)
 	w.createProxyClass("auto")
