@@ -116,6 +116,8 @@ const (
 	AnnotationProxyProtocolPorts = "fairlead.dev/proxy-protocol-ports"
 	// AnnotationIdleTimeout on a tenant's Service sets how long idle connections and UDP flows last.
 	AnnotationIdleTimeout = "fairlead.dev/idle-timeout"
+	// AnnotationForwarding on a tenant's Service turns direct forwarding off if its value is NAT.
+	AnnotationForwarding = "fairlead.dev/forwarding"
 	// AnnotationProbeDirect on a tenant's Service makes the agent probe direct forwarding again whenever
 	// its value changes.
 	AnnotationProbeDirect = "fairlead.dev/probe-direct-forwarding"

@@ -65,7 +65,7 @@ func hasClusterPolicy(l *clusterv1.LoadBalancer) bool {
 func (r *adapter) forwardingWithoutClass(s *v1.Service, l *clusterv1.LoadBalancer, in forwardingInput) (forwarding, error) {
 	wantsDirect := podtargets.IsLocal(s) && !r.filter.Fronts(s)
 	switch {
-	case kubeProxyOptOut(s) != "" && (in.recorded.state != stateNAT || in.published == publishedForDirect):
+	case (selectsNAT(s) || kubeProxyOptOut(s) != "") && (in.recorded.state != stateNAT || in.published == publishedForDirect):
 		return forwarding{state: stateNAT, request: requestImpossible}, nil
 	case l != nil:
 		return in.recorded, nil

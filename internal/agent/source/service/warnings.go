@@ -37,6 +37,7 @@ var knownAnnotations = slices.Concat(foreignAddressAnnotations, poolAnnotations,
 	v1alpha1.AnnotationDrainTimeout,
 	v1alpha1.AnnotationExposeLoadBalancer,
 	v1alpha1.AnnotationExposeNodePort,
+	v1alpha1.AnnotationForwarding,
 	v1alpha1.AnnotationIdleTimeout,
 	v1alpha1.AnnotationLoadBalancer,
 	v1alpha1.AnnotationMultiCluster,
@@ -80,6 +81,10 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 	}
 	if len(unknown) > 0 {
 		w.addWarning("", feedback.ReasonSettingIgnored, "Unknown annotations are ignored; check the spelling of "+diag.List(unknown, maxListedAnnotations))
+	}
+	if s.Annotations[v1alpha1.AnnotationForwarding] != "" && !selectsNAT(s) {
+		w.addWarning("", feedback.ReasonSettingIgnored,
+			"The annotation "+v1alpha1.AnnotationForwarding+" has an unknown value; set it to NAT, or remove it")
 	}
 	w.warnSurplusAddresses(s)
 	if w.Fronts {
