@@ -23,6 +23,23 @@ func Truncate(s string, limit int) string {
 	return strings.ToValidUTF8(s[:limit], "") + "…"
 }
 
+// Shorten cuts the middle out of a message of more than limit bytes. It keeps the start, which has the
+// cause, and the last sentence or clause, which has the next step.
+func Shorten(s string, limit int) string {
+	if len(s) <= limit {
+		return s
+	}
+
+	end := strings.ToValidUTF8(s[len(s)-limit/3:], "")
+	for _, separator := range []string{". ", "; "} {
+		if i := strings.LastIndex(s, separator); i >= 0 && len(s)-i <= limit*2/3 {
+			end = s[i:]
+			break
+		}
+	}
+	return Truncate(s, limit-len(end)-len("…")) + end
+}
+
 // Message truncates s to fit a status message field, which holds 1,024 bytes.
 func Message(s string) string { return Truncate(s, 1000) }
 
@@ -34,10 +51,10 @@ func Capitalize(s string) string {
 	return strings.ToUpper(s[:1]) + s[1:]
 }
 
-// Sentence is like Message, but also capitalizes s and ends it with a period. A first word that
+// Sentence shortens s to fit a status field, capitalizes it and ends it with a period. A first word that
 // looks like a field path or an object name keeps its case.
 func Sentence(s string) string {
-	s = Message(s)
+	s = Shorten(s, 1000)
 	if word, _, _ := strings.Cut(s, " "); !strings.ContainsAny(word, "./[0123456789") {
 		s = Capitalize(s)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -40,12 +41,12 @@ func patchFinalizers(ctx context.Context, c client.Client, o client.Object, chan
 }
 
 // SetDeletionBlocked sets the DeletionBlocked condition, or removes it if message is empty.
-func SetDeletionBlocked(conditions *[]metav1.Condition, generation int64, message string) {
+func SetDeletionBlocked(list *[]metav1.Condition, generation int64, message string) {
 	if message == "" {
-		meta.RemoveStatusCondition(conditions, v1alpha1.ConditionDeletionBlocked)
+		meta.RemoveStatusCondition(list, v1alpha1.ConditionDeletionBlocked)
 		return
 	}
-	meta.SetStatusCondition(conditions, metav1.Condition{
+	conditions.Put(list, metav1.Condition{
 		Type: v1alpha1.ConditionDeletionBlocked, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonInUse, Message: message, ObservedGeneration: generation,
 	})
 }

@@ -2,10 +2,43 @@
 package conditions
 
 import (
+	"log/slog"
+	"slices"
+
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
+
+// MaxMessage is the maximum length of a condition's message in bytes. A message states the cause and
+// ends with one next step. Further advice belongs in translate.Advice.
+const MaxMessage = 300
+
+// Put adds or updates a condition in list, and reports whether that changed it. Every condition is
+// written through Put. As a last resort, it shortens the message and logs the original.
+func Put(list *[]metav1.Condition, c metav1.Condition) bool {
+	original := c.Message
+	c.Message = diag.Shorten(original, MaxMessage)
+
+	if c.Message != original && !HasMessage(*list, original) {
+		slog.Info("shortened the message of a condition", "type", c.Type, "reason", c.Reason, "message", diag.Shorten(original, 4096))
+	}
+	return meta.SetStatusCondition(list, c)
+}
+
+// Next returns c as Put would store it in old, and whether that is a change. It does not modify old.
+func Next(old []metav1.Condition, c metav1.Condition) (metav1.Condition, bool) {
+	list := slices.Clone(old)
+	changed := Put(&list, c)
+	return *meta.FindStatusCondition(list, c.Type), changed
+}
+
+// HasMessage reports whether a condition in list was written with message.
+func HasMessage(list []metav1.Condition, message string) bool {
+	message = diag.Shorten(message, MaxMessage)
+	return slices.ContainsFunc(list, func(c metav1.Condition) bool { return c.Message == message })
+}
 
 // Setter returns a function that adds or updates a condition in list, as observed at generation.
 func Setter(list *[]metav1.Condition, generation int64) func(conditionType string, status metav1.ConditionStatus, reason, message string) {
@@ -16,7 +49,7 @@ func Setter(list *[]metav1.Condition, generation int64) func(conditionType strin
 
 // Set adds or updates a condition in list, as observed at generation.
 func Set(list *[]metav1.Condition, generation int64, conditionType string, status metav1.ConditionStatus, reason, message string) {
-	meta.SetStatusCondition(list, metav1.Condition{
+	Put(list, metav1.Condition{
 		Type: conditionType, Status: status, Reason: reason, Message: message, ObservedGeneration: generation,
 	})
 }

@@ -291,12 +291,12 @@ func PortErrors(failed []clusterv1.PortStatus) string {
 
 // copyProviderConditions copies the provider object's conditions to s, and removes those that the
 // object does not report.
-func copyProviderConditions(s *clusterv1.LoadBalancerStatus, conditions []metav1.Condition, generation int64) {
+func copyProviderConditions(s *clusterv1.LoadBalancerStatus, reported []metav1.Condition, generation int64) {
 	for _, kind := range []string{clusterv1.ConditionExists, clusterv1.ConditionMatchesConfig} {
-		if c := meta.FindStatusCondition(conditions, kind); c != nil {
+		if c := meta.FindStatusCondition(reported, kind); c != nil {
 			next := *c
 			next.ObservedGeneration, next.Message = generation, diag.Sentence(c.Message)
-			meta.SetStatusCondition(&s.Conditions, next)
+			conditions.Put(&s.Conditions, next)
 		} else {
 			meta.RemoveStatusCondition(&s.Conditions, kind)
 		}

@@ -9,6 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/proxy/recovery"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/wake"
@@ -447,14 +448,14 @@ func (r *Reporter) setHubChanged(st *v1alpha1.ProxyStatus) {
 		return
 	}
 	c.Message = truncate(c.Message, 1024)
-	meta.SetStatusCondition(&st.Conditions, c)
+	conditions.Put(&st.Conditions, c)
 }
 
 // maxUnconfirmed is the maximum length of status.unconfirmedNamespaces.
 const maxUnconfirmed = 1000
 
 func setReady(st *v1alpha1.ProxyStatus, value metav1.ConditionStatus, reason, message string) {
-	meta.SetStatusCondition(&st.Conditions, metav1.Condition{Type: v1alpha1.ConditionReady, Status: value, Reason: reason, Message: truncate(message, 1024)})
+	conditions.Put(&st.Conditions, metav1.Condition{Type: v1alpha1.ConditionReady, Status: value, Reason: reason, Message: truncate(message, 1024)})
 }
 
 func sameConditions(a, b []metav1.Condition) bool {

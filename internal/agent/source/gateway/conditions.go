@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
@@ -45,17 +46,13 @@ func newConditionList(o client.Object, old []metav1.Condition) *conditionList {
 }
 
 func (c *conditionList) add(conditionType string, status metav1.ConditionStatus, reason, message string) {
-	next := metav1.Condition{
+	next, _ := conditions.Next(c.old, metav1.Condition{
 		Type:               conditionType,
 		Status:             status,
 		Reason:             reason,
 		Message:            diag.Sentence(message),
 		ObservedGeneration: c.generation,
-		LastTransitionTime: metav1.Now(),
-	}
-	if old := meta.FindStatusCondition(c.old, conditionType); old != nil && old.Status == status {
-		next.LastTransitionTime = old.LastTransitionTime
-	}
+	})
 	c.list = append(c.list, next)
 }
 

@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -69,7 +70,7 @@ func (p *pass) emitNewWarning(kind string, o client.Object, old []metav1.Conditi
 		return
 	}
 	note := diag.Sentence(warning.Message)
-	if slices.ContainsFunc(old, func(c metav1.Condition) bool { return c.Message == note }) {
+	if conditions.HasMessage(old, note) {
 		return
 	}
 

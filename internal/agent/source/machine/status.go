@@ -43,7 +43,7 @@ func Status(l, hubCopy *clusterv1.LoadBalancer, inSync bool, hubLocation string,
 			case old != nil:
 				next.ObservedGeneration = min(old.ObservedGeneration, l.Generation-1)
 			}
-			meta.SetStatusCondition(&s.Conditions, next)
+			conditions.Put(&s.Conditions, next)
 		}
 	}
 	conditions.SetHealth(&s.ObservedGeneration, &s.Conditions, meta.FindStatusCondition(s.Conditions, clusterv1.ConditionReady))
@@ -55,7 +55,7 @@ func Status(l, hubCopy *clusterv1.LoadBalancer, inSync bool, hubLocation string,
 	if problem != nil {
 		m.Status, m.Reason, m.Message = metav1.ConditionFalse, problem.Reason, diag.Sentence(problem.Message)
 	}
-	meta.SetStatusCondition(&s.Conditions, m)
+	conditions.Put(&s.Conditions, m)
 	return s
 }
 

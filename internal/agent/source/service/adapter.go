@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,11 +16,11 @@ import (
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/kube/throttle"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/handler"
@@ -444,20 +445,14 @@ func nextCondition(s *v1.Service, v Outcome) (*metav1.Condition, bool) {
 	if v == (Outcome{}) {
 		return nil, false
 	}
-	next := metav1.Condition{
-		Type:               feedback.ConditionProgrammed,
-		Status:             v.Status,
-		Reason:             v.Reason,
-		Message:            v.Message,
-		LastTransitionTime: metav1.Now(),
-	}
-	if old := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed); old != nil {
-		if old.Status == next.Status && old.Reason == next.Reason && old.Message == next.Message {
-			return nil, false
-		}
-		if old.Status == next.Status {
-			next.LastTransitionTime = old.LastTransitionTime
-		}
+	next, changed := conditions.Next(s.Status.Conditions, metav1.Condition{
+		Type:    feedback.ConditionProgrammed,
+		Status:  v.Status,
+		Reason:  v.Reason,
+		Message: cmp.Or(v.Summary, v.Message),
+	})
+	if !changed {
+		return nil, false
 	}
 	return &next, true
 }

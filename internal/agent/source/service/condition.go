@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -18,6 +19,8 @@ type Outcome struct {
 	Status  metav1.ConditionStatus
 	Reason  string
 	Message string
+	// Summary, if set, replaces Message in the condition. The event has the whole Message.
+	Summary string
 	// Quiet is true if no event should be emitted, because the state is transient.
 	Quiet bool
 }
@@ -82,13 +85,26 @@ func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outc
 		for _, p := range problems[1:] {
 			message = strings.TrimSuffix(message, ".") + ". " + p.text()
 		}
-		return newOutcome(yes, problems[0].Reason, message)
+		v := newOutcome(yes, problems[0].Reason, message)
+		if len(message) > conditions.MaxMessage {
+			v.Summary = summarize(problems)
+		}
+		return v
 	}
 	var at []string
 	for _, a := range l.Status.Addresses {
 		at = append(at, a.Value)
 	}
 	return newOutcome(yes, clusterv1.ReasonProgrammed, "Served at "+strings.Join(at, ", "))
+}
+
+// summarize returns the first warning and counts the others.
+func summarize(warnings []Problem) string {
+	first := cmp.Or(warnings[0].Summary, warnings[0].text())
+	if len(warnings) == 1 {
+		return first
+	}
+	return fmt.Sprintf("Warning 1 of %d (see the events): %s", len(warnings), first)
 }
 
 // PendingOutcome explains why the hub has not applied the current spec of a Service yet.

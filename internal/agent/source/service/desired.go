@@ -38,6 +38,8 @@ type Problem struct {
 	// External is true if the cause of the problem lies outside the Service. The Service's ports are
 	// then not marked as failed.
 	External bool
+	// Summary, if set, replaces a warning that is too long for a condition.
+	Summary string
 }
 
 // Desired is the desired hub state for a Service.

@@ -60,8 +60,8 @@ var foreignAnnotationPrefixes = []string{
 	"purelb.io/", "loxilb.io/", "kubelb.k8c.io/",
 }
 
-// addWarning reports a problem that does not stop traffic. The Service's condition stays True and
-// lists all warnings. An event is emitted only when that list changes.
+// addWarning reports a problem that does not stop traffic. The Service's condition stays True. Whenever
+// it changes, an event lists all warnings.
 func (w *Desired) addWarning(field, reason, message string) {
 	w.Problems = append(w.Problems, Problem{Field: field, Reason: reason, Message: message})
 }
@@ -150,10 +150,27 @@ func (w *Desired) sourceNATWarnings(s *v1.Service, obstacle string) (warnings []
 			Message: "Nodes see the load balancer's IP instead of the client's, so a few Pods get all clients and a client can change Pods; " +
 				"set the annotation " + v1alpha1.AnnotationTargetType + " to Pod, or ask the hub administrator for a class that preserves client IPs"})
 	}
+	if state == stateDirect {
+		obstacle = sctpObstacle
+	}
 	if message := w.hiddenClientsMessage(obstacle); podtargets.IsLocal(s) && message != "" {
-		warnings = append(warnings, Problem{Field: "spec.externalTrafficPolicy", Reason: feedback.ReasonSourceNAT, Message: message})
+		warnings = append(warnings, Problem{
+			Field:   "spec.externalTrafficPolicy",
+			Reason:  feedback.ReasonSourceNAT,
+			Message: message,
+			Summary: w.hiddenClientsSummary(obstacle),
+		})
 	}
 	return warnings
+}
+
+// hiddenClientsSummary is the short form of hiddenClientsMessage.
+func (w *Desired) hiddenClientsSummary(obstacle string) string {
+	cause := cmp.Or(w.forwarding.fallback, obstacle, "use the PROXY protocol instead")
+	if cause == causeAlreadyServed {
+		cause += "; to switch, set the annotation " + v1alpha1.AnnotationProbeDirect + " to a new value"
+	}
+	return "Client IPs are hidden without direct forwarding: " + cause
 }
 
 // hiddenClientsMessage explains on which ports Pods cannot learn the client's address, and how to fix
@@ -180,9 +197,6 @@ func (w *Desired) hiddenClientsMessage(obstacle string) string {
 	}
 	message += "; restrict clients with spec.loadBalancerSourceRanges"
 
-	if w.forwarding.state == stateDirect {
-		obstacle = sctpObstacle
-	}
 	if cause := cmp.Or(w.forwarding.fallback, obstacle); cause != "" {
 		message += ". Direct forwarding is not used: " + diag.Truncate(cause, maxCause)
 	}

@@ -17,6 +17,7 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/controller/address"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
@@ -158,7 +159,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, err
 	}
 	for _, c := range []metav1.Condition{ready(next, counts, supply), degraded(next, t)} {
-		meta.SetStatusCondition(&next.Status.Conditions, c)
+		conditions.Put(&next.Status.Conditions, c)
 	}
 	kube.SetDeletionBlocked(&next.Status.Conditions, p.Generation, blockedMessage)
 	wrote, err := kube.PatchStatus(ctx, r.Client, p, next)

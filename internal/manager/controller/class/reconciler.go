@@ -13,11 +13,11 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -76,7 +76,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 
 	next := class.DeepCopy()
 	next.Status.AddressRanges = ranges
-	meta.SetStatusCondition(&next.Status.Conditions, condition)
+	conditions.Put(&next.Status.Conditions, condition)
 	kube.SetDeletionBlocked(&next.Status.Conditions, class.Generation, blockedMessage)
 	if _, err := kube.PatchStatus(ctx, r.Client, class, next); err != nil {
 		return reconcile.Result{}, fmt.Errorf("class %s: %w", class.Name, err)

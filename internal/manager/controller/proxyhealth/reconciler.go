@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -95,16 +96,16 @@ func claimsToServe(p *v1alpha1.Proxy) bool {
 // unreachablePatch removes the counts instead of setting them to 0, because a proxy that has only
 // lost the hub keeps serving. It keeps the acknowledgements, and the fields that peers need.
 func unreachablePatch(p *v1alpha1.Proxy) ([]byte, error) {
-	conditions := slices.Clone(p.Status.Conditions)
-	meta.RemoveStatusCondition(&conditions, v1alpha1.ConditionAnnouncing)
-	meta.SetStatusCondition(&conditions, metav1.Condition{
+	list := slices.Clone(p.Status.Conditions)
+	meta.RemoveStatusCondition(&list, v1alpha1.ConditionAnnouncing)
+	conditions.Put(&list, metav1.Condition{
 		Type:    v1alpha1.ConditionReady,
 		Status:  metav1.ConditionUnknown,
 		Reason:  v1alpha1.ReasonLeaseExpired,
 		Message: "The proxy has stopped renewing its Lease. Check that it is running and can reach the hub.",
 	})
 
-	status := map[string]any{"conditions": conditions, "frontends": nil}
+	status := map[string]any{"conditions": list, "frontends": nil}
 	if p.Status.Announcement != nil {
 		status["announcement"] = map[string]any{"addresses": nil, "bgpSummary": nil, "openConnections": nil}
 	}

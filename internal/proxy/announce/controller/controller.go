@@ -29,6 +29,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/proxy/announce"
@@ -38,7 +39,6 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/wake"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -574,7 +574,7 @@ func (c *Controller) Describe(status *v1alpha1.ProxyStatus) {
 	default:
 		condition.Status, condition.Reason = metav1.ConditionTrue, clusterv1.ReasonAsExpected
 	}
-	meta.SetStatusCondition(&status.Conditions, condition)
+	conditions.Put(&status.Conditions, condition)
 
 	if s != nil {
 		status.Announcement = s.ProxyAnnouncement.DeepCopy()

@@ -192,7 +192,7 @@ func (r *Reconciler) updateLoadBalancerStatus(ctx context.Context, f *loadBalanc
 		next := l.DeepCopy()
 		c := conditionFor(l)
 		c.Type, c.ObservedGeneration = clusterv1.ConditionEndpointPublished, l.Generation
-		meta.SetStatusCondition(&next.Status.Conditions, c)
+		conditions.Put(&next.Status.Conditions, c)
 		if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil {
 			return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 		}

@@ -323,7 +323,7 @@ func (r *Reconciler) updateEndpointStatus(
 				continue
 			}
 			cond[at].ObservedGeneration = e.Generation
-			meta.SetStatusCondition(&next.Status.Conditions, cond[at])
+			conditions.Put(&next.Status.Conditions, cond[at])
 		}
 		if _, err := kube.PatchStatusWithLock(ctx, r.Client, e, next); err != nil {
 			return fmt.Errorf("ClusterEndpoint %s/%s: %w", e.Namespace, e.Name, err)

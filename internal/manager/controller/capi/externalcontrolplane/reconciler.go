@@ -10,6 +10,7 @@ import (
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
 	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -137,7 +138,7 @@ func applyResult(o *controlplanev1.ExternalControlPlane, f ProbeResult) {
 
 func setCondition(o *controlplanev1.ExternalControlPlane, c metav1.Condition) {
 	c.ObservedGeneration = o.Generation
-	meta.SetStatusCondition(&o.Status.Conditions, c)
+	conditions.Put(&o.Status.Conditions, c)
 }
 
 // probe reads the Cluster's kubeconfig Secret and probes the control plane. It returns nil after a

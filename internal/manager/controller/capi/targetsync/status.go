@@ -8,8 +8,8 @@ import (
 	"fairlead.dev/fairlead/internal/capi/machines"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	rules "fairlead.dev/fairlead/internal/lifecycle"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -28,7 +28,7 @@ func (r *Reconciler) updateStatus(ctx context.Context, v *snapshot, plan *machin
 	if v.problem != nil {
 		c.Status, c.Reason, c.Message = metav1.ConditionFalse, v.problem.Reason, diag.Sentence(v.problem.Message)
 	}
-	meta.SetStatusCondition(&next.Status.Conditions, c)
+	conditions.Put(&next.Status.Conditions, c)
 	if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil {
 		return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
