@@ -280,8 +280,7 @@ func (c *chooser) tryAllocate(want netip.Addr, implicit bool) ([]Step, *diag.Pro
 	if pool == nil && slices.ContainsFunc(c.Pools, c.UsesIPAM) {
 		return nil, diag.Problemf(clusterv1.ReasonAddressNotInPool,
 			"The requested address %s is not in any address pool available to this load balancer (%s), and cannot be claimed "+
-				"from an IPAM provider. Remove the request, or ask the hub administrator to reserve the address in the provider "+
-				"and add it to a pool with ranges.", want, joinOrNone(c.Pools))
+				"from an IPAM provider. Remove the request, or ask the hub administrator for a pool with that address.", want, joinOrNone(c.Pools))
 	}
 	if pool == nil || !slices.Contains(c.Pools, pool.Name) {
 		return nil, diag.Problemf(clusterv1.ReasonAddressNotInPool, "The requested address %s is not in any address pool available to this load balancer (%s). Request another address, or remove the request.", want, joinOrNone(c.Pools))

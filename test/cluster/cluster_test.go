@@ -148,7 +148,7 @@ func TestDiagnostics(t *testing.T) {
 	}{
 		{"NoTargets", excludeLabel, client, label + "=", label + "-"},
 		{"TargetsUnreachable", "blocks the node port", hub.Nodes[0], "iptables -I " + drop, "iptables -D " + drop},
-		{"ForwardingBlocked", "iptables -I " + accept, hub.Nodes[0], "iptables -P FORWARD DROP", "iptables -I " + accept},
+		{"ForwardingBlocked", "NetworkPolicies", hub.Nodes[0], "iptables -P FORWARD DROP", "iptables -A " + accept},
 	} {
 		condition := func() string {
 			route.Request(t.Context(), "/") // The proxy only notices a forwarding problem when it gets traffic.

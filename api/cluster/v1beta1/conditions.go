@@ -132,13 +132,13 @@ const (
 	// so they run less often; raise the Tenant's spec.quota.healthChecksPerSecond, or use fewer checks.
 	ReasonHealthChecksSlowed = "HealthChecksSlowed"
 	// ReasonTargetsUnreachable: a target passes its health check but refuses or drops connections;
-	// check the Pods, and check that firewalls allow the port that the message names.
+	// check the Pods, and that NetworkPolicies and firewalls allow the port that the message names.
 	ReasonTargetsUnreachable = "TargetsUnreachable"
 	// ReasonConnectionsFailing means that a sustained share of the clients' connections fails. Clients can
 	// forge that, so it is only a warning.
 	ReasonConnectionsFailing = "ConnectionsFailing"
-	// ReasonForwardingBlocked: the firewall of a proxy host drops forwarded connections; allow these
-	// connections in the firewall's forward chain.
+	// ReasonForwardingBlocked: the firewall of a proxy host drops forwarded connections; check the
+	// targets' NetworkPolicies, then the firewall's forward chain.
 	ReasonForwardingBlocked = "ForwardingBlocked"
 	// ReasonForwardingDisabled: IP forwarding was turned off on a proxy host; set net.ipv4.ip_forward or
 	// net.ipv6.conf.all.forwarding to 1.

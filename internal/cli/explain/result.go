@@ -23,6 +23,8 @@ type Explanation struct {
 	// Degraded is true if a proxy that should serve the object has a fault, even if others serve it.
 	Degraded bool           `json:"degraded,omitempty"`
 	Stages   []output.Stage `json:"stages"`
+	// Advice holds further steps for the reasons in Stages.
+	Advice []string `json:"advice,omitempty"`
 	// Connections holds the results of the TCP connections that `fairlead explain service` opens to
 	// test the Service.
 	Connections []Connection `json:"connections,omitempty"`
@@ -63,6 +65,7 @@ type EventLine struct {
 // conclude sets e.Served to true if no stage of the explanation is failing. If several are failing,
 // only the first one keeps its suggested fix.
 func (e *Explanation) conclude() {
+	e.Advice = collectAdvice(e.Stages)
 	e.Served = true
 	e.Degraded = e.proxyFault() != nil
 	for i := range e.Stages {

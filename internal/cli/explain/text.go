@@ -53,6 +53,12 @@ func (e *Explanation) WriteText(w io.Writer) error {
 			p.Line("  %-*s  → %s", width, "", r.Fix)
 		}
 	}
+	if len(e.Advice) > 0 {
+		p.Line("Advice:")
+	}
+	for _, step := range e.Advice {
+		p.Line("- %s", step)
+	}
 	e.writeEvents(p)
 	words := conclusionFor(e.Kind)
 	switch first := e.FirstFailure(); {

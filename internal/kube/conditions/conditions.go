@@ -12,7 +12,7 @@ import (
 )
 
 // MaxMessage is the maximum length of a condition's message in bytes. A message states the cause and
-// ends with one next step. Further advice belongs in translate.Advice.
+// ends with one next step. Further advice belongs in the explain command.
 const MaxMessage = 300
 
 // Put adds or updates a condition in list, and reports whether that changed it. Every condition is

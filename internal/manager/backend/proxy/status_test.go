@@ -264,7 +264,7 @@ func TestTrafficFailureIsDescribedInTheTenantsTerms(t *testing.T) {
 		{"nodes", func(f *evaluation) { f.Unusable = &diag.Problem{Reason: clusterv1.ReasonTargetNotAllowed} }, "NoTargets", "targetCIDRs"},
 		{"nodes", reported("NoHealthyTargets"), "NoHealthyTargets", "kube-proxy"},
 		{"nodes", reported("TargetsUnreachable"), "TargetsUnreachable", "targetPort"},
-		{"nodes", reported("ForwardingBlocked"), "ForwardingBlocked", "iptables -I FORWARD"},
+		{"nodes", reported("ForwardingBlocked"), "ForwardingBlocked", "NetworkPolicies"},
 	} {
 		f := healthy(c.change)
 		f.LoadBalancer.Annotations = map[string]string{"fairlead.dev/origin": "Service/default/web"}

@@ -62,7 +62,8 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 	if len(f.blocking) > 0 {
 		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has LoadBalancers: %s. Delete their Services, Ingresses or Gateways in the tenant cluster, or set spec.suspend to true to delete all of these LoadBalancers immediately.", diag.List(f.blocking, 3))
 	} else if len(f.blockingRoutes) > 0 {
-		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has Routes: %s. Delete their Ingresses, Gateways, HTTPRoutes, GRPCRoutes or TLSRoutes in the tenant cluster, or set spec.suspend to true to stop serving them immediately.", diag.List(f.blockingRoutes, 3))
+		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has Routes: %s. "+
+			"Delete their Ingresses, Gateways or routes in the tenant cluster, or set spec.suspend to true.", diag.List(f.blockingRoutes, 3))
 	}
 	kube.SetDeletionBlocked(&s.Conditions, f.tenant.Generation, blockedMessage)
 	set := conditions.Setter(&s.Conditions, f.tenant.Generation)
@@ -80,7 +81,8 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 			notes = append(notes, p.Field+": "+p.Message)
 		}
 		if len(f.missing) > 0 {
-			notes = append(notes, fmt.Sprintf("The Services of these LoadBalancers are missing, but the agent did not observe their deletion: %s. Each keeps serving until the time in its %s annotation. Recreate the Service, or set an earlier time to delete the LoadBalancer sooner",
+			notes = append(notes, fmt.Sprintf("The Services of these LoadBalancers are missing: %s. "+
+				"Recreate them, or each LoadBalancer is deleted at the time in its %s annotation",
 				diag.List(f.missing, 3), v1alpha1.AnnotationRetainUntil))
 		}
 		set(v1alpha1.ConditionReady, metav1.ConditionTrue, clusterv1.ReasonReady, strings.Join(notes, "; "))
@@ -123,8 +125,9 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 		if s.ClusterUID == "" {
 			bound = "no cluster because its annotation " + v1alpha1.AnnotationClusterUID + " is not a valid UID"
 		}
-		mismatch = fmt.Sprintf("The agent of cluster %s was rejected: this Tenant is bound to %s. Create a separate Tenant for the new cluster or, if it replaces the old one, run: kubectl annotate tenant %s --overwrite %s=%s",
-			other, bound, f.tenant.Name, v1alpha1.AnnotationClusterUID, other)
+		mismatch = fmt.Sprintf("Another cluster's agent was rejected: this Tenant is bound to %s. "+
+			"If the new cluster replaces it, run: kubectl annotate tenant %s --overwrite %s=%s",
+			bound, f.tenant.Name, v1alpha1.AnnotationClusterUID, other)
 	}
 	connected := isBoundCluster && !f.leaseExpired
 	switch {

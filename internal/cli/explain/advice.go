@@ -1,0 +1,76 @@
+package explain
+
+import (
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/cli/output"
+)
+
+// collectAdvice returns the advice for all reasons that stages show, without duplicates.
+func collectAdvice(stages []output.Stage) []string {
+	var all []string
+	add := func(reason string) {
+		for _, step := range adviceFor(reason) {
+			if !slices.Contains(all, step) {
+				all = append(all, step)
+			}
+		}
+	}
+
+	for _, stage := range stages {
+		add(stage.Reason)
+		for _, evidence := range stage.Evidence {
+			reason, _, _ := strings.Cut(evidence.Text, ": ") // A warning starts with its reason.
+			add(reason)
+		}
+	}
+	return all
+}
+
+// adviceFor returns the steps for a reason that do not fit in a condition.
+func adviceFor(reason string) []string {
+	const (
+		policies = "NetworkPolicies must allow the source that Pods see: a proxy or Node with NAT, and otherwise the client."
+		network  = "Proxies need a route to the targets, and firewalls must allow the target and health check ports."
+		direct   = "With direct forwarding, targets must be on a subnet of the proxies, accept the load balancer's address " +
+			"(on Nodes, through kube-proxy or a replacement), and be allowed to send from it."
+		returnRoute = "With direct forwarding, run `ip route get CLIENT_IP` on a target. " +
+			"If replies leave through another interface, set rp_filter to 2 and check the firewalls on that route."
+		preserve = "With sourceIP: Preserve, targets must route replies through the proxy."
+		useNAT   = "To return from direct forwarding to NAT, annotate the Service with " + v1alpha1.AnnotationForwarding +
+			"=NAT. That resets open connections and hides client IPs."
+		proxyProtocol = "To pass client IPs with NAT, enable the PROXY protocol in the Pods and set the annotation " +
+			v1alpha1.AnnotationProxyProtocol + "."
+	)
+
+	switch reason {
+	case clusterv1.ReasonConnectionsFailing:
+		return []string{
+			policies, network, returnRoute, preserve, useNAT,
+			"A SYN flood or a port scan can also cause this warning, so check that the example client is a real one.",
+		}
+	case clusterv1.ReasonNoReturnPath:
+		return []string{direct, returnRoute, preserve, policies, useNAT, proxyProtocol}
+	case clusterv1.ReasonTargetsUnreachable:
+		return []string{policies, network}
+	case clusterv1.ReasonNoHealthyTargets:
+		return []string{policies, network, "With externalTrafficPolicy: Local, only Nodes with a ready Pod pass the health check."}
+	case clusterv1.ReasonForwardingBlocked:
+		return []string{
+			policies,
+			"If the forward chain's default policy drops the connections, allow the conntrack mark 0x1b000000/0xff000000 " +
+				"at the end of that chain. A rule before those of the network plugin would bypass NetworkPolicies.",
+		}
+	case feedback.ReasonSourceNAT:
+		return []string{
+			"ipBlock policies and allow lists see the load balancer's IP. Restrict clients with spec.loadBalancerSourceRanges.",
+			"After a failed probe, fix the network and set the annotation " + v1alpha1.AnnotationProbeDirect + " to a new value.",
+			proxyProtocol,
+		}
+	}
+	return nil
+}
