@@ -166,13 +166,14 @@ func (p *Programmed) addProblems(proxy *Proxy, namespace, name string, need Vect
 }
 
 // pendingReason explains why the proxy has not confirmed applying the required resource versions
-// (need) in a namespace. It returns "" if the proxy has confirmed them.
+// (need) in a namespace. It returns "" if the proxy has confirmed them. Tenants read the text, so it
+// names no hub objects.
 func (p *Proxy) pendingReason(namespace string, need Vector) string {
 	switch {
 	case p.Frozen():
 		return "is serving its last known configuration because the hub was restored or replaced"
 	case !p.Renewed:
-		return "has not renewed its Lease since the manager started"
+		return "has not confirmed that it is running yet"
 	}
 	return p.incompleteReason(namespace, need)
 }
@@ -186,7 +187,7 @@ func (p *Proxy) incompleteReason(namespace string, need Vector) string {
 	}
 	switch r := p.Reports[namespace]; {
 	case r != nil && r.Truncated:
-		return "cannot confirm the change because its ProxyReport for this namespace is full (reduce the number of rejected ports or of unhealthy or draining targets)"
+		return "cannot confirm the change because too many ports are rejected, or too many targets are unhealthy or draining"
 	case !p.Applied.Reaches(need):
 		return "has not applied the change yet"
 	}
@@ -198,9 +199,9 @@ func (p *Proxy) incompleteReason(namespace string, need Vector) string {
 func (p *Proxy) staleReason(namespace string) string {
 	switch {
 	case slices.Contains(p.UnconfirmedNamespaces, namespace):
-		return "failed to write its ProxyReport for this namespace"
+		return "has not been able to report its status yet"
 	case !p.ReportsCurrent:
-		return "has written ProxyReports that the manager has not received yet"
+		return "has sent a status that the hub has not processed yet"
 	}
 	return ""
 }

@@ -103,7 +103,7 @@ func HubProblem(err error, failing time.Duration) (p diag.Problem, retry time.Du
 		p.Reason, p.Message = ReasonRejectedByHub, "the hub cluster rejected the Fairlead agent's credentials; get new ones from the hub administrator and restart the agent"
 	case isUnreachable(err):
 		retry = 0
-		p.Reason, p.Message = ReasonHubUnreachable, "the Fairlead agent cannot reach the hub cluster and keeps retrying; contact the hub administrator if this persists"
+		p.Reason, p.Message = ReasonHubUnreachable, "the hub cluster is slow or unreachable, and the Fairlead agent keeps retrying; contact the hub administrator if this persists"
 	default:
 		retry = ErrorRetry
 		p.Reason, p.Message = ReasonRejectedByHub, "the hub cluster rejected an update from the Fairlead agent, which keeps retrying; contact the hub administrator if this persists ("+err.Error()+")"

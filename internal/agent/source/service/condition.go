@@ -109,7 +109,8 @@ func summarize(warnings []Problem) string {
 
 // PendingOutcome explains why the hub has not applied the current spec of a Service yet.
 func PendingOutcome(l *clusterv1.LoadBalancer) Outcome {
-	v := newOutcome(metav1.ConditionFalse, clusterv1.ReasonPending, "The load balancer request has not been processed yet; ask the hub administrator to check that the Fairlead manager is running")
+	v := newOutcome(metav1.ConditionFalse, clusterv1.ReasonPending,
+		"The hub has not processed the load balancer request yet; contact the hub administrator if this persists")
 	if l != nil {
 		for _, kind := range []string{clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed, clusterv1.ConditionDirectForwarding} {
 			if c := conditions.Current(l.Status.Conditions, kind, l.Generation); c != nil && c.Status != metav1.ConditionTrue {

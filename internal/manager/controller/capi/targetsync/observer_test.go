@@ -86,7 +86,7 @@ func TestDrainWaitsForFormerProxies(t *testing.T) {
 				t.Errorf("%+v", s)
 			}
 			edge.ReportsCurrent = false
-			if s, _ := observe(); s.Drained || !strings.Contains(s.WaitReason, "Gone yet") || !strings.Contains(s.WaitReason, "edge-1 has written ProxyReports") {
+			if s, _ := observe(); s.Drained || !strings.Contains(s.WaitReason, "Gone yet") || !strings.Contains(s.WaitReason, "edge-1 has sent a status") {
 				t.Errorf("%+v", s)
 			}
 		})
