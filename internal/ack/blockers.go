@@ -58,12 +58,17 @@ func FrozenMessage(frozen []*Proxy) string {
 			expired = append(expired, p.Name)
 		}
 	}
-	var out []string
+	if len(frozen) == 0 {
+		return ""
+	}
+
+	out := []string{"The hub was restored or replaced, so address allocation and release are paused."}
 	if len(live) > 0 {
-		out = append(out, fmt.Sprintf("The hub was restored or replaced, and these proxies are serving their last known configuration: %s. Address allocation and release are paused until their addresses are recorded in the hub.", diag.List(live, 3)))
+		out = append(out, fmt.Sprintf("Proxies on their last known configuration: %s.", diag.List(live, 3)))
 	}
 	if len(expired) > 0 {
-		out = append(out, fmt.Sprintf("The hub was restored or replaced, and these proxies are unreachable: %s. Reconnect each proxy. If one has stopped serving, mark it as out of service by setting spec.fenced on its Proxy object, or delete the object.", diag.List(expired, 3)))
+		out = append(out, fmt.Sprintf("Proxies that are unreachable: %s.", diag.List(expired, 3)),
+			"Reconnect each or, if it has stopped serving, set spec.fenced on its Proxy or delete the object.")
 	}
 	return strings.Join(out, " ")
 }

@@ -18,9 +18,10 @@ type LogOptions struct {
 	Level string
 }
 
-// SetGlobalLoggers sends the logs of client-go and controller-runtime to logger. It is not safe for
+// SetGlobalLoggers sends the logs of slog, client-go and controller-runtime to logger. It is not safe for
 // concurrent use, so call it once, before any component starts.
 func SetGlobalLoggers(logger *slog.Logger) {
+	slog.SetDefault(logger)
 	klog.SetSlogLogger(logger)
 	ctrl.SetLogger(logr.FromSlogHandler(logger.Handler()))
 }

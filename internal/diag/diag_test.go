@@ -13,7 +13,7 @@ func TestFormatting(t *testing.T) {
 		{Sentence(""), ""},
 		{Sentence("no targets"), "No targets."},
 		{Sentence("spec.ports is empty."), "spec.ports is empty."},
-		{Sentence(strings.Repeat("X", 1001)), strings.Repeat("X", 1000) + "…"},
+		{Sentence(strings.Repeat("X", 1001) + ". Fix it."), strings.Repeat("X", 988) + "…. Fix it."},
 		{List(names, 3), "a, b, c"},
 		{List(names, 2), "a, b and 1 more"},
 		{Clauses(names, 2), "a; b; 1 more"},

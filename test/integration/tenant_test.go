@@ -67,7 +67,7 @@ func testTenantLifecycle(h *hub) {
 		o.(*coordinationv1.Lease).Spec.RenewTime = &metav1.MicroTime{Time: now.Add(time.Second)}
 	})
 	kubetest.Wait(h.t, h.API, tn, "missing Services", func(t *v1alpha1.Tenant) error {
-		if m := meta.FindStatusCondition(t.Status.Conditions, v1alpha1.ConditionReady).Message; !strings.Contains(m, "are missing, but the agent did not observe their deletion: web.") {
+		if m := meta.FindStatusCondition(t.Status.Conditions, v1alpha1.ConditionReady).Message; !strings.Contains(m, "are missing: web.") {
 			return errors.New(m)
 		}
 		return nil

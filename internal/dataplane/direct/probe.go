@@ -431,16 +431,14 @@ func (f *Forwarder) evaluateTargets(key verdictKey) verdict {
 
 // Causes of faults. Each follows the name of a node.
 const (
-	causeOtherSubnet = "is not on a subnet of the proxy; connect the proxy hosts to the nodes' subnet"
-	causeNoAnswer    = "does not answer for a load balancer address; check that kube-proxy runs there, " +
-		"and that the switch or hypervisor lets the node send from addresses other than its own"
+	causeOtherSubnet     = "is not on a subnet of the proxy; connect the proxy hosts to the nodes' subnet"
+	causeNoAnswer        = "does not answer for a load balancer address; check kube-proxy and the network's source address filters"
 	causeClaimsAddresses = "answers ARP requests for load balancer addresses; set strictARP to true in kube-proxy's configuration"
 	causeEBPF            = "runs both a proxy and Cilium or Calico's eBPF mode, which can drop packets before the proxy sees them; " +
 		"if kube-proxy handles Services there, set sourceIP to Direct in the class"
 	causeOtherInterface = "is on another network than the load balancer's address; " +
 		"if the nodes accept clients' packets there and can answer them, set sourceIP to Direct in the class"
-	causeNoReplies = "gets connections, but clients receive no replies; check that kube-proxy has a rule for the address there, " +
-		"and that no firewall or source address filter drops the node's replies"
+	causeNoReplies = "gets connections, but clients receive no replies"
 )
 
 // obstacle returns why a node rules out direct forwarding for a frontend, or "".

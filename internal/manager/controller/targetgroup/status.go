@@ -84,7 +84,7 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 		// count explicitly.
 		active = min(active, translate.CountUsableTargets(f.group, f.tenant, f.admission))
 		message := translate.DescribeGroupProblems(f.group, problems)
-		set(v1alpha1.ConditionAccepted, metav1.ConditionFalse, problems[0].Reason, diag.Message(message))
+		set(v1alpha1.ConditionAccepted, metav1.ConditionFalse, problems[0].Reason, message)
 	} else {
 		set(v1alpha1.ConditionAccepted, metav1.ConditionTrue, clusterv1.ReasonAccepted, "")
 	}
@@ -103,10 +103,11 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 		if fallbackReason != "" {
 			message += " on at least one Service's node port"
 		}
-		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, v1alpha1.ReasonTargetsUnhealthy, diag.Message(message+": "+strings.Join(failing, ", ")+"."))
+		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, v1alpha1.ReasonTargetsUnhealthy, message+": "+diag.List(failing, 5)+".")
 	case len(forbidden) > 0:
 		slices.Sort(forbidden)
-		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, clusterv1.ReasonTargetNotAllowed, diag.Message("Proxies do not allow these targets: "+strings.Join(forbidden, ", ")+". See status.targets for the cause."))
+		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, clusterv1.ReasonTargetNotAllowed,
+			"Proxies do not allow these targets: "+diag.List(forbidden, 5)+". See status.targets for the cause.")
 	case fallbackReason != "":
 		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, v1alpha1.ReasonTCPHealthCheckFallback, diag.Message("Falling back to TCP health checks: "+fallbackReason+"."))
 	default:
