@@ -92,6 +92,10 @@ func TestRouteIsNotProgrammedBeforeItHasReadyPod(t *testing.T) {
 
 			s.patch(pods, `endpoints: [{addresses: [10.244.0.5]}]`)
 			s.expectRoute(feedback.ConditionProgrammed, "True/Programmed")
+
+			s.patch(pods, `endpoints: [{addresses: [10.244.0.5], conditions: {ready: false}}]`)
+			s.advance(time.Minute)
+			s.expectRoute(feedback.ConditionProgrammed, "False/NoReadyPods", "shop/other")
 		})
 	}
 }

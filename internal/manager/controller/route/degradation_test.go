@@ -1,0 +1,46 @@
+package route
+
+import (
+	"strings"
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+)
+
+func TestRouteReportsMostSevereProblem(t *testing.T) {
+	const clientAddress = "198.51.100.7"
+	for name, c := range map[string]struct {
+		rule     v1alpha1.RouteRule
+		parent   string
+		reported []ack.Problem
+		want     string
+	}{
+		"no destination":          {want: "RequestsRefused"},
+		"targets of another port": {rule: v1alpha1.RouteRule{Backend: "web"}, parent: "TargetsUnreachable"},
+		"shared listener":         {rule: v1alpha1.RouteRule{Backend: "web"}, parent: "ConnectionsFailing", want: "ConnectionsFailing"},
+		"failed test and warnings": {
+			rule:     v1alpha1.RouteRule{Backend: "web"},
+			reported: []ack.Problem{{Reason: "ConnectionsFailing"}, {Reason: "NoCertificate"}, {Reason: "TargetsUnreachable"}},
+			want:     "TargetsUnreachable",
+		},
+	} {
+		in := inputs{route: &v1alpha1.Route{}, parent: &clusterv1.LoadBalancer{}, proxies: ack.Programmed{Degraded: c.reported}}
+		in.route.Namespace = "tenant"
+		in.route.Spec.VirtualHosts = []v1alpha1.VirtualHost{{Rules: []v1alpha1.RouteRule{c.rule}}}
+		if c.parent != "" {
+			in.parent.Status.Conditions = []metav1.Condition{
+				{Type: clusterv1.ConditionDegraded, Status: metav1.ConditionTrue, Reason: c.parent, Message: clientAddress},
+			}
+		}
+
+		got := ptr.Deref(in.degradation(), diag.Problem{})
+		if got.Reason != c.want || strings.Contains(got.Message, clientAddress) {
+			t.Errorf("%s: got %+v, want the reason %q and no client of another tenant", name, got, c.want)
+		}
+	}
+}
