@@ -123,6 +123,7 @@ func (d *Dataplane) setPool(c lb.PoolChange) {
 	if old == nil {
 		return
 	}
+	d.dropDials(old)
 	for _, f := range slices.Clone(old.frontends) {
 		d.setFrontend(f.config.Load().Frontend)
 	}
@@ -144,6 +145,7 @@ func (d *Dataplane) dropPool(key poolKey) {
 		d.setPool(lb.PoolChange{Tenant: key.tenant, ID: key.id, New: &lb.Pool{ID: key.id}})
 	default:
 		delete(d.pools, key)
+		d.dropDials(p)
 		d.dropTable(p.config.Load().table)
 	}
 }

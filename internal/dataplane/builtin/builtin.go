@@ -37,6 +37,8 @@ type Dataplane struct {
 	// configured is true after the first Apply.
 	counters   sync.Map
 	configured atomic.Bool
+	// dialed has a key for each *pool that has had a TCP client.
+	dialed sync.Map
 	// lastSamples is the length of the last result of ReadCounters, and the capacity of the next.
 	lastSamples atomic.Int64
 	// exhaustionLog and acceptErrorLog rate-limit error logs.

@@ -68,10 +68,14 @@ func (d *Dataplane) connect(c dialer, from netip.AddrPort, p *pool) *target {
 		config := p.config.Load()
 		state := config.table.state.Load()
 		if m := d.tryTargets(c, from, config, state.ensureBuilt(), &a); m != nil {
+			d.countDial(c, p, m, true)
 			return m
 		}
 		if a.left > 0 && !c.isClosed() && (p.config.Load() != config || config.table.state.Load() != state) {
 			continue // The targets changed, so select one again.
+		}
+		if len(a.tried) > 0 {
+			d.countDial(c, p, a.tried[len(a.tried)-1], false)
 		}
 		reason := connectFailed
 		if len(state.targets) == 0 {

@@ -99,3 +99,29 @@ func TestResetAfterResponseIsNotPenalized(t *testing.T) {
 		t.Errorf("got %d Suspect calls, want 0", n)
 	}
 }
+
+func TestDialsCountEachClientOnce(t *testing.T) {
+	web, m1, m2 := tcpService(t)
+	p := start(t, Options{})
+	p.apply(web)
+	connectAndExpect := func(completed, failed uint64) {
+		if c, err := net.Dial("tcp", web.address.String()); err == nil { // A reset can arrive before Dial returns.
+			defer c.Close()
+		}
+		poll.True(t, testTimeout, "the client is counted", func() bool {
+			totals, _ := p.Dials()
+			for _, got := range totals {
+				hasExample := got.Client.IsValid() && got.Target.IsValid()
+				if got.Completed == completed && got.Failed == failed && hasExample == (failed > 0) {
+					return true
+				}
+			}
+			return false
+		})
+	}
+
+	m1.stop()
+	connectAndExpect(1, 0)
+	m2.stop()
+	connectAndExpect(1, 1)
+}

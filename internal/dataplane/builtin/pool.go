@@ -18,6 +18,7 @@ type poolKey struct {
 type pool struct {
 	poolKey
 	config atomic.Pointer[poolConfig]
+	dials  dialOutcomes
 	// frontends holds the frontends that use this pool. It is guarded by Dataplane.mu.
 	frontends []*frontend
 }

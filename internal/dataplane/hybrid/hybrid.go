@@ -239,6 +239,15 @@ func (d *Dataplane) Observe() dataplane.Observation {
 	return sum
 }
 
+// Dials implements dataplane.DialCounter. The kernel opens no connections.
+func (d *Dataplane) Dials() (map[dataplane.PoolRef]dataplane.Outcomes, error) {
+	counter, ok := d.userSpace.(dataplane.DialCounter)
+	if !ok {
+		return nil, nil
+	}
+	return counter.Dials()
+}
+
 // Usage implements dataplane.Limiter. Each data plane enforces the limits by itself.
 func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
 	return dataplane.Limiters{d.Kernel, d.userSpace}.Usage()

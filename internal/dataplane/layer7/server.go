@@ -16,8 +16,8 @@ import (
 // header if it matches lb.HostnamePattern, applies lb.ProxyHeaders, and resolves "..", "." and repeated
 // slashes in the path before it evaluates the Steps of a host.
 //
-// It may also implement telemetry.CounterReader, telemetry.LogSource and dataplane.ClientDrainer, which
-// any goroutine can call.
+// It may also implement telemetry.CounterReader, telemetry.LogSource, dataplane.DialCounter and
+// dataplane.ClientDrainer, which any goroutine can call.
 type Server interface {
 	// Features returns what the Server supports. A Config never needs anything else.
 	Features() lb.Features

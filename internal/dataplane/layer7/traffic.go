@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/telemetry"
 )
@@ -18,6 +19,15 @@ func (d *Dataplane) ReadCounters(ctx context.Context) ([]telemetry.Sample, error
 		return nil, nil
 	}
 	return reader.ReadCounters(ctx)
+}
+
+// Dials implements dataplane.DialCounter. It returns no pools if the Server does not count.
+func (d *Dataplane) Dials() (map[dataplane.PoolRef]dataplane.Outcomes, error) {
+	counter, ok := d.o.Server.(dataplane.DialCounter)
+	if !ok {
+		return nil, nil
+	}
+	return counter.Dials()
 }
 
 // SetLogged implements telemetry.LogSource.

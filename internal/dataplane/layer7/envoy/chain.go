@@ -124,7 +124,7 @@ func passthroughFilters(route string, shares []lb.Share, sources []netip.Prefix)
 	}
 	return append(filters, networkFilter("tcp", &tcpproxyv3.TcpProxy{
 		StatPrefix:         passthroughStats(route),
-		AccessLog:          []*accesslogv3.AccessLog{rejectionCounter(route)},
+		AccessLog:          []*accesslogv3.AccessLog{rejectionCounter(route), dialFailureCounter("URX")},
 		ClusterSpecifier:   &tcpproxyv3.TcpProxy_WeightedClusters{WeightedClusters: weighted},
 		MaxConnectAttempts: wrapperspb.UInt32(maxAttempts),
 		IdleTimeout:        durationpb.New(passthroughIdleTimeout),

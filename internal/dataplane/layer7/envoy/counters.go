@@ -16,6 +16,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/telemetry"
 )
@@ -64,7 +65,7 @@ func requestCounters() []*accesslogv3.AccessLog {
 	latency.Filter = &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_StatusCodeFilter{
 		StatusCodeFilter: &accesslogv3.StatusCodeFilter{Comparison: isNoUpgrade},
 	}}
-	return []*accesslogv3.AccessLog{newAccessLog("counters", counters), latency}
+	return []*accesslogv3.AccessLog{newAccessLog("counters", counters), latency, dialFailureCounter("UF")}
 }
 
 // passthroughStats returns the prefix for the statistics of a Route's TCP proxy. Envoy would split it
@@ -100,7 +101,7 @@ func (s *Server) ReadCounters(ctx context.Context) ([]telemetry.Sample, error) {
 		return nil, errors.New("the proxy has not configured Envoy yet")
 	}
 
-	samples, err := s.admin.routeSamples(ctx)
+	samples, err := s.readStatistics(ctx, desired.config)
 	if err != nil && len(desired.config.Listeners) == 0 {
 		return nil, nil // Such a proxy does not need Envoy.
 	}
@@ -110,19 +111,26 @@ func (s *Server) ReadCounters(ctx context.Context) ([]telemetry.Sample, error) {
 	return s.leftovers.subtract(samples, desired.routes())
 }
 
-func (a *admin) routeSamples(ctx context.Context) ([]telemetry.Sample, error) {
-	process, err := a.processID()
+// readStatistics returns the samples of all Routes, and updates s.dials. The caller must hold s.reading.
+func (s *Server) readStatistics(ctx context.Context, c *layer7.Config) ([]telemetry.Sample, error) {
+	defer s.dials.postponeRead(time.Now())
+	process, err := s.admin.processID()
 	if err != nil {
 		return nil, err
 	}
-	families, err := a.metrics(ctx, routeStats)
+	families, err := s.admin.metrics(ctx, routeStats)
 	if err != nil {
 		return nil, err
 	}
 
 	var samples []telemetry.Sample
+	failures := map[string]uint64{}
 	for _, family := range families {
 		for _, metric := range family.Metric {
+			if family.GetName() == dialFailureFamily {
+				failures[statKey(metric)] = uint64(metric.GetCounter().GetValue())
+				continue
+			}
 			route, outcome := parseKey(metric)
 			part, counters := countersOf(family.GetName(), outcome, metric)
 			if route.Name != "" {
@@ -131,13 +139,19 @@ func (a *admin) routeSamples(ctx context.Context) ([]telemetry.Sample, error) {
 			}
 		}
 	}
+	s.dials.update(routeStatistics{samples: samples, dialFailures: failures}, c)
 	return samples, nil
 }
 
 // parseKey returns the Route of a statistic, and the rest of its key. The Route has no name if the
 // requests belong to none.
 func parseKey(metric *dto.Metric) (route lb.ObjectRef, outcome string) {
-	var key string
+	route = parseRouteName(statKey(metric))
+	route.Name, outcome, _ = strings.Cut(route.Name, "/")
+	return route, outcome
+}
+
+func statKey(metric *dto.Metric) (key string) {
 	for _, label := range metric.Label {
 		switch label.GetName() {
 		case keyTag:
@@ -146,10 +160,7 @@ func parseKey(metric *dto.Metric) (route lb.ObjectRef, outcome string) {
 			key = strings.ReplaceAll(strings.TrimPrefix(label.GetValue(), passthroughStatPrefix), "_", ".")
 		}
 	}
-
-	route = parseRouteName(key)
-	route.Name, outcome, _ = strings.Cut(route.Name, "/")
-	return route, outcome
+	return key
 }
 
 // countersOf converts a statistic. part tells it from the Route's other ones.

@@ -71,9 +71,10 @@ type Server struct {
 	// runningUpdates counts the sessions that are in the middle of an update.
 	runningUpdates atomic.Int32
 
-	// reading serializes ReadCounters, and guards leftovers.
+	// reading serializes readStatistics, and guards leftovers.
 	reading   sync.Mutex
 	leftovers *leftovers
+	dials     dialTotals
 
 	mu        sync.Mutex
 	listening bool

@@ -120,6 +120,8 @@ func scenarios() []scenario {
 		{name: "counters", behavior: "Requests, latencies and bytes per route", run: testCounters, only: reportsTraffic},
 		{name: "passthrough-counters", behavior: "Connections and bytes per route with TLS passthrough",
 			run: testPassthroughCounters, features: lb.FeaturePassthrough, only: reportsTraffic},
+		{name: "dials", behavior: "Failed connections to backends are counted for passive health checks",
+			run: testDials, features: lb.FeaturePassthrough, only: countsDials},
 		{name: "live-logs", behavior: "Live access logs per route", run: testLiveLogs, only: reportsTraffic},
 		{name: "reasons", behavior: "Live access logs say why the proxy answered", run: testReasons, only: reportsTraffic},
 		{name: "injection", behavior: "Special characters in a route cannot inject configuration", run: testInjection},
