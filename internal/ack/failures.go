@@ -8,10 +8,12 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
-// Failure is a LoadBalancer whose connections fail on one proxy.
+// Failure is a LoadBalancer or Route whose connections fail on one proxy.
 type Failure struct {
 	Namespace, LoadBalancer string
 	Reason, Message         string
+	// Route is set instead of LoadBalancer.
+	Route string
 }
 
 // Serving reports whether the proxy is live, is in service and has applied a configuration.
@@ -32,7 +34,13 @@ func (p *Proxy) OwnFailures(pool []*Proxy) []Failure {
 	var out []Failure
 	for _, namespace := range slices.Sorted(maps.Keys(p.Reports)) {
 		for _, f := range p.Reports[namespace].Degraded {
-			failure := Failure{Namespace: namespace, LoadBalancer: f.LoadBalancer, Reason: f.Problem.Reason, Message: f.Problem.Message}
+			failure := Failure{
+				Namespace:    namespace,
+				LoadBalancer: f.LoadBalancer,
+				Route:        f.Route,
+				Reason:       f.Problem.Reason,
+				Message:      f.Problem.Message,
+			}
 			if failure.isProxyFault(pool) {
 				out = append(out, failure)
 			}
@@ -57,6 +65,6 @@ func (f Failure) isAbsentOn(p *Proxy) bool {
 	}
 	report := p.Reports[f.Namespace]
 	return report == nil || !slices.ContainsFunc(report.Degraded, func(other v1alpha1.FrontendProblem) bool {
-		return other.LoadBalancer == f.LoadBalancer && clusterv1.IsTrafficFailure(other.Problem.Reason)
+		return other.LoadBalancer == f.LoadBalancer && other.Route == f.Route && clusterv1.IsTrafficFailure(other.Problem.Reason)
 	})
 }

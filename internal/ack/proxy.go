@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -216,11 +217,16 @@ func appendProblems(have []Problem, reported []v1alpha1.FrontendProblem, name st
 		if next.Protocol == "" && next.Port != 0 {
 			next.Protocol = "TCP"
 		}
-		if !slices.Contains(have, next) {
+		if !slices.ContainsFunc(have, next.repeats) {
 			have = append(have, next)
 		}
 	}
 	return have
+}
+
+// repeats reports whether p adds nothing to other. One proxy's example of failing connections is enough.
+func (p Problem) repeats(other Problem) bool {
+	return p == other || p.Reason == clusterv1.ReasonConnectionsFailing && other.Reason == p.Reason
 }
 
 // FormatWaiting returns a message that names up to three proxies, says why each has not confirmed a

@@ -134,9 +134,12 @@ const (
 	// ReasonTargetsUnreachable: a target passes its health check but refuses or drops connections;
 	// check the Pods, and that NetworkPolicies and firewalls allow the port that the message names.
 	ReasonTargetsUnreachable = "TargetsUnreachable"
-	// ReasonConnectionsFailing means that a sustained share of the clients' connections fails. Clients can
-	// forge that, so it is only a warning.
+	// ReasonConnectionsFailing: a sustained share of the clients' connections fails; check the network
+	// path of the client or target that the message names. Clients can cause this, so it is only a warning.
 	ReasonConnectionsFailing = "ConnectionsFailing"
+	// ReasonRequestsRefused: a route has no rule that can serve a request; see the events and conditions
+	// of its Ingress or Gateway API route for the Service, Secret or setting to correct.
+	ReasonRequestsRefused = "RequestsRefused"
 	// ReasonForwardingBlocked: the firewall of a proxy host drops forwarded connections; check the
 	// targets' NetworkPolicies, then the firewall's forward chain.
 	ReasonForwardingBlocked = "ForwardingBlocked"
@@ -277,11 +280,11 @@ func IsTransient(reason string) bool {
 }
 
 // IsTrafficFailure reports whether a reason of the Degraded condition means that connections fail
-// although the LoadBalancer is programmed.
+// although the LoadBalancer or Route is programmed. It excludes ConnectionsFailing, which clients can forge.
 func IsTrafficFailure(reason string) bool {
 	switch reason {
 	case ReasonNoTargets, ReasonNoHealthyTargets, ReasonTargetsUnreachable, ReasonForwardingBlocked, ReasonForwardingDisabled,
-		ReasonNoReturnPath, ReasonConnectionLimitReached, ReasonAllClientsBlocked,
+		ReasonNoReturnPath, ReasonConnectionLimitReached, ReasonAllClientsBlocked, ReasonRequestsRefused,
 		ReasonNotAnnounced, ReasonDuplicateAddress, ReasonSourcePortsExhausted:
 		return true
 	}

@@ -126,7 +126,7 @@ func comesFromProxies(reason string) bool {
 	switch reason {
 	case clusterv1.ReasonNoProxies, clusterv1.ReasonWaitingForProxies, clusterv1.ReasonNotServed, clusterv1.ReasonPartiallyServed:
 		return true
-	case clusterv1.ReasonNoTargets, clusterv1.ReasonAllClientsBlocked:
+	case clusterv1.ReasonNoTargets, clusterv1.ReasonAllClientsBlocked, clusterv1.ReasonRequestsRefused:
 		return false
 	}
 	return clusterv1.IsTrafficFailure(reason)

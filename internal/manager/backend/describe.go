@@ -8,6 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/lb"
@@ -170,6 +171,7 @@ func targetSummary(req *Request) string {
 func degraded(req *Request, b Status) (reason, message string) {
 	ports, failed := b.Ports, FailedPorts(b.Ports)
 	syncProblem := targetSyncProblem(req.Resolved, &req.LoadBalancer.Status)
+	passive := slices.IndexFunc(b.Ignored, func(p ack.Problem) bool { return p.Reason == clusterv1.ReasonConnectionsFailing })
 	switch failure := trafficFailure(req, b); {
 	case len(failed) > 0 && len(failed) == len(ports):
 		return clusterv1.ReasonNotServed, "every port is unavailable on at least one proxy: " + PortErrors(failed)
@@ -181,6 +183,9 @@ func degraded(req *Request, b Status) (reason, message string) {
 		return b.AddressProblem.Reason, b.AddressProblem.Message
 	case req.Resolved != "" && syncProblem.Reason != "":
 		return syncProblem.Reason, syncProblem.Message
+	case passive >= 0: // Clients can forge this, so it must not hide the reasons above, which controllers act on.
+		p := b.Ignored[passive]
+		return p.Reason, p.Message + ". " + translate.TrafficFix(req.LoadBalancer, p.Reason)
 	case b.Degraded != nil:
 		return b.Degraded.Reason, b.Degraded.Message
 	}

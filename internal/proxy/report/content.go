@@ -139,7 +139,7 @@ func (c *content) finish() {
 	slices.SortFunc(c.Rejected, compareFrontends)
 	c.Rejected = slices.Compact(c.Rejected)
 	slices.SortFunc(c.Degraded, compareFrontends)
-	c.Degraded = slices.Compact(c.Degraded)
+	c.Degraded = limitPassiveWarnings(slices.Compact(c.Degraded))
 	c.Degraded = c.Degraded[:min(len(c.Degraded), MaxEntries)] // Dropping Degraded entries does not set Truncated, because they are only informational.
 	// The list may be truncated, so put removed (Gone) and Draining targets first to keep them in the
 	// report.
@@ -193,6 +193,21 @@ func priority(s v1alpha1.ReportedState) int {
 		return 2
 	}
 	return 3
+}
+
+// limitPassiveWarnings keeps the warnings that clients can cause from filling a report, where they would
+// displace the problems that the manager acts on.
+func limitPassiveWarnings(problems []v1alpha1.FrontendProblem) []v1alpha1.FrontendProblem {
+	excess := len(problems) - (MaxEntries - 1)
+	kept := problems[:0]
+	for _, p := range problems {
+		if excess > 0 && p.Problem.Reason == clusterv1.ReasonConnectionsFailing {
+			excess--
+			continue
+		}
+		kept = append(kept, p)
+	}
+	return kept
 }
 
 func addProblems(s *State, in func(string) *content) {

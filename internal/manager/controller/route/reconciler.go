@@ -287,6 +287,8 @@ func (in *inputs) failure() *diag.Problem {
 		return diag.Problemf(clusterv1.ReasonPending, "the load balancer has no address yet")
 	case ready.Status != metav1.ConditionTrue:
 		return &diag.Problem{Reason: ready.Reason, Message: ready.Message}
+	case len(in.proxies.Problems) > 0 && in.proxies.Problems[0].Reason == clusterv1.ReasonPending && isClosedWithPassword(in.route):
+		return refusal("its password Secret or its backend is missing or invalid")
 	case len(in.proxies.Problems) > 0:
 		return &diag.Problem{Reason: in.proxies.Problems[0].Reason, Message: in.proxies.Problems[0].Message}
 	case !in.proxies.Done():
@@ -295,29 +297,100 @@ func (in *inputs) failure() *diag.Problem {
 	return nil
 }
 
+// isClosedWithPassword reports whether a Route looks like that of an Ingress without its auth-secret.
+// The proxies wait for that password file in vain.
+func isClosedWithPassword(r *v1alpha1.Route) bool {
+	closed := false
+	for _, h := range r.Spec.VirtualHosts {
+		for _, rule := range h.Rules {
+			if rule.Backend != "" || translate.AnyBackend(rule.Split) {
+				return false
+			}
+			closed = closed || rule.BasicAuth != nil && !translate.HasDestination(rule)
+		}
+	}
+	return closed
+}
+
+func refusal(cause string) *diag.Problem {
+	return diag.Problemf(clusterv1.ReasonRequestsRefused,
+		"the route refuses requests because %s; see the events and conditions of its Ingress or Gateway API route", cause)
+}
+
+// inherited returns the problem of the LoadBalancer, if it concerns the Route.
+func (in *inputs) inherited() []diag.Problem {
+	c := meta.FindStatusCondition(in.parent.Status.Conditions, clusterv1.ConditionDegraded)
+	if c == nil || c.Status != metav1.ConditionTrue {
+		return nil
+	}
+
+	switch c.Reason {
+	case clusterv1.ReasonNoTargets, clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable:
+		return nil // These are the targets of its TCP and UDP ports.
+	case clusterv1.ReasonConnectionsFailing:
+		if in.parent.Namespace != in.route.Namespace { // The example may be a client of another tenant.
+			const message = "many connections to the shared load balancer fail; ask the hub administrator to run `fairlead status`"
+			return []diag.Problem{{Reason: c.Reason, Message: message}}
+		}
+	}
+	return []diag.Problem{{Reason: c.Reason, Message: c.Message}}
+}
+
+// withAdvice adds the next step to a proxy's report about the Route's targets.
+func withAdvice(p ack.Problem) diag.Problem {
+	switch p.Reason {
+	case clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonConnectionsFailing:
+		p.Message += ". Check that ready Pods listen on the targetPort, and that no firewall blocks the proxy"
+	}
+	return diag.Problem{Reason: p.Reason, Message: p.Message}
+}
+
+// severity keeps a warning from hiding failing traffic.
+func severity(p diag.Problem) int {
+	switch {
+	case clusterv1.IsTrafficFailure(p.Reason):
+		return 2
+	case p.Reason == clusterv1.ReasonConnectionsFailing:
+		return 1
+	}
+	return 0
+}
+
 // degradation returns what does not work in a programmed Route, or nil.
 func (in *inputs) degradation() *diag.Problem {
 	var all []diag.Problem
 	if in.delegated != nil {
 		all = slices.Clone(in.delegated.Degraded)
-	} else if c := meta.FindStatusCondition(in.parent.Status.Conditions, clusterv1.ConditionDegraded); c != nil && c.Status == metav1.ConditionTrue {
-		all = append(all, diag.Problem{Reason: c.Reason, Message: c.Message})
+	} else {
+		all = in.inherited()
+	}
+	if translate.ServesNothing(in.route.Spec.VirtualHosts) {
+		all = append(all, *refusal("it has no usable backend, or an access restriction cannot be enforced"))
 	}
 	for _, p := range in.problems {
 		all = append(all, diag.Problem{Reason: p.Reason, Message: p.Message})
 	}
 	for _, p := range in.proxies.Degraded {
-		all = append(all, diag.Problem{Reason: p.Reason, Message: p.Message})
+		all = append(all, withAdvice(p))
 	}
+	slices.SortStableFunc(all, func(a, b diag.Problem) int { return severity(b) - severity(a) })
+
+	var empty []diag.Problem
 	for _, b := range in.route.Spec.Backends {
 		one := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{Backends: []v1alpha1.RouteBackend{b}}}
 		if !slices.ContainsFunc(in.groups, func(g v1alpha1.TargetGroup) bool {
 			return translate.RouteSelects(one, &g) && g.HasServingTarget() && !meta.IsStatusConditionFalse(g.Status.Conditions, v1alpha1.ConditionAccepted)
 		}) {
-			all = append(all, *diag.Problemf(clusterv1.ReasonNoTargets, "requests to backend %s may fail because it has no usable Node or Pod; "+
+			empty = append(empty, *diag.Problemf(clusterv1.ReasonNoTargets, "requests to backend %s may fail because it has no usable Node or Pod; "+
 				"check that Pods are ready, that Nodes lack the label node.kubernetes.io/exclude-from-external-load-balancers, and that their addresses are in the Tenant's spec.targetCIDRs", b.Name))
 		}
 	}
+	if len(empty) == len(in.route.Spec.Backends) {
+		all = slices.Concat(empty, all)
+	} else {
+		all = slices.Concat(all, empty)
+	}
+
 	if len(all) == 0 {
 		return nil
 	}
