@@ -3,9 +3,11 @@
 package routespec
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -88,4 +90,18 @@ func Closed(rule *v1alpha1.RouteRule) v1alpha1.RouteRule {
 		DenyHost:    rule.DenyHost,
 		ClientAuth:  rule.ClientAuth,
 	}
+}
+
+// IsOutage reports whether a reason of the Degraded condition shows that a route with these backends does
+// not work. The other reasons are warnings.
+func IsOutage(reason string, backends []v1alpha1.RouteBackend) bool {
+	switch reason {
+	case clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonRequestsRefused,
+		clusterv1.ReasonNotAnnounced, clusterv1.ReasonAllClientsBlocked:
+		return true
+	case clusterv1.ReasonNoTargets: // One of several backends may be scaled to zero on purpose.
+		hasOtherTargets := func(b v1alpha1.RouteBackend) bool { return !maps.Equal(b.Selector, backends[0].Selector) }
+		return len(backends) > 0 && !slices.ContainsFunc(backends, hasOtherTargets)
+	}
+	return false
 }

@@ -4,10 +4,14 @@ import (
 	"maps"
 	"slices"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -53,18 +57,22 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 	}
 
 	problem, hubWarning := p.attachmentProblem(a)
-	if problem == nil && !conditions.wasTrue(feedback.ConditionProgrammed) {
-		problem = firstProblem(p.nodePortProblem(b), b.podProblem())
+	problem = firstProblem(problem, b.destinationProblem(), b.podProblem())
+	if problem == nil && b.isOutage(hubWarning) {
+		problem = hubWarning
+		p.emitNewWarning(b.route.kind, b.route, old, problem)
 	}
-	// Unlike missing Pods, a refused address does not go away by itself.
-	if refused := b.podProblem(); refused != nil && refused.Reason == feedback.ReasonEndpointNotAllowed {
-		problem = firstProblem(problem, refused)
+	if problem == nil && !conditions.wasTrue(feedback.ConditionProgrammed) {
+		problem = p.nodePortProblem(b)
 	}
 	if problem != nil || slices.ContainsFunc(a.listeners, func(l *listener) bool { return l.notProgrammed != nil }) {
 		b.route.unsettled = true
 	}
 
 	warning := firstProblem(b.warning, b.targetProblem(), hubWarning, b.nodePortBypass())
+	if hubWarning != nil && hubWarning.Reason == clusterv1.ReasonConnectionsFailing {
+		warning = hubWarning
+	}
 	conditions.addProgrammed(feedback.ConditionProgrammed, problem, warning)
 	if problem == nil {
 		p.emitNewWarning(b.route.kind, b.route, old, warning)
@@ -108,11 +116,55 @@ func (p *pass) nodePortProblem(b *binding) (problem *diag.Problem) {
 	return problem
 }
 
-// podProblem returns a problem if the route has backends, and none of them has a ready Pod.
+// isOutage reports whether the hub's warning, which may be nil, shows that the route does not work.
+func (b *binding) isOutage(warning *diag.Problem) bool {
+	if warning == nil {
+		return false
+	}
+
+	// The LoadBalancer of a TCPRoute or UDPRoute does not say which of its ports has failing targets.
+	sharesCondition := len(b.hosts) == 0 && len(b.gateway.current.Spec.Ports) > len(b.listeners())
+	if sharesCondition {
+		return warning.Reason == clusterv1.ReasonNotAnnounced
+	}
+	if len(b.hosts) == 0 && warning.Reason != clusterv1.ReasonNoTargets {
+		return clusterv1.IsTrafficFailure(warning.Reason)
+	}
+
+	var backends []v1alpha1.RouteBackend
+	for _, used := range b.backends {
+		backends = append(backends, used.port.Backend)
+	}
+	return routespec.IsOutage(warning.Reason, backends)
+}
+
+// destinationProblem returns a problem if the route refuses all of its traffic.
+func (b *binding) destinationProblem() *diag.Problem {
+	refusesConnections := len(b.shares) > 0 && !translate.AnyBackend(b.shares)
+	if !refusesConnections && !translate.ServesNothing(b.hosts) {
+		return nil
+	}
+	return firstProblem(b.unresolved, b.warning, problemf(clusterv1.ReasonRequestsRefused,
+		"no rule can forward traffic; check that a backend has a weight above 0, and that the rules and RoutePolicies are valid"))
+}
+
+// blocker returns why a backend without targets has none, unless it merely lacks ready Pods.
+func (p *servicePort) blocker() *diag.Problem {
+	for _, problem := range p.Problems {
+		lacksNodePort := problem.Reason == routing.ReasonCompanionFailed && p.Backend.Port == 0
+		refused := problem.Reason == feedback.ReasonEndpointNotAllowed || isExternalName(p.service)
+		if lacksNodePort || refused && p.Pods == syncer.PodsMissing {
+			return &problem
+		}
+	}
+	return nil
+}
+
+// podProblem returns a problem if the route has backends, and none of them leads to a ready Pod.
 func (b *binding) podProblem() *diag.Problem {
 	var services []string
 	for _, used := range b.backends {
-		if used.port.Pods != syncer.PodsMissing {
+		if used.port.Pods != syncer.PodsMissing && used.port.blocker() == nil {
 			return nil
 		}
 		services = append(services, keyOf(used.port.service).String())
@@ -121,8 +173,8 @@ func (b *binding) podProblem() *diag.Problem {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
-		if port := b.backends[name].port; isExternalName(port.service) && len(port.Problems) > 0 {
-			return &port.Problems[0] // The advice below is for Pods.
+		if problem := b.backends[name].port.blocker(); problem != nil {
+			return problem
 		}
 	}
 	return problemf(feedback.ReasonNoReadyPods,

@@ -100,6 +100,9 @@ func (b *builder) resolveBackend(ctx context.Context, name string, ref networkin
 	if err != nil {
 		return v1alpha1.RouteBackend{}, err
 	}
+	if targets.Backend.NodePort && targets.Pods == syncer.PodsMissing && len(targets.Problems) == 0 {
+		b.podless = append(b.podless, ref.Name)
+	}
 	b.useTargets(targets)
 	return targets.Backend, nil
 }

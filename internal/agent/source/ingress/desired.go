@@ -50,6 +50,8 @@ type builder struct {
 	served bool
 	// refusesRequests is true if the Route refuses requests because a restriction cannot be enforced.
 	refusesRequests bool
+	// podless names the backends whose only problem is that they have no ready Pod.
+	podless []string
 	// nodePortWait is when to check again whether the node ports that the Route gains are open, or 0.
 	nodePortWait time.Duration
 	// addressWait is the same for all node ports of an Ingress that shows no address yet. Ingresses have

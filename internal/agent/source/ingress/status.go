@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/translate"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -30,11 +31,34 @@ type observation struct {
 	refusesRequests bool
 	// awaitsNodePorts is true if the address is withheld until node ports are open.
 	awaitsNodePorts bool
+	// podless names the backends whose only problem is that they have no ready Pod.
+	podless []string
 }
 
 func (o observation) isReady() bool {
 	served := o.route != nil && isProgrammed(o.route) && len(o.route.Status.Addresses) > 0
-	return served && !o.refusesRequests && !o.awaitsNodePorts && !o.lacksBackends()
+	return served && !o.refusesRequests && !o.awaitsNodePorts && !o.hasOutage()
+}
+
+func (o observation) hasOutage() bool {
+	degraded := currentCondition(o.route, clusterv1.ConditionDegraded)
+	failing := degraded.Status == metav1.ConditionTrue && routespec.IsOutage(degraded.Reason, o.route.Spec.Backends)
+	return failing || o.lacksBackends() || translate.ServesNothing(o.route.Spec.VirtualHosts)
+}
+
+// withCauses replaces the symptoms that the hub reports if the agent knows their cause.
+func (o observation) withCauses(fromHub feedback.Problems) (out feedback.Problems) {
+	for _, p := range fromHub {
+		switch {
+		case p.Reason == clusterv1.ReasonRequestsRefused && len(o.problems) > 0:
+		case p.Reason == clusterv1.ReasonTargetsUnreachable && len(o.podless) > 0:
+			out.Add(feedback.ReasonNoReadyPods, "Requests fail because there is no ready Pod for Service %s; "+
+				"check the selector and the readiness of the Pods", diag.List(o.podless, 3))
+		default:
+			out = append(out, p)
+		}
+	}
+	return out
 }
 
 // lacksBackends is false for an Ingress that needs none, such as a redirect.
@@ -100,7 +124,12 @@ func (b *builder) addresses() []string {
 }
 
 func (b *builder) observe(result syncer.Result) observation {
-	now := observation{problems: b.problems, refusesRequests: b.refusesRequests, awaitsNodePorts: b.addressWait > 0}
+	now := observation{
+		problems:        b.problems,
+		refusesRequests: b.refusesRequests,
+		awaitsNodePorts: b.addressWait > 0,
+		podless:         b.podless,
+	}
 	if result.InSync {
 		now.route = b.route
 	}
@@ -121,7 +150,7 @@ func (b *builder) observe(result syncer.Result) observation {
 func advance(last outcome, now observation) (outcome, []syncer.Event) {
 	next := outcome{
 		own:   now.problems,
-		hub:   hubProblems(last.hub, now.route),
+		hub:   now.withCauses(hubProblems(last.hub, now.route)),
 		ready: last.ready,
 	}
 	before, after := last.warnings(), next.warnings()
