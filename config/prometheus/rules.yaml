@@ -102,6 +102,14 @@ groups:
     annotations:
       summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} answers {{ $value | humanizePercentage }} of its requests with status 5xx"
       description: Run "kubectl fairlead logs" for the object to see whether Fairlead or the backend answers, and why.
+  - alert: FairleadHTTPBackendsFailing
+    expr: >-
+      sum by (kind, namespace, name) (rate(fairlead_http_backend_errors_total[5m]))
+      / (sum by (kind, namespace, name) (rate(fairlead_http_requests_total[5m])) > 0.1) > 0.2
+    for: 10m
+    annotations:
+      summary: "No backend answers {{ $value | humanizePercentage }} of the requests for {{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }}"
+      description: Run "kubectl fairlead logs" for the object to see the failing targets.
   - alert: FairleadHTTPLatencyHigh
     expr: >-
       histogram_quantile(0.95, sum by (kind, namespace, name, le) (rate(fairlead_http_request_duration_seconds_bucket[5m]))) > 1
