@@ -41,13 +41,14 @@ func newHookCommand() *cobra.Command {
 				return err
 			}
 
-			err = run(ctx, hub)
+			err = apiretry.Do(ctx, func() error { return run(ctx, hub) })
 			if !errors.As(err, &install.InUseError{}) || release.Name == "" {
 				return err
 			}
 			keepCtx, cancelKeep := context.WithTimeout(cmd.Context(), 30*time.Second) // ctx may have ended.
 			defer cancelKeep()
-			if keepErr := hub.KeepRelease(keepCtx, release); keepErr != nil {
+			keepErr := apiretry.Do(keepCtx, func() error { return hub.KeepRelease(keepCtx, release) })
+			if keepErr != nil {
 				return fmt.Errorf("%w. To keep the release instead, run helm rollback with its current revision (%w)", err, keepErr)
 			}
 			return fmt.Errorf("%w. The release stays installed", err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/manager/leader"
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
@@ -92,7 +93,8 @@ const restartDelay = time.Second
 
 // supervisor starts a new controller-runtime manager when the current one loses leadership, so that
 // the process survives an API server outage. The new one reuses the leader election identity and
-// need not wait for the Lease to expire. Errors before the first election are fatal.
+// need not wait for the Lease to expire. Errors before the first election are fatal, unless they
+// are temporary.
 type supervisor struct {
 	Logger *slog.Logger
 	// Metrics configures the metrics endpoint. API is the API server that checks scrapers' tokens.
@@ -128,10 +130,15 @@ func (s *supervisor) run(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil && led:
 			return nil // Errors during a requested shutdown are irrelevant.
-		case err == nil || !led:
+		case err == nil || ctx.Err() != nil:
+			return err
+		case led:
+			s.Logger.Warn("lost leadership; restarting controllers", "err", err)
+		case apiretry.IsTemporary(err):
+			s.Logger.Warn("an API request failed during startup; retrying", "err", err)
+		default:
 			return err
 		}
-		s.Logger.Warn("lost leadership; restarting controllers", "err", err)
 		if !backoff.Sleep(ctx, restartDelay) {
 			return nil
 		}

@@ -6,5 +6,6 @@
 //
 // [WithRetryAfter] delays requests as the API server's Retry-After header demands.
 //
-// [WithRetries] repeats all requests of a command-line program.
+// [WithRetries] repeats all requests of a command-line program, and [Do] repeats a step that no work
+// queue runs again. [IsTemporary] decides for both.
 package apiretry
