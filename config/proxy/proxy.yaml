@@ -43,8 +43,8 @@ spec:
       dnsPolicy: Default
       priorityClassName: system-node-critical
       serviceAccountName: fairlead-proxy
-      # A proxy that is removed from its node drains connections for up to 30 s.
-      terminationGracePeriodSeconds: 60
+      # A proxy that is removed from its node drains connections for up to 30 s, and waits for an unreachable hub.
+      terminationGracePeriodSeconds: 180
       enableServiceLinks: false
       securityContext:
         # The proxy shares /run/fairlead/envoy with Envoy's group.

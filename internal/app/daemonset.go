@@ -2,14 +2,18 @@ package app
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/placement"
+	proxycore "fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	"fairlead.dev/fairlead/internal/wake"
 	appsv1 "k8s.io/api/apps/v1"
@@ -25,10 +29,14 @@ const (
 	// nodePollInterval must be well below the 40 s after which Kubernetes deletes the Pods of a deleted
 	// Node, which revokes their tokens.
 	nodePollInterval = 15 * time.Second
-	// removalDrainTimeout must fit in the DaemonSet's terminationGracePeriodSeconds.
+	// removalCheckTimeout is how long a terminating proxy keeps serving while the hub cannot tell it
+	// whether it will be replaced. It outlasts an outage of one minute.
+	removalCheckTimeout = 80 * time.Second
+	// removalDrainTimeout is how long the connections of a removed proxy may drain.
 	removalDrainTimeout = 30 * time.Second
-	// podRequestTimeout limits each request to the hub, except watches.
-	podRequestTimeout = 3 * time.Second
+	// removalTimeout ends the retries of the final status update. The rest of the DaemonSet's
+	// terminationGracePeriodSeconds is for the last requests and the cleanup of the host.
+	removalTimeout = 140 * time.Second
 )
 
 // proxyPod is a proxy that a DaemonSet runs on a node of the hub.
@@ -54,7 +62,7 @@ func runProxyPod(ctx context.Context, o ProxyOptions) error {
 	if p.watcher, err = client.NewWithWatch(cfg, client.Options{Scheme: scheme}); err != nil {
 		return err
 	}
-	cfg.Timeout = podRequestTimeout
+	cfg.Timeout = apiretry.RequestTimeout
 	if p.hub, err = client.New(cfg, client.Options{Scheme: scheme}); err != nil {
 		return err
 	}
@@ -65,22 +73,28 @@ func runProxyPod(ctx context.Context, o ProxyOptions) error {
 		}
 	}
 	background := context.WithoutCancel(ctx)
-	running, stop := context.WithCancel(background)
-	defer stop()
-	removed := make(chan bool, 1)
+	running, stop := context.WithCancelCause(background)
+	defer stop(nil)
+	var removed atomic.Bool
+	deadline := make(chan time.Time, 1)
 	go func() {
-		defer stop()
-		gone := p.waitForRemoval(ctx)
-		if gone {
-			p.drain(background)
+		nodeDeleted := p.waitForNodeDeletion(ctx)
+		deadline <- time.Now().Add(removalTimeout)
+		if !nodeDeleted && !p.isRemoved(running) {
+			stop(nil)
+			return
 		}
-		removed <- gone
+		removed.Store(true)
+		p.drain(running)
+		stop(proxycore.ErrRemoved)
 	}()
-	if err := runProxy(running, o); running.Err() == nil || !<-removed {
+	if err := runProxy(running, o, removed.Load); !errors.Is(context.Cause(running), proxycore.ErrRemoved) {
 		return err
 	}
+
 	err = DecommissionProxy(background, DecommissionOptions{
-		Kubeconfig: o.Kubeconfig, Context: o.Context, Name: o.Name, StateDir: o.StateDir, RuntimeDir: o.HTTP.RuntimeDir, Dataplane: o.Dataplane, Force: true, Logger: o.Logger,
+		Kubeconfig: o.Kubeconfig, Context: o.Context, Name: o.Name, StateDir: o.StateDir, RuntimeDir: o.HTTP.RuntimeDir,
+		Dataplane: o.Dataplane, Force: true, RetryUntil: <-deadline, Logger: o.Logger,
 	})
 	<-ctx.Done() // The kubelet would restart the container.
 	return err
@@ -150,9 +164,9 @@ func (p *proxyPod) followNode(ctx context.Context, node *corev1.Node) error {
 	return p.updateProxy(ctx, drainCauseOf(node, state))
 }
 
-// waitForRemoval keeps the Proxy in step with the Node, and returns true when the Node is deleted.
-// Otherwise, it waits until ctx is done and reports whether the Pod is removed for good.
-func (p *proxyPod) waitForRemoval(ctx context.Context) bool {
+// waitForNodeDeletion keeps the Proxy in step with the Node. It returns true when the Node is deleted,
+// and false when ctx is done.
+func (p *proxyPod) waitForNodeDeletion(ctx context.Context) bool {
 	changed := make(chan struct{}, 1)
 	go p.watchNode(ctx, changed)
 
@@ -176,18 +190,36 @@ func (p *proxyPod) waitForRemoval(ctx context.Context) bool {
 		case <-time.After(interval):
 		}
 	}
-	return p.isRemoved(context.WithoutCancel(ctx))
+	return false
 }
 
 // isRemoved reports whether no other process will replace this one on its Node. In doubt, it returns false.
 func (p *proxyPod) isRemoved(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, removalCheckTimeout)
+	defer cancel()
+
+	removed, err := p.checkRemoved(ctx)
+	if apiretry.IsTemporary(err) {
+		// Retry all errors from now on. A restarted API server denies requests until it has loaded its roles.
+		for err != nil && backoff.Sleep(ctx, time.Second) {
+			removed, err = p.checkRemoved(ctx)
+		}
+	}
+	if err != nil {
+		p.Logger.Warn("failed to check whether this Pod will be replaced; if not, run fairlead proxy cleanup on its node", "err", err)
+		return false
+	}
+	return removed
+}
+
+func (p *proxyPod) checkRemoved(ctx context.Context) (bool, error) {
 	node, err := p.node(ctx)
 	if err != nil {
-		return apierrors.IsNotFound(err)
+		return apierrors.IsNotFound(err), client.IgnoreNotFound(err)
 	}
 	set, err := p.daemonSet(ctx)
 	if err != nil {
-		return apierrors.IsNotFound(err)
+		return apierrors.IsNotFound(err), client.IgnoreNotFound(err)
 	}
 
 	switch placement.FitOf(set, node) {
@@ -195,7 +227,7 @@ func (p *proxyPod) isRemoved(ctx context.Context) bool {
 		if placement.IsEligible(set, node) { // Only the label evicts the Pod.
 			return p.mayEnterStandby(ctx)
 		}
-		return true
+		return true, nil
 	case placement.PodNotReplaced:
 		return p.isPodDeleted(ctx, set)
 	}
@@ -203,47 +235,52 @@ func (p *proxyPod) isRemoved(ctx context.Context) bool {
 	// Kubernetes deletes the Pods of a namespace before its DaemonSets.
 	namespace := &corev1.Namespace{}
 	err = p.hub.Get(ctx, client.ObjectKey{Name: set.Namespace}, namespace)
-	return err == nil && namespace.DeletionTimestamp != nil
+	return namespace.DeletionTimestamp != nil, err
 }
 
 // mayEnterStandby reports whether the proxy may discard its state. A hub restore can bring back an
 // outdated label, and the manager then needs that state to rebuild the allocations.
-func (p *proxyPod) mayEnterStandby(ctx context.Context) bool {
+func (p *proxyPod) mayEnterStandby(ctx context.Context) (bool, error) {
 	proxy := &v1alpha1.Proxy{}
 	err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy)
 	if apierrors.IsNotFound(err) {
 		_, err := checkpoint.Read(checkpoint.OS{}, p.StateDir, p.Name)
-		return err != nil // A new proxy has no state yet.
+		return err != nil, nil // A new proxy has no state yet.
 	}
-	return err == nil && isDispensable(proxy)
+	return err == nil && isDispensable(proxy), err
 }
 
 // isPodDeleted distinguishes the deletion of this Pod from a restart of its container.
-func (p *proxyPod) isPodDeleted(ctx context.Context, set *appsv1.DaemonSet) bool {
+func (p *proxyPod) isPodDeleted(ctx context.Context, set *appsv1.DaemonSet) (bool, error) {
 	pods := &corev1.PodList{}
 	if err := p.hub.List(ctx, pods, client.InNamespace(set.Namespace), client.MatchingFields{"spec.nodeName": p.Name}); err != nil {
-		return false
+		return false, err
 	}
 	remains := func(pod corev1.Pod) bool { return metav1.IsControlledBy(&pod, set) && pod.DeletionTimestamp == nil }
-	return !slices.ContainsFunc(pods.Items, remains)
+	return !slices.ContainsFunc(pods.Items, remains), nil
 }
 
-// drain hands the addresses to other proxies, and waits for the open connections to close.
+// drain records the drain in the hub, and waits for the open connections to close. Without the hub, it
+// waits for the whole timeout.
 func (p *proxyPod) drain(ctx context.Context) {
 	p.Logger.Info("this node no longer runs a proxy; draining and decommissioning it", "timeout", removalDrainTimeout.String())
 	ctx, cancel := context.WithTimeout(ctx, removalDrainTimeout)
 	defer cancel()
-	if err := p.updateProxy(ctx, drainForRemoval); err != nil {
-		p.Logger.Warn("failed to drain the proxy", "err", err)
-		return
+
+	err := apiretry.Do(ctx, func() error { return p.updateProxy(ctx, drainForRemoval) })
+	if err != nil {
+		p.Logger.Warn("failed to record the drain in the hub", "err", err)
 	}
 
 	for backoff.Sleep(ctx, 250*time.Millisecond) {
 		proxy := &v1alpha1.Proxy{}
-		if err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy); err != nil {
+		err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy)
+		switch {
+		case apierrors.IsNotFound(err):
 			return
-		}
-		if isDrainOver(proxy) {
+		case apierrors.IsUnauthorized(err):
+			return // The Pod no longer exists, so the kubelet is about to kill this process.
+		case err == nil && isDrainOver(proxy):
 			return
 		}
 	}

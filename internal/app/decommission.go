@@ -32,7 +32,9 @@ type DecommissionOptions struct {
 	Dataplane string
 	Timeout   time.Duration
 	Force     bool
-	Logger    *slog.Logger
+	// RetryUntil is the time until which a forced decommissioning of a stopped proxy retries its status update.
+	RetryUntil time.Time
+	Logger     *slog.Logger
 }
 
 // DecommissionProxy takes a proxy out of service and waits for that to complete.
@@ -61,7 +63,7 @@ func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 	ports := hostports.New(hostports.Options{Proxy: o.Name, Logger: o.Logger})
 	err = proxy.Decommission(ctx, proxy.DecommissionOptions{
 		Name: o.Name, StateDir: o.StateDir, Timeout: o.Timeout, Force: o.Force, Hub: hub, Logger: o.Logger,
-		Dataplane: o.Dataplane,
+		Dataplane: o.Dataplane, RetryUntil: o.RetryUntil,
 		NewDataplane: func(name string) (dataplane.Dataplane, error) {
 			return newDataplane(name, DataplaneOptions{Logger: o.Logger, Ports: ports})
 		},

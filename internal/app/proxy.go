@@ -65,10 +65,11 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 	if o.DaemonSet != "" {
 		return runProxyPod(ctx, o)
 	}
-	return runProxy(ctx, o)
+	return runProxy(ctx, o, nil)
 }
 
-func runProxy(ctx context.Context, o ProxyOptions) error {
+// runProxy runs a proxy. It drains once removed, which may be nil, returns true.
+func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	log := o.Logger
@@ -138,6 +139,7 @@ func runProxy(ctx context.Context, o ProxyOptions) error {
 			Pool:      o.Pool,
 			Zone:      o.Zone,
 			StateDir:  o.StateDir,
+			Removed:   removed,
 			Hub:       hub,
 			Dataplane: dp,
 			HTTP:      routes,

@@ -12,6 +12,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	"fairlead.dev/fairlead/internal/proxy/control"
@@ -27,7 +28,7 @@ const (
 	leasePollInterval = time.Second
 )
 
-// DecommissionOptions configures Decommission. StateDir, Force and Dataplane are optional.
+// DecommissionOptions configures Decommission. StateDir, Force, RetryUntil and Dataplane are optional.
 type DecommissionOptions struct {
 	Name string
 	// StateDir is the proxy's state directory. It may be omitted only if the proxy is not running.
@@ -36,7 +37,9 @@ type DecommissionOptions struct {
 	Timeout time.Duration
 	// Force decommissions the proxy even if the hub is unreachable.
 	Force bool
-	Hub   watch.Hub
+	// RetryUntil is the time until which a forced decommissioning of a stopped proxy retries its status update.
+	RetryUntil time.Time
+	Hub        watch.Hub
 	// Dataplane names the data plane to clear if the proxy is not running. It defaults to the one in
 	// the Proxy status.
 	Dataplane string
@@ -121,7 +124,7 @@ func (o *DecommissionOptions) request(ctx context.Context, c *control.Conn) erro
 
 func (o *DecommissionOptions) decommissionStopped(ctx context.Context) error {
 	g := o.readCheckpoint()
-	w := report.Departure{Hub: o.Hub, Name: o.Name, HubUID: "", Logger: o.Logger}
+	w := report.Departure{Hub: o.Hub, Name: o.Name, RetryUntil: o.RetryUntil, Logger: o.Logger}
 	if g != nil && g.Hub.Frozen == "" { // Trust the checkpoint's hub UID only if the proxy was not recovering from a hub restore or replacement.
 		w.HubUID = g.Identity().HubUID
 	}
@@ -197,6 +200,8 @@ func (o *DecommissionOptions) checkNotRunning(ctx context.Context, g *checkpoint
 		switch {
 		case apierrors.IsNotFound(err):
 			return nil
+		case o.Force && apiretry.IsTemporary(err):
+			// A forced cleanup does not depend on the hub.
 		case err != nil:
 			return fmt.Errorf("reading Lease %s: %w", o.Name, err)
 		case first == "":

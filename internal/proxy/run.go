@@ -11,6 +11,10 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/report"
 )
 
+// ErrRemoved, as the cause of the cancellation of Run's context, says that the caller will remove the
+// proxy's rules. The proxy then withdraws its addresses and BGP routes instead of keeping them for a restart.
+var ErrRemoved = errors.New("the proxy is being removed from its host")
+
 // Run serves until ctx is done or the proxy is decommissioned. In the first case, it closes the
 // listeners and drains connections for up to ShutdownTimeout, and the proxy stays registered in the
 // hub.
@@ -96,7 +100,7 @@ func (p *Proxy) serve(ctx context.Context) (*decommissionRequest, error) {
 	request := p.handleRequests(ctx, l)
 
 	stop()
-	if request != nil {
+	if request != nil || errors.Is(context.Cause(ctx), ErrRemoved) {
 		stopAnnouncer(ExitDecommissioned)
 	} else {
 		stopAnnouncer(ExitStopped)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -48,23 +49,28 @@ type Departure struct {
 	// HubUID identifies the hub that the proxy is registered with. If it is empty, any hub is
 	// accepted.
 	HubUID string
-	Logger *slog.Logger
+	// RetryUntil is the time until which a forced Publish retries. With the zero value, it tries once.
+	RetryUntil time.Time
+	Logger     *slog.Logger
 }
 
 // Publish sets the phase to Decommissioned and deletes the proxy's ProxyReports. If forced is true,
-// it tries once and only logs a failure.
+// it only logs a failure.
 func (w Departure) Publish(ctx context.Context, forced bool) error {
-	timeout := publishTimeout
+	until := time.Now().Add(publishTimeout)
 	if forced {
-		timeout = 0
+		until = w.RetryUntil
 	}
-	for until := time.Now().Add(timeout); ; {
+	for {
 		err := w.TryPublish(ctx)
 		if err == nil {
 			w.Logger.Info("proxy decommissioned", "proxy", w.Name)
 			return nil
 		}
-		if retriable := apierrors.IsConflict(err) || isUnreachable(err); !retriable || time.Now().After(until) {
+
+		retriable := apierrors.IsConflict(err) || isUnreachable(err) || apiretry.IsTemporary(err)
+		revoked := forced && apierrors.IsUnauthorized(err) // The token of a deleted Pod never works again.
+		if !retriable || revoked || time.Now().After(until) {
 			err = fmt.Errorf("the proxy has stopped serving but cannot update its status: %w: %w; when the hub is reachable, rerun this command or delete Proxy %s", ErrHubUnreachable, err, w.Name)
 			if forced {
 				w.Logger.Warn("proxy decommissioned, but its status in the hub was not updated", "err", err)
@@ -101,11 +107,18 @@ func (w Departure) TryPublish(ctx context.Context) error {
 		}
 	}
 	reports, err := w.Hub.ListReports(ctx, w.Name)
+	if apiretry.IsTemporary(err) {
+		return fmt.Errorf("listing ProxyReports: %w", err)
+	}
 	if err != nil {
 		w.Logger.Warn("failed to list the ProxyReports of the decommissioned proxy", "proxy", w.Name, "err", err)
 	}
 	for _, r := range reports {
-		if err := w.Hub.DeleteReport(ctx, r.Namespace, r.Name); err != nil && !apierrors.IsNotFound(err) {
+		err := w.Hub.DeleteReport(ctx, r.Namespace, r.Name)
+		if apiretry.IsTemporary(err) {
+			return fmt.Errorf("deleting the ProxyReport in namespace %s: %w", r.Namespace, err)
+		}
+		if err != nil && !apierrors.IsNotFound(err) {
 			w.Logger.Warn("failed to delete a ProxyReport of the decommissioned proxy", "proxy", w.Name, "namespace", r.Namespace, "err", err)
 		}
 	}

@@ -66,7 +66,9 @@ type HTTPDataplane interface {
 type Options struct {
 	Name, Pool, Zone string
 	// StateDir may be empty. The proxy then has a new key after every start.
-	StateDir  string
+	StateDir string
+	// Removed, if not nil, reports whether the proxy must drain regardless of spec.draining.
+	Removed   func() bool
 	Hub       *watch.Client
 	Dataplane dataplane.Dataplane
 	HTTP      HTTPDataplane
@@ -246,6 +248,7 @@ type follower struct {
 func (f *follower) run(ctx context.Context) {
 	started := time.Now()
 	for ctx.Err() == nil {
+		f.drainIfRemoved()
 		f.updateConfig(ctx)
 		f.updateLeases(ctx)
 		f.updateForeign()
@@ -262,12 +265,27 @@ func (f *follower) run(ctx context.Context) {
 	}
 }
 
+func (c *Controller) isRemoved() bool { return c.o.Removed != nil && c.o.Removed() }
+
+// drainIfRemoved starts a drain without the hub.
+func (f *follower) drainIfRemoved() {
+	if !f.isRemoved() || f.state.Config == nil || f.state.Config.Draining {
+		return
+	}
+
+	next := *f.state.Config
+	next.Draining = true
+	f.state.Config = &next
+	f.coordinator.Configure(&next)
+}
+
 func (f *follower) updateConfig(ctx context.Context) {
 	next := f.fromHub()
 	if next == nil || !f.hubTrusted() {
 		return
 	}
 
+	next.Draining = next.Draining || f.isRemoved()
 	if f.state.Config != nil {
 		next.Passwords = f.state.Config.Passwords
 	}

@@ -1,0 +1,64 @@
+package app
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+)
+
+// podDuringOutage returns a proxy without connections whose Node is deleted, and whose hub fails for a time.
+func podDuringOutage(t *testing.T, outage time.Duration) *proxyPod {
+	t.Helper()
+	scheme, err := kubeclient.Scheme()
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxy := &v1alpha1.Proxy{}
+	proxy.Name = "hub-1"
+
+	start := time.Now()
+	get := func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, _ ...client.GetOption) error {
+		if time.Since(start) < outage {
+			return apierrors.NewServiceUnavailable("outage")
+		}
+		return c.Get(ctx, key, o)
+	}
+	return &proxyPod{
+		ProxyOptions: ProxyOptions{Name: proxy.Name, Logger: slog.New(slog.DiscardHandler)},
+		hub:          fake.NewClientBuilder().WithScheme(scheme).WithObjects(proxy).WithInterceptorFuncs(interceptor.Funcs{Get: get}).Build(),
+	}
+}
+
+func TestRemovalIsDetectedAfterOutage(t *testing.T) {
+	for outage, want := range map[time.Duration]bool{time.Minute: true, time.Hour: false} {
+		synctest.Test(t, func(t *testing.T) {
+			if got := podDuringOutage(t, outage).isRemoved(t.Context()); got != want {
+				t.Errorf("outage of %s: got removed %t, want %t", outage, got, want)
+			}
+		})
+	}
+}
+
+func TestFailedRequestDoesNotEndDrain(t *testing.T) {
+	for _, outage := range []time.Duration{10 * time.Second, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+
+			podDuringOutage(t, outage).drain(t.Context())
+
+			want := min(outage, removalDrainTimeout)
+			if got := time.Since(start); got < want || got > want+2*time.Second {
+				t.Errorf("outage of %s: the drain took %s, want about %s", outage, got, want)
+			}
+		})
+	}
+}
