@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -33,7 +32,8 @@ const (
 	// linger is how long the Service outlives its last use. Proxies probe for ten more minutes, and
 	// would otherwise remember a failure.
 	linger = 15 * time.Minute
-	// syncTimeout leaves the reconcile that calls Ensure time for its other writes.
+	// syncTimeout leaves the reconcile that calls Ensure time for its other writes. If the API server
+	// is slower, Reconcile completes the Service.
 	syncTimeout = 2 * time.Second
 	// ensureInterval is how long Ensure relies on the previous attempt.
 	ensureInterval = 10 * time.Second
@@ -46,7 +46,8 @@ type Source struct {
 	env     *syncer.Env
 	trigger syncer.Trigger
 
-	mu sync.Mutex // guards the fields below, and serializes writes
+	// lock guards the fields below, and serializes writes. It is a channel so that Ensure can stop waiting.
+	lock chan struct{}
 	// needed is when the Service was last known to be needed, or when the agent started.
 	needed time.Time
 	inUse  bool
@@ -56,7 +57,9 @@ type Source struct {
 }
 
 // NewSource returns the source for the probe Service.
-func NewSource(env *syncer.Env) *Source { return &Source{env: env, needed: time.Now()} }
+func NewSource(env *syncer.Env) *Source {
+	return &Source{env: env, lock: make(chan struct{}, 1), needed: time.Now()}
+}
 
 // Controllers implements syncer.Source.
 func (r *Source) Controllers() []syncer.Controller {
@@ -96,13 +99,17 @@ func needsProbe(l clusterv1.LoadBalancer) bool {
 
 // Ensure implements syncer.DirectProbe.
 func (r *Source) Ensure(ctx context.Context) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	select {
+	case r.lock <- struct{}{}:
+	case <-ctx.Done():
+		return fmt.Errorf("writing Service %s: %w", key(), ctx.Err())
+	}
+	defer func() { <-r.lock }()
 
 	r.needed = time.Now()
 	if time.Since(r.synced) > ensureInterval {
-		ctx, cancel := context.WithTimeout(ctx, syncTimeout)
-		defer cancel()
 		r.err = r.sync(ctx)
 		r.synced = time.Now()
 		r.trigger.Enqueue(key())
@@ -123,8 +130,8 @@ func (r *Source) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.
 		return reconcile.Result{}, err
 	}
 
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.lock <- struct{}{}
+	defer func() { <-r.lock }()
 	wasInUse := r.inUse
 	r.inUse = slices.ContainsFunc(balancers.Items, needsProbe)
 	if r.inUse || wasInUse {
@@ -142,8 +149,6 @@ func (r *Source) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.
 		}
 	}
 
-	ctx, cancel = context.WithTimeout(ctx, syncTimeout) // Ensure waits for the lock.
-	defer cancel()
 	r.err = r.sync(ctx)
 	r.synced = time.Now()
 	return result, r.err

@@ -44,6 +44,8 @@ type adapter struct {
 	propagation *propagation
 	// publishedDirect measures the time since the address was published for direct forwarding.
 	publishedDirect syncer.Timers
+	// probes holds a *probeHistory for each Service that is being probed.
+	probes sync.Map
 	// becameLocal holds the Services whose change to externalTrafficPolicy Local has not started a probe
 	// yet. With Pod targets, their LoadBalancers look like those that predate direct forwarding.
 	becameLocal sync.Map
@@ -282,6 +284,7 @@ func (r *adapter) Forget(key syncer.Key) {
 	r.pending.Stop(key)
 	r.podless.Stop(key)
 	r.probing.Stop(key)
+	r.probes.Delete(key)
 	r.publishedDirect.Stop(key)
 	r.becameLocal.Delete(key)
 	r.propagation.forget(key)

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
@@ -45,12 +43,8 @@ func (r *adapter) planForwarding(
 		r.becameLocal.Delete(key)
 	}
 
-	// The probe goes ahead without its Service, because the error may be transient.
-	probeFailed := f.fallback != "" && in.recorded.state == stateProbing && in.verdict.Reason != clusterv1.ReasonNotSupported
-	if r.DirectProbe != nil && (f.state == stateProbing || probeFailed) {
-		if err := r.DirectProbe.Ensure(ctx); err != nil && probeFailed {
-			f.fallback = feedback.Truncate(fmt.Sprintf("the agent failed to set up the probe (%v); allow that request", err))
-		}
+	if r.DirectProbe != nil {
+		f = r.superviseProbe(ctx, key, in, f)
 	}
 	return f, obstacle, nil
 }
