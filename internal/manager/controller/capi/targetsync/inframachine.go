@@ -49,7 +49,7 @@ func (r *Reconciler) readInfraMachines(ctx context.Context, v *snapshot) {
 
 		read, known := previous[m.UID]
 		if !known || now.Sub(read.at) >= infraReadTTL {
-			read = infraRead{InfraMachine: r.readInfraMachine(ctx, machine), at: now}
+			read = infraRead{InfraMachine: r.readInfraMachine(ctx, machine, read.InfraMachine), at: now}
 		}
 		current[m.UID] = read
 
@@ -69,7 +69,10 @@ func (r *Reconciler) readInfraMachines(ctx context.Context, v *snapshot) {
 	r.infraReads[lbKey] = current
 }
 
-func (r *Reconciler) readInfraMachine(ctx context.Context, machine *unstructured.Unstructured) machines.InfraMachine {
+// readInfraMachine keeps the addresses of the previous result after an error other than Forbidden.
+func (r *Reconciler) readInfraMachine(
+	ctx context.Context, machine *unstructured.Unstructured, previous machines.InfraMachine,
+) machines.InfraMachine {
 	ref, ok := contract.ReferenceOf(machine, "infrastructureRef")
 	if !ok {
 		return machines.InfraMachine{}
@@ -85,6 +88,7 @@ func (r *Reconciler) readInfraMachine(ctx context.Context, machine *unstructured
 		// The error text stays out of the status, where each change would trigger a reconcile.
 		r.Logger.Warn("failed to read InfraMachine", "machine", nameOf(machine), "err", err)
 		out.ReadFailure = fmt.Sprintf("reading %s failed: see the log of %s", ref, r.component().Name)
+		out.Addresses = previous.Addresses
 	case infra == nil:
 		out.ReadFailure = fmt.Sprintf("%s does not exist: check the Machine's spec.infrastructureRef", ref)
 	default:
