@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/version"
 	"fairlead.dev/fairlead/internal/wake"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -27,7 +28,7 @@ const (
 	leasePeriod = 60 * time.Second
 	leaseRetry  = 5 * time.Second
 	// requestTimeout limits each step of a registration.
-	requestTimeout = 5 * time.Second
+	requestTimeout = apiretry.RequestTimeout
 	// renewalTimeout limits each step of a renewal. It exceeds the 15 s for which the API server queues a
 	// request, because a fleet that abandons and repeats its requests keeps a slow hub overloaded.
 	renewalTimeout = 30 * time.Second

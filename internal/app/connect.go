@@ -21,7 +21,7 @@ const (
 	// probeInterval is the minimum time between probes of an unreachable hub. probeTimeout limits
 	// each probe.
 	probeInterval = time.Second
-	probeTimeout  = 5 * time.Second
+	probeTimeout  = apiretry.RequestTimeout
 	// startupGracePeriod is how long API errors are retried. An API server that has just started
 	// rejects valid requests until it has loaded RBAC roles and CRDs.
 	startupGracePeriod = 30 * time.Second

@@ -39,6 +39,8 @@ const (
 	renewalsPerLifetime = 10
 	// pollInterval is the time between reads of the kubeconfig, and between failed renewals.
 	pollInterval = 10 * time.Second
+	// stepTimeout allows for all requests that exchange and save a token, on slow API servers.
+	stepTimeout = 45 * time.Second
 	// publishInterval repeats Options.Publish, in case the hub was restored from a backup.
 	publishInterval = time.Hour
 )
@@ -196,7 +198,7 @@ func (r *Renewer) Join(ctx context.Context) error {
 // Run renews the token until ctx is done.
 func (r *Renewer) Run(ctx context.Context) {
 	for {
-		step, cancel := context.WithTimeout(ctx, pollInterval)
+		step, cancel := context.WithTimeout(ctx, stepTimeout)
 		err := r.step(step, time.Now())
 		if cancel(); err != nil && ctx.Err() == nil {
 			r.o.Logger.Error("failed to renew the hub token", "expires", r.current.Load().Expires, "err", err)

@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
 func TestFailingNamespaceDoesNotBlockOthers(t *testing.T) {
@@ -88,7 +89,7 @@ func TestReportsResumeAfterHubHang(t *testing.T) {
 		w.set(proxytest.TargetGroup("shop", node(1, v1alpha1.TargetDraining)))
 		advance(time.Minute)
 		w.modifyHub(func(h *fakeHub) { h.hung = false })
-		advance(10 * time.Second)
+		advance(watch.RequestTimeout + 5*time.Second)
 		w.expectReport("shop", "n1 Gone 0")
 		if st := w.status(); len(st.UnconfirmedNamespaces) != 0 || st.AppliedResourceVersions[ack.TargetGroups] != fmt.Sprint(w.version) {
 			t.Errorf("status %+v", st)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -123,7 +124,7 @@ func (c *networkCache) get(ctx context.Context, env *syncer.Env) (declaredNetwor
 	}
 
 	// A watch would keep the agent from starting in a cluster without this kind.
-	ctx, cancel := context.WithTimeout(ctx, maxLookupWait)
+	ctx, cancel := context.WithTimeout(ctx, apiretry.RequestTimeout)
 	defer cancel()
 	cidrs := &networkingv1.ServiceCIDRList{}
 	switch err := env.TenantLive.List(ctx, cidrs); {

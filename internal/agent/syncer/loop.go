@@ -22,7 +22,7 @@ const (
 	resyncWorkers = 16
 	// hubTimeout limits writes to the hub. It is shorter than ReconcileTimeout, to leave time to
 	// report a failure.
-	hubTimeout = 7 * time.Second
+	hubTimeout = 16 * time.Second
 )
 
 // Action is what a Loop does with a tenant object.

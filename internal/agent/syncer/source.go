@@ -27,8 +27,8 @@ import (
 const (
 	// FieldManager is the field manager of the agent's writes.
 	FieldManager = "fairlead-agent"
-	// ReconcileTimeout is the maximum duration of one reconcile.
-	ReconcileTimeout = 10 * time.Second
+	// ReconcileTimeout is the maximum duration of one reconcile. It allows for several slow requests in a row.
+	ReconcileTimeout = 30 * time.Second
 	// ReportDelay is how long a transient problem must last before the user sees it.
 	ReportDelay = 15 * time.Second
 	// DeletionPollInterval is the requeue delay while a hub object is terminating.

@@ -3,7 +3,6 @@ package watch
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
@@ -19,7 +18,7 @@ import (
 
 // RequestTimeout is the timeout for every hub request except watches. Callers retry failed requests
 // themselves, because client-go's retries wait whole seconds between attempts.
-const RequestTimeout = 5 * time.Second
+const RequestTimeout = apiretry.RequestTimeout
 
 // Client implements Hub for a Kubernetes API server.
 type Client struct {

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/lifecycle"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -34,8 +35,7 @@ type Hub interface {
 // reconcile a LoadBalancer.
 type SetupFunc func(mgr manager.Manager, hub Hub) (wake func(types.NamespacedName), err error)
 
-// hubReadTimeout is the timeout for a read from the hub's API server, or from a cache that has not
-// synced yet.
+// hubReadTimeout is the timeout for a read from a cache that has not synced yet.
 const hubReadTimeout = 2 * time.Second
 
 // unverifiedReason returns why the hub cannot be trusted to confirm that a Machine is drained, or
@@ -62,7 +62,7 @@ func (r *adapter) VerifyStatus(ctx context.Context, l *clusterv1.LoadBalancer) s
 	if !r.breaker.allow() {
 		return unreachable
 	}
-	readCtx, cancel := context.WithTimeout(ctx, hubReadTimeout)
+	readCtx, cancel := context.WithTimeout(ctx, apiretry.RequestTimeout)
 	defer cancel()
 	have, err := r.loadBalancer(readCtx, Key(l), r.HubLive)
 	r.breaker.record(readCtx.Err())

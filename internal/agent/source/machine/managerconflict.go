@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/capi/contract"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -63,7 +64,7 @@ func (b *managerDetector) Start(ctx context.Context) error {
 // poll reads the manager's Lease and reports whether the active manager changed or this is the
 // first result. After a transient error, it keeps the previous result.
 func (b *managerDetector) poll(ctx context.Context) (changed bool) {
-	readCtx, cancel := context.WithTimeout(ctx, managerPollInterval)
+	readCtx, cancel := context.WithTimeout(ctx, apiretry.RequestTimeout)
 	defer cancel()
 	l := &coordinationv1.Lease{}
 	err := b.tenant.Get(readCtx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.ManagerLease}, l)

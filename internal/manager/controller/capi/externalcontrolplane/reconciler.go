@@ -10,6 +10,7 @@ import (
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
 	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -146,7 +147,7 @@ func setCondition(o *controlplanev1.ExternalControlPlane, c metav1.Condition) {
 func (r *Reconciler) probe(ctx context.Context, namespace, cluster string) *ProbeResult {
 	s := &corev1.Secret{}
 	s.Namespace, s.Name = namespace, cluster+"-kubeconfig"
-	reading, cancel := context.WithTimeout(ctx, probeTimeout)
+	reading, cancel := context.WithTimeout(ctx, apiretry.RequestTimeout)
 	defer cancel()
 	err := r.Reader.Get(reading, client.ObjectKeyFromObject(s), s)
 	if err == nil {
