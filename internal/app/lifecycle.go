@@ -26,9 +26,10 @@ type LeaderElection struct {
 	LeaseDuration, RenewDeadline, RetryPeriod time.Duration
 }
 
-// DefaultLeaderElection returns the settings that Kubernetes components use by default.
+// DefaultLeaderElection returns settings with which a leader survives a failed renewal on a slow API
+// server. That takes three requests, which exceed the 10 seconds that Kubernetes components allow.
 func DefaultLeaderElection() LeaderElection {
-	return LeaderElection{Enabled: true, LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second}
+	return LeaderElection{Enabled: true, LeaseDuration: 30 * time.Second, RenewDeadline: 25 * time.Second, RetryPeriod: 2 * time.Second}
 }
 
 func (e *LeaderElection) applyTo(o *manager.Options, lock resourcelock.Interface) {
