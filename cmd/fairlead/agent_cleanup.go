@@ -1,19 +1,23 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
+	"time"
 
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/cli/cleanup"
 	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
 )
 
 func newAgentCleanupCommand(log *app.LogOptions) *cobra.Command {
 	o, options, management := app.AgentOptions{}, cleanup.Options{Agent: true}, false
+	var timeout time.Duration
 	c := &cobra.Command{
 		Use:   "cleanup",
 		Short: "Remove the agent's finalizers and status from all Services and Ingresses",
@@ -32,12 +36,22 @@ skipped unless you use --include-paused. If any Machine is skipped, no finalizer
 		Args: cobra.NoArgs,
 		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
+			if timeout < 0 {
+				return fmt.Errorf("--timeout %s: must not be negative", timeout)
+			}
+			ctx, cancel := context.WithTimeout(ctx, cmp.Or(timeout, 10*time.Minute))
+			defer cancel()
+			retries := apiretry.LoggedCommand(ctx, logger)
+			if timeout > 0 {
+				retries.Contact = nil
+			}
+
 			if management {
-				if err := cleanupMachines(ctx, o, options); err != nil {
+				if err := cleanupMachines(ctx, o, options, retries); err != nil {
 					return err
 				}
 			}
-			return app.CleanupAgent(ctx, o)
+			return app.CleanupAgent(ctx, o, retries)
 		}),
 	}
 	f := c.Flags()
@@ -48,11 +62,12 @@ skipped unless you use --include-paused. If any Machine is skipped, no finalizer
 	f.BoolVar(&management, "management", false, "also clean up Machines and their LoadBalancers; use if the agent ran with --management")
 	f.BoolVar(&options.Force, "force", false, "with --management, clean up even if an agent or manager appears to be running")
 	f.BoolVar(&options.IncludePaused, "include-paused", false, "with --management, also clean up Machines if they or their Cluster are paused or in a clusterctl move")
+	f.DurationVar(&timeout, "timeout", 0, "how long to wait for a result; failed API requests are retried until then (default: 10m)")
 	return c
 }
 
 // cleanupMachines removes the agent's metadata from Machines and their LoadBalancers.
-func cleanupMachines(ctx context.Context, o app.AgentOptions, options cleanup.Options) error {
+func cleanupMachines(ctx context.Context, o app.AgentOptions, options cleanup.Options, retries apiretry.Command) error {
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "cli")
 	if err != nil {
 		return err
@@ -61,7 +76,7 @@ func cleanupMachines(ctx context.Context, o app.AgentOptions, options cleanup.Op
 	if err != nil {
 		return err
 	}
-	hub, err := inspect.NewHub(cfg, scheme)
+	hub, err := inspect.NewHub(apiretry.WithRetries(cfg, retries), scheme)
 	if err != nil {
 		return err
 	}

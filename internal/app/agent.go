@@ -203,7 +203,7 @@ func newAgent(o AgentOptions, options agent.Options, lock resourcelock.Interface
 // CleanupAgent removes everything that the agent wrote to a cluster's Services, Ingresses and
 // Gateway API objects. Use it after the Tenant is permanently deleted. It reads only Kubeconfig,
 // Context, Filter and Logger from o.
-func CleanupAgent(ctx context.Context, o AgentOptions) error {
+func CleanupAgent(ctx context.Context, o AgentOptions, retries apiretry.Command) error {
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "agent")
 	if err != nil {
 		return err
@@ -212,10 +212,14 @@ func CleanupAgent(ctx context.Context, o AgentOptions) error {
 	if err != nil {
 		return err
 	}
-	tenant, err := client.New(cfg, client.Options{Scheme: scheme})
+	tenant, err := client.New(apiretry.WithRetries(cfg, retries), client.Options{Scheme: scheme})
 	if err != nil {
 		return fmt.Errorf("creating the cluster client: %w", err)
 	}
+	return apiretry.Do(ctx, func() error { return cleanupTenant(ctx, tenant, o) })
+}
+
+func cleanupTenant(ctx context.Context, tenant client.Client, o AgentOptions) error {
 	cleaned, err := service.Cleanup(ctx, tenant, o.Filter, o.Logger)
 	o.Logger.Info("cleaned up Services", "services", cleaned)
 	ingressErr := ingress.Cleanup(ctx, tenant, o.Logger)

@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/credential"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/proxy"
 	announcecontroller "fairlead.dev/fairlead/internal/proxy/announce/controller"
@@ -55,6 +56,9 @@ func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 	}
 	if o.StateDir != "" { // The kubeconfig's own token may have expired.
 		_, cfg = credential.New(ctx, cfg, proxyCredential(o.Kubeconfig, o.Context, o.StateDir, o.Name, o.Logger))
+	}
+	if !o.Force { // A forced cleanup must not wait for the hub.
+		cfg = apiretry.WithRetries(cfg, apiretry.LoggedCommand(ctx, o.Logger))
 	}
 	hub, err := watch.NewClient(cfg, scheme, o.Name, func(string, error) {})
 	if err != nil {

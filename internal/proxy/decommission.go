@@ -9,6 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	"fairlead.dev/fairlead/internal/proxy/control"
@@ -106,7 +107,10 @@ func (p *Proxy) validateDecommission(ctx context.Context, m control.Message) err
 	case m.Force:
 		return nil
 	}
-	return p.departure().Check(ctx)
+
+	retrying, cancel := context.WithTimeout(ctx, apiretry.RequestTimeout)
+	defer cancel()
+	return apiretry.Do(retrying, func() error { return p.departure().Check(ctx) })
 }
 
 // decommission stops accepting connections. It returns when all connections have closed, the

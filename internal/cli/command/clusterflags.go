@@ -37,6 +37,7 @@ type invocation struct {
 
 	mu         sync.Mutex
 	lastNotice time.Time
+	contacts   map[string]*apiretry.Contact
 }
 
 // addConnection adds the flags to c, whose RunE must be set.
@@ -55,7 +56,7 @@ func (o *clusterFlags) addConnection(c *cobra.Command) {
 			return ExitError{2, fmt.Errorf("--timeout %s: must be greater than 0", o.timeout)}
 		}
 
-		o.running = &invocation{cmd: cmd, deadline: time.Now().Add(o.timeout)}
+		o.running = &invocation{cmd: cmd, deadline: time.Now().Add(o.timeout), contacts: map[string]*apiretry.Contact{}}
 		err := run(cmd, args)
 		if err != nil && !o.continuous && o.running.timedOut() {
 			fmt.Fprintf(cmd.ErrOrStderr(), "Timed out after %s. You can run the command again, with a longer --timeout.\n", o.timeout)
@@ -96,6 +97,9 @@ func (o *clusterFlags) load(kubeconfig, contextName string) (*rest.Config, strin
 		Context: o.queryContext,
 		OnRetry: func(err error) { o.running.reportRetry(cfg.Host, err) },
 	}
+	if !o.running.cmd.Flags().Changed("timeout") {
+		command.Contact = o.running.contactWith(cfg.Host)
+	}
 	return apiretry.WithRetries(cfg, command), namespace, nil
 }
 
@@ -116,4 +120,13 @@ func (i *invocation) reportRetry(server string, err error) {
 		i.lastNotice = time.Now()
 		fmt.Fprintf(i.cmd.ErrOrStderr(), "Waiting for %s: %v\n", server, err)
 	}
+}
+
+func (i *invocation) contactWith(server string) *apiretry.Contact {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.contacts[server] == nil {
+		i.contacts[server] = &apiretry.Contact{}
+	}
+	return i.contacts[server]
 }

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"fairlead.dev/fairlead/internal/backoff"
@@ -26,6 +28,8 @@ const (
 	maxAttemptTimeout     = time.Minute
 	// quietRetries is the number of failures of a request that are not worth a message.
 	quietRetries = 2
+	// firstContactTimeout is how long a server that has never answered may refuse connections.
+	firstContactTimeout = 6 * time.Second
 )
 
 // errTruncated means that the connection failed during a response.
@@ -37,6 +41,44 @@ type Command struct {
 	Context func() (context.Context, context.CancelFunc)
 	// OnRetry receives the errors of requests that keep failing. It is called concurrently.
 	OnRetry func(error)
+	// Contact, if set, ends the retries early if the server refuses connections and has never answered.
+	Contact *Contact
+}
+
+// LoggedCommand returns a Command for one server that ends with ctx and logs its retries.
+func LoggedCommand(ctx context.Context, log *slog.Logger) Command {
+	return Command{
+		Context: func() (context.Context, context.CancelFunc) { return context.WithCancel(ctx) },
+		OnRetry: func(err error) { log.Warn("waiting for the API server", "err", err) },
+		Contact: &Contact{},
+	}
+}
+
+// Contact tells a wrong address from a restarting API server. All clients of a server share one.
+type Contact struct {
+	mu           sync.Mutex
+	answered     bool
+	firstRefusal time.Time
+}
+
+// record notes the result of an attempt, and reports whether to give up. c may be nil.
+func (c *Contact) record(err error) (giveUp bool) {
+	if c == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if err == nil {
+		c.answered = true
+	}
+	if c.answered || !utilnet.IsConnectionRefused(err) {
+		return false
+	}
+	if c.firstRefusal.IsZero() {
+		c.firstRefusal = time.Now()
+	}
+	return time.Since(c.firstRefusal) >= firstContactTimeout
 }
 
 // WithRetries returns a copy of cfg that repeats each request after a temporary failure, until the
@@ -83,18 +125,21 @@ func (t *commandTransport) repeat(r *http.Request) (*http.Response, error) {
 	for retries := 0; r.Context().Err() == nil; retries++ {
 		res, status, err := t.attempt(r, backoff.Exponential(initialAttemptTimeout, maxAttemptTimeout, retries))
 		delay := backoff.Exponential(initialRetryDelay, maxRetryDelay, retries)
+		giveUp := t.command.Contact.record(err)
 
 		switch {
 		case err != nil && r.Context().Err() != nil:
 			continue // Report the previous failure, which is the cause.
+		case giveUp, isUnknownHost(err):
+			return nil, permanentError{fmt.Errorf("%w; check the kubeconfig and its context", err)}
 		case utilnet.IsConnectionRefused(err):
 			denialsToIgnore = maxDeniedProbes
-		case isNetworkFailure(r, err):
+		case IsTemporary(err):
 			maybeApplied = true
 		case err != nil:
-			return nil, err
+			return nil, permanentError{err}
 		case res.StatusCode == http.StatusTooManyRequests:
-		case res.StatusCode >= http.StatusInternalServerError:
+		case isTemporaryStatus(res.StatusCode):
 			maybeApplied = true
 		case denialsToIgnore > 0 && isStartupStatus(res.StatusCode):
 			denialsToIgnore--
@@ -150,20 +195,9 @@ func (t *commandTransport) attempt(r *http.Request, timeout time.Duration) (*htt
 	return res, status, nil
 }
 
-// isNetworkFailure is false for errors that waiting does not fix, such as a wrong certificate or hostname.
-func isNetworkFailure(r *http.Request, err error) bool {
-	if err == nil {
-		return false
-	}
-	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
-		return !lookup.IsNotFound
-	}
-	if operation, ok := errors.AsType[*net.OpError](err); ok && operation.Op != "remote error" {
-		return true
-	}
-	// net/http does not export the errors for a reset HTTP/2 stream and for a closed idle connection.
-	interrupted := strings.Contains(err.Error(), "stream error") || strings.Contains(err.Error(), "server closed idle connection")
-	return interrupted || isUnreachable(r, err) || errors.Is(err, errTruncated) || errors.Is(err, io.ErrUnexpectedEOF)
+func isUnknownHost(err error) bool {
+	lookup, ok := errors.AsType[*net.DNSError](err)
+	return ok && lookup.IsNotFound
 }
 
 // requestForCreated returns a request that reads the object that create has created.

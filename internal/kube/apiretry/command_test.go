@@ -80,3 +80,19 @@ func TestCommandRetriesOnlyTemporaryFailures(t *testing.T) {
 		})
 	}
 }
+
+func TestCommandWaitsOnlyForServerThatHasAnswered(t *testing.T) {
+	for first, wantError := range map[int]bool{outcomeRefused: true, http.StatusServiceUnavailable: false} {
+		synctest.Test(t, func(t *testing.T) {
+			outcomes := slices.Concat([]int{first}, slices.Repeat([]int{outcomeRefused}, 35), []int{http.StatusOK})
+			cfg := &rest.Config{Host: "https://hub.example.com", Transport: &flakyCreates{outcomes}, QPS: -1}
+			core := corev1client.NewForConfigOrDie(WithRetries(cfg, Command{OnRetry: func(error) {}, Contact: &Contact{}}))
+
+			start := time.Now()
+			_, err := core.Namespaces().Create(t.Context(), &corev1.Namespace{}, metav1.CreateOptions{})
+			if (err != nil) != wantError || (wantError && time.Since(start) > 10*time.Second) {
+				t.Errorf("first outcome %d: got %v after %s", first, err, time.Since(start))
+			}
+		})
+	}
+}

@@ -117,9 +117,10 @@ func isInformerRequest(r *http.Request) bool {
 // includes resets and EOF, because a load balancer without backends accepts connections and then
 // closes them, and the timeouts of a host that is down or overloaded.
 func isUnreachable(r *http.Request, err error) bool {
-	if err == nil || r.Context().Err() != nil {
-		return false
-	}
+	return err != nil && r.Context().Err() == nil && isConnectionFailure(err)
+}
+
+func isConnectionFailure(err error) bool {
 	return utilnet.IsConnectionRefused(err) || utilnet.IsConnectionReset(err) || utilnet.IsTimeout(err) ||
 		utilnet.IsProbableEOF(err) || utilnet.IsHTTP2ConnectionLost(err) ||
 		errors.Is(err, io.EOF) || errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH)

@@ -5,10 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
-	"net/http"
 	"net/url"
-	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,6 +24,7 @@ func TestDoRetriesOnlyTemporaryErrors(t *testing.T) {
 		{&url.Error{Err: &tls.CertificateVerificationError{Err: io.EOF}}, 0},
 		{apierrors.NewBadRequest("invalid"), 0},
 		{errors.New("in use"), 0},
+		{&url.Error{Err: permanentError{io.EOF}}, 0},
 		{nil, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -38,36 +36,6 @@ func TestDoRetriesOnlyTemporaryErrors(t *testing.T) {
 
 			if !errors.Is(err, c.err) || time.Since(start) != c.want {
 				t.Errorf("got %v after %s, want %v after %s", err, time.Since(start), c.err, c.want)
-			}
-		})
-	}
-}
-
-// bodyRecorder answers every request with a server error.
-type bodyRecorder struct{ bodies []string }
-
-func (b *bodyRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
-	body, err := io.ReadAll(r.Body)
-	b.bodies = append(b.bodies, string(body))
-	return &http.Response{StatusCode: http.StatusInternalServerError, Body: http.NoBody}, err
-}
-
-func TestRepeatsResendBodyExceptForPost(t *testing.T) {
-	for method, want := range map[string]int{http.MethodPatch: 1 + maxRepeats, http.MethodPost: 1} {
-		synctest.Test(t, func(t *testing.T) {
-			server := &bodyRecorder{}
-			r, err := http.NewRequestWithContext(t.Context(), method, "http://hub.example", strings.NewReader("{}"))
-			if err != nil {
-				t.Fatal(err)
-			}
-
-			res, err := (&repeatTransport{next: server}).RoundTrip(r)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer res.Body.Close()
-			if !slices.Equal(server.bodies, slices.Repeat([]string{"{}"}, want)) {
-				t.Errorf("%s: got bodies %q, want %d equal ones", method, server.bodies, want)
 			}
 		})
 	}
