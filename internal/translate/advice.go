@@ -70,8 +70,6 @@ func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 		return "Check the targets' NetworkPolicies, then ask the hub administrator to check the proxy host's firewall."
 	case reason == clusterv1.ReasonForwardingDisabled:
 		return "The hub administrator must set the sysctl net.ipv4.ip_forward or net.ipv6.conf.all.forwarding to 1 on the proxy host."
-	case reason == clusterv1.ReasonConnectionsFailing:
-		return "Check the targets, and the routes and firewalls in both directions."
 	case reason == clusterv1.ReasonNotAnnounced:
 		return "The hub administrator finds the fix with `kubectl fairlead explain proxy`."
 	case reason == clusterv1.ReasonDuplicateAddress:

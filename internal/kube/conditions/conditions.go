@@ -2,8 +2,10 @@
 package conditions
 
 import (
+	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/diag"
@@ -85,4 +87,27 @@ func AddressRequestRejected(l *clusterv1.LoadBalancer) bool {
 		return false
 	}
 	return refused(clusterv1.ConditionAddressAllocated, metav1.ConditionFalse) || refused(clusterv1.ConditionDegraded, metav1.ConditionTrue)
+}
+
+// JoinWarnings combines warnings for one condition, which gets the first reason. If they do not fit,
+// the message has their number, the other reasons and the first warning.
+func JoinWarnings(warnings []diag.Problem, separator string) diag.Problem {
+	if len(warnings) == 0 {
+		return diag.Problem{}
+	}
+	warnings = slices.Compact(slices.Clone(warnings))
+
+	var messages, otherReasons []string
+	for i, w := range warnings {
+		messages = append(messages, w.Message)
+		if i > 0 && !slices.Contains(otherReasons, w.Reason) {
+			otherReasons = append(otherReasons, w.Reason)
+		}
+	}
+
+	message := strings.Join(messages, separator)
+	if len(warnings) > 1 && len(message) >= MaxMessage { // The caller may add a period.
+		message = fmt.Sprintf("Warning 1 of %d (also %s): %s", len(warnings), diag.List(otherReasons, 2), messages[0])
+	}
+	return diag.Problem{Reason: warnings[0].Reason, Message: message}
 }

@@ -189,19 +189,18 @@ func degraded(req *Request, b Status) (reason, message string) {
 	case b.Degraded != nil:
 		return b.Degraded.Reason, b.Degraded.Message
 	}
-	var fields []string
-	first := ""
+
+	var warnings []diag.Problem
 	for _, p := range req.Problems {
 		if p.Effect == lb.Degraded {
-			first = cmp.Or(first, p.Reason)
-			fields = append(fields, translate.WithField(req.LoadBalancer, p.Field, p.Message))
+			warnings = append(warnings, diag.Problem{Reason: p.Reason, Message: translate.WithField(req.LoadBalancer, p.Field, p.Message)})
 		}
 	}
 	for _, p := range b.Ignored {
-		first = cmp.Or(first, p.Reason)
-		fields = append(fields, translate.WithField(req.LoadBalancer, p.Field, p.Message))
+		warnings = append(warnings, diag.Problem{Reason: p.Reason, Message: translate.WithField(req.LoadBalancer, p.Field, p.Message)})
 	}
-	return first, strings.Join(fields, "; ")
+	joined := conditions.JoinWarnings(warnings, "; ")
+	return joined.Reason, joined.Message
 }
 
 // trafficFailure returns why connections to a programmed LoadBalancer fail, or nil.

@@ -44,3 +44,13 @@ func TestRouteReportsMostSevereProblem(t *testing.T) {
 		}
 	}
 }
+
+func TestRouteNamesWarningsThatDoNotFit(t *testing.T) {
+	long := strings.Repeat("x", 200)
+	in := inputs{route: &v1alpha1.Route{}, parent: &clusterv1.LoadBalancer{}}
+	in.proxies.Degraded = []ack.Problem{{Reason: "Invalid", Message: long}, {Reason: "NoCertificate", Message: long}}
+
+	if got := in.degradation().Message; !strings.HasPrefix(got, "Warning 1 of 2 (also NoCertificate): ") {
+		t.Errorf("got %q, want the number of warnings and the second reason", got)
+	}
+}

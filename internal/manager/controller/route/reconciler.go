@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -339,7 +338,9 @@ func (in *inputs) inherited() []diag.Problem {
 // withAdvice adds the next step to a proxy's report about the Route's targets.
 func withAdvice(p ack.Problem) diag.Problem {
 	switch p.Reason {
-	case clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonConnectionsFailing:
+	case clusterv1.ReasonConnectionsFailing: // The settings of the parent do not apply to a Route's targets.
+		p.Message += ". " + translate.TrafficFix(&clusterv1.LoadBalancer{}, p.Reason)
+	case clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable:
 		p.Message += ". Check that ready Pods listen on the targetPort, and that no firewall blocks the proxy"
 	}
 	return diag.Problem{Reason: p.Reason, Message: p.Message}
@@ -394,9 +395,9 @@ func (in *inputs) degradation() *diag.Problem {
 	if len(all) == 0 {
 		return nil
 	}
-	var messages []string
-	for _, p := range all[:min(len(all), 5)] {
-		messages = append(messages, diag.Sentence(p.Message))
+	for i := range all {
+		all[i].Message = diag.Sentence(all[i].Message)
 	}
-	return &diag.Problem{Reason: all[0].Reason, Message: strings.Join(slices.Compact(messages), " ")}
+	joined := conditions.JoinWarnings(all, " ")
+	return &joined
 }
