@@ -74,6 +74,16 @@ func (o *clusterFlags) hasTenantCluster() bool {
 	return o.tenantKubeconfig != "" || o.tenantContext != ""
 }
 
+// defaultToTenantCluster selects the tenant cluster if no flag selects a hub and there is no usable default.
+func (o *clusterFlags) defaultToTenantCluster() {
+	if o.kubeconfig != "" || o.context != "" || !o.hasTenantCluster() {
+		return
+	}
+	if _, err := kubeclient.LoadConfig("", "", "cli"); err != nil {
+		o.kubeconfig, o.context = o.tenantKubeconfig, o.tenantContext
+	}
+}
+
 // loadWorkloadCluster is like load for the tenant cluster, which defaults to the cluster of --context.
 func (o *clusterFlags) loadWorkloadCluster() (*rest.Config, string, error) {
 	if o.hasTenantCluster() {

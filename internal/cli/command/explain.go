@@ -250,6 +250,7 @@ func runExplain(
 	o *hubFlags, diagnose func(context.Context, *inspect.Hub, string) (explain.Explanation, error),
 ) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
+		o.defaultToTenantCluster()
 		hub, err := o.hub()
 		if err != nil {
 			return ExitError{2, err}

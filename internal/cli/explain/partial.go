@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/cli/inspect"
@@ -92,9 +94,9 @@ func publishedLoadBalancer(svc *corev1.Service) *clusterv1.LoadBalancer {
 	return l
 }
 
-// reportedIngressStage shows what the agent reported on the Ingress. An Ingress has no conditions, and its
-// events can be out of date, so they only cause a warning.
-func reportedIngressStage(o *inspect.Objects, events []EventLine) output.Stage {
+// reportedIngressStage shows what the agent reported on the Ingress. An Ingress has no conditions, and
+// keeps its address when it is rejected, so its events decide.
+func reportedIngressStage(o *inspect.Objects) output.Stage {
 	s := output.Stage{Name: "published", State: output.Skipped}
 	if len(o.Ingresses) == 0 {
 		return s
@@ -104,14 +106,50 @@ func reportedIngressStage(o *inspect.Objects, events []EventLine) output.Stage {
 		addresses = append(addresses, cmp.Or(ingress.IP, ingress.Hostname))
 	}
 
+	events := eventsOf(o, inspect.KindIngress, o.Ingresses[0])
+	failure := unresolvedFailure(events)
+
 	s.State, s.Message = output.OK, "the Ingress's status shows "+strings.Join(addresses, ", ")
 	switch {
+	case failure != nil:
+		s.State, s.Reason, s.Message = output.Broken, failure.Reason, failure.Message
 	case len(addresses) == 0:
 		s.State, s.Message = output.Waiting, "the Ingress has no address"
 		s.Fix = "Check the Ingress's events, that it has Fairlead's IngressClass, and that the agent runs with --ingress."
 	case slices.ContainsFunc(events, func(e EventLine) bool { return e.State == output.Warning }):
 		s.State = output.Warning
 		s.Message += ", but it has Warning events"
+	case len(events) == 0:
+		s.State = output.Warning
+		s.Message += ", but no recent event shows whether it is served"
 	}
 	return s
+}
+
+// unresolvedFailure returns the last event about failing requests, or nil if the Ingress became ready later.
+func unresolvedFailure(events []EventLine) *EventLine {
+	var failure *EventLine
+	var readyAt time.Time
+	for i, e := range events {
+		switch {
+		case e.Reason == clusterv1.ReasonProgrammed && e.LastSeen.After(readyAt):
+			readyAt = e.LastSeen.Time
+		case failsRequests(e.Reason) && (failure == nil || e.LastSeen.After(failure.LastSeen.Time)):
+			failure = &events[i]
+		}
+	}
+
+	if failure == nil || readyAt.After(failure.LastSeen.Time) {
+		return nil
+	}
+	return failure
+}
+
+func failsRequests(reason string) bool {
+	switch reason {
+	case feedback.ReasonIngressRejected, feedback.ReasonInvalidBackend, feedback.ReasonNoReadyPods,
+		clusterv1.ReasonRequestsRefused, v1alpha1.ReasonHostnameNotAllowed:
+		return true
+	}
+	return clusterv1.IsTrafficFailure(reason)
 }

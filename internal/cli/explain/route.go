@@ -44,7 +44,7 @@ func Ingress(o *inspect.Objects, namespace string, key types.NamespacedName) Exp
 		}
 	}
 	if o.HubUnread != "" {
-		return e.withoutHub(o, s, reportedIngressStage(o, e.Events))
+		return e.withoutHub(o, s, reportedIngressStage(o))
 	}
 	e.Stages = append([]output.Stage{s}, namedRouteStages(o, types.NamespacedName{Namespace: namespace, Name: hubname.IngressRoute(key)},
 		"Check that the agent runs with --ingress, and that the Ingress has Fairlead's IngressClass. "+describeInTenant(inspect.KindIngress, key))...)
