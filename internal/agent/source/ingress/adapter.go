@@ -28,6 +28,8 @@ type adapter struct {
 	configMapCache *lru.Cache
 	// reported holds the last outcome of each Ingress.
 	reported sync.Map
+	// podlessTime measures how long each Ingress has had a backend without ready Pods.
+	podlessTime syncer.Timers
 
 	reservations reservations
 	conflicts    conflicts
@@ -149,6 +151,7 @@ func (*adapter) ClearStatus(context.Context, *networkingv1.Ingress) error { retu
 
 func (r *adapter) RemoveFinalizer(ctx context.Context, ing *networkingv1.Ingress) error {
 	r.reported.Delete(client.ObjectKeyFromObject(ing))
+	r.podlessTime.Stop(client.ObjectKeyFromObject(ing))
 	if err := r.releaseCompanions(ctx, ing, nil); err != nil {
 		return err
 	}
@@ -158,6 +161,7 @@ func (r *adapter) RemoveFinalizer(ctx context.Context, ing *networkingv1.Ingress
 func (r *adapter) Forget(key syncer.Key) {
 	r.patches.Forget(key)
 	r.reported.Delete(key)
+	r.podlessTime.Stop(key)
 	r.conflicts.remove(key)
 }
 

@@ -46,6 +46,22 @@ func (b *builder) resolveBackends(ctx context.Context, t *ingressnginx.Result) (
 	return backends, nil
 }
 
+// checkPods warns about node ports that have led to no ready Pod for syncer.ReportDelay. backends is
+// from resolveBackends.
+func (b *builder) checkPods(backends []v1alpha1.RouteBackend) {
+	if len(b.podless) == 0 {
+		b.podlessTime.Stop(b.key)
+		return
+	}
+	b.lacksPods = len(b.podless) >= len(backends)
+
+	if wait := syncer.ReportDelay - b.podlessTime.Start(b.key); wait > 0 {
+		b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, wait)
+		return
+	}
+	b.problems = append(b.problems, noReadyPods(b.podless))
+}
+
 // reportNodePortBypass warns if clients can avoid the restrictions of t. backends is from resolveBackends.
 func (b *builder) reportNodePortBypass(t *ingressnginx.Result, backends []v1alpha1.RouteBackend) {
 	if !t.SelectsClients {

@@ -52,6 +52,8 @@ type builder struct {
 	refusesRequests bool
 	// podless names the backends whose only problem is that they have no ready Pod.
 	podless []string
+	// lacksPods is true if that applies to all backends.
+	lacksPods bool
 	// nodePortWait is when to check again whether the node ports that the Route gains are open, or 0.
 	nodePortWait time.Duration
 	// addressWait is the same for all node ports of an Ingress that shows no address yet. Ingresses have
@@ -240,6 +242,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	if err != nil {
 		return nil, err
 	}
+	b.checkPods(route.Spec.Backends)
 	b.reportNodePortBypass(t, route.Spec.Backends)
 	route.Spec.Backends = append(route.Spec.Backends, t.BorrowedBackends(mainRoute)...)
 	route.Spec.Backends = append(route.Spec.Backends, in.Prepared.Backends...)

@@ -365,6 +365,20 @@ func TestFirstAddressWaitsForNodePort(t *testing.T) {
 	})
 }
 
+func TestIngressWithoutPodsIsNotReady(t *testing.T) {
+	run(t, func(f *fixture) {
+		ing, endpoints := newIngress("cart", "/"), newEndpoints()
+		endpoints.Endpoints = nil
+		f.create(newService("web", 80), endpoints, ing)
+		f.start()
+		f.advance(time.Minute)
+		f.wantReasons(ing, feedback.ReasonNoReadyPods)
+
+		f.patch(endpoints, `endpoints: [{addresses: [10.1.0.1]}]`)
+		f.wantReasons(ing, feedback.ReasonNoReadyPods, clusterv1.ReasonProgrammed)
+	})
+}
+
 func TestUpdateWaitsForNewNodePort(t *testing.T) {
 	run(t, func(f *fixture) {
 		ing := newIngress("cart", "/")

@@ -33,6 +33,8 @@ type observation struct {
 	awaitsNodePorts bool
 	// podless names the backends whose only problem is that they have no ready Pod.
 	podless []string
+	// lacksPods is true if that applies to all backends.
+	lacksPods bool
 }
 
 func (o observation) isReady() bool {
@@ -43,7 +45,7 @@ func (o observation) isReady() bool {
 func (o observation) hasOutage() bool {
 	degraded := currentCondition(o.route, clusterv1.ConditionDegraded)
 	failing := degraded.Status == metav1.ConditionTrue && routespec.IsOutage(degraded.Reason, o.route.Spec.Backends)
-	return failing || o.lacksBackends() || translate.ServesNothing(o.route.Spec.VirtualHosts)
+	return failing || o.lacksPods || o.lacksBackends() || translate.ServesNothing(o.route.Spec.VirtualHosts)
 }
 
 // withCauses replaces the symptoms that the hub reports if the agent knows their cause.
@@ -52,13 +54,19 @@ func (o observation) withCauses(fromHub feedback.Problems) (out feedback.Problem
 		switch {
 		case p.Reason == clusterv1.ReasonRequestsRefused && len(o.problems) > 0:
 		case p.Reason == clusterv1.ReasonTargetsUnreachable && len(o.podless) > 0:
-			out.Add(feedback.ReasonNoReadyPods, "Requests fail because there is no ready Pod for Service %s; "+
-				"check the selector and the readiness of the Pods", diag.List(o.podless, 3))
+			if cause := noReadyPods(o.podless); !slices.Contains(o.problems, cause) {
+				out = append(out, cause)
+			}
 		default:
 			out = append(out, p)
 		}
 	}
 	return out
+}
+
+func noReadyPods(services []string) diag.Problem {
+	return *diag.Problemf(feedback.ReasonNoReadyPods, "Requests fail because there is no ready Pod for Service %s; "+
+		"check the selector and the readiness of the Pods", diag.List(services, 3))
 }
 
 // lacksBackends is false for an Ingress that needs none, such as a redirect.
@@ -129,6 +137,7 @@ func (b *builder) observe(result syncer.Result) observation {
 		refusesRequests: b.refusesRequests,
 		awaitsNodePorts: b.addressWait > 0,
 		podless:         b.podless,
+		lacksPods:       b.lacksPods,
 	}
 	if result.InSync {
 		now.route = b.route

@@ -6,7 +6,6 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
-	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -47,7 +46,7 @@ func (r *adapter) checkNodePort(
 	switch {
 	case v.Status != metav1.ConditionTrue:
 		return v, 0, nil
-	case nodePort.Pods == syncer.PodsMissing:
+	case r.lacksPods(s, from):
 		return Outcome{}, 0, nil // checkPods reports this if it lasts.
 	case wait > 0:
 		return Outcome{}, wait, nil

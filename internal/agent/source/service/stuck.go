@@ -46,17 +46,16 @@ func (r *adapter) checkProgress(s *v1.Service, l *clusterv1.LoadBalancer, v Outc
 // checkPods replaces v if a Service with node port targets has had no ready Pod for
 // syncer.ReportDelay. Proxies cannot tell this from a network fault, and do not notice it for UDP.
 func (r *adapter) checkPods(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, v Outcome) (Outcome, time.Duration, error) {
-	var from []discoveryv1.EndpointSlice
+	missing := false
 	configured := v.Status == metav1.ConditionTrue || v.Reason == clusterv1.ReasonNoHealthyTargets || v.Reason == clusterv1.ReasonTargetsUnreachable
 	if configured && podtargets.SetOf(&l.Spec) == "" {
-		var err error
-		if from, err = r.endpointSlices(ctx, s); err != nil {
+		from, err := r.endpointSlices(ctx, s)
+		if err != nil {
 			return v, 0, err
 		}
+		missing = r.lacksPods(s, from)
 	}
-	// Kubernetes creates an empty EndpointSlice for a Service without Pods. If there is none at all,
-	// the Pods are unknown.
-	if len(from) == 0 || slices.ContainsFunc(from, podtargets.HasServingEndpoint) {
+	if !missing {
 		r.podless.Stop(Key(s))
 		return v, 0, nil
 	}
@@ -64,6 +63,17 @@ func (r *adapter) checkPods(ctx context.Context, s *v1.Service, l *clusterv1.Loa
 		return v, wait, nil
 	}
 	return newOutcome(metav1.ConditionFalse, feedback.ReasonNoReadyPods, "The Service has no ready Pods, so connections fail; check its selector and the readiness of its Pods"), 0, nil
+}
+
+// lacksPods reports whether the node ports of s are known to lead nowhere.
+func (r *adapter) lacksPods(s *v1.Service, from []discoveryv1.EndpointSlice) bool {
+	if len(from) > 0 || len(s.Spec.Selector) > 0 {
+		return podtargets.PodStateOf(from) == syncer.PodsMissing
+	}
+
+	// Kubernetes writes no EndpointSlice without a selector. The proxies notice that only on TCP ports.
+	isUntested := func(p v1.ServicePort) bool { return p.Protocol == v1.ProtocolUDP || p.Protocol == v1.ProtocolSCTP }
+	return !r.filter.Fronts(s) && slices.ContainsFunc(s.Spec.Ports, isUntested)
 }
 
 // servicesForReadiness returns the Services that may have gained their first Pod or lost their last.
