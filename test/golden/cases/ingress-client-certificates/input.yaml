@@ -4,7 +4,7 @@
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: shop}
-spec: {type: NodePort, ports: [{name: http, port: 80, nodePort: 30080}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{name: http, port: 80, nodePort: 30080}]}
 ---
 apiVersion: v1
 kind: Secret

@@ -4,17 +4,17 @@
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: shop}
-spec: {type: NodePort, ports: [{name: http, port: 80, nodePort: 30080}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{name: http, port: 80, nodePort: 30080}]}
 ---
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: rival}
-spec: {type: NodePort, ports: [{name: http, port: 80, nodePort: 30081}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{name: http, port: 80, nodePort: 30081}]}
 ---
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: docs}
-spec: {type: NodePort, ports: [{name: http, port: 80, nodePort: 30082}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{name: http, port: 80, nodePort: 30082}]}
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress

@@ -3,12 +3,12 @@
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: shop}
-spec: {type: NodePort, ports: [{name: http, port: 80, nodePort: 30080}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{name: http, port: 80, nodePort: 30080}]}
 ---
 apiVersion: v1
 kind: Service
 metadata: {name: api, namespace: shop}
-spec: {type: NodePort, ports: [{name: http, port: 80, nodePort: 30081}]}
+spec: {type: NodePort, selector: {app: backend}, ports: [{name: http, port: 80, nodePort: 30081}]}
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
