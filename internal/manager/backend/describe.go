@@ -131,7 +131,9 @@ func setDirectForwarding(s *clusterv1.LoadBalancerStatus, req *Request, b Status
 	case !conditions.IsTrue(s.Conditions, clusterv1.ConditionProgrammed, l.Generation):
 		set(metav1.ConditionUnknown, clusterv1.ReasonPending, "the load balancer is not programmed yet")
 	case b.Direct == nil:
-		set(metav1.ConditionUnknown, clusterv1.ReasonProbingDirectForwarding, "the proxies are testing whether the targets can answer clients directly")
+		set(metav1.ConditionUnknown, clusterv1.ReasonProbingDirectForwarding,
+			"the proxies are testing whether the targets can answer clients directly; "+
+				"if this lasts, check that the cluster has a ready Node that is not excluded from load balancers")
 	case b.Direct.OK:
 		set(metav1.ConditionTrue, b.Direct.Reason, b.Direct.Message)
 	default:

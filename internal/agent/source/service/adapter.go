@@ -40,7 +40,6 @@ type adapter struct {
 	pending     syncer.Timers // time spent in a transient state
 	podless     syncer.Timers // time spent without ready Pods
 	deleting    syncer.Timers // time spent deleting the LoadBalancer
-	probing     syncer.Timers // time spent programmed with ProbeDirect
 	propagation *propagation
 	// publishedDirect measures the time since the address was published for direct forwarding.
 	publishedDirect syncer.Timers
@@ -283,7 +282,6 @@ func (r *adapter) Forget(key syncer.Key) {
 	r.waiting.Stop(key)
 	r.pending.Stop(key)
 	r.podless.Stop(key)
-	r.probing.Stop(key)
 	r.probes.Delete(key)
 	r.publishedDirect.Stop(key)
 	r.becameLocal.Delete(key)

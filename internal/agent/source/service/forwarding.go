@@ -20,9 +20,6 @@ import (
 )
 
 const (
-	// probeTimeout limits how long a programmed LoadBalancer may stay undecided. Proxies give up on a
-	// Node after ten seconds. It is shorter than StuckDelay.
-	probeTimeout = 30 * time.Second
 	// switchDelay is how long kube-proxy gets to accept an address before its clients are sent directly.
 	switchDelay = 5 * time.Second
 	// readyDelay is how long kube-proxy gets before a new Service is reported as programmed.
@@ -141,9 +138,8 @@ type forwardingInput struct {
 	takenOver bool
 	// verdict is the LoadBalancer's current DirectForwarding condition, or the zero value.
 	verdict metav1.Condition
-	// probedFor is how long the LoadBalancer has been programmed with ProbeDirect. publishedFor is how
-	// long the address has been published for direct forwarding.
-	probedFor, publishedFor time.Duration
+	// publishedFor is how long the address has been published for direct forwarding.
+	publishedFor time.Duration
 }
 
 // chooseForwarding returns the next decision for a Service. A Service that has clients keeps its mode
@@ -161,15 +157,12 @@ func chooseForwarding(in forwardingInput) forwarding {
 
 	switch in.recorded.state {
 	case stateProbing:
-		passed := in.verdict.Status == metav1.ConditionTrue
 		switch {
 		case !sameRequest:
 			return enter(stateProbing)
 		case in.verdict.Status == metav1.ConditionFalse:
 			return fallBack(in.verdict.Message)
-		case !passed && in.probedFor >= probeTimeout:
-			return fallBack(fmt.Sprintf("the probe had no result within %s; check that the cluster has a ready Node that is not excluded from load balancers", probeTimeout))
-		case !passed:
+		case in.verdict.Status != metav1.ConditionTrue: // Only a verdict ends a probe. checkProgress reports a long wait.
 			return enter(stateProbing)
 		case hasNATClients, in.published == publishedForDirect && in.publishedFor < switchDelay:
 			return enter(stateSwitching)

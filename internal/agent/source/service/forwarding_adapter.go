@@ -25,7 +25,6 @@ func (r *adapter) planForwarding(
 		l = last
 	}
 	in.recorded, in.verdict = recordedForwarding(l), directVerdict(l)
-	in.probedFor = elapsedWhile(&r.probing, key, in.recorded.state == stateProbing && Programmed(l))
 	in.publishedFor = elapsedWhile(&r.publishedDirect, key, in.published == publishedForDirect)
 
 	class := r.Defaults.LoadBalancerClass(cmp.Or(className, deref(l).Spec.ClassName, r.Defaults.Class()))
@@ -88,7 +87,7 @@ func (r *adapter) checkForwarding(s *v1.Service, state forwardingState, v Outcom
 	var wait time.Duration
 	switch state {
 	case stateProbing, stateSwitching:
-		wait = time.Second // Their timeouts cause no event.
+		wait = time.Second // Their delays cause no event.
 	case stateDirect:
 		if shownCondition(s).Status != metav1.ConditionTrue && v.Status == metav1.ConditionTrue && !r.filter.TakesOver(s) {
 			published := publicationOf(s, r.filter.PublishMode(s)) == publishedForDirect
@@ -98,6 +97,9 @@ func (r *adapter) checkForwarding(s *v1.Service, state forwardingState, v Outcom
 
 	if wait > 0 && v.Status == metav1.ConditionTrue {
 		v = Outcome{}
+	}
+	if state == stateProbing && v == (Outcome{}) && r.pending.Start(Key(s)) >= syncer.ReportDelay {
+		v = r.probeSetupOutcome(Key(s))
 	}
 	return v, wait
 }

@@ -39,7 +39,6 @@ func TestChooseForwarding(t *testing.T) {
 		"undecided":                    {in: input{recorded: probing}, want: stateProbing},
 		"passed":                       {in: input{recorded: probing, verdict: passed}, want: stateDirect},
 		"failed":                       {in: input{recorded: probing, verdict: failed}, want: stateNAT, fallback: "off-link"},
-		"timed out":                    {in: input{recorded: probing, probedFor: probeTimeout}, want: stateNAT, fallback: "no result"},
 		"verdict for another request":  {in: input{recorded: earlier(probing), verdict: passed}, want: stateProbing},
 		"passed with clients":          {in: input{recorded: probing, verdict: passed, published: publishedForNAT}, want: stateSwitching},
 		"kube-proxy is learning":       {in: input{recorded: probing, verdict: passed, published: publishedForDirect}, want: stateSwitching},

@@ -12,15 +12,12 @@ import (
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-const (
-	// probeRecoveryDelay is how long kube-proxy, the proxies and the manager get to correct the result of
-	// a probe after an API server has failed.
-	probeRecoveryDelay = time.Minute
-	// probeSetupTimeout is how long server errors, such as those of a broken webhook, may block the probe Service.
-	probeSetupTimeout = 5 * time.Minute
-)
+// probeRecoveryDelay is how long kube-proxy, the proxies and the manager get to correct the result of
+// a probe after an API server has failed.
+const probeRecoveryDelay = time.Minute
 
 // probeHistory records whether an API server, and not the network, may have made a probe fail.
 type probeHistory struct {
@@ -28,6 +25,8 @@ type probeHistory struct {
 	interrupted bool
 	// trustedAfter is the time from which a failure of the probe counts.
 	trustedAfter time.Time
+	// setupFailed is true if the last attempt to write the probe Service failed.
+	setupFailed bool
 }
 
 // superviseProbe maintains the probe Service, and returns next unless that is a premature fallback. A
@@ -48,10 +47,12 @@ func (r *adapter) superviseProbe(ctx context.Context, key syncer.Key, in forward
 	defer r.probes.Store(key, &history)
 	undecided := forwarding{state: stateProbing, request: in.request}
 
-	if err := r.DirectProbe.Ensure(ctx); err != nil {
+	err := r.DirectProbe.Ensure(ctx)
+	history.setupFailed = err != nil
+	if err != nil {
 		history.interrupted = true
 		temporary := apiretry.IsTemporary(err) || apierrors.IsAlreadyExists(err)
-		if !failed || temporary && in.probedFor < probeSetupTimeout {
+		if !failed || temporary {
 			return undecided
 		}
 		next.fallback = feedback.Truncate(fmt.Sprintf("the agent failed to set up the probe (%v); allow that request", err))
@@ -72,6 +73,22 @@ func (r *adapter) superviseProbe(ctx context.Context, key syncer.Key, in forward
 		return next
 	}
 	return undecided
+}
+
+// probeSetupOutcome explains a probe that waits for its Service. Otherwise, it returns the zero value.
+func (r *adapter) probeSetupOutcome(key syncer.Key) Outcome {
+	stored, ok := r.probes.Load(key)
+	if !ok || !stored.(*probeHistory).setupFailed {
+		return Outcome{}
+	}
+
+	return Outcome{
+		Status: metav1.ConditionFalse,
+		Reason: clusterv1.ReasonProbingDirectForwarding,
+		Message: "The Fairlead agent cannot write the Service that tests direct forwarding; " +
+			"check the agent's logs and the cluster's admission webhooks",
+		Quiet: true,
+	}
 }
 
 // readFromBothClusters returns a Service's uncached LoadBalancer, or nil. It also fails if the tenant's API

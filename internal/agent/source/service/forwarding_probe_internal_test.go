@@ -7,7 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -24,21 +26,28 @@ func (o timesOutUntil) Ensure(context.Context) error {
 	return nil
 }
 
-func (o timesOutUntil) Get(ctx context.Context, _ client.ObjectKey, _ client.Object, _ ...client.GetOption) error {
+func (o timesOutUntil) Get(ctx context.Context, _ client.ObjectKey, into client.Object, _ ...client.GetOption) error {
+	if l, ok := into.(*clusterv1.LoadBalancer); ok {
+		l.Status.Conditions = []metav1.Condition{failedVerdict()}
+	}
 	return o.Ensure(ctx)
+}
+
+func failedVerdict() metav1.Condition {
+	return metav1.Condition{Type: clusterv1.ConditionDirectForwarding, Status: metav1.ConditionFalse, Message: "no answer"}
 }
 
 func TestOutagePostponesFallbackToNAT(t *testing.T) {
 	for name, c := range map[string]struct {
-		hub, tenant, setup, want time.Duration
-		restarted                bool
+		verdict, hub, tenant, setup, want time.Duration
+		restarted                         bool
 	}{
-		"no outage":    {want: probeTimeout},
+		"no outage":    {verdict: 10 * time.Second, want: 10 * time.Second},
+		"late verdict": {verdict: 20 * time.Minute, want: 20 * time.Minute},
 		"hub":          {hub: 10 * time.Minute, want: 10*time.Minute + probeRecoveryDelay},
 		"tenant":       {tenant: time.Minute, want: time.Minute + probeRecoveryDelay},
-		"slow setup":   {setup: time.Second, want: probeTimeout + probeRecoveryDelay},
-		"broken setup": {setup: time.Hour, want: probeSetupTimeout},
-		"new leader":   {restarted: true, want: probeTimeout + probeRecoveryDelay},
+		"setup":        {setup: 20 * time.Minute, want: 20*time.Minute + probeRecoveryDelay},
+		"new leader":   {restarted: true, want: probeRecoveryDelay},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
@@ -53,14 +62,22 @@ func TestOutagePostponesFallbackToNAT(t *testing.T) {
 				in.recorded = forwarding{state: stateProbing, request: in.request}
 			}
 
-			for in.recorded.fallback == "" && in.probedFor < time.Hour {
-				in.probedFor = time.Since(start)
-				in.recorded = r.superviseProbe(t.Context(), syncer.Key{Namespace: "default", Name: "web"}, in, chooseForwarding(in))
+			key := syncer.Key{Namespace: "default", Name: "web"}
+			var elapsed time.Duration
+			for in.recorded.fallback == "" && elapsed < time.Hour {
+				elapsed = time.Since(start)
+				if elapsed >= c.verdict {
+					in.verdict = failedVerdict()
+				}
+				in.recorded = r.superviseProbe(t.Context(), key, in, chooseForwarding(in))
+				if got := r.probeSetupOutcome(key); (got != Outcome{}) != (elapsed < c.setup) {
+					t.Fatalf("%s: unexpected outcome %+v after %s", name, got, elapsed)
+				}
 				time.Sleep(time.Second)
 			}
 
-			if in.probedFor != c.want {
-				t.Errorf("%s: fell back after %s, want %s", name, in.probedFor, c.want)
+			if elapsed != c.want {
+				t.Errorf("%s: fell back after %s, want %s", name, elapsed, c.want)
 			}
 		})
 	}
