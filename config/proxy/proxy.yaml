@@ -43,7 +43,7 @@ spec:
       dnsPolicy: Default
       priorityClassName: system-node-critical
       serviceAccountName: fairlead-proxy
-      # A proxy that is removed from its node drains connections for up to 30 s, and waits for an unreachable hub.
+      # A proxy that is removed from its node drains connections for up to 30 s, and waits for a slow hub.
       terminationGracePeriodSeconds: 180
       enableServiceLinks: false
       securityContext:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -201,7 +202,7 @@ func (p *proxyPod) isRemoved(ctx context.Context) bool {
 	removed, err := p.checkRemoved(ctx)
 	if apiretry.IsTemporary(err) {
 		// Retry all errors from now on. A restarted API server denies requests until it has loaded its roles.
-		for err != nil && backoff.Sleep(ctx, time.Second) {
+		for err != nil && !isHubStopped(err) && backoff.Sleep(ctx, time.Second) {
 			removed, err = p.checkRemoved(ctx)
 		}
 	}
@@ -210,6 +211,13 @@ func (p *proxyPod) isRemoved(ctx context.Context) bool {
 		return false
 	}
 	return removed
+}
+
+// isHubStopped reports whether a connection was refused or had no route. A stopped API server deletes no
+// Pods, so the likely cause of the termination is a shutdown of the host, which must not wait for the hub.
+func isHubStopped(err error) bool {
+	var network *net.OpError
+	return errors.As(err, &network) && network.Op == "dial" && !network.Timeout()
 }
 
 func (p *proxyPod) checkRemoved(ctx context.Context) (bool, error) {

@@ -3,6 +3,9 @@ package app
 import (
 	"context"
 	"log/slog"
+	"net"
+	"net/url"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,4 +64,19 @@ func TestFailedRequestDoesNotEndDrain(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestShutdownDoesNotWaitForStoppedHub(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		refuse := func(context.Context, client.WithWatch, client.ObjectKey, client.Object, ...client.GetOption) error {
+			return &url.Error{Err: &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}}
+		}
+		p := podDuringOutage(t, 0)
+		p.hub = interceptor.NewClient(nil, interceptor.Funcs{Get: refuse})
+		start := time.Now()
+
+		if removed := p.isRemoved(t.Context()); removed || time.Since(start) != 0 {
+			t.Errorf("got removed %t after %s, want false at once", removed, time.Since(start))
+		}
+	})
 }
