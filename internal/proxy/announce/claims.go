@@ -9,8 +9,9 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 )
 
-// hubAnswerValidity is how long the hub counts as reachable after a call to HubAnswered.
-const hubAnswerValidity = 5 * time.Second
+// hubAnswerValidity is how long the hub counts as reachable after a call to HubAnswered. It lasts
+// until the next answer of a slow hub.
+const hubAnswerValidity = 8 * time.Second
 
 // Disputed reports whether a peer says that this proxy is fenced or outdated. The proxy gives up its
 // addresses after two seconds, unless the caller asks the hub and keeps calling HubAnswered.

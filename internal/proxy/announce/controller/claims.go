@@ -7,13 +7,15 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 )
 
 const (
 	// disputePollInterval is the time between checks for a peer's claim. It leaves the hub most of the
 	// two seconds after which the coordinator follows the claim.
 	disputePollInterval = 200 * time.Millisecond
-	hubAnswerTimeout    = 2 * time.Second
+	// hubAnswerTimeout is longer than that, because a late answer still returns the addresses to this proxy.
+	hubAnswerTimeout = apiretry.RequestTimeout
 )
 
 // disputes is the part of announce.Coordinator that a claimChecker uses.

@@ -25,6 +25,10 @@ func TestClaimCheckerRefutesClaimsOnlyWithTheHubsAnswer(t *testing.T) {
 		return &v1alpha1.Proxy{Spec: v1alpha1.ProxySpec{Fenced: &v1alpha1.Fence{}}}, nil
 	}
 	failing := func(context.Context) (*v1alpha1.Proxy, error) { return nil, errors.New("not found") }
+	slow := func(ctx context.Context) (*v1alpha1.Proxy, error) {
+		time.Sleep(4500 * time.Millisecond)
+		return &v1alpha1.Proxy{}, ctx.Err()
+	}
 	silent := func(ctx context.Context) (*v1alpha1.Proxy, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
@@ -41,7 +45,8 @@ func TestClaimCheckerRefutesClaimsOnlyWithTheHubsAnswer(t *testing.T) {
 		"the hub refutes the claim": {disputed: true, followsHub: true, hub: inService, wantRequests: 5, wantAnswers: 5},
 		"the hub has a fence":       {disputed: true, followsHub: true, hub: fenced, wantRequests: 5},
 		"the hub returns an error":  {disputed: true, followsHub: true, hub: failing, wantRequests: 5},
-		"the hub is silent":         {disputed: true, followsHub: true, hub: silent, wantRequests: 2},
+		"the hub is silent":         {disputed: true, followsHub: true, hub: silent, wantRequests: 1},
+		"the hub is slow":           {disputed: true, followsHub: true, hub: slow, wantRequests: 1, wantAnswers: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
