@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"testing"
@@ -52,4 +53,36 @@ func TestShutdownRemovesCheckpointOfFenceThatWaitsForHTTPDataplane(t *testing.T)
 			t.Errorf("reading the checkpoint: got %v, want ErrNotExist", err)
 		}
 	})
+}
+
+// exitRecorder records why the proxy stopped announcing.
+type exitRecorder struct {
+	Announcer
+	exits []Exit
+}
+
+func (r *exitRecorder) Start(func() bool) func(Exit) {
+	return func(exit Exit) { r.exits = append(r.exits, exit) }
+}
+
+// The caller removes the rules as soon as Run returns.
+func TestRemovedProxyWithdrawsBeforeRunReturns(t *testing.T) {
+	for cause, want := range map[error]Exit{ErrRemoved: ExitDecommissioned, context.Canceled: ExitStopped} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newHTTPFixture(t)
+			announcer := &exitRecorder{Announcer: w.announcer}
+			w.configure = func(o *Options) { o.HTTP, o.Announcer = w.http, announcer }
+			w.newProcess("")
+			ctx, cancel := context.WithCancelCause(t.Context())
+			done := make(chan error, 1)
+			go func() { done <- w.proxy.Run(ctx) }()
+			w.sync()
+
+			cancel(cause)
+
+			if err := <-done; err != nil || len(announcer.exits) != 1 || announcer.exits[0] != want {
+				t.Errorf("%v: got exits %v and error %v, want exit %v", cause, announcer.exits, err, want)
+			}
+		})
+	}
 }
