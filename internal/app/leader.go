@@ -36,7 +36,7 @@ func leaderLock(cfg *rest.Config, name string, election LeaderElection) (resourc
 		Client:     versionedClient{c},
 		LockConfig: resourcelock.ResourceLockConfig{Identity: host + "_" + string(uuid.NewUUID())},
 	}
-	return timeoutLock{Interface: lock, timeout: max(election.RenewDeadline/4, minLeaseRequestTimeout)}, nil
+	return timeoutLock{Interface: lock, timeout: max(election.RenewDeadline/2, minLeaseRequestTimeout)}, nil
 }
 
 // timeoutLock keeps one hung request from blocking a candidate, or from using up the leader's whole

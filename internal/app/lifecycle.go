@@ -26,10 +26,10 @@ type LeaderElection struct {
 	LeaseDuration, RenewDeadline, RetryPeriod time.Duration
 }
 
-// DefaultLeaderElection returns settings with which a leader survives a failed renewal on a slow API
-// server. That takes three requests, which exceed the 10 seconds that Kubernetes components allow.
+// DefaultLeaderElection gives a slow API server as much time as the Lease of Kubernetes components allows.
+// A longer Lease would delay every takeover, whereas a leader that misses its deadline only restarts its controllers.
 func DefaultLeaderElection() LeaderElection {
-	return LeaderElection{Enabled: true, LeaseDuration: 30 * time.Second, RenewDeadline: 25 * time.Second, RetryPeriod: 2 * time.Second}
+	return LeaderElection{Enabled: true, LeaseDuration: 15 * time.Second, RenewDeadline: 12 * time.Second, RetryPeriod: 2 * time.Second}
 }
 
 func (e *LeaderElection) applyTo(o *manager.Options, lock resourcelock.Interface) {

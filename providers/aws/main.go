@@ -32,7 +32,7 @@ func main() {
 func run(ctx context.Context) error {
 	var c elb.Config
 	o := ctrl.Options{Scheme: runtime.NewScheme(), LeaderElectionID: "fairlead-aws", LeaderElectionReleaseOnCancel: true}
-	o.LeaseDuration, o.RenewDeadline = new(30*time.Second), new(25*time.Second) // Allow for a slow API server.
+	o.LeaseDuration, o.RenewDeadline = new(30*time.Second), new(25*time.Second) // A missed renewal ends the process.
 	flag.BoolVar(&o.LeaderElection, "leader-elect", true, "use leader election")
 	flag.StringVar(&o.LeaderElectionNamespace, "leader-election-namespace", "", "`namespace` of the leader election Lease; defaults to the namespace of the Pod")
 	flag.StringVar(&o.Metrics.BindAddress, "metrics-address", "0", "`address` to serve metrics on, or 0 to disable metrics")

@@ -28,7 +28,7 @@ import (
 const (
 	namespace = "default"
 	webPort   = 8080
-	// waitTimeout allows for a leader election, which can take 40 s.
+	// waitTimeout allows for a leader election, which can take 30 s.
 	waitTimeout  = 90 * time.Second
 	pollInterval = 50 * time.Millisecond
 	// rate and heldConns are the requests per second and the number of long-lived connections.

@@ -17,7 +17,7 @@ import (
 
 const (
 	// hubOutage is long enough for the manager to lose its leadership, which ends all traffic streams.
-	hubOutage = 30 * time.Second
+	hubOutage = 15 * time.Second
 	// One in changedTenantRatio tenants loses a Node during the outage.
 	changedTenantRatio = 10
 )

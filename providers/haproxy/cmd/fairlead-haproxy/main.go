@@ -37,7 +37,7 @@ func main() {
 
 func controllerCommand(tlsDir *string) *cobra.Command {
 	o := ctrl.Options{Scheme: runtime.NewScheme(), LeaderElectionID: "fairlead-haproxy", LeaderElectionReleaseOnCancel: true}
-	o.LeaseDuration, o.RenewDeadline = new(30*time.Second), new(25*time.Second) // Allow for a slow API server.
+	o.LeaseDuration, o.RenewDeadline = new(30*time.Second), new(25*time.Second) // A missed renewal ends the process.
 	var resync time.Duration
 
 	cmd := &cobra.Command{Use: "controller", Short: "Reconcile the HAProxyLoadBalancers of a hub", Args: cobra.NoArgs}
