@@ -37,7 +37,7 @@ e2e() {
   part dataplane "nft conntrack ethtool ip" internal/dataplane/{dataplanetest,nftables,direct,builtin,host/{hostaddr,hostports,returnpath},netfilter/nl} \
     internal/proxy/announce/relay internal/app test/framework/{netns,traffic}
   part http "envoy nginx nft ip openssl" internal/dataplane/layer7/layer7test
-  part announce "build kube nft ip bird" test/announce
+  part announce "build kube nft ip bird envoy" test/announce
   part demo "build kube nft envoy" test/demo
   part schema "kube helm" test/schema
   part dashboard "build kube chromium" test/dashboard
@@ -48,7 +48,7 @@ e2e() {
 
 long() {
   part faults "build kube nft envoy" test/faults
-  part announce "build kube nft conntrack ip bird vtysh" test/announce
+  part announce "build kube nft conntrack ip bird vtysh envoy" test/announce
   part limits "build kube" test/limits
   part http envoy internal/dataplane/layer7/layer7test
   part upgrade "build kube nft envoy" test/upgrade

@@ -27,13 +27,25 @@ type env struct {
 }
 
 func start(t *testing.T, dataplane string) env {
+	return startWith(t, lan.Options{Dataplane: dataplane, Proxies: 3})
+}
+
+// startPair starts two proxies with nftables and Envoy.
+func startPair(t *testing.T) env {
+	return startWith(t, lan.Options{Dataplane: "nftables", Proxies: 2, Envoy: true})
+}
+
+func startWith(t *testing.T, o lan.Options) env {
 	t.Parallel()
-	l, err := lan.Start(t.Context(), t.TempDir(), dataplane)
+	l, err := lan.StartWith(t.Context(), t.TempDir(), o)
 	kubetest.Must(t, err)
 	t.Cleanup(func() {
 		for _, p := range l.Proxies {
 			if t.Failed() {
 				t.Logf("%s:\n%s", p.Name(), p.LogTail())
+			}
+			if t.Failed() && p.Envoy != nil {
+				t.Logf("%s:\n%s", p.Envoy.Name(), p.Envoy.LogTail())
 			}
 		}
 		l.Close()
@@ -72,6 +84,20 @@ func (e env) owner(r traffic.Route, ok func(*lan.Proxy) bool) *lan.Proxy {
 	p, err := e.Owner(e.ctx, r.Address.Addr(), ok)
 	e.must(err)
 	return p
+}
+
+func (e env) settledOwner(r traffic.Route) *lan.Proxy {
+	e.t.Helper()
+	p, err := e.SettledOwner(e.ctx, r.Address.Addr())
+	e.must(err)
+	return p
+}
+
+// inject causes a fault on a host.
+func (e env) inject(host *netns.Namespace, f lan.Fault) (repair func()) {
+	e.t.Helper()
+	e.shell(host, f.Cause)
+	return func() { e.shell(host, f.Repair) }
 }
 
 func is(p *lan.Proxy) func(*lan.Proxy) bool    { return func(o *lan.Proxy) bool { return o == p } }

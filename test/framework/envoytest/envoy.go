@@ -39,29 +39,41 @@ func Enable(o fleet.Options) fleet.Options {
 // Start runs an Envoy on the host of each proxy until the test ends. It does not restart them.
 func Start(t testing.TB, f *fleet.Fleet, o Options) []*testkit.Process {
 	t.Helper()
+	var processes []*testkit.Process
+	for _, proxy := range f.Proxies {
+		command, err := Command("envoy-"+proxy.Name, f.Dir, f.RuntimeDir(proxy.Name), o)
+		kubetest.Must(t, err)
+		command.Host = proxy.Process.Command().Host
+		processes = append(processes, kubetest.StartProcess(t, command))
+	}
+	return processes
+}
+
+// Command prepares an Envoy for the proxy that uses runtimeDir. Its configuration and log are in dir.
+func Command(name, dir, runtimeDir string, o Options) (testkit.Command, error) {
 	root, err := testkit.ModuleRoot()
-	kubetest.Must(t, err)
+	if err != nil {
+		return testkit.Command{}, err
+	}
 	memory := envoy.MemoryLimitOption(strconv.Itoa(cmp.Or(o.MemoryBytes, shippedMemory)))
 	bootstrap := cmp.Or(o.Bootstrap, string(envoy.Bootstrap(shippedSocketDir)))
 
-	var processes []*testkit.Process
-	for _, proxy := range f.Proxies {
-		name := "envoy-" + proxy.Name
-		sockets := filepath.Join(f.RuntimeDir(proxy.Name), "envoy")
-		config := filepath.Join(f.Dir, name+".json")
-		kubetest.Must(t, os.MkdirAll(sockets, 0o700))
-		kubetest.Must(t, os.WriteFile(config, []byte(strings.ReplaceAll(bootstrap, shippedSocketDir, sockets)), 0o600))
-
-		processes = append(processes, kubetest.StartProcess(t, testkit.Command{
-			Name: name,
-			Path: filepath.Join(root, "bin", "envoy"),
-			Args: []string{
-				"--config-path", config, "--config-yaml", memory,
-				"--disable-hot-restart", "--ignore-unknown-dynamic-fields", "--concurrency", "2", "--log-level", "warn",
-			},
-			Host: proxy.Process.Command().Host,
-			Log:  filepath.Join(f.Dir, name+".log"),
-		}))
+	sockets := filepath.Join(runtimeDir, "envoy")
+	config := filepath.Join(dir, name+".json")
+	if err := os.MkdirAll(sockets, 0o700); err != nil {
+		return testkit.Command{}, err
 	}
-	return processes
+	if err := os.WriteFile(config, []byte(strings.ReplaceAll(bootstrap, shippedSocketDir, sockets)), 0o600); err != nil {
+		return testkit.Command{}, err
+	}
+
+	return testkit.Command{
+		Name: name,
+		Path: filepath.Join(root, "bin", "envoy"),
+		Args: []string{
+			"--config-path", config, "--config-yaml", memory,
+			"--disable-hot-restart", "--ignore-unknown-dynamic-fields", "--concurrency", "2", "--log-level", "warn",
+		},
+		Log: filepath.Join(dir, name+".log"),
+	}, nil
 }

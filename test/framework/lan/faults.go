@@ -13,7 +13,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
-// Fault is a pair of scripts for a proxy's host.
+// Fault is a pair of scripts for a host. Unless stated otherwise, that is a proxy's host.
 type Fault struct{ Cause, Repair string }
 
 // Firewall returns a Fault that adds nftables rules to a hook, such as forward.
@@ -27,6 +27,38 @@ func Firewall(hook, rules string) Fault {
 // UnreachableTarget drops all packets to the target of Expose, but not those to the target of ExposeOther.
 func UnreachableTarget() Fault {
 	return Firewall("postrouting", "ip daddr 10.2.0.50 drop; ip6 daddr fd02::50 drop")
+}
+
+// ForwardedPacketsLost returns a Fault for the Target. It drops the packets that a proxy forwards, which it
+// recognizes by their TTL. The proxy's own connections work, and its host sees no drops.
+func ForwardedPacketsLost(p *Proxy) Fault {
+	const rules = "ip saddr 10.2.0.%[1]d ip ttl != 64 drop; ip6 saddr fd02::%[1]d meta l4proto tcp ip6 hoplimit != 64 drop"
+	return Firewall("prerouting", fmt.Sprintf(rules, p.hostNumber))
+}
+
+// RepliesLost returns a Fault for the Router. It drops the IPv4 replies on the routes to the Remote client.
+func RepliesLost(routes ...traffic.Route) Fault {
+	var rules []string
+	for _, r := range routes {
+		rules = append(rules, fmt.Sprintf("ip saddr %s ip daddr %s drop", r.Address.Addr(), RemoteAddress))
+	}
+	return Firewall("forward", strings.Join(rules, "; "))
+}
+
+// AsymmetricRoute returns a Fault for a node. Its route to the Remote client uses a second interface, so
+// that strict reverse path filtering drops that client's packets.
+func AsymmetricRoute() Fault {
+	return Fault{
+		Cause: `ip link add second0 up type veth peer name second1; ip link set second1 up
+			ip route add 10.3.0.0/20 dev second0
+			echo 1 | tee /proc/sys/net/ipv4/conf/all/rp_filter /proc/sys/net/ipv4/conf/lan0/rp_filter`,
+		Repair: "ip link delete second0",
+	}
+}
+
+// EnvoyRefused rejects Envoy's connections to a target, but not those of the proxy process.
+func EnvoyRefused(target string) Fault {
+	return Firewall("output", fmt.Sprintf("meta skgid %d ip daddr %s tcp dport 8080 reject with tcp reset", envoyGroup, target))
 }
 
 // Sysctls returns a Fault that changes settings below /proc/sys/net from 1 to 0.

@@ -28,6 +28,7 @@ import (
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/netns"
@@ -50,6 +51,9 @@ const objects = `
 {kind: TargetGroup, metadata: {name: web, namespace: default, labels: {app: web}}, spec: {targets: [{name: web, uid: web, addresses: [10.2.0.50, "fd02::50"]}]}}
 {kind: TargetGroup, metadata: {name: other, namespace: default, labels: {app: other}}, spec: {targets: [{name: other, uid: other, addresses: [10.2.0.51]}]}}`
 
+// RemoteAddress is the IPv4 address of the Remote client.
+const RemoteAddress = "10.3.0.10"
+
 // Lab is a running network.
 type Lab struct {
 	Hub *testkit.ControlPlane
@@ -58,9 +62,13 @@ type Lab struct {
 	Dir, Binary            string
 	Switch, Router, Remote *netns.Namespace
 	Proxies                []*Proxy
+	// Target is the host of the targets 10.2.0.50 and 10.2.0.51. NodeHosts are those of AddNodes.
+	Target    *netns.Namespace
+	NodeHosts []*netns.Namespace
 
-	network *netns.Network
-	stops   []func()
+	usesEnvoy bool
+	network   *netns.Network
+	stops     []func()
 }
 
 // Proxy is a proxy process and its host.
@@ -72,6 +80,11 @@ type Proxy struct {
 	Hub  *fleet.Relay
 	// MAC is the hardware address of lan0.
 	MAC string
+	// Envoy is nil without Options.Envoy.
+	Envoy *testkit.Process
+
+	// hostNumber is the last part of the host's addresses.
+	hostNumber int
 }
 
 // Start starts a Lab whose proxies use the named data plane.
@@ -84,6 +97,8 @@ type Options struct {
 	Dataplane string
 	// Proxies is the number of proxies to start. StartProxy adds more.
 	Proxies int
+	// Envoy makes the proxies serve Routes with the binary from `make envoy`.
+	Envoy bool
 	// Hub configures the control plane, except for its name and directory.
 	Hub testkit.Options
 	// Prepare, if set, is called before the manager starts.
@@ -93,7 +108,7 @@ type Options struct {
 
 // StartWith starts a Lab with the given options.
 func StartWith(ctx context.Context, dir string, o Options) (_ *Lab, err error) {
-	l := &Lab{Dir: dir, network: netns.New()}
+	l := &Lab{Dir: dir, usesEnvoy: o.Envoy, network: netns.New()}
 	defer func() {
 		if err != nil {
 			l.Close()
@@ -110,16 +125,19 @@ func StartWith(ctx context.Context, dir string, o Options) (_ *Lab, err error) {
 	for _, segment := range []string{"lan0", "back0", "wan0"} {
 		l.Switch.Bridge(segment)
 	}
-	target := l.network.Namespace("target")
-	l.plug(target, "back0", 50)
-	target.Address("back0", "10.2.0.51/20")
+	l.Target = l.network.Namespace("target")
+	l.plug(l.Target, "back0", 50)
+	l.Target.Address("back0", "10.2.0.51/20")
 	l.plug(l.Router, "lan0", 1)
 	l.plug(l.Router, "wan0", 1)
 	l.plug(l.Remote, "wan0", 10)
 	forward(l.Router)
 	l.Remote.Route("0.0.0.0/0", "10.3.0.1")
 	l.Remote.Route("::/0", "fd03::1")
-	if _, err := l.Run(target, "target", "/usr/bin/env", "HOSTNAME=target", server, "serve"); err != nil {
+	if _, err := l.Run(l.Target, "target", "/usr/bin/env", "HOSTNAME=target", server, "serve"); err != nil {
+		return nil, err
+	}
+	if err := l.serveProxyProtocol(); err != nil {
 		return nil, err
 	}
 	if err := l.startHub(ctx, o); err != nil {
@@ -188,9 +206,9 @@ func (l *Lab) startHub(ctx context.Context, o Options) (err error) {
 // StartProxy starts the proxy edge-i on a new host, whose addresses end in 10+i.
 func (l *Lab) StartProxy(ctx context.Context, i int, dataplane string) error {
 	name := fmt.Sprint("edge-", i)
-	p := &Proxy{Host: l.network.Namespace(name)}
-	p.Port = l.plug(p.Host, "lan0", 10+i)
-	l.plug(p.Host, "back0", 10+i)
+	p := &Proxy{Host: l.network.Namespace(name), hostNumber: 10 + i}
+	p.Port = l.plug(p.Host, "lan0", p.hostNumber)
+	l.plug(p.Host, "back0", p.hostNumber)
 	forward(p.Host)
 	p.Host.Sysctl("ipv4/conf/all/rp_filter", "1")
 	p.Host.Route("0.0.0.0/0", "10.1.0.1")
@@ -209,8 +227,20 @@ func (l *Lab) StartProxy(ctx context.Context, i int, dataplane string) error {
 	if err != nil {
 		return err
 	}
-	p.Process, err = l.Run(p.Host, name, l.Binary, "proxy", "--name="+name, "--pool=edge", "--dataplane="+dataplane,
-		"--kubeconfig="+kubeconfig, "--state-dir="+filepath.Join(l.Dir, name), "--metrics-address=127.0.0.1:9443")
+
+	args := []string{
+		"proxy", "--name=" + name, "--pool=edge", "--dataplane=" + dataplane,
+		"--kubeconfig=" + kubeconfig, "--state-dir=" + filepath.Join(l.Dir, name), "--metrics-address=127.0.0.1:9443",
+	}
+	if l.usesEnvoy {
+		runtimeDir := filepath.Join(l.Dir, name+"-run")
+		args = append(args, "--http-dataplane=envoy", "--runtime-dir="+runtimeDir)
+		p.Envoy, err = l.startEnvoy(p.Host, runtimeDir)
+		if err != nil {
+			return err
+		}
+	}
+	p.Process, err = l.Run(p.Host, name, l.Binary, args...)
 	l.Proxies = append(l.Proxies, p)
 	return err
 }
@@ -307,12 +337,22 @@ func (l *Lab) Routes(ctx context.Context, from *netns.Namespace, name string) (r
 	for _, a := range lb.Status.Addresses {
 		routes = append(routes, traffic.Route{
 			Name: a.Value, Address: netip.AddrPortFrom(netip.MustParseAddr(a.Value), 80),
-			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-				return from.Dial(ctx, net.Dialer{}, network, address)
-			},
+			Dial: dialFrom(from),
 		})
 	}
 	return routes, err
+}
+
+// From returns a route to the same address from another client.
+func From(host *netns.Namespace, r traffic.Route) traffic.Route {
+	r.Dial = dialFrom(host)
+	return r
+}
+
+func dialFrom(host *netns.Namespace) traffic.Dial {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		return host.Dial(ctx, net.Dialer{}, network, address)
+	}
 }
 
 // WaitForResponses waits until ten requests in a row succeed on each route.
@@ -385,6 +425,15 @@ func (l *Lab) Answering(a netip.Addr) (out []*Proxy, err error) {
 		}
 	}
 	return out, nil
+}
+
+// SettledOwner waits until an address is on the proxy that has it while all proxies work.
+func (l *Lab) SettledOwner(ctx context.Context, a netip.Addr) (*Proxy, error) {
+	var names []string
+	for _, p := range l.Proxies {
+		names = append(names, p.Name())
+	}
+	return l.Owner(ctx, a, func(p *Proxy) bool { return p.Name() == lb.Owner(a, names) })
 }
 
 // Owner waits until exactly one proxy answers for an address and ok accepts it. ok may be nil.

@@ -36,6 +36,7 @@ func (l *Lab) AddNodes(ctx context.Context, n int) error {
 
 	for i := 1; i <= n; i++ {
 		host := l.network.Namespace(nodeName(i))
+		l.NodeHosts = append(l.NodeHosts, host)
 		l.plug(host, "lan0", nodeHostNumber(i))
 		host.Route("0.0.0.0/0", "10.1.0.1")
 		host.Route("::/0", "fd01::1")
@@ -103,6 +104,10 @@ func nodesBehind(ctx context.Context, r traffic.Route) ([]string, error) {
 
 // ExposeNodes is like Expose, for the targets of SetNodes and the Remote client.
 func (l *Lab) ExposeNodes(ctx context.Context, name string, forwarding clusterv1.Forwarding, fields string) ([]traffic.Route, error) {
+	return l.expose(ctx, l.Remote, name, nodesLoadBalancer(name, forwarding, fields))
+}
+
+func nodesLoadBalancer(name string, forwarding clusterv1.Forwarding, fields string) string {
 	manifest := LoadBalancer(name, fmt.Sprintf("forwarding: %s, %s", forwarding, fields))
-	return l.expose(ctx, l.Remote, name, strings.Replace(manifest, "app: web", "app: nodes", 1))
+	return strings.Replace(manifest, "app: web", "app: nodes", 1)
 }
