@@ -30,10 +30,12 @@ type matrixFault struct {
 }
 
 func onHost(f lan.Fault) func(env, *lan.Proxy) func() {
-	return func(e env, p *lan.Proxy) func() {
-		e.shell(p.Host, f.Cause)
-		return func() { e.shell(p.Host, f.Repair) }
-	}
+	return func(e env, p *lan.Proxy) func() { return e.inject(p.Host, f) }
+}
+
+// onTarget breaks the targets' host for one proxy.
+func onTarget(fault func(*lan.Proxy) lan.Fault) func(env, *lan.Proxy) func() {
+	return func(e env, p *lan.Proxy) func() { return e.inject(e.Target, fault(p)) }
 }
 
 // onSwitch changes the settings of the host's port on a segment.
@@ -88,6 +90,7 @@ func forwardingFaults() []matrixFault {
 		{name: "firewall drops", apply: onHost(lan.Firewall("forward", "drop")), cause: "firewall"},
 		{name: "firewall rejects", apply: onHost(lan.Firewall("forward", "reject")), cause: "firewall"},
 		{name: "forwarding disabled", apply: disabled, cause: "IP forwarding"},
+		{name: "forwarded packets lost in the network", apply: onTarget(lan.ForwardedPacketsLost), cause: "to its peers"},
 		{name: "ruleset flushed", apply: onHost(lan.Fault{Cause: "nft flush ruleset"})},
 		{name: "conntrack flushed", apply: onHost(lan.Fault{Cause: "conntrack -F"})},
 		{name: "firewall drops on all", apply: onHost(lan.Firewall("forward", "drop")), cause: "firewall", onAllHosts: true},
@@ -117,25 +120,61 @@ func processFaults() []matrixFault {
 	}
 }
 
+// routeFaults run without a layer 4 load balancer for the same target, whose checks could hide a gap.
+func routeFaults() []matrixFault {
+	const cannotConnect = "cannot connect"
+	// The health check uses another port, and keeps passing.
+	blocked := onHost(lan.Firewall("postrouting", "ip daddr 10.2.0.50 tcp dport 8080 drop"))
+	refused := onHost(lan.Firewall("output", "ip daddr 10.2.0.50 tcp dport 8080 reject with tcp reset"))
+	return []matrixFault{
+		{name: "backend port blocked", apply: blocked, cause: cannotConnect},
+		{name: "backend port refused", apply: refused, cause: cannotConnect},
+		{name: "backend unreachable", apply: onHost(lan.UnreachableTarget()), cause: "fails the health check"},
+		{name: "backend port blocked for all", apply: blocked, cause: cannotConnect, onAllHosts: true},
+		{name: "backend unreachable for all", apply: onHost(lan.UnreachableTarget()), cause: "fails the health check", onAllHosts: true},
+	}
+}
+
+func (e env) exposeRoute(name string) []traffic.Route {
+	routes, err := e.ExposeRoute(e.ctx, e.Remote, name, "10.2.0.50")
+	e.must(err)
+	return routes
+}
+
+// exposeBoth creates a layer 4 load balancer, and Routes until one has the same owner.
+func (e env) exposeBoth(name string) []traffic.Route {
+	layer4 := e.expose(e.Remote, name, "className: layer2, "+lan.DualStack)
+	owner := e.settledOwner(layer4[0])
+	for i := 0; ; i++ {
+		layer7 := e.exposeRoute(fmt.Sprintf("%s-route-%d", name, i))
+		if e.settledOwner(layer7[0]) == owner {
+			return slices.Concat(layer4, layer7)
+		}
+	}
+}
+
 // TestFaultMatrix applies faults in turn to the owner of an address, in a pool of two proxies.
 func TestFaultMatrix(t *testing.T) {
-	groups := map[string][]matrixFault{
-		"targets":    targetFaults(),
-		"forwarding": forwardingFaults(),
-		"links":      linkFaults(),
-		"process":    processFaults(),
+	groups := map[string]struct {
+		faults []matrixFault
+		expose func(e env, name string) []traffic.Route
+	}{
+		"targets":    {targetFaults(), env.exposeBoth},
+		"forwarding": {forwardingFaults(), env.exposeBoth},
+		"links":      {linkFaults(), env.exposeBoth},
+		"process":    {processFaults(), env.exposeBoth},
+		"routes":     {routeFaults(), env.exposeRoute},
 	}
-	for name, faults := range groups {
+	for name, group := range groups {
 		t.Run(name, func(t *testing.T) {
-			e := start(t, "nftables")
-			e.must(e.RemoveLastProxy(e.ctx))
+			e := startPair(t)
 			other, err := e.ExposeOther(e.ctx, e.Remote, "other", "className: layer2")
 			e.must(err)
 
-			for i, fault := range faults {
+			for i, fault := range group.faults {
 				e.step(fault.name, func(e env) {
 					// Each fault gets new addresses, because repeated faults delay the return of an address.
-					routes := e.expose(e.Remote, fmt.Sprint("web-", i), "className: layer2, "+lan.DualStack)
+					routes := group.expose(e, fmt.Sprint("web-", i))
 					e.survives(fault, slices.Concat(routes, other))
 				})
 			}
@@ -145,7 +184,7 @@ func TestFaultMatrix(t *testing.T) {
 
 func (e env) survives(fault matrixFault, routes []traffic.Route) {
 	e.waitForOutput("No problems", "status")
-	owner := e.owner(routes[0], nil)
+	owner := e.settledOwner(routes[0])
 	hosts := []*lan.Proxy{owner}
 	if fault.onAllHosts {
 		hosts = e.Proxies
@@ -153,7 +192,7 @@ func (e env) survives(fault matrixFault, routes []traffic.Route) {
 
 	clients := traffic.NewGenerator()
 	defer clients.Stop()
-	clients.Add(e.ctx, traffic.Service{Name: "clients", Routes: routes, Rate: 10})
+	clients.Add(e.ctx, traffic.Service{Name: "clients", Routes: routes, Rate: 5 * len(routes)})
 
 	began := time.Now()
 	var repairs []func()
