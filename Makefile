@@ -103,7 +103,7 @@ bench-dataplane: ## Compare the data planes with plain nftables and HAProxy (nee
 	@hack/deps.sh nft haproxy
 	go run ./test/bench/dataplane $(ARGS)
 
-bench-failover: build kube ## Measure failover beside keepalived, and the cost of the relay (needs root); takes 30 minutes
+bench-failover: build kube envoy ## Measure failover beside keepalived, and the cost of the relay (needs root); takes an hour
 	@hack/deps.sh nft ip conntrack bird keepalived
 	go run ./test/bench/failover $(ARGS); one=$$?; go run ./test/bench/dataplane -only relay && exit $$one
 

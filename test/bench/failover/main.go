@@ -36,6 +36,8 @@ const (
 	held          = 500
 	addresses     = 1000
 	defaultRounds = 5
+
+	allParts = "gaps,faults,pauses,planned,bgp,direct,warning,blackhole,flood,quiet,cpu"
 )
 
 type bench struct {
@@ -43,6 +45,7 @@ type bench struct {
 	ctx      context.Context
 	rounds   int
 	saturate time.Duration
+	quietFor time.Duration
 	results  report.Report
 	// exposed is the number in the name of the next LoadBalancer.
 	exposed int
@@ -69,7 +72,8 @@ func main() {
 	b := &bench{ctx: ctx}
 	flag.IntVar(&b.rounds, "rounds", defaultRounds, "number of failovers per row; with fewer than the default, the limits of gaps do not apply")
 	flag.DurationVar(&b.saturate, "saturate", 10*time.Minute, "duration of the part cpu")
-	parts := flag.String("parts", "gaps,faults,pauses,planned,bgp,direct,cpu", "comma-separated parts to run")
+	flag.DurationVar(&b.quietFor, "quiet-for", 10*time.Minute, "duration of the part quiet")
+	parts := flag.String("parts", allParts, "comma-separated parts to run")
 	var output report.Format
 	flag.Var(&output, "o", report.FormatUsage)
 	flag.Parse()
@@ -92,25 +96,35 @@ func (b *bench) run(parts []string) (err error) {
 			panic(p)
 		}
 	}()
+
+	three := lan.Options{Dataplane: "nftables", Proxies: 3}
+	twoWithEnvoy := lan.Options{Dataplane: "nftables", Proxies: 2, Envoy: true}
 	for _, name := range parts {
-		part := map[string]func(){
-			"gaps":    b.gaps,
-			"faults":  b.faults,
-			"pauses":  b.pauses,
-			"planned": b.planned,
-			"bgp":     b.bgp,
-			"direct":  b.direct,
-			"cpu":     b.cpu,
+		part, ok := map[string]struct {
+			run func()
+			lab lan.Options
+		}{
+			"gaps":      {b.gaps, three},
+			"faults":    {b.faults, three},
+			"pauses":    {b.pauses, three},
+			"planned":   {b.planned, three},
+			"bgp":       {b.bgp, three},
+			"direct":    {b.direct, three},
+			"cpu":       {b.cpu, three},
+			"warning":   {b.warning, twoWithEnvoy},
+			"blackhole": {b.blackhole, twoWithEnvoy},
+			"flood":     {b.flood, twoWithEnvoy},
+			"quiet":     {b.quiet, twoWithEnvoy},
 		}[name]
-		if part == nil {
+		if !ok {
 			return fmt.Errorf("unknown part %q", name)
 		}
 		func() {
 			dir := value(os.MkdirTemp("", "bench-failover"))
 			defer os.RemoveAll(dir)
-			b.Lab = value(lan.Start(b.ctx, dir, "nftables"))
+			b.Lab = value(lan.StartWith(b.ctx, dir, part.lab))
 			defer b.Close()
-			part()
+			part.run()
 		}()
 	}
 	return nil
