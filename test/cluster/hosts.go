@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/netip"
 	"os/exec"
 )
@@ -32,6 +33,11 @@ func (p *Namespaces) AddRoutedHost(name string) (_ Host, disconnect func(), _ er
 	h.ns.Route("0.0.0.0/0", "10.78.0.1")
 	h.ns.Sysctl("ipv4/ip_forward", "1")
 	return h, func() { p.router.Sysctl("ipv4/ip_forward", "0") }, p.network.Err()
+}
+
+// Listen accepts TCP connections on a port of a host's IPv4 address.
+func (p *Namespaces) Listen(h Host, port uint16) (net.Listener, error) {
+	return h.(*host).ns.Listen("tcp", netip.AddrPortFrom(h.IP(), port).String())
 }
 
 // Connect adds the caller's own network namespace to the subnet until Close, and returns its

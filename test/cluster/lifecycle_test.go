@@ -22,8 +22,8 @@ type twoNodeHub struct {
 	route                traffic.Route
 }
 
-// newTwoNodeHub creates the hub in a network of its own, whose client replaces the shared one until the test ends.
-func newTwoNodeHub(t *testing.T) twoNodeHub {
+// newPrivateNetwork creates a network whose client replaces the shared one until the test ends.
+func newPrivateNetwork(t *testing.T) *cluster.Namespaces {
 	root, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
@@ -40,7 +40,12 @@ func newTwoNodeHub(t *testing.T) twoNodeHub {
 			t.Error(err)
 		}
 	})
+	return network
+}
 
+// newTwoNodeHub creates the hub in a network of its own.
+func newTwoNodeHub(t *testing.T) twoNodeHub {
+	network := newPrivateNetwork(t)
 	e, _ := setupWith(t, func() ([2]*cluster.Cluster, error) {
 		c, err := network.Create(t.Context(), "pair", 2)
 		return [2]*cluster.Cluster{c, c}, err

@@ -114,7 +114,11 @@ func setupWith(t *testing.T, clusters func() ([2]*cluster.Cluster, error)) (hub,
 
 // shell runs a script on a host. It also works in cleanup functions.
 func shell(h cluster.Host, script string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	return shellWithin(timeout, h, script)
+}
+
+func shellWithin(limit time.Duration, h cluster.Host, script string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	return cluster.Run(ctx, h, "", "bash", "-eo", "pipefail", "-c", script)
 }

@@ -1,0 +1,87 @@
+//go:build e2e || long
+
+package cluster_test
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"fairlead.dev/fairlead/test/cluster"
+)
+
+// guide runs the commands of a documentation page on the client host.
+type guide struct {
+	env
+	text, variables string
+	// sectionTimeout replaces the usual timeout of a script.
+	sectionTimeout time.Duration
+}
+
+// run runs the shell blocks below a heading, and returns their output.
+func (g guide) run(heading string) string {
+	g.t.Helper()
+	return g.runOn(client, heading)
+}
+
+// runOn is like run, for commands that belong on another host.
+func (g guide) runOn(host cluster.Host, heading string) string {
+	g.t.Helper()
+	_, section, _ := strings.Cut(g.text, "\n## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	script := ""
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		script += block[1]
+	}
+	if script == "" {
+		g.t.Fatalf("the guide has no commands under %q", heading)
+	}
+	out, err := shellWithin(cmp.Or(g.sectionTimeout, timeout), host, g.variables+"exec 2>&1\n"+script)
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	g.t.Logf("%s:\n%s", heading, out)
+	for _, block := range regexp.MustCompile("(?s)```text\n(.*?)\n```").FindAllStringSubmatch(section, -1) {
+		if err := contains("the output", out, block[1]); err != nil {
+			g.t.Error(err)
+		}
+	}
+	return out
+}
+
+// fails runs a script that must fail with each of the given texts in its output.
+func (g guide) fails(script string, texts ...string) string {
+	g.t.Helper()
+	out, err := shell(client, g.variables+"exec 2>&1\n"+script)
+	if err == nil {
+		g.t.Fatalf("%s succeeded:\n%s", script, out)
+	}
+	for _, text := range texts {
+		if err := contains("the output of "+script, out, text); err != nil {
+			g.t.Error(err)
+		}
+	}
+	return out
+}
+
+// checkHostIsClean returns an error if a node has Fairlead's rules, addresses or checkpoint.
+func (e env) checkHostIsClean() error {
+	const script = `nft list tables; ip -brief address; ip rule; ls /var/lib/fairlead | sed 's/^/file /'`
+	left := regexp.MustCompile(`(?m)^.*(fairlead|10\.77\.0\.2\d\d/|file .*checkpoint).*$`).FindAllString(e.on(e.Nodes[0], script), -1)
+	if len(left) > 0 {
+		return fmt.Errorf("the node still has %q", left)
+	}
+	return nil
+}
+
+// expectUninstalled checks that the clusters have none of Fairlead's objects.
+func expectUninstalled(clusters ...env) {
+	for _, e := range clusters {
+		kinds := "services,namespaces,crds,clusterroles,clusterrolebindings,validatingadmissionpolicies,validatingadmissionpolicybindings,flowschemas,ingressclasses"
+		if left := regexp.MustCompile(`.*(fairlead|prod-eu|x-k8s).*`).FindAllString(e.kubectl("get %s -o name", kinds), -1); len(left) > 0 {
+			e.t.Errorf("cluster %s still has %q", e.Name, left)
+		}
+	}
+}
