@@ -6,7 +6,7 @@ import "net/netip"
 // its health check although its replies never reach clients.
 type TargetMonitor interface {
 	// TargetFaults returns the targets that lose client connections, sorted by address within each pool.
-	// It is safe for concurrent use.
+	// Clients cannot influence the result. It is safe for concurrent use.
 	TargetFaults() (map[PoolRef][]TargetFault, error)
 }
 

@@ -357,17 +357,19 @@ func testDirectProbe(w *testEnv, p *proxy) {
 	s := directly(web(m(1), m(2)))
 	p.apply(s)
 	w.command(w.targets[2].ns, "nft", "flush", "chain", "inet", "services", "services")
-	var faults map[dataplane.PoolRef][]dataplane.TargetFault
 	w.waitUntil("a target is reported", func() bool {
 		if c, err := w.connect(noSource, s.addr, 100*time.Millisecond); err == nil {
 			c.abort()
 		}
-		p.invoke("TargetFaults", Empty{}, &faults)
-		return len(faults) > 0
+		return p.handshakes()[s.id().Socket()].Target.Addr() == m(2).Address
 	})
+
+	// Clients can forge such packets, so only the result of the probe may blame a node.
+	var faults map[dataplane.PoolRef][]dataplane.TargetFault
+	p.invoke("TargetFaults", Empty{}, &faults)
 	for _, ofPool := range faults {
-		if len(ofPool) != 1 || ofPool[0].Address != m(2).Address || !strings.Contains(ofPool[0].Cause, "no replies") {
-			w.Errorf("got the faults %v, want only m2", ofPool)
+		if len(ofPool) != 1 || ofPool[0].Address != m(2).Address || !strings.Contains(ofPool[0].Cause, "hypervisor") {
+			w.Errorf("got the faults %v, want at most the failed probe of m2", ofPool)
 		}
 	}
 }

@@ -46,6 +46,7 @@ func scenarios() []scenario {
 		tenantScenarios(),
 		counterScenarios(),
 		directScenarios(),
+		handshakeScenarios(),
 		modelScenarios(),
 	)
 }

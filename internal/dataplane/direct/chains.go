@@ -11,12 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const (
-	// sampledSYNsPerSecond bounds the work of finding retransmitted SYNs, for each cache.
-	sampledSYNsPerSecond = 100
-
-	counterDenied = "denied"
-)
+const counterDenied = "denied"
 
 // hookChain returns the base chain for an interface.
 func (l *layout) hookChain(d device) nft.Chain {
@@ -53,7 +48,7 @@ func (f *family) newChain(name string, rules ...nft.Rule) nft.Chain {
 // sharedChains returns the chains that all flow caches of a family use.
 func (l *layout) sharedChains(f *family) []nft.Chain {
 	own := f.ownFlow()
-	return []nft.Chain{
+	chains := []nft.Chain{
 		l.receiveChain(f),
 		l.admitChain(f),
 		l.forwardedChain(f),
@@ -63,11 +58,8 @@ func (l *layout) sharedChains(f *family) []nft.Chain {
 		l.countFlowChain(f),
 		l.denyChain(f),
 		f.newChain(f.chain("select"), l.selectRules(own)...),
-		f.newChain(f.chain("sample"),
-			nft.Join(own.key().In(f.syns), l.unanswered.Record(nft.PacketMark())),
-			f.syns.Record(own.key()),
-		),
 	}
+	return append(chains, l.handshakes.For(f.IP).Chains()...)
 }
 
 // receiveChain sees every packet that the host receives, and finds those for a frontend.
@@ -102,10 +94,6 @@ func (l *layout) admitChain(f *family) nft.Chain {
 func (l *layout) forwardedChain(f *family) nft.Chain {
 	return f.newChain(f.chain("forwarded"),
 		nft.Join(f.TTL().Is(netfilter.TTLForwarded), acceptUnmarked()),
-		// The hash does not identify the node of an older connection.
-		nft.Join(nft.HasTCPFlag(nft.ACK|nft.RST), nft.Drop()),
-		nft.Jump(f.chain("select")),
-		l.returned.Record(nft.PacketMark()),
 		nft.Drop(),
 	)
 }
@@ -180,7 +168,7 @@ func (l *layout) packetChain(c *cache) nft.Chain {
 		nft.Join(markFrom(c.learned, key), nft.Goto(c.name("remember"))),
 		nft.Jump(f.chain("select")),
 		// The client has acknowledged something, so the node's replies reach it.
-		l.unanswered.Forget(nft.PacketMark()),
+		l.handshakes.For(f.IP).Complete(),
 		nft.Goto(c.name("remember")),
 	)
 }
@@ -205,7 +193,7 @@ func (l *layout) synChain(c *cache) nft.Chain {
 	rules = append(rules,
 		nft.Jump(f.chain("select")),
 		nft.Jump(f.chain("count_flow")),
-		nft.Join(nft.WithinRate(sampledSYNsPerSecond), nft.Jump(f.chain("sample"))),
+		nft.Join(nft.PacketMark().IsNot(markRefuse.bytes()...), l.handshakes.For(f.IP).Sample()),
 		nft.Goto(f.chain("send")),
 	)
 	return f.newChain(c.name("syn"), rules...)
@@ -269,7 +257,8 @@ func (l *layout) closeChain(c *cache) nft.Chain {
 		nft.Jump(c.name("find")),
 		c.flows.Forget(key),
 		// A client also resets a handshake that it did not expect, which shows that replies reach it.
-		nft.Join(nft.HasTCPFlag(nft.RST), l.unanswered.Forget(nft.PacketMark()), c.closing.RecordFor(key, resetTimeout), send),
+		l.handshakes.For(f.IP).Abort(),
+		nft.Join(nft.HasTCPFlag(nft.RST), c.closing.RecordFor(key, resetTimeout), send),
 		nft.Join(c.closing.Record(key), send),
 		f.saturated.Record(f.ownFlow().address),
 		nft.Join(nft.Count(c.name(counterUncached)), send),

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/handshake"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"fairlead.dev/fairlead/internal/lb"
@@ -30,12 +31,6 @@ const (
 	fragmentTimeout = 2 * time.Second
 	// saturationTimeout is how long no new flow is cached after a closing flow could not be recorded.
 	saturationTimeout = 2 * time.Second
-	// synTimeout is how long a sampled SYN is remembered. Clients retransmit after 1 and 3 seconds.
-	synTimeout = 4 * time.Second
-	// unansweredTimeout is how long retransmitted SYNs count against a node, unless a handshake succeeds.
-	unansweredTimeout = 10 * time.Minute
-	// returnedTimeout is short, because nodes also return packets while kube-proxy learns a new address.
-	returnedTimeout = 4 * time.Second
 )
 
 // mark is a packet mark. The mark of a profile has these fields:
@@ -90,8 +85,6 @@ type family struct {
 	nodes *nft.Set
 	// fragments maps a datagram to the node that got its first fragment.
 	fragments *nft.Set
-	// syns holds a sample of recent SYNs.
-	syns *nft.Set
 	// saturated holds the addresses for which a closing flow has just been lost because its set was full.
 	saturated *nft.Set
 }
@@ -107,10 +100,8 @@ type layout struct {
 	devices *nft.Set
 	// answered holds the source ports of the probes that got an answer.
 	answered *nft.Set
-	// unanswered counts each node's retransmitted SYNs since its last completed handshake.
-	unanswered *nft.Set
-	// returned holds the nodes that have just sent a packet back.
-	returned *nft.Set
+
+	handshakes *handshake.Sampler
 
 	sets []*nft.Set
 }
@@ -133,9 +124,11 @@ func newLayout(table string) *layout {
 		Timeout:  answerTimeout,
 		Userdata: nft.ByteOrders(nft.NetworkOrder, nft.OrderOfFields),
 	})
-	l.unanswered = l.add(recentMarks("unanswered", unansweredTimeout))
-	l.unanswered.Counter = true
-	l.returned = l.add(recentMarks("returned", returnedTimeout))
+
+	l.handshakes = handshake.NewDirectSampler(l.Table, l.v4.nodes, l.v6.nodes)
+	for _, s := range l.handshakes.Sets() {
+		l.add(s)
+	}
 	return l
 }
 
@@ -156,7 +149,6 @@ func (l *layout) addFamily(ip nft.IP) *family {
 		Interval: []uint32{4, f.AddressLen},
 	})
 	f.nodes = l.add(byMark("nodes"+f.Suffix, f.AddressType, f.AddressLen, nft.NetworkOrder))
-	f.syns = l.add(&nft.Set{Name: "syns" + f.Suffix, KeyType: f.flowType(), KeyLen: f.flowLen(), Timeout: synTimeout})
 	f.saturated = l.add(&nft.Set{
 		Name:     "saturated" + f.Suffix,
 		KeyType:  f.AddressType,
@@ -207,13 +199,6 @@ func byMark(name string, dataType, dataLen uint32, order nft.ByteOrder) *nft.Set
 		DataLen:  dataLen,
 		Userdata: nft.ByteOrders(nft.HostOrder, order),
 	}
-}
-
-// recentMarks describes a set to which the rules add marks.
-func recentMarks(name string, timeout time.Duration) *nft.Set {
-	s := byMark(name, 0, 0, nft.OrderOfFields)
-	s.Timeout = timeout
-	return s
 }
 
 // The key of a flow is its socket, followed by the client's address and port.

@@ -1,8 +1,6 @@
 package direct
 
 import (
-	"errors"
-	"fmt"
 	"net/netip"
 	"time"
 
@@ -13,10 +11,6 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// minUnansweredSYNs is the number of retransmitted SYNs, without a completed handshake between them, that
-// indicates a fault. Port scanners do not retransmit, and one lost packet is not enough.
-const minUnansweredSYNs = 3
-
 var _ dataplane.TargetMonitor = (*Forwarder)(nil)
 
 // TargetFaults implements dataplane.TargetMonitor for the pools of directly forwarded frontends.
@@ -25,23 +19,12 @@ func (f *Forwarder) TargetFaults() (map[dataplane.PoolRef][]dataplane.TargetFaul
 		return nil, nil
 	}
 
-	losing := map[mark]bool{}
-	err := errors.Join(
-		f.layout.Elements(f.o.Reads, f.layout.unanswered, func(e nft.Element) {
-			losing[decodeMark(e.Key)] = e.Packets >= minUnansweredSYNs
-		}),
-		f.layout.Elements(f.o.Reads, f.layout.returned, func(e nft.Element) { losing[decodeMark(e.Key)] = true }),
-	)
-	if err != nil {
-		return nil, fmt.Errorf("reading nftables table netdev %s: %w", f.layout.Name, err)
-	}
-
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	faults := map[dataplane.PoolRef][]dataplane.TargetFault{}
 	for _, c := range f.caches {
 		for _, g := range c.groups {
-			ofGroup := f.groupFaults(g, losing)
+			ofGroup := f.groupFaults(g)
 			for p := range g.profiles {
 				ofProfile := f.healthyOnly(p, ofGroup)
 				if len(ofProfile) == 0 {
@@ -56,13 +39,18 @@ func (f *Forwarder) TargetFaults() (map[dataplane.PoolRef][]dataplane.TargetFaul
 	return faults, nil
 }
 
+// Handshakes implements dataplane.HandshakeCounter.
+func (f *Forwarder) Handshakes() (map[lb.Socket]dataplane.Outcomes, error) {
+	return f.layout.handshakes.Read(f.o.Reads)
+}
+
 func (f *Forwarder) hasTable() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.kernel.handle != 0
 }
 
-func (f *Forwarder) groupFaults(g *group, losing map[mark]bool) []dataplane.TargetFault {
+func (f *Forwarder) groupFaults(g *group) []dataplane.TargetFault {
 	failing := f.failingNodes(g)
 	causes := map[netip.Addr]string{}
 	for address := range g.serving {
@@ -71,8 +59,6 @@ func (f *Forwarder) groupFaults(g *group, losing map[mark]bool) []dataplane.Targ
 			causes[address] = causeOtherSubnet
 		case failing[address]:
 			causes[address] = causeNoAnswer
-		case losing[n.mark]:
-			causes[address] = causeNoReplies
 		case n.probe.claimsAddresses:
 			causes[address] = causeClaimsAddresses
 		}

@@ -438,7 +438,6 @@ const (
 		"if kube-proxy handles Services there, set sourceIP to Direct in the class"
 	causeOtherInterface = "is on another network than the load balancer's address; " +
 		"if the nodes accept clients' packets there and can answer them, set sourceIP to Direct in the class"
-	causeNoReplies = "gets connections, but clients receive no replies"
 )
 
 // obstacle returns why a node rules out direct forwarding for a frontend, or "".

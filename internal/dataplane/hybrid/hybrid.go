@@ -33,6 +33,7 @@ type Kernel interface {
 	Part
 	dataplane.PathMonitor
 	dataplane.TargetMonitor
+	dataplane.HandshakeCounter
 	dataplane.FlowSharer
 	dataplane.Repairer
 	Purge() error

@@ -26,7 +26,8 @@ func (l *layout) regularChains(w *ruleWriter) []nft.Chain {
 	chains := append(rejectChains(), terminateChain(), l.reusedPortChain(), sourceNAT)
 	chains = append(chains, l.invalidChain(), l.unservedChain())
 	for _, f := range l.families() {
-		chains = append(chains, l.vipChain(w, f), l.selectTargetChain(w, f), l.translateChain(f), f.dnatChain(w), f.kubeProxyChain())
+		chains = append(chains, l.vipChain(w, f), l.selectTargetChain(w, f), l.translateChain(f), l.dnatChain(w, f), f.kubeProxyChain())
+		chains = append(chains, l.handshakes.For(f.IP).Chains()...)
 	}
 	return chains
 }

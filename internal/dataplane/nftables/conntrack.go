@@ -191,24 +191,6 @@ func (f *flow) decodeTCP(a nl.Attrs) {
 	}
 }
 
-func encodeUDPTuple(source, destination netip.AddrPort) nl.Attrs {
-	const sourceIPv4, sourceIPv6, sourcePort, destinationPort = 1, 3, 2, 3 // CTA_IP_* and CTA_PROTO_*
-	sourceIP := uint16(sourceIPv6)
-	if source.Addr().Is4() {
-		sourceIP = sourceIPv4
-	}
-
-	var addresses, ports, a nl.Attrs
-	addresses.Bytes(sourceIP, source.Addr().AsSlice())
-	addresses.Bytes(sourceIP+1, destination.Addr().AsSlice())
-	ports.U8(ctaProtoNum, unix.IPPROTO_UDP)
-	ports.Bytes(sourcePort, binary.BigEndian.AppendUint16(nil, source.Port()))
-	ports.Bytes(destinationPort, binary.BigEndian.AppendUint16(nil, destination.Port()))
-	a.Bytes(ctaTupleIP|unix.NLA_F_NESTED, addresses)
-	a.Bytes(ctaTupleProto|unix.NLA_F_NESTED, ports)
-	return a
-}
-
 func tuple(v []byte) (source, destination netip.AddrPort, protocol byte) {
 	var src, dst netip.Addr
 	var sport, dport uint16

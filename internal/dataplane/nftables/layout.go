@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/handshake"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
@@ -27,7 +28,6 @@ type family struct {
 	frontends, ports *nft.Set
 	slots            *nft.Set
 	vips             *nft.Set
-	reply            pathCheck
 	// splitMarks and splitPorts hold the buckets of the frontends with weighted backends.
 	splitMarks, splitPorts *nft.Set
 	targetAddrs            *nft.Set
@@ -66,6 +66,9 @@ type layout struct {
 	disableLimits bool
 
 	disableCounters bool
+
+	handshakes        *handshake.Sampler
+	disableHandshakes bool
 }
 
 func inetTable(name string) nft.Table { return nft.Table{Family: unix.NFPROTO_INET, Name: name} }
@@ -92,8 +95,11 @@ func newLayout(table string) *layout {
 	})
 	l.reused = l.add(&nft.Set{Name: "reused", KeyType: nft.TypeMark, KeyLen: 4, Timeout: reuseTimeout, Userdata: userdataHost})
 	l.forward = l.newForwardCheck()
-	l.v4.reply = l.newReplyCheck(l.v4)
-	l.v6.reply = l.newReplyCheck(l.v6)
+	l.handshakes = handshake.NewSampler(l.table)
+	for _, s := range l.handshakes.Sets() {
+		l.add(s)
+	}
+
 	b := &nl.Batch{}
 	l.addTo(b, "")
 	h := fnv.New64a()

@@ -40,7 +40,6 @@ type Dataplane struct {
 	// sourcePorts is the limiter's last count of masqueraded connections. It is never nil.
 	sourcePorts atomic.Pointer[sourcePortUsage]
 	silence     silenceTracker
-	excused     excusedTargets
 	counters    counterState
 	// hasTimeouts is true if the kernel supports conntrack timeouts per connection.
 	hasTimeouts bool
@@ -134,6 +133,7 @@ func New(o Options) (*Dataplane, error) {
 	}
 	d.layout.disableLimits = o.DisableLimits
 	d.layout.disableCounters = o.DisableCounters
+	d.layout.disableHandshakes = o.DisableHandshakes
 	d.observation.Store(&dataplane.Observation{})
 	d.sourcePorts.Store(&sourcePortUsage{})
 	err = ns.do(func() (err error) {

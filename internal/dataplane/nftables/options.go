@@ -41,6 +41,8 @@ type Options struct {
 	DisableLimits bool
 	// DisableCounters omits the rules that count translated traffic, so that benchmarks can measure their cost.
 	DisableCounters bool
+	// DisableHandshakes does the same for the rules that sample translated handshakes.
+	DisableHandshakes bool
 }
 
 func (o Options) withDefaults() Options {

@@ -6,14 +6,12 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/netip"
-	"slices"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/segment"
-	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
 )
 
@@ -22,13 +20,10 @@ const (
 	// therefore reported for this long after the last client tried to connect.
 	pathTimeout = 10 * time.Minute
 	// A fault is reported if the last connection attempt came at least this long after the last successful
-	// one. A firewall decides at once, but a reply takes time.
+	// one.
 	forwardLag = time.Second
-	replyLag   = 5 * time.Second
 	// crowdedPathSet is a size near the kernel's limit of 65,535 elements, which includes expired ones.
 	crowdedPathSet = 60000
-
-	causeNoReplies = "does not reply through the proxy"
 )
 
 // pathCheck detects that client connections are being lost, for example to a firewall. Rules record
@@ -36,7 +31,6 @@ const (
 // another. Attempts long after the last success indicate a fault.
 type pathCheck struct {
 	attempted, succeeded *nft.Set
-	lag                  time.Duration
 }
 
 // newForwardCheck returns the check for dropped connections. Its keys are conntrack marks.
@@ -44,20 +38,7 @@ func (l *layout) newForwardCheck() pathCheck {
 	marks := func(name string) *nft.Set {
 		return l.add(&nft.Set{Name: name, KeyType: nft.TypeMark, KeyLen: 4, Timeout: pathTimeout, Userdata: userdataHost})
 	}
-	return pathCheck{attempted: marks("forward_attempted"), succeeded: marks("forward_succeeded"), lag: forwardLag}
-}
-
-// newReplyCheck returns the check for missing replies. Its keys are a conntrack mark and a target address.
-func (l *layout) newReplyCheck(f *family) pathCheck {
-	targets := func(name string) *nft.Set {
-		return l.add(&nft.Set{Name: name + f.Suffix, KeyType: nft.Concat(nft.TypeMark, f.AddressType), KeyLen: 4 + f.AddressLen, Timeout: pathTimeout})
-	}
-	return pathCheck{attempted: targets("reply_attempted"), succeeded: targets("reply_succeeded"), lag: replyLag}
-}
-
-// recordTarget adds the conntrack mark and a target's address to s, or renews their timeout.
-func (f *family) recordTarget(s *nft.Set, target nft.Field) nft.Rule {
-	return nft.Join(f.Match(), s.Record(nft.Key(nft.ConntrackMark(), target)))
+	return pathCheck{attempted: marks("forward_attempted"), succeeded: marks("forward_succeeded")}
 }
 
 // pathChains returns two chains that run before and after all other forward chains, including those
@@ -65,7 +46,6 @@ func (f *family) recordTarget(s *nft.Set, target nft.Field) nft.Rule {
 func (l *layout) pathChains() []nft.Chain {
 	isNew := nft.HasState(nft.StateNew)
 	ours := markBitsAre(markMask, markBase)
-	hidesSource := markBitsAreNot(markMask|markPreserveSource, markBase|markPreserveSource)
 
 	first := nft.FilterChain("forward_first", unix.NF_INET_FORWARD, netfilter.PriorityForwardFirst)
 	first.Add(isNew, ours, l.forward.attempted.Record(nft.ConntrackMark()))
@@ -73,24 +53,18 @@ func (l *layout) pathChains() []nft.Chain {
 	last := nft.FilterChain("forward_last", unix.NF_INET_FORWARD, netfilter.PriorityForwardLast)
 	last.Add(isNew, ours, l.forward.succeeded.Record(nft.ConntrackMark()))
 	last.Add(nft.LacksState(nft.StateEstablished), nft.Jump(chainUnserved))
-	last.Add(hidesSource, nft.Accept())
-	// Most packets can skip the remaining rules.
-	last.Add(nft.LacksTCPFlag(nft.SYN|nft.RST), nft.Accept())
-	for _, f := range l.families() {
-		last.Add(isNew, isInitialSYN(), f.recordTarget(f.reply.attempted, f.Destination()))
-		last.Add(nft.IsReply(), nft.HasTCPFlag(nft.SYN|nft.RST), f.recordTarget(f.reply.succeeded, f.Source()))
+	if !l.disableHandshakes {
+		// Most packets can skip the remaining rules.
+		last.Add(nft.LacksTCPFlag(nft.SYN), nft.Accept())
+		for _, f := range l.families() {
+			last.Add(l.handshakes.For(f.IP).DetectLostACK())
+		}
 	}
 	return []nft.Chain{first, last}
 }
 
-// pathKey is a key of a pathCheck. target is unset in the forward check.
-type pathKey struct {
-	mark   mark
-	target netip.Addr
-}
-
 // readLost returns the keys whose connections are being lost, each with the time of its last attempt.
-func (d *Dataplane) readLost(c pathCheck) (map[pathKey]time.Time, error) {
+func (d *Dataplane) readLost(c pathCheck) (map[mark]time.Time, error) {
 	attempted, _, err := d.readLastSeen(c.attempted)
 	if err != nil {
 		return nil, err
@@ -100,24 +74,23 @@ func (d *Dataplane) readLost(c pathCheck) (map[pathKey]time.Time, error) {
 		return nil, err
 	}
 
-	maps.DeleteFunc(attempted, func(key pathKey, attempt time.Time) bool {
+	maps.DeleteFunc(attempted, func(key mark, attempt time.Time) bool {
 		success, found := succeeded[key]
 		if !found {
 			return isFull // The kernel had no room to record a success.
 		}
-		return attempt.Sub(success) < c.lag
+		return attempt.Sub(success) < forwardLag
 	})
 	return attempted, nil
 }
 
 // readLastSeen returns when the rules last recorded each key in s.
-func (d *Dataplane) readLastSeen(s *nft.Set) (seen map[pathKey]time.Time, isFull bool, err error) {
-	seen = map[pathKey]time.Time{}
+func (d *Dataplane) readLastSeen(s *nft.Set) (seen map[mark]time.Time, isFull bool, err error) {
+	seen = map[mark]time.Time{}
 	now, elements := time.Now(), 0
 	err = d.layout.table.Elements(d.reads, s, func(e nft.Element) {
 		elements++
-		key := pathKey{mark: markOf(e.Key[:4]).withoutState()}
-		key.target, _ = netip.AddrFromSlice(e.Key[4:])
+		key := markOf(e.Key).withoutState()
 		seen[key] = latest(seen[key], now.Add(e.Expires-pathTimeout))
 	})
 	if err != nil {
@@ -126,86 +99,11 @@ func (d *Dataplane) readLastSeen(s *nft.Set) (seen map[pathKey]time.Time, isFull
 	return seen, elements >= crowdedPathSet, nil
 }
 
-// excusedTargets holds the last time at which a target with unanswered connections was out of service.
-// Connections from before that time say nothing about its return path. Dataplane.mu guards it.
-type excusedTargets map[pathKey]time.Time
-
-// silentTargets lists the targets of a slot table whose replies do not pass through this host.
-type silentTargets struct {
-	pools []dataplane.PoolRef
-	// addresses is sorted.
-	addresses []netip.Addr
-	// all is true if the slot table has no other target.
-	all bool
-}
-
-// findSilentTargets considers only the targets that get new connections.
-func (d *Dataplane) findSilentTargets() ([]silentTargets, error) {
-	lost := map[pathKey]time.Time{}
-	for _, f := range d.layout.families() {
-		ofFamily, err := d.readLost(f.reply)
-		if err != nil {
-			return nil, err
-		}
-		maps.Copy(lost, ofFamily)
-	}
-
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	excused := excusedTargets{}
-	silent := map[*slotTable][]netip.Addr{}
-	for key, attempt := range lost {
-		s := d.byMark[key.mark]
-		switch {
-		case s == nil || !slices.Contains(s.have, key.target) || d.health.Status(s.key.Check, key.target) == lb.Unhealthy:
-			excused[key] = time.Now()
-		case attempt.Before(d.excused[key]):
-			excused[key] = d.excused[key]
-		default:
-			silent[s] = append(silent[s], key.target)
-		}
-	}
-	d.excused = excused
-
-	var out []silentTargets
-	for s, addresses := range silent {
-		slices.SortFunc(addresses, netip.Addr.Compare)
-		mayReply := func(a netip.Addr) bool { return !slices.Contains(addresses, a) }
-		found := silentTargets{addresses: addresses, all: !slices.ContainsFunc(s.have, mayReply)}
-		for p := range s.pools {
-			found.pools = append(found.pools, dataplane.PoolRef{Tenant: s.key.Tenant, Pool: p.p.ID})
-		}
-		out = append(out, found)
-	}
-	return out, nil
-}
-
 var _ dataplane.TargetMonitor = (*Dataplane)(nil)
 
-// TargetFaults implements dataplane.TargetMonitor. It returns the targets that get connections with the
-// client's source IP, but whose replies do not pass through this host, and those for which direct forwarding
-// fails.
+// TargetFaults implements dataplane.TargetMonitor. It returns the targets for which direct forwarding fails.
 func (d *Dataplane) TargetFaults() (map[dataplane.PoolRef][]dataplane.TargetFault, error) {
-	silent, err := d.findSilentTargets()
-	if err != nil {
-		return nil, err
-	}
-
-	ofDirect, err := d.direct.TargetFaults()
-	if err != nil {
-		return nil, err
-	}
-
-	out := map[dataplane.PoolRef][]dataplane.TargetFault{}
-	maps.Copy(out, ofDirect)
-	for _, s := range silent {
-		for _, ref := range s.pools {
-			for _, a := range s.addresses {
-				out[ref] = append(out[ref], dataplane.TargetFault{Address: a, Cause: causeNoReplies})
-			}
-		}
-	}
-	return out, nil
+	return d.direct.TargetFaults()
 }
 
 var _ dataplane.PathMonitor = (*Dataplane)(nil)
@@ -214,10 +112,6 @@ var _ dataplane.PathMonitor = (*Dataplane)(nil)
 // It implements dataplane.PathMonitor. Faults are detected per conntrack mark, so pools with the
 // same targets and balancing settings get the same result.
 func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, error) {
-	silent, err := d.findSilentTargets()
-	if err != nil {
-		return nil, err
-	}
 	dropped, err := d.readLost(d.layout.forward)
 	if err != nil {
 		return nil, err
@@ -225,7 +119,7 @@ func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, err
 
 	faults := map[mark]dataplane.PathFault{}
 	for key := range dropped {
-		faults[key.mark] = dataplane.ForwardDropped
+		faults[key] = dataplane.ForwardDropped
 	}
 	for m, ports := range d.sourcePorts.Load().byMark {
 		if ports >= exhaustedSourcePorts {
@@ -240,13 +134,6 @@ func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, err
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	out := map[dataplane.PoolRef]dataplane.PathFault{}
-	for _, s := range silent {
-		for _, ref := range s.pools {
-			if s.all {
-				out[ref] = dataplane.NoReplies
-			}
-		}
-	}
 	for m, fault := range faults {
 		if s := d.byMark[m]; s != nil {
 			for p := range s.pools {

@@ -129,6 +129,9 @@ func (l *layout) readOnce(c *nl.Conn, purpose readPurpose) (*kernelState, error)
 		sets = []*nft.Set{l.marks, l.v4.vips, l.v6.vips}
 	}
 	for _, s := range sets {
+		if slices.Contains(l.handshakes.Sets(), s) {
+			continue // They can be large, and are not part of the configuration.
+		}
 		if err := l.table.AllElements(c, s, r.recorder(l, s)); err != nil {
 			if !r.current && errors.Is(err, unix.ENOENT) {
 				continue

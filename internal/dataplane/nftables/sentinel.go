@@ -128,7 +128,7 @@ func (s sentinel) client() netip.AddrPort { return netip.AddrPortFrom(s.pod.Addr
 
 func (s sentinel) create(c *nl.Conn) error {
 	var a nl.Attrs
-	a.Bytes(ctaTupleReply|unix.NLA_F_NESTED, encodeUDPTuple(s.pod, s.client()))
+	a.Bytes(ctaTupleReply|unix.NLA_F_NESTED, nl.Tuple(unix.IPPROTO_UDP, s.pod, s.client()))
 	return s.write(c, unix.NLM_F_CREATE, a)
 }
 
@@ -144,7 +144,7 @@ func (s sentinel) write(c *nl.Conn, flags uint16, a nl.Attrs) error {
 	if s.pod.Addr().Is4() {
 		family = unix.AF_INET
 	}
-	a.Bytes(ctaTupleOrig|unix.NLA_F_NESTED, encodeUDPTuple(s.client(), s.nodePort))
+	a.Bytes(ctaTupleOrig|unix.NLA_F_NESTED, nl.Tuple(unix.IPPROTO_UDP, s.client(), s.nodePort))
 	a.U32(ctaTimeout, uint32(sentinelTimeout/time.Second))
 	return c.Do(nl.Conntrack<<8|ctNew, flags, nl.Header(family, 0), a)
 }

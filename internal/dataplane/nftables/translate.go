@@ -36,8 +36,11 @@ func (l *layout) translateChain(f *family) nft.Chain {
 // dnatChain returns the chain that applies DNAT to the selected target. It skips targets on this
 // host: a connection can be translated only once, and kube-proxy must do that if the target is a
 // node port.
-func (f *family) dnatChain(w *ruleWriter) nft.Chain {
+func (l *layout) dnatChain(w *ruleWriter, f *family) nft.Chain {
 	c := nft.Chain{Name: "dnat" + f.Suffix}
+	if !l.disableHandshakes {
+		c.Add(l.handshakes.For(f.IP).Sample())
+	}
 	c.Add(nft.DestinationIsLocal(), setMarkBits(markDelegated, markDelegated), nft.Accept())
 	c.Add(f.dnat(w))
 	return c

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/handshake"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/lb"
@@ -32,11 +33,19 @@ type kernel struct {
 	conn   nft.Conn
 	// verifier is nil until replace succeeds.
 	verifier *nft.Verifier
+
+	handshakes        *handshake.Sampler
+	disableHandshakes bool
 }
 
 func newKernel(name string) *kernel {
 	table := nft.Table{Family: unix.NFPROTO_INET, Name: name}
-	return &kernel{table: table, v4: newFamily(nft.IPv4()), v6: newFamily(nft.IPv6())}
+	return &kernel{
+		table:      table,
+		v4:         newFamily(nft.IPv4()),
+		v6:         newFamily(nft.IPv6()),
+		handshakes: handshake.NewSampler(table),
+	}
 }
 
 func (k *kernel) families() []*family { return []*family{k.v4, k.v6} }
@@ -104,7 +113,7 @@ func (k *kernel) verify(expected func() contents) error {
 // replace recreates the table in one transaction.
 func (k *kernel) replace(c contents) error {
 	var b nl.Batch
-	k.table.Replace(&b, k.sets(), k.chains())
+	k.table.Replace(&b, append(k.sets(), k.handshakes.Sets()...), k.chains())
 	k.addElements(&b, c)
 	if err := k.conn.Commit(&b); err != nil {
 		return err

@@ -7,10 +7,11 @@ import (
 )
 
 const (
-	chainRefuse   = "refuse"
-	chainRedirect = "to_private_port"
-	chainClose    = "close"
-	chainDeliver  = "deliver"
+	chainRefuse    = "refuse"
+	chainRedirect  = "to_private_port"
+	chainTranslate = "translate"
+	chainClose     = "close"
+	chainDeliver   = "deliver"
 )
 
 // family holds the sets for IPv4 or IPv6.
@@ -47,7 +48,7 @@ func (k *kernel) sets() (sets []*nft.Set) {
 }
 
 func (k *kernel) chains() []nft.Chain {
-	return []nft.Chain{
+	chains := []nft.Chain{
 		refuseChain(),
 		k.redirectChain(),
 		k.closeChain(),
@@ -59,6 +60,11 @@ func (k *kernel) chains() []nft.Chain {
 		natChain("output_close", unix.NF_INET_LOCAL_OUT, netfilter.PriorityPortsClose, chainClose),
 		k.inputChain(),
 	}
+	for _, f := range k.families() {
+		chains = append(chains, k.translateChain(f))
+		chains = append(chains, k.handshakes.For(f.IP).Chains()...)
+	}
+	return chains
 }
 
 func refuseChain() nft.Chain {
@@ -77,14 +83,22 @@ func natChain(name string, hook uint32, priority int32, target string) nft.Chain
 }
 
 // redirectChain skips an address that has left the host, because other hosts have other private ports.
-// It drops the packets for a held socket, which has no redirect.
 func (k *kernel) redirectChain() nft.Chain {
 	c := nft.Chain{Name: chainRedirect}
 	for _, f := range k.families() {
-		isPublic := nft.Join(f.SocketIn(f.public), nft.DestinationIsLocal())
-		c.Add(isPublic, f.DNAT(f.redirects.Lookup(f.Socket())))
-		c.Add(isPublic, nft.Drop())
+		c.Add(f.SocketIn(f.public), nft.DestinationIsLocal(), nft.Goto(chainTranslate+f.Suffix))
 	}
+	return c
+}
+
+// translateChain drops the packets for a held socket, which has no redirect.
+func (k *kernel) translateChain(f *family) nft.Chain {
+	c := nft.Chain{Name: chainTranslate + f.Suffix}
+	if !k.disableHandshakes {
+		c.Add(k.handshakes.For(f.IP).Sample())
+	}
+	c.Add(f.Match(), f.DNAT(f.redirects.Lookup(f.Socket())))
+	c.Add(nft.Drop())
 	return c
 }
 

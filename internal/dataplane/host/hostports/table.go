@@ -14,6 +14,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -36,6 +37,8 @@ type Options struct {
 	// InNamespace runs the periodic repairs in the network namespace of the Table's callers. It defaults to
 	// the namespace of the process.
 	InNamespace func(func() error) error
+	// DisableHandshakes omits the rule that samples handshakes, so that benchmarks can measure its cost.
+	DisableHandshakes bool
 }
 
 // Table manages the private ports and the closed addresses of one proxy. It is safe for concurrent use.
@@ -47,6 +50,8 @@ type Table struct {
 	mu     sync.Mutex
 	state  state
 	kernel *kernel
+	// reads is the connection for Handshakes, which must not delay updates. It is nil until it is needed.
+	reads *nl.Conn
 	// redirects is indexed by public socket, and reserved by private socket.
 	redirects map[lb.Socket]redirect
 	reserved  map[lb.Socket]bool
@@ -102,6 +107,7 @@ func New(o Options) *Table {
 		changedPorts:     map[lb.Socket]uint16{},
 		changedAddresses: map[netip.Addr]bool{},
 	}
+	t.kernel.disableHandshakes = o.DisableHandshakes
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var repairing sync.WaitGroup
@@ -119,6 +125,9 @@ func (t *Table) Close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.kernel.conn.Close()
+	if t.reads != nil {
+		t.reads.Close()
+	}
 }
 
 // Reserve returns the socket that the listener for a public socket must bind. Clients reach it after the

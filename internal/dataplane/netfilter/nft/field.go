@@ -136,6 +136,9 @@ func original(key, length uint32) Field {
 // OriginalPort is the port that the client connected to.
 func OriginalPort() Field { return original(unix.NFT_CT_PROTO_DST, 2) }
 
+// OriginalSourcePort is the port of the client.
+func OriginalSourcePort() Field { return original(unix.NFT_CT_PROTO_SRC, 2) }
+
 func route(query expr.Fib) Field {
 	return Field{4, func(register uint32) Rule {
 		fib := query

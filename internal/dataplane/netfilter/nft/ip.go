@@ -62,6 +62,15 @@ func (ip IP) OriginalDestination() Field {
 	return original(keyIPv6, ip.AddressLen)
 }
 
+// OriginalSource is the address of the client.
+func (ip IP) OriginalSource() Field {
+	const keyIPv4, keyIPv6 = 19, 21 // NFT_CT_SRC_IP and NFT_CT_SRC_IP6
+	if ip.Is4() {
+		return original(keyIPv4, ip.AddressLen)
+	}
+	return original(keyIPv6, ip.AddressLen)
+}
+
 // SourceIn matches the packets of this IP family whose source is in a set of an inet table.
 func (ip IP) SourceIn(s *Set) Rule { return Join(ip.Match(), ip.Source().In(s)) }
 

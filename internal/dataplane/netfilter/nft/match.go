@@ -141,6 +141,12 @@ func ReachesWildcardSocket() Rule {
 // WithinRate matches packets up to a rate, with a burst of one second.
 func WithinRate(perSecond uint64) Rule { return Rule{rateLimit(perSecond)} }
 
+// WithinRate is like the function WithinRate, with a separate limit for each key. The set stores the limits.
+func (s *Set) WithinRate(key Field, perSecond uint64) Rule {
+	limit := []expr.Any{rateLimit(perSecond)}
+	return key.then(&expr.Dynset{SrcRegKey: firstRegister, SetName: s.Name, Operation: unix.NFT_DYNSET_OP_ADD, Exprs: limit})
+}
+
 // OverRate matches the packets that WithinRate does not.
 func OverRate(perSecond uint64) Rule {
 	limit := rateLimit(perSecond)

@@ -1,0 +1,13 @@
+package hybrid
+
+import (
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/handshake"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// Handshakes implements dataplane.HandshakeCounter. It includes the HTTP listeners, which share the
+// table of private ports.
+func (d *Dataplane) Handshakes() (map[lb.Socket]dataplane.Outcomes, error) {
+	return handshake.Sum(d.Kernel.Handshakes, d.ports.Handshakes)
+}
