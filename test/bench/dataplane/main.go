@@ -10,6 +10,7 @@
 //   - direct: the CPU time and the time for a change with direct forwarding, compared with masquerading.
 //   - limits: the cost of the per-tenant connection limits. Alone, it takes two minutes.
 //   - counters: the cost and accuracy of the traffic counters. It takes two minutes.
+//   - handshakes: the cost of the passive health checks.
 //
 // These run only with -only:
 //   - relay: the cost of the relay rules, for `make bench-failover`.
@@ -68,7 +69,7 @@ func main() {
 	flag.Var(&o.output, "o", report.FormatUsage+"; JSON samples have durations in nanoseconds, memory in bytes and latencies in microseconds")
 	flag.BoolVar(&o.quick, "quick", false, "make a trial run with fewer samples, to which most limits do not apply; explicitly set flags take precedence")
 	flag.StringVar(&o.profile, "profile", "", "directory to write CPU profiles of Fairlead's data planes to")
-	flag.StringVar(&o.only, "only", "flows,traffic,changes,open,direct,limits,counters", "comma-separated parts to run; the others are relay and connections")
+	flag.StringVar(&o.only, "only", "flows,traffic,changes,open,direct,limits,counters,handshakes", "comma-separated parts to run; the others are relay and connections")
 	flag.IntVar(&o.flows, "flows", 20, fmt.Sprintf("number of times to send %d batches of packets, or %d of connections, through each load balancer", batchesPerFlush, roundsPerFlowsFlag))
 	flag.IntVar(&o.rounds, "rounds", 21, "number of rounds of the traffic measurement")
 	flag.IntVar(&o.samples, "turns", 8, "number of traffic samples per load balancer and workload in each round")
@@ -105,8 +106,8 @@ func (o *options) shorten() {
 func run(ctx context.Context, o options) (err error) {
 	only := strings.Split(o.only, ",")
 	for _, part := range only {
-		if !slices.Contains([]string{"flows", "traffic", "changes", "open", "direct", "limits", "counters", "relay", "connections"}, part) {
-			return fmt.Errorf("-only %q: must be one of flows, traffic, changes, open, direct, limits, counters, relay, connections", part)
+		if !slices.Contains([]string{"flows", "traffic", "changes", "open", "direct", "limits", "counters", "handshakes", "relay", "connections"}, part) {
+			return fmt.Errorf("-only %q: must be one of flows, traffic, changes, open, direct, limits, counters, handshakes, relay, connections", part)
 		}
 	}
 	if o.rounds < 1 || o.repeats < 1 || o.samples < 1 || o.sampleDuration <= 0 || o.period <= 0 || o.frontends < 1 || o.flows < 1 {
@@ -130,6 +131,7 @@ func run(ctx context.Context, o options) (err error) {
 		{"direct", "comparing direct forwarding with masquerading", b.measureDirect},
 		{"limits", "measuring the cost of the connection limits", b.measureLimits},
 		{"counters", "measuring the cost and accuracy of the traffic counters", b.measureCounters},
+		{"handshakes", "measuring the cost of the passive health checks", b.measureHandshakes},
 		{"relay", "measuring the cost of the relay rules", b.measureRelay},
 		{"connections", "comparing new connections through nftables with handwritten rules", b.measureConnections},
 	} {

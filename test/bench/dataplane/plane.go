@@ -17,6 +17,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
+	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/lb"
 	"github.com/prometheus/client_golang/prometheus"
@@ -36,11 +37,23 @@ func newDataplane(name string) (dataplane.Dataplane, error) {
 	metrics := prometheus.NewRegistry()
 	name, disable := strings.CutSuffix(strings.TrimSuffix(strings.TrimSuffix(name, withRelay), withQuota), withoutLimits)
 	name, uncounted := strings.CutSuffix(name, withoutCounters)
+	name, sampled := strings.CutSuffix(name, withHandshakes)
+	name, unsampled := strings.CutSuffix(name, withoutHandshakes)
 	switch name {
 	case nftablesPlane:
-		return nftables.New(nftables.Options{Logger: log, Registerer: metrics, DisableLimits: disable, DisableCounters: uncounted})
+		return nftables.New(nftables.Options{
+			Logger:            log,
+			Registerer:        metrics,
+			DisableLimits:     disable,
+			DisableCounters:   uncounted,
+			DisableHandshakes: unsampled,
+		})
 	case builtinPlane:
-		return builtin.New(builtin.Options{Logger: log, Registerer: metrics, DisableLimits: disable, DisableCounters: uncounted}), nil
+		o := builtin.Options{Logger: log, Registerer: metrics, DisableLimits: disable, DisableCounters: uncounted}
+		if sampled || unsampled {
+			o.Ports = hostports.New(hostports.Options{Proxy: "bench", Logger: log, DisableHandshakes: unsampled})
+		}
+		return builtin.New(o), nil
 	}
 	return nil, fmt.Errorf("unknown data plane: %s", name)
 }
@@ -121,6 +134,9 @@ func (p *plane) create(params planeParams) (empty, error) {
 	dp, err := newDataplane(params.Name)
 	if err != nil {
 		return empty{}, err
+	}
+	if strings.HasSuffix(params.Name, withHandshakes) {
+		go pollHandshakes(dp.(dataplane.HandshakeCounter))
 	}
 	p.Dataplane, p.spec = dp, params.Spec
 	p.initial = p.spec.config()
