@@ -25,6 +25,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/announce"
 	announcecontroller "fairlead.dev/fairlead/internal/proxy/announce/controller"
 	"fairlead.dev/fairlead/internal/proxy/certificates"
+	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/internal/version"
@@ -131,6 +132,14 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 		Logger: log, Expiry: certificates.NewExpiryMetric(registry),
 	})
 	build.Check, build.Announce, build.BindsSockets = dp.Check, o.Announce, capabilities.BindsSockets
+	trafficMonitor := monitor.New(monitor.Options{
+		Name:      o.Name,
+		Probe:     health.CheckOnce,
+		Dataplane: dp,
+		HTTP:      routes,
+		Logger:    log,
+		Registry:  registry,
+	})
 	var announcements proxy.Announcer
 	if o.Announce {
 		flows, _ := dp.(dataplane.FlowSharer)
@@ -144,7 +153,7 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 			Dataplane: dp,
 			HTTP:      routes,
 			Flows:     flows,
-			Probe:     health.CheckOnce,
+			Monitor:   trafficMonitor,
 			Logger:    log,
 			Metrics:   announce.NewMetrics(registry),
 		})
@@ -166,7 +175,7 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 		},
 		HTTP:      routes,
 		Checker:   checker,
-		Probe:     health.CheckOnce,
+		Monitor:   trafficMonitor,
 		Names:     names,
 		Announcer: announcements,
 		Repairers: repairers,

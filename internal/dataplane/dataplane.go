@@ -2,7 +2,6 @@ package dataplane
 
 import (
 	"context"
-	"net/netip"
 
 	"fairlead.dev/fairlead/internal/lb"
 )
@@ -165,9 +164,6 @@ type PathMonitor interface {
 	// PathFaults returns the target pools whose most recent client connections were dropped or got no
 	// reply. It is safe for concurrent use.
 	PathFaults() (map[PoolRef]PathFault, error)
-	// ProbePath starts and aborts a TCP connection from the address local to a load balancer port. It sends
-	// the packets to the host peer, a neighbor, whose PathFaults then counts them like a client's.
-	ProbePath(local, peer netip.Addr, port netip.AddrPort) error
 }
 
 // PoolRef identifies a target pool by its tenant and ID.

@@ -18,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
 	"github.com/prometheus/client_golang/prometheus"
@@ -298,11 +299,14 @@ func (w *fixture) newProcess(stateDir string) {
 		NewBuilder: func() Builder {
 			return translate.New(translate.Options{ProxyPool: "edge", Addresses: w.hostAddresses, Check: w.dp.Check})
 		},
-		Dataplane: w.dp, Checker: w.checker, Probe: w.probe, Names: w.names, StateDir: stateDir, ShutdownTimeout: time.Second,
+		Dataplane: w.dp, Checker: w.checker, Names: w.names, StateDir: stateDir, ShutdownTimeout: time.Second,
 		Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
 	}
 	if w.configure != nil {
 		w.configure(&o)
+	}
+	if w.probe != nil {
+		o.Monitor = monitor.New(monitor.Options{Name: o.Name, Probe: w.probe, Dataplane: o.Dataplane, HTTP: o.HTTP, Logger: o.Logger})
 	}
 	w.proxy = New(o)
 	w.proxy.o.env.Listen = nil // A real socket would stop the clock of the synctest bubble.

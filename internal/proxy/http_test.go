@@ -94,7 +94,6 @@ type fakeAnnouncer struct {
 func (*fakeAnnouncer) Start(func() bool) func(Exit)   { return func(Exit) {} }
 func (a *fakeAnnouncer) Changed() <-chan struct{}     { return a.changed }
 func (*fakeAnnouncer) Freed(netip.Addr)               {}
-func (*fakeAnnouncer) Suspect([]dataplane.PoolRef)    {}
 func (*fakeAnnouncer) Describe(*v1alpha1.ProxyStatus) {}
 
 func (a *fakeAnnouncer) Allocated(address netip.Addr) {

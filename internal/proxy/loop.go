@@ -60,7 +60,9 @@ type loop struct {
 	checkpointBuilder  Builder
 	checkpointConfig   *lb.Config
 	checkpointVersions watch.Versions
-	// diagnosed holds the last result of the diagnoser.
+	// restarted is true if an earlier process has left a checkpoint.
+	restarted bool
+	// diagnosed holds the last problems that the monitor found.
 	diagnosed map[lb.ObjectRef]lb.Problem
 	// dnsNames holds the DNS names of targets that are being resolved.
 	dnsNames map[lb.TenantID][]string
@@ -368,6 +370,10 @@ func (l *loop) commit(ctx context.Context, update report.Update, changes lb.Chan
 	state.Withheld = l.withheld
 	if l.observeDirty {
 		state.Observation = l.o.Dataplane.Observe()
+	}
+	if l.state == nil && l.restarted && l.o.Monitor != nil {
+		l.diagnosed = l.o.Monitor.Resume(l.applied)
+		state.Failures = l.diagnosed
 	}
 	l.index.Describe(state)
 	l.state = state

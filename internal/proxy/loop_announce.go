@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
@@ -40,9 +39,7 @@ type Announcer interface {
 	Foreign() sets.Set[netip.Addr]
 	// Changed is signaled when the result of Foreign, Failures or Describe may have changed.
 	Changed() <-chan struct{}
-	// Suspect reports the pools to which a test connection has failed.
-	Suspect([]dataplane.PoolRef)
-	// Failures returns the LoadBalancers that clients cannot reach, given those that do not work on this
+	// Failures returns the objects that clients cannot reach, given those that do not work on this
 	// proxy. It does not modify diagnosed.
 	Failures(c *lb.Config, diagnosed map[lb.ObjectRef]lb.Problem) map[lb.ObjectRef]lb.Problem
 	// Describe sets the announcement field and the Announcing condition.

@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	"fairlead.dev/fairlead/internal/proxy/control"
+	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"fairlead.dev/fairlead/internal/proxy/recovery"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
@@ -70,7 +71,7 @@ type Checker interface {
 	Changed() <-chan struct{}
 }
 
-// Options configures a Proxy. Zone, Addresses, Probe, Names, Announcer, StateDir and Explain are
+// Options configures a Proxy. Zone, Addresses, Monitor, Names, Announcer, StateDir and Explain are
 // optional.
 type Options struct {
 	// Name of the Proxy object, unique among all proxies of the hub.
@@ -98,9 +99,8 @@ type Options struct {
 	// HTTP is the layer 7 data plane. If it is nil, HTTP frontends are ignored.
 	HTTP    dataplane.HTTP
 	Checker Checker
-	// Probe runs one health check immediately, to find out why connections to a target fail. If it is
-	// nil, such failures are not diagnosed.
-	Probe func(lb.Probe) error
+	// Monitor finds the LoadBalancers and Routes that cannot carry traffic. The Announcer must use the same one.
+	Monitor *monitor.Monitor
 	// Names resolves DNS names. If it is nil, targets without an IP address receive no traffic.
 	Names Resolver
 	// Announcer is nil if the network routes the addresses to this host.
@@ -201,6 +201,7 @@ func (p *Proxy) load() *loop {
 		Go:        o.env.Go,
 	}, p.instanceID, p.inbox, p.self, writer)
 	l := p.newLoop(r, saved)
+	l.restarted = saved != nil
 	l.inheritedHealth = lb.HealthWithUnhealthy(p.readSavedHealth())
 	l.inheritedUntil = time.Now().Add(inheritedHealthTTL)
 	return l

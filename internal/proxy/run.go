@@ -77,7 +77,8 @@ func (p *Proxy) serve(ctx context.Context) (*decommissionRequest, error) {
 	// Shutdown does not wait for the watches, because they may be sleeping between retries.
 	go p.o.Source.Watch(ctx, p.inbox, p.self)
 	go p.verifier.Run(ctx)
-	if p.o.Probe != nil {
+	if p.o.Monitor != nil {
+		go p.o.Monitor.Run(ctx)
 		go l.diagnose(ctx)
 	}
 	if p.o.LocalAddresses != nil {

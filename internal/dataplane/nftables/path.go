@@ -1,17 +1,13 @@
 package nftables
 
 import (
-	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
-	"net/netip"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/segment"
 	"golang.org/x/sys/unix"
 )
 
@@ -163,19 +159,4 @@ func (d *Dataplane) addForwardingFaults(faults map[dataplane.PoolRef]dataplane.P
 			faults[dataplane.PoolRef{Tenant: id.Tenant, Pool: p.p.ID}] = dataplane.ForwardingDisabled
 		}
 	}
-}
-
-// ProbePath implements dataplane.PathMonitor.
-func (d *Dataplane) ProbePath(local, peer netip.Addr, port netip.AddrPort) error {
-	if local.Is4() != port.Addr().Is4() || local.Is4() != peer.Is4() {
-		return errors.New("the addresses must have the same IP family")
-	}
-
-	// Linux gives its own connections lower ports by default.
-	const firstPort, ports = 61000, 4000
-	from := netip.AddrPortFrom(local, firstPort+rand.N[uint16](ports))
-	if err := d.probes.send(segment.Build(from, port, nft.SYN, 0), peer); err != nil {
-		return err
-	}
-	return d.probes.send(segment.Build(from, port, nft.RST, 1), peer)
 }

@@ -15,7 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/flowsync"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
-	"fairlead.dev/fairlead/internal/proxy/fitness"
+	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
@@ -98,7 +98,7 @@ type Coordinator struct {
 	// failed lists the addresses without a working frontend, in order.
 	failed []netip.Addr
 	// findings describes the addresses with other faults. yieldedSince holds those that this proxy yields.
-	findings     map[netip.Addr]fitness.Finding
+	findings     map[netip.Addr]monitor.Finding
 	yieldedSince map[netip.Addr]time.Time
 	// assessmentsOutdated is true if the next tick must rebuild the assessments of the subnets.
 	assessmentsOutdated bool
@@ -107,10 +107,11 @@ type Coordinator struct {
 	// links are all subnets of the host, and layer2Links are those that the ProxyPool allows.
 	links, layer2Links []link
 	// subnets are the links that routes have used.
-	subnets []*subnet
-	socket  socket
-	bgp     bgpState
-	flows   flowState
+	subnets   []*subnet
+	socket    socket
+	bgp       bgpState
+	flows     flowState
+	pathTests pathTests
 
 	// ringsPruned is true if the kernel has no relay tables of other subnets.
 	ringsPruned bool
@@ -126,14 +127,15 @@ func New(o Options) *Coordinator { return newCoordinator(o, linuxHost{log: o.Log
 
 func newCoordinator(o Options, h host) *Coordinator {
 	c := &Coordinator{
-		options:  o,
-		host:     h,
-		log:      o.Logger,
-		changed:  make(chan struct{}, 1),
-		routes:   map[Route]*route{},
-		probing:  map[*route]bool{},
-		retired:  map[*route]bool{},
-		unserved: sets.New[netip.Addr](),
+		options:   o,
+		host:      h,
+		log:       o.Logger,
+		changed:   make(chan struct{}, 1),
+		routes:    map[Route]*route{},
+		probing:   map[*route]bool{},
+		retired:   map[*route]bool{},
+		pathTests: pathTests{awaited: map[pathTest]chan int{}, serving: map[string]int{}},
+		unserved:  sets.New[netip.Addr](),
 	}
 	if o.Flows != nil {
 		c.flows.exchange = flowsync.New(flowsync.Options{Name: o.Name, Flows: o.Flows, Logger: o.Logger, Metrics: o.Metrics.flows})
@@ -298,6 +300,7 @@ func (c *Coordinator) tick() time.Duration {
 	c.assess()
 	local := c.localState()
 	for _, s := range c.subnets {
+		c.handlePathMessages(s)
 		c.exchangeHeartbeats(s, local)
 	}
 	c.detectLostPeers()
@@ -378,7 +381,6 @@ func (c *Coordinator) maintain() {
 			mustReconfigure = true
 		}
 		s.ring.Verify()
-		c.probePeers(s)
 		c.checkDefaultRoute(s)
 	}
 	if mustReconfigure {

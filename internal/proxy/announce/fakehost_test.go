@@ -26,6 +26,8 @@ const (
 	addBGPPeers   operation = "add BGP peers"
 	answerARP     operation = "answer ARP"
 	installRing   operation = "install ring"
+	forward       operation = "forward"
+	testPath      operation = "test path"
 )
 
 // process is one run of a proxy on a node. It implements host. lan.mu guards all of the fakes.
@@ -51,6 +53,16 @@ func (p *process) lock() (unlock func()) { return p.node.lan.lock() }
 func (p *process) Links() ([]link, error) {
 	defer p.lock()()
 	return slices.Clone(p.node.links), p.node.faults[listLinks]
+}
+
+func (p *process) Handshakes(_ link, mac string, _ netip.AddrPort) (int, error) {
+	defer p.lock()()
+	for _, n := range p.node.lan.nodes {
+		if n.links[0].mac == mac && n.faults[forward] == nil {
+			return 1, p.node.faults[testPath]
+		}
+	}
+	return 0, p.node.faults[testPath]
 }
 
 func (p *process) WatchLinks(changed *atomic.Bool) (stop func(), err error) {

@@ -8,18 +8,18 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
-	"fairlead.dev/fairlead/internal/proxy/fitness"
+	"fairlead.dev/fairlead/internal/proxy/monitor"
 )
 
 // yieldGrace is how long a proxy must yield an address because of a fault before that is reported.
 const yieldGrace = 10 * time.Second
 
-// Fitness has the methods of fitness.Monitor that a Coordinator uses. They must not block.
+// Fitness has the methods of monitor.Monitor that a Coordinator uses. They must not block.
 type Fitness interface {
-	Assess() (findings map[netip.Addr]fitness.Finding, changed bool)
+	Assess() (findings map[netip.Addr]monitor.Finding, changed bool)
 	Confirm(netip.Addr) bool
 	TestAll()
-	ProbePeer(local, peer netip.Addr, addresses []netip.Addr)
+	HasPort(netip.AddrPort) bool
 }
 
 // assess gives each subnet the faults of its addresses.
@@ -63,16 +63,6 @@ func (c *Coordinator) demoteUnusableRoutes() {
 	}
 	if err := c.bgp.speaker.SetLastResort(demoted); err != nil {
 		c.bgp.err = err
-	}
-}
-
-// probePeers sends the test connections that the peers on a subnet ask for.
-func (c *Coordinator) probePeers(s *subnet) {
-	if !s.isUsable() {
-		return
-	}
-	for peer, addresses := range s.group.ProbeRequests() {
-		c.options.Fitness.ProbePeer(s.address.Addr(), peer, addresses)
 	}
 }
 

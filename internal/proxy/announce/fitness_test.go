@@ -1,6 +1,7 @@
 package announce
 
 import (
+	"errors"
 	"maps"
 	"net/netip"
 	"slices"
@@ -10,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
-	"fairlead.dev/fairlead/internal/proxy/fitness"
+	"fairlead.dev/fairlead/internal/proxy/monitor"
 )
 
 // returnTime is enough for a proxy to take an address back after its first fault.
@@ -18,10 +19,10 @@ const returnTime = 7 * time.Second
 
 type fakeFitness struct {
 	node *node
-	last map[netip.Addr]fitness.Finding
+	last map[netip.Addr]monitor.Finding
 }
 
-func (f *fakeFitness) Assess() (map[netip.Addr]fitness.Finding, bool) {
+func (f *fakeFitness) Assess() (map[netip.Addr]monitor.Finding, bool) {
 	defer f.node.lan.lock()()
 	changed := !maps.Equal(f.last, f.node.findings)
 	f.last = maps.Clone(f.node.findings)
@@ -44,10 +45,10 @@ func (f *fakeFitness) TestAll() {
 	clear(f.node.unnoticed)
 }
 
-func (*fakeFitness) ProbePeer(_, _ netip.Addr, _ []netip.Addr) {}
+func (*fakeFitness) HasPort(a netip.AddrPort) bool { return a.Port() == 80 }
 
-func faults(count int, margin uint8) fitness.Finding {
-	return fitness.Finding{Impairment: membership.Impairment{Faults: count, Margin: margin}, Cause: "a route is missing"}
+func faults(count int, margin uint8) monitor.Finding {
+	return monitor.Finding{Impairment: membership.Impairment{Faults: count, Margin: margin}, Cause: "a route is missing"}
 }
 
 // startPair starts two proxies, and returns an address that the first one owns.
@@ -201,7 +202,7 @@ func TestReturningProxyWaitsUntilItServesAddress(t *testing.T) {
 		a.powerOff()
 		l.settle()
 
-		a.findings[address] = fitness.Finding{Impairment: membership.Impairment{Unchecked: 1, Margin: 1}}
+		a.findings[address] = monitor.Finding{Impairment: membership.Impairment{Unchecked: 1, Margin: 1}}
 		a.powerOn()
 		l.expectOwnerFor(3*time.Second, address, b)
 		l.expectAnswering("a", others...)
@@ -388,4 +389,30 @@ func TestUnusableRouteIsWithdrawnOrDemoted(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestPathTestComparesBothProxies(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, b, address := l.startPair()
+		fail := func(n *node, op operation) {
+			defer l.lock()()
+			n.faults[op] = errors.New("broken")
+		}
+		expect := func(n *node, port uint16, allowed bool, want monitor.PathResult, wantTested bool) {
+			t.Helper()
+			canTest := func(netip.Prefix) bool { return allowed }
+			got, tested := n.process.coordinator.TestPath(t.Context(), netip.AddrPortFrom(address, port), canTest)
+			if got != want || tested != wantTested {
+				t.Errorf("got %+v, %t, want %+v, %t", got, tested, want, wantTested)
+			}
+		}
+
+		fail(a, forward)
+		expect(a, 80, true, monitor.PathResult{Peer: 1}, true)
+		expect(b, 80, true, monitor.PathResult{Own: 1}, true)
+		expect(a, 80, false, monitor.PathResult{}, false)
+		expect(a, 22, true, monitor.PathResult{}, false)
+		fail(b, testPath)
+		expect(a, 80, true, monitor.PathResult{}, false)
+	})
 }

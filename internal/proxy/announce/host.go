@@ -28,6 +28,8 @@ type host interface {
 	OpenSocket(port int, receive func(packet []byte)) (socket, error)
 	StartSpeaker(bgp.Global) (speaker, error)
 	NewRing(link) ring
+	// Handshakes has the contract of handshake.Count. It blocks, so it is called without the lock.
+	Handshakes(l link, mac string, to netip.AddrPort) (answered int, err error)
 	// DeleteRelayTablesExcept deletes the relay tables of all subnets except the given ones.
 	DeleteRelayTablesExcept(keep ...netip.Prefix) error
 }

@@ -19,7 +19,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
-	"fairlead.dev/fairlead/internal/proxy/fitness"
+	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -97,7 +97,7 @@ type node struct {
 	frontends        []*lb.Frontend
 	dataplane        Dataplane
 	// findings are the faults that the node knows. It learns of the unnoticed ones when it tests an address.
-	findings, unnoticed map[netip.Addr]fitness.Finding
+	findings, unnoticed map[netip.Addr]monitor.Finding
 	// arrivals counts the new connections from neighbors.
 	arrivals uint64
 	// exchange is nil unless the data plane shares flows.
@@ -151,8 +151,8 @@ func (l *lan) add(name string) *node {
 		name:      name,
 		key:       key,
 		session:   bgp.Session{Established: true, IPv4: true, IPv6: true},
-		findings:  map[netip.Addr]fitness.Finding{},
-		unnoticed: map[netip.Addr]fitness.Finding{},
+		findings:  map[netip.Addr]monitor.Finding{},
+		unnoticed: map[netip.Addr]monitor.Finding{},
 		faults:    map[operation]error{},
 		tables:    map[netip.Prefix]*relayTable{},
 	}

@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
+	"fairlead.dev/fairlead/internal/proxy/announce/handshake"
 	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/proxy/announce/relay"
+	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"github.com/mdlayher/netlink"
 	rtnetlink "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -189,3 +191,11 @@ func (s udpSocket) Send(packet []byte, to netip.AddrPort, timeout time.Duration)
 }
 
 func (s udpSocket) Close() { s.conn.Close() }
+
+func (linuxHost) Handshakes(l link, mac string, to netip.AddrPort) (answered int, err error) {
+	via, err := net.ParseMAC(mac)
+	if err != nil {
+		return 0, err
+	}
+	return handshake.Count(handshake.Path{Interface: l.index, Via: via, From: l.address.Addr(), To: to}, monitor.PathAttempts)
+}

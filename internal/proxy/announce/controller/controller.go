@@ -35,7 +35,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/announce"
 	"fairlead.dev/fairlead/internal/proxy/announce/dhcp"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
-	"fairlead.dev/fairlead/internal/proxy/fitness"
+	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/wake"
@@ -73,9 +73,8 @@ type Options struct {
 	Dataplane dataplane.Dataplane
 	HTTP      HTTPDataplane
 	// Flows is nil if the data plane does not forward directly.
-	Flows dataplane.FlowSharer
-	// Probe runs one health check.
-	Probe   func(lb.Probe) error
+	Flows   dataplane.FlowSharer
+	Monitor *monitor.Monitor
 	Logger  *slog.Logger
 	Metrics *announce.Metrics
 }
@@ -94,7 +93,6 @@ type saved struct {
 type Controller struct {
 	o           Options
 	coordinator *announce.Coordinator
-	fitness     *fitness.Monitor
 	proxies     *watch.Mirror
 	pools       *watch.Mirror
 	dhcpPools   *watch.Mirror
@@ -113,22 +111,20 @@ type Controller struct {
 
 // New returns a Controller. Call it before the hub client starts watching.
 func New(o Options) *Controller {
-	paths, _ := o.Dataplane.(dataplane.PathMonitor)
-	monitor := fitness.New(fitness.Options{Probe: o.Probe, Paths: paths, Logger: o.Logger})
 	c := &Controller{
-		fitness:    monitor,
 		o:          o,
 		hubChanged: make(chan struct{}, 1),
 		changed:    make(chan struct{}, 1),
 		coordinator: announce.New(announce.Options{
 			Name:             o.Name,
 			ForwardsInKernel: o.Dataplane.Capabilities().ForwardsInKernel,
-			Fitness:          monitor,
+			Fitness:          o.Monitor,
 			Logger:           o.Logger,
 			Metrics:          o.Metrics,
 			Flows:            o.Flows,
 		}),
 	}
+	o.Monitor.SetPeers(c.coordinator)
 	c.proxies = o.Hub.Mirror("proxies", "spec.pool="+o.Pool, &v1alpha1.Proxy{}, &v1alpha1.ProxyList{}, c.hubChanged)
 	c.pools = o.Hub.Mirror("proxypools", "metadata.name="+o.Pool, &v1alpha1.ProxyPool{}, &v1alpha1.ProxyPoolList{}, c.hubChanged)
 	c.dhcpPools = o.Hub.Mirror("addresspools", "spec.dhcp.proxyPool="+o.Pool, &v1alpha1.AddressPool{}, &v1alpha1.AddressPoolList{}, c.hubChanged)
@@ -165,7 +161,6 @@ func (c *Controller) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 	wg.Go(func() { settings.run(ctx) })
 	wg.Go(func() { c.watchStatus(ctx) })
 	wg.Go(func() { claims.run(ctx) })
-	wg.Go(func() { c.fitness.Run(ctx) })
 	wg.Go(func() {
 		if err := c.coordinator.Run(ctx, key); err != nil {
 			c.fail(err.Error())
@@ -495,7 +490,7 @@ func (c *Controller) Changed() <-chan struct{} { return c.changed }
 // Apply implements proxy.Announcer.
 func (c *Controller) Apply(changes []lb.FrontendChange, s *report.State, versions watch.Versions) {
 	c.synced.Store(s.FromHub)
-	c.fitness.Update(s.Config, s.Rejected)
+	c.o.Monitor.Update(s.Config, s.Rejected)
 
 	d := announce.Dataplane{
 		Stopped:  s.Fence != nil,
@@ -526,9 +521,6 @@ func (c *Controller) Foreign() sets.Set[netip.Addr] {
 	return nil
 }
 
-// Suspect implements proxy.Announcer.
-func (c *Controller) Suspect(pools []dataplane.PoolRef) { c.fitness.Suspect(pools) }
-
 // servedByPeers reports whether this proxy yields every address of a LoadBalancer with which it has a fault.
 // yielded is announce.Status.Yielded.
 func servedByPeers(c *lb.Config, loadBalancer lb.ObjectRef, yielded map[netip.Addr]bool) bool {
@@ -538,7 +530,7 @@ func servedByPeers(c *lb.Config, loadBalancer lb.ObjectRef, yielded map[netip.Ad
 	}
 
 	served := false
-	for _, f := range t.Frontends {
+	for _, f := range slices.Concat(t.Frontends, t.HTTPFrontends) {
 		if f.ID.LoadBalancer != loadBalancer.Name {
 			continue
 		}
@@ -560,8 +552,17 @@ func (c *Controller) Failures(config *lb.Config, diagnosed map[lb.ObjectRef]lb.P
 
 	out := map[lb.ObjectRef]lb.Problem{}
 	maps.Copy(out, diagnosed)
-	maps.DeleteFunc(out, func(object lb.ObjectRef, _ lb.Problem) bool { return servedByPeers(config, object, s.Yielded) })
+	maps.DeleteFunc(out, func(object lb.ObjectRef, _ lb.Problem) bool {
+		return object.Kind == lb.KindLoadBalancer && servedByPeers(config, object, s.Yielded)
+	})
 	for id, t := range config.Tenants {
+		for _, r := range t.Routes {
+			route := lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(id), Name: r.Name}
+			parent := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(r.Parent), Name: r.LoadBalancer}
+			if _, fails := out[route]; fails && servedByPeers(config, parent, s.Yielded) {
+				delete(out, route)
+			}
+		}
 		for _, f := range slices.Concat(t.Frontends, t.HTTPFrontends) {
 			if p, ok := s.Unreachable[announce.Route{Address: f.ID.Address, Mode: f.Announce}]; ok {
 				object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(id), Name: f.ID.LoadBalancer}

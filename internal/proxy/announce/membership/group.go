@@ -134,6 +134,8 @@ type peer struct {
 	reports reportList
 	// cursor is the key after which the next page of this proxy's reports starts.
 	cursor addressKey
+	// inbox and outbox hold the PathMessages from and to the peer.
+	inbox, outbox []PathMessage
 
 	// silentTicks counts the ticks since the last heartbeat.
 	silentTicks int
@@ -162,6 +164,7 @@ func (p *peer) record(h heartbeat) {
 	p.silentTicks = 0
 	p.hostSilentTicks = 0
 	p.recordFence(h)
+	p.inbox = enqueue(p.inbox, h.pathMessages()...)
 	p.reports = p.reports.withPage(h.Page, h.reports)
 
 	if h.Status == Starting {
@@ -424,6 +427,7 @@ func (g *Group) heartbeatFor(p *peer, ack header) heartbeat {
 	h.Fenced = p.Fenced
 	h.RecipientIsMember = p.isMember()
 	h.ReportsAck = p.reports.digest
+	h.extension = slices.Concat(h.extension, p.takeOutbox())
 	return h
 }
 

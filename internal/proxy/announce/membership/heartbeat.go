@@ -38,15 +38,20 @@ const (
 type heartbeat struct {
 	header
 	reports []report
-	// extension starts with a byte of flags. This version ignores what follows it.
+	// extension starts with a byte of flags. With flagPathTests, a count and that many PathMessages follow.
+	// This version ignores the rest.
 	extension []byte
 }
 
-// flagBGPSession is the flag for Local.HasBGPSession.
-const flagBGPSession = 1 << 0
+const (
+	// flagBGPSession is the flag for Local.HasBGPSession.
+	flagBGPSession = 1 << 0
+	// flagPathTests means that the sender answers PathMessages.
+	flagPathTests = 1 << 1
+)
 
 func extensionFor(local Local) []byte {
-	var flags byte
+	flags := byte(flagPathTests)
 	if local.HasBGPSession {
 		flags |= flagBGPSession
 	}

@@ -18,7 +18,7 @@ func TestHeartbeatLayoutIsStable(t *testing.T) {
 			Reports: 10, ReportsAck: 11, Page: keyRange{Through: lastKey()},
 		},
 		extension: extensionFor(Local{HasBGPSession: true}),
-		reports:   []report{{Key: addressKey{12}, Stance: rejecting, Faults: 13, Margin: 14, WantsProbes: true}},
+		reports:   []report{{Key: addressKey{12}, Stance: rejecting, Faults: 13, Margin: 14, Reserved: true}},
 	}
 	want := strings.Join(strings.Fields(`
 		02 0f00000000000000
@@ -27,7 +27,7 @@ func TestHeartbeatLayoutIsStable(t *testing.T) {
 		0000000000000005 0000000000000006 0000000000000007 0000000000000008 0000000000000009
 		000000000000000a 000000000000000b 00000000000000000000000000000000 ffffffffffffffffffffffffffffffff 01
 		0c000000000000000000000000000000 03 000d 0e 01
-		01`), "")
+		03`), "")
 
 	packet := key{id: [8]byte{15}}.seal(h)
 	if got := hex.EncodeToString(packet[:len(packet)-sha256.Size]); !strings.HasPrefix(got, want) {
@@ -37,6 +37,8 @@ func TestHeartbeatLayoutIsStable(t *testing.T) {
 
 func TestFullHeartbeatFitsInPacket(t *testing.T) {
 	full := heartbeat{reports: make([]report, reportsPerPage), extension: extensionFor(Local{})}
+	busy := peer{outbox: make([]PathMessage, maxQueuedMessages)}
+	full.extension = append(full.extension, busy.takeOutbox()...)
 	if size := len(key{}.seal(full)); size > MaxPacketSize {
 		t.Errorf("a full heartbeat has %d bytes, want at most %d", size, MaxPacketSize)
 	}
@@ -83,5 +85,17 @@ func TestPeerWithoutExtensionCountsAsHavingNoBGPSession(t *testing.T) {
 	b.Tick(b.local)
 	if !b.ShouldAdvertise(subnet.Addr()) {
 		t.Error("b leaves its route to a")
+	}
+}
+
+func TestPeerOfEarlierVersionGetsNoPathTests(t *testing.T) {
+	a := newNetwork(t, "a", "b")[0]
+	address := netip.MustParseAddr("192.0.2.100")
+	if got := a.PathTesters(address); len(got) != 1 {
+		t.Fatalf("got the testers %v, want b", got)
+	}
+	a.peers[0].last.extension = []byte{flagBGPSession}
+	if got := a.PathTesters(address); len(got) != 0 {
+		t.Errorf("got the testers %v, want none", got)
 	}
 }

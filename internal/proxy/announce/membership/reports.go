@@ -10,7 +10,7 @@ import (
 
 const (
 	// reportsPerPage is the number of reports that fit in a heartbeat.
-	reportsPerPage = 48
+	reportsPerPage = 38
 	// pagesPerTick limits the heartbeats that go to one peer in one interval.
 	pagesPerTick = 8
 	// maxReports limits the memory that one peer's reports can take.
@@ -42,20 +42,21 @@ func (k addressKey) compare(other addressKey) int { return bytes.Compare(k[:], o
 func lastKey() addressKey { return addressKey(bytes.Repeat([]byte{0xff}, len(addressKey{}))) }
 
 // report is what a proxy tells its peers about one address. An address that it serves without a fault
-// needs none. The last three fields are those of Impairment.
+// needs none. Faults and Margin are those of Impairment.
 type report struct {
-	Key         addressKey
-	Stance      stance
-	Faults      uint16
-	Margin      uint8
-	WantsProbes bool
+	Key    addressKey
+	Stance stance
+	Faults uint16
+	Margin uint8
+	// Reserved is never set by this version, but counts toward the digest of a peer that sets it.
+	Reserved bool
 }
 
 func (r report) isCandidate() bool { return r.Stance == serving || r.Stance == offering }
 
 func (r report) hash() uint64 {
 	fields := uint64(r.Stance)<<32 | uint64(r.Faults)<<16 | uint64(r.Margin)<<8
-	if r.WantsProbes {
+	if r.Reserved {
 		fields |= 2
 	}
 	return lb.ClientHash(r.Key.address()) * (fields | 1)

@@ -47,8 +47,6 @@ type Impairment struct {
 	// Margin is how many fewer faults a peer must have for the address to move. It is at least 1 if there
 	// are faults.
 	Margin uint8
-	// WantsProbes is true if only incoming connections can show that the fault has ended.
-	WantsProbes bool
 }
 
 // Assessment is an immutable description of the addresses that a proxy does not fully serve.
@@ -250,10 +248,9 @@ func (g *Group) review(a netip.Addr, h *history) report {
 	g.considerRetest(a, h, rivals)
 
 	r := report{
-		Key:         a.As16(),
-		Faults:      uint16(min(own.Faults, math.MaxUint16)),
-		Margin:      own.Margin,
-		WantsProbes: own.WantsProbes,
+		Key:    a.As16(),
+		Faults: uint16(min(own.Faults, math.MaxUint16)),
+		Margin: own.Margin,
 	}
 	switch {
 	case awaitsPeer:
@@ -335,20 +332,4 @@ func (g *Group) Yields(a netip.Addr) bool { return g.reports.of(a).Stance == yie
 // HasFitterPeer reports whether a peer has fewer faults with an address than this proxy.
 func (g *Group) HasFitterPeer(a netip.Addr) bool {
 	return g.rivalsFor(a, Impairment{}).fewestFaults < int(g.reports.of(a).Faults)
-}
-
-// ProbeRequests returns the addresses to which each peer wants test connections, by the peer's own address.
-func (g *Group) ProbeRequests() map[netip.Addr][]netip.Addr {
-	requests := map[netip.Addr][]netip.Addr{}
-	for _, p := range g.peers {
-		if !p.isMember() || p.status == Draining {
-			continue
-		}
-		for _, r := range p.reports.reports {
-			if r.WantsProbes {
-				requests[p.Address] = append(requests[p.Address], r.Key.address())
-			}
-		}
-	}
-	return requests
 }

@@ -1,4 +1,4 @@
-package fitness
+package monitor
 
 import (
 	"errors"
@@ -6,9 +6,11 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/lb"
@@ -22,8 +24,12 @@ const (
 	retestInterval = 5 * time.Second
 	// testsPerTenant limits concurrent tests. One tenant's silent targets do not delay another's tests.
 	testsPerTenant = 32
-	// probesPerPeer limits the packets of one call to ProbePeer.
-	probesPerPeer = 200
+
+	// connectRounds is the time between test connections to a working pool, as a multiple of Interval.
+	connectRounds = 2
+	surveyTimeout = 2 * time.Second
+	// connectsPerRound limits the test connections per Interval, separately for working and failing pools.
+	connectsPerRound = 100
 )
 
 // test is a connection attempt to the targets of a pool. A test that fails is repeated until it passes.
@@ -41,15 +47,14 @@ type confirmation struct {
 	awaited bool
 }
 
-// Suspect schedules a test of pools to which a connection has failed.
-func (m *Monitor) Suspect(pools []dataplane.PoolRef) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-
-	for _, ref := range pools {
-		if t := m.tenants[ref.Tenant]; t != nil {
-			t.scheduleTest(ref.Pool)
-		}
+// suspect schedules a test of a pool to which a connection has failed, if the result can move an address.
+func (m *Monitor) suspect(ref dataplane.PoolRef) {
+	t := m.tenants[ref.Tenant]
+	if t == nil {
+		return
+	}
+	if p := t.pools[ref.Pool]; p != nil && p.announced && !p.isNew() {
+		t.scheduleTest(ref.Pool)
 	}
 }
 
@@ -212,43 +217,132 @@ func (m *Monitor) testTarget(p *pool, target netip.Addr) error {
 		return nil
 	}
 
-	connect := lb.Check{Kind: lb.CheckTCP, Port: p.Port, Timeout: connectTimeout, ProxyProtocol: p.proxyProtocol}
-	err := m.options.Probe(lb.Probe{Check: connect, Address: target})
-	// With source IP preservation, a target's firewall may allow the clients but drop the proxy's own address.
-	if err == nil || p.PreserveSourceIP && !errors.Is(err, syscall.ECONNREFUSED) {
-		return nil
+	if err := m.connect(p, target, connectTimeout); p.isFailure(err) {
+		return fmt.Errorf("%s: %w", netip.AddrPortFrom(target, p.Port), err)
 	}
-	return fmt.Errorf("%s: %w", netip.AddrPortFrom(target, p.Port), err)
+	return nil
 }
 
-// ProbePeer starts connections from this host's address local to the TCP ports of some addresses, through
-// the host of a peer. They show the peer whether it forwards again after it has yielded those addresses.
-func (m *Monitor) ProbePeer(local, peer netip.Addr, addresses []netip.Addr) {
-	if m.options.Paths == nil {
+// connect opens an empty connection to the port that gets the traffic.
+func (m *Monitor) connect(p *pool, target netip.Addr, timeout time.Duration) error {
+	check := lb.Check{Kind: lb.CheckTCP, Port: p.Port, Timeout: timeout, ProxyProtocol: p.proxyProtocol}
+	return m.options.Probe(lb.Probe{Check: check, Address: target})
+}
+
+// isFailure reports whether a result of connect applies to clients too. With source IP preservation, a
+// target's firewall may allow the clients but drop the proxy's own address.
+func (p *pool) isFailure(err error) bool {
+	return err != nil && (!p.PreserveSourceIP || errors.Is(err, syscall.ECONNREFUSED))
+}
+
+// poolState holds the results of the periodic test connections to a pool.
+type poolState struct {
+	*pool
+	// seen and due are rounds of Diagnose: the last that found the pool, and that of its next test connection.
+	seen, due int
+	// suspect is the target whose last test connection failed. It is tested until it recovers or is removed.
+	suspect netip.Addr
+	// ignoresProxies is true if the last test connection failed in a way that need not affect clients.
+	ignoresProxies bool
+	// failure was first and last seen at these times.
+	failure     failure
+	first, last time.Time
+	// resumed is true from a restart until the first result, which may be much older than this process.
+	resumed bool
+}
+
+func (s *poolState) fail(now time.Time, f failure) {
+	switch {
+	case s.resumed:
+		s.first = now.Add(-failureGrace)
+	case s.failure.reason == "":
+		s.first = now
+	}
+	s.failure = f
+	s.last = now
+	s.resumed = false
+}
+
+func (s *poolState) pass() {
+	s.failure = failure{}
+	s.suspect = netip.Addr{}
+	s.resumed = false
+}
+
+// surveyTargets opens a test connection to the least recently tested pools. Idle Services and standby
+// proxies have no clients whose connections would show a fault.
+func (m *Monitor) surveyTargets(statuses lb.Health, now time.Time) {
+	d := &m.diagnosis
+	var working, failing []*poolState
+	for _, s := range d.pools {
+		switch {
+		case !s.hasUncheckedPort() || !d.indexes[s.ref.Tenant].hasUsableTarget(s.pool):
+		case s.failure.reason != "":
+			failing = append(failing, s)
+		case s.due <= d.round:
+			working = append(working, s)
+		}
+	}
+
+	var wg sync.WaitGroup
+	for _, queue := range [][]*poolState{working, failing} {
+		slices.SortFunc(queue, func(a, b *poolState) int { return a.due - b.due })
+		for _, s := range takeInTurns(queue, connectsPerRound, func(s *poolState) lb.TenantID { return s.ref.Tenant }) {
+			s.due = d.round + connectRounds
+			wg.Go(func() { m.surveyPool(s, statuses, now) })
+		}
+	}
+	wg.Wait()
+}
+
+// surveyPool connects to the target that failed last time, or else to a random one.
+func (m *Monitor) surveyPool(s *poolState, statuses lb.Health, now time.Time) {
+	targets := lb.Eligible(s.group, s.Pool, statuses)
+	if len(targets) == 0 {
 		return
 	}
-	for _, port := range sample(m.tcpPortsOf(addresses), probesPerPeer) {
-		if err := m.options.Paths.ProbePath(local, peer, port); err != nil {
-			m.options.Logger.Debug("failed to send a probe through a peer", "peer", peer, "err", err)
-		}
+	i := slices.IndexFunc(targets, func(target lb.Target) bool { return target.Address == s.suspect })
+	if i < 0 {
+		i = rand.N(len(targets))
 	}
-}
+	target := targets[i]
 
-func (m *Monitor) tcpPortsOf(addresses []netip.Addr) []netip.AddrPort {
+	err := m.connect(s.pool, target.Address, surveyTimeout)
+	if health.IsLocalError(err) {
+		return
+	}
+	if !s.isFailure(err) {
+		s.ignoresProxies = err != nil
+		s.pass()
+		return
+	}
+
+	f := failuref(clusterv1.ReasonTargetsUnreachable, "cannot connect to %s at %s (%v), although that target passes its health check",
+		target.Name, netip.AddrPortFrom(target.Address, s.Port), err)
+	if s.suspect == target.Address && s.failure.reason == f.reason {
+		f = s.failure // Varying errors must not cause API writes.
+	}
+	s.suspect = target.Address
+	s.fail(now, f)
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.suspect(s.ref)
+}
 
-	var ports []netip.AddrPort
-	for _, a := range addresses {
-		for _, t := range m.users[a] {
-			for _, b := range t.backends[a] {
-				if b.port.Protocol == lb.TCP && b.forwarding != lb.ForwardDirect {
-					ports = append(ports, netip.AddrPortFrom(a, b.port.Port))
-				}
-			}
+// takeInTurns returns up to n elements of a queue: the first of each tenant, then the second, and so on.
+func takeInTurns[T any](queue []T, n int, tenantOf func(T) lb.TenantID) []T {
+	turns := make([][]T, n)
+	taken := map[lb.TenantID]int{}
+	for _, element := range queue {
+		id := tenantOf(element)
+		if turn := taken[id]; turn < n {
+			turns[turn] = append(turns[turn], element)
+			taken[id]++
 		}
 	}
-	return ports
+	all := slices.Concat(turns...)
+	return all[:min(len(all), n)]
 }
 
 // sample returns up to n random elements. It reorders its argument.

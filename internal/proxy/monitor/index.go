@@ -1,4 +1,4 @@
-package fitness
+package monitor
 
 import (
 	"fmt"
@@ -6,18 +6,23 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
+	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// index describes what one tenant has behind the announced addresses. The tenant decides how long it takes
+// index describes the ports and backends of one tenant. The tenant decides how long it takes
 // to build, so Update does that without the lock that Assess needs. It is immutable afterwards.
 type index struct {
 	id lb.TenantID
 	// sources holds the Snapshots from which backends and pools were built: the tenant's own, and those
 	// with the LoadBalancers of its Routes.
-	sources  map[lb.TenantID]*lb.Snapshot
+	sources map[lb.TenantID]*lb.Snapshot
+	// backends covers only the announced addresses.
 	backends map[netip.Addr][]backend
+	// ports holds the TCP ports, including those for HTTP.
+	ports map[lb.Socket]*port
 	// pools omits the pools without a serving target, which fail on every proxy alike.
 	pools map[lb.PoolID]*pool
 	// counts has an entry for the targets of every pool.
@@ -44,9 +49,25 @@ type backend struct {
 	forwarding lb.Forwarding
 }
 
+// port is a TCP port of a LoadBalancer.
+type port struct {
+	*lb.Frontend
+	tenant lb.TenantID
+	// pools is empty for HTTP.
+	pools  []*pool
+	isHTTP bool
+}
+
 type pool struct {
 	*lb.Pool
 	group *lb.Group
+	ref   dataplane.PoolRef
+	// added is when the pool got its first target.
+	added time.Time
+	// example is a target that is not draining.
+	example *lb.Target
+	// announced is true if the pool is behind an announced address.
+	announced bool
 	// user names a LoadBalancer or Route that uses the pool.
 	user string
 	// whenUnhealthy is the Finding if no target is usable. It is formatted in advance to keep Assess fast.
@@ -95,6 +116,10 @@ func isSameMap[M ~map[K]V, K comparable, V any](a, b M) bool {
 
 func (p *pool) isChecked() bool { return p.Check.Kind != lb.CheckNone && p.Check.Kind != "" }
 
+// isNew reports whether kube-proxy may be about to open the pool's node port. A failure must not count yet,
+// or a peer that tests the port a moment later would take the address.
+func (p *pool) isNew() bool { return time.Since(p.added) < Interval }
+
 // hasUncheckedPort reports whether the health check can pass while the port for the traffic is unreachable.
 func (p *pool) hasUncheckedPort() bool {
 	return p.isChecked() && p.acceptsTCP && p.Port != p.Check.Port
@@ -107,9 +132,9 @@ func indexTenants(config *lb.Config, previous map[lb.TenantID]*index) map[lb.Ten
 		old := previous[id]
 		switch {
 		case old == nil:
-			indexes[id] = newIndex(id, config).withCounts(config.Health, nil)
+			indexes[id] = newIndex(id, config, nil).withCounts(config.Health, nil)
 		case !old.isBuiltFrom(config):
-			indexes[id] = newIndex(id, config).withCounts(config.Health, old.counts)
+			indexes[id] = newIndex(id, config, old.pools).withCounts(config.Health, old.counts)
 		case !old.isCountedFrom(config.Health):
 			indexes[id] = old.withCounts(config.Health, old.counts)
 		default:
@@ -171,6 +196,7 @@ func (m *Monitor) setIndexes(indexes map[lb.TenantID]*index) {
 
 		t.index = x
 		t.findings = nil
+		maps.Copy(m.ports, x.ports)
 		maps.DeleteFunc(t.unproven, func(id lb.PoolID, _ bool) bool { return t.pools[id] == nil })
 		for a := range t.backends {
 			m.users[a] = append(m.users[a], t)
@@ -179,6 +205,11 @@ func (m *Monitor) setIndexes(indexes map[lb.TenantID]*index) {
 }
 
 func (m *Monitor) removeUser(t *tenant) {
+	for socket, p := range t.ports {
+		if m.ports[socket] == p {
+			delete(m.ports, socket)
+		}
+	}
 	for a := range t.backends {
 		m.users[a] = slices.DeleteFunc(m.users[a], func(user *tenant) bool { return user == t })
 		if len(m.users[a]) == 0 {
@@ -197,25 +228,33 @@ func (x *index) isBuiltFrom(config *lb.Config) bool {
 }
 
 // newIndex returns an index without counts.
-func newIndex(id lb.TenantID, config *lb.Config) *index {
+func newIndex(id lb.TenantID, config *lb.Config, previous map[lb.PoolID]*pool) *index {
 	own := config.Tenants[id]
 	x := &index{
 		id:       id,
 		sources:  map[lb.TenantID]*lb.Snapshot{id: own},
 		backends: map[netip.Addr][]backend{},
+		ports:    map[lb.Socket]*port{},
 		pools:    map[lb.PoolID]*pool{},
 	}
 
 	for _, f := range own.Frontends {
-		if f.Announce != "" {
-			x.addFrontend(f)
-		}
+		x.addFrontend(f)
+	}
+	for _, f := range own.HTTPFrontends {
+		x.ports[f.ID.Socket()] = &port{Frontend: f, tenant: id, isHTTP: true}
 	}
 	for _, r := range own.Routes {
 		parent := config.Tenants[r.Parent]
 		x.sources[r.Parent] = parent
-		for _, a := range announcedAddresses(parent, r) {
-			x.addRoute(r, a)
+		x.addRoute(r, announcedAddresses(parent, r))
+	}
+
+	now := time.Now()
+	for id, p := range x.pools {
+		p.added = now
+		if old := previous[id]; old != nil {
+			p.added = old.added
 		}
 	}
 	return x
@@ -223,31 +262,45 @@ func newIndex(id lb.TenantID, config *lb.Config) *index {
 
 func (x *index) addFrontend(f *lb.Frontend) {
 	b := backend{port: f.ID.Socket(), forwarding: f.Forwarding}
+	var pools []*pool
 	for _, share := range f.Shares() {
 		p := x.ensurePool(share.Backend.Pool, lb.KindLoadBalancer, f.ID.LoadBalancer)
 		if p == nil || share.Weight == 0 {
 			continue
 		}
 
+		p.announced = p.announced || f.Announce != ""
+		pools = append(pools, p)
 		b.pools = append(b.pools, share.Backend.Pool)
 		if f.ID.Protocol == lb.TCP && f.Forwarding != lb.ForwardDirect { // Direct forwarding needs no node port.
 			p.acceptsTCP = true
 			p.proxyProtocol = f.ProxyProtocol
 		}
 	}
-	x.backends[f.ID.Address] = append(x.backends[f.ID.Address], b)
+
+	if f.ID.Protocol == lb.TCP {
+		x.ports[b.port] = &port{Frontend: f, tenant: x.id, pools: pools}
+	}
+	if f.Announce != "" {
+		x.backends[f.ID.Address] = append(x.backends[f.ID.Address], b)
+	}
 }
 
-func (x *index) addRoute(r *lb.Route, a netip.Addr) {
-	backends := x.backends[a]
+func (x *index) addRoute(r *lb.Route, announced []netip.Addr) {
+	var backends []backend
 	for id := range r.Backends {
 		if p := x.ensurePool(id, lb.KindRoute, r.Name); p != nil {
 			p.acceptsTCP = true
+			p.announced = p.announced || len(announced) > 0
 			backends = append(backends, backend{pools: []lb.PoolID{id}})
 		}
 	}
-	x.backends[a] = backends // The tenant uses the address even if the list is empty.
+	for _, a := range announced {
+		x.backends[a] = append(x.backends[a], backends...) // The tenant uses the address even if the list is empty.
+	}
 }
+
+func (x *index) hasUsableTarget(p *pool) bool { return x.counts[p.checkedGroup()].usable > 0 }
 
 // ensurePool returns a pool that the named object uses, or nil if it has no serving target.
 func (x *index) ensurePool(id lb.PoolID, kind, name string) *pool {
@@ -261,13 +314,23 @@ func (x *index) ensurePool(id lb.PoolID, kind, name string) *pool {
 		return nil
 	}
 	group := own.Groups[settings.Group]
-	if group == nil || !slices.ContainsFunc(group.Targets, func(target lb.Target) bool { return !target.Draining }) {
+	if group == nil {
+		return nil
+	}
+	serving := slices.IndexFunc(group.Targets, func(target lb.Target) bool { return !target.Draining })
+	if serving < 0 {
 		return nil
 	}
 
-	p := &pool{Pool: settings, group: group, user: fmt.Sprintf("%s %s/%s", kind, x.id, name)}
+	p := &pool{
+		Pool:    settings,
+		group:   group,
+		ref:     dataplane.PoolRef{Tenant: x.id, Pool: id},
+		example: &group.Targets[serving],
+		user:    fmt.Sprintf("%s %s/%s", kind, x.id, name),
+	}
 	p.whenUnhealthy = fault("every target of %s fails the health check %s on this host, for example %s; "+
-		"check the host's routes and firewall", p.user, p.Check, group.Targets[0].Address)
+		"check the host's routes and firewall", p.user, p.Check, p.example.Address)
 	x.pools[id] = p
 	return p
 }

@@ -1,6 +1,7 @@
-package fitness
+package monitor
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -27,6 +28,8 @@ var (
 	shopNode       = netip.MustParseAddr("10.0.0.1")
 	blogNode       = netip.MustParseAddr("10.0.1.1")
 	shopPool       = dataplane.PoolRef{Tenant: "shop", Pool: "web"}
+	shopService    = lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: "shop", Name: "web"}
+	blogRoute      = lb.ObjectRef{Kind: lb.KindRoute, Namespace: "blog", Name: "site"}
 )
 
 // env has the tenants shop and blog, which share ingressAddress. Only shop uses serviceAddress.
@@ -38,7 +41,14 @@ type env struct {
 	mu          sync.Mutex
 	refusedPort uint16
 	faults      map[dataplane.PoolRef]dataplane.PathFault
-	probed      []netip.AddrPort
+	// The counters grow by these amounts with each read. clients connect to port 80 of clientsOf.
+	clientsOf          netip.Addr
+	clients, blogDials counts
+	handshakes, dials  dataplane.Outcomes
+	rejected           uint64
+	// path is the result of path tests, and probed lists their ports.
+	path   PathResult
+	probed []netip.AddrPort
 }
 
 func run(t *testing.T, test func(*env)) {
@@ -48,7 +58,9 @@ func run(t *testing.T, test func(*env)) {
 		hub := &lb.Snapshot{HTTPFrontends: []*lb.Frontend{frontend("ingress", ingressAddress)}}
 
 		e := &env{t: t, tenants: map[lb.TenantID]*lb.Snapshot{"shop": shop, "blog": tenantWithRoutes(blogNode), "hub": hub}}
-		e.Monitor = New(Options{Probe: e.probe, Paths: e, Logger: slog.New(slog.DiscardHandler)})
+		e.Monitor = New(Options{Probe: e.probe, Dataplane: e, Logger: slog.New(slog.DiscardHandler)})
+		e.clientsOf = serviceAddress
+		e.SetPeers(e)
 		go e.Run(t.Context())
 		e.setHealth(lb.Healthy, lb.Healthy)
 		test(e)
@@ -90,9 +102,39 @@ func (e *env) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, error) {
 	return maps.Clone(e.faults), nil
 }
 
-func (e *env) ProbePath(_, _ netip.Addr, port netip.AddrPort) error {
+func (e *env) TestPath(_ context.Context, port netip.AddrPort, canTest func(netip.Prefix) bool) (PathResult, bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	e.probed = append(e.probed, port)
-	return nil
+	return e.path, canTest(netip.MustParsePrefix("192.0.2.200/24"))
+}
+
+func (e *env) Handshakes() (map[lb.Socket]dataplane.Outcomes, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.handshakes = grow(e.handshakes, e.clients)
+	return map[lb.Socket]dataplane.Outcomes{{Address: e.clientsOf, Protocol: lb.TCP, Port: 80}: e.handshakes}, nil
+}
+
+func (e *env) Dials() (map[dataplane.PoolRef]dataplane.Outcomes, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.dials = grow(e.dials, e.blogDials)
+	return map[dataplane.PoolRef]dataplane.Outcomes{{Tenant: "blog", Pool: "web"}: e.dials}, nil
+}
+
+func (e *env) Usage() map[lb.TenantID]dataplane.Usage {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return map[lb.TenantID]dataplane.Usage{"shop": {Rejected: e.rejected}}
+}
+
+func (e *env) diagnoseFor(d time.Duration) (problems Problems) {
+	for range d / Interval {
+		e.advance(Interval)
+		problems = e.Diagnose(nil)
+	}
+	return problems
 }
 
 func (e *env) setHealth(shop, blog lb.HealthStatus, rejected ...lb.Problem) {
@@ -244,7 +286,7 @@ func TestConfirmFindsFaultBeforeHealthChecks(t *testing.T) {
 func TestSuspectedPoolIsTestedUntilItWorks(t *testing.T) {
 	run(t, func(e *env) {
 		e.change(func() { e.refusedPort = nodePort })
-		e.Suspect([]dataplane.PoolRef{shopPool})
+		e.diagnoseFor(Interval)
 		e.advance(time.Minute)
 		e.expect(serviceAddress, membership.Impairment{Faults: 1, Margin: 1}, "10.0.0.1:30080")
 
@@ -260,13 +302,14 @@ func TestDroppedConnectionsCountWhenSeenTwice(t *testing.T) {
 		e.advance(pathInterval)
 		e.expect(serviceAddress, membership.Impairment{}, "")
 		e.advance(pathInterval)
-		e.expect(serviceAddress, membership.Impairment{Faults: 1, Margin: 1, WantsProbes: true}, "firewall")
+		e.expect(serviceAddress, membership.Impairment{Faults: 1, Margin: 1}, "firewall")
 	})
 }
 
-func TestPeerGetsProbesOnlyForLoadBalancerPorts(t *testing.T) {
+func TestDroppedPortIsTestedWithoutClients(t *testing.T) {
 	run(t, func(e *env) {
-		e.ProbePeer(netip.Addr{}, netip.Addr{}, []netip.Addr{serviceAddress, ingressAddress, shopNode})
+		e.change(func() { e.faults = map[dataplane.PoolRef]dataplane.PathFault{shopPool: dataplane.ForwardDropped} })
+		e.advance(2 * pathInterval)
 		if want := []netip.AddrPort{netip.AddrPortFrom(serviceAddress, 80)}; !slices.Equal(e.probed, want) {
 			e.t.Errorf("probed %v, want %v", e.probed, want)
 		}
@@ -287,10 +330,9 @@ func TestDirectForwardingNeedsNoNodePortOrForwardChain(t *testing.T) {
 		})
 		e.setHealth(lb.Healthy, lb.Healthy)
 
-		e.Suspect([]dataplane.PoolRef{shopPool})
+		e.diagnoseFor(Interval)
 		e.advance(5 * time.Second)
 		e.expect(serviceAddress, membership.Impairment{}, "")
-		e.ProbePeer(netip.Addr{}, netip.Addr{}, []netip.Addr{serviceAddress})
 		if len(e.probed) > 0 {
 			e.t.Errorf("probed %v, want nothing", e.probed)
 		}

@@ -1,7 +1,13 @@
-// Package fitness finds the announced addresses that a proxy does not fully serve. It combines health
-// checks, test connections, rejected ports and the faults that the data plane sees in client traffic.
-// Package membership compares the result with that of the other proxies.
-package fitness
+// Package monitor finds the LoadBalancers and Routes that a proxy has applied, but does not fully serve.
+//
+//	health checks, faults in the data plane ──────────────┐
+//	                     ┌─▶ connections to the targets ──┼─▶ Assess: failover
+//	clients' connections ┼─▶ path tests with a peer ──────┴─▶ Diagnose: conditions
+//	                     └──────────────────────────────────▶ Diagnose: a warning
+//
+// Clients can make their own connections fail, so that evidence only warns and starts tests. No result
+// changes which target gets a connection. Package membership compares the result of Assess among the proxies.
+package monitor
 
 import (
 	"context"
@@ -17,10 +23,11 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 const (
-	// pathInterval is the time between reads of the data plane's faults.
+	// pathInterval is the time between reads of the data planes' faults and counters.
 	pathInterval = time.Second
 	// sharedMargin is the Margin of an address that tenants share. Each tenant adds at most one fault to
 	// such an address, so none of them can move it alone.
@@ -39,7 +46,6 @@ type Finding struct {
 func (f *Finding) add(other Finding) {
 	f.Faults += other.Faults
 	f.Unchecked += other.Unchecked
-	f.WantsProbes = f.WantsProbes || other.WantsProbes
 	f.Cause = max(f.Cause, other.Cause) // The result must not depend on the order.
 }
 
@@ -51,18 +57,30 @@ func fault(format string, args ...any) Finding {
 type Options struct {
 	// Probe runs one health check.
 	Probe func(lb.Probe) error
-	// Paths is nil if the data plane does not forward in the kernel.
-	Paths  dataplane.PathMonitor
-	Logger *slog.Logger
+	// Name is the name of the proxy.
+	Name string
+	// Dataplane and HTTP provide evidence through the optional interfaces of package dataplane. Each may be nil.
+	Dataplane, HTTP any
+	Logger          *slog.Logger
+	// Registry may be nil.
+	Registry prometheus.Registerer
 }
 
 // Monitor tracks how well this proxy serves its addresses. It is safe for concurrent use.
 type Monitor struct {
 	options Options
+	metrics *metrics
+	// kernel is nil if the data plane does not forward in the kernel.
+	kernel dataplane.PathMonitor
+	// diagnosis belongs to the caller of Resume and Diagnose.
+	diagnosis diagnosis
 
 	// updateMu serializes the calls to Update, and guards indexes. It is locked before mu.
 	updateMu sync.Mutex
 	indexes  map[lb.TenantID]*index
+
+	// refusalsMu serializes the calls to readRefusals. It is locked before mu.
+	refusalsMu sync.Mutex
 
 	mu       sync.Mutex
 	config   *lb.Config
@@ -70,6 +88,15 @@ type Monitor struct {
 	tenants  map[lb.TenantID]*tenant
 	// users holds the tenants that have backends behind each address.
 	users map[netip.Addr][]*tenant
+	ports map[lb.Socket]*port
+
+	// traffic is the last evaluation of the clients' connections.
+	traffic traffic
+	// Each data plane enforces the tenants' limits by itself.
+	layer4Refusals, httpRefusals refusals
+	// peers is nil without an announcer.
+	peers Peers
+	paths map[lb.Socket]*pathState
 
 	// lastPathFaults is the data plane's last result, and pathFaults the part that it has reported twice
 	// in a row. A single report may be a handshake in progress.
@@ -84,8 +111,14 @@ type Monitor struct {
 
 // New returns a Monitor without a configuration.
 func New(o Options) *Monitor {
+	kernel, _ := o.Dataplane.(dataplane.PathMonitor)
 	return &Monitor{
 		options:       o,
+		metrics:       newMetrics(o.Registry),
+		kernel:        kernel,
+		diagnosis:     diagnosis{pools: map[dataplane.PoolRef]*poolState{}},
+		ports:         map[lb.Socket]*port{},
+		paths:         map[lb.Socket]*pathState{},
 		tenants:       map[lb.TenantID]*tenant{},
 		users:         map[netip.Addr][]*tenant{},
 		confirmations: map[netip.Addr]*confirmation{},
@@ -108,41 +141,57 @@ func (m *Monitor) Update(config *lb.Config, rejected []lb.Problem) {
 	m.mu.Unlock()
 
 	// The kernel remembers the faults from before a restart. They must count before the proxy announces.
-	if isFirst && m.options.Paths != nil {
+	if isFirst {
 		m.readPathFaults()
 		m.readPathFaults()
 	}
 }
 
-// Run reads the data plane's faults until ctx is done.
+// Run watches the clients' connections and runs the path tests until ctx is done.
 func (m *Monitor) Run(ctx context.Context) {
-	for m.options.Paths != nil && backoff.Sleep(ctx, pathInterval) {
-		m.mu.Lock()
-		hasAddresses := len(m.users) > 0
-		m.mu.Unlock()
-
-		if hasAddresses {
+	counters := newCounters(m.options.Dataplane, m.options.HTTP)
+	for backoff.Sleep(ctx, pathInterval) {
+		if m.hasAnnouncedAddresses() {
 			m.readPathFaults()
+		}
+		m.readTraffic(counters)
+		m.startPathTests(ctx)
+		if m.hasPathTests() {
+			m.readRefusals()
 		}
 	}
 }
 
+func (m *Monitor) hasAnnouncedAddresses() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.users) > 0
+}
+
 func (m *Monitor) readPathFaults() {
-	current, err := m.options.Paths.PathFaults()
+	if m.kernel == nil {
+		return
+	}
+	current, err := m.kernel.PathFaults()
 	if err != nil {
-		m.options.Logger.Debug("failed to check the data plane for dropped or unanswered connections", "err", err)
+		m.options.Logger.Debug("failed to check the data plane for dropped connections", "err", err)
 		return
 	}
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	repeated := m.lastPathFaults
-	maps.DeleteFunc(repeated, func(ref dataplane.PoolRef, f dataplane.PathFault) bool { return current[ref] != f })
+	repeated := repeatedFaults(m.lastPathFaults, current)
 	if !maps.Equal(repeated, m.pathFaults) {
 		m.invalidateAll()
 	}
 	m.pathFaults = repeated
 	m.lastPathFaults = current
+}
+
+func repeatedFaults(previous, current map[dataplane.PoolRef]dataplane.PathFault) map[dataplane.PoolRef]dataplane.PathFault {
+	repeated := maps.Clone(previous)
+	maps.DeleteFunc(repeated, func(ref dataplane.PoolRef, f dataplane.PathFault) bool { return current[ref] != f })
+	return repeated
 }
 
 func (m *Monitor) invalidateAll() {
@@ -203,10 +252,7 @@ func (m *Monitor) assessAddresses() map[netip.Addr]Finding {
 		findings[a] = f
 	}
 
-	for _, p := range m.rejected {
-		a := p.Object.Address
-		f := fault("it cannot open port %d: %s", p.Object.Port, p.Message)
-		owner := lb.TenantID(p.Object.Namespace)
+	addPortFault := func(owner lb.TenantID, a netip.Addr, f Finding) {
 		hasRoutesOnOwner := func(t *tenant) bool { return t.id != owner && t.sources[owner] != nil }
 		switch {
 		case len(m.users[a]) == 1 && m.users[a][0].sources[owner] != nil:
@@ -214,6 +260,14 @@ func (m *Monitor) assessAddresses() map[netip.Addr]Finding {
 		case slices.ContainsFunc(m.users[a], hasRoutesOnOwner):
 			f.Faults = sharedMargin // The port belongs to the hub and serves all of the tenants.
 			add(a, f)
+		}
+	}
+	for _, p := range m.rejected {
+		addPortFault(lb.TenantID(p.Object.Namespace), p.Object.Address, fault("it cannot open port %d: %s", p.Object.Port, p.Message))
+	}
+	for socket, state := range m.paths {
+		if p := m.ports[socket]; p != nil && p.isHTTP && state.isFault() {
+			addPortFault(p.tenant, socket.Address, pathFault(socket))
 		}
 	}
 	return findings
@@ -245,7 +299,7 @@ func (m *Monitor) assessTenant(t *tenant) map[netip.Addr]Finding {
 	return findings
 }
 
-// assessBackend returns a fault only if every pool of the backend has one.
+// assessBackend returns a fault if every pool of the backend has one, or if its port fails the path test.
 func (m *Monitor) assessBackend(t *tenant, b backend) Finding {
 	var f Finding
 	for _, id := range b.pools {
@@ -253,6 +307,9 @@ func (m *Monitor) assessBackend(t *tenant, b backend) Finding {
 		if f.Faults == 0 {
 			break
 		}
+	}
+	if state := m.paths[b.port]; f.Faults == 0 && state != nil && state.isFault() {
+		return pathFault(b.port)
 	}
 	return f
 }
@@ -270,9 +327,7 @@ func (m *Monitor) assessPool(t *tenant, id lb.PoolID, forwarding lb.Forwarding) 
 	}
 
 	if path := m.pathFaults[dataplane.PoolRef{Tenant: t.id, Pool: id}]; path != "" && path.Affects(forwarding) {
-		f := fault("for %s, it %s", p.user, path.Description())
-		f.WantsProbes = path == dataplane.ForwardDropped
-		return f
+		return fault("for %s, it %s", p.user, path.Description())
 	}
 
 	if targets.unchecked == 0 {

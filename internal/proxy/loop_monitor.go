@@ -1,0 +1,39 @@
+package proxy
+
+import (
+	"context"
+	"time"
+
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/monitor"
+)
+
+// diagnose reports the monitor's problems until ctx is done.
+func (l *loop) diagnose(ctx context.Context) {
+	tick := time.NewTicker(monitor.Interval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+
+		var config *lb.Config
+		if !l.do(ctx, func() { config = l.applied }) {
+			return
+		}
+		if config == nil {
+			continue
+		}
+		if l.o.Announcer == nil { // An announcer passes on every change at once.
+			l.o.Monitor.Update(config, nil)
+		}
+
+		problems := l.o.Monitor.Diagnose(l.o.Checker.Slowed())
+		l.do(ctx, func() {
+			l.diagnosed = problems
+			l.reportFailures(false)
+		})
+	}
+}

@@ -1,0 +1,194 @@
+package monitor
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"net/netip"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// There is one sample per pathInterval.
+const (
+	// Failures are sustained if each part of the window has some. Those of a rollout or a failover end sooner.
+	windowSamples, partSamples = 16, 4
+	minFailures                = 5
+	// A warning starts and ends at these percentages of failed connections.
+	warnPercent, clearPercent = 15, 5
+	// recentSamples is how long no connection must complete before tests start.
+	recentSamples = 3
+)
+
+type counts struct{ completed, failed uint64 }
+
+func (c counts) failsAtLeast(percent uint64) bool {
+	return c.failed > 0 && 100*c.failed >= percent*(c.completed+c.failed)
+}
+
+func sum(samples []counts) (total counts) {
+	for _, s := range samples {
+		total.completed += s.completed
+		total.failed += s.failed
+	}
+	return total
+}
+
+// verdict is what the connections of a port or pool show.
+type verdict struct {
+	// failing is true while a sustained share fails. client and target are an example from when that began,
+	// so that the message stays the same.
+	failing bool
+	client  netip.Addr
+	target  netip.AddrPort
+	// recent covers the last recentSamples.
+	recent counts
+}
+
+func (v verdict) allFail() bool { return v.recent.failsAtLeast(100) }
+
+func (v verdict) warning(connections string) failure {
+	if !v.failing {
+		return failure{}
+	}
+
+	var example string
+	if v.client.IsValid() {
+		example += " from " + v.client.String()
+	}
+	if v.target.IsValid() {
+		example += " to " + v.target.String()
+	}
+	if example != "" {
+		example = ", for example" + example
+	}
+	return failuref(clusterv1.ReasonConnectionsFailing, "sees many of %s fail%s", connections, example)
+}
+
+// history holds the recent connections of a port or pool.
+type history struct {
+	verdict
+	totals dataplane.Outcomes
+	// window has the newest sample first.
+	window [windowSamples]counts
+}
+
+// evaluate returns the history after the next reading of the running totals.
+func evaluate(h history, totals dataplane.Outcomes) history {
+	if totals.Completed < h.totals.Completed || totals.Failed < h.totals.Failed {
+		h.totals = dataplane.Outcomes{} // The counters have restarted.
+	}
+	copy(h.window[1:], h.window[:])
+	h.window[0] = counts{completed: totals.Completed - h.totals.Completed, failed: totals.Failed - h.totals.Failed}
+	h.totals = totals
+
+	all := sum(h.window[:])
+	switch {
+	case !all.failsAtLeast(clearPercent):
+		h.verdict = verdict{}
+	case !h.failing && all.failed >= minFailures && all.failsAtLeast(warnPercent) && isSustained(h.window[:]):
+		h.verdict = verdict{failing: true, client: totals.Client, target: totals.Target}
+	}
+	h.recent = sum(h.window[:recentSamples])
+	return h
+}
+
+func isSustained(window []counts) bool {
+	for part := range slices.Chunk(window, partSamples) {
+		if !sum(part).failsAtLeast(clearPercent) {
+			return false
+		}
+	}
+	return true
+}
+
+// counter follows the running totals of one data plane.
+type counter[K comparable] struct {
+	read      func() (map[K]dataplane.Outcomes, error)
+	histories map[K]history
+}
+
+// sample reads the totals, and adds the results to verdicts. A failed read counts as no connections.
+func (c *counter[K]) sample(verdicts map[K]verdict) error {
+	totals, err := c.read()
+	for key, h := range c.histories {
+		if _, found := totals[key]; found {
+			continue
+		}
+		c.histories[key] = evaluate(h, h.totals)
+		if err == nil && sum(h.window[:]) == (counts{}) {
+			delete(c.histories, key)
+		}
+	}
+	for key, outcomes := range totals {
+		c.histories[key] = evaluate(c.histories[key], outcomes)
+	}
+
+	for key, h := range c.histories {
+		if !verdicts[key].failing {
+			verdicts[key] = cmp.Or(h.verdict, verdicts[key])
+		}
+	}
+	maps.DeleteFunc(verdicts, func(_ K, v verdict) bool { return v == verdict{} })
+	return err
+}
+
+type counters struct {
+	handshakes []counter[lb.Socket]
+	dials      []counter[dataplane.PoolRef]
+}
+
+func newCounters(dataplanes ...any) (c counters) {
+	for _, d := range dataplanes {
+		if source, ok := d.(dataplane.HandshakeCounter); ok {
+			c.handshakes = append(c.handshakes, counter[lb.Socket]{read: source.Handshakes, histories: map[lb.Socket]history{}})
+		}
+		if source, ok := d.(dataplane.DialCounter); ok {
+			c.dials = append(c.dials, counter[dataplane.PoolRef]{read: source.Dials, histories: map[dataplane.PoolRef]history{}})
+		}
+	}
+	return c
+}
+
+// traffic is an immutable evaluation of the ports and pools that recently had connections.
+type traffic struct {
+	ports map[lb.Socket]verdict
+	pools map[dataplane.PoolRef]verdict
+	// failing counts those with a warning.
+	failing map[lb.TenantID]int
+}
+
+func (m *Monitor) readTraffic(c counters) {
+	next := traffic{ports: map[lb.Socket]verdict{}, pools: map[dataplane.PoolRef]verdict{}, failing: map[lb.TenantID]int{}}
+	var err error
+	for _, source := range c.handshakes {
+		err = errors.Join(err, source.sample(next.ports))
+	}
+	for _, source := range c.dials {
+		err = errors.Join(err, source.sample(next.pools))
+	}
+	if err != nil {
+		m.options.Logger.Debug("failed to read the outcomes of connections", "err", err)
+	}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for socket, v := range next.ports {
+		if p := m.ports[socket]; p != nil && v.failing {
+			next.failing[p.tenant]++
+		}
+	}
+	for ref, v := range next.pools {
+		if v.failing {
+			next.failing[ref.Tenant]++
+		}
+		if v.allFail() && !m.traffic.pools[ref].allFail() {
+			m.suspect(ref)
+		}
+	}
+	m.metrics.setFailing(m.traffic.failing, next.failing)
+	m.traffic = next
+}

@@ -1,0 +1,255 @@
+package monitor
+
+// In a path test, a peer connects to a port through this proxy, and this proxy connects to it through the peer.
+// The two halves run at the same time, so a fault of the targets shows in both and moves no address.
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const (
+	// PathAttempts is the number of handshakes in each half of a path test.
+	PathAttempts = 4
+	// MaxPathTests limits the concurrent path tests of a proxy.
+	MaxPathTests = 64
+	// failedPathTests is the number of tests that must fail before the result counts.
+	failedPathTests = 2
+	// pathMemory is how long a result counts if no peer repeats the test.
+	pathMemory = time.Minute
+)
+
+// Peers runs path tests.
+type Peers interface {
+	// TestPath blocks for a few seconds at most. It returns false if no peer took part. canTest reports whether a
+	// proxy with the given address and subnet can stand in for a client.
+	TestPath(ctx context.Context, port netip.AddrPort, canTest func(netip.Prefix) bool) (PathResult, bool)
+}
+
+// PathResult counts the handshakes that were answered through this proxy, and through its peer.
+type PathResult struct{ Own, Peer int }
+
+type pathOutcome string
+
+const (
+	pathPassed pathOutcome = "passed"
+	// pathFailedHere means that the peer works, and pathFailed that it does not fully work either.
+	pathFailedHere   pathOutcome = "failed_here"
+	pathFailed       pathOutcome = "failed"
+	pathInconclusive pathOutcome = "inconclusive"
+)
+
+func (r PathResult) outcome() pathOutcome {
+	switch {
+	case r.Own == 0 && r.Peer == PathAttempts:
+		return pathFailedHere
+	case r.Own == 0:
+		return pathFailed
+	case r.Own >= r.Peer:
+		return pathPassed
+	}
+	return pathInconclusive
+}
+
+// pathState holds the results of a port's path tests.
+type pathState struct {
+	port    *port
+	running bool
+	// due is the earliest time for the next test, and failedAt the time of the last failure.
+	due, failedAt time.Time
+	// failures counts the failed tests since the last success. ownFailures counts those that the peer passed.
+	failures, ownFailures int
+}
+
+func (s *pathState) isFault() bool { return s.ownFailures >= failedPathTests }
+
+func (s *pathState) record(outcome pathOutcome, now time.Time) {
+	switch {
+	case outcome == pathFailedHere:
+		s.ownFailures++
+		s.failures++
+		s.failedAt = now
+	case outcome == pathFailed:
+		s.failures++
+		s.failedAt = now
+	case outcome == pathPassed || !s.isFault() || now.Sub(s.failedAt) >= pathMemory:
+		s.failures = 0
+		s.ownFailures = 0
+	}
+
+	s.due = now
+	if s.failures == 0 {
+		s.due = now.Add(recentSamples * pathInterval) // Wait for new evidence.
+	}
+}
+
+func pathFault(socket lb.Socket) Finding {
+	return fault("connections to port %d fail through this host, but work through a peer; "+
+		"check the host's routes and firewall", socket.Port)
+}
+
+// needsReturnRoute reports whether the targets must route their replies to the clients of f through the proxy.
+func (p *pool) needsReturnRoute(f *lb.Frontend) bool {
+	return p.PreserveSourceIP && f.Forwarding != lb.ForwardDirect
+}
+
+// canTestFrom reports whether a proxy's connections are treated like those of clients. Source ranges make no
+// exception for proxies, and a target on the proxy's subnet would answer it without the return route.
+func (p *port) canTestFrom(proxy netip.Prefix) bool {
+	isNeighbor := func(target lb.Target) bool { return proxy.Contains(target.Address) }
+	for _, pool := range p.pools {
+		if pool.needsReturnRoute(p.Frontend) && slices.ContainsFunc(pool.group.Targets, isNeighbor) {
+			return false
+		}
+	}
+	return p.AllowsClient(proxy.Addr())
+}
+
+// SetPeers enables path tests. Call it before Run.
+func (m *Monitor) SetPeers(peers Peers) { m.peers = peers }
+
+// HasPort reports whether a load balancer has this TCP port. Peers can request tests only of such ports.
+func (m *Monitor) HasPort(a netip.AddrPort) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.ports[lb.Socket{Address: a.Addr(), Protocol: lb.TCP, Port: a.Port()}] != nil
+}
+
+// lostPorts returns the ports that have failed the path test for longer than an address needs to move.
+func (m *Monitor) lostPorts() map[lb.Socket]bool {
+	lost := map[lb.Socket]bool{}
+	for socket, s := range m.paths {
+		lost[socket] = s.failures >= 2*failedPathTests
+	}
+	return lost
+}
+
+// isDropped reports whether the host's firewall has dropped the port's last connections.
+func (m *Monitor) isDropped(p *port) bool {
+	dropped := func(p *pool) bool { return m.pathFaults[p.ref] == dataplane.ForwardDropped }
+	return dataplane.ForwardDropped.Affects(p.Forwarding) && slices.ContainsFunc(p.pools, dropped)
+}
+
+// suspectPorts returns the ports that need a path test.
+func (m *Monitor) suspectPorts() map[lb.Socket]*port {
+	suspects := map[lb.Socket]*port{}
+	for socket, v := range m.traffic.ports {
+		p := m.ports[socket]
+		if p == nil || !v.allFail() {
+			continue
+		}
+		shouldWork := func(pool *pool) bool { return !pool.isNew() && m.tenants[p.tenant].hasUsableTarget(pool) }
+		if p.isHTTP || slices.ContainsFunc(p.pools, shouldWork) {
+			suspects[socket] = p
+		}
+	}
+
+	// A proxy that has yielded an address has no clients. Only the test can show that its firewall was repaired.
+	if len(m.pathFaults) > 0 {
+		for socket, p := range m.ports {
+			if m.isDropped(p) {
+				suspects[socket] = p
+			}
+		}
+	}
+	return suspects
+}
+
+func (m *Monitor) startPathTests(ctx context.Context) {
+	if m.peers == nil {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	suspects := m.suspectPorts()
+	for socket, p := range suspects {
+		if m.paths[socket] == nil && p.Announce != "" {
+			m.paths[socket] = &pathState{port: p}
+		}
+	}
+
+	var due []*pathState
+	free := MaxPathTests
+	for socket, s := range m.paths {
+		p := m.ports[socket]
+		switch {
+		case s.running:
+			free--
+		case p == nil || p.ID != s.port.ID:
+			delete(m.paths, socket)
+			m.invalidate(socket)
+		case time.Now().Before(s.due):
+		case s.failures == 0 && suspects[socket] == nil:
+			delete(m.paths, socket)
+		default:
+			s.port = p
+			due = append(due, s)
+		}
+	}
+
+	slices.SortFunc(due, func(a, b *pathState) int { return a.due.Compare(b.due) })
+	due = takeInTurns(due, free, func(s *pathState) lb.TenantID { return s.port.tenant })
+	for _, s := range due {
+		s.running = true
+		go m.testPath(ctx, s, m.isDropped(s.port))
+	}
+}
+
+func (m *Monitor) invalidate(socket lb.Socket) {
+	m.outdated = true
+	if p := m.ports[socket]; p != nil {
+		m.tenants[p.tenant].findings = nil
+	}
+}
+
+func (m *Monitor) testPath(ctx context.Context, s *pathState, isDropped bool) {
+	p := s.port
+	socket := p.ID.Socket()
+	canTest := p.canTestFrom
+	if isDropped { // The data plane judges these connections, and needs no reply for that.
+		canTest = func(proxy netip.Prefix) bool { return p.AllowsClient(proxy.Addr()) }
+	}
+
+	outcome := pathInconclusive
+	result, tested := m.peers.TestPath(ctx, netip.AddrPortFrom(socket.Address, socket.Port), canTest)
+	if tested {
+		outcome = result.outcome()
+		m.metrics.pathTests.WithLabelValues(string(outcome)).Inc()
+	}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s.running = false
+	if isDropped && outcome != pathPassed {
+		s.due = time.Now()
+		return
+	}
+	if outcome != pathPassed && !s.isFault() && m.mayBeOverloaded(p) {
+		outcome = pathInconclusive
+	}
+
+	wasFault := s.isFault()
+	s.record(outcome, time.Now())
+	if s.isFault() != wasFault {
+		m.invalidate(socket)
+		m.options.Logger.Info("path test changed its result", "address", socket.Address, "port", socket.Port, "result", outcome)
+	}
+}
+
+// mayBeOverloaded reports whether a flood can explain a failed test. The flood would follow the address.
+func (m *Monitor) mayBeOverloaded(p *port) bool {
+	isLimited := !p.isHTTP && !m.layer4Refusals.limited[p.tenant].IsZero()
+	return isLimited || m.traffic.ports[p.ID.Socket()].recent.completed > 0
+}
+
+func (m *Monitor) hasPathTests() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.paths) > 0
+}

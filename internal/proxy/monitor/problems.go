@@ -1,0 +1,368 @@
+package monitor
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const (
+	// Interval is the time between the calls to Diagnose, which are called rounds.
+	Interval = 5 * time.Second
+	// failureGrace is how long targets must fail before that is reported. It covers the time that
+	// kube-proxy and Pods normally need after a Service is created or rolled out.
+	failureGrace = 20 * time.Second
+	// limitHold is how long a tenant is reported as limited after its last refused connection.
+	limitHold = time.Minute
+
+	limitMessage  = "refuses new connections because this cluster's load balancers have reached their shared connection limit"
+	slowedMessage = "failures take longer to detect because your load balancers together exceed their quota of " +
+		"health checks per second; ask the hub administrator to raise it"
+)
+
+// Problems holds at most one problem for each LoadBalancer and Route.
+type Problems = map[lb.ObjectRef]lb.Problem
+
+// failure is the reason of a condition, and a phrase that follows the name of the proxy. The zero value means none.
+type failure struct{ reason, message string }
+
+func failuref(reason, format string, args ...any) failure {
+	return failure{reason: reason, message: fmt.Sprintf(format, args...)}
+}
+
+// diagnosis is the evidence of one round. It is a copy, so that a large tenant cannot delay Assess.
+type diagnosis struct {
+	round   int
+	indexes map[lb.TenantID]*index
+	pools   map[dataplane.PoolRef]*poolState
+	// observed holds the data plane's faults. faults holds those that the previous round had too, so that an
+	// address can move before its fault is reported.
+	observed, faults map[dataplane.PoolRef]dataplane.PathFault
+	// observedTargets and targetFailures are the same for single targets.
+	observedTargets map[dataplane.PoolRef][]dataplane.TargetFault
+	targetFailures  map[dataplane.PoolRef]string
+
+	layer4Limited, httpLimited map[lb.TenantID]time.Time
+	traffic                    traffic
+	// lostPorts holds the ports that fail the path test.
+	lostPorts map[lb.Socket]bool
+}
+
+// Resume returns the problems in the first configuration after a restart. They get no second grace period.
+// Call it before Diagnose.
+func (m *Monitor) Resume(config *lb.Config) Problems {
+	m.Update(config, nil)
+	m.startRound()
+
+	d := &m.diagnosis
+	d.faults = d.observed
+	for _, s := range d.pools {
+		s.resumed = true
+	}
+	d.checkHealth(time.Now())
+	return d.problems(m.options.Name, nil)
+}
+
+// Diagnose opens the test connections that are due, and returns the current problems. slowed holds the health
+// checks that exceed their tenant's quota. Call it once per Interval, and not concurrently.
+func (m *Monitor) Diagnose(slowed map[lb.TenantID]map[lb.Check]bool) Problems {
+	now := time.Now()
+	if !m.hasAnnouncedAddresses() { // Otherwise, Run reads them more often.
+		m.readPathFaults()
+	}
+	m.readRefusals()
+	config := m.startRound()
+	if config == nil {
+		return nil
+	}
+
+	m.diagnosis.checkHealth(now)
+	m.surveyTargets(config.Health, now)
+	m.checkReturnPaths()
+	return m.diagnosis.problems(m.options.Name, slowed)
+}
+
+// startRound copies the evidence to m.diagnosis, and returns its configuration.
+func (m *Monitor) startRound() *lb.Config {
+	d := &m.diagnosis
+	d.round++
+
+	m.updateMu.Lock()
+	m.mu.Lock()
+	config := m.config
+	d.indexes = m.indexes
+	d.faults = repeatedFaults(d.observed, m.lastPathFaults)
+	d.observed = m.lastPathFaults
+	d.layer4Limited = m.layer4Refusals.limited
+	d.httpLimited = m.httpRefusals.limited
+	d.traffic = m.traffic
+	d.lostPorts = m.lostPorts()
+	m.mu.Unlock()
+	m.updateMu.Unlock()
+
+	for _, x := range d.indexes {
+		for _, p := range x.pools {
+			s := d.pools[p.ref]
+			if s == nil {
+				s = &poolState{due: d.round}
+				d.pools[p.ref] = s
+			}
+			s.pool = p
+			s.seen = d.round
+		}
+	}
+	maps.DeleteFunc(d.pools, func(_ dataplane.PoolRef, s *poolState) bool { return s.seen != d.round })
+	return config
+}
+
+func (d *diagnosis) checkHealth(now time.Time) {
+	for ref, s := range d.pools {
+		switch {
+		case !d.indexes[ref.Tenant].hasUsableTarget(s.pool):
+			f := failuref(clusterv1.ReasonNoHealthyTargets,
+				"has no healthy target: every target fails the health check %s, for example %s (%s)",
+				s.Check, s.example.Name, s.example.Address)
+			s.fail(now, f)
+		case !s.hasUncheckedPort():
+			s.pass()
+		}
+	}
+}
+
+func (d *diagnosis) problems(proxy string, slowed map[lb.TenantID]map[lb.Check]bool) Problems {
+	out := Problems{}
+	for id, x := range d.indexes {
+		// The first problem of an object wins, so warnings come last.
+		report := func(kind, name string, f failure) {
+			object := lb.ObjectRef{Kind: kind, Namespace: string(id), Name: name}
+			if f.reason != "" && out[object].Reason == "" {
+				out[object] = lb.Problem{Object: object, Effect: lb.Degraded, Reason: f.reason, Message: "proxy " + proxy + " " + f.message}
+			}
+		}
+
+		t := x.sources[id]
+		for _, r := range t.Routes {
+			report(lb.KindRoute, r.Name, d.routeFailure(id, r))
+		}
+		for _, f := range t.Frontends {
+			report(lb.KindLoadBalancer, f.ID.LoadBalancer, d.frontendFailure(id, f))
+		}
+		for _, f := range t.HTTPFrontends {
+			report(lb.KindLoadBalancer, f.ID.LoadBalancer, limitFailure(d.httpLimited[id]))
+		}
+		for _, f := range slices.Concat(t.Frontends, t.HTTPFrontends) {
+			report(lb.KindLoadBalancer, f.ID.LoadBalancer, d.frontendWarning(id, f))
+		}
+		addSlowedChecks(out, id, t, slowed[id])
+	}
+	return out
+}
+
+// addSlowedChecks adds a problem for each LoadBalancer that uses a slowed health check and has no other problem.
+func addSlowedChecks(problems Problems, id lb.TenantID, t *lb.Snapshot, slowed map[lb.Check]bool) {
+	if len(slowed) == 0 {
+		return
+	}
+	for _, f := range t.Frontends {
+		object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(id), Name: f.ID.LoadBalancer}
+		if problems[object].Reason == "" && slices.ContainsFunc(t.PoolsOf(f), func(p *lb.Pool) bool { return slowed[p.Check] }) {
+			problems[object] = lb.Problem{
+				Object:  object,
+				Field:   "spec.selector",
+				Effect:  lb.Degraded,
+				Reason:  clusterv1.ReasonHealthChecksSlowed,
+				Message: slowedMessage,
+			}
+		}
+	}
+}
+
+// routeFailure describes the first backend that fails, because the others may serve different requests.
+func (d *diagnosis) routeFailure(tenant lb.TenantID, r *lb.Route) failure {
+	var found, warning failure
+	for _, id := range slices.Sorted(maps.Keys(r.Backends)) {
+		ref := dataplane.PoolRef{Tenant: tenant, Pool: id}
+		found = cmp.Or(found, d.lastingFailure(ref))
+		warning = cmp.Or(warning, d.traffic.pools[ref].warning("its connections to a backend"))
+	}
+	return cmp.Or(found, warning)
+}
+
+func (d *diagnosis) frontendWarning(tenant lb.TenantID, f *lb.Frontend) failure {
+	if v := d.traffic.ports[f.ID.Socket()]; v.failing {
+		return v.warning(fmt.Sprintf("the connections to port %d", f.ID.Port))
+	}
+	for _, s := range f.Shares() {
+		if v := d.traffic.pools[dataplane.PoolRef{Tenant: tenant, Pool: s.Backend.Pool}]; v.failing {
+			return v.warning(fmt.Sprintf("its connections to the targets of port %d", f.ID.Port))
+		}
+	}
+	return failure{}
+}
+
+// frontendFailure returns why a port loses traffic. A port with weighted backends fails if all of them do, or
+// if any of their targets has no return path.
+func (d *diagnosis) frontendFailure(tenant lb.TenantID, f *lb.Frontend) failure {
+	var anyWorks bool
+	var last, ofTarget failure
+	for _, s := range f.Shares() {
+		if s.Weight == 0 {
+			continue
+		}
+		ref := dataplane.PoolRef{Tenant: tenant, Pool: s.Backend.Pool}
+		returnPath := d.returnPathFailure(ref, f)
+		last = cmp.Or(kernelFailure(d.faults[ref], f), d.lastingFailure(ref), returnPath, limitFailure(d.layer4Limited[tenant]))
+		anyWorks = anyWorks || last.reason == ""
+		ofTarget = cmp.Or(ofTarget, returnPath)
+	}
+
+	if anyWorks {
+		return ofTarget
+	}
+	return last
+}
+
+func kernelFailure(fault dataplane.PathFault, f *lb.Frontend) failure {
+	switch {
+	case !fault.Affects(f.Forwarding):
+	case fault == dataplane.ForwardDropped:
+		return failure{reason: clusterv1.ReasonForwardingBlocked, message: fault.Description()}
+	case fault == dataplane.ForwardingDisabled:
+		return failure{reason: clusterv1.ReasonForwardingDisabled, message: fault.Description()}
+	case fault == dataplane.SourcePortsExhausted:
+		return failure{reason: clusterv1.ReasonSourcePortsExhausted, message: fault.Description()}
+	}
+	return failure{}
+}
+
+func (d *diagnosis) lastingFailure(ref dataplane.PoolRef) failure {
+	if s := d.pools[ref]; s != nil && s.last.Sub(s.first) >= failureGrace {
+		return s.failure
+	}
+	return failure{}
+}
+
+func (d *diagnosis) returnPathFailure(ref dataplane.PoolRef, f *lb.Frontend) failure {
+	if message := d.targetFailures[ref]; message != "" {
+		return failure{reason: clusterv1.ReasonNoReturnPath, message: message}
+	}
+
+	s := d.pools[ref]
+	if s == nil || !d.lostPorts[f.ID.Socket()] || !s.needsReturnRoute(f) {
+		return failure{}
+	}
+	if !s.isChecked() || s.ignoresProxies || s.failure.reason != "" {
+		return failure{} // Nothing shows that the targets would have answered the test.
+	}
+	return failuref(clusterv1.ReasonNoReturnPath, "forwards connections to the targets but receives no replies")
+}
+
+func limitFailure(lastRefusal time.Time) failure {
+	if lastRefusal.IsZero() {
+		return failure{}
+	}
+	return failure{reason: clusterv1.ReasonConnectionLimitReached, message: limitMessage}
+}
+
+// refusals tracks the tenants whose connections a data plane refuses.
+type refusals struct {
+	// usage is the data plane's usage at the last read. limited holds the time at which each tenant
+	// recently had connections refused.
+	usage   map[lb.TenantID]dataplane.Usage
+	limited map[lb.TenantID]time.Time
+}
+
+// update records the tenants whose connections were refused since the last read.
+func (r *refusals) update(usage map[lb.TenantID]dataplane.Usage, now time.Time) {
+	limited := map[lb.TenantID]time.Time{}
+	for id, u := range usage {
+		if u.Rejected > r.usage[id].Rejected {
+			limited[id] = now
+		} else if at, ok := r.limited[id]; ok && now.Sub(at) < limitHold {
+			limited[id] = at
+		}
+	}
+	r.usage, r.limited = usage, limited
+}
+
+func (m *Monitor) readRefusals() {
+	m.refusalsMu.Lock()
+	defer m.refusalsMu.Unlock()
+	layer4 := dataplane.LimitersOf(m.options.Dataplane).Usage()
+	http := dataplane.LimitersOf(m.options.HTTP).Usage()
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.layer4Refusals.update(layer4, time.Now())
+	m.httpRefusals.update(http, time.Now())
+}
+
+// checkReturnPaths records the faulty targets that the data plane reports twice in a row.
+func (m *Monitor) checkReturnPaths() {
+	d := &m.diagnosis
+	monitor, ok := m.options.Dataplane.(dataplane.TargetMonitor)
+	if !ok {
+		return
+	}
+	observed, err := monitor.TargetFaults()
+	if err != nil {
+		m.options.Logger.Debug("failed to check the data plane for targets that lose connections", "err", err)
+		return
+	}
+
+	d.targetFailures = map[dataplane.PoolRef]string{}
+	for ref, faults := range observed {
+		p := d.pools[ref]
+		if p == nil {
+			continue
+		}
+		if message := describeTargetFaults(p.group, repeatedCauses(d.observedTargets[ref], faults)); message != "" {
+			d.targetFailures[ref] = message
+		}
+	}
+	d.observedTargets = observed
+}
+
+// repeatedCauses returns the current cause for each address that is in both lists.
+func repeatedCauses(previous, current []dataplane.TargetFault) map[netip.Addr]string {
+	wasFaulty := map[netip.Addr]bool{}
+	for _, f := range previous {
+		wasFaulty[f.Address] = true
+	}
+
+	causes := map[netip.Addr]string{}
+	for _, f := range current {
+		if wasFaulty[f.Address] {
+			causes[f.Address] = f.Cause
+		}
+	}
+	return causes
+}
+
+// describeTargetFaults returns a phrase that follows the name of the proxy, or "" if no serving target of g
+// has a cause.
+func describeTargetFaults(g *lb.Group, causes map[netip.Addr]string) string {
+	var serving int
+	var faulty []string
+	for _, m := range g.Targets {
+		if m.Draining {
+			continue
+		}
+		serving++
+		if cause, ok := causes[m.Address]; ok {
+			faulty = append(faulty, fmt.Sprintf("%s (%s) %s", m.Name, m.Address, cause))
+		}
+	}
+	if len(faulty) == 0 {
+		return ""
+	}
+
+	return fmt.Sprintf("cannot serve clients through %d of %d targets: %s", len(faulty), serving, slices.Min(faulty))
+}

@@ -1,0 +1,202 @@
+package monitor
+
+import (
+	"fmt"
+	"net/netip"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// refusingHTTP is an HTTP data plane that has refused a connection of the tenant "shop".
+type refusingHTTP struct{ dataplane.HTTP }
+
+func (refusingHTTP) Usage() map[lb.TenantID]dataplane.Usage {
+	return map[lb.TenantID]dataplane.Usage{"shop": {Rejected: 1}}
+}
+
+func TestHTTPConnectionLimitIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		config := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}
+		for _, id := range []lb.TenantID{"shop", "blog"} {
+			config.Tenants[id] = &lb.Snapshot{HTTPFrontends: []*lb.Frontend{{ID: lb.FrontendID{Tenant: id, LoadBalancer: "ingress"}}}}
+		}
+		m := New(Options{HTTP: refusingHTTP{}})
+
+		problems := round(m, config)
+		shop := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: "shop", Name: "ingress"}
+		if len(problems) != 1 || problems[shop].Reason != clusterv1.ReasonConnectionLimitReached {
+			t.Errorf("got %+v, want only ConnectionLimitReached for %v", problems, shop)
+		}
+		time.Sleep(limitHold)
+		if problems := round(m, config); len(problems) > 0 {
+			t.Errorf("got %+v without further refusals", problems)
+		}
+	})
+}
+
+// faultyDataplane reports fixed faults for the pool of twoNodeConfig.
+type faultyDataplane struct {
+	dataplane.Dataplane
+	dataplane.PathMonitor
+	path    dataplane.PathFault
+	targets []dataplane.TargetFault
+}
+
+func (d *faultyDataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, error) {
+	return map[dataplane.PoolRef]dataplane.PathFault{{Tenant: "shop", Pool: "web"}: d.path}, nil
+}
+
+func (d *faultyDataplane) TargetFaults() (map[dataplane.PoolRef][]dataplane.TargetFault, error) {
+	return map[dataplane.PoolRef][]dataplane.TargetFault{{Tenant: "shop", Pool: "web"}: d.targets}, nil
+}
+
+func twoNodeConfig(forwarding lb.Forwarding) *lb.Config {
+	id := lb.FrontendID{Tenant: "shop", LoadBalancer: "web", Protocol: lb.TCP}
+	nodes := []lb.Target{
+		{Name: "node-1", Address: netip.MustParseAddr("10.0.0.1")},
+		{Name: "node-2", Address: netip.MustParseAddr("10.0.0.2")},
+	}
+	return &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{"shop": {
+		Frontends: []*lb.Frontend{{ID: id, Pool: "web", Forwarding: forwarding}},
+		Pools:     map[lb.PoolID]*lb.Pool{"web": {Group: "nodes", Port: 30080, Check: lb.Check{Kind: lb.CheckHTTP, Port: 10256}}},
+		Groups:    map[lb.GroupID]*lb.Group{"nodes": {Targets: nodes}},
+	}}}
+}
+
+func TestMonitorTestsOnlyCurrentPools(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		web := twoNodeConfig(lb.ForwardNAT).Tenants["shop"]
+		withoutPorts := *web
+		withoutPorts.Frontends = nil
+		m := New(Options{})
+		var connects atomic.Int32
+		m.options.Probe = func(lb.Probe) error {
+			connects.Add(1)
+			return nil
+		}
+
+		for _, step := range []struct {
+			name    string
+			tenants map[lb.TenantID]*lb.Snapshot
+			want    int32
+		}{
+			{"three tenants", map[lb.TenantID]*lb.Snapshot{"a": web, "b": web, "c": web}, 3},
+			{"a tenant removes its port", map[lb.TenantID]*lb.Snapshot{"a": web, "b": web, "c": &withoutPorts}, 2},
+			{"a tenant leaves", map[lb.TenantID]*lb.Snapshot{"a": web, "c": &withoutPorts}, 1},
+			{"the port returns", map[lb.TenantID]*lb.Snapshot{"a": web, "c": web}, 2},
+		} {
+			for range connectRounds {
+				round(m, &lb.Config{Tenants: step.tenants})
+			}
+			if got := connects.Swap(0); got != step.want {
+				t.Errorf("%s: got %d test connections, want %d", step.name, got, step.want)
+			}
+		}
+	})
+}
+
+func TestPartialLossNamesTheTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dp := &faultyDataplane{targets: []dataplane.TargetFault{{Address: netip.MustParseAddr("10.0.0.2"), Cause: "is silent"}}}
+		m := New(Options{Name: "edge-1", Dataplane: dp, Probe: func(lb.Probe) error { return nil }})
+		config := twoNodeConfig(lb.ForwardNAT)
+
+		if got := round(m, config); len(got) > 0 {
+			t.Errorf("got %v after one report, want nothing", got)
+		}
+		const want = "proxy edge-1 cannot serve clients through 1 of 2 targets: node-2 (10.0.0.2) is silent"
+		got := round(m, config)[lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: "shop", Name: "web"}]
+		if got.Reason != clusterv1.ReasonNoReturnPath || got.Message != want {
+			t.Errorf("got %+v, want reason NoReturnPath and the message %q", got, want)
+		}
+
+		dp.targets = nil
+		if got := round(m, config); len(got) > 0 {
+			t.Errorf("got %v after the target recovered, want nothing", got)
+		}
+	})
+}
+
+func TestDirectForwardingIgnoresFaultsOfNAT(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, fault := range []dataplane.PathFault{dataplane.ForwardDropped, dataplane.SourcePortsExhausted} {
+			m := New(Options{Dataplane: &faultyDataplane{path: fault}, Probe: func(lb.Probe) error { return syscall.ECONNREFUSED }})
+			config := twoNodeConfig(lb.ForwardDirect)
+			for range 10 {
+				if got := round(m, config); len(got) > 0 {
+					t.Fatalf("%s: got %v, want nothing", fault, got)
+				}
+			}
+		}
+	})
+}
+
+func TestMonitorCoversAllPoolsWithinItsBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const pools = 10 * connectsPerRound
+		config := twoNodeConfig(lb.ForwardNAT)
+		s := config.Tenants["shop"]
+		for i := range pools - 1 {
+			id := lb.PoolID(fmt.Sprint(i))
+			s.Pools[id] = s.Pools["web"]
+			s.Frontends = append(s.Frontends, &lb.Frontend{ID: lb.FrontendID{LoadBalancer: string(id), Protocol: lb.TCP}, Pool: id})
+		}
+		var connects atomic.Int32
+		m := New(Options{Probe: func(lb.Probe) error {
+			connects.Add(1)
+			return syscall.ECONNREFUSED
+		}})
+
+		reported := 0
+		for range 25 {
+			reported = len(round(m, config))
+			if n := connects.Swap(0); n > 2*connectsPerRound {
+				t.Fatalf("%d connections in one round", n)
+			}
+		}
+		if reported != pools {
+			t.Errorf("%d of %d LoadBalancers are reported", reported, pools)
+		}
+	})
+}
+
+func round(m *Monitor, config *lb.Config) Problems {
+	time.Sleep(Interval)
+	m.Update(config, nil)
+	return m.Diagnose(nil)
+}
+
+func TestClosedNodePortOfNewServiceDoesNotMoveItsAddress(t *testing.T) {
+	run(t, func(e *env) {
+		e.change(func() { e.refusedPort = nodePort })
+		for _, want := range []int{0, 1} {
+			e.Diagnose(nil)
+			e.advance(Interval)
+			if got := e.findings[serviceAddress].Faults; got != want {
+				e.t.Errorf("got %d faults, want %d", got, want)
+			}
+		}
+	})
+}
+
+func TestUnreachableNodePortIsReportedForServicesAndRoutes(t *testing.T) {
+	run(t, func(e *env) {
+		e.change(func() { e.refusedPort = nodePort })
+		problems := e.diagnoseFor(30 * time.Second)
+		for _, object := range []lb.ObjectRef{shopService, blogRoute} {
+			if got := problems[object]; got.Reason != clusterv1.ReasonTargetsUnreachable {
+				e.t.Errorf("%v has %+v, want reason TargetsUnreachable", object, got)
+			}
+		}
+		if got := e.findings[ingressAddress].Faults; got != sharedMargin {
+			e.t.Errorf("the address of the Routes has %d faults, want %d", got, sharedMargin)
+		}
+	})
+}
