@@ -49,6 +49,8 @@ func reasonText(reason string) string {
 		return "An agent in another cluster uses this Tenant's credentials; create a separate Tenant for that cluster."
 	case "ConnectionLimitReached":
 		return "A proxy refuses new connections because the tenant is at its connection limit; close connections, or ask the hub administrator to raise the limit."
+	case "ConnectionsFailing":
+		return "A sustained share of the clients' connections fails; check the network path of the client or target that the message names. Clients can cause this, so it is only a warning."
 	case "DHCPFailed":
 		return "The proxies cannot get or renew a DHCP lease, and keep trying; see the message and the AddressPool's status.leases."
 	case "DataplaneUnavailable":
@@ -84,7 +86,7 @@ func reasonText(reason string) string {
 	case "Forbidden":
 		return "The manager, or a management cluster's agent, lacks an RBAC permission; grant it as the message says."
 	case "ForwardingBlocked":
-		return "The firewall of a proxy host drops forwarded connections; allow these connections in the firewall's forward chain."
+		return "The firewall of a proxy host drops forwarded connections; check the targets' NetworkPolicies, then the firewall's forward chain."
 	case "ForwardingDisabled":
 		return "IP forwarding was turned off on a proxy host; set net.ipv4.ip_forward or net.ipv6.conf.all.forwarding to 1."
 	case "HealthChecksSlowed":
@@ -239,6 +241,8 @@ func reasonText(reason string) string {
 		return "A proxy has not confirmed that it stopped serving the address; see the message for the proxy and the fix."
 	case "RepairFailed":
 		return "The proxy cannot restore its nftables rules or addresses, so its host's ports may be exposed; fix the error in the message, or fence the proxy."
+	case "RequestsRefused":
+		return "A route has no rule that can serve a request; see the events and conditions of its Ingress or Gateway API route for the Service, Secret or setting to correct."
 	case "ResolvesElsewhere":
 		return "The endpoint's host resolves to none of the LoadBalancer's addresses; correct its DNS record, or wait for the old record to expire."
 	case "Restoring":
@@ -272,7 +276,7 @@ func reasonText(reason string) string {
 	case "TargetsUnhealthy":
 		return "Some targets fail their health check; check the targets in status.targets, or fix the health check."
 	case "TargetsUnreachable":
-		return "A target passes its health check but refuses or drops connections; check the Pods, and check that firewalls allow the port that the message names."
+		return "A target passes its health check but refuses or drops connections; check the Pods, and that NetworkPolicies and firewalls allow the port that the message names."
 	case "TemplateNotFound":
 		return "The class's template does not exist; ask the hub administrator to create it in the fairlead-system namespace."
 	case "WaitingForAgent":

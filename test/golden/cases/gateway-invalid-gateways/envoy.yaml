@@ -93,6 +93,24 @@ filter_chains:
             enable_eviction: true
             prefix: route
             sharing_name: route
+      - filter:
+          response_flag_filter:
+            flags:
+            - UF
+        name: unreachable
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
+          counters:
+          - stat:
+              name: unreachable
+              tags:
+              - name: key
+                value_format: '%UPSTREAM_HOST%/%UPSTREAM_CLUSTER_RAW%'
+            value_fixed: "1"
+          stats_scope:
+            enable_eviction: true
+            prefix: route
+            sharing_name: route
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s

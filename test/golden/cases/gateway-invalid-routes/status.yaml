@@ -44,7 +44,8 @@ status:
   - conditions:
     - Accepted=True (Accepted)
     - ResolvedRefs=False (InvalidKind) Backend web is not a Service; refer to a Service.
-    - fairlead.dev/Programmed=True (Programmed)
+    - fairlead.dev/Programmed=False (InvalidKind) Backend web is not a Service; refer
+      to a Service.
     controllerName: fairlead.dev/gateway
     parentRef:
       name: edge

@@ -59,7 +59,9 @@ status:
     - ResolvedRefs=False (RefNotPermitted) No ReferenceGrant in namespace backends
       allows this GRPCRoute to use Service web; ask the owner of that namespace to
       create one.
-    - fairlead.dev/Programmed=True (Programmed)
+    - fairlead.dev/Programmed=False (RefNotPermitted) No ReferenceGrant in namespace
+      backends allows this GRPCRoute to use Service web; ask the owner of that namespace
+      to create one.
     controllerName: fairlead.dev/gateway
     parentRef:
       name: edge
@@ -73,7 +75,9 @@ status:
     - ResolvedRefs=False (RefNotPermitted) No ReferenceGrant in namespace backends
       allows this HTTPRoute to use Service web; ask the owner of that namespace to
       create one.
-    - fairlead.dev/Programmed=True (Programmed)
+    - fairlead.dev/Programmed=False (RefNotPermitted) No ReferenceGrant in namespace
+      backends allows this HTTPRoute to use Service web; ask the owner of that namespace
+      to create one.
     controllerName: fairlead.dev/gateway
     parentRef:
       name: edge

@@ -103,7 +103,8 @@ status:
     - Accepted=True (Accepted)
     - ResolvedRefs=False (UnsupportedProtocol) Service shop/web has no UDP port 80;
       add the port, or correct the reference.
-    - fairlead.dev/Programmed=True (Programmed)
+    - fairlead.dev/Programmed=False (UnsupportedProtocol) Service shop/web has no
+      UDP port 80; add the port, or correct the reference.
     controllerName: fairlead.dev/gateway
     parentRef:
       name: edge

@@ -86,6 +86,24 @@ filters:
           enable_eviction: true
           prefix: route
           sharing_name: route
+    - filter:
+        response_flag_filter:
+          flags:
+          - URX
+      name: unreachable
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
+        counters:
+        - stat:
+            name: unreachable
+            tags:
+            - name: key
+              value_format: '%UPSTREAM_HOST%/%UPSTREAM_CLUSTER_RAW%'
+          value_fixed: "1"
+        stats_scope:
+          enable_eviction: true
+          prefix: route
+          sharing_name: route
     idle_timeout: 7200s
     max_connect_attempts: 3
     stat_prefix: route/prod/db-yam423kuax
@@ -127,6 +145,24 @@ filters:
             tags:
             - name: key
               value_format: prod/db-yam423kuax/
+          value_fixed: "1"
+        stats_scope:
+          enable_eviction: true
+          prefix: route
+          sharing_name: route
+    - filter:
+        response_flag_filter:
+          flags:
+          - URX
+      name: unreachable
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
+        counters:
+        - stat:
+            name: unreachable
+            tags:
+            - name: key
+              value_format: '%UPSTREAM_HOST%/%UPSTREAM_CLUSTER_RAW%'
           value_fixed: "1"
         stats_scope:
           enable_eviction: true
@@ -237,6 +273,24 @@ filters:
             - name: key
               value_format: '%ROUTE_NAME%'
           value_format: '%DURATION%'
+        stats_scope:
+          enable_eviction: true
+          prefix: route
+          sharing_name: route
+    - filter:
+        response_flag_filter:
+          flags:
+          - UF
+      name: unreachable
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
+        counters:
+        - stat:
+            name: unreachable
+            tags:
+            - name: key
+              value_format: '%UPSTREAM_HOST%/%UPSTREAM_CLUSTER_RAW%'
+          value_fixed: "1"
         stats_scope:
           enable_eviction: true
           prefix: route
