@@ -14,7 +14,9 @@ import (
 
 // There is one sample per pathInterval.
 const (
-	// Failures are sustained if each part of the window has some. Those of a rollout or a failover end sooner.
+	// Failures are sustained if they span minSpan samples, and no part of the window is healthy. Those of a
+	// rollout or a failover end sooner. A part may be empty, because a large Envoy is read less often.
+	minSpan                    = 8
 	windowSamples, partSamples = 16, 4
 	minFailures                = 5
 	// A warning starts and ends at these percentages of failed connections.
@@ -98,11 +100,14 @@ func evaluate(h history, totals dataplane.Outcomes) history {
 
 func isSustained(window []counts) bool {
 	for part := range slices.Chunk(window, partSamples) {
-		if !sum(part).failsAtLeast(clearPercent) {
+		if c := sum(part); c.completed > 0 && !c.failsAtLeast(clearPercent) {
 			return false
 		}
 	}
-	return true
+
+	hasFailures := func(c counts) bool { return c.failed > 0 }
+	newest := slices.IndexFunc(window, hasFailures)
+	return slices.ContainsFunc(window[min(newest+minSpan, len(window)):], hasFailures)
 }
 
 // counter follows the running totals of one data plane.

@@ -34,6 +34,7 @@ func TestEvaluateWarnsOfSustainedFailures(t *testing.T) {
 		"30% of 5 per second":     {slices.Concat(healthy, slices.Repeat([]counts{{4, 1}, {3, 2}}, 8)), 1},
 		"background failures":     {seconds(600, 9, 1), 0},
 		"rare clients":            {slices.Repeat(slices.Concat(seconds(1, 0, 1), seconds(9, 0, 0)), 9), 0},
+		"slow counters":           {slices.Repeat(slices.Concat(seconds(1, 35, 15), seconds(9, 0, 0)), 9), 1},
 		"rollouts":                {slices.Repeat(slices.Concat(healthy, seconds(8, 0, 5)), 20), 0},
 		"burst amid few failures": {slices.Concat(seconds(20, 99, 1), seconds(1, 99, 9999), seconds(20, 99, 1)), 0},
 		"near the threshold":      {slices.Repeat(slices.Concat(seconds(20, 8, 2), seconds(20, 9, 1)), 5), 1},
