@@ -161,8 +161,8 @@ type ClientDrainer interface {
 // wrong route can drop forwarded packets while health checks still pass, so these data planes watch
 // the client traffic itself.
 type PathMonitor interface {
-	// PathFaults returns the target pools whose most recent client connections were dropped or got no
-	// reply. It is safe for concurrent use.
+	// PathFaults returns the target pools whose most recent client connections were dropped.
+	// It is safe for concurrent use.
 	PathFaults() (map[PoolRef]PathFault, error)
 }
 
@@ -180,16 +180,13 @@ const (
 	ForwardDropped PathFault = "ForwardDropped"
 	// ForwardingDisabled means that IP forwarding was turned off on this host.
 	ForwardingDisabled PathFault = "ForwardingDisabled"
-	// NoReplies means that packets are forwarded with the client's source IP, but no target replies
-	// through this host. If only some targets fail, only TargetMonitor reports them.
-	NoReplies PathFault = "NoReplies"
 	// SourcePortsExhausted means that masqueraded connections use nearly all of this host's source ports
 	// toward one target port.
 	SourcePortsExhausted PathFault = "SourcePortsExhausted"
 )
 
 // Affects reports whether a fault of a pool concerns a frontend that uses the pool. Direct forwarding passes
-// no forward chain, uses no source ports and expects no replies.
+// no forward chain and uses no source ports.
 func (f PathFault) Affects(forwarding lb.Forwarding) bool {
 	return forwarding != lb.ForwardDirect || f == ForwardingDisabled
 }
@@ -201,8 +198,6 @@ func (f PathFault) Description() string {
 		return "cannot forward connections: the forward chain of its host's firewall drops them"
 	case ForwardingDisabled:
 		return "cannot forward connections: IP forwarding is disabled on its host"
-	case NoReplies:
-		return "forwards connections to the targets but receives no replies"
 	case SourcePortsExhausted:
 		return "drops new connections because it has used up its source ports toward a target"
 	default:
