@@ -42,10 +42,19 @@ func withTrafficFailure(targets output.Stage, l *clusterv1.LoadBalancer) []outpu
 		targets.Evidence = nil // The evidence names hub objects that the Service's owner cannot edit.
 	}
 	c := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation)
-	if c == nil || c.Status != metav1.ConditionTrue || !clusterv1.IsTrafficFailure(c.Reason) {
+	if c == nil || c.Status != metav1.ConditionTrue {
 		return []output.Stage{targets}
 	}
+
 	r := output.Stage{Name: "traffic", State: output.Broken, Reason: c.Reason, Since: &c.LastTransitionTime}
+	if c.Reason == clusterv1.ReasonConnectionsFailing {
+		r.State, r.Message = output.Warning, c.Message
+		return []output.Stage{targets, r}
+	}
+	if !clusterv1.IsTrafficFailure(c.Reason) {
+		return []output.Stage{targets}
+	}
+
 	r.Message, r.Fix, _ = strings.Cut(c.Message, ". ") // The first sentence is the cause.
 	if targets.State == output.Broken {
 		r.Name, r.Evidence = targets.Name, targets.Evidence
