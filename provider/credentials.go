@@ -101,7 +101,8 @@ func (r *reconciler) inheritedCredentials(ctx context.Context, o Object, cluster
 		var err error
 		infra, err = capicontract.Read(ctx, r.live, r.mapper, ref.Kind, cluster.GetNamespace(), ref.Name)
 		if apierrors.IsForbidden(err) {
-			return missing("Cannot read the credential reference from %s of Cluster %s: %v. Grant the provider this permission, or set spec.credentialRef.", ref, cluster.GetName(), err)
+			return missing("Cannot read the credential reference from %s: %s. Grant this permission, or set spec.credentialRef.",
+				ref, describeDenial(err))
 		}
 		if err != nil {
 			return Credentials{}, "", nil, err

@@ -2,6 +2,7 @@ package provider
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -72,7 +73,9 @@ func (r *reconciler) isControlPlane(ctx context.Context, l *clusterv1.LoadBalanc
 		plane, err := capicontract.Read(ctx, r.live, r.mapper, ref.Kind, cluster.GetNamespace(), ref.Name)
 		switch {
 		case apierrors.IsForbidden(err):
-			return false, diag.Problemf(contract.ReasonRoleUnknown, "Cannot determine whether LoadBalancer %s serves the control plane of Cluster %s: reading %s: %v. Grant the provider this permission, or set spec.role on the LoadBalancer.", l.Name, cluster.GetName(), ref, err), nil
+			return false, diag.Problemf(contract.ReasonRoleUnknown,
+				"Cannot read the role from %s: %s. Grant this permission, or set spec.role on the LoadBalancer.",
+				ref, describeDenial(err)), nil
 		case err != nil:
 			return false, nil, err
 		case plane != nil:
@@ -112,4 +115,14 @@ func effectivePorts(l *clusterv1.LoadBalancer, controlPlane bool, e clusterv1.En
 		}
 	}
 	return ports
+}
+
+// describeDenial names the permission that a forbidden read needs. The API server's text does not fit in a condition.
+func describeDenial(err error) string {
+	denial, ok := errors.AsType[*apierrors.StatusError](err)
+	if !ok || denial.ErrStatus.Details == nil {
+		return err.Error()
+	}
+	details := denial.ErrStatus.Details
+	return fmt.Sprintf("the provider cannot get resource %q in API group %q", details.Kind, details.Group)
 }

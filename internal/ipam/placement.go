@@ -90,7 +90,7 @@ func (c *chooser) tryPublished() (steps []Step, problem *diag.Problem) {
 		case isInUseReason(problem.Reason), held && (c.isForeign(e) || c.checkPorts(e, c.Ports, 0) != nil) && problem.Reason != clusterv1.ReasonPending:
 			problem = diag.Problemf(clusterv1.ReasonAddressLost, "The address %s cannot be kept because it is allocated to another load balancer. Update DNS records and clients when this one has a new address.", a)
 		case problem.Reason == clusterv1.ReasonAddressNotInPool:
-			problem = diag.Problemf(problem.Reason, "The current address %s is not in any address pool available to this load balancer (%s). To keep it, select its pool or ask the hub administrator to add it to one. To give it up, request another address or recreate %s.", a, joinOrNone(c.Pools), c.requesterName())
+			problem = diag.Problemf(problem.Reason, "The current address %s is in no available pool (%s). To keep it, select its pool or ask the hub administrator to add it to one. To give it up, request another address or recreate %s.", a, joinOrNone(c.Pools), c.requesterName())
 		}
 	}
 	return steps, problem

@@ -48,7 +48,7 @@ func (c *chooser) checkReserved(address netip.Addr) *diag.Problem {
 	}
 	return diag.Problemf(clusterv1.ReasonAddressInUse,
 		"The requested address %s is reserved because a load balancer of the hub used it recently. Request another address, "+
-			"or recreate %s after %s. The hub administrator can hand the address over sooner with the pool's spec.restoring.",
+			"or recreate %s after %s. The hub administrator can free it sooner with the pool's spec.restoring.",
 		address, c.requesterName(), c.reserved[address].UTC().Format(time.RFC3339))
 }
 

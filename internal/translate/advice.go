@@ -90,7 +90,7 @@ func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 	case source == fromEndpoints:
 		return "Check that the Pods listen on the targetPort, and that no NetworkPolicy or firewall blocks the proxy."
 	case reason == clusterv1.ReasonTargetsUnreachable:
-		return "Check that the Pods listen on the targetPort, and that no NetworkPolicy or firewall blocks the node port."
+		return "Check that the Service has ready Pods on its targetPort, and that no NetworkPolicy or firewall blocks the node port."
 	case l.Spec.HealthCheck != nil:
 		return "Check that the Service has ready Pods, and that no firewall blocks the health check port."
 	}

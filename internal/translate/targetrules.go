@@ -285,7 +285,7 @@ func (b *Builder) checkGroup(n *namespace, g *lb.Group, use groupUse) checkedGro
 			why = "belongs to the hub's control plane, which does not allow this target port or health check port; " +
 				"ask the hub administrator to add the port to the proxy's --host-target-ports"
 		default:
-			why = "belongs to a load balancer host, which does not allow this target port or health check port; ask the hub administrator to add the port to the proxy's --host-target-ports, or use a port that is listed there and that no load balancer listens on"
+			why = "belongs to a load balancer host, which does not allow this target or health check port; ask the hub administrator to add the port to the proxy's --host-target-ports, or use a listed port that no load balancer listens on"
 		}
 		switch {
 		case why != "" && out.removed == nil:

@@ -93,11 +93,9 @@ func (f *Input) bypass(g *Generated) *Problem {
 
 	supplier, fix := f.describeBypass(g)
 	return &Problem{
-		Reason: ReasonLoadBalancerBypassed,
-		Source: FromLoadBalancer,
-		Message: fmt.Sprintf("the Cluster got its endpoint %s from %s, so its API traffic bypasses LoadBalancer %s: %s. "+
-			"If that endpoint does lead to the LoadBalancer, create a ClusterEndpoint with the same host and port",
-			g.HostPort, supplier, l.Name, fix),
+		Reason:  ReasonLoadBalancerBypassed,
+		Source:  FromLoadBalancer,
+		Message: fmt.Sprintf("the Cluster's endpoint %s from %s bypasses the LoadBalancer: %s", g.HostPort, supplier, fix),
 	}
 }
 
@@ -124,5 +122,6 @@ func (f *Input) describeBypass(g *Generated) (supplier, fix string) {
 	case i.provenance() == chosenByUser:
 		return supplier, fmt.Sprintf("request %s in the LoadBalancer's spec.addresses", g.Host)
 	}
-	return supplier, fmt.Sprintf("recreate the Cluster with no endpoint in the %s and the provider's own load balancer disabled", i.Kind)
+	return supplier, "if it does lead there, create a ClusterEndpoint for it; " +
+		"otherwise recreate the Cluster without it and with the provider's own load balancer disabled"
 }

@@ -198,7 +198,8 @@ func (f *Input) publish(p *Plan, desired HostPort, explicit bool) HostPort {
 		p.Cluster = desired
 		return desired
 	}
-	p.addProblem(ReasonEndpointConflict, "kubeconfigs and nodes already use the Cluster's endpoint %s, but ClusterEndpoint %s specifies %s: correct the ClusterEndpoint or, to change the Cluster's endpoint, set the Cluster annotation fairlead.dev/accept-endpoint to %s", f.Cluster, p.Primary, desired, desired)
+	p.addProblem(ReasonEndpointConflict, "the Cluster already uses %s, but ClusterEndpoint %s differs: "+
+		"correct it, or set the Cluster annotation fairlead.dev/accept-endpoint to %s", f.Cluster, p.Primary, desired)
 	return f.Cluster
 }
 

@@ -26,9 +26,13 @@ func (o *tenantFlags) read(
 		cluster = &inspect.Tenant{Client: hub.Client, Config: hub.Config}
 	}
 
-	// A slow cluster must not use up the other's time.
 	local, done := &inspect.Objects{}, make(chan error, 1)
-	go func() { done <- readTenant(cluster, local) }()
+	if sameContext {
+		done <- readTenant(cluster, local)
+	} else {
+		// A slow cluster must not use up the other's time.
+		go func() { done <- readTenant(cluster, local) }()
+	}
 	objects, namespace, hubErr := o.readHub(ctx, hub)
 	tenantErr := <-done
 	tenantRead := tenantErr == nil || local.HasTenantObject()

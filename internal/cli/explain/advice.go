@@ -51,7 +51,7 @@ func adviceFor(reason string) []string {
 	case clusterv1.ReasonConnectionsFailing:
 		return []string{
 			policies, network, returnRoute, preserve, useNAT,
-			"A SYN flood or a port scan can also cause this warning, so check that the example client is a real one.",
+			"A SYN flood can also cause this warning, so check that the example client is a real one.",
 		}
 	case clusterv1.ReasonNoReturnPath:
 		return []string{direct, returnRoute, preserve, policies, useNAT, proxyProtocol}
@@ -65,6 +65,8 @@ func adviceFor(reason string) []string {
 			"If the forward chain's default policy drops the connections, allow the conntrack mark 0x1b000000/0xff000000 " +
 				"at the end of that chain. A rule before those of the network plugin would bypass NetworkPolicies.",
 		}
+	case clusterv1.ReasonLoadBalancerBypassed:
+		return []string{"If the endpoint does lead to the LoadBalancer, create a ClusterEndpoint with the same host and port."}
 	case feedback.ReasonSourceNAT:
 		return []string{
 			"ipBlock policies and allow lists see the load balancer's IP. Restrict clients with spec.loadBalancerSourceRanges.",

@@ -76,18 +76,23 @@ func Hostname(o *inspect.Objects, hostname string) Explanation {
 	}
 
 	model := newRouteModel(o, namespaces...)
-	var working, failing [][]output.Stage
+	var working, failing, affected [][]output.Stage
 	for _, r := range routes {
 		if !slices.Contains(inspect.HostnamesOf(r), hostname) && model.isHidden(r, hostname) {
 			continue
 		}
 		stages := routeStages(model, r, hostname)
-		if slices.ContainsFunc(stages, func(s output.Stage) bool { return s.State.IsFailing() }) {
-			failing = append(failing, stages)
-		} else {
+		failure := slices.IndexFunc(stages, func(s output.Stage) bool { return s.State.IsFailing() })
+		switch {
+		case failure < 0:
 			working = append(working, stages)
+		case stages[failure].Name == stageMerged:
+			affected = append(affected, stages)
+		default:
+			failing = append(failing, stages)
 		}
 	}
+	failing = append(failing, affected...) // A Route that breaks others comes before them.
 
 	all := slices.Concat(working, failing)
 	e.Stages = slices.Concat(all[:min(len(all), maxExplainedRoutes)]...)

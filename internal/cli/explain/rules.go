@@ -13,6 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
+const stageMerged = "merged"
+
 // rulesStage lists the rules of r for hostname, or all of them if hostname is empty. It also returns the
 // backends that they use.
 func (m *routeModel) rulesStage(r *v1alpha1.Route, hostname string) (output.Stage, map[lb.PoolID]bool) {
@@ -101,7 +103,8 @@ func (m *routeModel) mergedStages(r *v1alpha1.Route, hostname string) []output.S
 		}
 	}
 
-	s, answered := output.Stage{Name: "merged"}, false
+	s, answered := output.Stage{Name: stageMerged}, false
+	var culprit string
 	for _, h := range hosts {
 		for _, merged := range m.mergedHosts(r, h.Listener, cmp.Or(hostname, h.Name)) {
 			if string(merged.Tenant) != r.Namespace {
@@ -120,6 +123,9 @@ func (m *routeModel) mergedStages(r *v1alpha1.Route, hostname string) []output.S
 					continue
 				}
 				listed.Insert(text)
+				if !answers(rule) {
+					culprit = cmp.Or(culprit, rule.Route)
+				}
 				s.Evidence = append(s.Evidence, output.Evidence{State: output.StateIf(!answers(rule), output.Broken), Text: text})
 			}
 		}
@@ -131,7 +137,8 @@ func (m *routeModel) mergedStages(r *v1alpha1.Route, hostname string) []output.S
 	summarize(&s, "added or changed rule")
 	switch {
 	case !answered:
-		s.Fix = "Correct the Route that refuses the requests. For its cause, run: fairlead explain route NAME -n " + r.Namespace
+		s.Fix = "Correct the Route that refuses the requests. For its cause, run: fairlead explain route " +
+			cmp.Or(culprit, r.Name) + " -n " + r.Namespace
 	case s.State == output.Broken:
 		s.State = output.Warning
 	}

@@ -218,7 +218,7 @@ func trafficFailure(req *Request, b Status) *diag.Problem {
 		}
 	case req.Unusable != nil && forService && req.Unusable.Reason == clusterv1.ReasonTargetNotAllowed:
 		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: "the addresses of the Service's Nodes or Pods are outside the ranges allowed for this cluster, so connections are refused. " +
-			"Ask the hub administrator to add their range to your cluster's allowed ranges (spec.targetCIDRs), or select other Node addresses with the agent's --node-address-type"}
+			"Ask the hub administrator to add their range to spec.targetCIDRs, or change the agent's --node-address-type"}
 	case req.Unusable != nil && forService:
 		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: req.Unusable.Message}
 	case req.Unusable != nil:

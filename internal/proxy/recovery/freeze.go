@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
@@ -198,33 +198,23 @@ func (f *Frozen) BlocksAcknowledgement() bool { return f != nil && f.Phase < Res
 // Describe returns the message of the HubChanged condition. missing lists the namespaces that do
 // not exist in the hub or are terminating.
 func (f *Frozen) Describe(missing []string) string {
-	message := f.Message + "; the proxy is serving its last known configuration "
+	const maxNames = 3
+	message := f.Message + "; serving the last known configuration "
 	if f.Stale {
-		message += "(except for addresses that the hub has since reallocated) "
+		message += "(except reallocated addresses) "
 	}
 	switch f.Phase {
 	case Idle, Listing:
-		return message + "while it lists the hub's objects again"
+		return message + "while listing the hub's objects again"
 	case ResyncingAddresses:
 		all := slices.Sorted(maps.Keys(f.Claims))
-		n := 0
-		for _, s := range f.Claims {
-			n += len(s)
-		}
-		first := f.Claims[all[0]][0]
-		message += fmt.Sprintf("because %d of its addresses, such as %s for LoadBalancer %s/%s, are not allocated in the hub; this affects %d namespaces (%s)", n, first.Address, all[0], first.LoadBalancer, len(all), joinNames(all))
 		if len(missing) > 0 {
-			return message + fmt.Sprintf("; the manager will recreate the missing Address objects, but some namespaces are missing or terminating (%s): recreate those namespaces and their Tenants", joinNames(missing))
+			return message + fmt.Sprintf("in namespaces (%s); recreate those missing or terminating (%s) and their Tenants",
+				diag.List(all, maxNames), diag.List(missing, maxNames))
 		}
-		return message + "; the manager will recreate the missing Address objects"
+		return message + fmt.Sprintf("in namespaces (%s) until the manager recreates their Addresses, such as %s",
+			diag.List(all, maxNames), f.Claims[all[0]][0].Address)
 	}
-	return message + fmt.Sprintf("in %d namespaces (%s) until the tenant clusters' agents have synced their Services and Nodes to the hub again; if this persists, check that each of these namespaces has a Tenant object and that the tenant's agent is running", len(f.Namespaces), joinNames(f.Namespaces))
-}
-
-// joinNames joins up to five names and counts the rest.
-func joinNames(names []string) string {
-	if more := len(names) - 5; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:5], ", "), more)
-	}
-	return strings.Join(names, ", ")
+	return message + fmt.Sprintf("in namespaces (%s) until their agents sync; check that each has a Tenant and a running agent",
+		diag.List(f.Namespaces, maxNames))
 }

@@ -470,7 +470,7 @@ func (r *Reporter) setCheckpointFailed(st *v1alpha1.ProxyStatus) {
 		blocked = "acknowledge address releases"
 	}
 	setReady(st, metav1.ConditionFalse, ReasonCheckpointWriteFailed, fmt.Sprintf(
-		"%s, but cannot %s until it can save its configuration to its checkpoint file: %v; free disk space or fix this error", r.servingMessage(), blocked, r.checkpointErr))
+		"cannot %s: %v; free disk space or fix this error", blocked, r.checkpointErr))
 }
 
 // reportCheckpointFailure reports in the Proxy's Ready condition that the configuration cannot be

@@ -75,17 +75,17 @@ func (m HubIdentity) detectChange(a HubState) *HubChange {
 	case m.HubUID == "":
 		return nil
 	case a.HubUID != m.HubUID:
-		return &HubChange{Reason: v1alpha1.ReasonHubReplaced, Message: fmt.Sprintf("connected to a different hub: the UID of namespace kube-system is %s, expected %s", a.HubUID, m.HubUID)}
+		return &HubChange{Reason: v1alpha1.ReasonHubReplaced, Message: fmt.Sprintf("connected to a different hub, whose kube-system UID is %s", a.HubUID)}
 	case m.Restored:
 		return restored("this proxy detected earlier that the hub was restored from a backup")
 	case m.ProxyUID == "":
 		return nil
 	case a.Proxy == nil:
-		return restored("this Proxy disappeared from the hub, which suggests that the hub was restored from a backup")
+		return restored("the hub was probably restored: this Proxy disappeared")
 	case a.Proxy.UID != m.ProxyUID:
-		return restored("this Proxy has UID %s instead of %s, which suggests that the hub was restored from a backup", a.Proxy.UID, m.ProxyUID)
+		return restored("the hub was probably restored: this Proxy has another UID")
 	case a.Proxy.Status.Sequence < m.Sequence:
-		return restored("this Proxy's update counter (status.sequence) went back to %d from %d, which suggests that the hub was restored from a backup", a.Proxy.Status.Sequence, m.Sequence)
+		return restored("the hub was probably restored: status.sequence went back to %d from %d", a.Proxy.Status.Sequence, m.Sequence)
 	}
 	return nil
 }
@@ -96,5 +96,5 @@ func (m HubIdentity) detectRollback(r Resource, version string) *HubChange {
 	if !Newer(m.Versions[r], version) {
 		return nil
 	}
-	return &HubChange{Reason: v1alpha1.ReasonHubRestored, Message: fmt.Sprintf("the resource version of %s went back to %s from %s, which suggests that the hub was restored from a backup", r, version, m.Versions[r])}
+	return &HubChange{Reason: v1alpha1.ReasonHubRestored, Message: fmt.Sprintf("the hub was probably restored: the resource version of %s went back", r)}
 }

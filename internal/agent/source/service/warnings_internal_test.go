@@ -20,6 +20,7 @@ func TestDocumentedAnnotationsCauseNoWarning(t *testing.T) {
 	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z.]+/[^`]+)`").FindAllStringSubmatch(string(page), -1) {
 		s.Annotations[row[1]] = "x"
 	}
+	s.Annotations["fairlead.dev/forwarding"] = "NAT" // Other values cause a warning.
 	if w.warnIgnored(s); len(s.Annotations) < 10 || len(w.Problems) > 0 {
 		t.Errorf("got %d annotations and warnings %+v, want at least 10 and no warning", len(s.Annotations), w.Problems)
 	}

@@ -71,7 +71,7 @@ func conflictsMessage(conflicts []allocator.ClaimConflict) string {
 	for _, d := range conflicts {
 		names = append(names, fmt.Sprintf("%s (proxies %s)", d.Address, diag.List(d.Proxies, 3)))
 	}
-	return fmt.Sprintf("After a hub restore or replacement, proxies serve the same address for different LoadBalancers: %s. Compare addressClaims in their ProxyReports, and set spec.fenced on the outdated Proxy to take it out of service.", diag.List(names, 3))
+	return fmt.Sprintf("Proxies serve the same address for different LoadBalancers: %s. Compare addressClaims in their ProxyReports, and set spec.fenced on the outdated Proxy.", diag.List(names, 3))
 }
 
 func orphanedMessage(orphaned []allocator.Address) string {

@@ -45,7 +45,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		if len(users) == 0 {
 			return reconcile.Result{}, kube.RemoveFinalizer(ctx, r.Client, class, v1alpha1.FinalizerInUse)
 		}
-		blockedMessage = fmt.Sprintf("Deletion is blocked because this class is still in use: %s. Delete their Services, Ingresses and Gateways, or move them to another class. To delete the class now and stop their traffic, remove its finalizer %s.",
+		blockedMessage = fmt.Sprintf("Deletion is blocked because this class is still in use: %s. Delete or move their Services, Ingresses and Gateways. To stop their traffic now, remove its finalizer %s.",
 			diag.List(users, 3), v1alpha1.FinalizerInUse)
 	}
 	if err := kube.AddFinalizer(ctx, r.Client, class, v1alpha1.FinalizerInUse); err != nil {

@@ -60,7 +60,7 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 	s.Hostnames = slices.Clone(f.hostnames.Held)
 	blockedMessage := ""
 	if len(f.blocking) > 0 {
-		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has LoadBalancers: %s. Delete their Services, Ingresses or Gateways in the tenant cluster, or set spec.suspend to true to delete all of these LoadBalancers immediately.", diag.List(f.blocking, 3))
+		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has LoadBalancers: %s. Delete their Services, Ingresses or Gateways in the tenant cluster, or set spec.suspend to true to delete them now.", diag.List(f.blocking, 3))
 	} else if len(f.blockingRoutes) > 0 {
 		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has Routes: %s. "+
 			"Delete their Ingresses, Gateways or routes in the tenant cluster, or set spec.suspend to true.", diag.List(f.blockingRoutes, 3))

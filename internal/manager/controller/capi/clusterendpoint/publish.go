@@ -241,7 +241,7 @@ func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, current 
 			return pending(fmt.Sprintf("the Cluster's endpoint is %s, but LoadBalancer %s has no address yet", current, l.Name))
 		}
 		if isUnassignedIP(l, current.Host) {
-			return cond(metav1.ConditionTrue, clusterv1.ReasonEndpointAddressNotAssigned, fmt.Sprintf("The Cluster's control plane endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's IP address in the LoadBalancer's spec.addresses, or forward traffic from that IP address to the LoadBalancer.", current, fact.Allocated.Host))
+			return cond(metav1.ConditionTrue, clusterv1.ReasonEndpointAddressNotAssigned, fmt.Sprintf("The Cluster's control plane endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's IP address in the LoadBalancer's spec.addresses, or forward its traffic there.", current, fact.Allocated.Host))
 		}
 		return cond(metav1.ConditionTrue, clusterv1.ReasonPublished, "")
 	case at >= 0:
