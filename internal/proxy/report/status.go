@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -469,8 +470,12 @@ func (r *Reporter) setCheckpointFailed(st *v1alpha1.ProxyStatus) {
 	if r.inbox.Frozen() != nil {
 		blocked = "acknowledge address releases"
 	}
+	cause := r.checkpointErr
+	if pathErr, ok := errors.AsType[*fs.PathError](cause); ok {
+		cause = pathErr // The wrapping errors repeat the path.
+	}
 	setReady(st, metav1.ConditionFalse, ReasonCheckpointWriteFailed, fmt.Sprintf(
-		"cannot %s: %v; free disk space or fix this error", blocked, r.checkpointErr))
+		"%s, but cannot %s: %v; free disk space or fix this error", r.servingMessage(), blocked, cause))
 }
 
 // reportCheckpointFailure reports in the Proxy's Ready condition that the configuration cannot be
