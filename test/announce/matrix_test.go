@@ -27,6 +27,8 @@ type matrixFault struct {
 	cause string
 	// onAllHosts leaves no proxy that can serve the load balancer.
 	onAllHosts bool
+	// onlyWarns is true if the path test passes, so that the address stays.
+	onlyWarns bool
 }
 
 func onHost(f lan.Fault) func(env, *lan.Proxy) func() {
@@ -135,6 +137,46 @@ func routeFaults() []matrixFault {
 	}
 }
 
+func suspendEnvoy(e env, p *lan.Proxy) func() {
+	e.must(p.Envoy.Signal(syscall.SIGSTOP))
+	return func() { e.must(p.Envoy.Signal(syscall.SIGCONT)) }
+}
+
+func onRouter(f lan.Fault) func(env, *lan.Proxy) func() {
+	return func(e env, _ *lan.Proxy) func() { return e.inject(e.Router, f) }
+}
+
+// guardSource makes the switch drop the TCP packets that a host sends from other IPv4 addresses than its own.
+func guardSource(e env, p *lan.Proxy) func() {
+	rule := fmt.Sprintf("iifname %s meta l4proto tcp ip saddr != 10.1.0.0/24 drop", p.Port)
+	return e.inject(e.Switch, lan.Fault{
+		Cause:  "nft 'table bridge fault { chain rules { type filter hook forward priority 0; " + rule + "; }; }'",
+		Repair: "nft delete table bridge fault",
+	})
+}
+
+// hostFaults and networkFaults imitate bug reports about load balancers that look healthy while clients fail.
+func hostFaults() []matrixFault {
+	closedPort := lan.Firewall("input", "tcp dport 80 reject with icmpx admin-prohibited")
+	lostAddresses := lan.Fault{Cause: "ip -o -4 address | awk '$4 ~ /.32$/ { print \"address delete\", $4, \"dev\", $2 }' | ip -batch -"}
+	return []matrixFault{
+		{name: "Envoy hangs", apply: suspendEnvoy, cause: "Envoy"},
+		{name: "firewall rejects the HTTP port", apply: onHost(closedPort), cause: "to its peers"},
+		{name: "network manager removes the addresses", apply: onHost(lostAddresses)},
+	}
+}
+
+func networkFaults() []matrixFault {
+	const warning = "sees many of the connections"
+	lostACKs := lan.Firewall("forward", "tcp dport 80 tcp flags & syn == 0 drop")
+	wrongRoute := lan.Fault{Cause: "ip route add 10.3.0.0/20 via 10.2.0.50", Repair: "ip route delete 10.3.0.0/20"}
+	return []matrixFault{
+		{name: "switch guards source addresses", apply: guardSource, cause: "to its peers"},
+		{name: "stateful router drops the ACKs", apply: onRouter(lostACKs), cause: warning, onlyWarns: true},
+		{name: "route to the clients on another interface", apply: onHost(wrongRoute), cause: warning, onlyWarns: true},
+	}
+}
+
 func (e env) exposeRoute(name string) []traffic.Route {
 	routes, err := e.ExposeRoute(e.ctx, e.Remote, name, "10.2.0.50")
 	e.must(err)
@@ -163,6 +205,8 @@ func TestFaultMatrix(t *testing.T) {
 		"forwarding": {forwardingFaults(), env.exposeBoth},
 		"links":      {linkFaults(), env.exposeBoth},
 		"process":    {processFaults(), env.exposeBoth},
+		"host":       {hostFaults(), env.exposeRoute},
+		"network":    {networkFaults(), env.exposeBoth},
 		"routes":     {routeFaults(), env.exposeRoute},
 	}
 	for name, group := range groups {
@@ -199,14 +243,14 @@ func (e env) survives(fault matrixFault, routes []traffic.Route) {
 	for _, p := range hosts {
 		repairs = append(repairs, fault.apply(e, p))
 	}
-	if !fault.onAllHosts {
+	if !fault.onAllHosts && !fault.onlyWarns {
 		e.must(lan.WaitForResponses(e.ctx, routes))
 		e.t.Logf("traffic recovered after %s", time.Since(began).Round(100*time.Millisecond))
 	}
 	if fault.cause != "" {
 		poll.Every(e.t, time.Second, reportTimeout-time.Since(began), "status fails and names the cause", func(context.Context) error {
 			out, err := e.fairlead("status")
-			if err == nil || !strings.Contains(out, fault.cause) {
+			if (err == nil && !fault.onlyWarns) || !strings.Contains(out, fault.cause) {
 				return fmt.Errorf("error %v, output:\n%s", err, out)
 			}
 			return nil

@@ -57,10 +57,15 @@ func TestPassiveChecksResistAttacks(t *testing.T) {
 		}
 	})
 	e.step("SYN flood", func(e env) {
-		e.expectOnlyWarnings(e.observe(routes, func() {
+		seen := e.observe(routes, func() {
 			_, err := e.Flood(e.ctx, attackDuration, routes...)
 			e.must(err)
-		}))
+		})
+		e.expectOnlyWarnings(seen)
+		// Each new message is an API write. The Route inherits the warning of its LoadBalancer.
+		if n := len(seen.Warnings); n == 0 || n > len(routes)+1 {
+			e.t.Errorf("got the warnings %q, want some, and at most one per object", seen.Warnings)
+		}
 		e.must(lan.WaitForResponses(e.ctx, routes))
 	})
 }
@@ -81,4 +86,42 @@ func TestPassiveFailoverWithdrawsBGPRoute(t *testing.T) {
 
 	repair()
 	e.must(e.WaitForPaths(e.ctx, 3))
+}
+
+func TestBlockedClientChangesNothing(t *testing.T) {
+	e := startWith(t, lan.Options{Dataplane: "nftables", Proxies: 2})
+	routes := e.expose(e.Remote, "web", "className: layer2")
+	stop, err := e.Observe(e.ctx, routes...)
+	e.must(err)
+	defer stop()
+
+	for _, p := range e.Proxies {
+		e.inject(p.Host, lan.Firewall("forward", "ip saddr "+lan.RemoteAddress+" drop"))
+	}
+	clients := traffic.NewGenerator()
+	defer clients.Stop()
+	clients.Add(e.ctx, traffic.Service{Name: "blocked", Routes: routes, Rate: 5})
+	time.Sleep(attackDuration)
+
+	seen, err := stop()
+	e.must(err)
+	e.expectOnlyWarnings(seen)
+}
+
+func TestPathFaultSurvivesRestart(t *testing.T) {
+	e := startWith(t, lan.Options{Dataplane: "nftables", Proxies: 2})
+	r := e.expose(e.Remote, "web", "className: layer2")[0]
+	faulty := e.settledOwner(r)
+	repair := e.movesOnce(r, 20*time.Second)
+
+	e.must(faulty.Kill())
+	e.must(faulty.Start())
+	for began := time.Now(); time.Since(began) < 20*time.Second; {
+		if e.owner(r, nil) == faulty {
+			t.Fatal("the faulty proxy took the address back")
+		}
+	}
+
+	repair()
+	e.owner(r, is(faulty))
 }

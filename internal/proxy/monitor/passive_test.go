@@ -172,3 +172,56 @@ func TestFailingPortOfOneTenantDoesNotMoveSharedAddress(t *testing.T) {
 		e.expect(ingressAddress, membership.Impairment{Faults: 1, Margin: sharedMargin}, "")
 	})
 }
+
+func TestFirewallDropsCountOnlyIfThePathTestFails(t *testing.T) {
+	for answered, want := range map[int]string{0: clusterv1.ReasonForwardingBlocked, 1: "", PathAttempts: ""} {
+		run(t, func(e *env) {
+			e.change(func() {
+				e.faults = map[dataplane.PoolRef]dataplane.PathFault{shopPool: dataplane.ForwardDropped}
+				e.path = PathResult{Own: answered, Peer: PathAttempts}
+			})
+
+			got := e.diagnoseFor(30 * time.Second)[shopService].Reason
+			if faults := e.findings[serviceAddress].Faults; got != want || (faults > 0) != (want != "") {
+				e.t.Errorf("%d answers: got %d faults and the reason %q, want %q", answered, faults, got, want)
+			}
+		})
+	}
+}
+
+func TestWarningDoesNotPassToTheNextUserOfAPort(t *testing.T) {
+	run(t, func(e *env) {
+		e.change(func() { e.clients = counts{failed: 5} })
+		previous := e.diagnoseFor(20 * time.Second)[shopService]
+
+		e.tenants["next"] = e.tenants["shop"]
+		delete(e.tenants, "shop")
+		e.setHealth(lb.Healthy, lb.Healthy)
+		for _, problems := range []Problems{e.Diagnose(nil), e.diagnoseFor(20 * time.Second)} {
+			for object, p := range problems {
+				if p.Message == previous.Message {
+					e.t.Errorf("%v shows a client of another tenant: %s", object, p.Message)
+				}
+			}
+		}
+	})
+}
+
+func TestPortIsTestedWhenItsClientsDisappear(t *testing.T) {
+	for answered, want := range map[int]membership.Impairment{0: {Faults: 1, Margin: 1}, PathAttempts: {}} {
+		run(t, func(e *env) {
+			e.change(func() { e.clients = counts{completed: 5} })
+			e.advance(10 * time.Second)
+			e.change(func() {
+				e.clients = counts{}
+				e.path = PathResult{Own: answered, Peer: PathAttempts}
+			})
+
+			e.advance(time.Minute)
+			e.expect(serviceAddress, want, "")
+			if answered > 0 && len(e.probed) > 2 {
+				e.t.Errorf("an idle port was tested %d times", len(e.probed))
+			}
+		})
+	}
+}

@@ -200,3 +200,18 @@ func TestUnreachableNodePortIsReportedForServicesAndRoutes(t *testing.T) {
 		}
 	})
 }
+
+func TestOneFailingBackendIsNoOutageOfItsRoute(t *testing.T) {
+	run(t, func(e *env) {
+		blog := tenantWithRoutes(blogNode)
+		blog.Pools["api"] = &lb.Pool{ID: "api", Group: "nodes", Port: nodePort + 1, Check: check}
+		blog.Routes[0].Backends["api"] = lb.Backend{}
+		e.tenants["blog"] = blog
+		e.setHealth(lb.Healthy, lb.Healthy)
+		e.change(func() { e.refusedPort = nodePort })
+
+		if got := e.diagnoseFor(30 * time.Second)[blogRoute]; got.Reason == "" || clusterv1.IsTrafficFailure(got.Reason) {
+			e.t.Errorf("got %+v, want a warning", got)
+		}
+	})
+}

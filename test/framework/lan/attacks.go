@@ -60,7 +60,7 @@ func (l *Lab) sendSYNs(ctx context.Context, d time.Duration, rate int, routes []
 
 // synPacket returns an IPv4 packet. The kernel fills in the length and checksum of its IP header.
 func synPacket(from netip.Addr, to netip.AddrPort) []byte {
-	const headerBytes, flagSYN, ttl = 20, 0x02, 64
+	const headerBytes, flagSYN, ttl = 28, 0x02, 64
 	addresses := slices.Concat(from.AsSlice(), to.Addr().AsSlice())
 
 	tcp := make([]byte, headerBytes)
@@ -70,6 +70,9 @@ func synPacket(from netip.Addr, to netip.AddrPort) []byte {
 	tcp[12] = (headerBytes / 4) << 4
 	tcp[13] = flagSYN
 	binary.BigEndian.PutUint16(tcp[14:], 1024) // The window.
+
+	// The proxies sample only SYNs with several options. These are the MSS and SACK.
+	copy(tcp[20:], []byte{2, 4, 0x05, 0xb4, 1, 1, 4, 2})
 	binary.BigEndian.PutUint16(tcp[16:], checksum(slices.Concat(addresses, []byte{0, syscall.IPPROTO_TCP, 0, headerBytes}, tcp)))
 
 	return slices.Concat([]byte{0x45, 0, 0, 0, 0, 0, 0, 0, ttl, syscall.IPPROTO_TCP, 0, 0}, addresses, tcp)
