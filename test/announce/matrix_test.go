@@ -23,12 +23,14 @@ type matrixFault struct {
 	name string
 	// apply breaks a host, and returns a function that repairs it.
 	apply func(env, *lan.Proxy) (repair func())
-	// cause is the text that status must print. It is empty if the fault does not last.
+	// cause is the text that status must print. It is empty if the proxy overcomes the fault.
 	cause string
 	// onAllHosts leaves no proxy that can serve the load balancer.
 	onAllHosts bool
 	// onlyWarns is true if the path test passes, so that the address stays.
 	onlyWarns bool
+	// delay is added to the time limits.
+	delay time.Duration
 }
 
 func onHost(f lan.Fault) func(env, *lan.Proxy) func() {
@@ -142,6 +144,17 @@ func suspendEnvoy(e env, p *lan.Proxy) func() {
 	return func() { e.must(p.Envoy.Signal(syscall.SIGCONT)) }
 }
 
+// warmUp is how long clients must connect before a proxy notices their absence.
+const warmUp = 10 * time.Second
+
+// dropBeforeConntrack imitates a full conntrack table, whose size a network namespace cannot change.
+func dropBeforeConntrack(e env, p *lan.Proxy) func() {
+	time.Sleep(warmUp)
+	f := lan.Firewall("prerouting", "tcp dport 80 drop")
+	f.Cause = strings.Replace(f.Cause, "priority 0", "priority raw", 1)
+	return e.inject(p.Host, f)
+}
+
 func onRouter(f lan.Fault) func(env, *lan.Proxy) func() {
 	return func(e env, _ *lan.Proxy) func() { return e.inject(e.Router, f) }
 }
@@ -157,10 +170,11 @@ func guardSource(e env, p *lan.Proxy) func() {
 
 // hostFaults and networkFaults imitate bug reports about load balancers that look healthy while clients fail.
 func hostFaults() []matrixFault {
-	closedPort := lan.Firewall("input", "tcp dport 80 reject with icmpx admin-prohibited")
+	closedPort := lan.Firewall("input", "iifname lan0 meta l4proto tcp reject with icmpx admin-prohibited")
 	lostAddresses := lan.Fault{Cause: "ip -o -4 address | awk '$4 ~ /.32$/ { print \"address delete\", $4, \"dev\", $2 }' | ip -batch -"}
 	return []matrixFault{
-		{name: "Envoy hangs", apply: suspendEnvoy, cause: "Envoy"},
+		{name: "Envoy hangs", apply: suspendEnvoy, cause: "Envoy", delay: time.Minute},
+		{name: "SYNs dropped before conntrack", apply: dropBeforeConntrack, cause: "to its peers", delay: warmUp},
 		{name: "firewall rejects the HTTP port", apply: onHost(closedPort), cause: "to its peers"},
 		{name: "network manager removes the addresses", apply: onHost(lostAddresses)},
 	}
@@ -173,7 +187,7 @@ func networkFaults() []matrixFault {
 	return []matrixFault{
 		{name: "switch guards source addresses", apply: guardSource, cause: "to its peers"},
 		{name: "stateful router drops the ACKs", apply: onRouter(lostACKs), cause: warning, onlyWarns: true},
-		{name: "route to the clients on another interface", apply: onHost(wrongRoute), cause: warning, onlyWarns: true},
+		{name: "route to the clients on another interface", apply: onHost(wrongRoute)},
 	}
 }
 
@@ -243,12 +257,13 @@ func (e env) survives(fault matrixFault, routes []traffic.Route) {
 	for _, p := range hosts {
 		repairs = append(repairs, fault.apply(e, p))
 	}
+	time.Sleep(fault.delay - time.Since(began))
 	if !fault.onAllHosts && !fault.onlyWarns {
 		e.must(lan.WaitForResponses(e.ctx, routes))
 		e.t.Logf("traffic recovered after %s", time.Since(began).Round(100*time.Millisecond))
 	}
 	if fault.cause != "" {
-		poll.Every(e.t, time.Second, reportTimeout-time.Since(began), "status fails and names the cause", func(context.Context) error {
+		poll.Every(e.t, time.Second, fault.delay+reportTimeout-time.Since(began), "status fails and names the cause", func(context.Context) error {
 			out, err := e.fairlead("status")
 			if (err == nil && !fault.onlyWarns) || !strings.Contains(out, fault.cause) {
 				return fmt.Errorf("error %v, output:\n%s", err, out)

@@ -68,6 +68,17 @@ func TestPassiveChecksResistAttacks(t *testing.T) {
 		}
 		e.must(lan.WaitForResponses(e.ctx, routes))
 	})
+	e.step("SYN flood without clients", func(e env) {
+		stop, err := e.Observe(e.ctx, routes...)
+		e.must(err)
+		defer stop()
+
+		_, err = e.Flood(e.ctx, attackDuration, routes...)
+		e.must(err)
+		seen, err := stop()
+		e.must(err)
+		e.expectOnlyWarnings(seen)
+	})
 }
 
 func TestPassiveFailoverWithdrawsBGPRoute(t *testing.T) {

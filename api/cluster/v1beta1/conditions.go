@@ -134,6 +134,9 @@ const (
 	// ReasonTargetsUnreachable: a target passes its health check but refuses or drops connections;
 	// check the Pods, and that NetworkPolicies and firewalls allow the port that the message names.
 	ReasonTargetsUnreachable = "TargetsUnreachable"
+	// ReasonBackendFailing: one backend of a route is unhealthy or unreachable, while another works; check
+	// the Pods behind the target that the message names.
+	ReasonBackendFailing = "BackendFailing"
 	// ReasonConnectionsFailing: a sustained share of the clients' connections fails; check the network
 	// path of the client or target that the message names. Clients can cause this, so it is only a warning.
 	ReasonConnectionsFailing = "ConnectionsFailing"

@@ -55,7 +55,7 @@ func adviceFor(reason string) []string {
 		}
 	case clusterv1.ReasonNoReturnPath:
 		return []string{direct, returnRoute, preserve, policies, useNAT, proxyProtocol}
-	case clusterv1.ReasonTargetsUnreachable:
+	case clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonBackendFailing:
 		return []string{policies, network}
 	case clusterv1.ReasonNoHealthyTargets:
 		return []string{policies, network, "With externalTrafficPolicy: Local, only Nodes with a ready Pod pass the health check."}

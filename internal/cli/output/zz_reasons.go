@@ -37,6 +37,8 @@ func reasonText(reason string) string {
 		return "The data plane cannot apply the new configuration and keeps the previous one; check the message and the proxy's logs."
 	case "BGPSessionDown":
 		return "A BGP session is not established; compare the password and AS numbers in the ProxyPool with the router's configuration."
+	case "BackendFailing":
+		return "One backend of a route is unhealthy or unreachable, while another works; check the Pods behind the target that the message names."
 	case "BackendMissing":
 		return "The address in the Service's status.loadBalancer disappeared; check the cluster's load balancer controller. Fairlead forwards to the last known address for 24 hours."
 	case "CheckpointWriteFailed":

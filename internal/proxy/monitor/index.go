@@ -68,6 +68,8 @@ type pool struct {
 	example *lb.Target
 	// announced is true if the pool is behind an announced address.
 	announced bool
+	// hasPathTest is true if a path test can show whether the host's firewall drops the pool's connections.
+	hasPathTest bool
 	// user names a LoadBalancer or Route that uses the pool.
 	user string
 	// whenUnhealthy is the Finding if no target is usable. It is formatted in advance to keep Assess fast.
@@ -275,6 +277,7 @@ func (x *index) addFrontend(f *lb.Frontend) {
 		if f.ID.Protocol == lb.TCP && f.Forwarding != lb.ForwardDirect { // Direct forwarding needs no node port.
 			p.acceptsTCP = true
 			p.proxyProtocol = f.ProxyProtocol
+			p.hasPathTest = p.hasPathTest || f.Announce != ""
 		}
 	}
 

@@ -101,6 +101,8 @@ type Monitor struct {
 	// lastPathFaults is the data plane's last result, and pathFaults the part that it has reported twice
 	// in a row. A single report may be a handshake in progress.
 	lastPathFaults, pathFaults map[dataplane.PoolRef]dataplane.PathFault
+	// confirmedDrops holds the pools with the fault ForwardDropped whose last path test did not refute it.
+	confirmedDrops map[dataplane.PoolRef]bool
 	// confirmations holds the calls to Confirm that wait for their tests.
 	confirmations map[netip.Addr]*confirmation
 
@@ -113,15 +115,16 @@ type Monitor struct {
 func New(o Options) *Monitor {
 	kernel, _ := o.Dataplane.(dataplane.PathMonitor)
 	return &Monitor{
-		options:       o,
-		metrics:       newMetrics(o.Registry),
-		kernel:        kernel,
-		diagnosis:     diagnosis{pools: map[dataplane.PoolRef]*poolState{}},
-		ports:         map[lb.Socket]*port{},
-		paths:         map[lb.Socket]*pathState{},
-		tenants:       map[lb.TenantID]*tenant{},
-		users:         map[netip.Addr][]*tenant{},
-		confirmations: map[netip.Addr]*confirmation{},
+		options:        o,
+		metrics:        newMetrics(o.Registry),
+		kernel:         kernel,
+		diagnosis:      diagnosis{pools: map[dataplane.PoolRef]*poolState{}},
+		ports:          map[lb.Socket]*port{},
+		paths:          map[lb.Socket]*pathState{},
+		tenants:        map[lb.TenantID]*tenant{},
+		users:          map[netip.Addr][]*tenant{},
+		confirmedDrops: map[dataplane.PoolRef]bool{},
+		confirmations:  map[netip.Addr]*confirmation{},
 	}
 }
 
@@ -144,6 +147,7 @@ func (m *Monitor) Update(config *lb.Config, rejected []lb.Problem) {
 	if isFirst {
 		m.readPathFaults()
 		m.readPathFaults()
+		m.confirmAllDrops()
 	}
 }
 
@@ -186,6 +190,7 @@ func (m *Monitor) readPathFaults() {
 	}
 	m.pathFaults = repeated
 	m.lastPathFaults = current
+	maps.DeleteFunc(m.confirmedDrops, func(ref dataplane.PoolRef, _ bool) bool { return current[ref] != dataplane.ForwardDropped })
 }
 
 func repeatedFaults(previous, current map[dataplane.PoolRef]dataplane.PathFault) map[dataplane.PoolRef]dataplane.PathFault {
@@ -326,7 +331,7 @@ func (m *Monitor) assessPool(t *tenant, id lb.PoolID, forwarding lb.Forwarding) 
 		return fault("it cannot connect to the targets of %s (%s); check the host's routes and firewall", p.user, test.failure)
 	}
 
-	if path := m.pathFaults[dataplane.PoolRef{Tenant: t.id, Pool: id}]; path != "" && path.Affects(forwarding) {
+	if path := m.pathFaults[p.ref]; path != "" && path.Affects(forwarding) && !m.isUnconfirmed(p.ref, path) {
 		return fault("for %s, it %s", p.user, path.Description())
 	}
 

@@ -309,7 +309,7 @@ func TestDroppedConnectionsCountWhenSeenTwice(t *testing.T) {
 func TestDroppedPortIsTestedWithoutClients(t *testing.T) {
 	run(t, func(e *env) {
 		e.change(func() { e.faults = map[dataplane.PoolRef]dataplane.PathFault{shopPool: dataplane.ForwardDropped} })
-		e.advance(2 * pathInterval)
+		e.advance(pathInterval)
 		if want := []netip.AddrPort{netip.AddrPortFrom(serviceAddress, 80)}; !slices.Equal(e.probed, want) {
 			e.t.Errorf("probed %v, want %v", e.probed, want)
 		}

@@ -48,6 +48,10 @@ type verdict struct {
 	target  netip.AddrPort
 	// recent covers the last recentSamples.
 	recent counts
+	// fellSilent is true if steady connections have just stopped. They may be lost before they are counted.
+	fellSilent bool
+	// tenant had the port during these connections. It is empty for a pool.
+	tenant lb.TenantID
 }
 
 func (v verdict) allFail() bool { return v.recent.failsAtLeast(100) }
@@ -95,7 +99,18 @@ func evaluate(h history, totals dataplane.Outcomes) history {
 		h.verdict = verdict{failing: true, client: totals.Client, target: totals.Target}
 	}
 	h.recent = sum(h.window[:recentSamples])
+	h.fellSilent = h.recent == (counts{}) && isSteady(h.window[recentSamples:][:minSpan])
 	return h
+}
+
+// isSteady reports whether about one connection per sample has completed, or more.
+func isSteady(window []counts) bool {
+	for part := range slices.Chunk(window, partSamples) {
+		if sum(part).completed < partSamples {
+			return false
+		}
+	}
+	return true
 }
 
 func isSustained(window []counts) bool {
@@ -158,6 +173,15 @@ func newCounters(dataplanes ...any) (c counters) {
 	return c
 }
 
+// forget discards the connections of a port, so that its next tenant does not see their addresses.
+func (c counters) forget(socket lb.Socket) {
+	for _, source := range c.handshakes {
+		if h, found := source.histories[socket]; found {
+			source.histories[socket] = history{totals: h.totals}
+		}
+	}
+}
+
 // traffic is an immutable evaluation of the ports and pools that recently had connections.
 type traffic struct {
 	ports map[lb.Socket]verdict
@@ -182,7 +206,17 @@ func (m *Monitor) readTraffic(c counters) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for socket, v := range next.ports {
-		if p := m.ports[socket]; p != nil && v.failing {
+		p := m.ports[socket]
+		previous, known := m.traffic.ports[socket]
+		if p == nil || (known && previous.tenant != p.tenant) {
+			c.forget(socket)
+			delete(next.ports, socket)
+			continue
+		}
+
+		v.tenant = p.tenant
+		next.ports[socket] = v
+		if v.failing {
 			next.failing[p.tenant]++
 		}
 	}

@@ -207,19 +207,26 @@ func TestWarningDoesNotPassToTheNextUserOfAPort(t *testing.T) {
 	})
 }
 
-func TestPortIsTestedWhenItsClientsDisappear(t *testing.T) {
-	for answered, want := range map[int]membership.Impairment{0: {Faults: 1, Margin: 1}, PathAttempts: {}} {
+func TestHTTPPortIsTestedWhenItsClientsDisappear(t *testing.T) {
+	for result, want := range map[PathResult]membership.Impairment{
+		{Peer: PathAttempts}:                    {Faults: sharedMargin, Margin: sharedMargin},
+		{Own: PathAttempts, Peer: PathAttempts}: {},
+		{}:                                      {},
+	} {
 		run(t, func(e *env) {
-			e.change(func() { e.clients = counts{completed: 5} })
+			e.change(func() {
+				e.clientsOf = ingressAddress
+				e.clients = counts{completed: 5}
+			})
 			e.advance(10 * time.Second)
 			e.change(func() {
 				e.clients = counts{}
-				e.path = PathResult{Own: answered, Peer: PathAttempts}
+				e.path = result
 			})
 
 			e.advance(time.Minute)
-			e.expect(serviceAddress, want, "")
-			if answered > 0 && len(e.probed) > 2 {
+			e.expect(ingressAddress, want, "")
+			if want.Faults == 0 && len(e.probed) > 2 {
 				e.t.Errorf("an idle port was tested %d times", len(e.probed))
 			}
 		})

@@ -131,8 +131,73 @@ func (m *Monitor) lostPorts() map[lb.Socket]bool {
 
 // isDropped reports whether the host's firewall has dropped the port's last connections.
 func (m *Monitor) isDropped(p *port) bool {
-	dropped := func(p *pool) bool { return m.pathFaults[p.ref] == dataplane.ForwardDropped }
+	dropped := func(p *pool) bool { return m.lastPathFaults[p.ref] == dataplane.ForwardDropped }
 	return dataplane.ForwardDropped.Affects(p.Forwarding) && slices.ContainsFunc(p.pools, dropped)
+}
+
+// isUnconfirmed reports whether a fault may only show that the host's firewall blocks one client.
+func (m *Monitor) isUnconfirmed(ref dataplane.PoolRef, f dataplane.PathFault) bool {
+	t := m.tenants[ref.Tenant]
+	if f != dataplane.ForwardDropped || m.peers == nil || t == nil {
+		return false
+	}
+	p := t.pools[ref.Pool]
+	return p != nil && p.hasPathTest && !m.confirmedDrops[ref]
+}
+
+func (m *Monitor) setDropsConfirmed(p *port, confirmed bool) {
+	for _, pool := range p.pools {
+		if m.lastPathFaults[pool.ref] == dataplane.ForwardDropped && m.confirmedDrops[pool.ref] != confirmed {
+			m.confirmedDrops[pool.ref] = confirmed
+			m.invalidate(p.ID.Socket())
+		}
+	}
+}
+
+// confirmQueuedDrops applies a failed test to those ports of a tenant that still wait for their first one.
+// Otherwise, MaxPathTests would slow down the failover of many addresses.
+func (m *Monitor) confirmQueuedDrops(id lb.TenantID) {
+	for _, s := range m.paths {
+		if s.port.tenant == id && !s.running && s.due.IsZero() {
+			m.setDropsConfirmed(s.port, true)
+		}
+	}
+}
+
+func (m *Monitor) confirmAllDrops() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, p := range m.ports {
+		m.setDropsConfirmed(p, true)
+	}
+}
+
+// FailedPaths returns the ports that fail the path test only on this proxy, in no particular order.
+func (m *Monitor) FailedPaths() (ports []lb.FrontendID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, s := range m.paths {
+		if s.isFault() {
+			ports = append(ports, s.port.ID)
+		}
+	}
+	return ports
+}
+
+// RestoreFailedPaths takes the result of FailedPaths from before a restart. The ports keep their fault
+// until they pass a test.
+func (m *Monitor) RestoreFailedPaths(ports []lb.FrontendID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, id := range ports {
+		m.paths[id.Socket()] = &pathState{
+			port:        &port{Frontend: &lb.Frontend{ID: id}},
+			failedAt:    time.Now(),
+			failures:    failedPathTests,
+			ownFailures: failedPathTests,
+		}
+		m.invalidate(id.Socket())
+	}
 }
 
 // suspectPorts returns the ports that need a path test.
@@ -140,9 +205,14 @@ func (m *Monitor) suspectPorts() map[lb.Socket]*port {
 	suspects := map[lb.Socket]*port{}
 	for socket, v := range m.traffic.ports {
 		p := m.ports[socket]
-		if p == nil || !v.allFail() {
+		if p == nil {
 			continue
 		}
+		// Silence counts only for HTTP. Elsewhere, a firewall that admits only clients would turn the test into a fault.
+		if !v.allFail() && (!v.fellSilent || !p.isHTTP) {
+			continue
+		}
+
 		shouldWork := func(pool *pool) bool { return !pool.isNew() && m.tenants[p.tenant].hasUsableTarget(pool) }
 		if p.isHTTP || slices.ContainsFunc(p.pools, shouldWork) {
 			suspects[socket] = p
@@ -150,7 +220,7 @@ func (m *Monitor) suspectPorts() map[lb.Socket]*port {
 	}
 
 	// A proxy that has yielded an address has no clients. Only the test can show that its firewall was repaired.
-	if len(m.pathFaults) > 0 {
+	if len(m.lastPathFaults) > 0 {
 		for socket, p := range m.ports {
 			if m.isDropped(p) {
 				suspects[socket] = p
@@ -161,11 +231,11 @@ func (m *Monitor) suspectPorts() map[lb.Socket]*port {
 }
 
 func (m *Monitor) startPathTests(ctx context.Context) {
-	if m.peers == nil {
-		return
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.peers == nil || m.config == nil {
+		return
+	}
 
 	suspects := m.suspectPorts()
 	for socket, p := range suspects {
@@ -226,12 +296,22 @@ func (m *Monitor) testPath(ctx context.Context, s *pathState, isDropped bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s.running = false
+	if isDropped {
+		m.setDropsConfirmed(p, !tested || result.Own == 0) // Without a test, the drops are the only evidence.
+	}
 	if isDropped && outcome != pathPassed {
+		if tested && result.Own == 0 {
+			m.confirmQueuedDrops(p.tenant)
+		}
 		s.due = time.Now()
 		return
 	}
 	if outcome != pathPassed && !s.isFault() && m.mayBeOverloaded(p) {
 		outcome = pathInconclusive
+	}
+
+	if outcome == pathFailed && p.isHTTP && !s.isFault() && !m.traffic.ports[socket].allFail() {
+		outcome = pathInconclusive // This ends the tests of an idle port that admits no proxy.
 	}
 
 	wasFault := s.isFault()

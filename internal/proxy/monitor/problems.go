@@ -99,6 +99,7 @@ func (m *Monitor) startRound() *lb.Config {
 	config := m.config
 	d.indexes = m.indexes
 	d.faults = repeatedFaults(d.observed, m.lastPathFaults)
+	maps.DeleteFunc(d.faults, m.isUnconfirmed)
 	d.observed = m.lastPathFaults
 	d.layer4Limited = m.layer4Refusals.limited
 	d.httpLimited = m.httpRefusals.limited
@@ -184,19 +185,25 @@ func addSlowedChecks(problems Problems, id lb.TenantID, t *lb.Snapshot, slowed m
 	}
 }
 
-// routeFailure describes the first backend that fails, because the others may serve different requests.
+// routeFailure describes the first backend that fails. That is only a warning while another one works.
 func (d *diagnosis) routeFailure(tenant lb.TenantID, r *lb.Route) failure {
 	var found, warning failure
+	var anyWorks bool
 	for _, id := range slices.Sorted(maps.Keys(r.Backends)) {
 		ref := dataplane.PoolRef{Tenant: tenant, Pool: id}
 		found = cmp.Or(found, d.lastingFailure(ref))
 		warning = cmp.Or(warning, d.traffic.pools[ref].warning("its connections to a backend"))
+		anyWorks = anyWorks || (d.pools[ref] != nil && d.lastingFailure(ref).reason == "")
+	}
+
+	if found.reason != "" && anyWorks {
+		found.reason = clusterv1.ReasonBackendFailing
 	}
 	return cmp.Or(found, warning)
 }
 
 func (d *diagnosis) frontendWarning(tenant lb.TenantID, f *lb.Frontend) failure {
-	if v := d.traffic.ports[f.ID.Socket()]; v.failing {
+	if v := d.traffic.ports[f.ID.Socket()]; v.failing && v.tenant == tenant {
 		return v.warning(fmt.Sprintf("the connections to port %d", f.ID.Port))
 	}
 	for _, s := range f.Shares() {

@@ -70,7 +70,8 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 	}
 
 	warning := firstProblem(b.warning, b.targetProblem(), hubWarning, b.nodePortBypass())
-	if hubWarning != nil && hubWarning.Reason == clusterv1.ReasonConnectionsFailing {
+	if hubWarning != nil &&
+		(hubWarning.Reason == clusterv1.ReasonConnectionsFailing || hubWarning.Reason == clusterv1.ReasonBackendFailing) {
 		warning = hubWarning
 	}
 	conditions.addProgrammed(feedback.ConditionProgrammed, problem, warning)

@@ -51,9 +51,10 @@ func (o observation) hasOutage() bool {
 // withCauses replaces the symptoms that the hub reports if the agent knows their cause.
 func (o observation) withCauses(fromHub feedback.Problems) (out feedback.Problems) {
 	for _, p := range fromHub {
+		isUnreachable := p.Reason == clusterv1.ReasonTargetsUnreachable || p.Reason == clusterv1.ReasonBackendFailing
 		switch {
 		case p.Reason == clusterv1.ReasonRequestsRefused && len(o.problems) > 0:
-		case p.Reason == clusterv1.ReasonTargetsUnreachable && len(o.podless) > 0:
+		case isUnreachable && len(o.podless) > 0:
 			if cause := noReadyPods(o.podless); !slices.Contains(o.problems, cause) {
 				out = append(out, cause)
 			}

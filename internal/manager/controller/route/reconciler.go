@@ -340,7 +340,7 @@ func withAdvice(p ack.Problem) diag.Problem {
 	switch p.Reason {
 	case clusterv1.ReasonConnectionsFailing: // The settings of the parent do not apply to a Route's targets.
 		p.Message += ". " + translate.TrafficFix(&clusterv1.LoadBalancer{}, p.Reason)
-	case clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable:
+	case clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonBackendFailing:
 		p.Message += ". Check that ready Pods listen on the targetPort, and that no firewall blocks the proxy"
 	}
 	return diag.Problem{Reason: p.Reason, Message: p.Message}
@@ -351,7 +351,7 @@ func severity(p diag.Problem) int {
 	switch {
 	case clusterv1.IsTrafficFailure(p.Reason):
 		return 2
-	case p.Reason == clusterv1.ReasonConnectionsFailing:
+	case p.Reason == clusterv1.ReasonConnectionsFailing, p.Reason == clusterv1.ReasonBackendFailing:
 		return 1
 	}
 	return 0

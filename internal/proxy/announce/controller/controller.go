@@ -87,6 +87,8 @@ type saved struct {
 	Leases []dhcp.Lease
 	// Foreign lists the addresses of the checkpoint that this host has never served.
 	Foreign []netip.Addr
+	// FailedPaths keeps a faulty proxy from taking its addresses back when it restarts.
+	FailedPaths []lb.FrontendID
 }
 
 // Controller implements proxy.Announcer.
@@ -139,6 +141,7 @@ func StateFile(dir, name string) string { return filepath.Join(dir, name+".annou
 func (c *Controller) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	state, key := c.load()
+	c.o.Monitor.RestoreFailedPaths(state.FailedPaths)
 	if state.Config != nil {
 		c.coordinator.Configure(state.Config)
 	}
@@ -247,6 +250,7 @@ func (f *follower) run(ctx context.Context) {
 		f.updateConfig(ctx)
 		f.updateLeases(ctx)
 		f.updateForeign()
+		f.updateFailedPaths()
 		f.save()
 		if f.state.Config == nil && time.Since(started) > settingsTimeout {
 			f.fail("the proxy cannot list ProxyPools and Proxies; install the current CRDs and RBAC roles in the hub")
@@ -320,6 +324,13 @@ func (f *follower) updateForeign() {
 	status := f.coordinator.Status()
 	if status != nil && !status.Foreign.Equal(sets.New(f.state.Foreign...)) {
 		f.state.Foreign = status.Foreign.UnsortedList()
+		f.unsaved = true
+	}
+}
+
+func (f *follower) updateFailedPaths() {
+	if ports := f.o.Monitor.FailedPaths(); !sets.New(ports...).Equal(sets.New(f.state.FailedPaths...)) {
+		f.state.FailedPaths = ports
 		f.unsaved = true
 	}
 }
