@@ -51,6 +51,16 @@ func Diagnose(f *Facts) Report {
 		return r
 	}
 	r.checkServer(areaHub, "hub", f.Server)
+	if isNothingInstalled(f.Installed) {
+		r.add(Result{
+			Area:    areaCRDs,
+			Object:  "cluster",
+			State:   output.Broken,
+			Message: "this context is not a hub, because it has none of the hub's CRDs",
+			Fix:     "Select the hub with --context, and a tenant cluster with --tenant-context. To create a hub, install the Helm chart.",
+		})
+		return r
+	}
 	r.checkInstalled(f.Installed)
 	if f.Objects == nil {
 		return r
@@ -73,6 +83,10 @@ func Diagnose(f *Facts) Report {
 	}
 	r.OK = !slices.ContainsFunc(r.Checks, func(c Result) bool { return c.State.IsFailing() })
 	return r
+}
+
+func isNothingInstalled(all []Installed) bool {
+	return len(all) > 0 && !slices.ContainsFunc(all, func(i Installed) bool { return i.State != InstalledMissing })
 }
 
 // MarkIncomplete records that some checks did not run, so that a partial report never passes.

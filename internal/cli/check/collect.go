@@ -68,9 +68,7 @@ func CollectHub(ctx context.Context, h *inspect.Hub, version string, progress fu
 	}
 	f.Installed = installed
 	if slices.ContainsFunc(f.Installed, func(i Installed) bool { return i.State == InstalledMissing }) {
-		// The remaining checks need the CRDs.
-		f.Objects = &inspect.Objects{Now: h.Now(), Forbidden: []string{"leases", "proxies", "proxyreports", "tenants"}}
-		return f, nil
+		return f, nil // The remaining checks need the CRDs.
 	}
 	installed, err = a.compareManifests(ctx, areaRoles, roles, rbac.FieldManager)
 	if err != nil {

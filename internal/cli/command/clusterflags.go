@@ -2,13 +2,17 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/client-go/rest"
 )
 
@@ -61,8 +65,25 @@ func (o *clusterFlags) addConnection(c *cobra.Command) {
 		if err != nil && !o.continuous && o.running.timedOut() {
 			fmt.Fprintf(cmd.ErrOrStderr(), "Timed out after %s. You can run the command again, with a longer --timeout.\n", o.timeout)
 		}
+		if isHubAPIMissing(err) {
+			return ExitError{2, fmt.Errorf("this context is not a hub; select the hub with --context: %w", err)}
+		}
 		return err
 	}
+}
+
+// isHubAPIMissing reports whether a request failed because the cluster lacks one of the hub's CRDs.
+func isHubAPIMissing(err error) bool {
+	var group string
+	var kind *meta.NoKindMatchError
+	var resource *meta.NoResourceMatchError
+	switch {
+	case errors.As(err, &kind):
+		group = kind.GroupKind.Group
+	case errors.As(err, &resource):
+		group = resource.PartialResource.Group
+	}
+	return group == v1alpha1.GroupVersion.Group || group == clusterv1.GroupVersion.Group
 }
 
 func (o *clusterFlags) setDefaultTimeout(c *cobra.Command, timeout time.Duration) {

@@ -1,6 +1,9 @@
 package command
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -32,18 +35,56 @@ func TestAllCommandsAcceptClusterFlags(t *testing.T) {
 	visit(root)
 }
 
-func TestCommandsRetryUntilTimeout(t *testing.T) {
-	const unreachable = `
+func writeKubeconfig(t *testing.T, server string) string {
+	t.Helper()
+	const template = `
 apiVersion: v1
 kind: Config
-clusters: [{name: c, cluster: {server: "http://127.0.0.1:1"}}]
+clusters: [{name: c, cluster: {server: %q}}]
 contexts: [{name: c, context: {cluster: c}}]
 current-context: c
 `
 	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
-	if err := os.WriteFile(kubeconfig, []byte(unreachable), 0o600); err != nil {
+	if err := os.WriteFile(kubeconfig, fmt.Appendf(nil, template, server), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	return kubeconfig
+}
+
+func TestCommandsSayThatContextIsNotHub(t *testing.T) {
+	mux := http.NewServeMux()
+	for path, body := range map[string]string{
+		"/version":                      `{"major": "1", "minor": "40", "gitVersion": "v1.40.0"}`,
+		"/api":                          `{"versions": []}`,
+		"/apis":                         `{"groups": []}`,
+		"/apis/apiextensions.k8s.io/v1": `{"resources": [{"name": "customresourcedefinitions", "kind": "CustomResourceDefinition"}]}`,
+	} {
+		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			fmt.Fprint(w, body)
+		})
+	}
+	server := httptest.NewServer(mux)
+	defer server.Close()
+	kubeconfig := writeKubeconfig(t, server.URL)
+
+	for _, args := range []string{"status", "check", "drain proxy a", "explain proxy a"} {
+		var out strings.Builder
+		root := NewRoot()
+		root.SetOut(&out)
+		root.SetErr(&out)
+		root.SetArgs(append(strings.Fields(args), "--kubeconfig", kubeconfig))
+
+		err := root.ExecuteContext(t.Context())
+		text := fmt.Sprint(&out, err)
+		if err == nil || !strings.Contains(text, "this context is not a hub") || strings.Contains(text, "no permission") {
+			t.Errorf("%s: got:\n%s", args, text)
+		}
+	}
+}
+
+func TestCommandsRetryUntilTimeout(t *testing.T) {
+	kubeconfig := writeKubeconfig(t, "http://127.0.0.1:1")
 
 	commands := []string{"status", "check", "check --connectivity", "join a", "leave a", "drain node a", "drain proxy a", "migrate check"}
 	for _, args := range commands {

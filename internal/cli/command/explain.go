@@ -9,7 +9,6 @@ import (
 	"fairlead.dev/fairlead/internal/cli/explain"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"github.com/spf13/cobra"
-	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -260,9 +259,6 @@ func runExplain(
 
 		hub.Partial = true
 		e, err := diagnose(ctx, hub, args[0])
-		if meta.IsNoMatchError(err) {
-			err = fmt.Errorf("this context is not a hub; select the hub with --context: %w", err)
-		}
 		failures := errors.Join(hub.Failures...)
 		if err != nil {
 			return ExitError{2, errors.Join(failures, err)}
