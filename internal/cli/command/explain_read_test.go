@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/cli/explain"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	corev1 "k8s.io/api/core/v1"
+	eventsv1 "k8s.io/api/events/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -80,5 +81,28 @@ func TestExplainContinuesAfterAFailedList(t *testing.T) {
 	objects, err := hub.ReadNamespace(t.Context(), "prod-eu")
 	if err != nil || len(hub.Failures) != 1 || !slices.Equal(objects.Failed, []string{"tenants"}) {
 		t.Errorf("got the error %v and the failures %v, want only the Tenants to be missing", err, hub.Failures)
+	}
+}
+
+func TestExplainReadsEventsWithTheViewRole(t *testing.T) {
+	cluster := &inspect.Tenant{Client: failingLists{fail: func(list client.ObjectList) error {
+		switch list := list.(type) {
+		case *eventsv1.EventList:
+			return apierrors.NewForbidden(eventsv1.Resource("events"), "", errors.New("denied"))
+		case *corev1.EventList:
+			service := corev1.ObjectReference{Kind: "Service", Namespace: "shop", Name: "web"}
+			list.Items = []corev1.Event{{InvolvedObject: service, Message: "the cause"}}
+		}
+		return nil
+	}}}
+	key := types.NamespacedName{Namespace: "shop", Name: "web"}
+	objects := &inspect.Objects{HubUnread: "this context is not a hub"}
+	if err := cluster.ReadService(t.Context(), key, objects); err != nil {
+		t.Fatal(err)
+	}
+
+	e := explain.Service(objects, "", key)
+	if len(e.Events) != 1 || e.Events[0].Message != "the cause" || len(e.EventsForbidden) > 0 {
+		t.Errorf("got %+v, want the Service's event", e)
 	}
 }

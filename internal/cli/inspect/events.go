@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"fairlead.dev/fairlead/internal/agent/hubname"
+	corev1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/fields"
@@ -22,9 +23,10 @@ const (
 // eventListLimit is the maximum number of events read per object.
 const eventListLimit = 500
 
-func eventListOptions(kind string, key types.NamespacedName) []client.ListOption {
+// eventListOptions selects the events of one object. field is the event's reference to that object.
+func eventListOptions(field, kind string, key types.NamespacedName) []client.ListOption {
 	return []client.ListOption{client.InNamespace(key.Namespace), client.Limit(eventListLimit), client.MatchingFieldsSelector{Selector: fields.AndSelectors(
-		fields.OneTermEqualSelector("regarding.kind", kind), fields.OneTermEqualSelector("regarding.name", key.Name))}}
+		fields.OneTermEqualSelector(field+".kind", kind), fields.OneTermEqualSelector(field+".name", key.Name))}}
 }
 
 // ReadEvents adds a LoadBalancer's events to o. A Forbidden error is recorded in o instead of being
@@ -44,7 +46,12 @@ func LoadBalancerOf(namespace string, key types.NamespacedName) types.Namespaced
 
 func readEvents(ctx context.Context, c client.Client, kind string, key types.NamespacedName, o *Objects) error {
 	events := &eventsv1.EventList{}
-	switch err := c.List(ctx, events, eventListOptions(kind, key)...); {
+	err := c.List(ctx, events, eventListOptions("regarding", kind, key)...)
+	if apierrors.IsForbidden(err) {
+		events.Items, err = listCoreEvents(ctx, c, kind, key)
+	}
+
+	switch {
 	case apierrors.IsForbidden(err):
 		o.EventsForbidden = append(o.EventsForbidden, kind)
 		return nil
@@ -55,4 +62,29 @@ func readEvents(ctx context.Context, c client.Client, kind string, key types.Nam
 		o.Events = append(o.Events, &events.Items[i])
 	}
 	return nil
+}
+
+// listCoreEvents reads the same events through the core API group. The ClusterRole view of
+// Kubernetes 1.34 allows only that group.
+func listCoreEvents(ctx context.Context, c client.Client, kind string, key types.NamespacedName) ([]eventsv1.Event, error) {
+	list := &corev1.EventList{}
+	if err := c.List(ctx, list, eventListOptions("involvedObject", kind, key)...); err != nil {
+		return nil, err
+	}
+
+	var events []eventsv1.Event
+	for _, e := range list.Items {
+		events = append(events, eventsv1.Event{
+			ObjectMeta:              e.ObjectMeta,
+			Regarding:               e.InvolvedObject,
+			Type:                    e.Type,
+			Reason:                  e.Reason,
+			Note:                    e.Message,
+			EventTime:               e.EventTime,
+			Series:                  (*eventsv1.EventSeries)(e.Series),
+			DeprecatedCount:         e.Count,
+			DeprecatedLastTimestamp: e.LastTimestamp,
+		})
+	}
+	return events, nil
 }
