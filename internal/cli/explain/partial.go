@@ -74,6 +74,9 @@ func reportedServiceStage(svc *corev1.Service) output.Stage {
 	if clusterv1.IsTrafficFailure(c.Reason) {
 		s.State = output.Broken
 	}
+	if c.Reason == clusterv1.ReasonConnectionsFailing {
+		s.State = output.Warning
+	}
 	for _, a := range publishedLoadBalancer(svc).Status.Addresses {
 		s.Evidence = append(s.Evidence, output.Evidence{State: output.OK, Text: "address " + a.Value})
 	}

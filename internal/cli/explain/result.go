@@ -67,7 +67,7 @@ type EventLine struct {
 func (e *Explanation) conclude() {
 	e.Advice = collectAdvice(e.Stages)
 	e.Served = true
-	e.Degraded = e.proxyFault() != nil
+	e.Degraded = e.stageWith(reasonProxyFault) != nil
 	for i := range e.Stages {
 		r := &e.Stages[i]
 		if r.Name == requestsStageName || r.Reason == reasonHubNotRead {
@@ -100,9 +100,10 @@ func (e *Explanation) FirstFailure() *output.Stage {
 // reasonProxyFault marks a stage that works with fewer proxies than it should.
 const reasonProxyFault = "ProxyFault"
 
-func (e *Explanation) proxyFault() *output.Stage {
+// stageWith returns the first stage that has the reason, or nil.
+func (e *Explanation) stageWith(reason string) *output.Stage {
 	for i := range e.Stages {
-		if e.Stages[i].Reason == reasonProxyFault {
+		if e.Stages[i].Reason == reason {
 			return &e.Stages[i]
 		}
 	}

@@ -162,7 +162,11 @@ func routeStages(m *routeModel, r *v1alpha1.Route, hostname string) []output.Sta
 		}
 	}
 	route := output.Stage{Name: "route", State: output.OK, Message: inspect.DescribeRoute(r) + on + ", class " + r.Spec.ClassName}
-	stages := []output.Stage{route, inspect.RouteCondition(r), rules, backends}
+	programmed := inspect.RouteCondition(r)
+	if programmed.Reason == backends.Reason {
+		programmed.Fix = backends.Fix
+	}
+	stages := []output.Stage{route, programmed, rules, backends}
 	return slices.Concat(stages, m.mergedStages(r, hostname), routeProxyStages(o, r))
 }
 

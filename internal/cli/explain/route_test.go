@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
@@ -47,6 +48,30 @@ func TestRuleDescriptionNamesEveryFeature(t *testing.T) {
 		got := describeRule(rule, feature)
 		if feature.String() == "" || !strings.Contains(got, (feature|rule.Features()).String()) || strings.Contains(got, "private") {
 			t.Errorf("got %q, want the feature %q and no header value", got, feature)
+		}
+	}
+}
+
+func TestConclusionReflectsFailingTrafficOfRoute(t *testing.T) {
+	for reason, want := range map[string]string{
+		clusterv1.ReasonTargetsUnreachable: "Not served correctly;",
+		clusterv1.ReasonConnectionsFailing: "Served, but many connections fail;",
+		"NoCertificate":                    "Served.",
+	} {
+		route := &v1alpha1.Route{}
+		route.Status.Conditions = []metav1.Condition{
+			{Type: clusterv1.ConditionProgrammed, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonProgrammed},
+			{Type: clusterv1.ConditionDegraded, Status: metav1.ConditionTrue, Reason: reason},
+		}
+		e := Explanation{Stages: []output.Stage{inspect.RouteCondition(route)}}
+		e.conclude()
+
+		var out strings.Builder
+		if err := e.WriteText(&out); err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("%s: missing %q in:\n%s", reason, want, &out)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"io"
 	"unicode/utf8"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/cli/output"
 )
 
@@ -61,9 +62,12 @@ func (e *Explanation) WriteText(w io.Writer) error {
 	}
 	e.writeEvents(p)
 	words := conclusionFor(e.Kind)
+	connectionsFailing := e.stageWith(clusterv1.ReasonConnectionsFailing)
 	switch first := e.FirstFailure(); {
 	case first == nil && e.Degraded:
-		p.Line("%s, but a proxy has a fault; see the %q line above.", words.ok, e.proxyFault().Name)
+		p.Line("%s, but a proxy has a fault; see the %q line above.", words.ok, e.stageWith(reasonProxyFault).Name)
+	case first == nil && connectionsFailing != nil:
+		p.Line("%s, but many connections fail; see the %q line above.", words.ok, connectionsFailing.Name)
 	case first == nil && e.Partial:
 		p.Line("The status in the tenant cluster shows no failure. The hub was not checked.")
 	case first != nil && first.Name == requestsStageName:

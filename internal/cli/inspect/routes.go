@@ -49,6 +49,9 @@ func RouteCondition(r *v1alpha1.Route) output.Stage {
 	case degraded != nil && degraded.Status == metav1.ConditionTrue:
 		s.FromCondition(degraded, output.Warning)
 		s.State = output.Warning
+		if clusterv1.IsTrafficFailure(degraded.Reason) {
+			s.State = output.Broken
+		}
 	default:
 		s.FromCondition(programmed, output.Broken)
 		s.Message = "served at " + cmp.Or(strings.Join(r.Status.Addresses, ", "), "an unknown address")

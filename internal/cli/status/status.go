@@ -173,16 +173,13 @@ func (v *Overview) addRoutes(o *inspect.Objects, faults proxyFaults) {
 		if c.State != output.OK {
 			line.Reason = c.Reason
 		}
-		if clusterv1.IsTrafficFailure(c.Reason) {
-			line.State = output.Broken
-		}
 		v.RouteLines = append(v.RouteLines, RouteLine{line, inspect.HostnamesOf(r)})
-		switch c.State {
-		case output.Waiting:
+		switch {
+		case c.State == output.Waiting:
 			v.Routes.Waiting++
-		case output.Broken:
+		case !meta.IsStatusConditionTrue(r.Status.Conditions, clusterv1.ConditionProgrammed):
 			v.Routes.NotReady++
-		case output.Warning:
+		case c.State != output.OK:
 			v.Routes.Degraded++
 			v.Routes.Ready++
 		default:
