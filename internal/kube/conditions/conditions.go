@@ -98,16 +98,20 @@ func JoinWarnings(warnings []diag.Problem, separator string) diag.Problem {
 	warnings = slices.Compact(slices.Clone(warnings))
 
 	var messages, otherReasons []string
-	for i, w := range warnings {
+	for _, w := range warnings {
 		messages = append(messages, w.Message)
-		if i > 0 && !slices.Contains(otherReasons, w.Reason) {
+		if w.Reason != warnings[0].Reason && !slices.Contains(otherReasons, w.Reason) {
 			otherReasons = append(otherReasons, w.Reason)
 		}
 	}
 
 	message := strings.Join(messages, separator)
 	if len(warnings) > 1 && len(message) >= MaxMessage { // The caller may add a period.
-		message = fmt.Sprintf("Warning 1 of %d (also %s): %s", len(warnings), diag.List(otherReasons, 2), messages[0])
+		others := ""
+		if len(otherReasons) > 0 {
+			others = " (also " + diag.List(otherReasons, 2) + ")"
+		}
+		message = fmt.Sprintf("Warning 1 of %d%s: %s", len(warnings), others, messages[0])
 	}
 	return diag.Problem{Reason: warnings[0].Reason, Message: message}
 }

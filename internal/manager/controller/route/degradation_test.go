@@ -53,4 +53,9 @@ func TestRouteNamesWarningsThatDoNotFit(t *testing.T) {
 	if got := in.degradation().Message; !strings.HasPrefix(got, "Warning 1 of 2 (also NoCertificate): ") {
 		t.Errorf("got %q, want the number of warnings and the second reason", got)
 	}
+
+	in.proxies.Degraded[1] = ack.Problem{Reason: "Invalid", Message: long + "y"}
+	if got := in.degradation().Message; !strings.HasPrefix(got, "Warning 1 of 2: ") {
+		t.Errorf("got %q, want no repetition of the condition's reason", got)
+	}
 }
