@@ -3,6 +3,7 @@
 package announce_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -52,5 +53,56 @@ func TestPathTestCoversEveryMode(t *testing.T) {
 	repair()
 	for i, r := range routes {
 		e.owner(r, is(owners[i]))
+	}
+}
+
+func TestStandInMovesRestrictedAddress(t *testing.T) {
+	e := startWith(t, lan.Options{Dataplane: "nftables", Proxies: 2})
+	e.expose(e.Remote, "open", "className: layer2")
+	routes := e.expose(e.Remote, "restricted", "className: layer2, sourceRanges: ["+lan.RemoteAddress+"/32]")
+	owner := e.settledOwner(routes[0])
+
+	clients := traffic.NewGenerator()
+	defer clients.Stop()
+	clients.Add(e.ctx, traffic.Service{Name: "clients", Routes: routes, Rate: 5})
+
+	began := time.Now()
+	repair := e.inject(e.Target, lan.ForwardedPacketsLost(owner))
+	e.owner(routes[0], isNot(owner))
+	t.Logf("the address moved after %s", time.Since(began).Round(time.Second))
+	e.must(lan.WaitForResponses(e.ctx, routes))
+
+	repair()
+	e.owner(routes[0], is(owner))
+}
+
+func TestForgedHandshakesDoNotPinAddress(t *testing.T) {
+	e := startPair(t)
+	r := e.exposeModes().Direct
+	routes := []traffic.Route{r}
+	owner := e.settledOwner(r)
+
+	ctx, cancel := context.WithCancel(e.ctx)
+	defer cancel()
+	ended := make(chan error, 1)
+	go func() {
+		_, err := e.ForgeHandshakes(ctx, time.Hour, r)
+		ended <- err
+	}()
+	clients := traffic.NewGenerator()
+	defer clients.Stop()
+	clients.Add(e.ctx, traffic.Service{Name: "clients", Routes: routes, Rate: 5})
+
+	began := time.Now()
+	rule := fmt.Sprintf("ether saddr %s ct original ip daddr %s drop", owner.MAC, r.Address.Addr())
+	for _, node := range e.NodeHosts {
+		e.inject(node, lan.Firewall("prerouting", rule))
+	}
+	e.owner(r, isNot(owner))
+	t.Logf("the address moved after %s", time.Since(began).Round(time.Second))
+	e.must(lan.WaitForResponses(e.ctx, routes))
+
+	if len(ended) > 0 {
+		t.Errorf("the attack ended early: %v", <-ended)
 	}
 }

@@ -83,6 +83,7 @@ func TestFailingClientsNeedAPathTest(t *testing.T) {
 		preserve(s)
 		s.Groups["nodes"].Targets[0].Address = netip.MustParseAddr("192.0.2.50")
 	}
+	direct := func(s *lb.Snapshot) { s.Frontends[0].Forwarding = lb.ForwardDirect }
 	const warning = clusterv1.ReasonConnectionsFailing
 
 	for name, c := range map[string]struct {
@@ -98,6 +99,9 @@ func TestFailingClientsNeedAPathTest(t *testing.T) {
 		"some targets fail":            {path: PathResult{Peer: 2}, reason: warning},
 		"flood beside healthy clients": {path: onlyPeer, completed: 1, reason: warning},
 		"flood beyond the limit":       {path: onlyPeer, rejected: 1, reason: clusterv1.ReasonConnectionLimitReached},
+		"forged completions":           {edit: direct, path: onlyPeer, completed: 3, faults: 1, reason: warning},
+		"direct flood":                 {edit: direct, path: both, completed: 3, reason: warning},
+		"direct flood at the limit":    {edit: direct, path: onlyPeer, rejected: 1, reason: clusterv1.ReasonConnectionLimitReached},
 		"source ranges":                {edit: restrict, path: onlyPeer, reason: warning},
 		"no return path":               {edit: preserve, reason: clusterv1.ReasonNoReturnPath},
 		"forged missing return path":   {edit: preserve, path: both, reason: warning},
@@ -117,6 +121,69 @@ func TestFailingClientsNeedAPathTest(t *testing.T) {
 				got := e.diagnoseFor(30 * time.Second)[shopService]
 				if faults := e.findings[serviceAddress].Faults; faults != c.faults || got.Reason != c.reason {
 					e.t.Errorf("got %d faults and %+v, want %d and reason %s", faults, got, c.faults, c.reason)
+				}
+			})
+		})
+	}
+}
+
+func TestOverloadedDirectPortHasNoFault(t *testing.T) {
+	run(t, func(e *env) {
+		e.tenants["shop"].Frontends[0].Forwarding = lb.ForwardDirect
+		e.change(func() { e.clients = counts{completed: 1, failed: 100} })
+		for _, answered := range slices.Repeat([]int{0, 0, 1}, 10) {
+			e.change(func() { e.path = PathResult{Own: answered, Peer: PathAttempts} })
+			e.advance(4 * time.Second)
+			e.expect(serviceAddress, membership.Impairment{}, "")
+		}
+	})
+}
+
+func TestRestrictedPortSharesTheFaultOfStandIns(t *testing.T) {
+	for name, c := range map[string]struct {
+		owners           []lb.TenantID
+		forwarding       lb.Forwarding
+		completed        uint64
+		answered, faults int
+	}{
+		"same tenant":           {owners: []lb.TenantID{"shop"}, faults: 1},
+		"two other tenants":     {owners: []lb.TenantID{"blog", "wiki"}, faults: 1},
+		"one other tenant":      {owners: []lb.TenantID{"blog", "blog"}},
+		"other forwarding mode": {owners: []lb.TenantID{"shop"}, forwarding: lb.ForwardDirect},
+		"forged failures":       {owners: []lb.TenantID{"shop"}, answered: PathAttempts},
+		"working clients":       {owners: []lb.TenantID{"shop"}, completed: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(e *env) {
+				for _, id := range []lb.TenantID{"shop", "blog", "wiki"} {
+					e.tenants[id] = tenantWithRoutes(shopNode)
+				}
+				restricted := frontend("web", serviceAddress)
+				restricted.Sources = []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24")}
+				e.tenants["shop"].Frontends = []*lb.Frontend{restricted}
+				for i, id := range c.owners {
+					f := frontend("open", netip.AddrFrom4([4]byte{192, 0, 2, byte(10 + i)}))
+					f.Forwarding = c.forwarding
+					e.tenants[id].Frontends = append(e.tenants[id].Frontends, f)
+				}
+				e.setHealth(lb.Healthy, lb.Healthy)
+				e.change(func() {
+					e.clients = counts{completed: c.completed, failed: 5}
+					e.path = PathResult{Own: c.answered, Peer: PathAttempts}
+				})
+
+				want := membership.Impairment{Faults: c.faults, Margin: uint8(c.faults)}
+				e.advance(15 * time.Second)
+				e.expect(serviceAddress, want, "")
+				e.change(func() { e.clients = counts{} })
+				e.advance(2 * pathMemory)
+				e.expect(serviceAddress, want, "")
+
+				e.change(func() { e.path.Own = PathAttempts })
+				e.advance(10 * time.Second)
+				e.expect(serviceAddress, membership.Impairment{}, "")
+				if e.hasPathTests() {
+					e.t.Error("the tests continue after the repair")
 				}
 			})
 		})

@@ -16,7 +16,7 @@ import (
 // Scan probes the ports 1 to 100 of each route's address twice per second, and returns the number of probes.
 // As in a SYN scan, the Remote client's kernel resets the connections that get an answer.
 func (l *Lab) Scan(ctx context.Context, d time.Duration, routes ...traffic.Route) (int, error) {
-	return l.sendSYNs(ctx, d, 200, routes, func(n int, to netip.AddrPort) []byte {
+	return l.sendPackets(ctx, d, 200, routes, func(n int, to netip.AddrPort) []byte {
 		return synPacket(netip.MustParseAddr(RemoteAddress), netip.AddrPortFrom(to.Addr(), uint16(1+n%100)))
 	})
 }
@@ -29,15 +29,26 @@ func (l *Lab) Flood(ctx context.Context, d time.Duration, routes ...traffic.Rout
 	if _, err := Shell(l.Router, "ip route replace 10.4.0.0/16 via "+RemoteAddress); err != nil {
 		return 0, err
 	}
-	return l.sendSYNs(ctx, d, 200, routes, func(n int, to netip.AddrPort) []byte {
+	return l.sendPackets(ctx, d, 200, routes, func(n int, to netip.AddrPort) []byte {
 		return synPacket(netip.AddrFrom4([4]byte{10, 4, byte(n >> 8), byte(n)}), to)
+	})
+}
+
+// ForgeHandshakes sends five pairs of a SYN and an ACK per second to each route, without waiting for an answer.
+func (l *Lab) ForgeHandshakes(ctx context.Context, d time.Duration, routes ...traffic.Route) (int, error) {
+	return l.sendPackets(ctx, d, 10, routes, func(n int, to netip.AddrPort) []byte {
+		from := netip.AddrPortFrom(netip.MustParseAddr(RemoteAddress), uint16(1024+n/2))
+		if n%2 == 0 {
+			return tcpPacket(from, to, flagSYN, 0)
+		}
+		return tcpPacket(from, to, flagACK, 1)
 	})
 }
 
 // packetFunc returns the nth packet for an address.
 type packetFunc func(n int, to netip.AddrPort) []byte
 
-func (l *Lab) sendSYNs(ctx context.Context, d time.Duration, rate int, routes []traffic.Route, packet packetFunc) (int, error) {
+func (l *Lab) sendPackets(ctx context.Context, d time.Duration, rate int, routes []traffic.Route, packet packetFunc) (int, error) {
 	conn, err := l.Remote.ListenPacket("ip4:255", "0.0.0.0") // With IPPROTO_RAW, the caller writes the IP header.
 	if err != nil {
 		return 0, err
@@ -58,17 +69,24 @@ func (l *Lab) sendSYNs(ctx context.Context, d time.Duration, rate int, routes []
 	return sent, ctx.Err()
 }
 
-// synPacket returns an IPv4 packet. The kernel fills in the length and checksum of its IP header.
+const flagSYN, flagACK = 0x02, 0x10
+
 func synPacket(from netip.Addr, to netip.AddrPort) []byte {
-	const headerBytes, flagSYN, ttl = 28, 0x02, 64
-	addresses := slices.Concat(from.AsSlice(), to.Addr().AsSlice())
+	port := uint16(1024 + rand.N(30000)) // Below the ports of real clients.
+	return tcpPacket(netip.AddrPortFrom(from, port), to, flagSYN, rand.Uint32())
+}
+
+// tcpPacket returns an IPv4 packet. The kernel fills in the length and checksum of its IP header.
+func tcpPacket(from, to netip.AddrPort, flags byte, sequence uint32) []byte {
+	const headerBytes, ttl = 28, 64
+	addresses := slices.Concat(from.Addr().AsSlice(), to.Addr().AsSlice())
 
 	tcp := make([]byte, headerBytes)
-	binary.BigEndian.PutUint16(tcp[0:], uint16(1024+rand.N(30000))) // Below the ports of real clients.
+	binary.BigEndian.PutUint16(tcp[0:], from.Port())
 	binary.BigEndian.PutUint16(tcp[2:], to.Port())
-	binary.BigEndian.PutUint32(tcp[4:], rand.Uint32())
+	binary.BigEndian.PutUint32(tcp[4:], sequence)
 	tcp[12] = (headerBytes / 4) << 4
-	tcp[13] = flagSYN
+	tcp[13] = flags
 	binary.BigEndian.PutUint16(tcp[14:], 1024) // The window.
 
 	// The proxies sample only SYNs with several options. These are the MSS and SACK.
