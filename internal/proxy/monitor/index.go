@@ -39,6 +39,8 @@ type tenant struct {
 	unproven     map[lb.PoolID]bool
 	tests        map[lb.PoolID]*test
 	runningTests int
+	// standInsDue limits how often the tenant's ports cause tests of other ports.
+	standInsDue map[pathKind]time.Time
 }
 
 // backend is the destination of a layer 4 port, or one destination of a Route.
@@ -188,7 +190,7 @@ func (m *Monitor) setIndexes(indexes map[lb.TenantID]*index) {
 		t := m.tenants[id]
 		switch {
 		case t == nil:
-			t = &tenant{unproven: map[lb.PoolID]bool{}, tests: map[lb.PoolID]*test{}}
+			t = &tenant{unproven: map[lb.PoolID]bool{}, tests: map[lb.PoolID]*test{}, standInsDue: map[pathKind]time.Time{}}
 			m.tenants[id] = t
 		case t.index == x:
 			continue

@@ -20,6 +20,8 @@ const (
 	MaxPathTests = 64
 	// failedPathTests is the number of tests that must fail before the result counts.
 	failedPathTests = 2
+	// disputedPathTests is the number of additional ones while a directly forwarded port seems to complete connections.
+	disputedPathTests = 3
 	// pathMemory is how long a result counts if no peer repeats the test.
 	pathMemory = time.Minute
 )
@@ -64,9 +66,21 @@ type pathState struct {
 	due, failedAt time.Time
 	// failures counts the failed tests since the last success. ownFailures counts those that the peer passed.
 	failures, ownFailures int
+	// directFailures counts the consecutive tests of a directly forwarded port that failed only here.
+	directFailures int
+	// isStandIn is true if the tests began on behalf of another port.
+	isStandIn bool
+	// excludesPeers is true if the port's source ranges prevented the last test.
+	excludesPeers bool
 }
 
 func (s *pathState) isFault() bool { return s.ownFailures >= failedPathTests }
+
+// isSettled reports whether only new evidence justifies another test.
+func (s *pathState) isSettled() bool {
+	awaitsFirstTest := s.isStandIn && s.due.IsZero()
+	return s.failures == 0 && s.directFailures == 0 && !awaitsFirstTest
+}
 
 func (s *pathState) record(outcome pathOutcome, now time.Time) {
 	switch {
@@ -124,7 +138,7 @@ func (m *Monitor) HasPort(a netip.AddrPort) bool {
 func (m *Monitor) lostPorts() map[lb.Socket]bool {
 	lost := map[lb.Socket]bool{}
 	for socket, s := range m.paths {
-		lost[socket] = s.failures >= 2*failedPathTests
+		lost[socket] = s.failures >= 2*failedPathTests && !s.excludesPeers
 	}
 	return lost
 }
@@ -200,6 +214,11 @@ func (m *Monitor) RestoreFailedPaths(ports []lb.FrontendID) {
 	}
 }
 
+func (m *Monitor) shouldWork(p *port) bool {
+	isReady := func(pool *pool) bool { return !pool.isNew() && m.tenants[p.tenant].hasUsableTarget(pool) }
+	return p.isHTTP || slices.ContainsFunc(p.pools, isReady)
+}
+
 // suspectPorts returns the ports that need a path test.
 func (m *Monitor) suspectPorts() map[lb.Socket]*port {
 	suspects := map[lb.Socket]*port{}
@@ -209,12 +228,10 @@ func (m *Monitor) suspectPorts() map[lb.Socket]*port {
 			continue
 		}
 		// Silence counts only for HTTP. Elsewhere, a firewall that admits only clients would turn the test into a fault.
-		if !v.allFail() && (!v.fellSilent || !p.isHTTP) {
-			continue
-		}
-
-		shouldWork := func(pool *pool) bool { return !pool.isNew() && m.tenants[p.tenant].hasUsableTarget(pool) }
-		if p.isHTTP || slices.ContainsFunc(p.pools, shouldWork) {
+		isSilent := v.fellSilent && p.isHTTP
+		// With direct forwarding, the proxy sees no replies, so anyone can forge completed handshakes.
+		mayAllFail := v.allFail() || (p.Forwarding == lb.ForwardDirect && v.recent.failed > 0)
+		if (isSilent || mayAllFail) && m.shouldWork(p) {
 			suspects[socket] = p
 		}
 	}
@@ -255,7 +272,7 @@ func (m *Monitor) startPathTests(ctx context.Context) {
 			delete(m.paths, socket)
 			m.invalidate(socket)
 		case time.Now().Before(s.due):
-		case s.failures == 0 && suspects[socket] == nil:
+		case s.isSettled() && suspects[socket] == nil:
 			delete(m.paths, socket)
 		default:
 			s.port = p
@@ -281,9 +298,14 @@ func (m *Monitor) invalidate(socket lb.Socket) {
 func (m *Monitor) testPath(ctx context.Context, s *pathState, isDropped bool) {
 	p := s.port
 	socket := p.ID.Socket()
-	canTest := p.canTestFrom
-	if isDropped { // The data plane judges these connections, and needs no reply for that.
-		canTest = func(proxy netip.Prefix) bool { return p.AllowsClient(proxy.Addr()) }
+	var hasPeer, allowsPeer bool
+	canTest := func(proxy netip.Prefix) bool {
+		hasPeer = true
+		allowsPeer = allowsPeer || p.AllowsClient(proxy.Addr())
+		if isDropped { // The data plane judges these connections, and needs no reply for that.
+			return p.AllowsClient(proxy.Addr())
+		}
+		return p.canTestFrom(proxy)
 	}
 
 	outcome := pathInconclusive
@@ -306,15 +328,25 @@ func (m *Monitor) testPath(ctx context.Context, s *pathState, isDropped bool) {
 		s.due = time.Now()
 		return
 	}
-	if outcome != pathPassed && !s.isFault() && m.mayBeOverloaded(p) {
-		outcome = pathInconclusive
-	}
 
-	if outcome == pathFailed && p.isHTTP && !s.isFault() && !m.traffic.ports[socket].allFail() {
-		outcome = pathInconclusive // This ends the tests of an idle port that admits no proxy.
+	s.excludesPeers = hasPeer && !allowsPeer
+	if s.excludesPeers {
+		outcome = m.outcomeOfStandIns(s)
 	}
 
 	wasFault := s.isFault()
+	if outcome == pathFailedHere && p.Forwarding == lb.ForwardDirect && !m.isLimited(p) {
+		s.directFailures++
+	} else {
+		s.directFailures = 0
+	}
+	if outcome != pathPassed && !wasFault && m.mayBeOverloaded(s) {
+		outcome = pathInconclusive
+	}
+	if outcome == pathFailed && (p.isHTTP || s.isStandIn) && !wasFault && !m.traffic.ports[socket].allFail() {
+		outcome = pathInconclusive // This ends the tests of an idle port that admits no proxy.
+	}
+
 	s.record(outcome, time.Now())
 	if s.isFault() != wasFault {
 		m.invalidate(socket)
@@ -323,9 +355,14 @@ func (m *Monitor) testPath(ctx context.Context, s *pathState, isDropped bool) {
 }
 
 // mayBeOverloaded reports whether a flood can explain a failed test. The flood would follow the address.
-func (m *Monitor) mayBeOverloaded(p *port) bool {
-	isLimited := !p.isHTTP && !m.layer4Refusals.limited[p.tenant].IsZero()
-	return isLimited || m.traffic.ports[p.ID.Socket()].recent.completed > 0
+func (m *Monitor) mayBeOverloaded(s *pathState) bool {
+	// An overloaded host that serves clients also answers a test now and then. Otherwise, the clients are forged.
+	servesClients := m.traffic.ports[s.port.ID.Socket()].recent.completed > 0 && s.directFailures <= disputedPathTests
+	return servesClients || m.isLimited(s.port)
+}
+
+func (m *Monitor) isLimited(p *port) bool {
+	return !p.isHTTP && !m.layer4Refusals.limited[p.tenant].IsZero()
 }
 
 func (m *Monitor) hasPathTests() bool {
