@@ -37,6 +37,17 @@ func eventsOf(o *inspect.Objects, kind string, object metav1.Object) []EventLine
 	return out
 }
 
+// latestEvent returns the most recent event that has the reason, or nil.
+func latestEvent(events []EventLine, reason string) *EventLine {
+	var latest *EventLine
+	for i, e := range events {
+		if e.Reason == reason && (latest == nil || e.LastSeen.After(latest.LastSeen.Time)) {
+			latest = &events[i]
+		}
+	}
+	return latest
+}
+
 // addEvents merges events into e and keeps the latest maxEvents, oldest first.
 func (e *Explanation) addEvents(events []EventLine) {
 	events = append(e.Events, events...)

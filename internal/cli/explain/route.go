@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
@@ -22,6 +24,9 @@ const (
 	maxListedEvidence = 20
 	// maxExplainedRoutes limits the Routes that are explained for one hostname.
 	maxExplainedRoutes = 5
+	// failureDetectionTime is how long the agent may report a failing Ingress as programmed, because the
+	// proxies have not reported the failure yet.
+	failureDetectionTime = time.Minute
 )
 
 // Ingress diagnoses an Ingress in a tenant cluster. namespace is the Tenant's namespace in
@@ -32,24 +37,46 @@ func Ingress(o *inspect.Objects, namespace string, key types.NamespacedName) Exp
 		e.Subject += " of Tenant " + t.Name
 	}
 	s := output.Stage{Name: "ingress", State: output.OK, Message: "the Ingress exists"}
+	var events []EventLine
 	switch {
 	case o.Ingresses == nil:
 		s.State, s.Message = output.Skipped, "the Ingress was not inspected; pass --tenant-context to read its events from the tenant cluster"
 	case len(o.Ingresses) == 0:
 		s.State, s.Message, s.Fix = output.Broken, "the tenant cluster has no Ingress "+key.String(), "Create the Ingress, or check its name with: kubectl get ingress -A"
 	default:
-		e.addEvents(eventsOf(o, inspect.KindIngress, o.Ingresses[0]))
+		events = eventsOf(o, inspect.KindIngress, o.Ingresses[0])
+		e.addEvents(events)
 		if slices.Contains(o.EventsForbidden, inspect.KindIngress) {
 			e.EventsForbidden = append(e.EventsForbidden, inspect.KindIngress+" "+key.String())
 		}
 	}
 	if o.HubUnread != "" {
-		return e.withoutHub(o, s, reportedIngressStage(o))
+		return e.withoutHub(o, withRefusedEndpoints([]output.Stage{s, reportedIngressStage(o)}, events)...)
 	}
 	e.Stages = append([]output.Stage{s}, namedRouteStages(o, types.NamespacedName{Namespace: namespace, Name: hubname.IngressRoute(key)},
 		"Check that the agent runs with --ingress, and that the Ingress has Fairlead's IngressClass. "+describeInTenant(inspect.KindIngress, key))...)
+	e.Stages = withRefusedEndpoints(e.Stages, events)
 	e.conclude()
 	return e
+}
+
+// withRefusedEndpoints inserts the agent's refusal of endpoints before the failure that it explains. The hub
+// sees only the symptom. That stage stays, because an event can be out of date.
+func withRefusedEndpoints(stages []output.Stage, events []EventLine) []output.Stage {
+	symptoms := []string{clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonNoTargets}
+	first := slices.IndexFunc(stages, func(s output.Stage) bool { return s.State.IsFailing() })
+	refusal := latestEvent(events, feedback.ReasonEndpointNotAllowed)
+	if refusal == nil || first < 0 || !slices.Contains(symptoms, stages[first].Reason) {
+		return stages
+	}
+
+	ready := latestEvent(events, clusterv1.ReasonProgrammed)
+	if ready != nil && ready.LastSeen.Sub(refusal.LastSeen.Time) > failureDetectionTime {
+		return stages
+	}
+
+	cause := output.Stage{Name: "endpoints", State: output.Broken, Reason: refusal.Reason, Message: refusal.Message}
+	return slices.Insert(stages, first, cause)
 }
 
 // Route diagnoses a Route in the hub.

@@ -3,9 +3,11 @@ package explain
 import (
 	"strings"
 	"testing"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/lb"
@@ -72,6 +74,47 @@ func TestConclusionReflectsFailingTrafficOfRoute(t *testing.T) {
 		}
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%s: missing %q in:\n%s", reason, want, &out)
+		}
+	}
+}
+
+func TestRefusedEndpointsPrecedeTheirSymptom(t *testing.T) {
+	const refused, unreachable = feedback.ReasonEndpointNotAllowed, clusterv1.ReasonTargetsUnreachable
+	for name, tc := range map[string]struct {
+		failure    string
+		readyAfter time.Duration
+		want       string
+	}{
+		"ready before the refusal":       {unreachable, -time.Hour, refused},
+		"ready until the proxies report": {unreachable, time.Second, refused},
+		"recovered from the refusal":     {unreachable, 10 * time.Minute, unreachable},
+		"unrelated failure":              {clusterv1.ReasonNoProxies, 0, clusterv1.ReasonNoProxies},
+	} {
+		refusedAt := metav1.Now()
+		events := []EventLine{
+			{Reason: refused, LastSeen: refusedAt},
+			{Reason: clusterv1.ReasonProgrammed, LastSeen: metav1.NewTime(refusedAt.Add(tc.readyAfter))},
+		}
+		stages := []output.Stage{{State: output.OK}, {State: output.Broken, Reason: tc.failure}}
+
+		e := Explanation{Stages: withRefusedEndpoints(stages, events)}
+		if got := e.FirstFailure().Reason; got != tc.want {
+			t.Errorf("%s: got %s, want %s", name, got, tc.want)
+		}
+	}
+}
+
+func TestFixForUnreachableTargetsPointsToTenantEvents(t *testing.T) {
+	for origin, want := range map[string]bool{"Ingress/shop/web": true, "": false} {
+		route := &v1alpha1.Route{}
+		route.Annotations = map[string]string{v1alpha1.AnnotationOrigin: origin}
+		route.Status.Conditions = []metav1.Condition{
+			{Type: clusterv1.ConditionProgrammed, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonProgrammed},
+			{Type: clusterv1.ConditionDegraded, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonTargetsUnreachable},
+		}
+
+		if fix := inspect.RouteCondition(route).Fix; strings.Contains(fix, "events") != want {
+			t.Errorf("origin %q: got fix %q, want a mention of events: %t", origin, fix, want)
 		}
 	}
 }

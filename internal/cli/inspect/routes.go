@@ -52,6 +52,10 @@ func RouteCondition(r *v1alpha1.Route) output.Stage {
 		if clusterv1.IsTrafficFailure(degraded.Reason) {
 			s.State = output.Broken
 		}
+		if degraded.Reason == clusterv1.ReasonTargetsUnreachable && r.Annotations[v1alpha1.AnnotationOrigin] != "" {
+			s.Fix = "First check the events and conditions of the Ingress or Gateway API route in the tenant cluster. " +
+				"They show causes that the hub cannot see, such as refused endpoints."
+		}
 	default:
 		s.FromCondition(programmed, output.Broken)
 		s.Message = "served at " + cmp.Or(strings.Join(r.Status.Addresses, ", "), "an unknown address")
