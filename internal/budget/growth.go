@@ -32,7 +32,7 @@ func Growth(rule *lb.Rule) int64 {
 	return HeldGrowth(rule)
 }
 
-// HeldGrowth is Growth without the question to an authenticator, which has ended when the request reaches a backend.
+// HeldGrowth is Growth without the subrequest to an authenticator, which has ended when the request reaches a backend.
 func HeldGrowth(rule *lb.Rule) int64 { return growthOf(rule, lb.MaxHeaderBytes) }
 
 // SmallRequestBytes returns a size of the path and headers up to which a request grows by less than

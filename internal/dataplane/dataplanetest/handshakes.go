@@ -20,7 +20,7 @@ func handshakeScenarios() []scenario {
 		configure(&template)
 		return scenario{
 			name:        name,
-			description: "Failed handshakes are told from working clients and port scans" + mode,
+			description: "Failed handshakes are counted, excluding port scans" + mode,
 			targets:     1,
 			requires:    func() []service { return []service{template} },
 			run:         func(w *testEnv, p *proxy) { testHandshakes(w, p, template) },
@@ -121,7 +121,7 @@ func testHandshakes(w *testEnv, p *proxy, template service) {
 		w.attempt(affected[s.addr], s.addr)
 		p.handshakes() // Samples expire unless they are read.
 	}
-	// This connection is judged last.
+	// This connection is counted last.
 	w.dialFrom(client6(2), services[1].addr)
 	last := want[services[1].id().Socket()]
 	last.Completed++

@@ -53,7 +53,7 @@ func LoggedCommand(ctx context.Context, log *slog.Logger) Command {
 	}
 }
 
-// Contact tells a wrong address from a restarting API server. All clients of a server share one.
+// Contact distinguishes a wrong address from a restarting API server. All clients of a server share one.
 type Contact struct {
 	mu           sync.Mutex
 	answered     bool

@@ -68,7 +68,7 @@ func (s *Sampler) Read(c *nl.Conn) (map[lb.Socket]dataplane.Outcomes, error) {
 	return s.tally.outcomes(), nil
 }
 
-// count judges the samples that have reached their deadline. The next call finds those that a dump skips.
+// count classifies the samples that have reached their deadline. The next call finds those that a dump skips.
 func (s *Sampler) count(c *nl.Conn, f *Family) error {
 	var due []sample
 	err := s.table.Elements(c, f.samples, func(e nft.Element) {
