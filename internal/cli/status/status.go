@@ -190,7 +190,8 @@ func (v *Overview) addRoutes(o *inspect.Objects, faults proxyFaults) {
 		if parent := o.ParentOf(r); faults.symptoms[symptom{loadBalancerObject(parent.Namespace, parent.Name), c.Reason}] {
 			continue
 		}
-		v.add(Problem{State: line.State, Object: inspect.DescribeRoute(r), Reason: c.Reason, Message: c.Message, Since: c.Since})
+		object := inspect.DescribeRoute(r)
+		v.add(Problem{State: line.State, Object: object, Reason: c.Reason, Message: c.Message, Fix: c.Fix, Since: c.Since})
 	}
 }
 
