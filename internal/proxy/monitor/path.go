@@ -302,7 +302,7 @@ func (m *Monitor) testPath(ctx context.Context, s *pathState, isDropped bool) {
 	canTest := func(proxy netip.Prefix) bool {
 		hasPeer = true
 		allowsPeer = allowsPeer || p.AllowsClient(proxy.Addr())
-		if isDropped { // The data plane judges these connections, and needs no reply for that.
+		if isDropped { // The data plane records these connections, and needs no reply for that.
 			return p.AllowsClient(proxy.Addr())
 		}
 		return p.canTestFrom(proxy)

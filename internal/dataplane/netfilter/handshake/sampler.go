@@ -81,16 +81,16 @@ func (s *Sampler) count(c *nl.Conn, f *Family) error {
 		return err
 	}
 
-	judge := s.judgeByConntrack
+	resultOf := s.resultFromConntrack
 	if f.isDirect() {
-		judge = s.judgeByRules
+		resultOf = s.resultFromRules
 	}
 	targetPorts := sync.OnceValue(func() map[flow]uint16 { return s.readTargetPorts(c, f) })
 	for _, next := range due {
 		if s.tally.has(next.flow) {
 			continue
 		}
-		r, err := judge(c, f, next.flow)
+		r, err := resultOf(c, f, next.flow)
 		if err != nil {
 			return err
 		}
@@ -137,7 +137,7 @@ func (s *Sampler) targetAddress(c *nl.Conn, f *Family, key []byte) (address neti
 	return address
 }
 
-func (s *Sampler) judgeByRules(c *nl.Conn, f *Family, of flow) (result, error) {
+func (s *Sampler) resultFromRules(c *nl.Conn, f *Family, of flow) (result, error) {
 	isPending, err := s.contains(c, f.pending, of)
 	if err != nil || !isPending {
 		return completed, err
@@ -150,7 +150,7 @@ func (s *Sampler) judgeByRules(c *nl.Conn, f *Family, of flow) (result, error) {
 	return failed, err
 }
 
-func (s *Sampler) judgeByConntrack(c *nl.Conn, f *Family, of flow) (result, error) {
+func (s *Sampler) resultFromConntrack(c *nl.Conn, f *Family, of flow) (result, error) {
 	entry, err := c.TCPEntry(of.client, of.port)
 	switch {
 	case errors.Is(err, unix.ENOENT): // This host dropped the SYN, or the answer was a reset.
