@@ -400,7 +400,7 @@ func carriedFamilies(peer bgp.Peer, session bgp.Session) []family {
 
 // sessionAdvice says how to repair a session. peer is nil if the plan omits the router.
 func sessionAdvice(router v1alpha1.BGPPeer, peer *bgp.Peer, session bgp.Session) string {
-	const basics = "that the AS numbers match, that the router lists this host as a neighbor, and that TCP port 179 is reachable"
+	const basics = "the AS numbers, the router's list of neighbors, and TCP port 179"
 	secret := router.PasswordSecretRef
 	switch {
 	case secret != nil && peer == nil:
@@ -410,8 +410,7 @@ func sessionAdvice(router v1alpha1.BGPPeer, peer *bgp.Peer, session bgp.Session)
 	case session.LastError != "":
 		return session.LastError + "; compare the AS numbers and IP families in the ProxyPool with the router's configuration"
 	case secret != nil:
-		return fmt.Sprintf("the session does not open, which is also the effect of a wrong password; "+
-			"check that key %s of Secret %s/%s has the router's password, %s",
+		return fmt.Sprintf("the session does not open, possibly because of a wrong password; check key %s of Secret %s/%s, %s",
 			secret.Key, v1alpha1.SystemNamespace, secret.Name, basics)
 	default:
 		return "the session does not open; if the router expects a password, set passwordSecretRef in the ProxyPool; " +
