@@ -199,7 +199,7 @@ func (c *Coordinator) layer2Problems(r *route) routeProblems {
 		forTenant: notAnnounced(r.Address, "its host is not connected to that subnet"),
 		forAdministrator: problemf(v1alpha1.ReasonNoInterface,
 			"%s is in no subnet of %s; use addresses from the host's subnet, "+
-				"name an interface that has a subnet of the same IP family in the ProxyPool's spec.interfaces, "+
+				"set the ProxyPool's spec.interfaces, "+
 				"or set the class's spec.proxy.announce to BGP or None",
 			r.Address, c.describeLinks()),
 	}
