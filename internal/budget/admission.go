@@ -224,8 +224,8 @@ func (a *Admission) admit(tr *tracker, e *entry) (rejection string, affected int
 	switch {
 	case result.time > a.limit.time:
 		rejection = fmt.Sprintf("the rules are not served because matching one request for %s could take more than %v; "+
-			"use fewer rules for that host, restrict fewer paths with more than five segments, "+
-			"and avoid regular expressions with a counted repetition after a wildcard, such as .*a.{50}",
+			"use fewer rules for that host, restrict fewer long paths, "+
+			"and avoid regular expressions such as .*a.{50}",
 			result.slowestHost, a.limit.time)
 	case result.bytes > a.limit.bytes:
 		rejection = fmt.Sprintf("the rules are not served because this cluster's routes would need more than %d MiB in each proxy; "+
