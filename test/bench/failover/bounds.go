@@ -21,11 +21,10 @@ var (
 	forwardingOffBounds     = report.AtMost(5, 3.4) // 2.4 and 2.5
 )
 
-// The longest reaction to a fault that no health check sees, in seconds. No results are recorded, so the
-// limits equal the goals.
+// The longest reaction to a fault that no health check sees, in seconds.
 var (
-	warningBounds   = report.AtMost(30, 30)
-	blackholeBounds = report.AtMost(15, 15)
+	warningBounds   = report.AtMost(30, 26) // 20.5
+	blackholeBounds = report.AtMost(15, 13) // 10.0
 )
 
 // The connections that are lost if a host dies deathDelay after a change of the targets.
