@@ -2,9 +2,9 @@ package provider
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	capicontract "fairlead.dev/fairlead/internal/capi/contract"
@@ -117,12 +117,10 @@ func effectivePorts(l *clusterv1.LoadBalancer, controlPlane bool, e clusterv1.En
 	return ports
 }
 
-// describeDenial names the permission that a forbidden read needs. The API server's text does not fit in a condition.
+// describeDenial returns the user and the permission from a Forbidden error. The whole text does not fit in a condition.
 func describeDenial(err error) string {
-	denial, ok := errors.AsType[*apierrors.StatusError](err)
-	if !ok || denial.ErrStatus.Details == nil {
-		return err.Error()
+	if _, denial, found := strings.Cut(err.Error(), " is forbidden: "); found {
+		return denial
 	}
-	details := denial.ErrStatus.Details
-	return fmt.Sprintf("the provider cannot get resource %q in API group %q", details.Kind, details.Group)
+	return err.Error()
 }
