@@ -289,15 +289,18 @@ func TestSharedRulesAndExpressionsAreAnalyzedOnce(t *testing.T) {
 }
 
 func TestExhaustedAnalysisAssumesTheWorst(t *testing.T) {
-	m := newMeasurer()
-	m.analyzedBytes = maxAnalyzedBytes
-	m.guardSteps = maxAnalyzedBytes
+	for name, costOf := range map[string]func(*measurer, string) expression{
+		"expression": (*measurer).expression,
+		"guard":      (*measurer).guardExpression,
+	} {
+		m := newMeasurer()
+		m.analyzedBytes = maxAnalyzedBytes
+		m.guardSteps = maxAnalyzedBytes
 
-	for name, costOf := range map[string]func(string) expression{"expression": m.expression, "guard": m.guardExpression} {
-		if got := costOf("/last"); got.match != dfaStepTime {
+		if got := costOf(m, "/last"); got.match != dfaStepTime {
 			t.Errorf("got %+v for the last %s within the limit, want linear time", got, name)
 		}
-		if got := costOf("/next"); got != largeExpression(regex.MaxProgramSize) {
+		if got := costOf(m, "/next"); got != largeExpression(regex.MaxProgramSize) {
 			t.Errorf("got %+v for the next %s, want the highest cost", got, name)
 		}
 	}
