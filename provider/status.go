@@ -77,7 +77,7 @@ func (p *scope) handleProviderError(ctx context.Context, err error) requeueMode 
 		reason = contract.ReasonProviderPanicked
 		log.Error(err, "provider panicked", "stack", string(x.stack))
 	case IsTerminal(err):
-		reason, advice, u = contract.ReasonProviderRejected, "retrying when this object, its LoadBalancer or its targets change, or at the next periodic resync", requeueResync
+		reason, advice, u = contract.ReasonProviderRejected, "retrying after a change or resync", requeueResync
 	}
 	p.problem = diag.Problemf(reason, "%s; %s.", err, advice)
 	log.Info("provider call failed", "reason", reason, "error", err.Error())

@@ -248,7 +248,7 @@ func (h *Host) checkConfig(ctx context.Context, files ...string) error {
 	output, err := exec.CommandContext(ctx, h.Binary, args...).CombinedOutput()
 	var exit *exec.ExitError
 	if errors.As(err, &exit) && exit.Exited() {
-		return provider.Terminal("HAProxy rejects the configuration and keeps the previous one; fix this on the HAProxy host: %s", firstAlert(string(output)))
+		return provider.Terminal("HAProxy rejects the configuration: %s", firstAlert(string(output)))
 	}
 	if err != nil {
 		return fmt.Errorf("running %s: %w; check --haproxy of fairlead-haproxy host", h.Binary, err)
