@@ -248,7 +248,7 @@ func (h *Host) checkConfig(ctx context.Context, files ...string) error {
 	output, err := exec.CommandContext(ctx, h.Binary, args...).CombinedOutput()
 	var exit *exec.ExitError
 	if errors.As(err, &exit) && exit.Exited() {
-		return provider.Terminal("HAProxy rejects the configuration: %s", firstAlert(string(output)))
+		return provider.Terminal("HAProxy rejects the configuration: %s", causeFirst(firstAlert(string(output))))
 	}
 	if err != nil {
 		return fmt.Errorf("running %s: %w; check --haproxy of fairlead-haproxy host", h.Binary, err)
@@ -435,4 +435,13 @@ func (h *Host) stage(b *balancer) (string, error) {
 	}
 	_, err = file.Write(text)
 	return path, errors.Join(err, file.Sync(), file.Close())
+}
+
+// causeFirst moves the file and line of a parsing error behind its cause, because a long condition is shortened.
+func causeFirst(alert string) string {
+	location, cause, found := strings.Cut(alert, "] : ")
+	if !found {
+		return alert
+	}
+	return cause + " at " + strings.TrimPrefix(location, "config : parsing [")
 }
