@@ -10,6 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/diag"
@@ -32,6 +33,8 @@ const (
 type Input struct {
 	// Main provides the hosts, paths and TLS settings.
 	Main *networkingv1.Ingress
+	// Class holds the settings of the IngressClass of Main. Its default annotations are already in Main.
+	Class ingressv1.IngressClassParametersSpec
 	// Canary, if set, is the Ingress being translated. Its Route repeats the rules of Main for the
 	// paths that both have, with additional conditions and other backends.
 	Canary *networkingv1.Ingress
