@@ -23,11 +23,11 @@ import (
 const (
 	controllerGen = "sigs.k8s.io/controller-tools/cmd/controller-gen"
 	crdDir        = "config/crd"
-	// The CRDs of tenantGroup are for tenant clusters. Every installation of an agent that serves Gateways
-	// applies the manifests in tenantCRDDir.
-	tenantGroup  = "gateway.fairlead.dev"
-	tenantCRDDir = "config/crd/tenant"
+	tenantCRDDir  = "config/crd/tenant"
 )
+
+// tenantGroups lists the API groups whose CRDs are installed in tenant clusters.
+var tenantGroups = []string{"gateway.fairlead.dev", "ingress.fairlead.dev"}
 
 func main() {
 	check := flag.Bool("check", false, "write nothing; fail if a generated file is stale")
@@ -98,7 +98,8 @@ func generate(tmp string) (map[string][]byte, error) {
 			return nil, err
 		}
 		for path, b := range crds {
-			if name := filepath.Base(path); strings.HasPrefix(name, tenantGroup+"_") {
+			name := filepath.Base(path)
+			if group, _, _ := strings.Cut(name, "_"); slices.Contains(tenantGroups, group) {
 				path = filepath.Join(tenantCRDDir, name)
 			}
 			if files[path], err = patch(b); err != nil {
