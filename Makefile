@@ -92,6 +92,7 @@ bench: build kube ## Benchmark one tenant, then 50 tenants with 10,000 LoadBalan
 bench-fleet: QUICK = $(filter -quick,$(ARGS))
 bench-fleet: build kube envoy contour ## Measure 1,000 tenants in 10 pools, 100 hub nodes and 5,000 HTTPS hosts (needs root); ARGS=-quick uses small sizes
 	@hack/deps.sh nft ip nginx wrk
+	@test/bench/http/baseline.sh
 	@export PATH="$$PATH:/usr/sbin:/sbin"; status=0; \
 	go run ./test/bench/hub -fleet -results bin/bench-fleet.json $(ARGS) || status=1; \
 	go run ./test/bench/hub -nodes || status=1; \
@@ -107,8 +108,9 @@ bench-failover: build kube envoy ## Measure failover beside keepalived, and the 
 	@hack/deps.sh nft ip conntrack bird keepalived
 	go run ./test/bench/failover $(ARGS); one=$$?; go run ./test/bench/dataplane -only relay && exit $$one
 
-bench-http: build kube envoy contour ## Measure Ingresses and Gateways beside plain Envoy and Contour (needs root); takes up to 35 minutes, or 5 with ARGS=-quick; ARGS=-isolation measures only a noisy tenant and the checks
+bench-http: build kube envoy contour traefik ## Measure Ingresses and Gateways beside plain Envoy, Contour, Traefik and nginx (needs root); takes up to 35 minutes, or 5 with ARGS=-quick; ARGS=-isolation measures only a noisy tenant and the checks
 	@hack/deps.sh ip nginx wrk
+	@test/bench/http/baseline.sh
 	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench/http $(ARGS)
 
 build: ## Build bin/fairlead
@@ -187,6 +189,11 @@ oauth2-proxy: ## Build the image of oauth2-proxy and an OpenID Connect provider 
 
 contour: ## Build Contour for tests
 	@hack/contour/build.sh bin/contour
+
+.PHONY: traefik
+traefik: ## Install Traefik for benchmarks
+	@mkdir -p bin
+	@programs=$$(hack/conda.sh traefik 3.7.1 traefik) && ln -sf "$$programs/traefik" bin/
 
 .PHONY: neighbors
 neighbors: ## Build cert-manager and external-dns for tests

@@ -8,18 +8,9 @@ mkdir -p "$out"
 
 # conda NAME VERSION PACKAGE...: links NAME-MAJOR.MINOR to the programs of packages from conda-forge.
 conda() {
-  local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/$1-$2 packages=("${@:3}")
-  if [[ ! -e $prefix/complete ]]; then
-    if ! type micromamba &>/dev/null; then
-      echo "cannot install $1 $2: install micromamba" >&2
-      exit 1
-    fi
-    echo "installing $1 $2 in $prefix"
-    rm -rf "$prefix"
-    micromamba create -y -q -p "$prefix" -c conda-forge "${packages[@]/%/=$2}"
-    touch "$prefix/complete"
-  fi
-  ln -sfn "$prefix/bin" "$out/$1-${2%.*}"
+  local programs
+  programs=$(hack/conda.sh "$@")
+  ln -sfn "$programs" "$out/$1-${2%.*}"
 }
 
 conda helm 3.14.4 kubernetes-helm

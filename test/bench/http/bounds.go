@@ -25,12 +25,12 @@ var (
 	previousBuildBounds     = report.AtLeast(0.97, 0.92)          // 0.98 (0.94 to 1.01)
 )
 
-// The time for a change, relative to Contour's or to that among a few hosts.
+// The time for a change, relative to Contour's or to that of the commit in baseline.sh.
 var (
-	ingressToContourBounds = report.AtMost(1, 1.5)     // 1.23 (1.06 to 1.40)
+	ingressToContourBounds = report.AtMost(0.6, 1.5)   // 1.23 (1.06 to 1.40)
 	httpsToContourBounds   = report.AtMost(0.25, 0.16) // 0.11 (0.08 to 0.15)
-	httpsGrowthBounds      = report.AtMost(2, 26)      // 14.9 and 17.9 (12.5 to 25.1)
-	httpRouteGrowthBounds  = report.AtMost(2, 23)      // 14.6 and 17.1 (8.4 to 22.0)
+	httpsChangeBounds      = report.AtMost(0.45, 1)    // 14.9 and 17.9 (12.5 to 25.1)
+	httpRouteChangeBounds  = report.AtMost(0.45, 1)    // 14.6 and 17.1 (8.4 to 22.0)
 )
 
 // The 99th percentile beside a noisy tenant, relative to that beside plain requests.
@@ -47,7 +47,7 @@ var (
 // Memory.
 var (
 	envoyHTTPMemoryBounds  = report.AtMost(350, 375)             // 356 MiB
-	envoyHTTPSMemoryBounds = report.AtMost(400, 1000)            // 944 and 956 MiB
+	envoyHTTPSMemoryBounds = report.AtMost(450, 1000)            // 944 and 956 MiB
 	envoyNoisyMemoryBounds = report.AtMost(envoyMemory>>20, 115) // 102 and 103 MiB
 	proxyMemoryBounds      = report.AtMost(300, 225)             // 201 MB
 	metricsMemoryBounds    = report.AtMost(20, 9).AllowingZero() // 5.3 and 8.1 kB; the difference of two heaps

@@ -49,7 +49,7 @@ func (b *bench) authentication() {
 	for _, v := range variants {
 		v.url = fmt.Sprintf("http://%s:%d/", b.address(), httpPort)
 		v.headers = []string{"Authorization: Basic dXNlcjpzZWNyZXQ="} // user:secret
-		v.envoy = b.envoy
+		v.process = b.envoy
 	}
 	b.sampleInRounds(variants)
 	for _, v := range variants {
@@ -101,14 +101,11 @@ func (b *bench) clientCertificates(openHost string) {
 
 // regression compares a route without annotations with the same route in another build of Fairlead.
 func (b *bench) regression() {
-	if b.previous == "" {
-		must(errors.New("the part regression needs -previous"))
-	}
-	before := &bench{ctx: b.ctx, checkout: b.previous}
+	before := b.newPrevious()
 	defer before.stop()
 
 	// A cluster avoids the node ports that are in use, so both start before the backend.
-	before.start("regression")
+	before.start("regression-previous")
 	b.start("regression")
 	before.startBackend(1)
 	b.applyServices(1)
@@ -120,7 +117,7 @@ func (b *bench) regression() {
 			url:     fmt.Sprintf("http://%s:%d/catalog/shoes?page=2", build.address(), httpPort),
 			host:    hostname("shop"),
 			headers: browserHeaders,
-			envoy:   build.envoy,
+			process: build.envoy,
 		})
 	}
 	previous, current := variants[0], variants[1]

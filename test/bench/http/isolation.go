@@ -213,8 +213,8 @@ func (b *bench) checks() {
 	baseline.url += path
 	variants := []*variant{
 		baseline,
-		{name: "a host without restrictions", url: url + path, host: open, envoy: b.envoy},
-		{name: "a host with a restricted path", url: url + path, host: restricted, envoy: b.envoy},
+		{name: "a host without restrictions", url: url + path, host: open, process: b.envoy},
+		{name: "a host with a restricted path", url: url + path, host: restricted, process: b.envoy},
 	}
 	for _, v := range variants {
 		v.headers = browserHeaders

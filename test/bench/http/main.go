@@ -69,7 +69,7 @@ func main() {
 	defer stop()
 	b := &bench{ctx: ctx, checkout: value(testkit.ModuleRoot()), rounds: defaultRounds, routes: 3000, hosts: 5000, requests: 10_000, attached: 1000}
 	b.loadBalancers = 10_000
-	parts := flag.String("parts", "throughput,metrics,authentication,accuracy,top,changes,scale,gateway,"+isolationParts,
+	parts := flag.String("parts", "throughput,tls,metrics,authentication,accuracy,top,changes,scale,gateway,"+isolationParts,
 		"comma-separated parts to run; the others are https, httproute and regression")
 	isolation := flag.Bool("isolation", false, "run only the parts that measure the isolation of tenants: "+isolationParts)
 	quick := flag.Bool("quick", false, "make a trial run with a tenth of the routes and requests and fewer rounds, to which most limits do not apply")
@@ -78,7 +78,8 @@ func main() {
 	var output report.Format
 	flag.Var(&output, "o", report.FormatUsage)
 	flag.StringVar(&b.dir, "dir", "", "new directory in which to keep the logs")
-	flag.StringVar(&b.previous, "previous", "", "an older checkout in which 'make build' has run, for the part regression")
+	flag.StringVar(&b.previous, "previous", binary("baseline"),
+		"an older checkout in which 'make build' has run, for the parts https, httproute and regression")
 	flag.Parse()
 	if *isolation {
 		*parts = isolationParts
@@ -125,6 +126,7 @@ func (b *bench) run(parts []string) (err error) {
 		part := map[string]func(){
 			"throughput":     b.throughput,
 			"authentication": b.authentication,
+			"tls":            b.tls,
 			"metrics":        b.metrics,
 			"regression":     b.regression,
 			"accuracy":       b.accuracy,

@@ -27,8 +27,8 @@ import (
 )
 
 const (
-	// fewHosts is the size of the fleet with which a large one is compared.
-	fewHosts = 100
+	// heldConnections is the number of hosts whose open connections must survive the changes.
+	heldConnections = 100
 	// changeRounds is the planned number of changes in each fleet.
 	changeRounds = 10
 
@@ -38,61 +38,63 @@ const (
 	contourTLSAddress = "127.0.0.1:9443"
 )
 
-// startPair starts the fleets of b and small, which share a backend.
-func (b *bench) startPair(part string, small *bench) {
+// startPair starts the fleets of b and previous, which share a backend.
+func (b *bench) startPair(part string, previous *bench) {
 	b.start(part)
 	b.raiseRouteMemory()
 	b.startBackend(services)
 
-	small.start(part + "-small")
-	small.applyServices(services)
+	previous.start(part + "-previous")
+	previous.raiseRouteMemory()
+	previous.applyServices(services)
 }
 
-func (b *bench) newSmall() *bench {
-	return &bench{ctx: b.ctx, checkout: b.checkout, dir: b.dir, hosts: fewHosts}
+func (b *bench) newPrevious() *bench {
+	return &bench{ctx: b.ctx, checkout: b.previous, dir: b.dir, hosts: b.hosts}
 }
 
 // https measures a new HTTPS host among many that each have their own certificate.
 func (b *bench) https() {
-	small := b.newSmall()
-	defer small.stop()
-	b.startPair("https", small)
-	smallAddress := small.addHTTPSHosts()
+	previous := b.newPrevious()
+	defer previous.stop()
+	b.startPair("https", previous)
+	previousAddress := previous.addHTTPSHosts()
 	address := b.addHTTPSHosts()
 
 	var held []*tls.Conn
-	for i := range fewHosts {
+	for i := range heldConnections {
 		conn := value(dialHost(b.ctx, address, hostname(routeName(i))))
 		defer conn.Close()
 		held = append(held, conn)
 	}
 
-	var few, many []float64
+	var before, now []float64
 	var closed int
-	for report.NeedsRound(len(many), min(b.rounds, changeRounds), httpsGrowthBounds.EvaluateRatios(many, few)) {
-		round := len(many)
+	for report.NeedsRound(len(now), min(b.rounds, changeRounds), httpsChangeBounds.EvaluateRatios(now, before)) {
+		round := len(now)
 		b.settle()
-		few = append(few, small.timeHTTPSHost(smallAddress, fewHosts+round, small.addHTTPSHost))
-		many = append(many, b.timeHTTPSHost(address, b.hosts+round, b.addHTTPSHost))
+		before = append(before, previous.timeHTTPSHost(previousAddress, b.hosts+round, previous.addHTTPSHost))
+		previous.settle()
+		now = append(now, b.timeHTTPSHost(address, b.hosts+round, b.addHTTPSHost))
 		closed += countClosed(held)
-		progress("round %d: %.0f ms among %d, %.0f ms among %d", round+1, few[round], fewHosts, many[round], b.hosts)
+		progress("round %d: %.0f ms, previously %.0f ms", round+1, now[round], before[round])
 	}
 
-	b.addRatio(fmt.Sprintf("new HTTPS host among %d, relative to %d", b.hosts, fewHosts), many, few, "ms", httpsGrowthBounds)
-	b.results.AddFailures("failed requests on open connections to other hosts", closed, len(held)*len(many), report.None(), "")
+	b.addRatio(fmt.Sprintf("new HTTPS host among %d, relative to the previous build", b.hosts), now, before, "ms", httpsChangeBounds)
+	b.results.AddFailures("failed requests on open connections to other hosts", closed, len(held)*len(now), report.None(), "")
 
-	control := value(dialHost(b.ctx, smallAddress, hostname(routeName(0))))
+	control := value(dialHost(b.ctx, previousAddress, hostname(routeName(0))))
 	defer control.Close()
-	small.stop()
+	previous.stop()
 	closed = countClosed([]*tls.Conn{control})
 	b.results.AddFailures("control: the same after Envoy is killed", closed, 1, report.Control(1), "")
-
-	b.compareHTTPSWithContour(address, b.hosts+len(many))
 
 	for i := range b.hosts {
 		b.awaitHTTPS(address, i) // Envoy completes a cluster on its first request.
 	}
 	b.addMemory("Envoy with HTTPS", b.envoy, envoyHTTPSMemoryBounds, "MiB", 1<<20)
+
+	b.compareHTTPSWithContour(address, b.hosts+len(now))
 }
 
 // compareHTTPSWithContour adds hosts from the number first on. Contour is paused until Fairlead serves each
@@ -256,21 +258,22 @@ func (b *bench) startContourForIngresses() *testkit.Process {
 
 // httpRoute measures a change to one of many HTTPRoutes.
 func (b *bench) httpRoute() {
-	small := b.newSmall()
-	defer small.stop()
-	b.startPair("httproute", small)
-	smallURL := small.addHTTPRoutes()
+	previous := b.newPrevious()
+	defer previous.stop()
+	b.startPair("httproute", previous)
+	previousURL := previous.addHTTPRoutes()
 	url := b.addHTTPRoutes()
 
-	var few, many []float64
-	for report.NeedsRound(len(many), min(b.rounds, changeRounds), httpRouteGrowthBounds.EvaluateRatios(many, few)) {
-		round := len(many)
+	var before, now []float64
+	for report.NeedsRound(len(now), min(b.rounds, changeRounds), httpRouteChangeBounds.EvaluateRatios(now, before)) {
+		round := len(now)
 		b.settle()
-		few = append(few, small.timePathChange(smallURL, round))
-		many = append(many, b.timePathChange(url, round))
-		progress("round %d: %.0f ms among %d, %.0f ms among %d", round+1, few[round], fewHosts, many[round], b.hosts)
+		before = append(before, previous.timePathChange(previousURL, round))
+		previous.settle()
+		now = append(now, b.timePathChange(url, round))
+		progress("round %d: %.0f ms, previously %.0f ms", round+1, now[round], before[round])
 	}
-	b.addRatio(fmt.Sprintf("HTTPRoute change among %d, relative to %d", b.hosts, fewHosts), many, few, "ms", httpRouteGrowthBounds)
+	b.addRatio(fmt.Sprintf("HTTPRoute change among %d, relative to the previous build", b.hosts), now, before, "ms", httpRouteChangeBounds)
 }
 
 // addHTTPRoutes returns the URL that serves them.

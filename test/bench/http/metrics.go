@@ -82,9 +82,9 @@ func (b *bench) metricsMemory(without, with *meteredEnvoy) {
 
 	var readTime time.Duration
 	b.until("the latencies of all routes", func(ctx context.Context) error {
-		before := cpuTime(with.envoy)
+		before := cpuTime(with.process)
 		samples := value(with.server.ReadCounters(ctx))
-		readTime = cpuTime(with.envoy) - before
+		readTime = cpuTime(with.process) - before
 		if n := countLatencies(samples); n < routes {
 			return fmt.Errorf("got %d", n)
 		}
@@ -113,9 +113,9 @@ func (b *bench) startMetered(address string, o envoy.Options) *meteredEnvoy {
 	must(os.Mkdir(o.SocketDir, 0o700))
 	e := &meteredEnvoy{
 		variant: variant{
-			url:   fmt.Sprintf("http://%s:%d/", address, httpPort),
-			host:  meteredHost(0),
-			envoy: b.startEnvoy(address, b.write(address+".json", string(envoy.Bootstrap(o.SocketDir)))),
+			url:     fmt.Sprintf("http://%s:%d/", address, httpPort),
+			host:    meteredHost(0),
+			process: b.startEnvoy(address, b.write(address+".json", string(envoy.Bootstrap(o.SocketDir)))),
 		},
 		server:  value(envoy.New(o)),
 		address: netip.MustParseAddr(address),

@@ -51,7 +51,7 @@ func (b *bench) start(part string, others ...string) {
 	shipped := value(os.ReadFile(filepath.Join(b.checkout, "config", "proxy-envoy", "envoy.json")))
 	bootstrap := b.write("envoy.json", strings.ReplaceAll(string(shipped), "/run/fairlead/envoy", sockets))
 	memory := envoyMemory
-	if part == "https" {
+	if strings.HasPrefix(part, "https") {
 		memory *= 16 // Otherwise the many updates of the setup would make the proxy delay the measured ones.
 	}
 	b.envoy = b.startEnvoy("envoy", bootstrap, "--config-yaml", envoy.MemoryLimitOption(fmt.Sprint(memory)))

@@ -79,9 +79,9 @@ type variant struct {
 	name, url, host string
 	// headers holds lines to send besides Host.
 	headers []string
-	// envoy is nil for the other data planes.
-	envoy *testkit.Process
-	// rates holds requests per second. costs holds Envoy's CPU time per request in microseconds, which
+	// process serves the requests. It is nil if its CPU time is not measured.
+	process *testkit.Process
+	// rates holds requests per second. costs holds the CPU time per request in microseconds, which
 	// other load on the machine affects less.
 	rates, costs []float64
 	// If baseline is set, bounds applies to the ratio of the rates.
@@ -123,7 +123,7 @@ func (b *bench) addCosts(name string, costs, baseline []float64) {
 
 // sample sends requests on 32 keep-alive connections for one second.
 func (b *bench) sample(v *variant) {
-	before := cpuTime(cmp.Or(v.envoy, b.envoy))
+	before := cpuTime(cmp.Or(v.process, b.envoy))
 	args := []string{"-t1", "-c32", "-d1s", "-H", "Host: " + v.host}
 	for _, header := range v.headers {
 		args = append(args, "-H", header)
@@ -134,8 +134,8 @@ func (b *bench) sample(v *variant) {
 		must(fmt.Errorf("requests to %s failed: %s", v.url, out))
 	}
 	v.rates = append(v.rates, value(strconv.ParseFloat(match[2], 64)))
-	if v.envoy != nil {
-		v.costs = append(v.costs, float64((cpuTime(v.envoy)-before).Microseconds())/value(strconv.ParseFloat(match[1], 64)))
+	if v.process != nil {
+		v.costs = append(v.costs, float64((cpuTime(v.process)-before).Microseconds())/value(strconv.ParseFloat(match[1], 64)))
 	}
 }
 
@@ -143,7 +143,7 @@ func (b *bench) sample(v *variant) {
 func (b *bench) sampleInRounds(variants []*variant) {
 	for _, v := range variants {
 		b.await(v.url, v.host, v.headers...)
-		b.sample(&variant{url: v.url, host: v.host, headers: v.headers, envoy: v.envoy})
+		b.sample(&variant{url: v.url, host: v.host, headers: v.headers, process: v.process})
 	}
 	order := slices.Clone(variants)
 	for round := 0; report.NeedsRound(round, b.rounds, verdictsOf(variants)...); round++ {
@@ -160,13 +160,10 @@ func (b *bench) sampleInRounds(variants []*variant) {
 
 // startHandwritten starts an Envoy that forwards the requests for host to the first node port.
 func (b *bench) startHandwritten(name, config string, port int, accessLog, host string) *variant {
-	endpoints := ""
-	for _, n := range b.tenant.Nodes() {
-		endpoints += fmt.Sprintf("{endpoint: {address: {socket_address: {address: %s, port_value: %d}}}},", n.Address, firstNodePort)
-	}
+	endpoints := b.formatEndpoints("{endpoint: {address: {socket_address: {address: %s, port_value: %d}}}},")
 	file := fmt.Sprint("envoy-", port)
 	p := b.startEnvoy(file, b.write(file+".yaml", fmt.Sprintf(config, port, accessLog, host, endpoints)))
-	return &variant{name: name, url: fmt.Sprintf("http://127.0.0.1:%d/", port), host: host, envoy: p}
+	return &variant{name: name, url: fmt.Sprintf("http://127.0.0.1:%d/", port), host: host, process: p}
 }
 
 func (b *bench) throughput() {
@@ -176,14 +173,12 @@ func (b *bench) throughput() {
 	must(b.applyIngress("shop", "static-0", ""))
 	proxy := func(i int) string { return fmt.Sprintf("http://%s:%d/", b.Proxies[i].BindAddress(address), httpPort) }
 	baseline := b.startHandwritten("Envoy by hand", handwritten, 9001, "", host)
-	own := &variant{name: "Fairlead with Envoy", url: proxy(0), envoy: b.envoy}
+	own := &variant{name: "Fairlead with Envoy", url: proxy(0), process: b.envoy}
 	equipped := b.startHandwritten("Envoy by hand, with the same features", withFeatures(handwritten), 9003, "", host)
 	logging := b.startHandwritten("Envoy by hand, with its default access log", handwritten, 9002, defaultAccessLog, host)
-	sharedTLS := &variant{name: "Fairlead with Envoy, shared TLS listener", url: fmt.Sprintf("https://%s:%d/", host, httpsPort), envoy: b.envoy}
 	builtin := &variant{name: "Fairlead with builtin", url: proxy(1)}
 	nginx := &variant{name: "Fairlead with nginx", url: proxy(2)}
-	variants := []*variant{equipped, logging, baseline, own, sharedTLS, builtin, nginx}
-	b.resolve(host, address.String())
+	variants := []*variant{equipped, logging, baseline, own, builtin, nginx}
 	for _, v := range variants {
 		v.host = host
 	}
@@ -193,15 +188,14 @@ func (b *bench) throughput() {
 	b.addCosts("CPU time: Fairlead relative to "+equipped.name, own.costs, equipped.costs)
 
 	bounds := map[*variant]report.Bounds{
-		own:       envoyRateBounds,
-		sharedTLS: sharedTLSRateBounds,
-		builtin:   builtinRateBounds,
-		nginx:     nginxRateBounds,
+		own:     envoyRateBounds,
+		builtin: builtinRateBounds,
+		nginx:   nginxRateBounds,
 	}
 	slices.SortFunc(variants, func(a, b *variant) int { return cmp.Compare(a.name, b.name) })
 	for _, v := range variants {
 		b.addRatio("throughput: "+v.name, v.rates[:b.rounds], baseline.rates, "requests/s", bounds[v])
-		if v.envoy != nil {
+		if v.process != nil {
 			b.addCosts("CPU time: "+v.name, v.costs[:b.rounds], baseline.costs)
 		}
 	}

@@ -1,0 +1,127 @@
+package main
+
+import (
+	"fmt"
+	"os/exec"
+	"strings"
+
+	"fairlead.dev/fairlead/test/bench/report"
+	v1 "k8s.io/api/core/v1"
+)
+
+// envoyTLS starts the filter chain of a handwritten configuration. Its parameters are the files of the
+// certificate and the key.
+const envoyTLS = `- transport_socket:
+        name: tls
+        typed_config:
+          "@type": type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext
+          common_tls_context: {tls_certificates: [{certificate_chain: {filename: %s}, private_key: {filename: %s}}]}
+      filters:`
+
+// traefikRoutes has the parameters hostname, servers, certificate and key.
+const traefikRoutes = `http:
+  routers: {web: {rule: 'Host("%s")', service: web, tls: {}}}
+  services: {web: {loadBalancer: {servers: [%s]}}}
+tls: {certificates: [{certFile: %s, keyFile: %s}]}
+`
+
+// nginxProxy has the parameters directory, servers, port, certificate and key. It runs in one process,
+// so that all of its CPU time is counted.
+const nginxProxy = `daemon off; master_process off; pid %s/proxy.pid; events {}
+http {
+  access_log off;
+  keepalive_requests 1000000;
+  upstream web { %s keepalive 128; }
+  server {
+    listen 127.0.0.1:%d ssl;
+    ssl_protocols TLSv1.2 TLSv1.3;
+    ssl_certificate %s;
+    ssl_certificate_key %s;
+    proxy_http_version 1.1;
+    proxy_set_header Connection "";
+    proxy_set_header Host $host;
+    proxy_set_header X-Forwarded-For $remote_addr;
+    proxy_set_header X-Forwarded-Host $host;
+    proxy_set_header X-Forwarded-Proto $scheme;
+    proxy_set_header X-Real-IP $remote_addr;
+    location / { proxy_pass http://web; }
+  }
+}`
+
+// peerHost is the hostname of the proxies that Fairlead does not configure.
+const peerHost = "localhost"
+
+// keyFiles holds the paths of a certificate and its key.
+type keyFiles struct{ certificate, key string }
+
+// tls compares the shared TLS listener with a handwritten Envoy, Traefik and nginx. All have one host
+// with an ECDSA certificate, and no access log.
+func (b *bench) tls() {
+	b.start("tls")
+	b.startBackend(1)
+	must(b.addHTTPSHost(0))
+	host := hostname(routeName(0))
+	b.resolve(host, b.address().String())
+	own := &variant{url: httpsURL(host, httpsPort), host: host, process: b.envoy}
+
+	pair := value(newKeyPair(peerHost))
+	files := keyFiles{
+		certificate: b.write("peer.crt", string(pair[v1.TLSCertKey])),
+		key:         b.write("peer.key", string(pair[v1.TLSPrivateKeyKey])),
+	}
+	byHand := b.startHandwrittenTLS(files)
+	peers := []*variant{byHand, b.startTraefik(files), b.startNginxProxy(files)}
+
+	own.compareWith(byHand, sharedTLSRateBounds)
+	b.sampleInRounds(append([]*variant{own}, peers...))
+
+	b.addRates("throughput: the shared TLS listener relative to "+byHand.name, own, byHand)
+	for _, peer := range peers {
+		name := "HTTPS requests per CPU second, relative to " + peer.name
+		b.addRatio(name, perSecond(own.costs[:b.rounds]), perSecond(peer.costs[:b.rounds]), "requests", report.Bounds{})
+	}
+}
+
+func perSecond(microseconds []float64) (rates []float64) {
+	for _, cost := range microseconds {
+		rates = append(rates, 1e6/cost)
+	}
+	return rates
+}
+
+func httpsURL(host string, port int) string { return fmt.Sprintf("https://%s:%d/", host, port) }
+
+func (b *bench) startHandwrittenTLS(files keyFiles) *variant {
+	const port = 9001
+	config := strings.Replace(handwritten, "- filters:", fmt.Sprintf(envoyTLS, files.certificate, files.key), 1)
+	v := b.startHandwritten("Envoy by hand, with TLS", config, port, "", peerHost)
+	v.url = httpsURL(peerHost, port)
+	return v
+}
+
+func (b *bench) startTraefik(files keyFiles) *variant {
+	const port = 9002
+	routes := fmt.Sprintf(traefikRoutes, peerHost, b.formatEndpoints(`{url: "http://%s:%d"},`), files.certificate, files.key)
+	process := b.background("traefik", binary("traefik"),
+		"--global.checkNewVersion=false",
+		fmt.Sprint("--entryPoints.web.address=127.0.0.1:", port),
+		"--providers.file.watch=false",
+		"--providers.file.filename="+b.write("routes.yaml", routes))
+	return &variant{name: "Traefik", url: httpsURL(peerHost, port), host: peerHost, process: process}
+}
+
+func (b *bench) startNginxProxy(files keyFiles) *variant {
+	const port = 9003
+	config := fmt.Sprintf(nginxProxy, b.Dir, b.formatEndpoints("server %s:%d;"), port, files.certificate, files.key)
+	process := b.background("nginx", value(exec.LookPath("nginx")), "-e", "stderr", "-c", b.write("proxy.conf", config))
+	return &variant{name: "nginx", url: httpsURL(peerHost, port), host: peerHost, process: process}
+}
+
+// formatEndpoints repeats format for the address of each Node and the first node port.
+func (b *bench) formatEndpoints(format string) string {
+	var text strings.Builder
+	for _, node := range b.tenant.Nodes() {
+		fmt.Fprintf(&text, format, node.Address, firstNodePort)
+	}
+	return text.String()
+}
