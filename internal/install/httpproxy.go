@@ -13,40 +13,57 @@ import (
 	"fairlead.dev/fairlead/internal/credential"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/tools/clientcmd"
+	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // noProxy is the value of Hub.ProxyURL that ignores the proxy in the hub's kubeconfig.
 const noProxy = "none"
 
-// withAgentProxy returns a Hub whose ProxyURL defaults to that of the cluster's agent. It does not change h,
-// which automatic joins share among clusters.
-func (h *Hub) withAgentProxy(ctx context.Context, cluster *Cluster) (*Hub, error) {
-	if h.ProxyURL != "" {
-		return h, nil
-	}
+// annotationServerOf is on the agent's kubeconfig if --server chose its address. It holds the hub's UID.
+const annotationServerOf = "fairlead.dev/server-of"
+
+// withAgentConnection returns a Hub whose Server and ProxyURL default to those of the cluster's agent.
+// It does not change h, which automatic joins share among clusters.
+func (h *Hub) withAgentConnection(ctx context.Context, cluster *Cluster) (*Hub, error) {
 	secret := &corev1.Secret{}
 	err := cluster.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: kubeconfigSecret}, secret)
 	if client.IgnoreNotFound(err) != nil {
 		return nil, fmt.Errorf("reading the agent's kubeconfig: %w", err)
 	}
 
+	connection := currentCluster(secret.Data["kubeconfig"])
+	if connection == nil {
+		return h, nil
+	}
+
 	next := *h
-	next.ProxyURL = proxyURLOf(secret.Data["kubeconfig"])
+	next.ProxyURL = cmp.Or(h.ProxyURL, connection.ProxyURL, noProxy)
+	if uid, isChosen := secret.Annotations[annotationServerOf]; isChosen && uid == h.UID {
+		next.Server = cmp.Or(h.Server, connection.Server)
+	}
 	return &next, nil
 }
 
-// proxyURLOf returns a kubeconfig's proxy-url or noProxy. It returns "" for an empty or damaged kubeconfig.
-func proxyURLOf(kubeconfig []byte) string {
+// kubeconfigAnnotations returns the annotations that withAgentConnection reads.
+func (h *Hub) kubeconfigAnnotations() map[string]string {
+	if h.Server == "" {
+		return nil
+	}
+	return map[string]string{annotationServerOf: h.UID}
+}
+
+// currentCluster returns nil for an empty or damaged kubeconfig.
+func currentCluster(kubeconfig []byte) *clientcmdapi.Cluster {
 	config, err := clientcmd.Load(kubeconfig)
 	if err != nil {
-		return ""
+		return nil
 	}
 	current := config.Contexts[config.CurrentContext]
-	if current == nil || config.Clusters[current.Cluster] == nil {
-		return ""
+	if current == nil {
+		return nil
 	}
-	return cmp.Or(config.Clusters[current.Cluster].ProxyURL, noProxy)
+	return config.Clusters[current.Cluster]
 }
 
 // httpProxy returns the proxy through which agents and proxies reach the hub, or nil.

@@ -63,7 +63,7 @@ type Joined struct {
 // Join creates a Tenant for a cluster, and installs or upgrades its agent. It does not wait for the
 // agent. A new Tenant without target CIDRs gets the subnets of the cluster's nodes.
 func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joined, error) {
-	hub, err := h.withAgentProxy(ctx, cluster)
+	hub, err := h.withAgentConnection(ctx, cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -273,6 +273,7 @@ func (h *Hub) installAgent(ctx context.Context, cluster *Cluster, o JoinOptions,
 	}
 
 	secret := corev1apply.Secret(kubeconfigSecret, v1alpha1.SystemNamespace).
+		WithAnnotations(h.kubeconfigAnnotations()).
 		WithData(map[string][]byte{"kubeconfig": token.Kubeconfig})
 	if err := cluster.Apply(ctx, secret, client.ForceOwnership); err != nil {
 		return err

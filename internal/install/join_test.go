@@ -136,6 +136,27 @@ func TestJoinAgainKeepsHTTPProxy(t *testing.T) {
 	})
 }
 
+func TestJoinAgainKeepsServerOfSameHub(t *testing.T) {
+	const chosen = "https://hub.internal:6443"
+	withFixture(t, func(f *fixture) {
+		joinAndExpect := func(want string) {
+			f.join(prodOptions())
+			secret := &corev1.Secret{ObjectMeta: inSystemNamespace(kubeconfigSecret)}
+			f.clusterAPI.load(secret)
+			if got := currentCluster(secret.Data["kubeconfig"]).Server; got != want {
+				f.Errorf("got server %q, want %q", got, want)
+			}
+		}
+
+		f.hub.Server = chosen
+		joinAndExpect(chosen)
+		f.hub.Server = ""
+		joinAndExpect(chosen)
+		f.hub.UID = "another-hub"
+		joinAndExpect(f.hub.Config.Host)
+	})
+}
+
 func TestJoinUpdatesTargetCIDRsOfSameCluster(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		tenant := f.addTenant("prod", testUID)
