@@ -220,6 +220,10 @@ func (a *Admission) admit(tr *tracker, e *entry) (rejection string, affected int
 			"simplify the regular expression of the rewrite", maxRewriteTime), 0
 	}
 
+	if e.footprint.slowestBlock > maxBlockTime {
+		return "the rules are not served because " + errSlowBlock.Error(), 0
+	}
+
 	result := tr.tryAdd(e.footprint, a.limit)
 	switch {
 	case result.time > a.limit.time:

@@ -94,6 +94,8 @@ type footprint struct {
 	reserved     []reservation
 	// slowestRewrite is the time of the most expensive rewrite. A request meets at most one.
 	slowestRewrite time.Duration
+	// slowestBlock is the same for the block lists.
+	slowestBlock time.Duration
 	// work is the number of steps that the analysis took.
 	work int64
 }
@@ -232,6 +234,8 @@ func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, por
 
 	all, tls := ports.copies(v.Listener)
 	f.fixedBytes += all*(hostBytes+int64(len(v.Passthrough))*itemBytes) + nameBytes(v.Name)
+	block := m.block(v.Block)
+	f.slowestBlock = max(f.slowestBlock, block.time)
 	if countsLabels(v) {
 		f.fixedBytes += all * hostLengthBytes
 	}
@@ -266,6 +270,7 @@ func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, por
 	}
 
 	rules, denials := m.loads(v)
+	rules.base.bytes += block.bytes // Other hosts inherit it with the rules.
 	rules = rules.copied(all)
 	host.denials = host.denials.plus(denials.copied(all))
 	if lb.RefusesHost(v.Rules) && v.AliasOf == nil && !key.isPattern {

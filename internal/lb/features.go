@@ -35,6 +35,7 @@ const (
 	FeatureTrustedProxies
 	FeatureClientAuth
 	FeatureDeniedSources
+	FeatureBlock
 	FeatureAuthentication
 	FeatureClientLimits
 	FeatureResponses
@@ -146,6 +147,9 @@ var featureTable = []feature{{
 }, {
 	id: FeatureDeniedSources, kind: accessFeature, name: "denied source ranges",
 	rule: func(r *Rule) bool { return len(r.DeniedSources) > 0 },
+}, {
+	id: FeatureBlock, kind: accessFeature, name: "block lists",
+	host: func(h *VirtualHost) bool { return h.Block != nil },
 }, {
 	id: FeatureAuthentication, kind: accessFeature, name: "authentication",
 	rule: func(r *Rule) bool { return r.BasicAuth != nil || r.ExternalAuth != nil || r.SatisfyAny },

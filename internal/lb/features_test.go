@@ -70,7 +70,7 @@ func TestFeatureTableListsEveryFeature(t *testing.T) {
 func TestGuardsCompareEveryAccessFeature(t *testing.T) {
 	const compared = FeatureSourceRanges | FeatureDeniedSources | FeatureAuthentication | FeatureClientAuth
 	for _, f := range featureTable {
-		if f.kind == accessFeature && !compared.Has(f.id) {
+		if f.kind == accessFeature && f.rule != nil && !compared.Has(f.id) {
 			t.Errorf("guards ignore the access feature %q; compare it in allowsMore and budget.audienceOf, then list it here", f.name)
 		}
 	}

@@ -43,6 +43,8 @@ type Host struct {
 	// PrimaryRoute is the Route whose metrics and logs include the requests that match no rule. It is empty
 	// if the host has rules of several Routes, because a user may have permission for only one of them.
 	PrimaryRoute string
+	// Block is that of the first VirtualHost that has one, or nil.
+	Block *Block
 	// Rules are in order, and the first match wins. With TLS, none has RedirectToHTTPS.
 	Rules []*Rule
 }
@@ -173,6 +175,7 @@ func (m *hostMerger) addVirtualHost(tenant TenantID, route string, v *VirtualHos
 
 	h.PrimaryRoute = cmp.Or(h.PrimaryRoute, route)
 	m.owners[v.Name] = cmp.Or(m.owners[v.Name], v.Owner)
+	h.Block = cmp.Or(h.Block, v.Block)
 	h.Rules = append(h.Rules, v.Rules...)
 	if h.Passthrough == nil && v.Passthrough != nil {
 		h.Passthrough = v.Passthrough
@@ -219,6 +222,7 @@ func (m *hostMerger) complete(declared *Host) *Host {
 		}
 	}
 
+	h.Block = inheritBlock(lineage)
 	if !slices.ContainsFunc(h.Rules, func(r *Rule) bool { return r.Route != declared.PrimaryRoute }) {
 		h.PrimaryRoute = declared.PrimaryRoute
 	}

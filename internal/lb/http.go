@@ -90,6 +90,8 @@ type VirtualHost struct {
 	Depth WildcardDepth
 	// AliasOf, if set, is the Name of the host whose rules this one repeats. See alias.go.
 	AliasOf *string
+	// Block can be nil. It does not apply to Passthrough.
+	Block *Block
 	// Owner divides the hosts of a tenant. A host inherits only from wildcards with the same Owner.
 	Owner string
 	// Certificate is the name of one of the tenant's certificates, or "".

@@ -112,6 +112,13 @@ func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) 
 		}
 	}
 
+	block, err := convertBlock(in.Block, &c.expressions)
+	if err != nil {
+		c.degrade(field+".block", clusterv1.ReasonInvalid, "all requests for the host are refused: %v", err)
+		host.Rules = append(host.Rules, lb.DenyHost(lb.TenantID(c.in.Namespace), c.in.Name))
+	}
+	host.Block = block
+
 	if len(in.Hostnames) == 0 && !c.shared {
 		c.out.Hosts = append(c.out.Hosts, host)
 		c.allowDefaultCertificate(host, in)

@@ -14,11 +14,11 @@ import (
 const maxHeaderChangeBytes = 16 << 10
 
 func (c *ruleConverter) convertHeaderChanges() (err error) {
-	c.out.RequestHeaders, err = headerChanges(c.in.RequestHeaders)
+	c.out.RequestHeaders, err = headerChanges(c.in.RequestHeaders, isReservedHeader)
 	if err != nil {
 		return err
 	}
-	c.out.ResponseHeaders, err = headerChanges(c.in.ResponseHeaders)
+	c.out.ResponseHeaders, err = headerChanges(c.in.ResponseHeaders, isReservedInResponses)
 	return err
 }
 
@@ -27,18 +27,18 @@ func shareHeaders(in *v1alpha1.WeightedBackend) (*lb.ShareHeaders, error) {
 	if in.RequestHeaders == nil && in.ResponseHeaders == nil {
 		return nil, nil
 	}
-	request, err := headerChanges(in.RequestHeaders)
+	request, err := headerChanges(in.RequestHeaders, isReservedHeader)
 	if err != nil {
 		return nil, err
 	}
-	response, err := headerChanges(in.ResponseHeaders)
+	response, err := headerChanges(in.ResponseHeaders, isReservedInResponses)
 	if err != nil {
 		return nil, err
 	}
 	return &lb.ShareHeaders{Request: request, Response: response}, nil
 }
 
-func headerChanges(in *v1alpha1.HeaderChanges) (lb.HeaderChanges, error) {
+func headerChanges(in *v1alpha1.HeaderChanges, isReserved func(string) bool) (lb.HeaderChanges, error) {
 	if in == nil {
 		return lb.HeaderChanges{}, nil
 	}
@@ -60,7 +60,7 @@ func headerChanges(in *v1alpha1.HeaderChanges) (lb.HeaderChanges, error) {
 		if err := checkHeader(h.Name, h.Value); err != nil {
 			return out, err
 		}
-		if isReservedHeader(h.Name) {
+		if isReserved(h.Name) {
 			return out, fmt.Errorf("header %q cannot be changed; remove that change", h.Name)
 		}
 	}
@@ -86,8 +86,13 @@ func checkHeader(name, value string) error {
 
 // isReservedHeader reports whether a header delimits messages, controls Envoy, or is the proxy's own.
 func isReservedHeader(name string) bool {
+	return name == "forwarded" || name == "x-forwarded-for" || name == "x-forwarded-host" || isReservedInResponses(name)
+}
+
+// isReservedInResponses omits the headers that only tell a backend about the client.
+func isReservedInResponses(name string) bool {
 	switch name {
-	case "host", "connection", "content-length", "transfer-encoding", "upgrade", "forwarded", "x-forwarded-for", "x-forwarded-host":
+	case "host", "connection", "content-length", "transfer-encoding", "upgrade":
 		return true
 	}
 	return strings.HasPrefix(name, lb.EnvoyHeaderPrefix) || strings.HasPrefix(name, lb.InternalHeaderPrefix)

@@ -187,17 +187,17 @@ type Header struct {
 type HeaderChanges struct {
 	// set replaces all values of these headers.
 	// +optional
-	// +kubebuilder:validation:MaxItems=16
+	// +kubebuilder:validation:MaxItems=48
 	// +listType=atomic
 	Set []Header `json:"set,omitempty"`
 	// add appends values.
 	// +optional
-	// +kubebuilder:validation:MaxItems=16
+	// +kubebuilder:validation:MaxItems=48
 	// +listType=atomic
 	Add []Header `json:"add,omitempty"`
 	// remove lists the names of headers to remove before set and add apply.
 	// +optional
-	// +kubebuilder:validation:MaxItems=16
+	// +kubebuilder:validation:MaxItems=48
 	// +kubebuilder:validation:items:MaxLength=256
 	// +listType=atomic
 	Remove []string `json:"remove,omitempty"`
@@ -485,6 +485,11 @@ type VirtualHost struct {
 	// hub's default certificate has neither that nor another one.
 	// +optional
 	ExpectsDefaultCertificate bool `json:"expectsDefaultCertificate,omitempty"`
+	// block lists the requests that get status 403 before any rule applies, including the rules of other
+	// Routes. Only the first block of a hostname applies, so give all hosts of a LoadBalancer the same one.
+	// It does not apply to passthrough.
+	// +optional
+	Block *Block `json:"block,omitempty"`
 	// strictTransportSecurity is the value of that header in HTTPS responses. The first Route with a
 	// hostname decides. Only Envoy sends the header; other data planes ignore this field.
 	// +optional

@@ -50,7 +50,7 @@ var ruleFeatures = []ruleFeature{
 
 // Features implements layer7.Server.
 func (*Server) Features() lb.Features {
-	features := listenerFeatures | backendFeatures
+	features := listenerFeatures | backendFeatures | lb.FeatureBlock
 	for _, f := range ruleFeatures {
 		features |= f.implements
 	}
@@ -80,7 +80,7 @@ func enabledWithoutSettings() *anypb.Any { return pack(&routev3.FilterConfig{Con
 // httpFilterChain returns the filters for requests, and the same ones for upgrades, apart from those
 // that opt out.
 func httpFilterChain(l *layer7.Listener) (requests, upgrades []*hcmv3.HttpFilter) {
-	filters := []*httpFilter{&markFilter, &listenerSourcesFilter, &dotSegmentsFilter, &mergeFilter}
+	filters := []*httpFilter{&markFilter, &listenerSourcesFilter, &blockFilter, &dotSegmentsFilter, &mergeFilter}
 	for _, f := range ruleFeatures {
 		if f.filter != nil {
 			filters = append(filters, f.filter)

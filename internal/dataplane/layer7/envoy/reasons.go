@@ -40,6 +40,7 @@ var reasonsByStatus = map[uint32]string{
 var reasonsByDetails = map[string]string{
 	"rbac_access_denied_matched_policy[none]":    layer7.ReasonAllowList,
 	"rbac_access_denied_matched_policy[sources]": layer7.ReasonDenyList,
+	"rbac_access_denied_matched_policy[block]":   layer7.ReasonDenyList,
 
 	"ext_authz_error":   layer7.ReasonAuthenticationBusy,
 	"ext_authz_invalid": layer7.ReasonAuthenticatorFailed,

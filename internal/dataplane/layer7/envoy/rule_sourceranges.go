@@ -28,11 +28,15 @@ func sourcesConfig(sources []netip.Prefix) *httprbacv3.RBACPerRoute {
 
 // allowOnly checks the client's address, which only a trusted proxy can change.
 func allowOnly(sources []netip.Prefix) *rbacv3.RBAC {
-	allowed := &rbacv3.Policy{Permissions: []*rbacv3.Permission{{Rule: &rbacv3.Permission_Any{Any: true}}}}
+	return &rbacv3.RBAC{Action: rbacv3.RBAC_ALLOW, Policies: map[string]*rbacv3.Policy{"sources": sourcesPolicy(sources)}}
+}
+
+func sourcesPolicy(sources []netip.Prefix) *rbacv3.Policy {
+	policy := &rbacv3.Policy{Permissions: []*rbacv3.Permission{{Rule: &rbacv3.Permission_Any{Any: true}}}}
 	for _, cidr := range cidrRanges(sources) {
-		allowed.Principals = append(allowed.Principals, &rbacv3.Principal{
+		policy.Principals = append(policy.Principals, &rbacv3.Principal{
 			Identifier: &rbacv3.Principal_RemoteIp{RemoteIp: cidr},
 		})
 	}
-	return &rbacv3.RBAC{Action: rbacv3.RBAC_ALLOW, Policies: map[string]*rbacv3.Policy{"sources": allowed}}
+	return policy
 }
