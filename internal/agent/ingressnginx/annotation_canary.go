@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/translate"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -105,14 +106,15 @@ func cookieEquals(name, value string) []v1alpha1.HeaderMatch {
 
 // canarySettings returns the settings for a canary of main. Only the splits are the canary's own, so
 // that it cannot bypass the restrictions of the main Ingress.
-func canarySettings(main, canary *networkingv1.Ingress) settings {
-	inherited := parseAnnotations(main.Annotations)
-	own := parseAnnotations(canary.Annotations)
+func canarySettings(main, canary *networkingv1.Ingress, class ingressv1.IngressClassParametersSpec) settings {
+	inherited := parseInClass(main.Annotations, class)
+	own := parseInClass(canary.Annotations, class)
 
 	s := inherited
 	s.rule.Canary = true
 	s.splits = own.splits
 	s.problems = own.problems
+	s.notes = own.notes
 	s.rejected = inherited.rejected || own.rejected
 	if !own.legacyCanary {
 		s.makeCanarySticky()
@@ -123,14 +125,26 @@ func canarySettings(main, canary *networkingv1.Ingress) settings {
 			"The Ingress answers with status 503 because its main Ingress %s is rejected; see the events of that Ingress", main.Name)
 	}
 
-	verifiesOtherClients := own.clientAuth.enabled && clientAuthOf(canary) != clientAuthOf(main)
-	trustsOtherCA := own.auth.caSecret != "" && own.auth.caSecret != inherited.auth.caSecret
-	differs := verifiesOtherClients || trustsOtherCA || deniesDifferently(&own, &inherited) ||
-		restrictsDifferently(own.intendedRule(), inherited.intendedRule())
+	differs := protectsDifferently(canary, main, &own, &inherited)
+	if differs && len(class.DefaultAnnotations) > 0 {
+		// The canary may repeat the annotations that main had before it got the defaults.
+		complete := *canary
+		complete.Annotations = mergeAnnotations(canary.Annotations, class.DefaultAnnotations)
+		own = parseInClass(complete.Annotations, class)
+		differs = protectsDifferently(&complete, main, &own, &inherited)
+	}
 	if differs && !s.rejected {
 		s.reject("canary", "makes it use the access restrictions of Ingress "+main.Name+", which differ from its own; remove its own")
 	}
 	return s
+}
+
+// protectsDifferently compares canary and main, whose settings are own and inherited.
+func protectsDifferently(canary, main *networkingv1.Ingress, own, inherited *settings) bool {
+	verifiesOtherClients := own.clientAuth.enabled && clientAuthOf(canary) != clientAuthOf(main)
+	trustsOtherCA := own.auth.caSecret != "" && own.auth.caSecret != inherited.auth.caSecret
+	return verifiesOtherClients || trustsOtherCA || deniesDifferently(own, inherited) ||
+		restrictsDifferently(own.intendedRule(), inherited.intendedRule())
 }
 
 // deniesDifferently reports whether the snippets of a canary deny requests, and are not those of main.

@@ -123,7 +123,7 @@ func (s *settings) setCustomHeader(name, value string) error {
 	if len(value) > maxHeaderValueLength {
 		return errLongHeaderValue
 	}
-	return editHeaders(&s.rule.ResponseHeaders, func(changes *v1alpha1.HeaderChanges) {
+	return s.editHeaders(&s.rule.ResponseHeaders, func(changes *v1alpha1.HeaderChanges) {
 		changes.Set = headersExcept(changes.Set, name)
 		if value == "" {
 			changes.Remove = append(changes.Remove, strings.ToLower(name))
@@ -150,7 +150,7 @@ func (s *settings) setAuthHeader(name, value string) error {
 		return err
 	}
 	others := headersExcept(auth.SetHeaders, name)
-	if len(others) >= maxHeaderChanges {
+	if len(others) >= maxAuthHeaders {
 		return errTooManyHeaderChanges
 	}
 	auth.SetHeaders = append(others, header)

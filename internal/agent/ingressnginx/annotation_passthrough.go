@@ -1,6 +1,7 @@
 package ingressnginx
 
 import (
+	"slices"
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -15,8 +16,12 @@ func (p *parser) parsePassthrough() {
 // checkPassthrough rejects an Ingress whose restrictions its TLS connections would bypass. It must run
 // after all features.
 func (p *parser) checkPassthrough() {
+	// This is how an Ingress opts out of the default allow list of its class.
+	if p.passthrough && !p.rule.SatisfyAny && slices.Equal(p.rule.SourceRanges, []string{"0.0.0.0/0", "::/0"}) {
+		p.rule.SourceRanges = nil
+	}
 	if p.passthrough && !p.rejected && translate.Restricted(p.intendedRule()) {
-		p.reject("ssl-passthrough", "bypasses access restrictions such as source ranges; remove it or them")
+		p.reject("ssl-passthrough", "bypasses access restrictions such as source ranges; remove it or them, or override those of the class")
 		p.rule = v1alpha1.RouteRule{} // All clients get the same answer.
 	}
 }

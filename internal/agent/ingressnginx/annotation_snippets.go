@@ -73,16 +73,7 @@ func (p *parser) parseSnippets() {
 
 // applySnippet rejects the Ingress unless it can apply every directive, because any might restrict access.
 func (s *snippetParser) applySnippet(name string, apply func(directive) error) {
-	text := cookieForwardingLua.ReplaceAllString(s.take(name), "")
-	directives, err := parseDirectives(text)
-	if err != nil {
-		if name == "server-snippet" && restriction.MatchString(text) {
-			s.lostDenial = true
-		}
-		s.reject(name, err.Error())
-		return
-	}
-
+	directives := slices.Concat(s.takeDirectives(name), s.takeDirectives(name+classSnippetSuffix))
 	slices.SortStableFunc(directives, func(a, b directive) int { return cmp.Compare(a.phase(), b.phase()) })
 
 	// Only the first error is reported. The later directives still apply, because they may deny paths of other Ingresses.
@@ -93,10 +84,27 @@ func (s *snippetParser) applySnippet(name string, apply func(directive) error) {
 			continue
 		}
 		if err := apply(d); err != nil && !failed {
+			if remedy := directiveRemedy(d.name); remedy != "" && errors.Is(err, errDirectiveUnsupported) {
+				err = errors.New("is not supported there; " + remedy)
+			}
 			s.reject(name, fmt.Sprintf("has the directive %.60q, which %v", d.name, err))
 			failed = true
 		}
 	}
+}
+
+func (s *snippetParser) takeDirectives(name string) []directive {
+	text := cookieForwardingLua.ReplaceAllString(s.take(name), "")
+	directives, err := parseDirectives(text)
+	if err == nil {
+		return directives
+	}
+
+	if strings.HasPrefix(name, "server-snippet") && restriction.MatchString(text) {
+		s.lostDenial = true
+	}
+	s.reject(name, err.Error())
+	return nil
 }
 
 // phase orders directives whose position does not matter to nginx. Headers need variables, blocks inherit
@@ -111,6 +119,38 @@ func (d directive) phase() int {
 		return 3
 	}
 	return 1
+}
+
+// directiveRemedy returns the replacement for an unsupported directive, or "".
+func directiveRemedy(name string) string {
+	switch name {
+	case "allow", "deny":
+		return "use the annotation allowlist-source-range or denylist-source-range"
+	case "auth_basic", "auth_basic_user_file":
+		return "use the annotations auth-type and auth-secret"
+	case "auth_request":
+		return "use the annotation auth-url"
+	case "satisfy":
+		return "use the annotation satisfy"
+	case "error_page", "proxy_intercept_errors":
+		return "use the annotations custom-http-errors and default-backend"
+	case "expires":
+		return "set Cache-Control with more_set_headers"
+	case "limit_req", "limit_conn":
+		return "use the annotation limit-rps or limit-connections"
+	case "proxy_pass":
+		return "add a path whose backend is a Service, which can have the type ExternalName"
+	case "set_real_ip_from", "real_ip_header", "real_ip_recursive":
+		return "ask the hub administrator for trusted proxies in the LoadBalancerClass"
+	case "ssl_protocols", "ssl_ciphers", "ssl_ecdh_curve":
+		return "use spec.tls of the IngressClassParameters"
+	case "ssl_verify_client", "ssl_client_certificate":
+		return "use the annotation auth-tls-secret"
+	}
+	if isLua(name) {
+		return luaRemedy
+	}
+	return ""
 }
 
 func isTuning(d directive) bool {

@@ -2,10 +2,10 @@ package ingressnginx
 
 import (
 	"fmt"
-	"net/netip"
 	"slices"
 
 	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/translate"
 )
 
 func (p *parser) parseSourceRanges() {
@@ -22,7 +22,7 @@ func (p *parser) parseAllowList(name string) {
 
 	var ranges []string
 	for _, item := range commalist.Split(text) {
-		prefix, ok := parseRange(item)
+		prefix, ok := translate.ParseRange(item)
 		if !ok {
 			p.reject(name, fmt.Sprintf("has the invalid range %.60q; use CIDRs such as 192.0.2.0/24", item))
 			return
@@ -34,25 +34,12 @@ func (p *parser) parseAllowList(name string) {
 
 	switch {
 	case len(ranges) == 0 || len(ranges) > maxItems:
-		p.reject(name, "must list 1 to 256 ranges")
+		p.reject(name, "must list 1 to 256 ranges; merge ranges, or remove an empty list")
 	case p.rule.SourceRanges != nil && !slices.Equal(p.rule.SourceRanges, ranges):
 		p.reject(name, "differs from allowlist-source-range; remove one of the two")
 	default:
 		p.rule.SourceRanges = ranges
 	}
-}
-
-// parseRange accepts a CIDR or a single address, unless it is an IPv4-mapped IPv6 address.
-func parseRange(text string) (netip.Prefix, bool) {
-	if address, err := netip.ParseAddr(text); err == nil {
-		return netip.PrefixFrom(address, address.BitLen()), !address.Is4In6()
-	}
-
-	prefix, err := netip.ParsePrefix(text)
-	if err != nil {
-		return netip.Prefix{}, false
-	}
-	return prefix.Masked(), !prefix.Addr().Is4In6()
 }
 
 const wantRangeList = "1 to 256 CIDRs such as 192.0.2.0/24"
@@ -74,7 +61,7 @@ func (p *parser) parseDenyList() {
 func rangeList(text string) []string {
 	var ranges []string
 	for _, item := range commalist.Split(text) {
-		prefix, ok := parseRange(item)
+		prefix, ok := translate.ParseRange(item)
 		if !ok {
 			return nil
 		}

@@ -21,7 +21,7 @@ func (p *parser) parseUpstreamHeaders() {
 	}
 
 	if prefix := p.take("x-forwarded-prefix"); prefix != "" {
-		if err := replaceHeader(&p.rule.RequestHeaders, "X-Forwarded-Prefix", prefix); err != nil {
+		if err := p.replaceHeader(&p.rule.RequestHeaders, "X-Forwarded-Prefix", prefix); err != nil {
 			p.ignore("x-forwarded-prefix", "a path such as /app, without references such as $1")
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/regex"
@@ -72,13 +73,17 @@ type settings struct {
 	// rejected is true if no request may reach a backend.
 	rejected bool
 	problems feedback.Problems
+	// notes holds those of the problems that are no difference from ingress-nginx.
+	notes feedback.Problems
 }
+
+const rejectionStart = "The Ingress answers with status 503 because "
 
 // reject closes the Ingress because of an annotation. why completes a sentence about the annotation,
 // and ends with the fix.
 func (s *settings) reject(name, why string) {
 	s.rejected = true
-	s.problems.Add(feedback.ReasonIngressRejected, "The Ingress answers with status 503 because the annotation %s%s %s", Prefix, name, why)
+	s.problems.Add(feedback.ReasonIngressRejected, rejectionStart+"the annotation %s%s %s", Prefix, name, why)
 }
 
 // parser turns annotations into settings. Each feature has a method in a file annotation_FEATURE.go
@@ -117,6 +122,11 @@ func annotationIsTrue(ing *networkingv1.Ingress, name string) bool {
 }
 
 func parseAnnotations(annotations map[string]string) settings {
+	return parseInClass(annotations, ingressv1.IngressClassParametersSpec{})
+}
+
+// parseInClass expects that annotations already has the defaults of class.
+func parseInClass(annotations map[string]string, class ingressv1.IngressClassParametersSpec) settings {
 	p := newParser(annotations, "")
 
 	p.parseHTTPSRedirect()
@@ -131,6 +141,7 @@ func parseAnnotations(annotations map[string]string) settings {
 	p.parseCORS()
 	p.parseAuthentication()
 	p.parseAuthCA(authCASecret(annotations))
+	p.applyClass(class)
 	p.parseAffinity()
 	p.parseBackendTLS()
 	p.parseCanary()
@@ -149,31 +160,41 @@ func parseAnnotations(annotations map[string]string) settings {
 	p.parseRetry()
 
 	p.checkPassthrough()
-	p.reportUnsupported()
+	p.reportUnsupported(annotations)
 	return p.settings
 }
 
 // reportUnsupported reports the annotations that no feature has taken.
-func (p *parser) reportUnsupported() {
+func (p *parser) reportUnsupported(annotations map[string]string) {
 	var ignored []string
 	for _, name := range slices.Sorted(maps.Keys(p.remaining)) {
 		row := lookUpAnnotation(name)
 		switch {
 		case row.isHarmless(p.remaining[name]):
+		case row.needs != "" && !hasValue(annotations, Prefix+row.needs):
+		case row.isFirewall && disablesModSecurity(annotations):
 		case row.class == annotationChangesBehavior:
-			p.problems.Add(feedback.ReasonSettingIgnored, "The annotation %s%s is not supported, so %s; remove it", Prefix, name, row.note)
+			p.problems.Add(feedback.ReasonSettingIgnored, "The annotation %s%s is not supported, so %s; %s", Prefix, name, row.note, row.remedy)
 		case row.class == annotationRefused:
-			p.reject(name, "is not supported, so "+row.note+"; provide the protection in another way, then remove the annotation")
+			p.reject(name, "is not supported, so "+row.note+"; "+row.remedy)
 		case mayRestrictAccess(name):
-			p.reject(name, "may restrict access and is not supported; enforce the restriction in the application, then remove the annotation")
+			p.reject(name, "may restrict access and is not supported, not even by ingress-nginx; correct its name, or remove it")
 		default:
 			ignored = append(ignored, Prefix+name)
 		}
 	}
 
 	if len(ignored) > 0 {
-		p.problems.Add(feedback.ReasonSettingIgnored, "Unsupported annotations have no effect; remove %s", diag.List(ignored, 10))
+		const format = "Unknown annotations have no effect, as in ingress-nginx; correct or remove %s"
+		p.problems.Add(feedback.ReasonSettingIgnored, format, diag.List(ignored, 10))
+		p.notes.Add(feedback.ReasonSettingIgnored, format, diag.List(ignored, 10))
 	}
+}
+
+func disablesModSecurity(annotations map[string]string) bool {
+	enabled, err := strconv.ParseBool(annotations[Prefix+"enable-modsecurity"])
+	snippet := strings.TrimSpace(annotations[Prefix+"modsecurity-snippet"])
+	return (err == nil && !enabled) || strings.EqualFold(snippet, "SecRuleEngine Off")
 }
 
 func mayRestrictAccess(name string) bool {

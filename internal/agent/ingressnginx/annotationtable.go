@@ -27,7 +27,17 @@ type annotationRow struct {
 	note string
 	// harmlessValues are in lower case.
 	harmlessValues []string
+	// remedy says what to do instead. The last two classes have one.
+	remedy string
+	// needs, if set, is the annotation without which ingress-nginx ignores these.
+	needs string
+	// isFirewall is true if these are harmless while ModSecurity is off.
+	isFirewall bool
 }
+
+func (r annotationRow) isKnown() bool { return len(r.names) > 0 }
+
+const firewallRemedy = "provide the protection in another way, then remove the annotation"
 
 // lookUpAnnotation returns the zero value for an unknown name.
 func lookUpAnnotation(name string) annotationRow {
@@ -310,6 +320,7 @@ var annotationTable = []annotationRow{
 		names: []string{
 			"add-base-url", "base-url-scheme", "enable-websocket", "grpc-backend", "secure-backends", "server-snippets",
 			"session-cookie-hash", "upstream-fail-timeout", "upstream-max-fails", "websocket-services",
+			"http-snippet", "location-snippet", "main-snippet",
 		},
 		note: "some charts set these, but ingress-nginx ignores them too",
 	},
@@ -317,86 +328,110 @@ var annotationTable = []annotationRow{
 		class:          annotationChangesBehavior,
 		names:          []string{"enable-opentelemetry", "enable-opentracing", "enable-influxdb"},
 		note:           "the proxies send no traces or measurements for the Ingress",
+		remedy:         "trace in the application or use Fairlead's request metrics, then remove it",
 		harmlessValues: []string{"false"},
 	},
 	{
-		class: annotationChangesBehavior,
-		names: []string{"fastcgi-index", "fastcgi-params-configmap"},
-		note:  "the proxies do not speak FastCGI",
+		class:  annotationChangesBehavior,
+		names:  []string{"fastcgi-index", "fastcgi-params-configmap"},
+		note:   "the proxies do not speak FastCGI",
+		remedy: "put a web server in front of the backend, then remove it",
+		needs:  "backend-protocol",
 	},
 	{
 		class:          annotationChangesBehavior,
 		names:          []string{"limit-rate", "limit-rate-after"},
 		note:           "the bandwidth of responses is not limited",
+		remedy:         "use limit-connections or limit-rps instead",
+		needs:          "limit-rate",
 		harmlessValues: []string{"0"},
 	},
 	{
 		class:          annotationChangesBehavior,
 		names:          []string{"load-balance"},
 		note:           "the proxies use their own algorithm",
+		remedy:         "remove it, and use upstream-hash-by if requests must stay with a Pod",
 		harmlessValues: []string{"round_robin"},
 	},
 	{
-		class: annotationChangesBehavior,
-		names: []string{"proxy-ssl-ciphers", "proxy-ssl-protocols"},
-		note:  "connections to the backends use the proxies' TLS settings",
+		class:  annotationChangesBehavior,
+		names:  []string{"proxy-ssl-ciphers", "proxy-ssl-protocols"},
+		note:   "connections to the backends use the proxies' TLS settings",
+		remedy: "restrict versions and ciphers in the backend, then remove it",
+		needs:  "proxy-ssl-secret",
 	},
 	{
 		class:          annotationChangesBehavior,
 		names:          []string{"proxy-ssl-verify-depth"},
 		note:           "the length of the backend's certificate chain is not limited",
+		remedy:         "use a CA with a path length constraint in proxy-ssl-secret, then remove it",
+		needs:          "proxy-ssl-secret",
 		harmlessValues: []string{"1"},
 	},
 	{
 		class:          annotationChangesBehavior,
 		names:          []string{"session-cookie-conditional-samesite-none"},
 		note:           "old browsers also get the attribute SameSite=None",
+		remedy:         "remove it, and also session-cookie-samesite if those browsers matter",
+		needs:          "session-cookie-samesite",
 		harmlessValues: []string{"false"},
 	},
 	{
-		class: annotationChangesBehavior,
-		names: []string{"ssl-ciphers"},
-		note:  "clients can use the proxies' default ciphers",
+		class:  annotationChangesBehavior,
+		names:  []string{"ssl-ciphers"},
+		note:   "clients can use the proxies' default ciphers",
+		remedy: "move the ciphers to spec.tls of the IngressClassParameters",
 	},
 	{
 		class:          annotationChangesBehavior,
 		names:          []string{"upstream-hash-by-subset"},
 		note:           "a key selects one target instead of a subset",
+		remedy:         "remove it, and add a variable to upstream-hash-by to spread the keys",
+		needs:          "upstream-hash-by",
 		harmlessValues: []string{"false"},
 	},
 	{
 		class:          annotationChangesBehavior,
 		names:          []string{"use-port-in-redirects"},
 		note:           "redirects do not name the port",
+		remedy:         "remove it, and write the port in permanent-redirect or temporal-redirect",
 		harmlessValues: []string{"false"},
 	},
 	{
 		class:          annotationRefused,
 		names:          []string{"enable-global-auth"},
 		note:           "requests would not be authenticated",
+		remedy:         "set auth-url on the Ingress or in defaultAnnotations of its IngressClassParameters, or remove it",
 		harmlessValues: []string{"false"},
 	},
 	{
 		class:          annotationRefused,
 		names:          []string{"enable-modsecurity", "enable-owasp-core-rules"},
 		note:           "no web application firewall would inspect the requests",
+		remedy:         firewallRemedy,
+		isFirewall:     true,
 		harmlessValues: []string{"false"},
 	},
 	{
-		class: annotationRefused,
-		names: []string{"modsecurity-snippet"},
-		note:  "its firewall rules would not apply",
+		class:      annotationRefused,
+		names:      []string{"modsecurity-snippet"},
+		note:       "its firewall rules would not apply",
+		remedy:     firewallRemedy,
+		isFirewall: true,
 	},
 	{
 		class: annotationRefused,
 		names: []string{
 			"global-rate-limit", "global-rate-limit-window", "global-rate-limit-key", "global-rate-limit-ignored-cidrs",
 		},
-		note: "the request rate would not be limited",
+		note:   "the request rate would not be limited",
+		remedy: "use limit-rps or limit-rpm instead, which count on each proxy",
+		needs:  "global-rate-limit",
 	},
 	{
-		class: annotationRefused,
-		names: []string{"stream-snippet"},
-		note:  "its TCP and UDP settings would not apply",
+		class:  annotationRefused,
+		names:  []string{"stream-snippet"},
+		note:   "its TCP and UDP settings would not apply",
+		remedy: "publish the port with a Service of type LoadBalancer, then remove it",
 	},
 }

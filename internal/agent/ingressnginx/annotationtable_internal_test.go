@@ -39,6 +39,15 @@ func annotationReference() string {
 			if len(row.harmlessValues) > 0 {
 				note += "; harmless if `" + strings.Join(row.harmlessValues, "` or `") + "`"
 			}
+			if row.needs != "" {
+				note += "; harmless without `" + row.needs + "`"
+			}
+			if row.isFirewall {
+				note += "; harmless if the Ingress turns ModSecurity off"
+			}
+			if row.remedy != "" {
+				note += ". Remedy: " + row.remedy
+			}
 			fmt.Fprintf(&page, "| `%s` | %s |\n", strings.Join(row.names, "`, `"), note)
 		}
 	}
@@ -71,6 +80,14 @@ func TestAnnotationTableListsEachNameOnce(t *testing.T) {
 				t.Errorf("%s is listed twice", name)
 			}
 			seen[name] = true
+		}
+	}
+}
+
+func TestUnsupportedAnnotationsHaveARemedy(t *testing.T) {
+	for _, row := range annotationTable {
+		if row.class >= annotationChangesBehavior && row.remedy == "" {
+			t.Errorf("%v has no remedy", row.names)
 		}
 	}
 }

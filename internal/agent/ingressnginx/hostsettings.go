@@ -100,6 +100,14 @@ func (in Input) expectsDefaultCertificate(host string) bool {
 	return host != "" && len(entries) > 0 && !namesSecret && in.usesTLS(host) && in.LacksCertificate(host)
 }
 
+// redirectsWithoutCertificate reports whether a host that no spec.tls lists sends its clients to HTTPS.
+func (t *translation) redirectsWithoutCertificate(in Input, plan hostPlan) bool {
+	if t.redirect != redirectAlways || t.passthrough || in.Canary != nil || in.Class.DefaultCertificate != nil {
+		return false
+	}
+	return plan.name != "" && plan.name != in.Hostname && plan.redirectTo == "" && !in.usesTLS(plan.name)
+}
+
 // certifies reports whether the certificate in a Secret is valid for host.
 func (in Input) certifies(secret, host string) bool {
 	return in.CertifiedNames[secret].HasAny(host, routespec.WildcardOver(host))
@@ -110,16 +118,25 @@ const defaultHSTS = "max-age=31536000; includeSubDomains"
 
 var hstsPattern = regexp.MustCompile(`^max-age=[0-9]{1,10}(; includeSubDomains)?(; preload)?$`)
 
+// hstsHeader converts the value of the annotation.
+func hstsHeader(value string) (header string, valid bool) {
+	value = strings.TrimSpace(value)
+	switch value {
+	case "false":
+		return "", true
+	case "", "true":
+		return defaultHSTS, true
+	}
+	return value, hstsPattern.MatchString(value)
+}
+
 // hsts returns the Strict-Transport-Security header for a host, or "".
 func (t *translation) hsts(in Input, host string) string {
-	value := strings.TrimSpace(in.Main.Annotations[v1alpha1.AnnotationHSTS])
-	switch {
-	case value == "false" || !in.usesTLS(host):
+	if !in.usesTLS(host) && in.Class.DefaultCertificate == nil {
 		return ""
-	case value == "" || value == "true":
-		return defaultHSTS
-	case hstsPattern.MatchString(value):
-		return value
+	}
+	if header, valid := hstsHeader(in.Main.Annotations[v1alpha1.AnnotationHSTS]); valid {
+		return header
 	}
 
 	// Browsers remember the header, so the default is not a safe replacement.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -21,22 +22,27 @@ type Preview struct {
 	SelectsClients bool
 	// NeedsPodTargets is true if a rule has affinity, which cannot work through a node port.
 	NeedsPodTargets bool
-	// NeedsDefaultCertificate is true if spec.tls lists a host for which no Ingress names a Secret.
+	// NeedsDefaultCertificate is true if a host is in spec.tls or redirects to HTTPS, but neither an Ingress
+	// nor the class names a Secret for it.
 	NeedsDefaultCertificate bool
 	// Secrets lists the Secrets in its namespace without which it is rejected.
 	Secrets []string
 	// AuthHost and MirrorHost are the hosts in auth-url and mirror-target.
 	AuthHost, MirrorHost string
-	Problems             []diag.Problem
+	// Problems omits those that the Ingress also has with ingress-nginx.
+	Problems []diag.Problem
 	// Route holds the virtual hosts, and a placeholder for each of their backends.
 	Route v1alpha1.RouteSpec
 }
 
 // PreviewIngress translates main, or its canary unless that is nil. It needs no cluster. byHost holds
-// the Ingresses that list each host, except canaries.
-func PreviewIngress(main, canary *networkingv1.Ingress, byHost map[string][]*networkingv1.Ingress) Preview {
+// the Ingresses that list each host, except canaries. All Ingresses already have their defaults.
+func PreviewIngress(
+	main, canary *networkingv1.Ingress, byHost map[string][]*networkingv1.Ingress, class ingressv1.IngressClassParametersSpec,
+) Preview {
 	in := previewInput(main, canary, byHost)
-	preview := Preview{NeedsDefaultCertificate: needsDefaultCertificate(in)}
+	in.Class = class
+	preview := Preview{NeedsDefaultCertificate: class.DefaultCertificate == nil && needsDefaultCertificate(in)}
 
 	s := parseAnnotations(main.Annotations)
 	secrets := map[string]string{
@@ -65,9 +71,16 @@ func PreviewIngress(main, canary *networkingv1.Ingress, byHost map[string][]*net
 	preview.Route = v1alpha1.RouteSpec{VirtualHosts: t.Hosts, Backends: placeholderBackends(t)}
 	preview.Rejected = t.Rejected
 	preview.SelectsClients = t.SelectsClients
-	preview.Problems = slices.Clone([]diag.Problem(t.Problems))
+	for _, problem := range t.Problems {
+		if !slices.Contains(t.translation.notes, problem) {
+			preview.Problems = append(preview.Problems, problem)
+		}
+	}
 	for _, host := range t.Hosts {
 		preview.Hosts = append(preview.Hosts, host.Hostnames...)
+		if host.ExpectsDefaultCertificate && class.DefaultCertificate == nil {
+			preview.NeedsDefaultCertificate = true
+		}
 
 		names := host.Hostnames
 		if len(names) == 0 {

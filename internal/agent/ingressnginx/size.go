@@ -131,10 +131,13 @@ func (t *translation) routeBytes(in Input) int64 {
 		}
 	}
 
-	var total int64
+	var total, block int64
+	if in.Class.Block != nil {
+		block = int64(jsonsize.Estimate(*in.Class.Block, routespec.MaxRulesBytes))
+	}
 	for name, source := range pathSources(in) {
-		total += int64(hostBytes+len(name)) + defaultBackend + locations
-		if len(in.Main.Spec.TLS) > 0 || in.Neighbors.tls.Has(name) {
+		total += int64(hostBytes+len(name)) + defaultBackend + locations + block
+		if len(in.Main.Spec.TLS) > 0 || in.Neighbors.tls.Has(name) || in.Class.DefaultCertificate != nil {
 			total += hstsBytes
 		}
 		for _, host := range source {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/translate"
 )
 
 // accessDirective applies allow or deny to the paths of the Ingress. As in nginx, the first match wins.
@@ -23,7 +24,7 @@ func (s *snippetParser) accessDirective(d directive) error {
 		return s.decideRemainingClients(d.name == "allow")
 	}
 
-	prefix, ok := parseRange(d.args[0])
+	prefix, ok := translate.ParseRange(d.args[0])
 	switch {
 	case !ok:
 		return errors.New("has an invalid range; use CIDRs such as 192.0.2.0/24")

@@ -197,6 +197,8 @@ func (s *settings) setCondition(a *answer, variable, operator, value string) err
 		a.hostValue = value
 		a.exceptHost = negated
 		return err
+	case (variable == "$http_user_agent" || variable == "$http_referer") && a.denies() && !negated:
+		return errors.New("has an unsupported condition; move the pattern to spec.block of the IngressClassParameters")
 	case negated:
 		return errCondition
 	case variable == "$request_method" && operator == "=" && authMethodPattern.MatchString(value):

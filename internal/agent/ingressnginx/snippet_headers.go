@@ -12,7 +12,8 @@ import (
 
 // These are limits of the Route schema.
 const (
-	maxHeaderChanges     = 16
+	maxHeaderChanges     = 48
+	maxAuthHeaders       = 16
 	maxHeaderNameLength  = 256
 	maxHeaderValueLength = 4096
 	maxCopiedAuthHeaders = 64
@@ -56,11 +57,11 @@ func (s *snippetParser) headerDirective(d directive) error {
 	case "more_clear_input_headers":
 		return eachHeaderLine(d.args, func(name, _ string) error { return s.setRequestHeader(name, "") })
 	case "more_set_headers":
-		return eachHeaderLine(d.args, func(name, value string) error { return replaceHeader(&s.rule.ResponseHeaders, name, value) })
+		return eachHeaderLine(d.args, func(name, value string) error { return s.replaceHeader(&s.rule.ResponseHeaders, name, value) })
 	case "proxy_hide_header", "grpc_hide_header":
 		return eachHeaderLine(d.args, func(name, _ string) error { return s.hideBackendHeader(name) })
 	case "more_clear_headers":
-		return eachHeaderLine(d.args, func(name, _ string) error { return replaceHeader(&s.rule.ResponseHeaders, name, "") })
+		return eachHeaderLine(d.args, func(name, _ string) error { return s.replaceHeader(&s.rule.ResponseHeaders, name, "") })
 	}
 	return errDirectiveUnsupported
 }
@@ -97,7 +98,7 @@ func (s *snippetParser) setRequestHeader(name, value string) error {
 	if err != nil || (isVariable && source == lowerName) {
 		return err
 	}
-	return replaceHeader(&s.rule.RequestHeaders, name, value)
+	return s.replaceHeader(&s.rule.RequestHeaders, name, value)
 }
 
 // withAuthHeaders replaces the variables of auth_request_set in text with request headers, which it copies from
@@ -135,7 +136,7 @@ func (s *snippetParser) hideBackendHeader(name string) error {
 	if _, err := snippetHeader(name, "", unescapedTemplate); err != nil {
 		return err
 	}
-	return editHeaders(&s.rule.ResponseHeaders, func(changes *v1alpha1.HeaderChanges) {
+	return s.editHeaders(&s.rule.ResponseHeaders, func(changes *v1alpha1.HeaderChanges) {
 		if lowerName := strings.ToLower(name); !slices.Contains(changes.Remove, lowerName) {
 			changes.Remove = append(changes.Remove, lowerName)
 		}
@@ -159,13 +160,13 @@ func (s *snippetParser) addResponseHeader(args []string) error {
 	if err != nil {
 		return err
 	}
-	return editHeaders(&s.rule.ResponseHeaders, func(changes *v1alpha1.HeaderChanges) {
+	return s.editHeaders(&s.rule.ResponseHeaders, func(changes *v1alpha1.HeaderChanges) {
 		changes.Add = append(changes.Add, header)
 	})
 }
 
 // replaceHeader sets a header, or removes it if value is empty.
-func replaceHeader(field **v1alpha1.HeaderChanges, name, value string) error {
+func (s *settings) replaceHeader(field **v1alpha1.HeaderChanges, name, value string) error {
 	header, err := snippetHeader(name, value, unescapedTemplate)
 	if err != nil {
 		return err
@@ -176,7 +177,7 @@ func replaceHeader(field **v1alpha1.HeaderChanges, name, value string) error {
 	readsItself := strings.Contains(header.Value, "${header."+lowerName+"}")
 	removes := value == "" || (header.Template && !readsItself)
 
-	return editHeaders(field, func(changes *v1alpha1.HeaderChanges) {
+	return s.editHeaders(field, func(changes *v1alpha1.HeaderChanges) {
 		changes.Set = headersExcept(changes.Set, name)
 		if value != "" {
 			changes.Set = append(changes.Set, header)
@@ -187,8 +188,8 @@ func replaceHeader(field **v1alpha1.HeaderChanges, name, value string) error {
 	})
 }
 
-// editHeaders applies edit to the changes in field, unless the hub would refuse the result.
-func editHeaders(field **v1alpha1.HeaderChanges, edit func(*v1alpha1.HeaderChanges)) error {
+// editHeaders applies edit to the changes in a field of s.rule, unless the hub would refuse the result.
+func (s *settings) editHeaders(field **v1alpha1.HeaderChanges, edit func(*v1alpha1.HeaderChanges)) error {
 	changes := (*field).DeepCopy()
 	if changes == nil {
 		changes = &v1alpha1.HeaderChanges{}
@@ -198,7 +199,11 @@ func editHeaders(field **v1alpha1.HeaderChanges, edit func(*v1alpha1.HeaderChang
 	if max(len(changes.Set), len(changes.Add), len(changes.Remove)) > maxHeaderChanges {
 		return errTooManyHeaderChanges
 	}
-	if err := checkActions(v1alpha1.RouteRule{RequestHeaders: changes}); err != nil {
+	probe := v1alpha1.RouteRule{RequestHeaders: changes}
+	if field == &s.rule.ResponseHeaders {
+		probe = v1alpha1.RouteRule{ResponseHeaders: changes}
+	}
+	if err := checkActions(probe); err != nil {
 		return fmt.Errorf("cannot be applied: %w", err)
 	}
 	*field = changes

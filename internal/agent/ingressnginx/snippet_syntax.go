@@ -12,6 +12,8 @@ const (
 	// These bound the time to apply a snippet, in which each word can check all headers again.
 	maxSnippetBytes = 32 << 10
 	maxSnippetWords = 2000
+
+	luaRemedy = "move the Lua code to the application, or to a server in auth-url"
 )
 
 var (
@@ -22,6 +24,7 @@ var (
 	snippetEscapes = strings.NewReplacer(`\"`, `"`, `\'`, `'`, `\\`, `\`, `\t`, "\t", `\r`, "\r", `\n`, "\n")
 
 	errSnippetSyntax = errors.New("is not valid nginx syntax; check its quotes, braces and semicolons")
+	errSnippetLua    = errors.New("has Lua, which is not supported; " + luaRemedy)
 	errSnippetSize   = errors.New("has more than 32 KiB or 2,000 words; shorten it")
 )
 
@@ -108,5 +111,10 @@ func (s *snippetScanner) finishDirective(words []string, hasBlock bool, depth in
 	}
 	var err error
 	d.block, err = s.block(depth + 1)
+	if err != nil && isLua(d.name) {
+		return d, errSnippetLua
+	}
 	return d, err
 }
+
+func isLua(directive string) bool { return strings.Contains(directive, "_by_lua") }

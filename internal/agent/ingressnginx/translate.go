@@ -75,9 +75,9 @@ func translateIngress(in Input) *translation {
 		borrowed: sets.New[string](),
 	}
 	if in.Canary == nil {
-		t.settings = parseAnnotations(in.Main.Annotations)
+		t.settings = parseInClass(in.Main.Annotations, in.Class)
 	} else {
-		t.settings = canarySettings(in.Main, in.Canary)
+		t.settings = canarySettings(in.Main, in.Canary, in.Class)
 		t.diverted = backendsByPath(entries(in.Canary))
 		t.reportPathsWithoutMain(in)
 	}
@@ -131,8 +131,12 @@ func (t *translation) addHost(in Input, plan hostPlan) {
 		return
 	}
 
+	host.Block = (*v1alpha1.Block)(in.Class.Block).DeepCopy()
 	host.StrictTransportSecurity = t.hsts(in, plan.name)
 	host.ExpectsDefaultCertificate = in.Canary == nil && !t.passthrough && in.expectsDefaultCertificate(plan.name)
+	if t.redirectsWithoutCertificate(in, plan) {
+		host.ExpectsDefaultCertificate = true
+	}
 	if plan.name != "" {
 		host.Hostnames = []string{plan.name}
 	}
@@ -181,10 +185,16 @@ func (t *translation) hostRules(in Input, plan hostPlan) []v1alpha1.RouteRule {
 
 		answers, complete := t.answerRules(host, hasRoot, e, rule)
 		if in.Canary == nil {
-			rules = append(rules, withHTTPSRedirect(answers, redirects)...)
+			for _, answer := range withHTTPSRedirect(answers, redirects) {
+				if answer.Path == rule.Path { // The others can match outside e.
+					in.exempt(&answer, e)
+				}
+				rules = append(rules, answer)
+			}
 		}
 		if !complete {
 			rule.RedirectToHTTPS = redirects
+			in.exempt(&rule, e)
 			rules = append(rules, t.backendRules(in, rule, e)...)
 		}
 	}

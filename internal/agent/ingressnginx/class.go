@@ -1,0 +1,186 @@
+package ingressnginx
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	networkingv1 "k8s.io/api/networking/v1"
+)
+
+const (
+	enableGlobalAuth = Prefix + "enable-global-auth"
+	// classSnippetSuffix marks the snippet of a class beside that of an Ingress. In a joined text, an unfinished
+	// directive of the Ingress would swallow the first one of the class.
+	classSnippetSuffix = ".class"
+)
+
+// challengePath matches the path of one HTTP-01 challenge.
+var challengePath = regexp.MustCompile(`^/\.well-known/acme-challenge/[\w-]+$`)
+
+// synonyms maps annotations to their other names.
+var synonyms = map[string]string{
+	Prefix + "allowlist-source-range": Prefix + "whitelist-source-range",
+	Prefix + "whitelist-source-range": Prefix + "allowlist-source-range",
+	Prefix + "limit-allowlist":        Prefix + "limit-whitelist",
+	Prefix + "limit-whitelist":        Prefix + "limit-allowlist",
+}
+
+// WithDefaults returns ing with the default annotations of its class. It never changes ing, but the result
+// shares memory with it.
+//
+// A canary gets none, because it has the settings of its main Ingress. Neither does the solver of an ACME
+// challenge, which the certificate authority must reach.
+func WithDefaults(ing *networkingv1.Ingress, class ingressv1.IngressClassParametersSpec) *networkingv1.Ingress {
+	if len(class.DefaultAnnotations) == 0 {
+		return ing
+	}
+
+	out := *ing
+	if IsCanary(ing) || solvesChallenges(ing) {
+		out.Annotations = maps.Clone(ing.Annotations)
+		if usesGlobalAuth(ing.Annotations, class.DefaultAnnotations) {
+			delete(out.Annotations, enableGlobalAuth)
+		}
+		// The first Route of a host decides about HSTS.
+		if hsts := class.DefaultAnnotations[v1alpha1.AnnotationHSTS]; hsts != "" {
+			out.Annotations = mergeAnnotations(out.Annotations, map[string]string{v1alpha1.AnnotationHSTS: hsts})
+		}
+		return &out
+	}
+	out.Annotations = mergeAnnotations(ing.Annotations, class.DefaultAnnotations)
+	return &out
+}
+
+func solvesChallenges(ing *networkingv1.Ingress) bool {
+	paths := entries(ing)
+	return len(paths) > 0 && !slices.ContainsFunc(paths, func(e entry) bool { return !challengePath.MatchString(e.path) })
+}
+
+// mergeAnnotations returns a new map.
+func mergeAnnotations(own, defaults map[string]string) map[string]string {
+	merged := make(map[string]string, len(own)+len(defaults))
+	maps.Copy(merged, own)
+
+	globalAuth := usesGlobalAuth(own, defaults)
+	if globalAuth {
+		maps.DeleteFunc(merged, func(key, _ string) bool { return configuresExternalAuth(key) })
+	}
+
+	for key, value := range defaults {
+		isAdditive := key == Prefix+"server-snippet" || key == Prefix+"configuration-snippet"
+		switch {
+		case configuresExternalAuth(key):
+			if globalAuth {
+				merged[key] = value
+			}
+		case !hasValue(own, key) && !hasValue(own, synonyms[key]):
+			merged[key] = value
+		case isAdditive && own[key] != value:
+			merged[key+classSnippetSuffix] = value
+		}
+	}
+	return merged
+}
+
+// hasValue is false for an empty value, which charts often render. It must not remove a default restriction.
+func hasValue(annotations map[string]string, key string) bool {
+	return strings.TrimSpace(annotations[key]) != ""
+}
+
+func usesGlobalAuth(own, defaults map[string]string) bool {
+	enabled, err := strconv.ParseBool(strings.TrimSpace(own[enableGlobalAuth]))
+	return (enabled || err != nil) && hasValue(defaults, Prefix+"auth-url") && !hasValue(own, Prefix+"auth-url")
+}
+
+// configuresExternalAuth reports whether an annotation belongs to auth-url.
+func configuresExternalAuth(key string) bool {
+	name, isAuth := strings.CutPrefix(key, Prefix+"auth-")
+	if !isAuth {
+		return key == authCAAnnotation
+	}
+	isBasic := slices.Contains([]string{"type", "secret", "secret-type", "realm"}, name)
+	return !isBasic && !strings.HasPrefix(name, "tls-") && lookUpAnnotation("auth-"+name).isKnown()
+}
+
+// setClassHeaders must run after parseAuthentication, and before the features whose headers replace those of the class.
+func (p *parser) setClassHeaders(headers *ingressv1.Headers) error {
+	if headers == nil {
+		return nil
+	}
+
+	snippets := &snippetParser{parser: p}
+	for _, name := range slices.Sorted(maps.Keys(headers.Request)) {
+		isName := func(other string) bool { return strings.EqualFold(other, name) }
+		if auth := p.rule.ExternalAuth; auth != nil && slices.ContainsFunc(auth.ResponseHeaders, isName) {
+			continue
+		}
+		if err := snippets.setRequestHeader(name, strings.TrimSpace(headers.Request[name])); err != nil {
+			return fmt.Errorf("spec.headers.request[%.60s] %w", name, err)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(headers.Response)) {
+		if err := p.replaceHeader(&p.rule.ResponseHeaders, name, strings.TrimSpace(headers.Response[name])); err != nil {
+			return fmt.Errorf("spec.headers.response[%.60s] %w", name, err)
+		}
+	}
+	return nil
+}
+
+func (p *parser) applyClass(class ingressv1.IngressClassParametersSpec) {
+	if err := p.setClassHeaders(class.Headers); err != nil {
+		p.rejected = true
+		p.problems.Add(feedback.ReasonIngressRejected, rejectionStart+"its IngressClassParameters are invalid: %v", err)
+	}
+	if p.passthrough && class.Block != nil && len(class.Block.SourceRanges) > 0 {
+		p.reject("ssl-passthrough", "bypasses spec.block.sourceRanges of the IngressClassParameters; remove it, or use another class")
+	}
+}
+
+// exempt applies noAuthPaths and noRedirectPaths to a rule for e. As in ingress-nginx, they are compared with
+// the path of the Ingress, not with that of a request.
+func (in Input) exempt(rule *v1alpha1.RouteRule, e entry) {
+	path := e.path
+	if e.isDefaultBackend() {
+		path = "/"
+	}
+	startsPath := func(prefix string) bool { return strings.HasPrefix(path, prefix) }
+
+	if slices.ContainsFunc(in.Class.NoRedirectPaths, startsPath) {
+		rule.RedirectToHTTPS = false
+	}
+	isChallenge := challengePath.MatchString(path) && rule.RewritePath == ""
+	if isChallenge || slices.ContainsFunc(in.Class.NoAuthPaths, startsPath) {
+		removeAuthentication(rule)
+	}
+}
+
+// removeAuthentication leaves rule unchanged if clients could then forge the headers of the authenticator.
+func removeAuthentication(rule *v1alpha1.RouteRule) {
+	if auth := rule.ExternalAuth; auth != nil && len(auth.ResponseHeaders) > 0 {
+		s := settings{rule: *rule}
+		err := s.editHeaders(&s.rule.RequestHeaders, func(changes *v1alpha1.HeaderChanges) {
+			for _, name := range auth.ResponseHeaders {
+				name = strings.ToLower(name)
+				isCredential := name == "authorization" || name == "cookie" // The backend verifies these.
+				if !isCredential && !slices.Contains(changes.Remove, name) {
+					changes.Remove = append(changes.Remove, name)
+				}
+			}
+		})
+		if err != nil {
+			return
+		}
+		rule.RequestHeaders = s.rule.RequestHeaders
+	}
+
+	rule.BasicAuth = nil
+	rule.ExternalAuth = nil
+	rule.SatisfyAny = false
+}
