@@ -5,6 +5,8 @@ import "net/netip"
 // Block refuses the requests for a host that match any of its entries, with status 403. It applies before
 // the rules, so it needs no guards. It is not empty.
 type Block struct {
+	// Route is the name of the Route that the Block comes from.
+	Route   string
 	Sources []netip.Prefix
 	Headers []HeaderPattern
 }

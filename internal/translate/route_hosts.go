@@ -117,7 +117,10 @@ func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) 
 		c.degrade(field+".block", clusterv1.ReasonInvalid, "all requests for the host are refused: %v", err)
 		host.Rules = append(host.Rules, lb.DenyHost(lb.TenantID(c.in.Namespace), c.in.Name))
 	}
-	host.Block = block
+	if block != nil {
+		block.Route = c.in.Name
+		host.Block = block
+	}
 
 	if len(in.Hostnames) == 0 && !c.shared {
 		c.out.Hosts = append(c.out.Hosts, host)

@@ -17,7 +17,7 @@ func (c *ruleConverter) convertErrorPages() error {
 	if c.in.RewriteHostname != "" {
 		return errors.New("the rule has both error pages and a rewritten hostname; remove one of them")
 	}
-	headers, err := headerChanges(&v1alpha1.HeaderChanges{Set: in.SetHeaders})
+	headers, err := headerChanges(&v1alpha1.HeaderChanges{Set: in.SetHeaders}, isReservedHeader)
 	if err != nil {
 		return err
 	}

@@ -88,6 +88,7 @@ const validHosts = `
 - rules:
   - backend: web
     affinity: {hashKey: "${client}"}
+- block: {sourceRanges: [192.0.2.0/24], userAgents: [crawler], referers: ["~spam"]}
 - rules:
   - backend: web
     retry: {attempts: 2, idempotentOnly: true}

@@ -44,6 +44,8 @@ type comparison struct {
 	overtaken map[hostKey]sets.Set[match]
 	// refused holds the hosts that the fallback starts to refuse.
 	refused sets.Set[hostKey]
+	// reblocked holds the hosts that get a new or changed block list.
+	reblocked sets.Set[hostKey]
 	// narrowed caches the results of narrows, because several hostnames share their rules.
 	narrowed map[[2]*v1alpha1.RouteRule]bool
 
@@ -59,11 +61,15 @@ func newComparison(current, desired *v1alpha1.RouteSpec) *comparison {
 		added:        map[hostKey][]match{},
 		overtaken:    map[hostKey]sets.Set[match]{},
 		refused:      sets.New[hostKey](),
+		reblocked:    sets.New[hostKey](),
 		narrowed:     map[[2]*v1alpha1.RouteRule]bool{},
 	}
 	for key, next := range c.desiredHosts {
 		old := c.currentHosts[key]
 		c.overtaken[key] = overtakenMatches(old, next)
+		if next.block != nil && !equality.Semantic.DeepEqual(old.block, next.block) {
+			c.reblocked.Insert(key)
+		}
 		for m := range next.rules {
 			if old.rules[m] == nil {
 				c.added[key] = append(c.added[key], m)
@@ -188,6 +194,10 @@ func (c *comparison) keepHost(out *v1alpha1.RouteSpec, host v1alpha1.VirtualHost
 			c.tightens = true
 			host.Passthrough = []v1alpha1.WeightedBackend{{Weight: 1}} // This share refuses its connections.
 		}
+		if c.reblocked.Has(key) {
+			c.tightens = true
+			host.Block = nil // Its rules are closed, and it must not replace the newer list of another Route.
+		}
 		// An alias has the restrictions of its original.
 		if next.aliasOf != "" && next.aliasOf != old.aliasOf && !old.isRefused() {
 			c.tightens = true
@@ -233,7 +243,7 @@ func (c *comparison) keepRules(host *v1alpha1.VirtualHost, keys []hostKey) {
 
 func (c *comparison) outcomeOf(key hostKey, m match) ruleOutcome {
 	old, next := c.currentHosts[key].rules[m], c.desiredHosts[key].rules[m]
-	hostStaysOpen := !c.leavesClass() && !c.refused.Has(key)
+	hostStaysOpen := !c.leavesClass() && !c.refused.Has(key) && !c.reblocked.Has(key)
 	switch {
 	case next != nil && hostStaysOpen && !c.overtaken[key].Has(m) && !c.narrows(old, next):
 		return ruleKept

@@ -159,6 +159,7 @@ const restrictedSpec = `className: public, loadBalancer: edge,
   backends: [{name: sso, tls: {serverName: sso.test, caBundle: ca, subjectAltNames: [sso.test], clientCertificate: tls}}],
   virtualHosts: [{
     listener: {port: 443, hostname: a.test}, hostnames: [a.test], wildcardDepth: AnyLabels, aliasOf: b.test,
+    block: {sourceRanges: [10.2.0.0/16], userAgents: [crawler], referers: [spam]},
     passthrough: [{backend: web, weight: 1}],
     rules: [{
       path: {type: Prefix, value: /admin, stringPrefix: true, rank: 9}, method: GET,

@@ -65,6 +65,7 @@ func (m match) mayOverlap(other match) bool {
 type indexedHost struct {
 	aliasOf       string
 	passesThrough bool
+	block         *v1alpha1.Block
 	// rules holds the first rule with each match, because later ones get no requests.
 	rules map[match]*v1alpha1.RouteRule
 	// order holds the keys of rules, in the order of the Route.
@@ -88,6 +89,7 @@ func indexHosts(spec *v1alpha1.RouteSpec) map[hostKey]indexedHost {
 				entry.rules = map[match]*v1alpha1.RouteRule{}
 			}
 			entry.aliasOf = cmp.Or(entry.aliasOf, host.AliasOf)
+			entry.block = cmp.Or(entry.block, host.Block)
 			entry.passesThrough = entry.passesThrough || slices.ContainsFunc(host.Passthrough, isValidShare)
 			for i, m := range matches {
 				if entry.rules[m] == nil {

@@ -7,14 +7,15 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
 // A virtual host enables blockFilter, so it runs whichever route a request selects.
 var blockFilter = httpFilter{name: "block", config: &httprbacv3.RBAC{}}
 
-// refuseBlocked returns a VirtualHost message that applies h.Block, or nil.
-func refuseBlocked(h *lb.Host) []byte {
+// blockParts returns the part that applies h.Block, if any. If Envoy rejects it, the host refuses all requests.
+func blockParts(h *lb.Host) []*routePart {
 	if h.Block == nil {
 		return nil
 	}
@@ -28,7 +29,11 @@ func refuseBlocked(h *lb.Host) []byte {
 
 	rules := &rbacv3.RBAC{Action: rbacv3.RBAC_DENY, Policies: map[string]*rbacv3.Policy{"block": policy}}
 	settings := &httprbacv3.RBACPerRoute{Rbac: &httprbacv3.RBAC{Rules: rules}}
-	return encode(&routev3.VirtualHost{TypedPerFilterConfig: map[string]*anypb.Any{blockFilter.name: pack(settings)}})
+	return []*routePart{{
+		route:   layer7.RouteRef(h.Tenant, h.Block.Route),
+		rules:   []*lb.Rule{lb.DenyHost(h.Tenant, h.Block.Route)},
+		encoded: encode(&routev3.VirtualHost{TypedPerFilterConfig: map[string]*anypb.Any{blockFilter.name: pack(settings)}}),
+	}}
 }
 
 func patternMatcher(pattern lb.HeaderPattern) *matcherv3.StringMatcher {

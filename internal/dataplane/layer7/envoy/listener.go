@@ -65,7 +65,7 @@ func (l *listener) encodeHosts(previous *listener) (added []*routePart) {
 	for _, h := range l.source.Hosts {
 		encoded := reusable[h]
 		if encoded == nil {
-			encoded = &host{parts: append(clientAuthParts(h), routeParts(l.source, h)...), chain: l.chain(h)}
+			encoded = &host{parts: slices.Concat(blockParts(h), clientAuthParts(h), routeParts(l.source, h)), chain: l.chain(h)}
 			added = append(added, encoded.parts...)
 		}
 		if logged := loggedRoutes(h, l.logged); !slices.Equal(logged, encoded.logged) {

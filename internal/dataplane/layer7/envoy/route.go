@@ -15,7 +15,7 @@ import (
 type routePart struct {
 	route lb.ObjectRef
 	rules []*lb.Rule
-	// encoded is a VirtualHost message with only routes, or the result of refuseDotSegments.
+	// encoded is a VirtualHost message with only routes, or the settings of a filter for the whole host.
 	encoded []byte
 	// matchesAll is true if one of those routes takes every request for the host.
 	matchesAll bool

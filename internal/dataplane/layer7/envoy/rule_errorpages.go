@@ -162,6 +162,7 @@ func errorPageRoute(l *layer7.Listener, rule *lb.Rule) *routev3.Route {
 // The client has already passed the listener's source ranges, and the table has copied X-Forwarded-For.
 func keepClient(route *routev3.Route, trusted *lb.TrustedProxies) {
 	listenerSourcesFilter.enable(route, &httprbacv3.RBACPerRoute{}) // Without rules, it allows everyone.
+	blockFilter.enable(route, &httprbacv3.RBACPerRoute{})
 
 	for _, name := range []string{"x-forwarded-for", "x-real-ip", trusted.Header} {
 		if name != "" {

@@ -94,7 +94,6 @@ func responseRoute(name string, status uint32, conditions ...*routev3.HeaderMatc
 // routes returns a VirtualHost message that answers every request for h.
 func (l *listener) routes(h *lb.Host) (routes []byte) {
 	routes = slices.Concat(refuseLongHosts(h), refuseInvalidHosts(h), refuseMethodSpellings(h), strictTransportSecurity(h))
-	routes = append(routes, refuseBlocked(h)...)
 	routes = append(routes, mergeSlashes(h, l.hosts[h].parts)...)
 	for _, part := range l.hosts[h].parts {
 		routes = append(routes, part.served(h)...)

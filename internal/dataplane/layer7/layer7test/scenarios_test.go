@@ -94,6 +94,7 @@ func scenarios() []scenario {
 		{name: "templates", behavior: "Variables in header changes", run: testHeaderTemplates, features: lb.FeatureTemplates},
 		{name: "responses", behavior: "Fixed responses, and redirects to any URL", run: testResponses, features: lb.FeatureResponses},
 		{name: "denied-sources", behavior: "Denied source ranges of a route", run: testDeniedSources, features: lb.FeatureDeniedSources},
+		{name: "block", behavior: "Block lists of a host", run: testBlock, features: lb.FeatureBlock},
 		{name: "cookie-affinity", behavior: "A cookie keeps a client on its endpoint", run: testCookieAffinity, features: lb.FeatureAffinity},
 		{name: "header-affinity", behavior: "A header keeps a client on its endpoint", run: testHeaderAffinity, features: lb.FeatureAffinity},
 		{name: "hash-affinity", behavior: "A hash of the request selects the endpoint", run: testHashAffinity, features: lb.FeatureAffinity},

@@ -54,3 +54,27 @@ func testDeniedSources(e *env) {
 	e.expect("403", "http://a.test/closed")
 	e.expect("403", "http://a.test/closed", "Connection", "Upgrade", "Upgrade", "websocket")
 }
+
+func testBlock(e *env) {
+	site := e.host("a.test", e.rule(lb.PathPrefix, "/docs", "a"))
+	site.Block = &lb.Block{Sources: prefixes("192.0.2.0/24"), Headers: []lb.HeaderPattern{
+		{Name: "user-agent", Type: lb.PatternExact, Value: "scanner", IgnoreCase: true},
+		{Name: "user-agent", Type: lb.PatternSubstring, Value: "crawler", IgnoreCase: true},
+		{Name: "user-agent", Type: lb.PatternRegex, Value: `bot\d`},
+		{Name: "referer", Type: lb.PatternRegex, Value: `^https?://spam\d`},
+	}}
+	closed := e.host("b.test", e.all("a"))
+	closed.Block = &lb.Block{Sources: prefixes("127.0.0.0/8")}
+	e.apply(site, closed, e.host("c.test", e.all("a")))
+
+	for _, url := range []string{"http://a.test/docs", "https://a.test/docs", "http://a.test//docs", "http://a.test/missing"} {
+		e.expect("403", url, "User-Agent", "Scanner")
+		e.expect("403", url, "User-Agent", "Mozilla/5.0 (CRAWLER/1.0)")
+	}
+	e.expect("403", "http://a.test/docs", "Referer", "http://spam1.test/")
+	e.expect("403", "http://a.test/docs", "User-Agent", "\xff bot7 \xff")
+	e.expect("403", "http://a.test/docs", "User-Agent", "crawler", "Connection", "Upgrade", "Upgrade", "websocket")
+	e.expect("a", "http://a.test/docs", "User-Agent", "Scanner/2", "Referer", "http://a.test/http://spam1")
+	e.expect("403", "http://b.test/")
+	e.expect("a", "http://c.test/", "User-Agent", "crawler")
+}

@@ -102,6 +102,8 @@ func (m *member) rules(in inputs, ours *clusterv1.LoadBalancer) (*v1alpha1.Route
 		problem = m.mismatch("has a host that asks for client certificates, which cannot be shared; use spec.layer4")
 	case slices.ContainsFunc(host.Rules, func(r v1alpha1.RouteRule) bool { return r.Affinity != nil }):
 		problem = m.mismatch("uses affinity, which cannot keep a client in one cluster; remove it, or use spec.layer4")
+	case host.Block != nil:
+		problem = m.mismatch("has a block list, which cannot be shared; use an IngressClass without one, or spec.layer4")
 	case len(host.Passthrough) > 0:
 		problem = m.mismatch("uses TLS passthrough, which cannot be combined; use spec.layer4 with its Service")
 	case slices.ContainsFunc(route.Spec.Backends, func(b v1alpha1.RouteBackend) bool { return b.TLS != nil && b.TLS.ClientCertificate != "" }):
@@ -197,7 +199,9 @@ func (m *member) checkOtherRoutes(route *v1alpha1.Route, hostname string, own []
 			continue
 		}
 		for _, host := range other.Spec.VirtualHosts {
-			if reaches(host, route, hostname) && precedes(host, hostname, own) && restrictsMore(host.Rules, own) {
+			blocks := host.Block != nil && covers(host, hostname)
+			restricts := precedes(host, hostname, own) && restrictsMore(host.Rules, own)
+			if reaches(host, route, hostname) && (blocks || restricts) {
 				name := cmp.Or(other.Annotations[v1alpha1.AnnotationOrigin], other.Name)
 				return m.restricted("shares its host with %s, which refuses some requests; give the member a host of its own", name)
 			}
