@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/lb"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -39,7 +40,8 @@ var tuningDirectives = sets.New(
 	"proxy_send_timeout", "proxy_socket_keepalive", "proxy_ssl_session_reuse", "proxy_temp_file_write_size",
 	"reset_timedout_connection", "resolver", "resolver_timeout", "rewrite_log", "send_timeout", "sendfile", "server_tokens",
 	"ssl_buffer_size", "ssl_session_cache", "ssl_session_tickets", "ssl_session_timeout", "subrequest_output_buffer_size",
-	"tcp_nodelay", "tcp_nopush",
+	"tcp_nodelay", "tcp_nopush", "ssl_dhparam", "ssl_prefer_server_ciphers",
+	"sub_filter_last_modified", "sub_filter_once", "sub_filter_types",
 )
 
 // offByDefault holds the directives that change nothing with the value "off".
@@ -81,6 +83,11 @@ func (s *snippetParser) applySnippet(name string, apply func(directive) error) {
 	for _, d := range directives {
 		if isTuning(d) {
 			s.extendIdleTimeout(d)
+			continue
+		}
+		if insertsIntoBodies(d) {
+			s.problems.Add(feedback.ReasonSettingIgnored, "Responses lack the text that sub_filter in the annotation %s%s inserts; "+
+				"add it in the application or a sidecar, then remove the directive", Prefix, name)
 			continue
 		}
 		if err := apply(d); err != nil && !failed {
@@ -151,6 +158,11 @@ func directiveRemedy(name string) string {
 		return luaRemedy
 	}
 	return ""
+}
+
+// insertsIntoBodies reports whether d only adds text, such as a style sheet. Any other sub_filter may hide a secret.
+func insertsIntoBodies(d directive) bool {
+	return d.name == "sub_filter" && !d.hasBlock && len(d.args) == 2 && strings.Contains(d.args[1], d.args[0])
 }
 
 func isTuning(d directive) bool {

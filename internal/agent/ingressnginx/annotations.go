@@ -175,6 +175,8 @@ func (p *parser) reportUnsupported(annotations map[string]string) {
 		case row.isFirewall && disablesModSecurity(annotations):
 		case row.class == annotationChangesBehavior:
 			p.problems.Add(feedback.ReasonSettingIgnored, "The annotation %s%s is not supported, so %s; %s", Prefix, name, row.note, row.remedy)
+		case Prefix+name == enableGlobalAuth:
+			p.reject(name, "has no authenticator, so "+row.note+"; "+row.remedy)
 		case row.class == annotationRefused:
 			p.reject(name, "is not supported, so "+row.note+"; "+row.remedy)
 		case mayRestrictAccess(name):

@@ -129,7 +129,7 @@ func TestCanaryWithOtherClientAuthIsRejected(t *testing.T) {
 		{[]string{"auth-tls-secret=ca", "auth-tls-match-cn=ann"}, true},
 	} {
 		canary := newIngress(append(c.lines, "a.test Prefix / new", "canary-weight=5")...)
-		if got := canarySettings(main, canary); got.rejected != c.rejected {
+		if got := canarySettings(main, canary, classSpec{}); got.rejected != c.rejected {
 			t.Errorf("%q: got rejected=%t with %v", c.lines, got.rejected, got.problems)
 		}
 	}

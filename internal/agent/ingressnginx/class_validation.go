@@ -91,7 +91,7 @@ func whyNoDefault(key string, defaults map[string]string) string {
 			return `is invalid; use "false" or a value such as "` + defaultHSTS + `"`
 		}
 	case key == v1alpha1.AnnotationTargetType:
-		if value != "Pod" && value != "NodePort" {
+		if value != string(v1alpha1.TargetTypePod) && value != string(v1alpha1.TargetTypeNodePort) {
 			return "is invalid; use Pod or NodePort"
 		}
 	case configuresExternalAuth(key):

@@ -100,14 +100,6 @@ func (in Input) expectsDefaultCertificate(host string) bool {
 	return host != "" && len(entries) > 0 && !namesSecret && in.usesTLS(host) && in.LacksCertificate(host)
 }
 
-// redirectsWithoutCertificate reports whether a host that no spec.tls lists sends its clients to HTTPS.
-func (t *translation) redirectsWithoutCertificate(in Input, plan hostPlan) bool {
-	if t.redirect != redirectAlways || t.passthrough || in.Canary != nil || in.Class.DefaultCertificate != nil {
-		return false
-	}
-	return plan.name != "" && plan.name != in.Hostname && plan.redirectTo == "" && !in.usesTLS(plan.name)
-}
-
 // certifies reports whether the certificate in a Secret is valid for host.
 func (in Input) certifies(secret, host string) bool {
 	return in.CertifiedNames[secret].HasAny(host, routespec.WildcardOver(host))

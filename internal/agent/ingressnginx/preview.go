@@ -78,7 +78,7 @@ func PreviewIngress(
 	}
 	for _, host := range t.Hosts {
 		preview.Hosts = append(preview.Hosts, host.Hostnames...)
-		if host.ExpectsDefaultCertificate && class.DefaultCertificate == nil {
+		if in.RedirectsWithoutTLS(host) && class.DefaultCertificate == nil {
 			preview.NeedsDefaultCertificate = true
 		}
 

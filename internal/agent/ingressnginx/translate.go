@@ -134,9 +134,6 @@ func (t *translation) addHost(in Input, plan hostPlan) {
 	host.Block = (*v1alpha1.Block)(in.Class.Block).DeepCopy()
 	host.StrictTransportSecurity = t.hsts(in, plan.name)
 	host.ExpectsDefaultCertificate = in.Canary == nil && !t.passthrough && in.expectsDefaultCertificate(plan.name)
-	if t.redirectsWithoutCertificate(in, plan) {
-		host.ExpectsDefaultCertificate = true
-	}
 	if plan.name != "" {
 		host.Hostnames = []string{plan.name}
 	}
