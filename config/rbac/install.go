@@ -133,7 +133,7 @@ func InstallManagement(ctx context.Context, cfg *rest.Config) error {
 	return install(ctx, cfg, "management")
 }
 
-// InstallIngress applies the IngressClass, the CRD of RoutePolicy and the permissions for an agent that
+// InstallIngress applies the IngressClass, the CRDs of [crd.Tenant] and the permissions for an agent that
 // serves Ingresses and Gateways.
 func InstallIngress(ctx context.Context, cfg *rest.Config) error {
 	objects, err := Ingress()

@@ -11,6 +11,7 @@ import (
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	infrav1 "fairlead.dev/fairlead/api/infrastructure/v1beta1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
@@ -72,6 +73,7 @@ func newRESTMapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 	} {
 		addMapping(m, kind, resource, meta.RESTScopeRoot)
 	}
+	addMapping(m, ingressv1.GroupVersion.WithKind(ingressv1.Kind), "ingressclassparameters", meta.RESTScopeRoot)
 	addMapping(m, gatewayapi.CRDKind(), "customresourcedefinitions", meta.RESTScopeRoot)
 	for _, k := range gateway.Kinds() {
 		addMapping(m, k.GroupVersionKind(), k.Resource, k.Scope)

@@ -51,7 +51,8 @@ func checkFieldsNeedFeatures[T any](t *testing.T, base T, features func(*T) Feat
 func TestEveryOptionalFieldNeedsAFeature(t *testing.T) {
 	checkFieldsNeedFeatures(t, Rule{}, (*Rule).Features,
 		"Tenant", "Route", "PathType", "Path", "StringPrefix", "Rank", "Fallback", "First", "Canary", "RedirectToHTTPS", "Backend")
-	checkFieldsNeedFeatures(t, VirtualHost{Name: "*.example.com"}, (*VirtualHost).Features, "Name", "Certificate", "AliasOf", "Owner", "HSTS")
+	checkFieldsNeedFeatures(t, VirtualHost{Name: "*.example.com"}, (*VirtualHost).Features,
+		"Name", "Certificate", "CertificateIsFallback", "AliasOf", "Owner", "HSTS")
 	checkFieldsNeedFeatures(t, Backend{}, (*Backend).Features, "NodePort", "ConnectTimeout")
 }
 

@@ -91,6 +91,7 @@ func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
 	m := &hostMerger{port: port, listeners: map[string]*Host{}, declared: map[string]*Host{}, owners: map[string]string{}}
 	routes = slices.SortedStableFunc(slices.Values(routes), compareAttachments)
 	m.index = indexAliases(routes)
+	m.fallbacks = map[string]CertificateID{}
 	m.defaultCertificate = indexDefaultCertificate(routes)
 	for _, a := range routes {
 		m.addListeners(a)
@@ -130,6 +131,8 @@ type hostMerger struct {
 	owners map[string]string
 	index  aliasIndex
 
+	// fallbacks holds the first fallback certificate of each declared host.
+	fallbacks          map[string]CertificateID
 	defaultCertificate defaultCertificateIndex
 }
 
@@ -182,7 +185,11 @@ func (m *hostMerger) addVirtualHost(tenant TenantID, route string, v *VirtualHos
 		h.PassthroughRoute = route
 	}
 	certificate := CertificateID{Tenant: tenant, Name: v.Certificate}
-	if h.Certificate == (CertificateID{}) && m.port.HasCertificate(certificate) {
+	switch {
+	case h.Certificate != CertificateID{} || !m.port.HasCertificate(certificate):
+	case v.CertificateIsFallback:
+		m.fallbacks[v.Name] = cmp.Or(m.fallbacks[v.Name], certificate)
+	default:
 		h.Certificate = certificate
 	}
 }
@@ -300,6 +307,9 @@ func (m *hostMerger) inheritCertificate(lineage []*Host) CertificateID {
 		if h.Certificate != (CertificateID{}) {
 			return h.Certificate
 		}
+	}
+	if fallback, ok := m.fallbacks[lineage[0].Name]; ok {
+		return fallback
 	}
 	if m.defaultCertificate.allows(lineage[0]) && m.port.HasCertificate(DefaultCertificate()) {
 		return DefaultCertificate()

@@ -96,6 +96,8 @@ type VirtualHost struct {
 	Owner string
 	// Certificate is the name of one of the tenant's certificates, or "".
 	Certificate string
+	// CertificateIsFallback prefers any other certificate of the tenant that the host has or inherits.
+	CertificateIsFallback bool
 	// HSTS is the Strict-Transport-Security header of HTTPS responses, or "". Data planes may ignore it.
 	HSTS string
 	// Passthrough, if set, receives the TLS connections.

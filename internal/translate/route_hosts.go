@@ -93,6 +93,8 @@ func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) 
 		AliasOf:     AliasOf(in),
 		Owner:       in.Owner,
 		Certificate: in.Certificate,
+
+		CertificateIsFallback: in.CertificateIsFallback,
 	}
 	if isPrintable(in.StrictTransportSecurity) {
 		host.HSTS = in.StrictTransportSecurity

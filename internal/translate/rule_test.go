@@ -20,6 +20,7 @@ const validHosts = `
   owner: shop
   strictTransportSecurity: max-age=60
   certificate: shop
+  certificateIsFallback: true
   expectsDefaultCertificate: true
   passthrough: [{backend: web, weight: 2}]
   rules:

@@ -24,7 +24,7 @@ const (
 // Other kinds of origins.
 const (
 	// OriginIngresses marks the LoadBalancer that all Ingresses of a class share. The origin has no
-	// namespace, and its name is the class.
+	// namespace, and its name is the class, followed by /INGRESSCLASS unless that is fairlead.
 	OriginIngresses OriginKind = "Ingresses"
 	// OriginSecret marks the copy of a Secret that Ingresses use.
 	OriginSecret OriginKind = "Secret"

@@ -481,6 +481,10 @@ type VirtualHost struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Certificate string `json:"certificate,omitempty"`
+	// certificateIsFallback uses certificate only if no other Route has one for the hostname, or for a
+	// wildcard that it inherits from.
+	// +optional
+	CertificateIsFallback bool `json:"certificateIsFallback,omitempty"`
 	// expectsDefaultCertificate makes the Route report NoCertificate while a hostname that may use the
 	// hub's default certificate has neither that nor another one.
 	// +optional

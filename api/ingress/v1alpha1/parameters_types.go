@@ -9,7 +9,7 @@ import (
 const Kind = "IngressClassParameters"
 
 // IngressClassParameters holds the settings for all Ingresses of the IngressClasses that name it in
-// spec.parameters. Those Ingresses get an address of their own. Create it in the tenant cluster.
+// spec.parameters. Each IngressClass has an address of its own. Create it in the tenant cluster.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
@@ -28,6 +28,7 @@ type IngressClassParameters struct {
 	Spec IngressClassParametersSpec `json:"spec"`
 	// status says whether the settings are valid.
 	// +optional
+	// +kubebuilder:default={observedGeneration:-1}
 	Status IngressClassParametersStatus `json:"status,omitzero"`
 }
 
@@ -173,6 +174,10 @@ type Block struct {
 
 // IngressClassParametersStatus says whether the settings are valid.
 type IngressClassParametersStatus struct {
+	// observedGeneration is the metadata.generation that the status describes, or -1 for a new object.
+	// +optional
+	// +kubebuilder:validation:Minimum=-1
+	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
 	// conditions holds the condition Accepted.
 	// +optional
 	// +listType=map

@@ -13,6 +13,12 @@ rules:
 - apiGroups: [networking.k8s.io]
   resources: [ingressclasses]
   verbs: [list, watch]
+- apiGroups: [ingress.fairlead.dev]
+  resources: [ingressclassparameters]
+  verbs: [list, watch]
+- apiGroups: [ingress.fairlead.dev]
+  resources: [ingressclassparameters/status]
+  verbs: [patch]
 # Keep named hosts out of the Service network.
 - apiGroups: [networking.k8s.io]
   resources: [servicecidrs]

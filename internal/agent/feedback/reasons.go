@@ -60,6 +60,9 @@ const (
 	// ReasonIngressRejected: the Ingress restricts access in a way that Fairlead cannot enforce, so it
 	// answers with status 503; correct or remove the annotation or path that the message names.
 	ReasonIngressRejected = "IngressRejected"
+	// ReasonInvalidIngressClass: the parameters of the IngressClass are missing, invalid or cannot be met, so
+	// its Ingresses serve no requests; correct the IngressClass or its IngressClassParameters.
+	ReasonInvalidIngressClass = "InvalidIngressClass"
 	// ReasonInvalidBackend: a backend Service or port of the Ingress is missing or cannot be used;
 	// create the Service or correct the Ingress.
 	ReasonInvalidBackend = "InvalidBackend"

@@ -34,6 +34,15 @@ func Compare(route *v1alpha1.Route, desired *v1alpha1.RouteSpec) Edit {
 	return newComparison(&route.Spec, desired).edit()
 }
 
+// ClosedSpec returns a spec with the address and the hosts of current that forwards nothing.
+func ClosedSpec(current *v1alpha1.RouteSpec) *v1alpha1.RouteSpec {
+	// This is what remains of a Route that must leave its class and cannot.
+	nowhere := *current
+	nowhere.ClassName = ""
+	nowhere.LoadBalancer = ""
+	return newComparison(current, &nowhere).edit().Fallback
+}
+
 // comparison builds the fallback. Each step that takes access away from it also sets tightens.
 type comparison struct {
 	current, desired           *v1alpha1.RouteSpec

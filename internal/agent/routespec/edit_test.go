@@ -179,7 +179,7 @@ func harmlessFields() (paths []string) {
 	for parent, names := range map[string][]string{
 		"":                          {"Precedence"},
 		"Backends.":                 {"Selector", "Port", "IPFamily", "Protocol", "ServerName", "NodePort", "ConnectTimeout"},
-		"VirtualHosts.":             {"Owner", "Certificate", "ExpectsDefaultCertificate", "StrictTransportSecurity"},
+		"VirtualHosts.":             {"Owner", "Certificate", "CertificateIsFallback", "ExpectsDefaultCertificate", "StrictTransportSecurity"},
 		"VirtualHosts.Passthrough.": share,
 		"VirtualHosts.Rules.Split.": share,
 		"VirtualHosts.Rules.": {

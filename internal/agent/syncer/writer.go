@@ -140,6 +140,9 @@ func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
 	for _, c := range set.Dependencies {
 		wrote, _, err := apply(c)
 		errs = append(errs, err)
+		if isRejection(err) {
+			w.restrict(ctx, c)
+		}
 		if wrote && !c.Locked && exists(c.Desired) && retainedUntil(c.Desired) == "" && retainedUntil(c.Current) != "" {
 			expired = append(expired, c.Current)
 		}

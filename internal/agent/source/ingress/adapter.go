@@ -26,6 +26,9 @@ type adapter struct {
 	resolver *routing.Resolver
 	// configMapCache holds the ConfigMaps that annotations name, by key.
 	configMapCache *lru.Cache
+	// validations holds the results of validateParameters, by ingressClass.version.
+	validations *lru.Cache
+	discovery   discovery
 	// reported holds the last outcome of each Ingress.
 	reported sync.Map
 	// podlessTime measures how long each Ingress has had a backend without ready Pods.
@@ -51,6 +54,8 @@ func NewSource(env *syncer.Env) syncer.Source {
 		resolver: routing.NewResolver(env, writer),
 
 		configMapCache: lru.New(maxCachedConfigMaps),
+		validations:    lru.New(maxCachedValidations),
+		discovery:      discovery{synced: make(chan struct{})},
 	}
 	return ingressSource{
 		Source:    syncer.NewLoop[*networkingv1.Ingress, *v1alpha1.Route]("ingresses", writer, r),
@@ -59,7 +64,7 @@ func NewSource(env *syncer.Env) syncer.Source {
 }
 
 func (s ingressSource) Controllers() []syncer.Controller {
-	return append(s.Source.Controllers(), s.collector.controller())
+	return append(s.Source.Controllers(), s.collector.controller(), s.collector.parametersController())
 }
 
 func (s ingressSource) Resync(ctx context.Context, hub *syncer.Snapshot) (bool, error) {
@@ -118,7 +123,7 @@ func (r *adapter) Decide(ing *networkingv1.Ingress, route *v1alpha1.Route) synce
 	switch {
 	case err != nil:
 		return syncer.Skip
-	case isServed(ing, classes):
+	case classes.of(ing) != nil:
 		return syncer.Sync
 	case hasFinalizer(ing) || r.owns(ing, route):
 		return syncer.Release
@@ -196,20 +201,17 @@ func (r *adapter) routeOf(ctx context.Context, hub client.Reader, ing *networkin
 	return route, nil
 }
 
-func (r *adapter) ingressClasses(ctx context.Context) ([]networkingv1.IngressClass, error) {
-	list := &networkingv1.IngressClassList{}
-	if err := r.Tenant.List(ctx, list); err != nil {
-		return nil, fmt.Errorf("listing IngressClasses: %w", err)
-	}
-	return list.Items, nil
-}
-
-// servedIngresses returns the matching Ingresses that the agent serves.
+// servedIngresses returns the matching Ingresses that the agent serves, with their default annotations.
 func (r *adapter) servedIngresses(ctx context.Context, opts ...client.ListOption) ([]*networkingv1.Ingress, error) {
 	classes, err := r.ingressClasses(ctx)
 	if err != nil {
 		return nil, err
 	}
+	return r.listServed(ctx, classes, opts...)
+}
+
+// listServed is like servedIngresses. Each result has one of classes, even if those have changed since.
+func (r *adapter) listServed(ctx context.Context, classes classList, opts ...client.ListOption) ([]*networkingv1.Ingress, error) {
 	list := &networkingv1.IngressList{}
 	if err := r.Tenant.List(ctx, list, opts...); err != nil {
 		return nil, fmt.Errorf("listing Ingresses: %w", err)
@@ -217,7 +219,7 @@ func (r *adapter) servedIngresses(ctx context.Context, opts ...client.ListOption
 
 	var served []*networkingv1.Ingress
 	for i := range list.Items {
-		if ing := &list.Items[i]; isServed(ing, classes) {
+		if ing := classes.serve(&list.Items[i]); ing != nil {
 			served = append(served, ing)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/pem"
+	"slices"
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -55,17 +56,18 @@ func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, e
 		return name, nil
 	}
 
+	shown := strings.TrimPrefix(key.String(), b.key.Namespace+"/")
 	for _, candidate := range append([]string{name}, sets.List(routespec.Certificates(b.route))...) {
 		previous, err := syncer.Get[*v1alpha1.RouteCertificate](ctx, b.hub, b.HubKey(candidate))
 		if err != nil {
 			return "", err
 		}
 		if previous != nil && syncer.OriginOf(previous) == origin && previous.Spec.Certificate != "" {
-			b.problems.Add(feedback.ReasonInvalidCertificate, "HTTPS uses the previous certificate because Secret %s %v", key.Name, invalid)
+			b.problems.Add(feedback.ReasonInvalidCertificate, "HTTPS uses the previous certificate because Secret %s %v", shown, invalid)
 			return candidate, nil
 		}
 	}
-	b.problems.Add(feedback.ReasonInvalidCertificate, "HTTPS uses a default certificate, if there is one, because Secret %s %v", key.Name, invalid)
+	b.problems.Add(feedback.ReasonInvalidCertificate, "HTTPS uses a default certificate, if there is one, because Secret %s %v", shown, invalid)
 	return "", nil
 }
 
@@ -83,24 +85,94 @@ func (b *builder) keepLoadedCopies(ctx context.Context, next *v1alpha1.Route) er
 	return err
 }
 
-// reportHostsWithoutCertificate reports the hosts in spec.tls that have no usable Secret and do not
-// get the default certificate either. domain is that of the generated names, or "".
-func (b *builder) reportHostsWithoutCertificate(in ingressnginx.Input, tenant *v1alpha1.Tenant, domain string) {
-	// On a shared address, the hub reports that these hosts are not served.
-	if in.SharedByTenants || tenant.Spec.DefaultCertificateForAllHosts {
-		return
+// fallbackCertificate is the copy of a class's default certificate. It is the zero value if none is usable.
+type fallbackCertificate struct {
+	name string
+	// certified holds its DNS names.
+	certified sets.Set[string]
+}
+
+// addDefaultCertificate copies the default certificate of the IngressClass.
+func (b *builder) addDefaultCertificate(ctx context.Context) (fallbackCertificate, error) {
+	key, ok := b.class.defaultCertificate()
+	if !ok {
+		return fallbackCertificate{}, nil
+	}
+	name, err := b.addCertificate(ctx, key)
+	if err != nil || name == "" {
+		return fallbackCertificate{}, err
 	}
 
+	for _, change := range b.set.Dependencies {
+		if copied, ok := change.Desired.(*v1alpha1.RouteCertificate); ok && copied.Name == name {
+			return fallbackCertificate{name: name, certified: certifiedNames([]byte(copied.Spec.Certificate))}, nil
+		}
+	}
+	previous, err := syncer.Get[*v1alpha1.RouteCertificate](ctx, b.hub, b.HubKey(name))
+	if err != nil || previous == nil {
+		return fallbackCertificate{}, err
+	}
+	return fallbackCertificate{name: name, certified: certifiedNames([]byte(previous.Spec.Certificate))}, nil
+}
+
+// apply gives c to the hosts without a certificate. The generated name keeps that of the hub unless c is valid for it.
+func (c fallbackCertificate) apply(hosts []v1alpha1.VirtualHost, in ingressnginx.Input) {
+	if c.name == "" {
+		return
+	}
+	coversGenerated := c.certified.HasAny(in.Hostname, routespec.WildcardOver(in.Hostname))
+	for i := range hosts {
+		host := &hosts[i]
+		if host.Certificate == "" && (coversGenerated || !slices.Contains(host.Hostnames, in.Hostname)) {
+			host.Certificate = c.name
+			host.CertificateIsFallback = true
+			host.ExpectsDefaultCertificate = false
+		}
+	}
+}
+
+// checkRedirects reports the hosts that redirect to HTTPS without any certificate, or asks the hub to.
+func (b *builder) checkRedirects(hosts []v1alpha1.VirtualHost, in ingressnginx.Input, tenant *v1alpha1.Tenant, domain string) {
+	hubDecides := hubReportsCertificate(in, tenant, domain)
+
+	var names []string
+	for i, host := range hosts {
+		switch {
+		case host.Certificate != "" || !in.RedirectsWithoutTLS(host):
+		case hubDecides(host.Hostnames[0]):
+			hosts[i].ExpectsDefaultCertificate = true
+		default:
+			names = append(names, host.Hostnames...)
+		}
+	}
+	if len(names) > 0 {
+		b.problems.Add(v1alpha1.ReasonNoCertificate, "Requests for %s are redirected to HTTPS, but there is no certificate; "+
+			"add spec.tls, or set defaultCertificate in the parameters of the IngressClass", diag.List(names, 3))
+	}
+}
+
+// hubReportsCertificate returns a test for the hosts that may use the hub's default certificate, which the agent
+// cannot see. On a shared address, the hub also reports that the other hosts are not served.
+func hubReportsCertificate(in ingressnginx.Input, tenant *v1alpha1.Tenant, domain string) func(host string) bool {
 	delegated := policy.Delegations{}
 	for _, name := range policy.RequestedHostnames(tenant) {
 		delegated[name] = tenant.Name
 	}
+	return func(host string) bool {
+		inDomain := domain != "" && strings.HasSuffix("."+host, "."+domain)
+		return in.SharedByTenants || tenant.Spec.DefaultCertificateForAllHosts || inDomain || delegated.Owner(host) != ""
+	}
+}
+
+// reportHostsWithoutCertificate reports the hosts in spec.tls that have no usable Secret and do not
+// get the default certificate either. domain is that of the generated names, or "".
+func (b *builder) reportHostsWithoutCertificate(in ingressnginx.Input, tenant *v1alpha1.Tenant, domain string) {
+	hubDecides := hubReportsCertificate(in, tenant, domain)
 
 	var hosts []string
 	for _, tls := range in.Main.Spec.TLS {
 		for _, host := range tls.Hosts {
-			inDomain := domain != "" && strings.HasSuffix("."+host, "."+domain)
-			if !inDomain && delegated.Owner(host) == "" && in.LacksCertificate(host) {
+			if !hubDecides(host) && in.LacksCertificate(host) {
 				hosts = append(hosts, host)
 			}
 		}

@@ -27,10 +27,10 @@ const claimIndex = "claims"
 type claim string
 
 // claimOn returns the claim on a host. A hostname has one owner in all classes, because they share
-// DNS. The unlisted hosts, "", have one owner for each class.
-func claimOn(host, class string) claim {
+// DNS. The unlisted hosts, "", have one owner for each address.
+func claimOn(host string, at placement) claim {
 	if host == "" {
-		return claim("unlisted/" + class)
+		return claim("unlisted/" + at.address())
 	}
 	return claim(host)
 }
@@ -45,7 +45,7 @@ func routeClaims(o client.Object) []string {
 	var claims []string
 	for _, host := range route.Spec.VirtualHosts {
 		for _, name := range routespec.Hostnames(host) {
-			claims = append(claims, string(claimOn(name, route.Spec.ClassName)))
+			claims = append(claims, string(claimOn(name, placementOf(&route.Spec))))
 		}
 	}
 	return claims
@@ -61,7 +61,7 @@ func ownedClaims(route *v1alpha1.Route) []claim {
 			continue
 		}
 		for _, name := range routespec.Hostnames(host) {
-			claims = append(claims, claimOn(name, route.Spec.ClassName))
+			claims = append(claims, claimOn(name, placementOf(&route.Spec)))
 		}
 	}
 	return claims
@@ -88,7 +88,8 @@ func consents(owners []*networkingv1.Ingress, namespace string) bool {
 // arbiter finds the owners of the hosts of one Ingress.
 type arbiter struct {
 	*adapter
-	tenant *v1alpha1.Tenant
+	tenant  *v1alpha1.Tenant
+	classes classList
 	// at is the placement of the Ingress.
 	at placement
 
@@ -130,7 +131,7 @@ func (a arbiter) generatedFor(host string) string {
 // canaries, which use the hosts of their main Ingress. namespace is "" for all namespaces.
 func (a arbiter) claimants(ctx context.Context, host, namespace string) ([]*networkingv1.Ingress, error) {
 	inNamespace := client.InNamespace(namespace)
-	listing, err := a.servedIngresses(ctx, inNamespace, client.MatchingFields{referenceIndex: hostReference(host)})
+	listing, err := a.listServed(ctx, a.classes, inNamespace, client.MatchingFields{referenceIndex: hostReference(host)})
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +148,7 @@ func (a arbiter) claimants(ctx context.Context, host, namespace string) ([]*netw
 	}
 
 	if name := a.generatedFor(host); name != "" {
-		namesakes, err := a.servedIngresses(ctx, inNamespace, client.MatchingFields{referenceIndex: nameReference(name)})
+		namesakes, err := a.listServed(ctx, a.classes, inNamespace, client.MatchingFields{referenceIndex: nameReference(name)})
 		if err != nil {
 			return nil, err
 		}
@@ -166,18 +167,27 @@ func (a arbiter) uses(ctx context.Context, ing *networkingv1.Ingress, host strin
 	if host != "" {
 		return true, nil
 	}
+	return a.hasSameAddress(ctx, ing)
+}
 
+// hasSameAddress reports whether ing is served at the address of the arbiter's Ingress.
+func (a arbiter) hasSameAddress(ctx context.Context, ing *networkingv1.Ingress) (bool, error) {
+	class := a.classes.of(ing)
+	if class == nil {
+		return false, nil
+	}
 	route, err := a.routeOf(ctx, a.Hub, ing)
 	if err != nil {
 		return false, err
 	}
-	return place(ing.Annotations, route, a.tenant, a.Defaults).class == a.at.class, nil
+	at := class.place(ing.Annotations, route, a.tenant, a.Defaults)
+	return at.address() == a.at.address() && a.classes.checkPlacement(class, at, a.tenant, a.Defaults) == nil, nil
 }
 
 // routesWith returns the Routes that serve host, from the oldest Ingress to the newest.
 func (a arbiter) routesWith(ctx context.Context, host string) ([]v1alpha1.Route, error) {
 	list := &v1alpha1.RouteList{}
-	withClaim := client.MatchingFields{claimIndex: string(claimOn(host, a.at.class))}
+	withClaim := client.MatchingFields{claimIndex: string(claimOn(host, a.at))}
 	if err := a.Hub.List(ctx, list, client.InNamespace(a.Namespace), withClaim); err != nil {
 		return nil, fmt.Errorf("listing Routes: %w", err)
 	}
@@ -203,7 +213,7 @@ func (a arbiter) servingNamespaces(ctx context.Context, host string) (sets.Set[s
 
 // currentOwner returns the owner of host, or the zero value. It does not choose one.
 func (a arbiter) currentOwner(ctx context.Context, host string) (reservation, error) {
-	c := claimOn(host, a.at.class)
+	c := claimOn(host, a.at)
 	if reserved := a.reservations.get(c); reserved.namespace != "" {
 		return reserved, nil
 	}
@@ -241,7 +251,7 @@ func (a arbiter) owner(ctx context.Context, host string) (reservation, error) {
 	}
 
 	// A namespace that already serves the host, such as a guest of the previous owner, comes first.
-	c := claimOn(host, a.at.class)
+	c := claimOn(host, a.at)
 	for _, ing := range candidates {
 		if serving.Has(ing.Namespace) {
 			return a.assign(ctx, host, ing)
@@ -265,13 +275,13 @@ func (a arbiter) assign(ctx context.Context, host string, winner *networkingv1.I
 			return reservation{}, err
 		}
 	}
-	return a.reservations.reserve(claimOn(host, a.at.class), winner.Namespace), nil
+	return a.reservations.reserve(claimOn(host, a.at), winner.Namespace), nil
 }
 
 // assignOlderHosts chooses the owners of the hosts under a wildcard that are older than its Ingress.
 // Otherwise, the result of the agent's first start would depend on the order of the reconciles.
 func (a arbiter) assignOlderHosts(ctx context.Context, wildcard string, winner *networkingv1.Ingress) error {
-	covered, err := a.servedIngresses(ctx, client.MatchingFields{referenceIndex: coveredReference(wildcard)})
+	covered, err := a.listServed(ctx, a.classes, client.MatchingFields{referenceIndex: coveredReference(wildcard)})
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package ingress
 
 import (
 	"cmp"
-	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -12,19 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
-	networkingv1 "k8s.io/api/networking/v1"
-	"k8s.io/utils/ptr"
 )
-
-// isServed reports whether ing has one of the agent's IngressClasses and is not being deleted.
-func isServed(ing *networkingv1.Ingress, classes []networkingv1.IngressClass) bool {
-	name := cmp.Or(ptr.Deref(ing.Spec.IngressClassName, ""), ing.Annotations[annotationLegacyClass])
-	selects := func(class networkingv1.IngressClass) bool {
-		isDefault := class.Annotations[networkingv1.AnnotationIsDefaultIngressClass] == "true"
-		return class.Spec.Controller == Controller && (class.Name == name || name == "" && isDefault)
-	}
-	return ing.DeletionTimestamp == nil && slices.ContainsFunc(classes, selects)
-}
 
 // placement says where an Ingress is served.
 type placement struct {
@@ -36,6 +23,18 @@ type placement struct {
 	loadBalancer string
 	domain       string
 	problems     feedback.Problems
+	// unmet says why the LoadBalancerClass that the IngressClass demands cannot be used, or is nil.
+	unmet *diag.Problem
+}
+
+// address identifies the address of the Ingresses with this placement. It is "" if they have none.
+func (p placement) address() string { return cmp.Or(p.loadBalancer, p.class) }
+
+// isShared reports whether all tenants share the address.
+func (p placement) isShared() bool { return p.class != "" && p.loadBalancer == "" }
+
+func placementOf(spec *v1alpha1.RouteSpec) placement {
+	return placement{class: spec.ClassName, loadBalancer: spec.LoadBalancer}
 }
 
 // checkClass returns why Ingresses cannot use a class, or nil. Unlike Services, they can use a class
@@ -49,12 +48,14 @@ func checkClass(d syncer.Defaults, name string) *diag.Problem {
 	return p
 }
 
-// place chooses the class, LoadBalancer and domain for an Ingress with the given annotations. All of a
-// tenant's Ingresses of a class use one LoadBalancer, or none if all tenants share an address.
+// place chooses the class, LoadBalancer and domain for an Ingress with the given annotations. The Ingresses
+// with the same IngressClass and LoadBalancerClass use one LoadBalancer, or none if all tenants share an address.
 //
 // route is the current Route, or nil. The Ingress keeps its class if only the default changes, or if it
 // requests an unusable one. A new request for an internal address that cannot be met leaves it unserved.
-func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha1.Tenant, d syncer.Defaults) (p placement) {
+func (c *ingressClass) place(
+	annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha1.Tenant, d syncer.Defaults,
+) (p placement) {
 	check := func(class string) *diag.Problem { return checkClass(d, class) }
 	var current lbclass.Current
 	if route != nil {
@@ -64,8 +65,30 @@ func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha
 			Served: check(route.Spec.ClassName) == nil,
 		}
 	}
+	settings := lbclass.Settings{Tenant: tenant, Default: d.Class(), Check: check}
 	request := lbclass.RequestOf(annotations)
-	choice := lbclass.Select(request, current, lbclass.Settings{Tenant: tenant, Default: d.Class(), Check: check})
+	choice := lbclass.Select(request, current, settings)
+
+	if demand := c.request(); demand != (lbclass.Request{}) {
+		demand.Pinned = demand.Pinned || request.Pinned
+		demanded := lbclass.Select(demand, current, settings)
+		differs := choice.Outcome != lbclass.Selected || choice.Class != demanded.Class
+		switch {
+		case demanded.Outcome == lbclass.NoInternalClass:
+			return placement{unmet: diag.Problemf(feedback.ReasonNoInternalClass,
+				"an internal address is requested, and this cluster has no usable internal class; ask the hub administrator to configure one")}
+		case demanded.Outcome != lbclass.Selected:
+			return placement{unmet: demanded.Problem}
+		case differs && request.InternalBy() != "" && demand.InternalBy() == "":
+			p.problems.Add(feedback.ReasonNoInternalClass, "The Ingress is not served because the annotation %s requests an internal address, "+
+				"and that of IngressClass %s may be public; use another IngressClass, or remove the annotation", request.InternalBy(), c.Name)
+			return p
+		case differs && (request.Named != "" || request.Expose != ""):
+			p.problems.Add(feedback.ReasonSettingIgnored, "The annotations %s and %s have no effect because IngressClass %s "+
+				"selects the address; remove them, or use another IngressClass", v1alpha1.AnnotationClass, lbclass.AnnotationExpose, c.Name)
+		}
+		choice = demanded
+	}
 
 	problem := choice.Problem
 	switch choice.Outcome {
@@ -86,21 +109,74 @@ func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha
 	}
 
 	class := d.LoadBalancerClass(p.class)
+	shared := class != nil && translate.TenantsShareIngressAddress(class)
 	if class == nil {
 		class = &v1alpha1.LoadBalancerClass{}
-		p.loadBalancer = ptr.Deref(route, v1alpha1.Route{}).Spec.LoadBalancer
-	} else if !translate.TenantsShareIngressAddress(class) {
-		p.loadBalancer = LoadBalancerName(p.class)
+		shared = route == nil || route.Spec.LoadBalancer == ""
+	}
+	if !shared {
+		p.loadBalancer = LoadBalancerName(c.origin(p.class).Name)
 	}
 	p.domain = policy.IngressDomain(tenant, class)
 	return p
 }
 
-// loadBalancerFor returns the LoadBalancer for the Ingresses of a class.
-func loadBalancerFor(class string, published []string) *clusterv1.LoadBalancer {
-	origin := v1alpha1.Origin{Kind: v1alpha1.OriginIngresses, Name: class}
+// checkPlacement returns why the settings of c cannot hold for an Ingress with the placement at, or nil.
+func (l classList) checkPlacement(c *ingressClass, at placement, tenant *v1alpha1.Tenant, d syncer.Defaults) *diag.Problem {
+	if !at.isShared() {
+		return at.unmet
+	}
+	if c.request().Pinned || len(c.spec.SourceRanges) > 0 {
+		return diag.Problemf(clusterv1.ReasonNotSupported, "sourceRanges, addresses and addressPool cannot apply because "+
+			"all clusters share the address of the class %q; set another loadBalancerClass in the parameters", at.class)
+	}
+
+	holder := l.holder(c, at, tenant, d)
+	if holder.parameters == c.parameters {
+		return nil
+	}
+	return diag.Problemf(clusterv1.ReasonNotSupported, "the class %q has only one address, which IngressClass %s uses; "+
+		"set another loadBalancerClass in the parameters, or give both IngressClasses the same parameters", at.class, holder.Name)
+}
+
+// holder returns the IngressClass whose parameters apply to a shared address that c wants to use: the first that
+// selects the address, or else the first whose Ingresses can select it.
+func (l classList) holder(c *ingressClass, at placement, tenant *v1alpha1.Tenant, d syncer.Defaults) *ingressClass {
+	for _, other := range l {
+		if other.place(nil, nil, tenant, d).class == at.class {
+			return other
+		}
+	}
+	for _, other := range l {
+		if other.request() == (lbclass.Request{}) {
+			return other
+		}
+	}
+	return c
+}
+
+// origin returns the origin of the LoadBalancer that c has in a LoadBalancerClass. It does not depend on the
+// parameters, so that adding, replacing or losing them keeps the address.
+func (c *ingressClass) origin(class string) v1alpha1.Origin {
+	if c.Name == standardClass {
+		return v1alpha1.Origin{Kind: v1alpha1.OriginIngresses, Name: class}
+	}
+	return v1alpha1.Origin{Kind: v1alpha1.OriginIngresses, Name: class + "/" + c.Name}
+}
+
+// loadBalancerFor returns the LoadBalancer that c has in a LoadBalancerClass.
+func (c *ingressClass) loadBalancerFor(class string, published []string) *clusterv1.LoadBalancer {
+	var pools []string
+	if c.spec.AddressPool != "" {
+		pools = []string{c.spec.AddressPool}
+	}
+
+	origin := c.origin(class)
 	annotations := map[string]string{v1alpha1.AnnotationOrigin: origin.String()}
-	return syncer.LoadBalancer(LoadBalancerName(class), annotations, clusterv1.LoadBalancerSpec{
+	return syncer.LoadBalancer(LoadBalancerName(origin.Name), annotations, clusterv1.LoadBalancerSpec{
+		Addresses:          c.spec.Addresses,
+		AddressPools:       pools,
+		SourceRanges:       c.spec.SourceRanges,
 		ClassName:          class,
 		PublishedAddresses: published,
 		IPFamilyPolicy:     clusterv1.PreferDualStack,

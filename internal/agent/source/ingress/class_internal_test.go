@@ -21,13 +21,13 @@ func (usableClasses) LoadBalancerClass(string) *v1alpha1.LoadBalancerClass {
 func TestInternalIngressKeepsClassWhenTenantChanges(t *testing.T) {
 	annotations := map[string]string{v1alpha1.AnnotationInternal: "true"}
 	tenant := &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{InternalClass: "old"}}
-	first := place(annotations, nil, tenant, usableClasses{})
+	first := new(ingressClass).place(annotations, nil, tenant, usableClasses{})
 	route := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{ClassName: first.class}}
 	route.Annotations = map[string]string{v1alpha1.AnnotationClass: first.requested}
 
 	for _, next := range []string{"new", ""} {
 		tenant.Spec.InternalClass = next
-		if got := place(annotations, route, tenant, usableClasses{}); got.class != "old" || len(got.problems) > 0 {
+		if got := new(ingressClass).place(annotations, route, tenant, usableClasses{}); got.class != "old" || len(got.problems) > 0 {
 			t.Errorf("with internalClass %q: got %+v, want the class old", next, got)
 		}
 	}

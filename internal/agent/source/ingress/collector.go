@@ -237,7 +237,11 @@ func (c *collector) keepReplaced(
 
 // keepForIngresses removes the objects that Ingresses need from unused.
 func (c *collector) keepForIngresses(ctx context.Context, unused garbage, routes map[syncer.Key]*v1alpha1.Route, tenant *v1alpha1.Tenant) error {
-	served, err := c.servedIngresses(ctx)
+	classes, err := c.ingressClasses(ctx)
+	if err != nil {
+		return err
+	}
+	served, err := c.listServed(ctx, classes)
 	if err != nil {
 		return err
 	}
@@ -247,12 +251,22 @@ func (c *collector) keepForIngresses(ctx context.Context, unused garbage, routes
 			continue // It uses the objects of its main Ingress.
 		}
 		route := routes[c.HubKey(hubname.IngressRoute(client.ObjectKeyFromObject(ing)))]
-		at := place(ing.Annotations, route, tenant, c.Defaults)
+		class := classes.of(ing)
+		at := class.place(ing.Annotations, route, tenant, c.Defaults)
+		if c.refusal(classes, class, at, tenant) != "" {
+			// The LoadBalancerClass is unknown, so the IngressClass keeps its addresses in all of them.
+			maps.DeleteFunc(unused.balancers, func(_ syncer.Key, balancer *clusterv1.LoadBalancer) bool {
+				return v1alpha1.OriginOf(balancer) == class.origin(balancer.Spec.ClassName)
+			})
+		}
 		if at.class == "" {
 			continue
 		}
 
 		delete(unused.balancers, c.HubKey(at.loadBalancer))
+		if secret, ok := class.defaultCertificate(); ok {
+			delete(unused.certificates, c.HubKey(hubname.IngressCertificate(secret)))
+		}
 		copies := ingressnginx.CopiesOf(ing)
 		for _, name := range copies {
 			delete(unused.certificates, c.HubKey(name))

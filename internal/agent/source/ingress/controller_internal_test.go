@@ -14,17 +14,15 @@ import (
 )
 
 func TestIsServed(t *testing.T) {
-	classes := []networkingv1.IngressClass{
-		{ObjectMeta: metav1.ObjectMeta{Name: "ours", Annotations: map[string]string{networkingv1.AnnotationIsDefaultIngressClass: "true"}}, Spec: networkingv1.IngressClassSpec{Controller: Controller}},
-		{ObjectMeta: metav1.ObjectMeta{Name: "theirs"}},
-	}
+	isDefault := map[string]string{networkingv1.AnnotationIsDefaultIngressClass: "true"}
+	classes := classList{{ObjectMeta: metav1.ObjectMeta{Name: "ours", Annotations: isDefault}}}
 	for _, c := range []struct {
 		field, annotation string
 		want              bool
 	}{{"", "", true}, {"ours", "", true}, {"", "ours", true}, {"theirs", "ours", false}, {"", "theirs", false}, {"missing", "", false}} {
 		ing := newIngress()
 		ing.Spec.IngressClassName, ing.Annotations[annotationLegacyClass] = &c.field, c.annotation
-		if isServed(ing, classes) != c.want {
+		if served := classes.of(ing) != nil; served != c.want {
 			t.Errorf("%+v: got %t", c, !c.want)
 		}
 	}
@@ -70,7 +68,7 @@ func TestPlace(t *testing.T) {
 		if c.current != "" {
 			route = &v1alpha1.Route{Spec: v1alpha1.RouteSpec{ClassName: c.current}}
 		}
-		if got := place(map[string]string{c.key: c.value}, route, &v1alpha1.Tenant{Spec: c.tenant}, fakeDefaults{}); got.class != c.want || reasons(got.problems) != c.reasons {
+		if got := new(ingressClass).place(map[string]string{c.key: c.value}, route, &v1alpha1.Tenant{Spec: c.tenant}, fakeDefaults{}); got.class != c.want || reasons(got.problems) != c.reasons {
 			t.Errorf("%s: got %+v, want class %q and reasons %q", name, got, c.want, c.reasons)
 		}
 	}

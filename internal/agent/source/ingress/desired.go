@@ -19,12 +19,18 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-var errNoTenant = errors.New("waiting to read the Tenant from the hub")
+var (
+	errNoTenant     = errors.New("waiting to read the Tenant from the hub")
+	errClassChanged = errors.New("the IngressClass changed during the reconcile")
+)
 
 // builder gathers the desired state of one Ingress during one reconcile.
 type builder struct {
 	*adapter
+	// ingress has the default annotations of class, which is one of classes.
 	ingress *networkingv1.Ingress
+	class   *ingressClass
+	classes classList
 	key     syncer.Key
 	// route and groups are the Ingress's existing objects in the hub. route may be nil.
 	route  *v1alpha1.Route
@@ -96,9 +102,20 @@ func (r *adapter) Desired(
 func (r *adapter) newBuilder(
 	ctx context.Context, ing *networkingv1.Ingress, current *v1alpha1.Route, snapshot *syncer.Snapshot,
 ) (*builder, error) {
+	classes, err := r.ingressClasses(ctx)
+	if err != nil {
+		return nil, err
+	}
+	class := classes.of(ing)
+	if class == nil {
+		return nil, errClassChanged
+	}
+
 	b := &builder{
 		adapter:    r,
-		ingress:    ing,
+		ingress:    classes.serve(ing),
+		class:      class,
+		classes:    classes,
 		key:        client.ObjectKeyFromObject(ing),
 		hub:        r.Hub,
 		companions: sets.New[string](),
@@ -189,25 +206,33 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	}
 	if main == nil {
 		b.problems.Add(feedback.ReasonNoMainIngress,
-			"The canary is not served because no other Ingress in this namespace has the same host and path; "+
+			"The canary is not served because no other Ingress in this namespace has the same class, host and path; "+
 				"create the main Ingress, add %s to the annotation %s of a main Ingress in another namespace, or remove the annotation %scanary",
 			b.key.Namespace, v1alpha1.AnnotationSharingNamespaces, ingressnginx.Prefix)
 		return nil, nil
 	}
 
-	at := place(main.Annotations, mainRoute, tenant, b.Defaults)
+	at := b.class.place(main.Annotations, mainRoute, tenant, b.Defaults)
+	isPending := func(class *ingressClass) bool { return class.pending }
+	if b.class.pending || at.isShared() && slices.ContainsFunc(b.classes, isPending) {
+		return nil, errParametersPending
+	}
+	if refusal := b.refusal(b.classes, b.class, at, tenant); refusal != "" {
+		return b.closeRoute(refusal, tenant), nil
+	}
 	b.problems = append(b.problems, at.problems...)
 	if at.class == "" {
 		return nil, nil
 	}
 
-	b.set.Origins = sharedOrigins(main, at.class)
+	b.set.Origins = b.class.sharedOrigins(main, at.class)
+	a := arbiter{adapter: b.adapter, tenant: tenant, classes: b.classes, at: at}
 	in, err := b.gatherInput(ctx, main, mainRoute, at)
 	if err != nil {
 		return nil, err
 	}
 	if !tenant.Spec.MergeIngressNamespaces {
-		err := b.claimHosts(ctx, &in, mainRoute, arbiter{adapter: b.adapter, tenant: tenant, at: at})
+		err := b.claimHosts(ctx, &in, mainRoute, a)
 		if err != nil {
 			return nil, err
 		}
@@ -218,10 +243,16 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 		}
 	}
 
-	if err := b.readNeighbors(ctx, &in, arbiter{adapter: b.adapter, tenant: tenant, at: at}); err != nil {
+	if err := b.readNeighbors(ctx, &in, a); err != nil {
 		return nil, err
 	}
-	b.reportHostsWithoutCertificate(in, tenant, at.domain)
+	fallback, err := b.addDefaultCertificate(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if fallback.name == "" {
+		b.reportHostsWithoutCertificate(in, tenant, at.domain)
+	}
 	in.ReportClientAuth(&b.problems)
 
 	in.Prepared, err = b.prepare(ctx, main, mainRoute)
@@ -235,6 +266,9 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 		return nil, nil
 	}
 	b.refusesRequests = t.Rejected || len(routespec.RefusedHosts(t.Hosts)) > 0
+
+	fallback.apply(t.Hosts, in)
+	b.checkRedirects(t.Hosts, in, tenant, at.domain)
 
 	route := b.newRoute(at)
 	route.Spec.ClientAuth = in.Prepared.ClientAuth
@@ -261,6 +295,26 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	return route, nil
 }
 
+// closeRoute returns the current Route with rules that refuse all requests, or nil if there is none. Unlike a
+// deletion, that keeps the address, the DNS records and the owners of the hosts.
+func (b *builder) closeRoute(refusal string, tenant *v1alpha1.Tenant) *v1alpha1.Route {
+	b.problems.Add(feedback.ReasonInvalidIngressClass, "The Ingress is not served because IngressClass %s cannot be used: %s",
+		b.class.Name, refusal)
+	b.refusesRequests = true
+	if b.route == nil {
+		return nil
+	}
+
+	at := placementOf(&b.route.Spec)
+	if at.isShared() && b.classes.holder(b.class, at, tenant, b.Defaults).parameters != b.class.parameters {
+		return nil // The closed rules would hide those of the other class.
+	}
+	at.requested = b.route.Annotations[v1alpha1.AnnotationClass]
+	route := b.newRoute(at)
+	route.Spec = *routespec.ClosedSpec(&b.route.Spec)
+	return route
+}
+
 // findMain returns the Ingress that determines the class, hosts and paths, and its Route, if any. That
 // is b.ingress, unless it is a canary. The result is nil for a canary without a main Ingress.
 func (b *builder) findMain(ctx context.Context, tenant *v1alpha1.Tenant) (*networkingv1.Ingress, *v1alpha1.Route, error) {
@@ -268,7 +322,7 @@ func (b *builder) findMain(ctx context.Context, tenant *v1alpha1.Tenant) (*netwo
 		return b.ingress, b.route, nil
 	}
 
-	neighbors, err := b.servedIngresses(ctx, client.InNamespace(b.key.Namespace))
+	neighbors, err := b.classmates(ctx, client.InNamespace(b.key.Namespace))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -306,6 +360,7 @@ func (b *builder) gatherInput(
 
 	in := ingressnginx.Input{
 		Main:            main,
+		Class:           b.class.spec,
 		Hostname:        generatedHostname(main, at.domain, namesakes, mainRoute),
 		SharedByTenants: at.loadBalancer == "",
 		Certificates:    certificates,

@@ -9,6 +9,8 @@
 //
 // desired.go runs these stages for each reconcile.
 //
+// IngressClass: ingressclass.go adds the default annotations, from the parameters that parameters.go reads.
+//
 // Place: class.go selects the class, and with it the address. claims.go finds the namespace that owns
 // each host, and ownership.go decides which hosts the Ingress may use.
 //

@@ -29,14 +29,14 @@ func (b *builder) refreshHostsLater() {
 	b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, routing.HostRefresh)
 }
 
-// servedByIngress reports whether an Ingress of this cluster serves the authenticator at host. Any
+// servedByIngress reports whether an Ingress of the same class serves the authenticator at host. Any
 // namespace can list a name, so the Ingress of another one counts only if DNS leads to it.
 func (b *builder) servedByIngress(ctx context.Context, host string) (bool, error) {
 	if _, certain := ingressnginx.ServiceNamedBy(host); certain {
 		return false, nil
 	}
 	b.refreshHostsLater()
-	listing, err := b.servedIngresses(ctx, client.MatchingFields{referenceIndex: hostReference(host)})
+	listing, err := b.classmates(ctx, client.MatchingFields{referenceIndex: hostReference(host)})
 	if err != nil || len(listing) == 0 {
 		return false, err
 	}
@@ -70,7 +70,7 @@ func (b *builder) servedByIngress(ctx context.Context, host string) (bool, error
 // checkOwnHosts warns about the hosts on which nothing can answer an auth-url with $host.
 func (b *builder) checkOwnHosts(ctx context.Context) error {
 	for _, host := range ingressnginx.RuleHosts(b.ingress) {
-		listing, err := b.servedIngresses(ctx, client.MatchingFields{referenceIndex: hostReference(host)})
+		listing, err := b.classmates(ctx, client.MatchingFields{referenceIndex: hostReference(host)})
 		if err != nil {
 			return err
 		}
@@ -167,7 +167,7 @@ func (b *builder) resolveNamedService(
 		},
 	}
 	if svc.Namespace != b.key.Namespace {
-		if !consents([]*networkingv1.Ingress{{ObjectMeta: svc.ObjectMeta}}, b.key.Namespace) {
+		if !b.isClassAuthenticator(name) && !consents([]*networkingv1.Ingress{{ObjectMeta: svc.ObjectMeta}}, b.key.Namespace) {
 			return v1alpha1.RouteBackend{}, fmt.Sprintf("Service %s is in another namespace; add %s to its annotation %s",
 				key, b.key.Namespace, v1alpha1.AnnotationSharingNamespaces), nil
 		}
@@ -187,4 +187,11 @@ func (b *builder) resolveNamedService(
 		return v1alpha1.RouteBackend{}, fmt.Sprintf("Service %s has no usable targets; see the other events", key), nil
 	}
 	return targets.Backend, "", nil
+}
+
+// isClassAuthenticator reports whether the named backend is for the auth-url that the cluster's administrator
+// has chosen. Its Service need not consent.
+func (b *builder) isClassAuthenticator(backend string) bool {
+	url := b.class.spec.DefaultAnnotations[annotationAuthURL]
+	return backend == ingressnginx.AuthBackend && url != "" && url == b.ingress.Annotations[annotationAuthURL]
 }

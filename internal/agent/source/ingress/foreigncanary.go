@@ -32,7 +32,7 @@ func (b *builder) foreignMainCandidates(ctx context.Context, tenant *v1alpha1.Te
 	var candidates []*networkingv1.Ingress
 	seen := sets.New[syncer.Key]()
 	for _, host := range ingressnginx.RuleHosts(b.ingress) {
-		listing, err := b.servedIngresses(ctx, client.MatchingFields{referenceIndex: hostReference(host)})
+		listing, err := b.classmates(ctx, client.MatchingFields{referenceIndex: hostReference(host)})
 		if err != nil {
 			return nil, err
 		}
@@ -74,7 +74,7 @@ func (b *builder) acceptsCanary(ctx context.Context, main *networkingv1.Ingress)
 	owned := sets.New(ownedClaims(route)...)
 	listed := sets.New(ingressnginx.ListedHosts(main, "")...)
 	for _, host := range ingressnginx.RuleHosts(b.ingress) {
-		if listed.Has(host) && !owned.Has(claimOn(host, route.Spec.ClassName)) {
+		if listed.Has(host) && !owned.Has(claimOn(host, placementOf(&route.Spec))) {
 			return false, nil
 		}
 	}

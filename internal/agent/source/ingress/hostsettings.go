@@ -21,16 +21,11 @@ import (
 
 // readNeighbors sets in.Neighbors, and reports the paths that only another controller serves.
 func (b *builder) readNeighbors(ctx context.Context, in *ingressnginx.Input, a arbiter) error {
-	classes, err := b.ingressClasses(ctx)
-	if err != nil {
-		return err
-	}
-
 	in.Neighbors = ingressnginx.NewHostSettings()
 	leftBehind := sets.New[string]()
 	hosts := slices.DeleteFunc(ingressnginx.RuleHosts(in.Main), in.Access.Denies)
 	for _, host := range hosts[:min(len(hosts), routespec.MaxVirtualHosts)] { // The others are not served.
-		served, foreign, err := b.ingressesOfHost(ctx, host, classes)
+		served, foreign, err := b.ingressesOfHost(ctx, host, b.classes)
 		if err != nil {
 			return err
 		}
@@ -54,7 +49,7 @@ func (b *builder) readNeighbors(ctx context.Context, in *ingressnginx.Input, a a
 
 // ingressesOfHost returns the Ingresses that list host, except canaries: the agent's own, and the others.
 func (r *adapter) ingressesOfHost(
-	ctx context.Context, host string, classes []networkingv1.IngressClass,
+	ctx context.Context, host string, classes classList,
 ) (served, foreign []*networkingv1.Ingress, err error) {
 	list := &networkingv1.IngressList{}
 	if err := r.Tenant.List(ctx, list, client.MatchingFields{referenceIndex: hostReference(host)}); err != nil {
@@ -63,8 +58,8 @@ func (r *adapter) ingressesOfHost(
 
 	for i := range list.Items {
 		ing := &list.Items[i]
-		if isServed(ing, classes) {
-			served = append(served, ing)
+		if own := classes.serve(ing); own != nil {
+			served = append(served, own)
 		} else if ing.DeletionTimestamp == nil {
 			foreign = append(foreign, ing)
 		}
@@ -89,11 +84,11 @@ func (a arbiter) contributors(
 			continue
 		}
 
-		route, err := a.routeOf(ctx, a.Hub, ing)
+		sameAddress, err := a.hasSameAddress(ctx, ing)
 		if err != nil {
 			return nil, err
 		}
-		if place(ing.Annotations, route, a.tenant, a.Defaults).class == a.at.class {
+		if sameAddress {
 			found = append(found, ing)
 		}
 	}
@@ -103,9 +98,6 @@ func (a arbiter) contributors(
 // affectedByNeighbor returns the Ingresses and canaries that share a host with a changed Ingress, if that
 // can change their rules or warnings.
 func (r *adapter) affectedByNeighbor(ctx context.Context, e syncer.WatchEvent[*networkingv1.Ingress]) []syncer.Key {
-	if e.Type == syncer.Listed || keepsClaims(e) {
-		return nil
-	}
 	// After an error, no Ingress counts as served, which only causes more reconciles.
 	classes, _ := r.ingressClasses(ctx)
 
@@ -115,7 +107,7 @@ func (r *adapter) affectedByNeighbor(ctx context.Context, e syncer.WatchEvent[*n
 			continue
 		}
 		shares := ing.Annotations[v1alpha1.AnnotationSharingNamespaces] != ""
-		if isServed(ing, classes) && !ingressnginx.HasHostSettings(ing) && !shares {
+		if classes.of(ing) != nil && !ingressnginx.HasHostSettings(ing) && !shares {
 			continue
 		}
 

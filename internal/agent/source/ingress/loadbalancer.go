@@ -15,16 +15,17 @@ import (
 
 // addLoadBalancer adds the LoadBalancer of a class to the dependencies.
 func (b *builder) addLoadBalancer(ctx context.Context, class string, tenant *v1alpha1.Tenant) error {
-	name := LoadBalancerName(class)
+	name := LoadBalancerName(b.class.origin(class).Name)
 	current, err := syncer.Get[*clusterv1.LoadBalancer](ctx, b.hub, b.HubKey(name))
 	if err != nil {
 		return err
 	}
 	justWritten, _ := syncer.Pending(b.writer, name, current)
 
-	// The published addresses are chosen once, when the LoadBalancer is created.
+	// The published addresses are chosen once, when the LoadBalancer is created. Requested ones replace them.
 	var published []string
 	switch {
+	case len(b.class.spec.Addresses) > 0:
 	case justWritten != nil:
 		published = justWritten.Spec.PublishedAddresses
 	case current != nil:
@@ -36,14 +37,14 @@ func (b *builder) addLoadBalancer(ctx context.Context, class string, tenant *v1a
 		}
 	}
 
-	b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: loadBalancerFor(class, published), Current: current})
+	b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: b.class.loadBalancerFor(class, published), Current: current})
 	return nil
 }
 
 // publishedAddresses returns the addresses that the agent published for a class, so that a
 // LoadBalancer that was lost in a hub restore gets them back. The oldest Ingress of the class decides.
 func (b *builder) publishedAddresses(ctx context.Context, class string, tenant *v1alpha1.Tenant) ([]string, error) {
-	served, err := b.servedIngresses(ctx)
+	served, err := b.classmates(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -58,10 +59,10 @@ func (b *builder) publishedAddresses(ctx context.Context, class string, tenant *
 			return nil, err
 		}
 		// An Ingress that is changing its class still shows the address of the previous one.
-		if route != nil && route.Spec.LoadBalancer != LoadBalancerName(class) {
+		if route != nil && route.Spec.LoadBalancer != LoadBalancerName(b.class.origin(class).Name) {
 			continue
 		}
-		if place(ing.Annotations, route, tenant, b.Defaults).class == class {
+		if b.class.place(ing.Annotations, route, tenant, b.Defaults).class == class {
 			return withoutReplacedIPs(shownIPs(ing), b.Defaults.LoadBalancerClass(class), tenant), nil
 		}
 	}

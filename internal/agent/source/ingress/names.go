@@ -24,6 +24,7 @@ const (
 	Finalizer = "fairlead.dev/ingress"
 
 	annotationLegacyClass = "kubernetes.io/ingress.class"
+	annotationAuthURL     = ingressnginx.Prefix + "auth-url"
 
 	kindConfigMap = "ConfigMap"
 	kindIngress   = "Ingress"
@@ -31,9 +32,12 @@ const (
 	kindService   = "Service"
 )
 
-// LoadBalancerName returns the name of the LoadBalancer for a tenant's Ingresses of a class.
-func LoadBalancerName(class string) string {
-	name := "ingress-" + class
+// LoadBalancerName returns the name of a LoadBalancer for Ingresses, given the name in its origin.
+func LoadBalancerName(origin string) string {
+	if class, ingressClassName, found := strings.Cut(origin, "/"); found {
+		return hubname.Unique("ingress-"+ingressClassName, class)
+	}
+	name := "ingress-" + origin
 	if len(name) > validation.DNS1123LabelMaxLength {
 		return hubname.Hashed(name)
 	}
@@ -43,12 +47,15 @@ func LoadBalancerName(class string) string {
 func ingressOf(o metav1.Object) (syncer.Key, bool) { return routing.Origin(kindIngress, o) }
 
 // sharedOrigins returns the origins of the hub objects that an Ingress and its canaries may use.
-func sharedOrigins(main *networkingv1.Ingress, class string) []string {
+func (c *ingressClass) sharedOrigins(main *networkingv1.Ingress, class string) []string {
 	origins := []string{
 		routing.OriginOf(kindIngress, client.ObjectKeyFromObject(main)),
-		v1alpha1.Origin{Kind: v1alpha1.OriginIngresses, Name: class}.String(),
+		c.origin(class).String(),
 	}
 	for _, secret := range ingressnginx.SecretsOf(main) {
+		origins = append(origins, routing.OriginOf(kindSecret, secret))
+	}
+	if secret, ok := c.defaultCertificate(); ok {
 		origins = append(origins, routing.OriginOf(kindSecret, secret))
 	}
 	return origins

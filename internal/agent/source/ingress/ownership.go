@@ -166,7 +166,7 @@ func (a arbiter) checkHost(ctx context.Context, ing *networkingv1.Ingress, host 
 		if refusal != nil {
 			return *refusal, nil
 		}
-		owner = a.reservations.reserve(claimOn(host, a.at.class), ing.Namespace)
+		owner = a.reservations.reserve(claimOn(host, a.at), ing.Namespace)
 	}
 	if owner.namespace == ing.Namespace {
 		return verdict{allowed: true, owner: owner}, nil
@@ -308,10 +308,6 @@ func hostReferences(ing *networkingv1.Ingress) []string {
 // affectedByClaims returns the Ingresses whose verdicts depend on a changed Ingress: those that its
 // consent may apply to, and the neighbors with a conflict, whose aliases depend on its restrictions.
 func (r *adapter) affectedByClaims(ctx context.Context, e syncer.WatchEvent[*networkingv1.Ingress]) []syncer.Key {
-	if e.Type == syncer.Listed || keepsClaims(e) {
-		return nil
-	}
-
 	keys := r.conflicts.in(e.Object.Namespace)
 	for _, ing := range []*networkingv1.Ingress{e.Old, e.Object} {
 		if ing != nil && ing.Annotations[v1alpha1.AnnotationSharingNamespaces] != "" {

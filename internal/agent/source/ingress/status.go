@@ -117,7 +117,7 @@ func (b *builder) report(ctx context.Context, result syncer.Result) error {
 
 // addresses returns the addresses that the Ingress should show.
 func (b *builder) addresses() []string {
-	if !b.served && hasFinalizer(b.ingress) {
+	if !b.served && !b.refusesRequests && hasFinalizer(b.ingress) {
 		return nil
 	}
 	if b.refusesRequests {

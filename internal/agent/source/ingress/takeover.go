@@ -28,7 +28,11 @@ func (b *builder) delaysCreation(ctx context.Context, desired *v1alpha1.Route) (
 		return false, nil // The Ingress restricts access.
 	}
 
-	a := arbiter{adapter: b.adapter, at: placement{class: desired.Spec.ClassName}}
+	if b.class.spec.DefaultAnnotations[annotationAuthURL] != "" {
+		return false, nil // The Ingress is exempt from the authenticator of its class, so it may be that authenticator.
+	}
+
+	a := arbiter{adapter: b.adapter, at: placementOf(&desired.Spec)}
 	needed, err := a.isNeededByOthers(ctx, desired)
 	if err != nil || needed {
 		return false, err
@@ -83,7 +87,7 @@ func (a arbiter) isNeededByOthers(ctx context.Context, desired *v1alpha1.Route) 
 	return false, nil
 }
 
-// virtualHostsNamed returns the virtual hosts with a hostname in the Routes of the arbiter's class.
+// virtualHostsNamed returns the virtual hosts with a hostname in the Routes at the arbiter's address.
 func (a arbiter) virtualHostsNamed(ctx context.Context, name string) ([]v1alpha1.VirtualHost, error) {
 	routes, err := a.routesWith(ctx, name)
 	if err != nil {
@@ -94,7 +98,7 @@ func (a arbiter) virtualHostsNamed(ctx context.Context, name string) ([]v1alpha1
 	for i := range routes {
 		spec := &routes[i].Spec
 		for _, host := range spec.VirtualHosts {
-			if spec.ClassName == a.at.class && slices.Contains(routespec.Hostnames(host), name) {
+			if placementOf(spec).address() == a.at.address() && slices.Contains(routespec.Hostnames(host), name) {
 				found = append(found, host)
 			}
 		}
@@ -108,10 +112,6 @@ func authenticatorReference(host string) string { return "authenticator/" + host
 // affectedByAuthURL returns the new Ingresses that may serve the authenticator of a changed Ingress, so
 // that their delay ends.
 func (r *adapter) affectedByAuthURL(ctx context.Context, e syncer.WatchEvent[*networkingv1.Ingress]) []syncer.Key {
-	if e.Type == syncer.Listed || keepsClaims(e) {
-		return nil
-	}
-
 	var keys []syncer.Key
 	for _, host := range ingressnginx.AuthenticatorHosts(e.Object) {
 		// After an error, the delay ends with the next check of the node ports.

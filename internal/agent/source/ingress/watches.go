@@ -40,7 +40,7 @@ func canaryReference(namespace string) string { return "canary/" + namespace }
 // references returns keys for the things that an Ingress depends on.
 func references(o client.Object) []string {
 	ing := o.(*networkingv1.Ingress)
-	refs := []string{nameReference(ing.Name)}
+	refs := []string{nameReference(ing.Name), classReference(className(ing))}
 	if ingressnginx.IsCanary(ing) {
 		refs = append(refs, canaryReference(ing.Namespace))
 		for _, host := range ingressnginx.RuleHosts(ing) {
@@ -88,10 +88,11 @@ func (r *adapter) Watches() []syncer.Watch {
 		syncer.IndexValues(syncer.Hub, &v1alpha1.Route{}, claimIndex, routeClaims),
 
 		watchChanges(r.affectedByIngressClass),
+		r.watchParameters(func(ctx context.Context) []syncer.Key { return r.listKeys(ctx) }),
 		watchChanges(r.affectedByIngress),
-		syncer.WatchKind(syncer.Tenant, r.affectedByClaims),
-		syncer.WatchKind(syncer.Tenant, r.affectedByNeighbor),
-		syncer.WatchKind(syncer.Tenant, r.affectedByAuthURL),
+		r.watchIngresses(r.affectedByClaims),
+		r.watchIngresses(r.affectedByNeighbor),
+		r.watchIngresses(r.affectedByAuthURL),
 		watchChanges(r.affectedByService),
 		watchChanges(r.affectedByEndpointSlice),
 		watchChanges(r.affectedBySecret),
@@ -201,7 +202,8 @@ func keepsGeneration[T syncer.Object](e syncer.WatchEvent[T]) bool {
 
 // users returns the Ingresses that refer to an object, and the canaries that may inherit from them.
 func (r *adapter) users(ctx context.Context, kind string, object syncer.Key) []syncer.Key {
-	keys := r.referring(ctx, routing.OriginOf(kind, object))
+	reference := routing.OriginOf(kind, object)
+	keys := append(r.referring(ctx, reference), r.inheriting(ctx, reference, object.Namespace)...)
 	if len(keys) == 0 {
 		return nil
 	}

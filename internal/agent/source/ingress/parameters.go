@@ -1,0 +1,279 @@
+package ingress
+
+// An older installation can lack the CRD of IngressClassParameters, or the permission to read them. That must
+// affect only the classes with parameters, so their cache starts once they can be listed.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"sync/atomic"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/util/workqueue"
+	"k8s.io/utils/ptr"
+	"sigs.k8s.io/controller-runtime/pkg/cache"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+	"sigs.k8s.io/controller-runtime/pkg/source"
+)
+
+const (
+	// discoveryInterval is the time between attempts to list IngressClassParameters.
+	discoveryInterval = 5 * time.Second
+	// maxCachedValidations limits the revisions of parameters whose validation is remembered.
+	maxCachedValidations = 256
+)
+
+var errParametersPending = errors.New("waiting to read the IngressClassParameters")
+
+type (
+	requestQueue    = workqueue.TypedRateLimitingInterface[reconcile.Request]
+	parametersEvent = syncer.WatchEvent[*ingressv1.IngressClassParameters]
+)
+
+// discovery says whether IngressClassParameters can be read.
+type discovery struct {
+	// synced is closed once they are cached.
+	synced chan struct{}
+	// refused is true if the API server has kept answering that the CRD or the permission is missing.
+	refused atomic.Bool
+}
+
+func (d *discovery) hasSynced() bool {
+	select {
+	case <-d.synced:
+		return true
+	default:
+		return false
+	}
+}
+
+// inBackground returns a Watch for which neither its controller nor the agent's readiness waits.
+func inBackground(run func(context.Context, cache.Cache, requestQueue)) syncer.Watch {
+	return syncer.Watch{Cluster: syncer.Tenant, Source: func(c cache.Cache) source.Source {
+		return source.Func(func(ctx context.Context, queue requestQueue) error {
+			go run(ctx, c, queue)
+			return nil
+		})
+	}}
+}
+
+// discoverParameters returns when IngressClassParameters are cached, or ctx is done.
+func (r *adapter) discoverParameters(ctx context.Context, c cache.Cache, _ requestQueue) {
+	var refusedFor time.Duration
+	for {
+		err := r.cacheParameters(ctx, c)
+		switch {
+		case err == nil:
+			close(r.discovery.synced)
+			return
+		case ctx.Err() != nil:
+			return
+		case apierrors.IsNotFound(err) || apierrors.IsForbidden(err):
+			refusedFor += discoveryInterval
+		default:
+			refusedFor = 0
+			r.Log.Warn("failed to list IngressClassParameters; retrying", "err", err)
+		}
+		// An API server that is starting gives the same answers.
+		if refusedFor > syncer.ReportDelay {
+			r.discovery.refused.Store(true)
+		}
+
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(discoveryInterval):
+		}
+	}
+}
+
+func (r *adapter) cacheParameters(ctx context.Context, c cache.Cache) error {
+	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
+	defer cancel()
+
+	if err := r.TenantLive.List(ctx, &ingressv1.IngressClassParametersList{}, client.Limit(1)); err != nil {
+		return err
+	}
+	_, err := c.GetInformer(ctx, &ingressv1.IngressClassParameters{})
+	return err
+}
+
+// watchParameters is like syncer.WatchKind, but starts after discoverParameters and skips status updates.
+func (r *adapter) watchParameters(affected func(context.Context) []syncer.Key) syncer.Watch {
+	watch := syncer.WatchKind(syncer.Tenant, func(ctx context.Context, e parametersEvent) []syncer.Key {
+		if e.Type == syncer.Updated && equality.Semantic.DeepEqual(e.Old.Spec, e.Object.Spec) {
+			return nil
+		}
+		return affected(ctx)
+	})
+	return inBackground(func(ctx context.Context, c cache.Cache, queue requestQueue) {
+		select {
+		case <-ctx.Done():
+		case <-r.discovery.synced:
+			if err := watch.Source(c).Start(ctx, queue); err != nil {
+				r.Log.Error("failed to watch IngressClassParameters", "err", err)
+			}
+		}
+	})
+}
+
+// readParameters adds the parameters that ref names to class. ref may be nil.
+func (r *adapter) readParameters(ctx context.Context, ref *networkingv1.IngressClassParametersReference, class *ingressClass) error {
+	if ref == nil {
+		return nil
+	}
+	if ptr.Deref(ref.APIGroup, "") != ingressv1.GroupVersion.Group || ref.Kind != ingressv1.Kind || ref.Namespace != nil {
+		class.unreadable = fmt.Sprintf("its spec.parameters is not supported; use the apiGroup %s, the kind %s and the scope Cluster",
+			ingressv1.GroupVersion.Group, ingressv1.Kind)
+		return nil
+	}
+
+	class.parameters = ref.Name
+	if !r.discovery.hasSynced() {
+		class.pending = !r.discovery.refused.Load()
+		class.unreadable = "the agent lacks the CRD of IngressClassParameters or the permission to list them; " +
+			"upgrade its Helm release or manifests, or repeat kubectl fairlead join"
+		return nil
+	}
+
+	parameters, err := syncer.Get[*ingressv1.IngressClassParameters](ctx, r.Tenant, syncer.Key{Name: ref.Name})
+	if err != nil {
+		return err
+	}
+	if parameters == nil {
+		class.unreadable = fmt.Sprintf("IngressClassParameters %s does not exist; create it, or correct spec.parameters", ref.Name)
+		return nil
+	}
+	class.use(parameters)
+	return nil
+}
+
+func (c *ingressClass) use(parameters *ingressv1.IngressClassParameters) {
+	c.spec = parameters.Spec
+	c.version = string(parameters.UID) + "/" + parameters.ResourceVersion
+}
+
+// refusal returns the cause and the fix if class cannot serve an Ingress with the placement at.
+func (r *adapter) refusal(classes classList, class *ingressClass, at placement, tenant *v1alpha1.Tenant) string {
+	if class.unreadable != "" {
+		return class.unreadable
+	}
+	if problem := r.validate(class); problem != "" {
+		return fmt.Sprintf("IngressClassParameters %s is invalid: %s", class.parameters, problem)
+	}
+	if problem := classes.checkPlacement(class, at, tenant, r.Defaults); problem != nil {
+		return problem.Message
+	}
+	return ""
+}
+
+// validate returns the cause and the fix if the parameters of class are invalid. It remembers the result,
+// because they can hold hundreds of regular expressions.
+func (r *adapter) validate(class *ingressClass) string {
+	if known, ok := r.validations.Get(class.version); ok {
+		return known.(string)
+	}
+	problem := validateParameters(class.spec)
+	r.validations.Add(class.version, problem)
+	return problem
+}
+
+func validateParameters(spec ingressv1.IngressClassParametersSpec) string {
+	for _, text := range spec.SourceRanges {
+		if prefix, err := netip.ParsePrefix(text); err != nil || prefix.Addr().Is4In6() {
+			return fmt.Sprintf("spec.sourceRanges has %q; use a CIDR, such as 192.0.2.0/24", text)
+		}
+	}
+
+	seen := map[int]bool{}
+	for _, text := range spec.Addresses {
+		ip, err := netip.ParseAddr(text)
+		if err != nil || ip.Is4In6() || ip.Zone() != "" || seen[ip.BitLen()] {
+			return fmt.Sprintf("spec.addresses has %q; use at most one IPv4 and one IPv6 address", text)
+		}
+		seen[ip.BitLen()] = true
+	}
+
+	if problems := ingressnginx.ValidateClass(spec); len(problems) > 0 {
+		return problems[0].Message
+	}
+	return ""
+}
+
+// parametersController writes the status of all IngressClassParameters.
+func (r *adapter) parametersController() syncer.Controller {
+	all := func(context.Context) []syncer.Key { return []syncer.Key{{Name: "all"}} }
+	return syncer.Controller{
+		Name:       "ingress-class-parameters",
+		Reconciler: reconcile.Func(r.reportParameters),
+		Workers:    1,
+		Watches:    []syncer.Watch{inBackground(r.discoverParameters), r.watchParameters(all)},
+	}
+}
+
+func (r *adapter) reportParameters(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
+	defer cancel()
+
+	all, err := syncer.List[*ingressv1.IngressClassParameters](ctx, r.Tenant, &ingressv1.IngressClassParametersList{})
+	if err != nil || len(all) == 0 {
+		return reconcile.Result{}, err
+	}
+	classes, err := r.ingressClasses(ctx)
+	if err != nil {
+		return reconcile.Result{}, err
+	}
+
+	// The result also depends on the IngressClasses and on the hub's settings, which are all cached.
+	recheck := reconcile.Result{RequeueAfter: recheckInterval}
+	tenant := r.Defaults.Tenant()
+	if tenant == nil {
+		return recheck, nil
+	}
+
+	var errs []error
+	for _, parameters := range all {
+		next := parameters.DeepCopy()
+		r.setAccepted(next, classes, tenant)
+		_, err := kube.PatchStatus(ctx, r.Tenant, parameters, next)
+		errs = append(errs, err)
+	}
+	return recheck, errors.Join(errs...)
+}
+
+func (r *adapter) setAccepted(parameters *ingressv1.IngressClassParameters, classes classList, tenant *v1alpha1.Tenant) {
+	set := conditions.Setter(&parameters.Status.Conditions, parameters.Generation)
+
+	alone := &ingressClass{}
+	alone.use(parameters)
+	if problem := r.validate(alone); problem != "" {
+		set(clusterv1.ConditionAccepted, metav1.ConditionFalse, clusterv1.ReasonInvalid, problem)
+		return
+	}
+
+	for _, class := range classes {
+		if class.parameters != parameters.Name {
+			continue
+		}
+		at := class.place(nil, nil, tenant, r.Defaults)
+		if problem := classes.checkPlacement(class, at, tenant, r.Defaults); problem != nil {
+			set(clusterv1.ConditionAccepted, metav1.ConditionFalse, problem.Reason, problem.Message)
+			return
+		}
+	}
+	set(clusterv1.ConditionAccepted, metav1.ConditionTrue, clusterv1.ReasonAccepted, "the parameters are valid")
+}
