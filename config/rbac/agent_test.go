@@ -34,7 +34,8 @@ func objectsOfKind[T any](t *testing.T, objects []*unstructured.Unstructured, ki
 // accepts no metadata.
 func writesOf(rule rbacv1.PolicyRule) (writes []string) {
 	for _, resource := range rule.Resources {
-		if strings.HasPrefix(rule.APIGroups[0], "gateway.") && strings.HasSuffix(resource, "/status") {
+		isCustom := strings.HasPrefix(rule.APIGroups[0], "gateway.") || rule.APIGroups[0] == "ingress.fairlead.dev"
+		if isCustom && strings.HasSuffix(resource, "/status") {
 			continue
 		}
 		for _, verb := range rule.Verbs {

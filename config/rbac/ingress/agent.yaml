@@ -15,7 +15,7 @@ rules:
   verbs: [list, watch]
 - apiGroups: [ingress.fairlead.dev]
   resources: [ingressclassparameters]
-  verbs: [list, watch]
+  verbs: [get, list, watch]
 - apiGroups: [ingress.fairlead.dev]
   resources: [ingressclassparameters/status]
   verbs: [patch]

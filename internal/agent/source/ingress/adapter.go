@@ -26,7 +26,7 @@ type adapter struct {
 	resolver *routing.Resolver
 	// configMapCache holds the ConfigMaps that annotations name, by key.
 	configMapCache *lru.Cache
-	// validations holds the results of validateParameters, by ingressClass.version.
+	// validations holds the results of validate, by ingressClass.version.
 	validations *lru.Cache
 	discovery   discovery
 	// reported holds the last outcome of each Ingress.

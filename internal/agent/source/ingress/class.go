@@ -72,20 +72,22 @@ func (c *ingressClass) place(
 	if demand := c.request(); demand != (lbclass.Request{}) {
 		demand.Pinned = demand.Pinned || request.Pinned
 		demanded := lbclass.Select(demand, current, settings)
-		differs := choice.Outcome != lbclass.Selected || choice.Class != demanded.Class
+		chooses := request.Named != "" || request.NeedsTenant()
+		differs := chooses && (choice.Outcome != lbclass.Selected || choice.Class != demanded.Class)
 		switch {
 		case demanded.Outcome == lbclass.NoInternalClass:
 			return placement{unmet: diag.Problemf(feedback.ReasonNoInternalClass,
 				"an internal address is requested, and this cluster has no usable internal class; ask the hub administrator to configure one")}
 		case demanded.Outcome != lbclass.Selected:
 			return placement{unmet: demanded.Problem}
-		case differs && request.InternalBy() != "" && demand.InternalBy() == "":
-			p.problems.Add(feedback.ReasonNoInternalClass, "The Ingress is not served because the annotation %s requests an internal address, "+
-				"and that of IngressClass %s may be public; use another IngressClass, or remove the annotation", request.InternalBy(), c.Name)
+		case differs && demand.InternalBy() == "":
+			// The Ingress may have chosen its class to stay private.
+			p.problems.Add(feedback.ReasonInvalidIngressClass, "The Ingress is not served because its annotations select another class "+
+				"than %q, which IngressClass %s requires; remove them, or use another IngressClass", demanded.Class, c.Name)
 			return p
-		case differs && (request.Named != "" || request.Expose != ""):
+		case differs && request.InternalBy() == "":
 			p.problems.Add(feedback.ReasonSettingIgnored, "The annotations %s and %s have no effect because IngressClass %s "+
-				"selects the address; remove them, or use another IngressClass", v1alpha1.AnnotationClass, lbclass.AnnotationExpose, c.Name)
+				"is internal; remove them, or use another IngressClass", v1alpha1.AnnotationClass, lbclass.AnnotationExpose, c.Name)
 		}
 		choice = demanded
 	}

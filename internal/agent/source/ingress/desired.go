@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -32,6 +33,8 @@ type builder struct {
 	class   *ingressClass
 	classes classList
 	key     syncer.Key
+	// hasOwnAuthURL is false if ingress has no auth-url, or that of its class.
+	hasOwnAuthURL bool
 	// route and groups are the Ingress's existing objects in the hub. route may be nil.
 	route  *v1alpha1.Route
 	groups []v1alpha1.TargetGroup
@@ -121,7 +124,8 @@ func (r *adapter) newBuilder(
 		companions: sets.New[string](),
 		podSets:    sets.New[string](),
 
-		ownNodePorts: sets.New[string](),
+		hasOwnAuthURL: strings.TrimSpace(ing.Annotations[annotationAuthURL]) != "",
+		ownNodePorts:  sets.New[string](),
 	}
 	if r.owns(ing, current) {
 		b.route = current

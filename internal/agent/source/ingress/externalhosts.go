@@ -167,7 +167,9 @@ func (b *builder) resolveNamedService(
 		},
 	}
 	if svc.Namespace != b.key.Namespace {
-		if !b.isClassAuthenticator(name) && !consents([]*networkingv1.Ingress{{ObjectMeta: svc.ObjectMeta}}, b.key.Namespace) {
+		// The cluster's administrator chooses the authenticator of a class, and an Ingress cannot change its settings.
+		chosenByClass := name == ingressnginx.AuthBackend && !b.hasOwnAuthURL
+		if !chosenByClass && !consents([]*networkingv1.Ingress{{ObjectMeta: svc.ObjectMeta}}, b.key.Namespace) {
 			return v1alpha1.RouteBackend{}, fmt.Sprintf("Service %s is in another namespace; add %s to its annotation %s",
 				key, b.key.Namespace, v1alpha1.AnnotationSharingNamespaces), nil
 		}
@@ -187,11 +189,4 @@ func (b *builder) resolveNamedService(
 		return v1alpha1.RouteBackend{}, fmt.Sprintf("Service %s has no usable targets; see the other events", key), nil
 	}
 	return targets.Backend, "", nil
-}
-
-// isClassAuthenticator reports whether the named backend is for the auth-url that the cluster's administrator
-// has chosen. Its Service need not consent.
-func (b *builder) isClassAuthenticator(backend string) bool {
-	url := b.class.spec.DefaultAnnotations[annotationAuthURL]
-	return backend == ingressnginx.AuthBackend && url != "" && url == b.ingress.Annotations[annotationAuthURL]
 }

@@ -16,6 +16,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
@@ -62,7 +63,7 @@ type fixture struct {
 	stop func()
 	// unreadable is the type of the objects or lists that the source fails to read.
 	unreadable atomic.Pointer[reflect.Type]
-	// forbidden makes the source's uncached reads of ConfigMaps fail.
+	// forbidden makes the source's uncached reads of ConfigMaps and IngressClassParameters fail.
 	forbidden atomic.Bool
 
 	mu     sync.Mutex
@@ -169,6 +170,13 @@ func (r liveReader) Get(ctx context.Context, key client.ObjectKey, obj client.Ob
 		return apierrors.NewForbidden(schema.GroupResource{Resource: "configmaps"}, key.Name, nil)
 	}
 	return r.Reader.Get(ctx, key, obj, opts...)
+}
+
+func (r liveReader) List(ctx context.Context, list client.ObjectList, opts ...client.ListOption) error {
+	if _, ok := list.(*ingressv1.IngressClassParametersList); ok && r.forbidden.Load() {
+		return apierrors.NewForbidden(schema.GroupResource{Resource: "ingressclassparameters"}, "", nil)
+	}
+	return r.Reader.List(ctx, list, opts...)
 }
 
 // start starts a new source, as after a restart of the agent. The restart takes three seconds.

@@ -22,10 +22,9 @@ func (b *builder) addLoadBalancer(ctx context.Context, class string, tenant *v1a
 	}
 	justWritten, _ := syncer.Pending(b.writer, name, current)
 
-	// The published addresses are chosen once, when the LoadBalancer is created. Requested ones replace them.
+	// The published addresses are chosen once, when the LoadBalancer is created.
 	var published []string
 	switch {
-	case len(b.class.spec.Addresses) > 0:
 	case justWritten != nil:
 		published = justWritten.Spec.PublishedAddresses
 	case current != nil:

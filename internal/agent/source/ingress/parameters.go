@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -16,11 +15,11 @@ import (
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/util/workqueue"
 	"k8s.io/utils/ptr"
@@ -187,31 +186,13 @@ func (r *adapter) validate(class *ingressClass) string {
 	if known, ok := r.validations.Get(class.version); ok {
 		return known.(string)
 	}
-	problem := validateParameters(class.spec)
+
+	var problem string
+	if problems := ingressnginx.ValidateClass(class.spec); len(problems) > 0 {
+		problem = problems[0].Message
+	}
 	r.validations.Add(class.version, problem)
 	return problem
-}
-
-func validateParameters(spec ingressv1.IngressClassParametersSpec) string {
-	for _, text := range spec.SourceRanges {
-		if prefix, err := netip.ParsePrefix(text); err != nil || prefix.Addr().Is4In6() {
-			return fmt.Sprintf("spec.sourceRanges has %q; use a CIDR, such as 192.0.2.0/24", text)
-		}
-	}
-
-	seen := map[int]bool{}
-	for _, text := range spec.Addresses {
-		ip, err := netip.ParseAddr(text)
-		if err != nil || ip.Is4In6() || ip.Zone() != "" || seen[ip.BitLen()] {
-			return fmt.Sprintf("spec.addresses has %q; use at most one IPv4 and one IPv6 address", text)
-		}
-		seen[ip.BitLen()] = true
-	}
-
-	if problems := ingressnginx.ValidateClass(spec); len(problems) > 0 {
-		return problems[0].Message
-	}
-	return ""
 }
 
 // parametersController writes the status of all IngressClassParameters.
@@ -249,8 +230,15 @@ func (r *adapter) reportParameters(ctx context.Context, _ reconcile.Request) (re
 	for _, parameters := range all {
 		next := parameters.DeepCopy()
 		r.setAccepted(next, classes, tenant)
-		_, err := kube.PatchStatus(ctx, r.Tenant, parameters, next)
-		errs = append(errs, err)
+		accepted := meta.FindStatusCondition(next.Status.Conditions, clusterv1.ConditionAccepted)
+		conditions.SetHealth(&next.Status.ObservedGeneration, &next.Status.Conditions, accepted)
+		if equality.Semantic.DeepEqual(parameters.Status, next.Status) {
+			continue
+		}
+
+		err := r.Tenant.Status().Patch(ctx, next, client.MergeFrom(parameters), fieldOwner)
+		r.Metrics.RecordWrite(syncer.Tenant, "ingressclassparameters", err)
+		errs = append(errs, client.IgnoreNotFound(err))
 	}
 	return recheck, errors.Join(errs...)
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -47,8 +48,9 @@ func NewTenant(scheme *runtime.Scheme) *Cluster {
 	decoder := serializer.NewCodecFactory(scheme).UniversalDeserializer()
 	// The default tracker manages fields, and is slow to create.
 	tracker := clienttesting.NewObjectTracker(scheme, decoder)
+	builder := fake.NewClientBuilder().WithStatusSubresource(&ingressv1.IngressClassParameters{})
 	return &Cluster{
-		Client:   fake.NewClientBuilder().WithScheme(scheme).WithObjectTracker(tracker).Build(),
+		Client:   builder.WithScheme(scheme).WithObjectTracker(tracker).Build(),
 		decoder:  decoder,
 		objects:  map[reflect.Type]map[syncer.Key]client.Object{},
 		handlers: map[reflect.Type][]toolscache.ResourceEventHandler{},

@@ -1,0 +1,262 @@
+package ingress_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
+	v1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/yaml"
+)
+
+// office is an IngressClass with its parameters and one Ingress.
+type office struct {
+	class      *networkingv1.IngressClass
+	parameters *ingressv1.IngressClassParameters
+	ingress    *networkingv1.Ingress
+}
+
+// serveOffice creates an office with the spec in YAML and the Service "web", and starts the source.
+func (f *fixture) serveOffice(spec string) office {
+	f.Helper()
+	named := metav1.ObjectMeta{Name: "office"}
+	o := office{
+		class:      newIngressClass(),
+		parameters: &ingressv1.IngressClassParameters{ObjectMeta: named},
+		ingress:    newIngress("payroll", "/"),
+	}
+	f.must(yaml.UnmarshalStrict([]byte(spec), &o.parameters.Spec))
+	o.class.ObjectMeta = named
+	o.class.Spec.Parameters = &networkingv1.IngressClassParametersReference{
+		APIGroup: new(ingressv1.GroupVersion.Group),
+		Kind:     ingressv1.Kind,
+		Name:     named.Name,
+	}
+	o.ingress.Spec.IngressClassName = new(named.Name)
+
+	f.create(newService("web", 80), o.parameters, o.class, o.ingress)
+	f.start()
+	return o
+}
+
+func (f *fixture) wantForwarding(ing *networkingv1.Ingress, want bool) {
+	f.Helper()
+	route := f.findRoute(ing)
+	if got := route != nil && route.Spec.VirtualHosts[0].Rules[0].Backend != ""; got != want {
+		f.Errorf("Ingress %s forwards requests: %t, want %t; its events are %+v", ing.Name, got, want, f.eventsOf(ing))
+	}
+}
+
+func (f *fixture) wantAcceptedReason(parameters *ingressv1.IngressClassParameters, want string) {
+	f.Helper()
+	f.must(f.tenant.Get(f.Context(), client.ObjectKeyFromObject(parameters), parameters))
+	if got := meta.FindStatusCondition(parameters.Status.Conditions, clusterv1.ConditionAccepted); got == nil || got.Reason != want {
+		f.Errorf("got the condition %+v, want the reason %s", got, want)
+	}
+}
+
+func TestClassesServeOneHostSeparately(t *testing.T) {
+	run(t, func(f *fixture) {
+		o := f.serveOffice(`{}`)
+		canary := newIngress("canary", "/")
+		canary.Annotations[nginx+"canary"] = "true"
+		f.create(canary)
+		f.wantReasons(canary, feedback.ReasonNoMainIngress)
+
+		public := withTLS(newIngress("www", "/"))
+		f.create(f.newSecret(), public)
+		private := f.route(o.ingress).Spec
+		if private.LoadBalancer == f.route(public).Spec.LoadBalancer || private.VirtualHosts[0].Rules[0].RedirectToHTTPS {
+			f.Errorf("got %+v, want neither the address nor the TLS of the other class", private)
+		}
+		f.wantAcceptedReason(o.parameters, clusterv1.ReasonAccepted)
+	})
+}
+
+func TestClassKeepsAddressWhenItGainsParameters(t *testing.T) {
+	run(t, func(f *fixture) {
+		public := newIngress("www", "/")
+		f.create(public)
+		f.serveOffice(`{defaultAnnotations: {` + nginx + `force-ssl-redirect: "true"}}`)
+		before := f.route(public).Spec.LoadBalancer
+
+		f.patch(newIngressClass(), `{spec: {parameters: {apiGroup: ingress.fairlead.dev, kind: IngressClassParameters, name: office}}}`)
+		if after := f.route(public).Spec; after.LoadBalancer != before || !after.VirtualHosts[0].Rules[0].RedirectToHTTPS {
+			f.Errorf("got %+v, want a redirect on LoadBalancer %s", after, before)
+		}
+		f.wantWarning(public, v1alpha1.ReasonNoCertificate, shopHost)
+
+		for _, ing := range syncertest.All[*networkingv1.Ingress](f.tenant) {
+			if len(ing.Annotations) > 0 {
+				f.Errorf("Ingress %s got the annotations %v", ing.Name, ing.Annotations)
+			}
+		}
+	})
+}
+
+func TestIngressCannotLeaveWhatItsClassRequires(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.settings.tenant.InternalClass = "private"
+		o := f.serveOffice(`{}`)
+		f.patch(o.class, `{metadata: {annotations: {fairlead.dev/internal: "true"}}}`)
+		f.patch(o.ingress, `{metadata: {annotations: {fairlead.dev/class: edge, fairlead.dev/internal: "false"}}}`)
+		if got := f.route(o.ingress).Spec.ClassName; got != "private" {
+			f.Errorf("got the class %s, want private", got)
+		}
+
+		f.patch(o.parameters, `{spec: {loadBalancerClass: other}}`)
+		f.wantForwarding(o.ingress, false)
+	})
+}
+
+func TestUnusableParametersCloseTheClass(t *testing.T) {
+	for cause, change := range map[string]func(*fixture, office){
+		"does not exist":    func(f *fixture, o office) { f.remove(o.parameters) },
+		"is not supported":  func(f *fixture, o office) { f.patch(o.class, `{spec: {parameters: {kind: ConfigMap}}}`) },
+		"spec.sourceRanges": func(f *fixture, o office) { f.patch(o.parameters, `{spec: {sourceRanges: [office]}}`) },
+		"not found":         func(f *fixture, o office) { f.patch(o.parameters, `{spec: {loadBalancerClass: missing}}`) },
+		"internal class":    func(f *fixture, o office) { f.patch(o.parameters, `{spec: {internal: true}}`) },
+	} {
+		t.Run(cause, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				o := f.serveOffice(`{}`)
+				f.wantForwarding(o.ingress, true)
+
+				change(f, o)
+				f.wantForwarding(o.ingress, false)
+				f.wantWarning(o.ingress, feedback.ReasonInvalidIngressClass, cause)
+
+				f.advance(time.Minute)
+				wantCount[*clusterv1.LoadBalancer](f, f.hub, 1)
+				if got := f.addresses(o.ingress); !slices.Equal(got, []string{address}) {
+					f.Errorf("got the addresses %v, want %s", got, address)
+				}
+			})
+		})
+	}
+}
+
+func TestOnlyLastingLackOfPermissionClosesTheClass(t *testing.T) {
+	run(t, func(f *fixture) {
+		o := f.serveOffice(`{}`)
+		f.forbidden.Store(true)
+		f.start()
+		public := newIngress("www", "/")
+		f.create(public)
+		f.advance(10 * time.Second)
+		f.wantForwarding(o.ingress, true)
+
+		f.advance(time.Minute)
+		f.wantForwarding(o.ingress, false)
+		f.wantForwarding(public, true)
+
+		f.forbidden.Store(false)
+		f.advance(time.Minute)
+		f.wantForwarding(o.ingress, true)
+	})
+}
+
+func TestSharedAddressRefusesWhatCannotHold(t *testing.T) {
+	for spec, reason := range map[string]string{
+		`{}`:                        clusterv1.ReasonNotSupported,
+		`{loadBalancerClass: edge}`: clusterv1.ReasonAccepted,
+		`{loadBalancerClass: edge, sourceRanges: [10.0.0.0/8]}`: clusterv1.ReasonNotSupported,
+	} {
+		run(t, func(f *fixture) {
+			f.must(yaml.UnmarshalStrict([]byte(`{ingress: {sharedLoadBalancer: shared}}`), &f.settings.class))
+			o := f.serveOffice(spec)
+			f.wantForwarding(o.ingress, reason == clusterv1.ReasonAccepted)
+			f.wantAcceptedReason(o.parameters, reason)
+		})
+	}
+}
+
+func TestSourceRangesHoldIfHubRejectsLoadBalancer(t *testing.T) {
+	run(t, func(f *fixture) {
+		o := f.serveOffice(`{}`)
+		f.hub.SetAdmission(func(obj client.Object) error {
+			if balancer, ok := obj.(*clusterv1.LoadBalancer); ok && len(balancer.Spec.AddressPools) > 0 {
+				return apierrors.NewInvalid(clusterv1.GroupVersion.WithKind("LoadBalancer").GroupKind(), balancer.Name, nil)
+			}
+			return program(obj)
+		})
+
+		f.patch(o.parameters, `{spec: {addressPool: other, sourceRanges: [10.0.0.0/8]}}`)
+		if got := syncertest.All[*clusterv1.LoadBalancer](f.hub)[0].Spec.SourceRanges; len(got) != 1 {
+			f.Errorf("got the source ranges %v, want one", got)
+		}
+	})
+}
+
+func TestOnlyClassMayNameAuthenticatorWithoutConsent(t *testing.T) {
+	run(t, func(f *fixture) {
+		const annotations = `{` + nginx + `auth-url: "http://login.auth.svc.cluster.local:81/check"}`
+		o := f.serveOffice(`{defaultAnnotations: ` + annotations + `}`)
+		f.wantForwarding(o.ingress, false)
+
+		login := newService("login", 81)
+		login.Namespace = "auth"
+		f.create(login)
+		f.wantForwarding(o.ingress, true)
+
+		f.patch(o.ingress, `{metadata: {annotations: `+annotations+`}}`)
+		f.wantForwarding(o.ingress, false)
+	})
+}
+
+func TestDefaultCertificateOfClassFollowsItsSecret(t *testing.T) {
+	run(t, func(f *fixture) {
+		secret := f.newSecret()
+		secret.Namespace = "certificates"
+		f.create(secret)
+		o := f.serveOffice(`{defaultCertificate: {namespace: certificates, name: tls}}`)
+		f.advance(time.Minute)
+
+		secret.Data = f.newSecret().Data
+		f.must(f.tenant.Update(f.Context(), secret))
+		f.advance(time.Second)
+
+		wantCount[*v1alpha1.RouteCertificate](f, f.hub, 1)
+		copied := syncertest.All[*v1alpha1.RouteCertificate](f.hub)[0]
+		if copied.Spec.Certificate != string(secret.Data[v1.TLSCertKey]) {
+			f.Error("the hub has the previous certificate")
+		}
+		if host := f.route(o.ingress).Spec.VirtualHosts[0]; host.Certificate != copied.Name || !host.CertificateIsFallback {
+			f.Errorf("got %+v, want the fallback certificate %s", host, copied.Name)
+		}
+
+		f.patch(o.parameters, `{spec: {defaultCertificate: null}}`)
+		f.advance(time.Minute)
+		wantCount[*v1alpha1.RouteCertificate](f, f.hub, 0)
+	})
+}
+
+func TestRestoredHubGetsAddressOfEachClass(t *testing.T) {
+	run(t, func(f *fixture) {
+		public := newIngress("www", "/")
+		f.create(public)
+		o := f.serveOffice(`{}`)
+		f.stop()
+		f.showAddress(o.ingress, otherAddress)
+		want := map[string]string{f.route(public).Spec.LoadBalancer: address, f.route(o.ingress).Spec.LoadBalancer: otherAddress}
+
+		f.hub = syncertest.NewHub(f.hub.Scheme())
+		f.start()
+		wantCount[*clusterv1.LoadBalancer](f, f.hub, 2)
+		for _, balancer := range syncertest.All[*clusterv1.LoadBalancer](f.hub) {
+			if got := balancer.Spec.PublishedAddresses; !slices.Equal(got, []string{want[balancer.Name]}) {
+				f.Errorf("LoadBalancer %s requests %v, want %s", balancer.Name, got, want[balancer.Name])
+			}
+		}
+	})
+}
