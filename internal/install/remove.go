@@ -12,6 +12,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
@@ -38,7 +39,10 @@ import (
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
-const routePolicyCRD = "routepolicies.gateway.fairlead.dev"
+const (
+	routePolicyCRD = "routepolicies.gateway.fairlead.dev"
+	parametersCRD  = "ingressclassparameters.ingress.fairlead.dev"
+)
 
 // each lists objects and calls do for each one, until it fails.
 func (c *Cluster) each(ctx context.Context, list client.ObjectList, namespace string, do func(client.Object) error) error {
@@ -399,14 +403,22 @@ func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
 		return err
 	}
 
-	// The routes outlive the agent. Without their policies, the next agent would serve them unprotected.
-	hasPolicies, err := cluster.hasRoutePolicies(ctx)
-	if err != nil {
-		return err
-	}
-	if hasPolicies {
-		h.progress("Keeping the CRD %s, because the cluster has RoutePolicies", routePolicyCRD)
-		manifests = slices.DeleteFunc(manifests, func(o *unstructured.Unstructured) bool { return o.GetName() == routePolicyCRD })
+	// Routes and Ingresses outlive the agent, and the next agent needs their policies and parameters.
+	for _, kind := range []struct {
+		crd  string
+		list client.ObjectList
+	}{
+		{routePolicyCRD, &policyv1.RoutePolicyList{}},
+		{parametersCRD, &ingressv1.IngressClassParametersList{}},
+	} {
+		inUse, err := cluster.hasObjects(ctx, kind.list)
+		if err != nil {
+			return fmt.Errorf("listing %s: %w", kind.crd, err)
+		}
+		if inUse {
+			h.progress("Keeping the CRD %s, because the cluster has such objects", kind.crd)
+			manifests = slices.DeleteFunc(manifests, func(o *unstructured.Unstructured) bool { return o.GetName() == kind.crd })
+		}
 	}
 
 	objects := []client.Object{
@@ -426,16 +438,13 @@ func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
 	return nil
 }
 
-func (c *Cluster) hasRoutePolicies(ctx context.Context) (bool, error) {
-	policies := &policyv1.RoutePolicyList{}
-	err := c.List(ctx, policies, client.Limit(1))
+// hasObjects is false for a kind whose CRD is not installed.
+func (c *Cluster) hasObjects(ctx context.Context, list client.ObjectList) (bool, error) {
+	err := c.List(ctx, list, client.Limit(1))
 	if meta.IsNoMatchError(err) || apierrors.IsNotFound(err) {
 		return false, nil
 	}
-	if err != nil {
-		return false, fmt.Errorf("listing RoutePolicies: %w", err)
-	}
-	return len(policies.Items) > 0, nil
+	return meta.LenList(list) > 0, err
 }
 
 // agentManifests returns the RBAC manifests that only the agent needs, in the order of their

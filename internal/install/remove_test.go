@@ -10,6 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"github.com/google/go-cmp/cmp"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
@@ -97,6 +98,22 @@ func TestLeaveKeepsRoutePolicies(t *testing.T) {
 		f.must(f.hub.Leave(f.ctx, "prod", f.cluster, withForce))
 
 		want := []string{"CustomResourceDefinition " + routePolicyCRD}
+		if remaining := f.clusterAPI.remaining(); !slices.Equal(remaining, want) {
+			f.Errorf("the cluster still has %q, want %q", remaining, want)
+		}
+	})
+}
+
+func TestLeaveKeepsIngressClassParameters(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		o := prodOptions()
+		o.Ingress = true
+		f.join(o)
+		f.clusterAPI.add(&ingressv1.IngressClassParameters{ObjectMeta: named("", "internal")})
+
+		f.must(f.hub.Leave(f.ctx, "prod", f.cluster, withForce))
+
+		want := []string{"CustomResourceDefinition " + parametersCRD}
 		if remaining := f.clusterAPI.remaining(); !slices.Equal(remaining, want) {
 			f.Errorf("the cluster still has %q, want %q", remaining, want)
 		}

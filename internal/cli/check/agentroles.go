@@ -17,6 +17,8 @@ const (
 	localAgentBinding = "fairlead-local-agent"
 	// tokenRole names the Role and RoleBinding with which any other agent saves its token.
 	tokenRole = "fairlead-agent-token"
+	// ingressBinding exists if the agent serves Ingresses.
+	ingressBinding = "fairlead-agent-ingress"
 )
 
 // agentRoles returns the RBAC manifests that the agent of a cluster needs.
@@ -34,4 +36,16 @@ func agentRoles(ctx context.Context, cluster client.Reader) ([]*unstructured.Uns
 		return nil, fmt.Errorf("reading ClusterRoleBinding %s: %w", localAgentBinding, err)
 	}
 	return slices.DeleteFunc(roles, func(o *unstructured.Unstructured) bool { return o.GetName() == tokenRole }), nil
+}
+
+// ingressRoles returns the additional manifests of an agent that serves Ingresses, and nil for any other.
+func ingressRoles(ctx context.Context, cluster client.Reader) ([]*unstructured.Unstructured, error) {
+	err := cluster.Get(ctx, client.ObjectKey{Name: ingressBinding}, &rbacv1.ClusterRoleBinding{})
+	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("reading ClusterRoleBinding %s: %w", ingressBinding, err)
+	}
+	return rbac.Ingress()
 }

@@ -174,7 +174,11 @@ func CollectTenant(ctx context.Context, t *inspect.Tenant, tenant string) (*Clus
 	if f.Installed, err = a.compareManifests(ctx, areaTenant, roles, rbac.FieldManager); err != nil {
 		return nil, err
 	}
-	f.Permissions, err = a.reviewAccess(ctx, requirementsFromBindings(areaTenant, roles))
+	optional, err := ingressRoles(ctx, t.Client)
+	if err != nil {
+		return nil, err
+	}
+	f.Permissions, err = a.reviewAccess(ctx, requirementsFromBindings(areaTenant, append(roles, optional...)))
 	return f, err
 }
 

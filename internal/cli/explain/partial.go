@@ -151,7 +151,7 @@ func unresolvedFailure(events []EventLine) *EventLine {
 func failsRequests(reason string) bool {
 	switch reason {
 	case feedback.ReasonIngressRejected, feedback.ReasonInvalidBackend, feedback.ReasonNoReadyPods,
-		clusterv1.ReasonRequestsRefused, v1alpha1.ReasonHostnameNotAllowed:
+		feedback.ReasonInvalidIngressClass, clusterv1.ReasonRequestsRefused, v1alpha1.ReasonHostnameNotAllowed:
 		return true
 	}
 	return clusterv1.IsTrafficFailure(reason)

@@ -55,9 +55,21 @@ func Ingress(o *inspect.Objects, namespace string, key types.NamespacedName) Exp
 	}
 	e.Stages = append([]output.Stage{s}, namedRouteStages(o, types.NamespacedName{Namespace: namespace, Name: hubname.IngressRoute(key)},
 		"Check that the agent runs with --ingress, and that the Ingress has Fairlead's IngressClass. "+describeInTenant(inspect.KindIngress, key))...)
-	e.Stages = withRefusedEndpoints(e.Stages, events)
+	e.Stages = withUnusableClass(withRefusedEndpoints(e.Stages, events), events)
 	e.conclude()
 	return e
+}
+
+// withUnusableClass inserts the agent's refusal of the IngressClass before the first failure. The hub sees only
+// a Route that is missing or serves nothing.
+func withUnusableClass(stages []output.Stage, events []EventLine) []output.Stage {
+	first := slices.IndexFunc(stages, func(s output.Stage) bool { return s.State.IsFailing() })
+	refusal := latestEvent(events, feedback.ReasonInvalidIngressClass)
+	ready := latestEvent(events, clusterv1.ReasonProgrammed)
+	if first < 0 || refusal == nil || ready != nil && ready.LastSeen.After(refusal.LastSeen.Time) {
+		return stages
+	}
+	return slices.Insert(stages, first, output.Stage{Name: "class", State: output.Broken, Reason: refusal.Reason, Message: refusal.Message})
 }
 
 // withRefusedEndpoints inserts the agent's refusal of endpoints before the failure that it explains. The hub

@@ -78,6 +78,22 @@ func TestConclusionReflectsFailingTrafficOfRoute(t *testing.T) {
 	}
 }
 
+func TestUnusableClassPrecedesItsSymptomUntilRecovery(t *testing.T) {
+	const cause, symptom = feedback.ReasonInvalidIngressClass, clusterv1.ReasonRequestsRefused
+	for readyAfter, want := range map[time.Duration]string{-time.Hour: cause, time.Second: symptom} {
+		refusedAt := metav1.Now()
+		events := []EventLine{
+			{Reason: cause, LastSeen: refusedAt},
+			{Reason: clusterv1.ReasonProgrammed, LastSeen: metav1.NewTime(refusedAt.Add(readyAfter))},
+		}
+
+		e := Explanation{Stages: withUnusableClass([]output.Stage{{State: output.Broken, Reason: symptom}}, events)}
+		if got := e.FirstFailure().Reason; got != want {
+			t.Errorf("ready after %s: got %s, want %s", readyAfter, got, want)
+		}
+	}
+}
+
 func TestRefusedEndpointsPrecedeTheirSymptom(t *testing.T) {
 	const refused, unreachable = feedback.ReasonEndpointNotAllowed, clusterv1.ReasonTargetsUnreachable
 	for name, tc := range map[string]struct {
