@@ -36,6 +36,9 @@ func TestOldestVersionsEnforceRules(t *testing.T) {
 		policy := kubetest.Parse(t, read(t, "..", "..", "examples", "gateway", "policy.yaml"))
 		policy.SetNamespace(tenant.namespace(t))
 		admin.create(policy, "")
+		for _, object := range parseAll(t, read(t, "..", "..", "examples", "ingress-classes", "internal.yaml")) {
+			admin.create(object, "")
+		}
 
 		t.Run("traffic permissions", func(t *testing.T) { testTrafficPermissions(t, tenant) })
 		t.Run("forged traffic requests", func(t *testing.T) { testForgedTrafficRequests(t, tenant) })
