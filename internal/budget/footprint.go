@@ -248,7 +248,7 @@ func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, por
 	}
 	if v.Listener == (lb.ListenerID{}) && len(v.Passthrough) == 0 {
 		chain := reservation{hostKey: keyOf(route, ""), certificate: v.Certificate, bytes: tls * TLSChainBytes}
-		if slices.ContainsFunc(v.Rules, verifiesClients) {
+		if slices.ContainsFunc(v.Rules, verifiesClients) || !v.TLS.IsZero() {
 			chain.hostKey = key
 			chain.bytes += tls * ports.tableBytes()
 		}

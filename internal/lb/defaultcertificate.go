@@ -25,7 +25,7 @@ type DefaultCertificateScope struct {
 func MissingCertificate(a Attachment, hosts []*Host, defaultLeaf *x509.Certificate) *Problem {
 	for _, name := range a.Route.DefaultCertificate.Expected {
 		i, found := slices.BinarySearchFunc(hosts, name, func(h *Host, name string) int { return cmp.Compare(h.Name, name) })
-		if !found || len(hosts[i].Passthrough) > 0 {
+		if !found || len(hosts[i].Passthrough) > 0 || hosts[i].TLS.Invalid {
 			continue
 		}
 

@@ -22,6 +22,7 @@ const (
 	FeatureHTTP2Backends
 	FeatureTLSBackends
 	FeaturePassthrough
+	FeatureTLSPolicy
 	FeatureRequestMatches
 	FeatureSplit
 	FeatureRedirect
@@ -108,6 +109,9 @@ var featureTable = []feature{{
 }, {
 	id: FeaturePassthrough, kind: actionFeature, name: "TLS passthrough",
 	host: func(h *VirtualHost) bool { return len(h.Passthrough) > 0 },
+}, {
+	id: FeatureTLSPolicy, kind: actionFeature, name: "settings for TLS versions and ciphers",
+	host: func(h *VirtualHost) bool { return !h.TLS.IsZero() },
 }, {
 	id: FeatureRequestMatches, kind: matchFeature, name: "method and query matches",
 	rule: func(r *Rule) bool { return r.Method != "" || len(r.Query) > 0 },
@@ -244,6 +248,9 @@ func (b *Backend) Features() (needed Features) {
 func (r *Route) Features() (needed Features) {
 	if len(r.Listeners) > 0 {
 		needed |= FeatureListeners
+	}
+	if !r.TLS.IsZero() || slices.ContainsFunc(r.Listeners, func(l RouteListener) bool { return !l.TLS.IsZero() }) {
+		needed |= FeatureTLSPolicy
 	}
 	for _, backend := range r.Backends {
 		needed |= backend.Features()

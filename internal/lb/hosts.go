@@ -38,6 +38,8 @@ type Host struct {
 	// SharesConnections lets a data plane serve the host on the TLS connections to the Tenant's other hosts
 	// that have it, and on those without SNI.
 	SharesConnections bool
+	// TLS applies to the handshakes with Certificate. The hosts that share connections have the same.
+	TLS TLSPolicy
 	// HSTS is that of the first VirtualHost. It is set only with TLS.
 	HSTS string
 	// PrimaryRoute is the Route whose metrics and logs include the requests that match no rule. It is empty
@@ -93,6 +95,7 @@ func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
 	m.index = indexAliases(routes)
 	m.fallbacks = map[string]CertificateID{}
 	m.defaultCertificate = indexDefaultCertificate(routes)
+	m.sharedTLS = sharedTLSPolicies(routes)
 	for _, a := range routes {
 		m.addListeners(a)
 	}
@@ -134,6 +137,7 @@ type hostMerger struct {
 	// fallbacks holds the first fallback certificate of each declared host.
 	fallbacks          map[string]CertificateID
 	defaultCertificate defaultCertificateIndex
+	sharedTLS          map[TenantID]TLSPolicy
 }
 
 func (m *hostMerger) addListeners(a Attachment) {
@@ -180,6 +184,7 @@ func (m *hostMerger) addVirtualHost(tenant TenantID, route string, v *VirtualHos
 	m.owners[v.Name] = cmp.Or(m.owners[v.Name], v.Owner)
 	h.Block = cmp.Or(h.Block, v.Block)
 	h.Rules = append(h.Rules, v.Rules...)
+	h.TLS = cmp.Or(h.TLS, v.TLS)
 	if h.Passthrough == nil && v.Passthrough != nil {
 		h.Passthrough = v.Passthrough
 		h.PassthroughRoute = route
@@ -227,6 +232,7 @@ func (m *hostMerger) complete(declared *Host) *Host {
 		} else {
 			h.SharesConnections = h.Certificate != CertificateID{} || h.Name == ""
 		}
+		m.applyTLSPolicy(h, declared.TLS)
 	}
 
 	h.Block = inheritBlock(lineage)
@@ -288,6 +294,7 @@ func (m *hostMerger) useListenerTLS(h *Host, lineage []*Host) {
 
 // useListenerCertificates gives h those certificates of its listener that are available.
 func (m *hostMerger) useListenerCertificates(h *Host) {
+	h.TLS = h.Listener.TLS
 	for _, name := range h.Listener.Certificates {
 		certificate := CertificateID{Tenant: h.Tenant, Name: name}
 		if !m.port.HasCertificate(certificate) {

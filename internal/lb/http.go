@@ -78,6 +78,8 @@ type RouteListener struct {
 	// ClientCABundle, if set, holds the valid PEM certificates against which clients are verified.
 	ClientCABundle         string
 	AllowUnverifiedClients bool
+	// TLS is complete and valid.
+	TLS TLSPolicy
 }
 
 // VirtualHost is one Route's part of the configuration of a hostname.
@@ -100,6 +102,8 @@ type VirtualHost struct {
 	CertificateIsFallback bool
 	// HSTS is the Strict-Transport-Security header of HTTPS responses, or "". Data planes may ignore it.
 	HSTS string
+	// TLS, unless it is zero, replaces that of the Route.
+	TLS TLSPolicy
 	// Passthrough, if set, receives the TLS connections.
 	Passthrough []Share
 	Rules       []*Rule
@@ -121,6 +125,10 @@ type Route struct {
 	Unserved []VirtualHost
 	// DefaultCertificate says which of the Hosts can use the hub's default certificate.
 	DefaultCertificate DefaultCertificateScope
+	// TLS is the policy of the class, or with OverridesTLS the Route's own. The first Route that overrides
+	// it decides for all of the tenant's hosts without a listener.
+	TLS          TLSPolicy
+	OverridesTLS bool
 	// Backends describes the Pools that the Route uses. They are in its tenant's Snapshot.
 	Backends map[PoolID]Backend
 }

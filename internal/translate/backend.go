@@ -155,6 +155,7 @@ func (f *validator) validateProxyClass(class *v1alpha1.LoadBalancerClass) {
 		f.degrade("spec.proxy.sourceIP", clusterv1.ReasonInvalid, "unknown value %q, so client IPs are masqueraded; use Direct, Preserve or Masquerade", p.SourceIP)
 	}
 	f.validateTrustedProxies(class)
+	f.validateClassTLS(class)
 }
 
 // validateForProxy reports the fields that Fairlead's proxies ignore or cannot serve.

@@ -29,6 +29,9 @@ func (f *validator) validateContourClass(class *v1alpha1.LoadBalancerClass) {
 		f.degrade("spec", clusterv1.ReasonNotSupported,
 			"Contour has its own address and settings; remove addressPools, defaults and ingress.sharedLoadBalancer")
 	}
+	if classTLS(class) != nil {
+		f.reject("spec.ingress.tls", clusterv1.ReasonNotSupported, "Fairlead cannot set Contour's TLS versions and ciphers; remove tls")
+	}
 	if setsTrustedProxies(class) {
 		f.reject("spec.ingress", clusterv1.ReasonNotSupported,
 			"Fairlead cannot set the proxies that Contour trusts; remove trustedProxies, clientAddressHeader and acceptProxyProtocol")

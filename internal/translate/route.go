@@ -78,6 +78,7 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 		tenant:      tenant,
 		shared:      parent.Namespace != r.Namespace || support == RoutesWithoutParent,
 		delegations: delegations,
+		classTLS:    classTLS(class),
 		out: &lb.Route{
 			Name:         r.Name,
 			Precedence:   r.Spec.Precedence,

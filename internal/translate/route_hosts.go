@@ -26,6 +26,8 @@ type routeConverter struct {
 	// shared is true if the LoadBalancer also serves other tenants.
 	shared      bool
 	delegations func() policy.Delegations
+	// classTLS can be nil.
+	classTLS *v1alpha1.TLSPolicy
 	// clientAuth is for the rules that ask for it.
 	clientAuth *lb.ClientAuth
 	// expressions holds those of all rules.
@@ -38,6 +40,8 @@ func (c *routeConverter) convert() *lb.Route {
 		c.addBackend(&c.in.Spec.Backends[i])
 	}
 	c.clientAuth = c.routeClientAuth(c.in.Spec.ClientAuth)
+	c.out.TLS = c.convertTLSPolicy("spec.tls", nil)
+	c.out.OverridesTLS = c.in.Spec.TLS != nil
 	c.out.Listeners = c.routeListeners(c.in.Spec.Listeners)
 	for i := range c.in.Spec.VirtualHosts {
 		c.addVirtualHost(fmt.Sprintf("spec.virtualHosts[%d]", i), &c.in.Spec.VirtualHosts[i])
@@ -98,6 +102,9 @@ func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) 
 	}
 	if isPrintable(in.StrictTransportSecurity) {
 		host.HSTS = in.StrictTransportSecurity
+	}
+	if len(in.CipherSuites) > 0 {
+		host.TLS = c.convertTLSPolicy(field+".cipherSuites", &v1alpha1.TLSPolicy{CipherSuites: in.CipherSuites})
 	}
 	if c.shared && host.Depth != lb.OneLabel {
 		c.degrade(field+".wildcardDepth", clusterv1.ReasonNotSupported,

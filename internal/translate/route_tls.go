@@ -24,20 +24,25 @@ func listenerID(ref *v1alpha1.ListenerReference) lb.ListenerID {
 	return lb.ListenerID{Port: portNumber(ref.Port), Hostname: ref.Hostname}
 }
 
-// routeListeners converts listeners. One that cannot verify its clients refuses them all.
-func (f *validator) routeListeners(in []v1alpha1.RouteListener) (out []lb.RouteListener) {
+// routeListeners converts listeners. One that cannot apply its TLS settings refuses all clients.
+func (c *routeConverter) routeListeners(in []v1alpha1.RouteListener) (out []lb.RouteListener) {
 	for i, l := range in {
 		field := fmt.Sprintf("spec.listeners[%d]", i)
 		if l.Hostname != "" && !isHostPattern(l.Hostname) {
-			f.degrade(field, clusterv1.ReasonInvalid, "listener %q is not served because it is not a DNS name in lower case; correct it", l.Hostname)
+			c.degrade(field, clusterv1.ReasonInvalid, "listener %q is not served because it is not a DNS name in lower case; correct it", l.Hostname)
 			continue
 		}
 		listener, err := routeListener(&l)
 		if err != nil {
-			f.degrade(field, clusterv1.ReasonInvalid, "the listener on port %d refuses connections because clientCABundle %v", l.Port, err)
+			c.degrade(field, clusterv1.ReasonInvalid, "the listener on port %d refuses connections because clientCABundle %v", l.Port, err)
+		}
+		if len(l.Certificates) > 0 {
+			listener.TLS = c.convertTLSPolicy(field+".tls", l.TLS)
+		}
+		if err != nil || listener.TLS.Invalid {
 			listener = lb.RouteListener{ListenerID: listenerID(&l.ListenerReference)}
 		}
-		listener.Route = f.object.Name
+		listener.Route = c.object.Name
 		out = append(out, listener)
 	}
 	return out

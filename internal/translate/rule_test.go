@@ -22,6 +22,7 @@ const validHosts = `
   certificate: shop
   certificateIsFallback: true
   expectsDefaultCertificate: true
+  cipherSuites: [AES128-SHA]
   passthrough: [{backend: web, weight: 2}]
   rules:
   - path: {type: RegularExpression, value: /(.*), rank: 2}

@@ -12,8 +12,8 @@ const DefaultCertificateSecret = "fairlead-default-certificate"
 // GatewayController is the spec.controllerName of the GatewayClasses that agents serve.
 const GatewayController = "fairlead.dev/gateway"
 
-// ClassIngress configures how a class serves Ingresses. The settings for trusted proxies also apply to
-// the HTTP, HTTPS and TLS listeners of Gateways.
+// ClassIngress configures how a class serves Ingresses. The settings for trusted proxies and TLS also
+// apply to the HTTP, HTTPS and TLS listeners of Gateways.
 //
 // +kubebuilder:validation:XValidation:rule="has(self.trustedProxies) || !has(self.clientAddressHeader) && !(has(self.acceptProxyProtocol) && self.acceptProxyProtocol)",message="acceptProxyProtocol and clientAddressHeader need trustedProxies"
 type ClassIngress struct {
@@ -55,6 +55,10 @@ type ClassIngress struct {
 	// Gateways and Contour always forward them.
 	// +optional
 	AllowUnderscoresInHeaders bool `json:"allowUnderscoresInHeaders,omitempty"`
+	// tls holds the default TLS versions and ciphers for the clients of Ingresses and Gateways. Tenants can
+	// override each field. It needs the Envoy data plane.
+	// +optional
+	TLS *TLSPolicy `json:"tls,omitempty"`
 }
 
 // ClassContour serves Ingresses with a Contour installation in the hub. The manager writes an
@@ -443,6 +447,9 @@ type RouteListener struct {
 	// allowUnverifiedClients also accepts clients with an invalid certificate or none.
 	// +optional
 	AllowUnverifiedClients bool `json:"allowUnverifiedClients,omitempty"`
+	// tls overrides fields of spec.tls.
+	// +optional
+	TLS *TLSPolicy `json:"tls,omitempty"`
 }
 
 // AliasOfUnlistedHosts is the VirtualHost.AliasOf that refers to the virtual hosts without hostnames.
@@ -494,6 +501,13 @@ type VirtualHost struct {
 	// It does not apply to passthrough.
 	// +optional
 	Block *Block `json:"block,omitempty"`
+	// cipherSuites overrides that field of spec.tls, except on a listener. The first Route that sets it for a
+	// hostname decides.
+	// +optional
+	// +kubebuilder:validation:MaxItems=32
+	// +kubebuilder:validation:items:MaxLength=64
+	// +listType=atomic
+	CipherSuites []string `json:"cipherSuites,omitempty"`
 	// strictTransportSecurity is the value of that header in HTTPS responses. The first Route with a
 	// hostname decides. Only Envoy sends the header; other data planes ignore this field.
 	// +optional
@@ -611,6 +625,10 @@ type RouteSpec struct {
 	// clientAuth verifies the clients of the virtual hosts that have a rule with clientAuth.
 	// +optional
 	ClientAuth *ClientAuth `json:"clientAuth,omitempty"`
+	// tls overrides fields of the class's spec.ingress.tls. On the ports without listeners, the first Route
+	// that sets it decides for all of the namespace's hostnames, because they share connections.
+	// +optional
+	TLS *TLSPolicy `json:"tls,omitempty"`
 	// virtualHosts lists the hostnames and their rules.
 	// +optional
 	// +kubebuilder:validation:MaxItems=256

@@ -59,6 +59,8 @@ type settings struct {
 	backendServerName string
 
 	clientAuth clientAuthSettings
+	// cipherSuites is nil for those of the class.
+	cipherSuites []string
 
 	// splits divides requests between a canary and its main Ingress. The first match wins.
 	splits []split
@@ -138,6 +140,7 @@ func parseInClass(annotations map[string]string, class ingressv1.IngressClassPar
 	p.parseTimeouts()
 	p.parseSourceRanges()
 	p.parseClientAuth()
+	p.parseCiphers()
 	p.parseCORS()
 	p.parseAuthentication()
 	p.parseAuthCA(authCASecret(annotations))

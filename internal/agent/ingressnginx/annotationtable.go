@@ -75,6 +75,11 @@ var annotationTable = []annotationRow{
 	},
 	{
 		class: annotationSupported,
+		names: []string{"ssl-ciphers"},
+		note:  "[names of cipher suites](tls.md#ssl-ciphers), without keywords such as `HIGH`",
+	},
+	{
+		class: annotationSupported,
 		names: []string{"proxy-redirect-from", "proxy-redirect-to", "proxy-cookie-domain", "proxy-cookie-path"},
 		note:  "[a backend's redirects and cookies](ingress.md#redirects-and-cookies-of-backends)",
 	},
@@ -303,7 +308,7 @@ var annotationTable = []annotationRow{
 	{
 		class: annotationHarmless,
 		names: []string{"ssl-prefer-server-ciphers"},
-		note:  "the proxies offer only strong ciphers",
+		note:  "the proxies choose among the allowed ciphers",
 	},
 	{
 		class: annotationHarmless,
@@ -375,12 +380,6 @@ var annotationTable = []annotationRow{
 		remedy:         "remove it, and also session-cookie-samesite if those browsers matter",
 		needs:          "session-cookie-samesite",
 		harmlessValues: []string{"false"},
-	},
-	{
-		class:  annotationChangesBehavior,
-		names:  []string{"ssl-ciphers"},
-		note:   "clients can use the proxies' default ciphers",
-		remedy: "move the ciphers to spec.tls of the IngressClassParameters",
 	},
 	{
 		class:          annotationChangesBehavior,

@@ -137,6 +137,7 @@ func (t *translation) addHost(in Input, plan hostPlan) {
 	if plan.name != "" {
 		host.Hostnames = []string{plan.name}
 	}
+	host.CipherSuites = t.cipherSuites
 	// The proxy selects a passthrough backend by the server name, so the host needs one.
 	if t.passthrough && plan.name != "" && len(plan.paths) > 0 {
 		backend := t.useMainBackend(in, passthroughEntry(plan.paths).backend)

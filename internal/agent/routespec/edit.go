@@ -162,6 +162,11 @@ func (c *comparison) attach(out *v1alpha1.RouteSpec) {
 	}
 	out.ClassName = at.ClassName
 	out.LoadBalancer = at.LoadBalancer
+
+	out.TLS = at.TLS // It belongs to the address.
+	if !equality.Semantic.DeepEqual(c.current.TLS, c.desired.TLS) {
+		c.tightens = true
+	}
 }
 
 // keepListeners makes each changed listener refuse its clients.
@@ -206,6 +211,10 @@ func (c *comparison) keepHost(out *v1alpha1.RouteSpec, host v1alpha1.VirtualHost
 		if c.reblocked.Has(key) {
 			c.tightens = true
 			host.Block = nil // Its rules are closed, and it must not replace the newer list of another Route.
+		}
+		if !slices.Equal(old.cipherSuites, next.cipherSuites) {
+			c.tightens = true
+			host.CipherSuites = next.cipherSuites
 		}
 		// An alias has the restrictions of its original.
 		if next.aliasOf != "" && next.aliasOf != old.aliasOf && !old.isRefused() {

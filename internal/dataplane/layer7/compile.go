@@ -116,6 +116,7 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 	}
 
 	problems = append(problems, missingCertificates(out, attached)...)
+	problems = append(problems, tlsPolicyProblems(out, attached)...)
 
 	c.last = out
 	c.tenants = tenants

@@ -26,6 +26,19 @@ func (m *model) configureTLS(l *listener) {
 			"tls.frontendValidation is not supported; remove this listener, install Gateway API 1.5 or later, and use spec.tls.frontend"))
 		return
 	}
+
+	policy, err := tlsPolicyOf(tls.Options)
+	if err != nil {
+		l.reject(problemf(gwv1.ListenerReasonUnsupportedValue, "tls.options is invalid: %v", err))
+		return
+	}
+	if policy != nil && ptr.Deref(tls.Mode, "") == gwv1.TLSModePassthrough {
+		l.reject(problemf(gwv1.ListenerReasonUnsupportedValue,
+			"tls.options cannot apply with the mode Passthrough; remove them, and configure the backends"))
+		return
+	}
+	l.declared.TLS = policy
+
 	if l.Protocol == gwv1.TLSProtocolType {
 		l.declared.Passthrough = true
 		if ptr.Deref(tls.Mode, "") == gwv1.TLSModePassthrough {

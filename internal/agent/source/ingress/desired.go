@@ -276,6 +276,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 
 	route := b.newRoute(at)
 	route.Spec.ClientAuth = in.Prepared.ClientAuth
+	route.Spec.TLS = in.Class.TLS.DeepCopy()
 	route.Spec.Backends, err = b.resolveBackends(ctx, t)
 	if err != nil {
 		return nil, err

@@ -68,6 +68,7 @@ func (l *listener) chain(h *lb.Host) *filterChain {
 		tenant:       l.tenantOf(h),
 		certificates: h.Certificates(),
 		shared:       h.SharesConnections,
+		policy:       h.TLS,
 	}
 }
 
@@ -85,6 +86,7 @@ func (l *listener) statPrefix(h *lb.Host) string {
 
 func downstreamTLS(h *lb.Host) *tlsv3.DownstreamTlsContext {
 	c := &tlsv3.DownstreamTlsContext{CommonTlsContext: usingCertificates(h.Certificates()...)}
+	c.CommonTlsContext.TlsParams = tlsParameters(h.TLS)
 	if len(h.Passthrough) == 0 {
 		c.CommonTlsContext.AlpnProtocols = []string{"h2", "http/1.1"}
 	}

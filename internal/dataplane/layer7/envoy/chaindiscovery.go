@@ -30,6 +30,7 @@ type filterChain struct {
 	certificates []lb.CertificateID
 	// shared is true if the chain uses the shared table of its tenant.
 	shared bool
+	policy lb.TLSPolicy
 }
 
 // sendRequestedChains returns once Envoy has accepted or rejected the chains that it is waiting for.

@@ -15,7 +15,8 @@ import (
 )
 
 // listenerFeatures holds the features that listeners and their tables implement.
-const listenerFeatures = lb.FeatureListeners | lb.FeaturePassthrough | lb.FeatureDeepWildcards | lb.FeatureTrustedProxies | lb.FeatureClientAuth
+const listenerFeatures = lb.FeatureListeners | lb.FeaturePassthrough | lb.FeatureDeepWildcards | lb.FeatureTrustedProxies | lb.FeatureClientAuth |
+	lb.FeatureTLSPolicy
 
 // listener holds the resources of a Listener. Without TLS, it has one route table. With TLS, each host
 // uses a filter chain, and a table of its own or that of its tenant.

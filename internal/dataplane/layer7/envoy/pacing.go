@@ -242,7 +242,7 @@ func (l *listener) interimChain(previous *listener, serverName string, wanted *f
 	}
 
 	sameSharedTable := current.shared && wanted.shared && current.tenant == wanted.tenant
-	if current.Name == wanted.Name || sameSharedTable {
+	if current.Name == wanted.Name || sameSharedTable && current.policy == wanted.policy {
 		return current
 	}
 	return nil

@@ -20,8 +20,8 @@ func servesClientsWithoutSNI(l *layer7.Listener, h *lb.Host) bool {
 // chainWithoutSNI returns the filter chain for the clients without SNI, or nil if none is needed.
 func (l *listener) chainWithoutSNI(chains hostChains) *filterChain {
 	hosts := l.source.Hosts
-	needed := slices.ContainsFunc(hosts, func(h *lb.Host) bool { return chains[h] != nil && servesClientsWithoutSNI(l.source, h) })
-	if !needed || hosts[0].Name == "" && chains[hosts[0]] != nil {
+	first := slices.IndexFunc(hosts, func(h *lb.Host) bool { return chains[h] != nil && servesClientsWithoutSNI(l.source, h) })
+	if first < 0 || hosts[0].Name == "" && chains[hosts[0]] != nil {
 		return nil
 	}
 
@@ -32,7 +32,7 @@ func (l *listener) chainWithoutSNI(chains hostChains) *filterChain {
 	if l.unusable[certificate] != "" {
 		return nil
 	}
-	return l.chain(&lb.Host{Tenant: l.source.ID.Tenant, Certificate: certificate, SharesConnections: true})
+	return l.chain(&lb.Host{Tenant: l.source.ID.Tenant, Certificate: certificate, SharesConnections: true, TLS: hosts[first].TLS})
 }
 
 // addGeneratedCertificate must follow buildSecrets.

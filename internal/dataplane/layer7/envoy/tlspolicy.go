@@ -1,0 +1,33 @@
+package envoy
+
+import (
+	"crypto/tls"
+	"strings"
+
+	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+var tlsVersions = map[uint16]tlsv3.TlsParameters_TlsProtocol{
+	tls.VersionTLS10: tlsv3.TlsParameters_TLSv1_0,
+	tls.VersionTLS11: tlsv3.TlsParameters_TLSv1_1,
+	tls.VersionTLS12: tlsv3.TlsParameters_TLSv1_2,
+	tls.VersionTLS13: tlsv3.TlsParameters_TLSv1_3,
+}
+
+// tlsParameters returns nil for Envoy's defaults.
+func tlsParameters(policy lb.TLSPolicy) *tlsv3.TlsParameters {
+	if policy.IsZero() {
+		return nil
+	}
+
+	isColon := func(r rune) bool { return r == ':' }
+	oldest, newest := policy.Versions()
+	return &tlsv3.TlsParameters{
+		TlsMinimumProtocolVersion: tlsVersions[oldest],
+		TlsMaximumProtocolVersion: tlsVersions[newest],
+		CipherSuites:              strings.FieldsFunc(policy.CipherSuites, isColon),
+		EcdhCurves:                strings.FieldsFunc(policy.Curves, isColon),
+	}
+}
