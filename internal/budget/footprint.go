@@ -342,6 +342,7 @@ func (m *measurer) rule(rule *lb.Rule) ruleCost {
 	}
 
 	c = ruleCost{match: m.match(&rule.Match), actionBytes: actionBytes(rule) + accessBytes(rule), audience: audienceOf(rule)}
+	c.actionBytes += compressionBytes(rule.Compression)
 	switch {
 	case rule.RewritePath != "" && rule.PathType == lb.PathRegex:
 		e := m.expression(rule.Path)

@@ -27,6 +27,7 @@ const (
 	FeatureSplit
 	FeatureRedirect
 	FeatureMirrors
+	FeatureCompression
 	FeatureErrorPages
 	FeatureHeaderChanges
 	FeatureTimeout
@@ -125,6 +126,9 @@ var featureTable = []feature{{
 }, {
 	id: FeatureMirrors, kind: actionFeature, name: "mirrors",
 	rule: func(r *Rule) bool { return len(r.Mirrors) > 0 || r.MirrorHostname != "" },
+}, {
+	id: FeatureCompression, kind: actionFeature, name: "compression",
+	rule: func(r *Rule) bool { return r.Compression != Compression{} },
 }, {
 	id: FeatureErrorPages, kind: actionFeature, name: "error pages",
 	rule: func(r *Rule) bool { return r.ErrorPages != nil },
@@ -270,12 +274,17 @@ type HTTPSupport struct {
 
 // Restrict returns r if the data plane supports it. Otherwise, it returns the reason and a Route that
 // refuses the same requests, so that no other Route serves them without r's access restrictions.
+// If only compression is missing, the Route is served without it, and the problem is a warning.
 func (s HTTPSupport) Restrict(tenant TenantID, r *Route) (*Route, *Problem) {
 	r = s.restrictUnserved(r)
 	missing := r.Features() &^ s.Features
 	if missing == 0 {
 		return r, nil
 	}
+	if missing == FeatureCompression {
+		return s.omitCompression(tenant, r)
+	}
+	missing &^= FeatureCompression
 
 	denied := *r
 	denied.Listeners = nil

@@ -53,6 +53,7 @@ type Rule struct {
 
 	RequestHeaders, ResponseHeaders HeaderChanges
 	ResponseRewrites                []ResponseRewrite
+	Compression                     Compression
 	// RewritePath, if set, replaces the whole path. With PathRegex, $1 to $9 stand for groups.
 	RewritePath string
 	// RewritePrefix, if set, replaces the matched part of a PathPrefix. It excludes RewritePath.

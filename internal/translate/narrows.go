@@ -52,6 +52,7 @@ func otherRestrictions(rule v1alpha1.RouteRule) v1alpha1.RouteRule {
 	rule.RequestHeaders = nil
 	rule.ResponseHeaders = nil
 	rule.ResponseRewrites = nil
+	rule.Compression = nil
 	rule.RedirectToHTTPS = false
 	rule.RewritePath = ""
 	rule.RewritePrefix = ""

@@ -42,6 +42,7 @@ func convertRule(in *v1alpha1.RouteRule, backend backendResolver) (rule *lb.Rule
 		c.convertRewrites,
 		c.convertHeaderChanges,
 		c.convertResponseRewrites,
+		c.convertCompression,
 		c.convertLimits,
 		c.checkGrowth, // It is last, because it measures all other features.
 	} {

@@ -97,6 +97,7 @@ const validHosts = `
     mirrors: [{backend: web}]
     mirrorHostname: test.example.com
     responseRewrites: [{target: Location, from: /a, to: /b}]
+    compression: {encodings: [gzip]}
     errorPages: {backend: web, statusCodes: [404], proxyErrorsOnly: true, setHeaders: [{name: a, value: "${host}", template: true}]}
 `
 

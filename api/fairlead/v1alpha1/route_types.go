@@ -340,6 +340,9 @@ type RouteRule struct {
 	// +kubebuilder:validation:MaxItems=8
 	// +listType=atomic
 	ResponseRewrites []ResponseRewrite `json:"responseRewrites,omitempty"`
+	// compression compresses the responses of backends. A data plane without it serves them unchanged.
+	// +optional
+	Compression *Compression `json:"compression,omitempty"`
 	// redirectToHTTPS answers unencrypted requests with status 308, except ACME HTTP-01 challenges.
 	// +optional
 	RedirectToHTTPS bool `json:"redirectToHTTPS,omitempty"`

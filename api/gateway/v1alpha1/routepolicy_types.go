@@ -74,6 +74,9 @@ type RoutePolicySpec struct {
 	// affinity sends related requests to the same Pod. It needs a rule with one backend and Pod targets.
 	// +optional
 	Affinity *HashAffinity `json:"affinity,omitempty"`
+	// compression compresses text responses for the clients that accept it.
+	// +optional
+	Compression *fairleadv1.Compression `json:"compression,omitempty"`
 }
 
 // TargetReference identifies an object in the namespace of the policy, or a part of it.

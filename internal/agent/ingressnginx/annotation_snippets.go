@@ -42,6 +42,7 @@ var tuningDirectives = sets.New(
 	"ssl_buffer_size", "ssl_session_cache", "ssl_session_tickets", "ssl_session_timeout", "subrequest_output_buffer_size",
 	"tcp_nodelay", "tcp_nopush", "ssl_dhparam", "ssl_prefer_server_ciphers",
 	"sub_filter_last_modified", "sub_filter_once", "sub_filter_types",
+	"zstd",
 )
 
 // offByDefault holds the directives that change nothing with the value "off".
@@ -83,6 +84,7 @@ func (s *snippetParser) applySnippet(name string, apply func(directive) error) {
 	for _, d := range directives {
 		if isTuning(d) {
 			s.extendIdleTimeout(d)
+			s.switchCompression(d)
 			continue
 		}
 		if insertsIntoBodies(d) {

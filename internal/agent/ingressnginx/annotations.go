@@ -71,6 +71,8 @@ type settings struct {
 
 	fallback fallback
 	mirror   mirror
+	// encodings holds those that a snippet turns on or off.
+	encodings map[v1alpha1.Encoding]bool
 
 	// rejected is true if no request may reach a backend.
 	rejected bool

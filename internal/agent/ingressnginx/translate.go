@@ -235,6 +235,7 @@ func (t *translation) backendRules(in Input, rule v1alpha1.RouteRule, e entry) [
 	rule.RewriteHostname = expandUpstreamHost(t.upstreamHost, in.Main.Namespace, e.backend.Service)
 	rule.ErrorPages = t.errorPages(in, e.backend.Service)
 	t.addMirror(in, &rule)
+	rule.Compression = t.compression(in.Class.Compression)
 	if in.Canary != nil {
 		return t.canaryRules(in, rule, e)
 	}

@@ -186,7 +186,7 @@ func harmlessFields() (paths []string) {
 			"Redirect", "Response", // They exclude Backend and Split, whose removal counts.
 			"Percent", "Affinity", "Retry", "Mirrors", "MirrorHostname", "ErrorPages", "RequestHeaders", "ResponseHeaders",
 			"ResponseRewrites", "RedirectToHTTPS", "RewritePath", "RewritePrefix", "RewriteHostname", "Timeout", "IdleTimeout",
-			"MaxBodyBytes", "ClientLimits", "CORS",
+			"MaxBodyBytes", "ClientLimits", "CORS", "Compression",
 		},
 	} {
 		for _, name := range names {

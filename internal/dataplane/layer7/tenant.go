@@ -143,7 +143,7 @@ func extraRequestsOf(r *lb.Route) map[lb.PoolID]int {
 
 	pools := map[lb.PoolID]int{}
 	for rule := range rules {
-		extra := budget.ExtraRequests(rule)
+		extra := budget.ExtraRequests(rule) + budget.CompressionRequests(rule)
 		if extra == 0 {
 			continue
 		}

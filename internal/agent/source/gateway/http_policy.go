@@ -57,6 +57,7 @@ func (b *binding) applyPolicy(rule *v1alpha1.RouteRule, p *routePolicy) {
 	}
 	rule.BasicAuth = cmp.Or(rule.BasicAuth, p.settings.BasicAuth)
 	rule.ClientLimits = cmp.Or(rule.ClientLimits, p.settings.ClientLimits)
+	rule.Compression = cmp.Or(rule.Compression, p.settings.Compression)
 
 	if p.settings.Affinity == nil || rule.Affinity != nil || rule.Redirect != nil {
 		return

@@ -70,6 +70,7 @@ func (m *model) convertRoutePolicy(p *routePolicy) error {
 	p.settings.DeniedSourceRanges, deniedErr = canonicalRanges("deniedSourceRanges", p.Spec.DeniedSourceRanges)
 	p.settings.ClientLimits = p.Spec.ClientLimits
 	p.settings.MaxBodyBytes = p.Spec.MaxBodyBytes
+	p.settings.Compression = p.Spec.Compression
 	if affinity := p.Spec.Affinity; affinity != nil {
 		p.settings.Affinity = &v1alpha1.Affinity{HashKey: v1alpha1.Template(affinity.HashKey)}
 	}

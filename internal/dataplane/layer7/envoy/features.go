@@ -43,6 +43,7 @@ var ruleFeatures = []ruleFeature{
 	{implements: lb.FeatureResponses, apply: applyResponse},
 	{implements: lb.FeatureAffinity, apply: applyAffinity, filter: &sessionFilter},
 	{implements: lb.FeatureResponseRewrites, apply: applyResponseRewrites, filter: &responseRewritesFilter},
+	{implements: lb.FeatureCompression, apply: applyCompression},
 	{implements: lb.FeatureRetries, apply: applyRetry},
 	{implements: lb.FeatureTimeout | lb.FeatureIdleTimeout, apply: applyTimeouts},
 	{implements: lb.FeatureErrorPages, apply: applyErrorPages, filter: &errorPagesFilter},

@@ -110,6 +110,7 @@ func exampleRules() []*lb.Rule {
 	}, {
 		Backend:          web,
 		ResponseRewrites: []lb.ResponseRewrite{{Target: lb.RewriteLocation, From: "/a", To: "/b"}},
+		Compression:      lb.Compression{Gzip: true, Brotli: true, Zstd: true},
 	}, {
 		RedirectToHTTPS: true,
 	}}

@@ -30,6 +30,9 @@ const (
 	attributeNamespace = "envoy.filters.http.ext_proc"
 )
 
+// rewritesProcessor names the entry in the list of responseRewritesFilter that asks the proxy.
+const rewritesProcessor = "rewrites"
+
 // responseRewritesFilter must follow sessionFilter, so that it does not see that filter's cookie.
 var responseRewritesFilter = httpFilter{name: "response-rewrites", config: &filterchainv3.FilterChainConfig{}}
 
@@ -56,9 +59,7 @@ func applyResponseRewrites(route *routev3.Route, rule *lb.Rule) {
 			AllowedHeaders: &matcherv3.ListStringMatcher{Patterns: []*matcherv3.StringMatcher{exactMatcher("location"), exactMatcher("set-cookie")}},
 		},
 	}
-	responseRewritesFilter.enable(route, &filterchainv3.FilterChainConfigPerRoute{FilterChain: &filterchainv3.FilterChain{
-		Filters: []*corev3.TypedExtensionConfig{{Name: "rewrites", TypedConfig: pack(processor)}},
-	}})
+	setResponseFilters(route, []*corev3.TypedExtensionConfig{{Name: rewritesProcessor, TypedConfig: pack(processor)}})
 }
 
 // rewriteResponse answers the filter of applyResponseRewrites.

@@ -131,6 +131,9 @@ func servedRoutes(h *lb.Host, parts []*routePart) []*routev3.Route {
 			panic(err) // The message is a result of encode.
 		}
 	}
+	for _, route := range all.Routes {
+		removeCompression(route) // Rules that differ in it must not cause a redirect.
+	}
 	return slices.DeleteFunc(all.Routes, func(r *routev3.Route) bool {
 		return r.GetDirectResponse() != nil && len(r.TypedPerFilterConfig) == 0
 	})

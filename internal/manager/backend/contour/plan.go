@@ -216,7 +216,11 @@ func (p *plan) restrict(model *lb.Route) *lb.Route {
 	}
 
 	model, problem := dataplane.Restrict(lb.TenantID(p.namespace), model)
-	if problem != nil {
+	switch {
+	case problem == nil:
+	case problem.Effect == lb.Degraded:
+		status.Degraded = append(status.Degraded, diag.Problem{Reason: problem.Reason, Message: problem.Message})
+	default:
 		status.Failure = &diag.Problem{Reason: problem.Reason, Message: problem.Message}
 	}
 	return model
