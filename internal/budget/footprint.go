@@ -164,12 +164,16 @@ func (m *measurer) route(route *lb.Route, ports Ports) *footprint {
 	f := &footprint{hosts: map[hostKey]*hostFootprint{}, fixedBytes: countersBytes, terminations: terminationsOf(route, ports)}
 
 	for _, backend := range route.Backends {
-		f.fixedBytes += backendBytes
+		clusters := int64(1)
+		if backend.HTTP1Upgrades {
+			clusters++
+		}
+		f.fixedBytes += clusters * backendBytes
 		if backend.TLS {
-			f.fixedBytes += backendTLSBytes
+			f.fixedBytes += clusters * backendTLSBytes
 		}
 		if backend.Verify != nil {
-			f.fixedBytes += textBytes(backend.Verify.CABundle)
+			f.fixedBytes += clusters * textBytes(backend.Verify.CABundle)
 		}
 	}
 	f.fixedBytes += passthroughBytes(route)
@@ -303,6 +307,9 @@ func (m *measurer) loads(v *lb.VirtualHost) (rules, denials load) {
 
 		rules = rules.plus(load{match.plus(captures), spellings})
 		rules.base.bytes += c.actionBytes
+		if rule.HTTP1Upgrades { // They have a copy of the route.
+			rules.base = rules.base.plus(match).plus(cost{c.actionBytes + itemBytes, conditionTime})
+		}
 		if rule.MaxBodyBytes > 0 { // Another route with the same match refuses large upgrades.
 			rules.base = rules.base.plus(match).plus(cost{itemBytes, conditionTime}.times(3))
 		}

@@ -103,7 +103,8 @@ var featureTable = []feature{{
 	rule: func(r *Rule) bool { return r.IdleTimeout > 0 },
 }, {
 	id: FeatureHTTP2Backends, kind: actionFeature, name: "HTTP/2 and gRPC backends",
-	backend: func(b *Backend) bool { return b.HTTP2 },
+	rule:    func(r *Rule) bool { return r.HTTP1Upgrades },
+	backend: func(b *Backend) bool { return b.HTTP2 || b.HTTP1Upgrades },
 }, {
 	id: FeatureTLSBackends, kind: actionFeature, name: "TLS backends",
 	backend: func(b *Backend) bool { return b.TLS },

@@ -47,6 +47,8 @@ type Backend struct {
 	ConnectTimeout time.Duration
 	// Affinity and RuleRetries are true if a rule with an Affinity or a Retry uses the backend.
 	Affinity, RuleRetries bool
+	// HTTP1Upgrades is true if a rule with that field uses the backend.
+	HTTP1Upgrades bool
 }
 
 // BackendTLS says how to verify the certificate of a Backend.

@@ -43,6 +43,8 @@ type Rule struct {
 	Redirect *Redirect
 	Response *Response
 	Affinity *Affinity
+	// HTTP1Upgrades forwards upgrades with HTTP/1.1, even to HTTP/2 backends. Few of those implement RFC 8441.
+	HTTP1Upgrades bool
 	// Retry, if set, replaces the data plane's own retries.
 	Retry *Retry
 	// Mirrors get copies of Weight requests in a million.

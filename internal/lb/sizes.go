@@ -7,6 +7,9 @@ const (
 	// MaxHeaderBytes limits the path and all headers of a request together. The headers that describe a
 	// client certificate have the same limit.
 	MaxHeaderBytes = 32 << 10
+	// MaxHeaderCount limits the headers of a request or response on Envoy. With HTTP/2, each cookie can be a
+	// header, and browsers keep up to 180 for a domain.
+	MaxHeaderCount = 256
 	// MaxShortValueBytes fits a DNS name and a port. See TemplatePart.IsShort.
 	MaxShortValueBytes = 260
 	// MaxUserBytes limits a name in a password file.

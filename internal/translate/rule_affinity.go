@@ -83,12 +83,17 @@ func (c *ruleConverter) convertAffinityCookie(in *v1alpha1.AffinityCookie) error
 // they cannot provide it.
 func (c *routeConverter) prepareBackends(rule *lb.Rule) error {
 	for _, id := range rule.Destinations() {
+		rule.HTTP1Upgrades = rule.HTTP1Upgrades || c.out.Backends[id.Pool].HTTP2
+	}
+
+	for _, id := range rule.Destinations() {
 		backend := c.out.Backends[id.Pool]
 		if rule.Affinity != nil && backend.NodePort {
 			return errAffinityThroughNodePort
 		}
 		backend.Affinity = backend.Affinity || rule.Affinity != nil
 		backend.RuleRetries = backend.RuleRetries || rule.Retry != nil
+		backend.HTTP1Upgrades = backend.HTTP1Upgrades || rule.HTTP1Upgrades
 		c.out.Backends[id.Pool] = backend
 	}
 	return nil

@@ -162,6 +162,7 @@ func (l *listener) connectionManager(table, statPrefix string, extensions ...*co
 		CommonHttpProtocolOptions: &corev3.HttpProtocolOptions{
 			IdleTimeout:           durationpb.New(5 * time.Minute),
 			MaxConnectionDuration: durationpb.New(maxClientConnectionAge),
+			MaxHeadersCount:       wrapperspb.UInt32(lb.MaxHeaderCount),
 		},
 		// Close an HTTP/1 connection only after a response that says so.
 		Http1SafeMaxConnectionDuration: true,

@@ -48,6 +48,8 @@ const (
 	forRequests useKind = "http"
 	// forRuleRetries has no retry policy, because that would replace the policy of a route.
 	forRuleRetries useKind = "retry"
+	// forUpgrades always uses HTTP/1.1.
+	forUpgrades useKind = "upgrade"
 	// forMirrors has a lower limit.
 	forMirrors useKind = "mirror"
 	// forPassthrough adds a layer of TLS only if the backend is verified.
@@ -63,6 +65,9 @@ func httpUses(id lb.BackendID, b *layer7.Backend) []backendUse {
 	uses := []backendUse{{id: id, kind: forRequests}}
 	if b.RuleRetries {
 		uses = append(uses, backendUse{id: id, kind: forRuleRetries})
+	}
+	if b.HTTP1Upgrades {
+		uses = append(uses, backendUse{id: id, kind: forUpgrades})
 	}
 	if b.MaxMirrored > 0 {
 		uses = append(uses, backendUse{id: id, kind: forMirrors})
@@ -144,6 +149,11 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 	if b.Affinity {
 		c.LbPolicy = clusterv3.Cluster_RING_HASH
 	}
+	if use.kind == forUpgrades {
+		http1 := *b
+		http1.HTTP2 = false
+		b = &http1
+	}
 	options := protocolOptions(b)
 	if use.kind == forRuleRetries {
 		options.RetryPolicy = nil
@@ -192,7 +202,10 @@ func protocolOptions(b *layer7.Backend) *httpv3.HttpProtocolOptions {
 		}
 	}
 
-	connections := &corev3.HttpProtocolOptions{IdleTimeout: durationpb.New(time.Minute)}
+	connections := &corev3.HttpProtocolOptions{
+		IdleTimeout:     durationpb.New(time.Minute),
+		MaxHeadersCount: wrapperspb.UInt32(lb.MaxHeaderCount),
+	}
 	if b.NodePort {
 		connections.MaxConnectionDuration = durationpb.New(layer7.NodePortReuse)
 	}

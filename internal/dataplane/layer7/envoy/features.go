@@ -40,6 +40,7 @@ var ruleFeatures = []ruleFeature{
 	{implements: lb.FeatureRedirect, apply: applyRedirect},
 	{implements: lb.FeatureRewrite, apply: applyRewrites},
 	{implements: lb.FeatureHeaderChanges | lb.FeatureTemplates, apply: applyHeaderChanges},
+	{implements: lb.FeatureCORS, apply: applyVaryOrigin},
 	{implements: lb.FeatureResponses, apply: applyResponse},
 	{implements: lb.FeatureAffinity, apply: applyAffinity, filter: &sessionFilter},
 	{implements: lb.FeatureResponseRewrites, apply: applyResponseRewrites, filter: &responseRewritesFilter},

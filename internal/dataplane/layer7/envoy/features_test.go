@@ -86,6 +86,7 @@ func exampleRules() []*lb.Rule {
 	}, {
 		Split:         []lb.Share{{Backend: web, Weight: 1, Headers: &lb.ShareHeaders{Request: changes(), Response: changes()}}},
 		RewritePrefix: "/a",
+		HTTP1Upgrades: true,
 	}, {
 		Redirect: &lb.Redirect{Scheme: "https", Port: 8443, Status: http.StatusFound},
 	}, {

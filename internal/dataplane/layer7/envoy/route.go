@@ -89,6 +89,9 @@ func encodeRule(h *lb.Host, rule *lb.Rule) []byte {
 	for _, f := range ruleFeatures {
 		f.apply(route, rule)
 	}
+	if rule.HTTP1Upgrades && route.GetRoute() != nil {
+		return encode(&routev3.VirtualHost{Routes: []*routev3.Route{upgradeRoute(route, rule), route}})
+	}
 	return encode(&routev3.VirtualHost{Routes: resetRedirectPort(h, route)})
 }
 

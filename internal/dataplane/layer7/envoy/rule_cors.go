@@ -37,6 +37,15 @@ func applyCORS(route *routev3.Route, rule *lb.Rule) {
 	corsFilter.enable(route, settings)
 }
 
+// applyVaryOrigin must run after applyHeaderChanges. It also marks the responses to requests without an allowed
+// origin, which a cache must not reuse for one.
+func applyVaryOrigin(route *routev3.Route, rule *lb.Rule) {
+	if rule.CORS != nil {
+		vary := lb.HeaderChanges{Add: []lb.Header{{Name: "vary", Value: "Origin"}}}
+		route.ResponseHeadersToAdd = append(route.ResponseHeadersToAdd, headersToAdd(vary)...)
+	}
+}
+
 func originMatchers(c *lb.CORS) (matchers []*matcherv3.StringMatcher) {
 	if slices.Contains(c.AllowOrigins, "*") {
 		return []*matcherv3.StringMatcher{regexMatcher(".*")}

@@ -2,6 +2,7 @@ package envoy
 
 import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"fairlead.dev/fairlead/internal/lb"
@@ -29,6 +30,22 @@ func applyDestination(route *routev3.Route, rule *lb.Rule) {
 	action.ClusterSpecifier = &routev3.RouteAction_WeightedClusters{WeightedClusters: weighted}
 	// A Share without a Backend names a cluster that does not exist.
 	action.ClusterNotFoundResponseCode = routev3.RouteAction_INTERNAL_SERVER_ERROR
+}
+
+// upgradeRoute returns a copy of the route of a rule that takes its upgrades, and forwards them with HTTP/1.1.
+func upgradeRoute(original *routev3.Route, rule *lb.Rule) *routev3.Route {
+	route := proto.CloneOf(original)
+	route.Match.Headers = append(route.Match.Headers, headerMatcher("upgrade", exactMatcher("websocket"))) // See disguiseUpgrades.
+	removeCompression(route)
+
+	action := route.GetRoute()
+	if len(rule.Split) == 0 {
+		action.ClusterSpecifier = &routev3.RouteAction_Cluster{Cluster: backendUse{id: rule.Backend, kind: forUpgrades}.clusterName()}
+	}
+	for i, weight := range action.GetWeightedClusters().GetClusters() {
+		weight.Name = backendUse{id: rule.Split[i].Backend, kind: forUpgrades}.clusterName()
+	}
+	return route
 }
 
 func httpClusterName(rule *lb.Rule, id lb.BackendID) string {
