@@ -17,8 +17,6 @@ const MaxGrowthBytes = 256 << 10
 const FreeGrowthBytes = lb.MaxHeaderBytes + lb.MaxPathBytes
 
 const (
-	// maxCookies is the number of headers that a backend's response can have.
-	maxCookies = 100
 	// saturated keeps the size of a chain of templates from overflowing.
 	saturated = 1 << 40
 )
@@ -247,7 +245,7 @@ func (r *request) countResponse(added size, rule *lb.Rule) {
 		longest[rewrite.Target] = max(longest[rewrite.Target], r.expand(rewrite.To).bytes(r.headerBytes))
 	}
 	added[constant] += longest[lb.RewriteLocation]
-	added[constant] += maxCookies * (longest[lb.RewriteCookiePath] + longest[lb.RewriteCookieDomain])
+	added[constant] += lb.MaxHeaderCount * (longest[lb.RewriteCookiePath] + longest[lb.RewriteCookieDomain])
 }
 
 func length(texts ...string) (bytes int64) {

@@ -16,15 +16,15 @@ func (p *parser) parseCiphers() {
 		return
 	}
 
-	p.cipherSuites = ParseCipherList(text)
+	p.cipherSuites = parseCipherList(text)
 	if p.cipherSuites == nil {
 		p.ignore("ssl-ciphers", "names such as ECDHE-RSA-AES128-GCM-SHA256, separated by colons, without keywords such as HIGH")
 	}
 }
 
-// ParseCipherList returns the supported suites in an OpenSSL cipher list. Like OpenSSL, it skips other
+// parseCipherList returns the supported suites in an OpenSSL cipher list. Like OpenSSL, it skips other
 // names. It returns nil if none remains, or if the list depends on keywords or operators.
-func ParseCipherList(text string) (suites []string) {
+func parseCipherList(text string) (suites []string) {
 	supported := lb.CipherSuites()
 	for name := range strings.FieldsFuncSeq(text, func(r rune) bool { return strings.ContainsRune(":, \n", r) }) {
 		switch {

@@ -19,6 +19,10 @@ const (
 	// hostBytes and ruleBytes are the encoded sizes without hostnames, paths and annotations.
 	hostBytes = 256
 	ruleBytes = 160
+	// compressionBytes is the largest encoded size of RouteRule.Compression.
+	compressionBytes = 56
+	// cipherSuiteBytes is that of an entry of VirtualHost.CipherSuites, with the name of the field.
+	cipherSuiteBytes = 56
 	// hstsBytes is the largest encoded size of VirtualHost.StrictTransportSecurity.
 	hstsBytes = 96
 
@@ -92,6 +96,9 @@ func (t *translation) routeBytes(in Input) int64 {
 	s := &t.settings
 	common := ruleBytes + jsonsize.Estimate(s.rule, routespec.MaxRulesBytes) + len(s.rewrite)
 	common += len(s.upstreamHost) + s.fallback.ruleBytes() + s.mirror.ruleBytes()
+	if s.compression(in.Class.Compression) != nil {
+		common += compressionBytes
+	}
 	if s.response != nil {
 		common += len(s.response.Location)
 	}
@@ -140,6 +147,7 @@ func (t *translation) routeBytes(in Input) int64 {
 		if len(in.Main.Spec.TLS) > 0 || in.Neighbors.tls.Has(name) || in.Class.DefaultCertificate != nil {
 			total += hstsBytes
 		}
+		total += int64(len(s.cipherSuites)) * cipherSuiteBytes
 		for _, host := range source {
 			total += byHost[host]
 		}

@@ -202,9 +202,9 @@ func TestCompareConsidersEveryField(t *testing.T) {
 		parseSpec(t, withRules(`{canary: true, split: [{backend: web, weight: 1}]}`)),
 		parseSpec(t, withRules(`{denyHost: true}`)),
 		parseSpec(t, `
-tls: &tls {minVersion: "1.2", maxVersion: "1.3", cipherSuites: [AES128-SHA], curves: [X25519]}
-listeners: [{port: 443, tls: *tls}]
-virtualHosts: [{cipherSuites: [AES256-SHA]}]`),
+  tls: &tls {minVersion: "1.2", maxVersion: "1.3", cipherSuites: [AES128-SHA], curves: [X25519]},
+  listeners: [{port: 443, tls: *tls}],
+  virtualHosts: [{cipherSuites: [AES256-SHA]}]`),
 	}
 	copies := func() (specs []*v1alpha1.RouteSpec) {
 		for _, example := range examples {

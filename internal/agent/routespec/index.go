@@ -66,6 +66,7 @@ type indexedHost struct {
 	aliasOf       string
 	passesThrough bool
 	block         *v1alpha1.Block
+	cipherSuites  []string
 	// rules holds the first rule with each match, because later ones get no requests.
 	rules map[match]*v1alpha1.RouteRule
 	// order holds the keys of rules, in the order of the Route.
@@ -91,6 +92,9 @@ func indexHosts(spec *v1alpha1.RouteSpec) map[hostKey]indexedHost {
 			entry.aliasOf = cmp.Or(entry.aliasOf, host.AliasOf)
 			entry.block = cmp.Or(entry.block, host.Block)
 			entry.passesThrough = entry.passesThrough || slices.ContainsFunc(host.Passthrough, isValidShare)
+			if len(entry.cipherSuites) == 0 {
+				entry.cipherSuites = host.CipherSuites
+			}
 			for i, m := range matches {
 				if entry.rules[m] == nil {
 					entry.rules[m] = &host.Rules[i]

@@ -116,6 +116,9 @@ func describePolicy(spec *policyv1.RoutePolicySpec) string {
 	if spec.Affinity != nil {
 		settings = append(settings, "affinity by "+spec.Affinity.HashKey)
 	}
+	if spec.Compression != nil {
+		settings = append(settings, "compression")
+	}
 
 	if len(settings) == 0 {
 		return "no settings"

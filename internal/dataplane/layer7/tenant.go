@@ -72,7 +72,9 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 		served := t.routes[r]
 		if served.unsupported != nil {
 			t.problems = append(t.problems, *served.unsupported)
-		} else if missesCertificate(id, r, in.certificates) {
+		}
+		isServed := served.unsupported == nil || served.unsupported.Effect == lb.Degraded
+		if isServed && missesCertificate(id, r, in.certificates) {
 			t.problems = append(t.problems, lb.Problem{
 				Object:  lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(id), Name: r.Name},
 				Reason:  "Pending",

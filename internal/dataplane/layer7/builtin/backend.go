@@ -72,6 +72,22 @@ func (b *backend) transport() *http.Transport {
 	return b.pool.Load().Transport
 }
 
+// transportFor returns a transport with HTTP/1.1 for an upgrade, which needs a connection of its own anyway.
+func (b *backend) transportFor(r *http.Request) *http.Transport {
+	shared := b.transport()
+	if !b.HTTP2 || r.Header.Get("Upgrade") == "" {
+		return shared
+	}
+	return &http.Transport{
+		DialContext:           shared.DialContext,
+		TLSClientConfig:       &tls.Config{InsecureSkipVerify: true},
+		TLSHandshakeTimeout:   shared.TLSHandshakeTimeout,
+		ResponseHeaderTimeout: shared.ResponseHeaderTimeout,
+		DisableCompression:    true,
+		DisableKeepAlives:     true,
+	}
+}
+
 func (b *backend) RoundTrip(r *http.Request) (response *http.Response, err error) {
 	first := b.turn.Add(1)
 	for i := range min(maxAttempts, len(b.Endpoints)) {
@@ -85,7 +101,7 @@ func (b *backend) RoundTrip(r *http.Request) (response *http.Response, err error
 			// A failed attempt closes the body, which the next attempt needs.
 			attempt.Body = io.NopCloser(r.Body)
 		}
-		response, err = b.transport().RoundTrip(&attempt)
+		response, err = b.transportFor(r).RoundTrip(&attempt)
 		if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "dial" {
 			break
 		}

@@ -11,6 +11,7 @@ spec:
     clientAddressHeader: CF-Connecting-IP
     acceptProxyProtocol: true
     allowUnderscoresInHeaders: true
+    tls: {minVersion: "1.2", maxVersion: "1.3", cipherSuites: [AES128-SHA], curves: [X25519]}
   defaults:
     drainTimeout: 5m0s
     healthCheck: {type: HTTP, port: 80, path: /, interval: 2s, timeout: 1s, healthyThreshold: 2, unhealthyThreshold: 2, additionalStatusCodes: [404]}

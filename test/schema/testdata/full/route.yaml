@@ -5,13 +5,16 @@ spec:
   className: edge
   loadBalancer: ingress-edge
   precedence: a
+  tls: {minVersion: "1.2", maxVersion: "1.3", cipherSuites: [AES128-SHA], curves: [X25519]}
   listeners:
-  - {port: 443, hostname: shop.example.com, certificates: [shop], passthrough: true, clientCABundle: a, allowUnverifiedClients: true}
+  - {port: 443, hostname: shop.example.com, certificates: [shop], passthrough: true, clientCABundle: a, allowUnverifiedClients: true,
+    tls: {minVersion: "1.2", maxVersion: "1.3", cipherSuites: [AES128-SHA], curves: [X25519]}}
   clientAuth: {mode: Optional, caBundle: a, crl: a, maxIntermediates: 1, subject: a, forwardCertificate: true, errorURL: a}
   virtualHosts:
   - listener: {port: 443, hostname: shop.example.com}
     hostnames: [shop.example.com]
     wildcardDepth: AnyLabels
+    cipherSuites: [AES128-SHA]
     aliasOf: www.example.com
     owner: shop
     strictTransportSecurity: max-age=60
@@ -63,6 +66,7 @@ spec:
       retry: {attempts: 2, statusCodes: [503], idempotentOnly: true, backoff: 1s, attemptTimeout: 5s}
       mirrorHostname: b.example.com
       responseRewrites: [{target: Location, from: /a, to: /b}]
+      compression: {encodings: [gzip]}
       errorPages: {backend: web, statusCodes: [404], proxyErrorsOnly: true, setHeaders: [{name: a, value: b, template: true}]}
       sourceRanges: [192.0.2.0/24]
       cors: {allowOrigins: ["*"], allowMethods: GET, allowHeaders: a, exposeHeaders: b, allowCredentials: true, maxAgeSeconds: 60,
