@@ -44,7 +44,7 @@ An HTTP data plane serves the HTTP and HTTPS ports of a proxy. Each row below is
 that runs against the real program.
 
 If a route needs a feature that the data plane lacks, the proxy rejects that route with the reason
-NotSupported. Other routes are unaffected.
+NotSupported. Other routes are unaffected. A route that lacks only compression is served without it, and gets a warning.
 
 `
 

@@ -78,6 +78,7 @@ func TestBudgetCoversEnvoysMemory(t *testing.T) {
 		"error pages":       withRules(path + "errorPages: {backend: web, statusCodes: " + list("4%d") + "}"),
 		"reservations":      withRules(path + `requestHeaders: {set: [{name: b, value: "${header.a}${uri}", template: true}]}`),
 		"body limit":        withRules(path + "maxBodyBytes: 1"),
+		"compression":       withRules(path + "compression: {encodings: [gzip, br, zstd]}"),
 		"affinity":          withRules(path + "affinity: {cookie: {name: a}}"),
 
 		"hosts and backends": withRoutes(func(*env, *lb.Route) {}),

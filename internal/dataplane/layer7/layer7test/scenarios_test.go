@@ -80,6 +80,14 @@ func scenarios() []scenario {
 		{name: "idle-timeout", behavior: "Request timeouts", run: testIdleTimeout, features: lb.FeatureIdleTimeout},
 		{name: "tls-backend", behavior: "TLS backends", run: testTLSBackend, features: lb.FeatureTLSBackends},
 		{name: "grpc", behavior: "HTTP/2 and gRPC backends", run: testGRPC, features: lb.FeatureHTTP2Backends},
+		{name: "http2-upgrades", behavior: "WebSockets reach HTTP/2 backends with HTTP/1.1",
+			run: testUpgradeToHTTP2Backend, features: lb.FeatureHTTP2Backends},
+		{name: "compression", behavior: "Compression with gzip, Brotli and zstd",
+			run: testCompression, features: lb.FeatureCompression},
+		{name: "compressed-streams", behavior: "Compression does not delay streams",
+			run: testCompressedStreams, features: lb.FeatureCompression},
+		{name: "tls-policy", behavior: "TLS versions, ciphers and curves",
+			run: testTLSPolicy, features: lb.FeatureTLSPolicy},
 		{name: "regex", behavior: "Regular expressions in paths", run: testRegex, features: lb.FeatureRegexPaths},
 		{name: "rewrite", behavior: "Path rewrites", run: testRewrite, features: lb.FeatureRewrite | lb.FeatureRegexPaths},
 		{name: "headers", behavior: "Header matches", run: testHeaders, features: lb.FeatureHeaderMatches},
@@ -227,6 +235,13 @@ func testMisdirected(e *env) {
 			e.expect(want, "https://"+serverName+"/", "Host", host)
 		}
 	}
+}
+
+func testUpgradeToHTTP2Backend(e *env) {
+	e.backend("both", lb.Backend{HTTP2: true, HTTP1Upgrades: true})
+	e.apply(e.host("a.test", e.all("both", func(r *lb.Rule) { r.HTTP1Upgrades = true })))
+	e.webSocket("http://a.test/")()
+	e.equal("protocol of other requests", e.expect("both", "http://a.test/").Header.Get("Got-Proto"), "HTTP/2.0")
 }
 
 func testHTTP2(e *env) {
@@ -451,6 +466,7 @@ func testCORS(e *env) {
 	for origin, want := range map[string]bool{"https://app.test": true, "https://x.w.test": true, "https://x.y.w.test": false, "https://x.wxtest": false} {
 		e.equal("allows "+origin, allows("/", origin), want)
 	}
+	e.equal("Vary", e.expect("a", "http://a.test/any").Header.Get("Vary"), "Origin")
 	e.equal("allows any origin", allows("/any", "https://other.test"), true)
 	e.equal("allows an origin without CORS", allows("/off", "https://app.test"), false)
 	e.equal("exposed headers", e.expect("a", "http://a.test/", "Origin", "https://app.test").Header.Get("Access-Control-Expose-Headers"), "X-B")
