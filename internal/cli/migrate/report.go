@@ -30,10 +30,15 @@ type Finding struct {
 	Message string `json:"message"`
 }
 
-// Result is the verdict for a host, a Service or a controller. Its state is that of its worst finding.
+// Result is the verdict for a host, a Service or a class. Its state is that of its worst finding.
+// For a host, that includes the findings of its class that concern it.
 type Result struct {
 	Name  string `json:"name"`
 	State State  `json:"state"`
+	// Class is the IngressClass of Fairlead to which a host moves.
+	Class string `json:"class,omitempty"`
+	// Replaces names the controller whose settings a class has.
+	Replaces string `json:"replaces,omitempty"`
 	// Ingresses lists the Ingresses of a host, which must move together.
 	Ingresses []string  `json:"ingresses,omitempty"`
 	Findings  []Finding `json:"findings,omitempty"`
@@ -44,9 +49,14 @@ func (r *Result) add(findings ...Finding) {
 		if !slices.Contains(r.Findings, f) {
 			r.Findings = append(r.Findings, f)
 		}
-		if r.State != Blocked {
-			r.State = f.State
-		}
+		r.worsen(f.State)
+	}
+}
+
+// worsen sets the state, unless the current one is worse.
+func (r *Result) worsen(state State) {
+	if r.State != Blocked && state != Ready {
+		r.State = state
 	}
 }
 
@@ -57,10 +67,12 @@ func newFinding(state State, object, format string, args ...any) Finding {
 // Report is the result of Check.
 type Report struct {
 	// OK is true if nothing is blocked.
-	OK          bool     `json:"ok"`
-	Controllers []Result `json:"controllers"`
-	Hosts       []Result `json:"hosts"`
-	Services    []Result `json:"services"`
+	OK       bool     `json:"ok"`
+	Classes  []Result `json:"classes"`
+	Hosts    []Result `json:"hosts"`
+	Services []Result `json:"services"`
+	// Manifests holds the IngressClasses and IngressClassParameters that the verdicts assume.
+	Manifests []any `json:"manifests,omitempty"`
 	// Notes says what could not be checked.
 	Notes []string `json:"notes,omitempty"`
 }
@@ -69,14 +81,14 @@ type Report struct {
 func Check(objects *Objects) Report {
 	controllers := findControllers(objects)
 	r := Report{
-		Controllers: []Result{},
-		Hosts:       checkHosts(objects, controllers),
-		Services:    checkServices(objects),
+		Classes:  []Result{},
+		Hosts:    checkHosts(objects, controllers),
+		Services: checkServices(objects),
 	}
 	for _, c := range controllers {
-		r.Controllers = append(r.Controllers, c.result())
+		r.Classes = append(r.Classes, c.result())
 	}
-	r.OK = countState(slices.Concat(r.Controllers, r.Hosts, r.Services), Blocked) == 0
+	r.OK = countState(slices.Concat(r.Classes, r.Hosts, r.Services), Blocked) == 0
 
 	if len(r.Hosts)+len(r.Services) == 0 {
 		r.Notes = append(r.Notes, "Nothing was checked. There is no Ingress of ingress-nginx and no Service of type LoadBalancer.")
@@ -111,7 +123,7 @@ func countState(results []Result, state State) int {
 // WriteText prints the report for people.
 func (r Report) WriteText(w io.Writer) error {
 	p := output.NewPrinter(w)
-	writeResults(p, "Controller", r.Controllers)
+	writeResults(p, "Class", r.Classes)
 	writeResults(p, "Host", r.Hosts)
 	writeResults(p, "Service", r.Services)
 	for _, note := range r.Notes {
@@ -131,6 +143,12 @@ func writeResults(p *output.Printer, kind string, results []Result) {
 			title += " (default backends and rules without a host)"
 		}
 		p.Line("%s: %s", title, r.State)
+		if r.Class != "" {
+			p.Line("  Class %s", r.Class)
+		}
+		if r.Replaces != "" {
+			p.Line("  Replaces %s", r.Replaces)
+		}
 		for _, name := range r.Ingresses {
 			p.Line("  Ingress %s", name)
 		}
