@@ -3,13 +3,7 @@ package migrate
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -17,8 +11,8 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/sets"
-	"k8s.io/apimachinery/pkg/util/yaml"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -30,6 +24,10 @@ type Objects struct {
 	ConfigMaps     []corev1.ConfigMap
 	Deployments    []appsv1.Deployment
 	DaemonSets     []appsv1.DaemonSet
+	// Others holds objects of other kinds, such as those of the Gateway API, but no Secrets.
+	Others []unstructured.Unstructured
+	// Skipped lists the files and documents that could not be used.
+	Skipped []Skipped
 	// Secrets holds all Secrets as NAMESPACE/NAME. It is nil if they are unknown.
 	Secrets sets.Set[string]
 	// FromCluster is true if an object that is missing here does not exist.
@@ -124,83 +122,8 @@ func (o *Objects) readSecretNames(ctx context.Context, c client.Reader) error {
 	return nil
 }
 
-// ReadFiles reads YAML and JSON manifests. A path is a file, a directory tree, or "-" for stdin.
-func ReadFiles(paths []string, stdin io.Reader) (*Objects, error) {
-	o := &Objects{}
-	for _, path := range paths {
-		var err error
-		if path == "-" {
-			err = o.decode("standard input", stdin)
-		} else {
-			err = o.readTree(path)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	return o, nil
-}
-
-func (o *Objects) readTree(root string) error {
-	info, err := os.Stat(root)
-	if err != nil {
-		return err
-	}
-	if !info.IsDir() {
-		return o.readFile(root)
-	}
-
-	// The separator makes WalkDir follow a root that is a symbolic link.
-	return filepath.WalkDir(root+string(filepath.Separator), func(path string, entry fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if entry.IsDir() || !slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(path)) {
-			return nil
-		}
-		return o.readFile(path)
-	})
-}
-
-func (o *Objects) readFile(path string) error {
-	file, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	return o.decode(path, file)
-}
-
-func (o *Objects) decode(source string, r io.Reader) error {
-	decoder := yaml.NewYAMLOrJSONDecoder(r, 4096)
-	for {
-		var document json.RawMessage
-		err := decoder.Decode(&document)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err == nil {
-			err = o.addDocument(document, metav1.TypeMeta{})
-		}
-		if err != nil {
-			return fmt.Errorf("reading %s: %w", source, err)
-		}
-	}
-}
-
-// addDocument adds an object, or the items of a list. meta is the type of a document that states none.
+// addDocument adds an object in JSON, which has the type meta.
 func (o *Objects) addDocument(document []byte, meta metav1.TypeMeta) error {
-	if len(document) == 0 || document[0] != '{' {
-		return nil
-	}
-	if err := json.Unmarshal(document, &meta); err != nil {
-		return err
-	}
-
-	if itemKind, isList := strings.CutSuffix(meta.Kind, "List"); isList {
-		return o.addItems(document, metav1.TypeMeta{APIVersion: meta.APIVersion, Kind: itemKind})
-	}
-
 	switch meta.APIVersion + " " + meta.Kind {
 	case "networking.k8s.io/v1 Ingress":
 		return appendObject(&o.Ingresses, document)
@@ -214,26 +137,8 @@ func (o *Objects) addDocument(document []byte, meta metav1.TypeMeta) error {
 		return appendObject(&o.Deployments, document)
 	case "apps/v1 DaemonSet":
 		return appendObject(&o.DaemonSets, document)
-	case "networking.k8s.io/v1beta1 Ingress", "extensions/v1beta1 Ingress":
-		return fmt.Errorf("an Ingress has the removed API version %s; convert it to networking.k8s.io/v1", meta.APIVersion)
 	}
-	return nil
-}
-
-func (o *Objects) addItems(document []byte, itemType metav1.TypeMeta) error {
-	var list struct {
-		Items []json.RawMessage `json:"items"`
-	}
-	if err := json.Unmarshal(document, &list); err != nil {
-		return err
-	}
-
-	for _, item := range list.Items {
-		if err := o.addDocument(item, itemType); err != nil {
-			return err
-		}
-	}
-	return nil
+	return appendObject(&o.Others, document)
 }
 
 // objectPointer is a pointer to the API type T.

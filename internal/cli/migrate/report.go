@@ -75,6 +75,8 @@ type Report struct {
 	Manifests []any `json:"manifests,omitempty"`
 	// Notes says what could not be checked.
 	Notes []string `json:"notes,omitempty"`
+	// Skipped lists the input that was not checked.
+	Skipped []Skipped `json:"skipped,omitempty"`
 }
 
 // Check returns the verdicts for the hosts and the Services of type LoadBalancer in objects.
@@ -90,6 +92,7 @@ func Check(objects *Objects) Report {
 	}
 	r.OK = countState(slices.Concat(r.Classes, r.Hosts, r.Services), Blocked) == 0
 
+	r.Skipped = objects.Skipped
 	if len(r.Hosts)+len(r.Services) == 0 {
 		r.Notes = append(r.Notes, "Nothing was checked. There is no Ingress of ingress-nginx and no Service of type LoadBalancer.")
 	}
@@ -126,6 +129,7 @@ func (r Report) WriteText(w io.Writer) error {
 	writeResults(p, "Class", r.Classes)
 	writeResults(p, "Host", r.Hosts)
 	writeResults(p, "Service", r.Services)
+	writeSkipped(p, r.Skipped)
 	for _, note := range r.Notes {
 		p.Line("Note: %s", note)
 	}
@@ -133,6 +137,7 @@ func (r Report) WriteText(w io.Writer) error {
 	const summary = "%s: %d ready, %d with changes, %d blocked"
 	p.Line(summary, "Hosts", countState(r.Hosts, Ready), countState(r.Hosts, Changes), countState(r.Hosts, Blocked))
 	p.Line(summary, "Services", countState(r.Services, Ready), countState(r.Services, Changes), countState(r.Services, Blocked))
+	writeSkippedSummary(p, r.Skipped)
 	return p.Err()
 }
 

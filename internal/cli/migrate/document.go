@@ -1,0 +1,162 @@
+package migrate
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	yamlv3 "go.yaml.in/yaml/v3"
+	utiljson "k8s.io/apimachinery/pkg/util/json"
+	"sigs.k8s.io/yaml"
+)
+
+// maxAliasBytes limits what aliases or the copies of a JSON patch add to a document.
+const maxAliasBytes = 1 << 20
+
+var routingKind = regexp.MustCompile(`^(Ingress|Gateway)(Class)?$|Route$|^Service$|(Security|Traffic)Policy$|^Middleware$`)
+
+// tree is a decoded YAML value of unknown shape. A part that is missing or has another type reads as
+// empty. Trees share their parts, so they are never modified.
+type tree struct{ value any }
+
+func (t tree) fields() map[string]any {
+	fields, _ := t.value.(map[string]any)
+	return fields
+}
+
+// at follows keys that are separated by dots.
+func (t tree) at(path string) tree {
+	for key := range strings.SplitSeq(path, ".") {
+		t = tree{t.fields()[key]}
+	}
+	return t
+}
+
+func (t tree) has(path string) bool { return t.at(path).value != nil }
+
+func (t tree) text(path string) string { return t.at(path).String() }
+
+func (t tree) list(path string) []tree {
+	values, _ := t.at(path).value.([]any)
+	var items []tree
+	for _, value := range values {
+		items = append(items, tree{value})
+	}
+	return items
+}
+
+func (t tree) stringMap(path string) map[string]string {
+	texts := map[string]string{}
+	for key, value := range t.at(path).fields() {
+		texts[key] = tree{value}.String()
+	}
+	return texts
+}
+
+func (t tree) String() string {
+	if t.value == nil {
+		return ""
+	}
+	return fmt.Sprint(t.value)
+}
+
+func (t tree) encode() []byte {
+	data, _ := json.Marshal(t.value) // The value was decoded from JSON.
+	return data
+}
+
+// merge applies a JSON merge patch, which is also how Helm merges values.
+func (t tree) merge(patch tree) tree {
+	if patch.value == nil {
+		return t
+	}
+	if patch.fields() == nil {
+		return patch
+	}
+
+	merged := map[string]any{}
+	maps.Copy(merged, t.fields())
+	for key, value := range patch.fields() {
+		if value == nil {
+			delete(merged, key)
+		} else {
+			merged[key] = tree{merged[key]}.merge(tree{value}).value
+		}
+	}
+	return tree{merged}
+}
+
+// with merges value into the field with these keys.
+func (t tree) with(value any, keys ...string) tree {
+	for i := len(keys) - 1; i >= 0; i-- {
+		value = map[string]any{keys[i]: value}
+	}
+	return t.merge(tree{value})
+}
+
+func parseTree(data []byte) (tree, error) {
+	var t tree
+	if utiljson.Unmarshal(data, &t.value) == nil {
+		return t, nil
+	}
+
+	// The YAML library limits the number of aliases, but not their size.
+	if bytes.ContainsRune(data, '&') && bytes.ContainsRune(data, '*') {
+		var root yamlv3.Node
+		if err := yamlv3.Unmarshal(data, &root); err != nil {
+			return tree{}, err
+		}
+		limit := 2*len(data) + maxAliasBytes
+		if expandedSize(&root, limit, map[*yamlv3.Node]int{}) >= limit {
+			return tree{}, errors.New("its aliases are too large")
+		}
+	}
+
+	data, err := yaml.YAMLToJSON(data)
+	if err != nil {
+		return tree{}, err
+	}
+	err = utiljson.Unmarshal(data, &t.value)
+	return t, err
+}
+
+// expandedSize returns the size of node with its aliases resolved, up to limit.
+func expandedSize(node *yamlv3.Node, limit int, anchors map[*yamlv3.Node]int) int {
+	size := 1 + len(node.Value) + anchors[node.Alias]
+	for _, child := range node.Content {
+		size = min(limit, size+expandedSize(child, limit, anchors))
+	}
+	if node.Anchor != "" {
+		anchors[node] = size
+	}
+	return size
+}
+
+// document is a manifest, or other YAML such as chart values.
+type document struct {
+	tree
+	path string
+	// entry is the outermost kustomization that includes the document, or else path.
+	entry string
+}
+
+func (d document) kind() string      { return d.text("kind") }
+func (d document) name() string      { return d.text("metadata.name") }
+func (d document) namespace() string { return d.text("metadata.namespace") }
+func (d document) title() string     { return strings.TrimSpace(d.kind() + " " + d.name()) }
+
+func (d document) is(group, kind string) bool {
+	return d.kind() == kind && strings.HasPrefix(d.text("apiVersion"), group+"/")
+}
+
+// beside resolves a path that is relative to the document.
+func (d document) beside(path string) string { return filepath.Join(filepath.Dir(d.path), path) }
+
+func (d document) affectsRouting() bool {
+	return routingKind.MatchString(d.kind()) || strings.Contains(d.name(), "nginx") || strings.Contains(d.name(), "ingress")
+}

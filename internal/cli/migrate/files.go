@@ -1,0 +1,265 @@
+package migrate
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"fairlead.dev/fairlead/internal/diag"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+const (
+	// maxFoundBytes limits a file in a directory, and maxNamedBytes one that the user names.
+	maxFoundBytes = 8 << 20
+	maxNamedBytes = 256 << 20
+)
+
+var (
+	manifestFile      = regexp.MustCompile(`(?i)\.(ya?ml|json)$`)
+	templateFile      = regexp.MustCompile(`\.(j2|jinja2?|tpl|tftpl|tmpl|gotmpl|template|erb|jsonnet|libsonnet|cue|tf)$`)
+	documentSeparator = regexp.MustCompile(`(?m)^---(\s|$)`)
+	routingWords      = regexp.MustCompile(`(?i)ingress|nginx|gateway|route\b|loadbalancer`)
+)
+
+// fileReader turns the files of a repository into the objects that they would create. References between
+// files reach only the files that the user has passed.
+type fileReader struct {
+	// paths holds the keys of files in the order of reading.
+	paths []string
+	files map[string][]document
+	dirs  sets.Set[string]
+	// included holds the files that count only as a part of a kustomization or a release.
+	included sets.Set[string]
+	// inclusions counts the work of all kustomizations.
+	inclusions int
+	skipped    map[skipReason][]SkippedInput
+}
+
+// ReadFiles reads YAML and JSON manifests. A path is a file, a directory tree, or "-" for stdin. It fails
+// only if a path does not exist. Objects.Skipped lists what it cannot use.
+func ReadFiles(paths []string, stdin io.Reader) (*Objects, error) {
+	r := &fileReader{
+		files:    map[string][]document{},
+		dirs:     sets.New[string](),
+		included: sets.New[string](),
+		skipped:  map[skipReason][]SkippedInput{},
+	}
+	for _, path := range paths {
+		if path == "-" {
+			r.read("standard input", stdin, maxNamedBytes)
+			continue
+		}
+		if err := r.readPath(filepath.Clean(path)); err != nil {
+			return nil, err
+		}
+	}
+
+	documents := r.kustomize()
+	r.applyGitOps(documents)
+	documents = append(documents, r.renderReleases(documents)...)
+	r.substituteVariables(documents)
+	return r.collect(documents), nil
+}
+
+func (r *fileReader) skip(reason skipReason, path, detail string, important bool) {
+	input := SkippedInput{Path: path, Detail: diag.Truncate(detail, 200), Important: important}
+	r.skipped[reason] = append(r.skipped[reason], input)
+}
+
+func (r *fileReader) readPath(root string) error {
+	info, err := os.Stat(root)
+	if err != nil {
+		return err
+	}
+	if !info.IsDir() {
+		r.readFile(root, maxNamedBytes)
+		return nil
+	}
+
+	// The separator makes WalkDir follow a root that is a symbolic link.
+	return filepath.WalkDir(root+string(filepath.Separator), func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			r.skip(skipUnreadable, path, err.Error(), true)
+		case !entry.IsDir():
+			r.readEntry(path)
+		case entry.Name() == ".git":
+			return fs.SkipDir
+		default:
+			r.dirs.Insert(filepath.Clean(path))
+		}
+		return nil
+	})
+}
+
+func (r *fileReader) readEntry(path string) {
+	info, err := os.Stat(path)
+	switch {
+	case err == nil && info.IsDir():
+		r.skip(skipUnreadable, path, "a link to a directory", true)
+	case !manifestFile.MatchString(path) && !templateFile.MatchString(path):
+	case err == nil && !info.Mode().IsRegular():
+		r.skip(skipUnreadable, path, "not a regular file", false)
+	default:
+		r.readFile(path, maxFoundBytes)
+	}
+}
+
+func (r *fileReader) readFile(path string, limit int64) {
+	file, err := os.Open(path)
+	if err != nil {
+		r.skip(skipUnreadable, path, err.Error(), true)
+		return
+	}
+	defer file.Close()
+	r.read(path, file, limit)
+}
+
+func (r *fileReader) read(path string, in io.Reader, limit int64) {
+	if _, known := r.files[path]; known {
+		return
+	}
+
+	data, err := io.ReadAll(io.LimitReader(in, limit+1))
+	switch {
+	case err != nil:
+		r.skip(skipUnreadable, path, err.Error(), true)
+	case int64(len(data)) > limit:
+		r.skip(skipUnreadable, path, fmt.Sprintf("larger than %d MiB", limit>>20), true)
+	case !utf8.Valid(data) || bytes.ContainsRune(data, 0):
+		r.skip(skipUnreadable, path, "not UTF-8 text", true)
+	case templateFile.MatchString(path):
+		r.skip(skipTemplate, path, "", routingWords.Match(data))
+	default:
+		r.paths = append(r.paths, path)
+		r.files[path] = nil
+		for i, text := range splitDocuments(data) {
+			r.parse(path, fmt.Sprintf("document %d", i+1), text)
+		}
+	}
+}
+
+// splitDocuments splits a stream of JSON or YAML, so that an error affects only one document.
+func splitDocuments(data []byte) []string {
+	var texts []string
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	var value json.RawMessage
+	for decoder.Decode(&value) == nil {
+		texts = append(texts, string(value))
+		if len(bytes.TrimSpace(data[decoder.InputOffset():])) == 0 {
+			return texts
+		}
+	}
+	return slices.DeleteFunc(documentSeparator.Split(string(data), -1), func(text string) bool { return text == "" })
+}
+
+func (r *fileReader) parse(path, place, text string) {
+	t, err := parseTree([]byte(text))
+	d := document{tree: t, path: path, entry: path}
+
+	// A template whose actions are quoted is valid YAML.
+	identity := d.name() + d.namespace()
+	if routingKind.MatchString(d.kind()) {
+		identity += d.text("spec")
+	}
+	inChart := d.kind() != "" && strings.Contains(filepath.ToSlash(path), "templates/")
+
+	switch {
+	case strings.Contains(identity, "{{"), strings.Contains(text, "{{") && (err != nil || inChart):
+		r.skip(skipTemplate, path, place, routingWords.MatchString(text))
+	case err != nil:
+		r.skip(skipInvalid, path, place+": "+err.Error(), routingWords.MatchString(text))
+	case d.has("sops.mac"):
+		r.skip(skipEncrypted, path, place, routingWords.MatchString(text))
+	case d.value != nil:
+		r.files[path] = append(r.files[path], flattenList(d)...)
+	}
+}
+
+func flattenList(d document) []document {
+	kind, isList := strings.CutSuffix(d.kind(), "List")
+	if !isList || d.name() != "" {
+		return []document{d}
+	}
+
+	var items []document
+	itemType := tree{map[string]any{"apiVersion": d.text("apiVersion"), "kind": kind}}
+	for _, item := range d.list("items") {
+		items = append(items, flattenList(document{tree: itemType.merge(item), path: d.path, entry: d.entry})...)
+	}
+	return items
+}
+
+// locate finds a path that is relative to the unknown root of the repository of d. It returns "" if there is none.
+func (r *fileReader) locate(d document, relative string) string {
+	for dir := filepath.Dir(d.path); ; dir = filepath.Dir(dir) {
+		path := filepath.Join(dir, relative)
+		if _, isFile := r.files[path]; isFile || r.dirs.Has(path) {
+			return path
+		}
+		if dir == filepath.Dir(dir) {
+			return ""
+		}
+	}
+}
+
+// include returns the documents of a file that another one refers to.
+func (r *fileReader) include(path string) []document {
+	r.included.Insert(path)
+	r.inclusions += len(r.files[path])
+	return r.files[path]
+}
+
+// collect decodes the manifests. Of several definitions of an object, it keeps the first.
+func (r *fileReader) collect(documents []document) *Objects {
+	o := &Objects{}
+	seen := map[string]document{}
+	for _, d := range documents {
+		version := d.text("apiVersion")
+		group, _, _ := strings.Cut(version, "/")
+		key := group + " " + d.title()
+		if !strings.HasSuffix(d.kind(), "Class") {
+			key += " " + cmp.Or(d.namespace(), metav1.NamespaceDefault)
+		}
+		first, isDuplicate := seen[key]
+		operations, _ := d.value.([]any)
+
+		switch {
+		case len(operations) > 0 && (tree{operations[0]}).has("op"):
+			r.skip(skipKustomize, d.path, "a JSON patch without a target", routingWords.MatchString(d.String()))
+		case version == "" || d.kind() == "" || d.name() == "":
+			if routingKind.MatchString(d.kind()) {
+				r.skip(skipInvalid, d.path, d.title()+" lacks apiVersion or metadata.name", true)
+			}
+		case d.kind() == "Secret":
+		case slices.Contains([]string{"extensions/v1beta1", "networking.k8s.io/v1beta1", "apps/v1beta1", "apps/v1beta2"}, version):
+			r.skip(skipRemovedAPI, d.path, d.title()+" has the version "+version, d.affectsRouting())
+		case d.kind() == "Ingress" && !d.has("spec.rules") && !d.has("spec.defaultBackend"):
+			r.skip(skipKustomize, d.path, d.title()+" has no rules, so it may be a patch", true)
+		case isDuplicate:
+			if !reflect.DeepEqual(first.value, d.value) {
+				r.skip(skipDuplicate, d.entry, d.title()+" was taken from "+first.entry, d.affectsRouting())
+			}
+		default:
+			if err := o.addDocument(d.encode(), metav1.TypeMeta{APIVersion: version, Kind: d.kind()}); err != nil {
+				r.skip(skipInvalid, d.path, d.title()+": "+err.Error(), d.affectsRouting())
+				continue
+			}
+			seen[key] = d
+		}
+	}
+	o.Skipped = groupSkipped(r.skipped)
+	return o
+}

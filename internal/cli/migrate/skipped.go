@@ -1,0 +1,101 @@
+package migrate
+
+import (
+	"cmp"
+	"slices"
+
+	"fairlead.dev/fairlead/internal/cli/output"
+)
+
+// maxListedInputs limits the unimportant inputs that the text lists for each reason.
+const maxListedInputs = 3
+
+// Skipped lists the inputs that were not checked, or only in part, for one reason.
+type Skipped struct {
+	Reason string         `json:"reason"`
+	Remedy string         `json:"remedy"`
+	Count  int            `json:"count"`
+	Inputs []SkippedInput `json:"inputs"`
+}
+
+// SkippedInput is a file, or a part of one.
+type SkippedInput struct {
+	Path   string `json:"path"`
+	Detail string `json:"detail,omitempty"`
+	// Important is true if the input may hold or change an Ingress, a route or a controller.
+	Important bool `json:"important"`
+}
+
+type skipReason struct{ name, remedy string }
+
+var (
+	skipUnreadable = skipReason{"unreadable", "pass each file or directory with its own --filename, in UTF-8"}
+	skipInvalid    = skipReason{"invalid", "correct the documents that are manifests"}
+	skipTemplate   = skipReason{"template", "pass the output of helm template, or of the tool that renders them"}
+	skipRelease    = skipReason{"chart", "pass the output of helm template, or check the cluster"}
+	skipEncrypted  = skipReason{"encrypted", "pass the output of sops decrypt"}
+	skipKustomize  = skipReason{"kustomize", "pass the output of kubectl kustomize"}
+	skipDuplicate  = skipReason{"duplicate", "check one cluster or overlay at a time"}
+	skipRemovedAPI = skipReason{"removed-api", "convert them with kubectl convert"}
+	skipVariable   = skipReason{"variable", "findings and classes contain placeholders, so pass the output of flux envsubst"}
+)
+
+// groupSkipped sorts the reasons by name, and their important inputs first.
+func groupSkipped(byReason map[skipReason][]SkippedInput) []Skipped {
+	var groups []Skipped
+	for reason, all := range byReason {
+		slices.SortFunc(all, func(a, b SkippedInput) int {
+			return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Detail, b.Detail))
+		})
+
+		var important, others []SkippedInput
+		for _, input := range slices.Compact(all) {
+			if input.Important {
+				important = append(important, input)
+			} else {
+				others = append(others, input)
+			}
+		}
+		inputs := slices.Concat(important, others)
+		groups = append(groups, Skipped{Reason: reason.name, Remedy: reason.remedy, Count: len(inputs), Inputs: inputs})
+	}
+	slices.SortFunc(groups, func(a, b Skipped) int { return cmp.Compare(a.Reason, b.Reason) })
+	return groups
+}
+
+func writeSkipped(p *output.Printer, groups []Skipped) {
+	for _, group := range groups {
+		p.Line("Skipped (%s): %d; %s", group.Reason, group.Count, group.Remedy)
+		for i, input := range group.Inputs {
+			mark := " "
+			if input.Important {
+				mark = "!"
+			} else if i >= maxListedInputs {
+				p.Line("    and %d more, which --output json lists", group.Count-i)
+				break
+			}
+			p.Line("  %s %s  %s", mark, input.Path, input.Detail)
+		}
+		p.Line("")
+	}
+}
+
+func writeSkippedSummary(p *output.Printer, groups []Skipped) {
+	var total, important int
+	for _, group := range groups {
+		total += group.Count
+		for _, input := range group.Inputs {
+			if input.Important {
+				important++
+			}
+		}
+	}
+
+	if total > 0 {
+		p.Line("Skipped: %d", total)
+	}
+	if important > 0 {
+		p.Line("Warning: The check is incomplete. Ingresses, routes or controller settings may be in %d of the skipped inputs, "+
+			"marked with \"!\".", important)
+	}
+}
