@@ -37,7 +37,7 @@ var (
 	skipKustomize  = skipReason{"kustomize", "pass the output of kubectl kustomize"}
 	skipDuplicate  = skipReason{"duplicate", "check one cluster or overlay at a time"}
 	skipRemovedAPI = skipReason{"removed-api", "convert them with kubectl convert"}
-	skipVariable   = skipReason{"variable", "findings and classes contain placeholders, so pass the output of flux envsubst"}
+	skipVariable   = skipReason{"variable", "the report has placeholders for them, so pass the output of flux envsubst"}
 )
 
 // groupSkipped sorts the reasons by name, and their important inputs first.

@@ -15,8 +15,10 @@ var fluxVariable = regexp.MustCompile(`\$(\$?)\{([A-Za-z_]\w*)(?::?[=-]([^}]*)|(
 // variables substitutes the variables of Flux.
 type variables struct {
 	values map[string]string
-	// guessed maps each variable without a value to its placeholder.
-	guessed map[string]string
+	// unknown collects the variables without a value.
+	unknown map[string]bool
+	// keepsUnknown is true for the settings of controllers, because a class must not contain a placeholder.
+	keepsUnknown bool
 }
 
 func (r *fileReader) substituteVariables(documents []document) {
@@ -51,16 +53,17 @@ func (r *fileReader) substituteVariables(documents []document) {
 		if d.stringMap("metadata.annotations")[fluxKustomizeGroup+"/substitute"] == "disabled" {
 			continue
 		}
-		v := variables{values: scopes[d], guessed: map[string]string{}}
+		v := variables{values: scopes[d], unknown: map[string]bool{}}
+		v.keepsUnknown = d.kind() == "ConfigMap" || d.has("spec.template") || d.text("spec.type") == "LoadBalancer"
 		if len(v.values) == 0 {
 			v.values = common
 		}
 		d.value = v.substitute("", d.value)
 
-		for name, placeholder := range v.guessed {
+		for name := range v.unknown {
 			if d.affectsRouting() && !reported[name] {
 				reported[name] = true
-				r.skip(skipVariable, d.path, "${"+name+"} was read as "+placeholder, true)
+				r.skip(skipVariable, d.path, "${"+name+"} has no value", true)
 			}
 		}
 	}
@@ -102,12 +105,15 @@ func (v variables) expand(field, text string) string {
 		value = fallback
 	case name == lower && !strings.HasPrefix(field, "host") && !strings.Contains(name, "domain"):
 		return text // nginx has the same syntax, as in ${request_uri}.
+	case v.keepsUnknown && field != "name" && field != "namespace":
+		v.unknown[name] = true
+		return text
 	default:
 		value = strings.Trim(strings.ReplaceAll(lower, "_", "-"), "-")
 		if strings.Contains(lower, "domain") {
 			value += ".invalid"
 		}
-		v.guessed[name] = value
+		v.unknown[name] = true
 	}
 
 	switch operator {
