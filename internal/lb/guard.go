@@ -46,6 +46,9 @@ type Step struct {
 // need. A host gets no guards if it serves all paths alike.
 func (h *Host) Steps(form PathForm) []Step {
 	rules := h.Rules
+	if last := len(rules) - 1; last >= 0 && rules[last].LastResort {
+		rules = rules[:last] // It publishes no path of the other backends.
+	}
 	if i := slices.IndexFunc(rules, restrictsEverything); i >= 0 {
 		rules = rules[:i+1]
 	}

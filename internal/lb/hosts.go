@@ -111,6 +111,7 @@ func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
 	for _, a := range routes {
 		m.reserve(a.Route.Reserved)
 	}
+	m.addLastResorts(routes)
 	for _, h := range m.declared {
 		h.ClientAuth = clientAuthOf(h)
 		h.Rules = port.applyClientAuth(h.Rules, h.ClientAuth)
@@ -133,6 +134,8 @@ type hostMerger struct {
 	// owners holds the first VirtualHost.Owner of each declared host.
 	owners map[string]string
 	index  aliasIndex
+	// lastResorts is keyed like declared.
+	lastResorts map[string]*Rule
 
 	// fallbacks holds the first fallback certificate of each declared host.
 	fallbacks          map[string]CertificateID
@@ -244,7 +247,8 @@ func (m *hostMerger) complete(declared *Host) *Host {
 
 // rules returns the complete rules of the first host of a lineage.
 func (m *hostMerger) rules(lineage []*Host) []*Rule {
-	return m.port.applyClientAuth(inheritRules(lineage), lineage[0].ClientAuth)
+	rules := m.withLastResort(lineage[0].Name, inheritRules(lineage))
+	return m.port.applyClientAuth(rules, lineage[0].ClientAuth)
 }
 
 // lineage returns h, and then the hosts of the same tenant and listener that it inherits from, from the

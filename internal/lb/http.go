@@ -121,6 +121,10 @@ type Route struct {
 	LoadBalancer, Class string
 	Listeners           []RouteListener
 	Hosts               []VirtualHost
+	// LastResort, if set, gets the requests for Hosts that no rule of any Route matches.
+	// LastResortForUnlisted extends that to all unlisted hosts.
+	LastResort            *Rule
+	LastResortForUnlisted bool
 	// Reserved lists hostnames of other tenants that the Route's wildcards must not match.
 	Reserved []string
 	// Unserved holds the denials of the hosts that are not delegated to the tenant. They apply to aliases.

@@ -87,6 +87,8 @@ type Match struct {
 	Rank int
 	// Fallback is true for a default backend. Such a rule has the prefix "/", and comes last.
 	Fallback bool
+	// LastResort marks a Route.LastResort, which only replaces the proxy's own status 404.
+	LastResort bool
 	// First puts the rule before all others of its host.
 	First bool
 	// Canary is true if another rule has the same path and restrictions, so that this one can be omitted.

@@ -46,6 +46,7 @@ func (c *routeConverter) convert() *lb.Route {
 	for i := range c.in.Spec.VirtualHosts {
 		c.addVirtualHost(fmt.Sprintf("spec.virtualHosts[%d]", i), &c.in.Spec.VirtualHosts[i])
 	}
+	c.addDefaultBackend(c.in.Spec.DefaultBackend)
 
 	if len(c.out.Hosts)+len(c.out.Listeners) == 0 {
 		c.degrade("spec.virtualHosts", clusterv1.ReasonInvalid, "no hostname is served; add a hostname")
@@ -75,6 +76,17 @@ func (c *routeConverter) addBackend(in *v1alpha1.RouteBackend) {
 		ServerName:     in.ServerName,
 		NodePort:       in.NodePort,
 		ConnectTimeout: firstDuration(defaultConnectTimeout, in.ConnectTimeout),
+	}
+}
+
+func (c *routeConverter) addDefaultBackend(name string) {
+	if name == "" {
+		return
+	}
+	c.out.LastResort = c.rule("spec.defaultBackend", &v1alpha1.RouteRule{Backend: name})
+	if c.out.LastResort != nil {
+		c.out.LastResort.LastResort = true
+		c.out.LastResortForUnlisted = !c.shared
 	}
 }
 

@@ -643,6 +643,12 @@ type RouteSpec struct {
 	// +listType=map
 	// +listMapKey=name
 	Backends []RouteBackend `json:"backends,omitempty"`
+	// defaultBackend names the backend for the requests that no rule of any Route matches. It applies to the
+	// hosts of this Route and, unless tenants share the LoadBalancer, to unlisted hosts. It does not apply
+	// to ports with listeners.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	DefaultBackend string `json:"defaultBackend,omitempty"`
 }
 
 // RouteStatus is the observed state of a Route.

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/commalist"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -14,6 +15,8 @@ import (
 const (
 	// FallbackBackend names the backend for the annotation default-backend.
 	FallbackBackend = "fallback"
+	// ClassBackend names the backend for spec.defaultBackend of the class.
+	ClassBackend = "class-default"
 	// maxErrorStatuses is a limit of the Route schema.
 	maxErrorStatuses = 64
 	// errorPagesBytes is the largest encoded size of a rule's error pages, without their statuses.
@@ -38,7 +41,7 @@ type PreparedFallback struct {
 }
 
 // parseFallback must run after the features that set upstreamHost.
-func (p *parser) parseFallback() {
+func (p *parser) parseFallback(classBackend *ingressv1.ServiceReference) {
 	const annotation = "custom-http-errors"
 	p.fallback.service = p.take("default-backend")
 	p.fallback.proxyErrorsOnly = p.takeBool("disable-proxy-intercept-errors", false)
@@ -56,7 +59,7 @@ func (p *parser) parseFallback() {
 	const lost = "Clients get the backend's own error pages because the annotation " + Prefix + annotation
 	switch {
 	case statuses.Len() == 0:
-	case p.fallback.service == "":
+	case p.fallback.service == "" && classBackend == nil:
 		p.problems.Add(feedback.ReasonSettingIgnored, lost+" has no Service for the pages; name one in %sdefault-backend", Prefix)
 	case p.upstreamHost != "":
 		p.problems.Add(feedback.ReasonSettingIgnored, lost+" does not work with another Host header; remove it or %supstream-vhost", Prefix)
@@ -75,11 +78,21 @@ func (f fallback) ruleBytes() int {
 
 // errorPages returns the error pages for the rule of a backend, or nil.
 func (t *translation) errorPages(in Input, backend *networkingv1.IngressServiceBackend) *v1alpha1.ErrorPages {
-	if t.rejected || backend == nil || len(t.fallback.statuses) == 0 || !in.Prepared.Fallback.Ready {
+	if t.rejected || backend == nil || len(t.fallback.statuses) == 0 {
+		return nil
+	}
+
+	var pages string
+	switch {
+	case in.Prepared.Fallback.Ready:
+		pages = FallbackBackend
+	case in.Prepared.Has(ClassBackend):
+		pages = ClassBackend
+	default:
 		return nil
 	}
 	return &v1alpha1.ErrorPages{
-		Backend:         FallbackBackend,
+		Backend:         pages,
 		StatusCodes:     t.fallback.statuses,
 		ProxyErrorsOnly: t.fallback.proxyErrorsOnly,
 		SetHeaders: []v1alpha1.Header{

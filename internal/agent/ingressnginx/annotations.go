@@ -160,7 +160,7 @@ func parseInClass(annotations map[string]string, class ingressv1.IngressClassPar
 	p.parseSnippets()
 	p.parseResponses()
 	p.parseHeaderMaps()
-	p.parseFallback()
+	p.parseFallback(class.DefaultBackend)
 	p.parseMirror()
 	p.parseRetry()
 

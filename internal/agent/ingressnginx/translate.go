@@ -380,7 +380,7 @@ func KeepBackends(hosts []v1alpha1.VirtualHost, backends []v1alpha1.RouteBackend
 
 // dropUnknownExtras removes the error pages and the mirror of rule unless they are among backends.
 func dropUnknownExtras(rule *v1alpha1.RouteRule, backends sets.Set[string]) {
-	if !backends.Has(FallbackBackend) {
+	if rule.ErrorPages != nil && !backends.Has(rule.ErrorPages.Backend) {
 		rule.ErrorPages = nil
 	}
 	if !backends.Has(MirrorBackend) {

@@ -177,7 +177,7 @@ const restrictedSpec = `className: public, loadBalancer: edge,
 func harmlessFields() (paths []string) {
 	share := []string{"Weight", "Priority", "RequestHeaders", "ResponseHeaders"}
 	for parent, names := range map[string][]string{
-		"":                          {"Precedence"},
+		"":                          {"Precedence", "DefaultBackend"},
 		"Backends.":                 {"Selector", "Port", "IPFamily", "Protocol", "ServerName", "NodePort", "ConnectTimeout"},
 		"VirtualHosts.":             {"Owner", "Certificate", "CertificateIsFallback", "ExpectsDefaultCertificate", "StrictTransportSecurity"},
 		"VirtualHosts.Passthrough.": share,

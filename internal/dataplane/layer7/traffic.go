@@ -56,7 +56,9 @@ func (c *Config) Routes() map[lb.ObjectRef]bool {
 				routes[RouteRef(h.Tenant, h.PassthroughRoute)] = true
 			}
 			for _, rule := range h.Rules {
-				routes[RouteRef(rule.Tenant, rule.Route)] = true
+				if rule.Route != "" {
+					routes[RouteRef(rule.Tenant, rule.Route)] = true
+				}
 			}
 		}
 	}

@@ -285,6 +285,9 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	b.reportNodePortBypass(t, route.Spec.Backends)
 	route.Spec.Backends = append(route.Spec.Backends, t.BorrowedBackends(mainRoute)...)
 	route.Spec.Backends = append(route.Spec.Backends, in.Prepared.Backends...)
+	if in.Canary == nil && in.Prepared.Has(ingressnginx.ClassBackend) {
+		route.Spec.DefaultBackend = ingressnginx.ClassBackend
+	}
 	route.Spec.VirtualHosts = ingressnginx.KeepBackends(t.Hosts, route.Spec.Backends)
 	if err := b.keepLoadedCopies(ctx, route); err != nil {
 		return nil, err

@@ -168,7 +168,7 @@ func (b *builder) resolveNamedService(
 	}
 	if svc.Namespace != b.key.Namespace {
 		// The cluster's administrator chooses the authenticator of a class, and an Ingress cannot change its settings.
-		chosenByClass := name == ingressnginx.AuthBackend && !b.hasOwnAuthURL
+		chosenByClass := name == ingressnginx.ClassBackend || name == ingressnginx.AuthBackend && !b.hasOwnAuthURL
 		if !chosenByClass && !consents([]*networkingv1.Ingress{{ObjectMeta: svc.ObjectMeta}}, b.key.Namespace) {
 			return v1alpha1.RouteBackend{}, fmt.Sprintf("Service %s is in another namespace; add %s to its annotation %s",
 				key, b.key.Namespace, v1alpha1.AnnotationSharingNamespaces), nil

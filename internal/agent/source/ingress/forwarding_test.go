@@ -51,6 +51,28 @@ func TestDefaultBackendServesErrorsAndServicesWithoutEndpoints(t *testing.T) {
 	})
 }
 
+func TestDefaultBackendOfClassServesOtherNamespaces(t *testing.T) {
+	run(t, func(f *fixture) {
+		pages, slice := newService("pages", 8080), readySliceOf("pages")
+		pages.Namespace = "edge"
+		slice.Namespace = "edge"
+		f.create(pages, slice)
+		o := f.serveOffice(`{defaultBackend: {namespace: edge, name: pages}, defaultAnnotations: {` + nginx + `custom-http-errors: "404"}}`)
+
+		spec := f.route(o.ingress).Spec
+		rule := spec.VirtualHosts[0].Rules[0]
+		if rule.Backend != "web:http" || rule.ErrorPages == nil || rule.ErrorPages.Backend != spec.DefaultBackend {
+			f.Fatalf("got %+v, want error pages from the default backend", spec)
+		}
+
+		f.remove(slice)
+		if got := f.route(o.ingress).Spec; got.DefaultBackend != "" || got.VirtualHosts[0].Rules[0].ErrorPages != nil {
+			f.Errorf("got %+v, want no use of a default backend without endpoints", got)
+		}
+		f.wantWarning(o.ingress, feedback.ReasonInvalidBackend, "no ready endpoints")
+	})
+}
+
 func TestCustomHeadersFollowTheirConfigMap(t *testing.T) {
 	run(t, func(f *fixture) {
 		ing := newIngress("cart", "/")

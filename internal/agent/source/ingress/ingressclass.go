@@ -133,6 +133,9 @@ func (c *ingressClass) references(namespace string) []string {
 	if secret, ok := c.defaultCertificate(); ok {
 		refs = append(refs, routing.OriginOf(kindSecret, secret))
 	}
+	if svc := c.spec.DefaultBackend; svc != nil {
+		refs = append(refs, routing.OriginOf(kindService, syncer.Key{Namespace: svc.Namespace, Name: svc.Name}))
+	}
 	return refs
 }
 

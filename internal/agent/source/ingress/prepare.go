@@ -38,6 +38,9 @@ func (b *builder) prepare(ctx context.Context, main *networkingv1.Ingress, mainR
 	if err := b.prepareFallback(ctx, &p, main, mainRoute, needs.FallbackService); err != nil {
 		return p, err
 	}
+	if err := b.prepareClassBackend(ctx, &p, mainRoute); err != nil {
+		return p, err
+	}
 	if err := b.prepareMirror(ctx, &p, mainRoute, needs.Mirror); err != nil {
 		return p, err
 	}

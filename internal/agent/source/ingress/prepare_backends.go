@@ -166,6 +166,49 @@ func (b *builder) reportUnusableFallback(causeAndFix string) {
 	b.problems.Add(feedback.ReasonInvalidBackend, "The annotation %sdefault-backend has no effect because %s", ingressnginx.Prefix, causeAndFix)
 }
 
+// prepareClassBackend resolves the default backend of the class. mainRoute may be nil.
+func (b *builder) prepareClassBackend(ctx context.Context, p *ingressnginx.Prepared, mainRoute *v1alpha1.Route) error {
+	ref := b.class.spec.DefaultBackend
+	if ref == nil {
+		return nil
+	}
+	if ingressnginx.IsCanary(b.ingress) {
+		p.Borrow(mainRoute, ingressnginx.ClassBackend)
+		return nil
+	}
+
+	const format = "The default backend of IngressClass %s has no effect because "
+	key := syncer.Key{Namespace: ref.Namespace, Name: ref.Name}
+	svc, err := syncer.Get[*v1.Service](ctx, b.Tenant, key)
+	if err != nil {
+		return err
+	}
+	if svc == nil || len(svc.Spec.Ports) == 0 {
+		b.problems.Add(feedback.ReasonInvalidBackend, format+"Service %s does not exist or has no port; correct it", b.class.Name, key)
+		return nil
+	}
+
+	backend, problem, err := b.resolveNamedService(ctx, ingressnginx.ClassBackend, svc, svc.Spec.Ports[0].Port)
+	if err != nil {
+		return err
+	}
+	idle, err := b.idleServices(ctx, &networkingv1.Ingress{ObjectMeta: svc.ObjectMeta}, svc.Name)
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case problem != "":
+		b.problems.Add(feedback.ReasonInvalidBackend, format+"%s", b.class.Name, problem)
+	case idle.Has(svc.Name):
+		b.problems.Add(feedback.ReasonInvalidBackend, format+"Service %s has no ready endpoints; check its Pods", b.class.Name, key)
+	default:
+		backend.Name = ingressnginx.ClassBackend
+		p.Backends = append(p.Backends, backend)
+	}
+	return nil
+}
+
 // idleServices returns the Services that exist but have no ready endpoints, among other and those of ing.
 func (r *adapter) idleServices(ctx context.Context, ing *networkingv1.Ingress, other string) (sets.Set[string], error) {
 	names := sets.New(other)

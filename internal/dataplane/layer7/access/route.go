@@ -119,6 +119,9 @@ func (c *check) findRule(ctx context.Context, request *http.Request) (found *lb.
 			break
 		}
 		found, groups, err = c.findRuleOfHost(ctx, h, request)
+		if found != nil && found.LastResort {
+			continue // A default page with status 200 must not admit clients.
+		}
 		if found != nil || err != nil {
 			return found, groups, err
 		}
