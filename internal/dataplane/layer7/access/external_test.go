@@ -272,6 +272,7 @@ func TestAuthenticatorBehindARule(t *testing.T) {
 		{"own host behind a wildcard", "*.test", "${host}", func(*lb.Rule) {}, 0},
 		{"unknown host", "shop.test", "sso.test", func(*lb.Rule) {}, 500},
 		{"only a wildcard", "*.test", "sso.test", func(*lb.Rule) {}, 500},
+		{"only a default backend", "*.test", "${host}", func(r *lb.Rule) { r.LastResort = true }, 500},
 		{"other path", "shop.test", "${host}", func(r *lb.Rule) { r.Path = "/oauth" }, 500},
 		{"other tenant", "shop.test", "${host}", func(r *lb.Rule) { r.Tenant = green }, 500},
 		{"with a password", "shop.test", "${host}", func(r *lb.Rule) { r.BasicAuth = &lb.BasicAuth{} }, 500},
