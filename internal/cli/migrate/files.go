@@ -30,7 +30,7 @@ var (
 	manifestFile      = regexp.MustCompile(`(?i)\.(ya?ml|json)$`)
 	templateFile      = regexp.MustCompile(`\.(j2|jinja2?|tpl|tftpl|tmpl|gotmpl|template|erb|jsonnet|libsonnet|cue|tf)$`)
 	documentSeparator = regexp.MustCompile(`(?m)^---(\s|$)`)
-	routingWords      = regexp.MustCompile(`(?i)ingress|nginx|gateway|route\b|loadbalancer`)
+	routingWords      = regexp.MustCompile(`(?i)ingress|nginx|gateway|route\b|loadbalancer|middleware`)
 )
 
 // fileReader turns the files of a repository into the objects that they would create. References between
