@@ -14,25 +14,18 @@ import (
 	"k8s.io/client-go/util/cert"
 )
 
-// TestMigrationFromIngressNginx runs docs/guides/migrate-ingress-nginx.md. The name of this file places
-// the test before TestIngress.
+// TestMigrationFromIngressNginx runs docs/guides/migrate-ingress-nginx.md in a cluster with a blocked host.
+// The name of this file places the test before TestIngress.
 func TestMigrationFromIngressNginx(t *testing.T) {
 	hub, tenant := setup(t)
-	text, err := os.ReadFile("docs/guides/migrate-ingress-nginx.md")
-	kubetest.Must(t, err)
-	trusted := imitateIngressNginx(hub, tenant)
-	g := guide{env: tenant, text: string(text), variables: fmt.Sprintf("export KUBECONFIG=%s CURL_CA_BUNDLE=%s\n", tenant.Kubeconfig, trusted)}
-
-	// The first command fails because a host is blocked. Its sample output is abridged, and counts
-	// Services that this cluster lacks.
-	first := regexp.MustCompile("(?s)```sh\n(.*?)```.*?```text\n(.*?)\nServices:").FindStringSubmatch(g.text)
-	if first == nil || !strings.Contains(first[1], "migrate check") {
-		t.Fatal("the guide does not start with migrate check and its output")
-	}
-	g.fails(first[1], strings.Split(strings.ReplaceAll(first[2], " ...", ""), "\n")...)
-
 	serveIngressesWithEnvoy(hub, tenant)
-	if out := g.run("Serve a copy of the host"); !strings.HasSuffix(out, "403") {
+	t.Cleanup(func() { tenant.kubectl("delete --ignore-not-found %s fairlead-nginx", classKinds) })
+	g := migrationGuide(tenant, imitateIngressNginx(hub, tenant))
+
+	check, _ := g.firstCommand()
+	g.fails(check, "Host blog.example.com: blocked", "Hosts: 0 ready, 1 with changes, 1 blocked")
+	g.run("Create the classes")
+	if out := g.run("Serve copies"); !strings.HasSuffix(out, "403") {
 		t.Error("the copy does not refuse /admin with status 403")
 	}
 
@@ -40,9 +33,11 @@ func TestMigrationFromIngressNginx(t *testing.T) {
 	g.variables += "IP=" + address + "\n"
 	g.run("Switch")
 
-	classes := tenant.kubectl(`get ingresses -o jsonpath='{range .items[*]}{.metadata.name}={.spec.ingressClassName} {end}'`)
-	if !strings.Contains(classes, "shop=fairlead") || !strings.Contains(classes, "shop-admin=fairlead") || strings.Contains(classes, "-fairlead=") {
-		t.Fatalf("got the Ingresses %s, want the originals with the class fairlead, and no copies", classes)
+	classes := tenant.kubectl(`get ingresses -A -o jsonpath='{range .items[*]}{.metadata.name}={.spec.ingressClassName} {end}'`)
+	for _, want := range []string{"shop=fairlead-nginx", "shop-admin=fairlead-nginx", "blog=nginx"} {
+		if !strings.Contains(classes, want) || strings.Contains(classes, "-fairlead=") {
+			t.Fatalf("got the Ingresses %s, want %s, and no copies", classes, want)
+		}
 	}
 	const status = `curl -s -m 10 -o /dev/null -w '%{http_code} ' --resolve shop.example.com:443:$IP https://shop.example.com`
 	if got := tenant.on(client, g.variables+status+"/\n"+status+"/admin"); got != "200 403" {
@@ -50,7 +45,26 @@ func TestMigrationFromIngressNginx(t *testing.T) {
 	}
 }
 
-// imitateIngressNginx creates the objects of the guide until the test ends. It returns the path of the
+const classKinds = "ingressclasses,ingressclassparameters.ingress.fairlead.dev"
+
+// migrationGuide returns the guide, whose commands trust a certificate and write to a temporary directory.
+func migrationGuide(tenant env, certificate string) guide {
+	text, err := os.ReadFile("docs/guides/migrate-ingress-nginx.md")
+	kubetest.Must(tenant.t, err)
+	variables := fmt.Sprintf("export KUBECONFIG=%s CURL_CA_BUNDLE=%s\ncd %s\n", tenant.Kubeconfig, certificate, tenant.t.TempDir())
+	return guide{env: tenant, text: string(text), variables: variables}
+}
+
+// firstCommand returns the check of the migration guide, and the beginnings of the lines of its abridged output.
+func (g guide) firstCommand() (script string, lines []string) {
+	first := regexp.MustCompile("(?s)```sh\n(.*?)```.*?```text\n(.*?)\n```").FindStringSubmatch(g.text)
+	if first == nil || !strings.Contains(first[1], "migrate check") {
+		g.t.Fatal("the guide does not start with migrate check and its output")
+	}
+	return first[1], strings.Split(strings.ReplaceAll(first[2], " ...", ""), "\n")
+}
+
+// imitateIngressNginx creates a controller and its Ingresses until the test ends. It returns the path of the
 // shop's certificate.
 func imitateIngressNginx(hub, tenant env) (certificate string) {
 	const manifest = "test/cluster/testdata/ingress-nginx.yaml"

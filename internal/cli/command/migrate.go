@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -12,7 +13,8 @@ import (
 
 type migrateFlags struct {
 	hubFlags
-	filenames []string
+	filenames   []string
+	classesFile string
 }
 
 func newMigrateCommand() *cobra.Command {
@@ -40,8 +42,8 @@ Exit codes:
   0  nothing is blocked
   1  at least one host or Service is blocked
   2  usage, connection or permission error`,
-		Example: `  # Check the current cluster
-  fairlead migrate check
+		Example: `  # Check the current cluster, and write a class for each ingress-nginx controller
+  fairlead migrate check --write-classes classes.yaml
 
   # Check manifests
   helm template shop ./chart | fairlead migrate check -f - -f ingress-nginx/
@@ -60,12 +62,28 @@ Exit codes:
 			}
 
 			r := migrate.Check(objects)
+			if err := o.writeClasses(r); err != nil {
+				return ExitError{2, fmt.Errorf("--write-classes: %w", err)}
+			}
 			return exitStatus(r.OK, o.print(cmd, r, r.WriteText))
 		},
 	}
+	c.Flags().StringVar(&o.classesFile, "write-classes", "",
+		"file for the IngressClasses and IngressClassParameters that replace ingress-nginx, which the verdicts assume")
 	o.add(c, "json", "yaml")
 	c.Flags().StringArrayVarP(&o.filenames, "filename", "f", nil, "file or directory to check instead of a cluster, or - for standard input; can be repeated")
 	return withUsageExitCode(c)
+}
+
+func (o *migrateFlags) writeClasses(r migrate.Report) error {
+	if o.classesFile == "" {
+		return nil
+	}
+	text, err := r.ManifestsYAML()
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(o.classesFile, text, 0o600) // Headers can hold credentials.
 }
 
 func (o *migrateFlags) readObjects(cmd *cobra.Command) (*migrate.Objects, error) {

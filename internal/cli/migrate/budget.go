@@ -29,7 +29,7 @@ func (h *hostCheck) checkBudget() {
 			continue
 		}
 		for host := range c.hosts {
-			h.result(host).add(c.finding(Blocked, "With Fairlead's default budget, %s", cause))
+			h.result(c, host).add(c.finding(Blocked, "With Fairlead's default budget, %s", cause))
 		}
 
 		if verdict.Route == nil {

@@ -29,7 +29,7 @@ func TestCheckReportsNodePortBypassWithoutBlocking(t *testing.T) {
 		{"no restriction", shop("") + web("NodePort"), Ready},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			r := Check(readText(t, test.manifests))
+			r := checkWithController(t, test.manifests)
 			wantStates(t, r.Hosts, map[string]State{host: test.want})
 			for _, finding := range r.Hosts[0].Findings {
 				if !strings.Contains(finding.Message, "node port of Service web") {

@@ -7,44 +7,44 @@ import (
 	"slices"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/diag"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/utils/ptr"
 )
 
 const (
 	nginxPrefix = "nginx.ingress.kubernetes.io/"
+	// defaultClassName is the class of ingress-nginx without any flag.
+	defaultClassName = "nginx"
 
 	flagConfigMap   = "configmap"
 	flagTCPServices = "tcp-services-configmap"
 	flagUDPServices = "udp-services-configmap"
 )
 
-// controller is an installation of ingress-nginx.
+// controller is an installation of ingress-nginx. The zero value stands for one that was not found.
 type controller struct {
 	// object is its workload, or its ConfigMap if the workload is unknown.
 	object string
-	// flags is nil if the workload is unknown.
-	flags map[string]string
+	// workload, pod and flags are nil if the workload is unknown.
+	workload metav1.Object
+	pod      *corev1.PodTemplateSpec
+	flags    map[string]string
 	// config is nil if there is no ConfigMap.
-	config  *corev1.ConfigMap
-	objects *Objects
+	config *corev1.ConfigMap
 }
 
-// findControllers returns the running controllers, and one for each other ConfigMap that looks like a
-// controller's.
-func findControllers(o *Objects) []*controller {
-	controllers := runningControllers(o)
+// unusedConfigs returns the ConfigMaps that look like a controller's, but belong to none of running.
+func unusedConfigs(o *Objects, running []*controller) []*corev1.ConfigMap {
+	var configs []*corev1.ConfigMap
 	for i := range o.ConfigMaps {
 		config := &o.ConfigMaps[i]
-		isUsed := slices.ContainsFunc(controllers, func(c *controller) bool { return c.refersTo(config) })
+		isUsed := slices.ContainsFunc(running, func(c *controller) bool { return c.refersTo(config) })
 		if !isUsed && looksLikeControllerConfig(config) {
-			controllers = append(controllers, &controller{object: "ConfigMap " + nameOf(config), config: config, objects: o})
+			configs = append(configs, config)
 		}
 	}
-	return controllers
+	return configs
 }
 
 func (c *controller) refersTo(config *corev1.ConfigMap) bool {
@@ -52,6 +52,11 @@ func (c *controller) refersTo(config *corev1.ConfigMap) bool {
 }
 
 func looksLikeControllerConfig(config *corev1.ConfigMap) bool {
+	for _, suffix := range []string{"-headers", "-tcp", "-udp", "-services"} {
+		if strings.HasSuffix(config.Name, suffix) {
+			return false
+		}
+	}
 	return config.Labels["app.kubernetes.io/name"] == "ingress-nginx" ||
 		strings.HasSuffix(config.Name, "ingress-nginx-controller") ||
 		config.Name == "nginx-configuration"
@@ -59,8 +64,8 @@ func looksLikeControllerConfig(config *corev1.ConfigMap) bool {
 
 func runningControllers(o *Objects) []*controller {
 	var controllers []*controller
-	add := func(kind string, workload metav1.Object, pod *corev1.PodSpec) {
-		for _, container := range pod.Containers {
+	add := func(kind string, workload metav1.Object, pod *corev1.PodTemplateSpec) {
+		for _, container := range pod.Spec.Containers {
 			args := slices.Concat(container.Command, container.Args)
 			if !slices.ContainsFunc(args, isControllerProgram) && !strings.Contains(container.Image, "ingress-nginx/controller") {
 				continue
@@ -68,19 +73,20 @@ func runningControllers(o *Objects) []*controller {
 
 			flags := parseFlags(args, workload.GetNamespace())
 			controllers = append(controllers, &controller{
-				object:  kind + " " + nameOf(workload),
-				flags:   flags,
-				config:  o.configMap(flags[flagConfigMap]),
-				objects: o,
+				object:   kind + " " + nameOf(workload),
+				flags:    flags,
+				config:   o.configMap(flags[flagConfigMap]),
+				workload: workload,
+				pod:      pod,
 			})
 		}
 	}
 
 	for i := range o.Deployments {
-		add("Deployment", &o.Deployments[i], &o.Deployments[i].Spec.Template.Spec)
+		add("Deployment", &o.Deployments[i], &o.Deployments[i].Spec.Template)
 	}
 	for i := range o.DaemonSets {
-		add("DaemonSet", &o.DaemonSets[i], &o.DaemonSets[i].Spec.Template.Spec)
+		add("DaemonSet", &o.DaemonSets[i], &o.DaemonSets[i].Spec.Template)
 	}
 	return controllers
 }
@@ -110,107 +116,60 @@ func parseFlags(args []string, namespace string) map[string]string {
 	return flags
 }
 
-// controllersOf returns the controllers that may serve ing, which are all of them if its class is
-// unknown. isNginx is false if the class belongs to another product.
-func controllersOf(ing *networkingv1.Ingress, o *Objects, all []*controller) (_ []*controller, isNginx bool) {
-	name := cmp.Or(ptr.Deref(ing.Spec.IngressClassName, ""), ing.Annotations["kubernetes.io/ingress.class"])
-	i := slices.IndexFunc(o.IngressClasses, func(class networkingv1.IngressClass) bool { return class.Name == name })
-	if i < 0 {
-		return all, true
-	}
-
-	owner := o.IngressClasses[i].Spec.Controller
-	var matching []*controller
-	for _, c := range all {
-		if cmp.Or(c.flags["controller-class"], "k8s.io/ingress-nginx") == owner || c.flags["ingress-class"] == name {
-			matching = append(matching, c)
-		}
-	}
-	if len(matching) > 0 {
-		return matching, true
-	}
-	return all, strings.Contains(owner, "nginx")
-}
-
-func (c *controller) data() map[string]string {
+// value returns a setting of the ConfigMap, or "".
+func (c *controller) value(key string) string {
 	if c.config == nil {
-		return nil
+		return ""
 	}
-	return c.config.Data
+	return strings.TrimSpace(c.config.Data[key])
 }
 
-// findingsFor returns what an Ingress with these annotations loses with the controller.
-func (c *controller) findingsFor(annotations map[string]string) []Finding {
-	var findings []Finding
-	data := c.data()
-	for _, key := range slices.Sorted(maps.Keys(data)) {
-		s := settingFor(key)
-		if s != nil && !s.isNeutral(data[key]) && !s.isOverridden(key, annotations) {
-			findings = append(findings, newFinding(s.state, "ConfigMap "+nameOf(c.config), "%s %s", key, s.advice))
+// configMapNames lists the ConfigMaps that c reads, as NAMESPACE/NAME. An entry can be "".
+func (c *controller) configMapNames() []string {
+	return []string{
+		c.flags[flagConfigMap], c.flags[flagTCPServices], c.flags[flagUDPServices],
+		c.value(keyResponseHeaders), c.value(keyRequestHeaders),
+	}
+}
+
+// annotationClass is the value of the annotation kubernetes.io/ingress.class that selects c.
+func (c *controller) annotationClass() string {
+	return cmp.Or(c.flags["ingress-class"], defaultClassName)
+}
+
+func (c *controller) owns(class *networkingv1.IngressClass) bool {
+	if isTrue(c.flags["ingress-class-by-name"]) && class.Name == c.annotationClass() {
+		return true
+	}
+	return class.Spec.Controller == cmp.Or(c.flags["controller-class"], "k8s.io/ingress-nginx")
+}
+
+func (c *controller) watches(namespace string) bool {
+	return cmp.Or(c.flags["watch-namespace"], namespace) == namespace
+}
+
+// className returns the name under which Ingresses usually select c.
+func (c *controller) className(o *Objects) string {
+	const releaseLabel = "app.kubernetes.io/instance"
+	release := c.workload.GetLabels()[releaseLabel]
+
+	var owned, ofRelease []string
+	for i := range o.IngressClasses {
+		class := &o.IngressClasses[i]
+		if !c.owns(class) {
+			continue
+		}
+		owned = append(owned, class.Name)
+		if release != "" && class.Labels[releaseLabel] == release {
+			ofRelease = append(ofRelease, class.Name)
 		}
 	}
 
-	if name := c.flags[flagConfigMap]; name != "" && c.config == nil && !c.objects.FromCluster {
-		findings = append(findings, newFinding(Blocked, c.object,
-			"Its ConfigMap %s may restrict access, but is not in the files; add it", name))
+	if len(ofRelease) > 0 {
+		owned = ofRelease
 	}
-	if c.flags != nil && isTrue(annotations[nginxPrefix+"ssl-passthrough"]) && !isTrue(c.flags["enable-ssl-passthrough"]) {
-		findings = append(findings, newFinding(Blocked, c.object,
-			"Without --enable-ssl-passthrough, it ignores the annotation ssl-passthrough, but Fairlead would stop terminating TLS; remove the annotation"))
+	if len(owned) == 0 || slices.Contains(owned, c.annotationClass()) {
+		return c.annotationClass()
 	}
-	return findings
-}
-
-// result returns the findings that concern the controller rather than single hosts.
-func (c *controller) result() Result {
-	r := Result{Name: c.object, State: Ready}
-
-	if c.data()["proxy-body-size"] == "" {
-		r.add(newFinding(Changes, c.object,
-			"It limits request bodies to 1m by default, and Fairlead does not; set the annotation proxy-body-size where you rely on that limit"))
-	}
-	if secret := c.flags["default-ssl-certificate"]; secret != "" {
-		r.add(newFinding(Changes, c.object,
-			"Fairlead does not use the default certificate %s; name a Secret in spec.tls of each Ingress, "+
-				"or give the hub a default certificate and delegate the hostnames to the Tenant", secret))
-	}
-	if backend := c.flags["default-backend-service"]; backend != "" {
-		r.add(newFinding(Changes, c.object,
-			"Fairlead does not use the default backend %s; create an Ingress with spec.defaultBackend", backend))
-	}
-	for _, flag := range []string{flagTCPServices, flagUDPServices} {
-		r.add(c.portFindings(c.flags[flag])...)
-	}
-
-	var unread []string
-	for _, key := range slices.Sorted(maps.Keys(c.data())) {
-		if settingFor(key) == nil {
-			unread = append(unread, key)
-		}
-	}
-	if len(unread) > 0 {
-		r.add(newFinding(Changes, "ConfigMap "+nameOf(c.config), "These keys have no effect in Fairlead: %s", diag.List(unread, len(unread))))
-	}
-	return r
-}
-
-// portFindings reports the ports in a ConfigMap of TCP or UDP services. name may be "".
-func (c *controller) portFindings(name string) []Finding {
-	if name == "" {
-		return nil
-	}
-	config := c.objects.configMap(name)
-	if config == nil {
-		if c.objects.FromCluster {
-			return nil
-		}
-		return []Finding{newFinding(Changes, c.object, "It forwards the ports in ConfigMap %s, which is not in the files; add it", name)}
-	}
-
-	var findings []Finding
-	for _, port := range slices.Sorted(maps.Keys(config.Data)) {
-		findings = append(findings, newFinding(Changes, "ConfigMap "+name,
-			"Fairlead does not forward port %s to %s; create a Service of type LoadBalancer for it", port, config.Data[port]))
-	}
-	return findings
+	return slices.Min(owned)
 }

@@ -2,7 +2,6 @@ package migrate
 
 import (
 	"cmp"
-	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -24,22 +23,28 @@ const unlistedHosts = "*"
 
 // candidate is an Ingress of ingress-nginx.
 type candidate struct {
-	ing         *networkingv1.Ingress
-	controllers []*controller
-	hosts       sets.Set[string]
+	// ing is original with the default annotations of class.
+	ing, original *networkingv1.Ingress
+	class         *class
+	hosts         sets.Set[string]
 	// locations holds each host followed by each of its paths.
 	locations sets.Set[string]
 	// services holds the names of the backends.
 	services sets.Set[string]
+	// authHost is the host in auth-url, or "".
+	authHost string
+	// selectsClients and restricts disregard the class. The latter includes what snippets and redirects may hide.
+	selectsClients, restricts bool
 }
 
-func newCandidate(ing *networkingv1.Ingress, controllers []*controller) *candidate {
+func newCandidate(ing *networkingv1.Ingress, class *class) *candidate {
 	c := &candidate{
-		ing:         ing,
-		controllers: controllers,
-		hosts:       sets.New[string](),
-		locations:   sets.New[string](),
-		services:    sets.New[string](),
+		ing:       ingressnginx.WithDefaults(ing, class.spec),
+		original:  ing,
+		class:     class,
+		hosts:     sets.New[string](),
+		locations: sets.New[string](),
+		services:  sets.New[string](),
 	}
 	addPath := func(host, path string, backend networkingv1.IngressBackend) {
 		c.hosts.Insert(host)
@@ -75,6 +80,15 @@ func (c *candidate) finding(state State, format string, args ...any) Finding {
 	return newFinding(state, "Ingress "+nameOf(c.ing), format, args...)
 }
 
+// inherits reports whether an annotation comes from the class.
+func (c *candidate) inherits(name string) bool {
+	return annotation(c.original, name) == "" && annotation(c.ing, name) != ""
+}
+
+func annotation(ing *networkingv1.Ingress, name string) string {
+	return strings.TrimSpace(ing.Annotations[nginxPrefix+name])
+}
+
 func (c *candidate) sharesWith(namespace string) bool {
 	return listsNamespace(commalist.Split(c.ing.Annotations[v1alpha1.AnnotationSharingNamespaces]), namespace)
 }
@@ -82,6 +96,9 @@ func (c *candidate) sharesWith(namespace string) bool {
 func listsNamespace(list []string, namespace string) bool {
 	return slices.Contains(list, namespace) || slices.Contains(list, "*")
 }
+
+// hostKey identifies a host at the address of one class.
+type hostKey struct{ host, class string }
 
 // hostCheck collects the findings for all hosts.
 type hostCheck struct {
@@ -91,28 +108,30 @@ type hostCheck struct {
 	// candidates and the values of byHost are sorted from the oldest to the newest.
 	candidates []*candidate
 	byHost     map[string][]*candidate
-	// neighbors holds the Ingresses whose rules list each host, except canaries.
-	neighbors map[string][]*networkingv1.Ingress
-	results   map[string]*Result
+	// neighbors holds the Ingresses whose rules list each host in each class, except canaries.
+	neighbors map[*class]map[string][]*networkingv1.Ingress
+	results   map[hostKey]*Result
 	// admission holds a Route for each candidate, under its NAMESPACE/NAME.
 	admission *budget.Admission
 }
 
-func checkHosts(o *Objects, controllers []*controller) []Result {
+// checkHosts also adds to the result of each class the findings that concern one of its Ingresses.
+func checkHosts(o *Objects, classes []*class) ([]Result, []Move) {
 	h := &hostCheck{
 		objects:   o,
 		services:  map[string]*corev1.Service{},
 		byHost:    map[string][]*candidate{},
-		neighbors: map[string][]*networkingv1.Ingress{},
-		results:   map[string]*Result{},
+		neighbors: map[*class]map[string][]*networkingv1.Ingress{},
+		results:   map[hostKey]*Result{},
 		admission: budget.NewAdmission(),
 	}
 	for i := range o.Services {
 		h.services[nameOf(&o.Services[i])] = &o.Services[i]
 	}
-	for i := range o.Ingresses {
-		if own, isNginx := controllersOf(&o.Ingresses[i], o, controllers); isNginx {
-			h.candidates = append(h.candidates, newCandidate(&o.Ingresses[i], own))
+	for _, class := range classes {
+		h.neighbors[class] = map[string][]*networkingv1.Ingress{}
+		for _, ing := range class.ingresses {
+			h.candidates = append(h.candidates, newCandidate(ing, class))
 		}
 	}
 	slices.SortFunc(h.candidates, func(a, b *candidate) int {
@@ -124,16 +143,18 @@ func checkHosts(o *Objects, controllers []*controller) []Result {
 			continue
 		}
 		for host := range c.hosts {
-			h.neighbors[host] = append(h.neighbors[host], c.ing)
+			h.neighbors[c.class][host] = append(h.neighbors[c.class][host], c.ing)
 		}
 	}
 	for _, c := range h.candidates {
 		h.checkIngress(c)
 	}
 	h.checkBudget()
-	for host := range h.byHost {
-		h.checkOwnership(host)
-		h.checkWildcard(host)
+	for _, c := range h.candidates {
+		for host := range c.hosts {
+			h.checkOwnership(c, host)
+			h.checkWildcard(c, host)
+		}
 	}
 	for _, c := range h.candidates {
 		h.checkAuthenticationHost(c)
@@ -141,17 +162,20 @@ func checkHosts(o *Objects, controllers []*controller) []Result {
 	}
 
 	results := []Result{}
-	for _, host := range slices.Sorted(maps.Keys(h.results)) {
-		results = append(results, *h.results[host])
+	for _, r := range h.results {
+		results = append(results, *r)
 	}
-	return results
+	slices.SortFunc(results, func(a, b Result) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Class, b.Class)) })
+	return results, h.moves()
 }
 
-func (h *hostCheck) result(host string) *Result {
-	if h.results[host] == nil {
-		h.results[host] = &Result{Name: host, State: Ready}
+// result returns the verdict for host in the class of c.
+func (h *hostCheck) result(c *candidate, host string) *Result {
+	key := hostKey{host: host, class: c.class.result.Name}
+	if h.results[key] == nil {
+		h.results[key] = &Result{Name: host, Class: key.class, State: Ready}
 	}
-	return h.results[host]
+	return h.results[key]
 }
 
 // checkIngress adds c and its findings to each of its hosts.
@@ -161,36 +185,61 @@ func (h *hostCheck) checkIngress(c *candidate) {
 		predict = h.previewCanary
 	}
 	preview, findings := predict(c)
-	findings = slices.Concat(previewFindings(c, preview), h.backendFindings(c, preview), h.bypassFindings(c, preview), findings)
+	c.authHost = preview.AuthHost
+	c.selectsClients = preview.SelectsClients && h.selectsClientsItself(c)
+	mayHidePaths := withAnnotation("server-snippet", "configuration-snippet", "permanent-redirect", "temporal-redirect")
+	c.restricts = c.selectsClients || mayHidePaths(c.original) || h.isStricterThanNeighbor(c)
+
+	findings = slices.Concat(previewFindings(c, preview), h.backendFindings(c, preview), h.bypassFindings(c), findings)
+	ofClass := slices.Concat(c.class.findingsFor(c.original), h.inheritedFindings(c, preview))
+	c.class.result.add(ofClass...)
 
 	h.addToBudget(c, preview.Route)
 	c.hosts.Insert(preview.Hosts...)
 	for host := range c.hosts {
 		h.byHost[host] = append(h.byHost[host], c)
-		r := h.result(host)
+		r := h.result(c, host)
 		r.Ingresses = append(r.Ingresses, nameOf(c.ing))
 		r.add(findings...)
+		for _, f := range ofClass {
+			r.worsen(f.State)
+		}
 	}
 	for _, host := range preview.DeniedHosts {
 		h.denyHost(c, host)
 	}
 }
 
+// isStricterThanNeighbor reports whether c has the class's authentication, from which another Ingress of its hosts is exempt.
+func (h *hostCheck) isStricterThanNeighbor(c *candidate) bool {
+	return c.inherits("auth-url") && slices.ContainsFunc(c.hosts.UnsortedList(), func(host string) bool {
+		return slices.ContainsFunc(h.neighbors[c.class][host], ingressnginx.LacksAuthentication)
+	})
+}
+
+// selectsClientsItself reports whether c would refuse some clients even in a class without settings.
+func (h *hostCheck) selectsClientsItself(c *candidate) bool {
+	main := c
+	if c.isCanary() {
+		main = cmp.Or(h.mainOf(c), c)
+	}
+	return ingressnginx.PreviewIngress(main.original, nil, h.neighbors[c.class], classSpec{}).SelectsClients
+}
+
 func (h *hostCheck) denyHost(c *candidate, host string) {
-	h.result(cmp.Or(host, unlistedHosts)).add(c.finding(Blocked, "It would make Fairlead refuse all requests for this host"))
+	h.result(c, cmp.Or(host, unlistedHosts)).add(c.finding(Blocked, "It would make Fairlead refuse all requests for this host"))
 }
 
 // previewMain translates an Ingress that is not a canary, and checks the objects that it depends on.
 func (h *hostCheck) previewMain(c *candidate) (ingressnginx.Preview, []Finding) {
-	preview := ingressnginx.PreviewIngress(c.ing, nil, h.neighbors)
+	preview := ingressnginx.PreviewIngress(c.ing, nil, h.neighbors[c.class], c.class.spec)
 	findings := slices.Concat(
 		h.secretFindings(c, preview),
-		h.authenticatorFindings(c, preview.AuthHost),
 		h.namedServiceFindings(c, preview.MirrorHost, "mirror-target", Changes),
 		h.referenceFindings(c),
 	)
-	for _, ctrl := range c.controllers {
-		findings = append(findings, ctrl.findingsFor(c.ing.Annotations)...)
+	if !c.inherits("auth-url") {
+		findings = append(findings, h.authenticatorFindings(c, preview.AuthHost)...)
 	}
 	return preview, findings
 }
@@ -203,7 +252,7 @@ func (h *hostCheck) previewCanary(c *candidate) (ingressnginx.Preview, []Finding
 		return ingressnginx.Preview{}, []Finding{finding}
 	}
 
-	preview := ingressnginx.PreviewIngress(main.ing, c.ing, h.neighbors)
+	preview := ingressnginx.PreviewIngress(main.ing, c.ing, h.neighbors[c.class], c.class.spec)
 	if main.ing.Namespace == c.ing.Namespace || main.sharesWith(c.ing.Namespace) {
 		return preview, nil
 	}
@@ -216,7 +265,7 @@ func (h *hostCheck) previewCanary(c *candidate) (ingressnginx.Preview, []Finding
 func (h *hostCheck) mainOf(canary *candidate) *candidate {
 	var foreign *candidate
 	for _, c := range h.candidates {
-		if c.isCanary() || c.locations.Intersection(canary.locations).Len() == 0 {
+		if c.isCanary() || c.class != canary.class || c.locations.Intersection(canary.locations).Len() == 0 {
 			continue
 		}
 		if c.ing.Namespace == canary.ing.Namespace {
@@ -249,10 +298,14 @@ func previewFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 	return findings
 }
 
-// owners returns the Ingresses for host in the namespace that used it first.
-func (h *hostCheck) owners(host string) []*candidate {
+// owners returns the Ingresses for host in the namespace that used it first. Only the unlisted hosts have
+// an owner for each class.
+func (h *hostCheck) owners(class *class, host string) []*candidate {
 	var owners []*candidate
 	for _, c := range h.byHost[host] {
+		if host == unlistedHosts && c.class != class {
+			continue
+		}
 		if !c.isCanary() && (len(owners) == 0 || c.ing.Namespace == owners[0].ing.Namespace) {
 			owners = append(owners, c)
 		}
@@ -269,27 +322,25 @@ func excludes(owners []*candidate, guest *candidate) bool {
 	return !slices.ContainsFunc(owners, func(owner *candidate) bool { return owner.sharesWith(namespace) })
 }
 
-func (h *hostCheck) checkOwnership(host string) {
-	owners := h.owners(host)
-	for _, c := range h.byHost[host] {
-		if excludes(owners, c) {
-			h.result(host).add(c.finding(Blocked,
-				"The host belongs to the namespace of Ingress %s; add %s to the annotation %s of that Ingress, and move it first",
-				nameOf(owners[0].ing), c.ing.Namespace, v1alpha1.AnnotationSharingNamespaces))
-		}
+func (h *hostCheck) checkOwnership(c *candidate, host string) {
+	owners := h.owners(c.class, host)
+	if excludes(owners, c) {
+		h.result(c, host).add(c.finding(Blocked,
+			"The host belongs to the namespace of Ingress %s; add %s to the annotation %s of that Ingress, and move it first",
+			nameOf(owners[0].ing), c.ing.Namespace, v1alpha1.AnnotationSharingNamespaces))
 	}
 }
 
-func (h *hostCheck) checkWildcard(host string) {
+func (h *hostCheck) checkWildcard(c *candidate, host string) {
 	_, domain, ok := strings.Cut(host, ".")
-	own := h.owners(host)
+	own := h.owners(c.class, host)
 	if !ok || strings.HasPrefix(host, "*") || len(own) == 0 {
 		return
 	}
 
-	wildcardOwners := h.owners("*." + domain)
+	wildcardOwners := h.owners(c.class, "*."+domain)
 	if excludes(wildcardOwners, own[0]) {
-		h.result(host).add(own[0].finding(Changes,
+		h.result(c, host).add(own[0].finding(Changes,
 			"Ingress %s has the wildcard *.%s; move this host before the wildcard, or add %s to the annotation %s of that Ingress",
 			nameOf(wildcardOwners[0].ing), domain, own[0].ing.Namespace, v1alpha1.AnnotationSharingNamespaces))
 	}
@@ -297,25 +348,32 @@ func (h *hostCheck) checkWildcard(host string) {
 
 // checkAuthenticationHost reports another host that authenticates the requests of c.
 func (h *hostCheck) checkAuthenticationHost(c *candidate) {
-	target, err := url.Parse(strings.TrimSpace(c.ing.Annotations[nginxPrefix+"auth-url"]))
-	if err != nil || c.hosts.Has(target.Hostname()) || h.results[target.Hostname()] == nil {
+	target, err := url.Parse(annotation(c.ing, "auth-url"))
+	if err != nil || c.hosts.Has(target.Hostname()) {
 		return
 	}
-	h.result(target.Hostname()).add(c.finding(Changes,
+
+	finding := c.finding(Changes,
 		"Its auth-url passes through this host, where Fairlead removes headers such as X-Original-URL; "+
-			"point auth-url at the authentication server's Service before you move this host"))
+			"point auth-url at the authentication server's Service before you move this host")
+	if c.inherits("auth-url") {
+		finding.Object = c.class.object()
+	}
+	for _, server := range h.byHost[target.Hostname()] {
+		h.result(server, target.Hostname()).add(finding)
+	}
 }
 
 // checkBlockedNeighbors reports that c ties its other hosts to a blocked one.
 func (h *hostCheck) checkBlockedNeighbors(c *candidate) {
 	hosts := sets.List(c.hosts)
-	i := slices.IndexFunc(hosts, func(host string) bool { return h.result(host).State == Blocked })
+	i := slices.IndexFunc(hosts, func(host string) bool { return h.result(c, host).State == Blocked })
 	if i < 0 {
 		return
 	}
 
 	for _, host := range hosts {
-		if r := h.result(host); r.State != Blocked {
+		if r := h.result(c, host); r.State != Blocked {
 			r.add(c.finding(Changes, "It also serves the blocked host %s; split the Ingress before you move this host", hosts[i]))
 		}
 	}

@@ -45,8 +45,14 @@ spec:
         args:
         - /nginx-ingress-controller
         - --configmap=$(POD_NAMESPACE)/config
+        - --publish-service=edge/nginx
         - --tcp-services-configmap
         - edge/tcp
+---
+apiVersion: v1
+kind: Service
+metadata: {namespace: edge, name: nginx, annotations: {}}
+spec: {type: LoadBalancer, loadBalancerClass: example.com/cloud, ports: [{port: 80}, {port: 443}]}
 `
 
 func configMapYAML(name, data string) string {
@@ -74,6 +80,19 @@ func readText(t *testing.T, text string) *Objects {
 		t.Fatal(err)
 	}
 	return objects
+}
+
+// checkWithController adds a controller without settings, unless the manifests have a part of one.
+func checkWithController(t *testing.T, manifests string) Report {
+	t.Helper()
+	if !strings.Contains(manifests, "-controller") {
+		manifests += withFlag(controllerYAML(""), "--enable-ssl-passthrough")
+	}
+	return Check(readText(t, manifests))
+}
+
+func withFlag(manifests, flag string) string {
+	return strings.Replace(manifests, "- --configmap", "- "+flag+"\n        - --configmap", 1)
 }
 
 func wantStates(t *testing.T, results []Result, want map[string]State) {
@@ -111,22 +130,26 @@ func TestCheckEvaluatesHosts(t *testing.T) {
 		{"unknown headers", withHeaders, Changes},
 		{"reserved header", withHeaders + configMapYAML("headers", "Connection: close"), Blocked},
 		{"tuning", plain + controllerYAML(`worker-processes: "4", enable-modsecurity: "false"`), Ready},
-		{"global allow list", plain + controllerYAML("whitelist-source-range: 192.0.2.0/24"), Blocked},
+		{"global allow list", plain + controllerYAML("whitelist-source-range: 192.0.2.0/24"), Changes},
 		{"own allow list", ingressYAML("a/shop", allowList, host) + controllerYAML("whitelist-source-range: 192.0.2.0/24"), Ready},
-		{"global authentication", plain + controllerYAML(`global-auth-url: "https://auth.example.com/"`), Blocked},
+		{"global authentication", plain + controllerYAML(`global-auth-url: "https://auth.example.com/"`), Changes},
 		{"global snippet", plain + controllerYAML(`server-snippet: "deny all;"`), Blocked},
-		{"blocked user agents", plain + controllerYAML("block-user-agents: curl"), Blocked},
+		{"blocked user agents", plain + controllerYAML("block-user-agents: curl"), Ready},
+		{"global ModSecurity", plain + controllerYAML(`enable-modsecurity: "true"`), Blocked},
+		{"status of unused limits", plain + controllerYAML(`limit-req-status-code: "429"`), Ready},
+		{"status of limits", ingressYAML("a/shop", nginxPrefix+`limit-rps: "5"`, host) + controllerYAML(`limit-req-status-code: "429"`), Changes},
+		{"forced redirect without a certificate", plain + controllerYAML(`force-ssl-redirect: "true"`), Changes},
 		{"PROXY protocol", plain + controllerYAML(`use-proxy-protocol: "true"`), Changes},
 		{"underscores", plain + controllerYAML(`enable-underscores-in-headers: "true"`), Changes},
 		{"no underscores", plain + controllerYAML(`enable-underscores-in-headers: "false"`), Ready},
 		{"invalid header names", plain + controllerYAML(`ignore-invalid-headers: "false"`), Changes},
 		{"unknown ConfigMap", plain + deploymentYAML, Blocked},
-		{"ConfigMap alone", plain + configMapYAML("ingress-nginx-controller", "block-cidrs: 192.0.2.0/24"), Blocked},
+		{"ConfigMap alone", plain + configMapYAML("ingress-nginx-controller", "block-cidrs: 192.0.2.0/24"), Changes},
 		{"inactive passthrough", ingressYAML("a/shop", `nginx.ingress.kubernetes.io/ssl-passthrough: "true"`, host) + controllerYAML(""), Blocked},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			r := Check(readText(t, test.manifests))
+			r := checkWithController(t, test.manifests)
 			wantStates(t, r.Hosts, map[string]State{host: test.want})
 			if r.OK == (test.want == Blocked) {
 				t.Errorf("OK is %t for a host in the state %s", r.OK, test.want)
@@ -136,10 +159,10 @@ func TestCheckEvaluatesHosts(t *testing.T) {
 }
 
 func TestCheckReportsHostsThatDependOnOthers(t *testing.T) {
-	r := Check(readText(t, ingressYAML("a/both", "", "one.test", "two.test")+
+	r := checkWithController(t, ingressYAML("a/both", "", "one.test", "two.test")+
 		ingressYAML("a/admin", modSecurity, "one.test")+
 		ingressYAML("a/all", "", "*.example.com")+
-		ingressYAML("b/blog", "", "blog.example.com")))
+		ingressYAML("b/blog", "", "blog.example.com"))
 	wantStates(t, r.Hosts, map[string]State{"one.test": Blocked, "two.test": Changes, "*.example.com": Ready, "blog.example.com": Changes})
 }
 

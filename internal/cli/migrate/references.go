@@ -94,10 +94,10 @@ func (h *hostCheck) backendFindings(c *candidate, preview ingressnginx.Preview) 
 }
 
 // bypassFindings reports the node ports through which clients could avoid the restrictions of c.
-func (h *hostCheck) bypassFindings(c *candidate, preview ingressnginx.Preview) []Finding {
+func (h *hostCheck) bypassFindings(c *candidate) []Finding {
 	services := sets.New[string]()
 	for name := range c.services {
-		if preview.SelectsClients && h.hasNodePort(c, name) {
+		if c.selectsClients && h.hasNodePort(c, name) {
 			services.Insert(name)
 		}
 	}
@@ -105,6 +105,24 @@ func (h *hostCheck) bypassFindings(c *candidate, preview ingressnginx.Preview) [
 		return []Finding{c.finding(Changes, "%s", warning.Message)}
 	}
 	return nil
+}
+
+// inheritedFindings returns what the defaults of the class cause for c. The findings belong to the class.
+func (h *hostCheck) inheritedFindings(c *candidate, preview ingressnginx.Preview) []Finding {
+	var findings []Finding
+	hasNodePort := slices.ContainsFunc(c.services.UnsortedList(), func(name string) bool { return h.hasNodePort(c, name) })
+	if hasNodePort && !c.selectsClients && preview.SelectsClients {
+		findings = append(findings, c.finding(Changes,
+			"Hosts that reach the Nodes can bypass its restrictions through the backends' node ports; use Pod targets or a firewall rule"))
+	}
+	if c.inherits("auth-url") && !c.isCanary() {
+		findings = append(findings, h.authenticatorFindings(c, preview.AuthHost)...)
+	}
+
+	for i := range findings {
+		findings[i].Object = c.class.object()
+	}
+	return findings
 }
 
 // hasNodePort reports whether a backend of c has a node port, or would get a companion Service.
@@ -127,7 +145,7 @@ func (h *hostCheck) hasNodePort(c *candidate, name string) bool {
 
 // authenticatorFindings checks the host in auth-url, unless an Ingress serves it.
 func (h *hostCheck) authenticatorFindings(c *candidate, host string) []Finding {
-	if _, isService := ingressnginx.ServiceNamedBy(host); !isService && len(h.neighbors[host]) > 0 {
+	if _, isService := ingressnginx.ServiceNamedBy(host); !isService && len(h.neighbors[c.class][host]) > 0 {
 		return nil
 	}
 	return h.namedServiceFindings(c, host, "auth-url", Blocked)
@@ -163,10 +181,11 @@ func (h *hostCheck) namedServiceFindings(c *candidate, host, place string, unusa
 
 func (h *hostCheck) secretFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 	var findings []Finding
-	if preview.NeedsDefaultCertificate {
+	// If the controller has a default certificate that the class lacks, the class has the finding.
+	hasDefault := c.class.spec.DefaultCertificate != nil || c.class.controller.flags[flagDefaultCertificate] != ""
+	if preview.NeedsDefaultCertificate && !hasDefault {
 		findings = append(findings, c.finding(Changes,
-			"An entry of spec.tls relies on the default certificate; set its secretName, "+
-				"or give the hub a default certificate and delegate the hostnames to the Tenant"))
+			"It needs HTTPS, but has no certificate; name a Secret in spec.tls, or set spec.defaultCertificate of the class"))
 	}
 
 	names := slices.Clone(preview.Secrets)

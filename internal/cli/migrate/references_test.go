@@ -75,7 +75,7 @@ func TestCheckFollowsReferencesAndNeighbors(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			wantStates(t, Check(readText(t, test.manifests)).Hosts, map[string]State{host: test.want})
+			wantStates(t, checkWithController(t, test.manifests).Hosts, map[string]State{host: test.want})
 		})
 	}
 }

@@ -71,6 +71,8 @@ type Report struct {
 	Classes  []Result `json:"classes"`
 	Hosts    []Result `json:"hosts"`
 	Services []Result `json:"services"`
+	// Moves lists the Ingresses that no blocked host holds back, in the order in which to copy them.
+	Moves []Move `json:"moves"`
 	// Manifests holds the IngressClasses and IngressClassParameters that the verdicts assume.
 	Manifests []any `json:"manifests,omitempty"`
 	// Notes says what could not be checked.
@@ -81,14 +83,17 @@ type Report struct {
 
 // Check returns the verdicts for the hosts and the Services of type LoadBalancer in objects.
 func Check(objects *Objects) Report {
-	controllers := findControllers(objects)
+	plan := planClasses(objects)
+	hosts, moves := checkHosts(objects, plan.classes)
 	r := Report{
 		Classes:  []Result{},
-		Hosts:    checkHosts(objects, controllers),
+		Hosts:    hosts,
+		Moves:    moves,
 		Services: checkServices(objects),
 	}
-	for _, c := range controllers {
-		r.Classes = append(r.Classes, c.result())
+	for _, c := range plan.classes {
+		r.Classes = append(r.Classes, c.result)
+		r.Manifests = append(r.Manifests, c.manifests...)
 	}
 	r.OK = countState(slices.Concat(r.Classes, r.Hosts, r.Services), Blocked) == 0
 
@@ -100,12 +105,11 @@ func Check(objects *Objects) Report {
 		r.Notes = append(r.Notes, "The hub's address pools were not checked. They must contain the addresses that Services keep, "+
 			"and have the names that Services request.")
 	}
+	if plan.foreign > 0 {
+		r.Notes = append(r.Notes, fmt.Sprintf("Ingresses of Fairlead or of other controllers were not checked: %d.", plan.foreign))
+	}
 	if len(r.Hosts) == 0 {
 		return r
-	}
-	if len(controllers) == 0 {
-		r.Notes = append(r.Notes, "No ingress-nginx controller was found. Its ConfigMap can restrict access to all hosts, "+
-			"so pass that ConfigMap and the controller's Deployment with --filename.")
 	}
 	if objects.Secrets == nil {
 		r.Notes = append(r.Notes, "Secrets were not checked. That needs a cluster, and the permission to list its Secrets.")

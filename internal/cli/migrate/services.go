@@ -8,17 +8,26 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
 )
 
+const ingressController = ingress.Controller
+
 // exposed is a Service of type LoadBalancer, and what the agent would request for it.
 type exposed struct {
 	svc       *corev1.Service
 	want      service.Desired
 	addresses sets.Set[string]
+}
+
+func newExposed(svc *corev1.Service) *exposed {
+	want := service.Preview(svc)
+	addresses := sets.New[string](want.Spec.Addresses...).Insert(want.Spec.PublishedAddresses...)
+	return &exposed{svc: svc, want: want, addresses: addresses}
 }
 
 func checkServices(o *Objects) []Result {
@@ -28,9 +37,7 @@ func checkServices(o *Objects) []Result {
 		if svc.Spec.Type != corev1.ServiceTypeLoadBalancer || (hasForeignClass(svc) && !usesMetalLBOrKubeVIP(svc)) {
 			continue
 		}
-		want := service.Preview(svc)
-		addresses := sets.New[string](want.Spec.Addresses...).Insert(want.Spec.PublishedAddresses...)
-		all = append(all, &exposed{svc: svc, want: want, addresses: addresses})
+		all = append(all, newExposed(svc))
 	}
 
 	results := []Result{}

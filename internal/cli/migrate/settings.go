@@ -1,198 +1,239 @@
 package migrate
 
 import (
+	"cmp"
+	"maps"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 )
 
-// setting describes keys of the ingress-nginx ConfigMap that affect all hosts. Fairlead does not read
-// that ConfigMap.
-type setting struct {
-	// keys can start or end with "*".
-	keys  []string
-	state State
-	// neutral is a value that makes no difference, like an empty one.
-	neutral string
-	// overrides lists the annotations that replace the setting on an Ingress. "*" stands for the key.
-	overrides []string
-	// advice completes a sentence about the key.
-	advice string
-}
+const (
+	keyRequestHeaders  = "proxy-set-headers"
+	keyResponseHeaders = "add-headers"
+)
 
-const keyGlobalAuthURL = "global-auth-url"
-
-const allowUnderscores = ", which Fairlead removes by default; set spec.ingress.allowUnderscoresInHeaders in the LoadBalancerClass"
-
-// settings is searched in order.
-var settings = []setting{
-	{
-		keys:      []string{keyGlobalAuthURL},
-		state:     Blocked,
-		overrides: []string{"auth-url"},
-		advice:    "requires authentication, which would be lost; copy the global-auth-* settings to the auth-* annotations of each Ingress",
-	},
-	{
-		keys:      []string{"whitelist-source-range", "allowlist-source-range"},
-		state:     Blocked,
-		overrides: []string{"whitelist-source-range", "allowlist-source-range"},
-		advice:    "restricts clients, which would be lost; copy it to the annotation allowlist-source-range of each Ingress",
-	},
-	{
-		keys:      []string{"denylist-source-range"},
-		state:     Blocked,
-		overrides: []string{"*"},
-		advice:    "denies clients, which would be lost; copy it to the annotation of the same name on each Ingress",
-	},
-	{
-		keys:      []string{"force-ssl-redirect"},
-		state:     Blocked,
-		neutral:   "false",
-		overrides: []string{"*"},
-		advice:    "enforces HTTPS, which would be lost; copy it to the annotation of the same name on each Ingress",
-	},
-	{
-		keys:   []string{"block-cidrs"},
-		state:  Blocked,
-		advice: "denies clients, which would be lost; add the ranges to the annotation denylist-source-range of each Ingress, and only then remove the key",
-	},
-	{
-		keys:    []string{"block-*", "enable-modsecurity", "enable-owasp-modsecurity-crs"},
-		state:   Blocked,
-		neutral: "false",
-		advice:  "filters requests, which Fairlead cannot do; filter them in the application or in a firewall, and only then remove the key",
-	},
-	{
-		keys:   []string{"*-snippet", "plugins"},
-		state:  Blocked,
-		advice: "adds nginx configuration or code that may restrict access; replace it with annotations or in the application, and only then remove the key",
-	},
-	{
-		keys:    []string{"use-forwarded-headers", "enable-real-ip"},
-		state:   Changes,
-		neutral: "false",
-		advice:  "trusts a proxy in front; list that proxy's ranges in spec.ingress.trustedProxies of the LoadBalancerClass",
-	},
-	{
-		keys:   []string{"proxy-real-ip-cidr"},
-		state:  Changes,
-		advice: "lists trusted proxies; list their ranges, but never 0.0.0.0/0, in spec.ingress.trustedProxies of the LoadBalancerClass",
-	},
-	{
-		keys:    []string{"forwarded-for-header"},
-		state:   Changes,
-		neutral: "X-Forwarded-For",
-		advice:  "names the header with the client's address; copy it to spec.ingress.clientAddressHeader of the LoadBalancerClass",
-	},
-	{
-		keys:    []string{"use-proxy-protocol"},
-		state:   Changes,
-		neutral: "false",
-		advice: "expects the PROXY protocol; if its sender stays in front of Fairlead, " +
-			"set spec.ingress.acceptProxyProtocol and spec.ingress.trustedProxies in the LoadBalancerClass",
-	},
-	{
-		keys:    []string{"enable-underscores-in-headers"},
-		state:   Changes,
-		neutral: "false",
-		advice:  "forwards header names with underscores" + allowUnderscores,
-	},
-	{
-		keys:    []string{"ignore-invalid-headers"},
-		state:   Changes,
-		neutral: "true",
-		advice:  "forwards header names with underscores or dots" + allowUnderscores,
-	},
-	{
-		keys:      []string{"proxy-body-size"},
-		state:     Changes,
-		neutral:   "0",
-		overrides: []string{"*"},
-		advice:    "limits request bodies, which Fairlead does not by default; copy it to the annotation of the same name on each Ingress",
-	},
-	{
-		keys:      []string{"ssl-redirect"},
-		state:     Changes,
-		neutral:   "true",
-		overrides: []string{"*"},
-		advice:    "turns off the redirect to HTTPS; copy it to the annotation of the same name on each Ingress",
-	},
-	{
-		keys:      []string{"proxy-connect-timeout", "proxy-read-timeout", "proxy-send-timeout", "custom-http-errors"},
-		state:     Changes,
-		overrides: []string{"*"},
-		advice:    "is a default that Fairlead does not read; copy it to the annotation of the same name on each Ingress",
-	},
-	{
-		keys:    []string{"hsts"},
-		state:   Changes,
-		neutral: "true",
-		advice:  "turns off HSTS, and Fairlead does not read it; check the header Strict-Transport-Security before you switch, because browsers remember it",
-	},
-	{
-		keys:   []string{"hsts-*"},
-		state:  Changes,
-		advice: "is not read by Fairlead; compare the header Strict-Transport-Security before you switch",
-	},
-	{
-		keys:   []string{"ssl-protocols", "ssl-ciphers", "ssl-ecdh-curve"},
-		state:  Changes,
-		advice: "is not read by Fairlead; check that its TLS versions and ciphers suit your clients and your policy",
-	},
-	{
-		keys:   []string{"add-headers", "proxy-set-headers", "hide-headers"},
-		state:  Changes,
-		advice: "changes headers, which may protect the application; change them with annotations or in the application",
-	},
-	{
-		keys:    []string{"limit-rate"},
-		state:   Changes,
-		neutral: "0",
-		advice:  "limits the bandwidth of responses, and Fairlead does not read it; limit it in the application",
-	},
-}
-
-// settingFor returns the setting that has key, or nil.
-func settingFor(key string) *setting {
-	matches := func(pattern string) bool {
-		if suffix, ok := strings.CutPrefix(pattern, "*"); ok {
-			return strings.HasSuffix(key, suffix)
-		}
-		if prefix, ok := strings.CutSuffix(pattern, "*"); ok {
-			return strings.HasPrefix(key, prefix)
-		}
-		return key == pattern
+// translateConfig handles the keys of the ConfigMap that change answers. docs/reference/ingress-nginx-settings.md
+// lists all keys. It must run after translateFlags, because error pages need the default backend.
+func (c *class) translateConfig(o *Objects) {
+	if c.controller.object == "" {
+		return
 	}
-	for i := range settings {
-		if slices.ContainsFunc(settings[i].keys, matches) {
-			return &settings[i]
-		}
-	}
-	return nil
-}
 
-func (s *setting) isNeutral(value string) bool {
-	value = strings.TrimSpace(value)
-	return value == "" || strings.EqualFold(value, s.neutral)
-}
-
-// isOverridden reports whether key has no effect on an Ingress with these annotations.
-func (s *setting) isOverridden(key string, annotations map[string]string) bool {
-	if key == keyGlobalAuthURL {
-		enabled, err := strconv.ParseBool(annotations[nginxPrefix+"enable-global-auth"])
-		if err == nil && !enabled {
-			return true
-		}
-	}
-	return slices.ContainsFunc(s.overrides, func(name string) bool {
-		if name == "*" {
-			name = key
-		}
-		return strings.TrimSpace(annotations[nginxPrefix+name]) != ""
-	})
+	c.translateAccess()
+	c.translateAuthentication()
+	c.translateRedirects()
+	c.translateProxying()
+	c.translateHeaders(o)
+	c.translateSnippets()
+	c.translateCompression()
+	c.translateHSTS()
+	c.translateTLS()
+	c.checkUnsupported()
 }
 
 func isTrue(text string) bool {
 	value, err := strconv.ParseBool(strings.TrimSpace(text))
 	return err == nil && value
+}
+
+// boolean returns the value of a key. As in ingress-nginx, an invalid one selects the default.
+func (c *class) boolean(key string, fallback bool) bool {
+	text := c.controller.value(key)
+	if err := checkSubstituted(text); err != nil {
+		c.loseRestriction("The class lacks %s: %v", key, err)
+	}
+	value, err := strconv.ParseBool(text)
+	if err != nil {
+		return fallback
+	}
+	return value
+}
+
+// number returns the value of a key, or "" if ingress-nginx would ignore it.
+func (c *class) number(key string) string {
+	text := c.controller.value(key)
+	if _, err := strconv.Atoi(text); err != nil && checkSubstituted(text) == nil {
+		return ""
+	}
+	return text
+}
+
+// setDefault returns a change that sets a default annotation, unless value is "".
+func setDefault(name, value string) func(*classSpec) {
+	return func(s *classSpec) {
+		if value != "" {
+			setEntry(&s.DefaultAnnotations, nginxPrefix+name, value)
+		}
+	}
+}
+
+func (c *class) translateAccess() {
+	value := c.controller.value
+	for _, key := range []string{"whitelist-source-range", "denylist-source-range"} {
+		c.restrict(key, setDefault(key, value(key)))
+	}
+	if value("allowlist-source-range") != "" && value("whitelist-source-range") == "" {
+		c.advise("ingress-nginx ignores the key allowlist-source-range, so the class allows all clients too; " +
+			"to restrict them, add the default annotation of that name")
+	}
+
+	if ranges := commalist.Split(value("block-cidrs")); len(ranges) > 0 {
+		c.restrict("block-cidrs", func(s *classSpec) { ensure(&s.Block).SourceRanges = ranges })
+	}
+	if patterns := mapPatterns(value("block-user-agents")); len(patterns) > 0 {
+		c.restrict("block-user-agents", func(s *classSpec) { ensure(&s.Block).UserAgents = patterns })
+	}
+	if patterns := mapPatterns(value("block-referers")); len(patterns) > 0 {
+		c.restrict("block-referers", func(s *classSpec) { ensure(&s.Block).Referers = patterns })
+	}
+}
+
+// mapPatterns returns the entries of a list as nginx reads them in a map.
+func mapPatterns(list string) []string {
+	patterns := commalist.Split(list)
+	for i, pattern := range patterns {
+		patterns[i] = cmp.Or(ingressnginx.Unquote(pattern), "~^$")
+	}
+	return patterns
+}
+
+func (c *class) translateAuthentication() {
+	value := c.controller.value
+	c.translate("no-auth-locations", func(s *classSpec) { s.NoAuthPaths = commalist.Split(value("no-auth-locations")) })
+	if value("global-auth-url") == "" {
+		return
+	}
+
+	c.restrict("global-auth-url with its settings", func(s *classSpec) {
+		for _, name := range []string{
+			"auth-url", "auth-method", "auth-signin", "auth-signin-redirect-param",
+			"auth-response-headers", "auth-request-redirect", "auth-snippet",
+		} {
+			setDefault(name, value("global-"+name))(s)
+		}
+	})
+}
+
+func (c *class) translateRedirects() {
+	if c.boolean("force-ssl-redirect", false) {
+		c.restrict("force-ssl-redirect", setDefault("force-ssl-redirect", "true"))
+	}
+	if !c.boolean("ssl-redirect", true) {
+		c.translate("ssl-redirect", setDefault("ssl-redirect", "false"))
+	}
+
+	const key = "no-tls-redirect-locations"
+	c.translate(key, func(s *classSpec) { s.NoRedirectPaths = commalist.Split(c.controller.value(key)) })
+}
+
+func (c *class) translateProxying() {
+	value := c.controller.value
+	if size := cmp.Or(value("proxy-body-size"), "1m"); size != "0" {
+		c.translate("proxy-body-size", setDefault("proxy-body-size", size))
+	}
+	for _, key := range []string{"proxy-connect-timeout", "proxy-next-upstream-tries"} {
+		c.translate(key, setDefault(key, c.number(key)))
+	}
+	for _, key := range []string{"proxy-cookie-domain", "proxy-cookie-path", "custom-http-errors"} {
+		c.translate(key, setDefault(key, value(key)))
+	}
+	if c.boolean("disable-proxy-intercept-errors", false) {
+		c.translate("disable-proxy-intercept-errors", setDefault("disable-proxy-intercept-errors", "true"))
+	}
+
+	// The larger timeout applies to both directions, so a short one needs the default of the other.
+	read, send := c.number("proxy-read-timeout"), c.number("proxy-send-timeout")
+	if read != "" || send != "" {
+		c.translate("proxy-read-timeout", setDefault("proxy-read-timeout", cmp.Or(read, "60")))
+		c.translate("proxy-send-timeout", setDefault("proxy-send-timeout", cmp.Or(send, "60")))
+	}
+
+	retries := value("proxy-next-upstream")
+	if c.boolean("retry-non-idempotent", false) {
+		retries = cmp.Or(retries, "error timeout") + " non_idempotent"
+	}
+	c.translate("proxy-next-upstream", setDefault("proxy-next-upstream", retries))
+
+	c.translate("proxy-redirect-from", func(s *classSpec) {
+		setDefault("proxy-redirect-from", value("proxy-redirect-from"))(s)
+		setDefault("proxy-redirect-to", value("proxy-redirect-to"))(s)
+	})
+}
+
+func (c *class) translateHeaders(o *Objects) {
+	request, response := map[string]string{}, map[string]string{}
+	if c.boolean("proxy-add-original-uri-header", false) {
+		request[http.CanonicalHeaderKey("X-Original-URI")] = "$request_uri"
+	}
+	for _, name := range commalist.Split(c.controller.value("hide-headers")) {
+		response[http.CanonicalHeaderKey(name)] = ""
+	}
+	maps.Copy(request, c.headersIn(o, keyRequestHeaders))
+	maps.Copy(response, c.headersIn(o, keyResponseHeaders))
+
+	for _, name := range slices.Sorted(maps.Keys(response)) {
+		c.translate("the response header "+name, func(s *classSpec) { setEntry(&ensure(&s.Headers).Response, name, response[name]) })
+	}
+	for _, name := range slices.Sorted(maps.Keys(request)) {
+		err := c.edit(func(s *classSpec) { setEntry(&ensure(&s.Headers).Request, name, request[name]) })
+		if err == nil {
+			continue
+		}
+		c.report(Changes, "The class lacks the request header %s: %v", name, err)
+
+		// Backends may trust the header, so it must not come from clients. The proxies replace these two anyway.
+		if name != "X-Forwarded-For" && name != "X-Forwarded-Host" {
+			c.restrict("the removal of the request header "+name, func(s *classSpec) { setEntry(&ensure(&s.Headers).Request, name, "") })
+		}
+	}
+}
+
+// headersIn returns the headers in the ConfigMap that key names.
+func (c *class) headersIn(o *Objects, key string) map[string]string {
+	name := c.controller.value(key)
+	config := o.configMap(name)
+	if config == nil {
+		if name != "" && !o.FromCluster {
+			c.loseRestriction("The headers of %s may be a protection, but ConfigMap %s is not in the files; add it", key, name)
+		}
+		return nil
+	}
+
+	headers := map[string]string{}
+	for _, header := range slices.Sorted(maps.Keys(config.Data)) {
+		headers[http.CanonicalHeaderKey(header)] = strings.TrimSpace(config.Data[header])
+	}
+	return headers
+}
+
+func (c *class) translateSnippets() {
+	for _, snippet := range []struct{ key, annotation string }{
+		{"http-snippet", "server-snippet"},
+		{"server-snippet", "server-snippet"},
+		{"location-snippet", "configuration-snippet"},
+	} {
+		if text := ingressnginx.TrimGlobalSnippet(c.controller.value(snippet.key)); text != "" {
+			earlier := c.spec.DefaultAnnotations[nginxPrefix+snippet.annotation]
+			c.restrict(snippet.key, setDefault(snippet.annotation, earlier+text))
+		}
+	}
+}
+
+func (c *class) translateCompression() {
+	var encodings []v1alpha1.Encoding
+	if c.boolean("enable-brotli", false) {
+		encodings = append(encodings, v1alpha1.EncodingBrotli)
+	}
+	if c.boolean("use-gzip", false) {
+		encodings = append(encodings, v1alpha1.EncodingGzip)
+	}
+	if len(encodings) > 0 {
+		c.spec.Compression = &v1alpha1.Compression{Encodings: encodings}
+	}
 }

@@ -1,4 +1,4 @@
-# The cluster of docs/guides/migrate-ingress-nginx.md, without the Secret storefront-tls. The controller
+# A cluster in which one host cannot leave ingress-nginx, without the Secret storefront-tls. The controller
 # has no Pods, because only its settings matter.
 apiVersion: v1
 kind: Namespace
@@ -39,7 +39,11 @@ spec: {selector: {app: blog}, ports: [{port: 80}]}
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-metadata: {namespace: blog, name: blog}
+metadata:
+  namespace: blog
+  name: blog
+  annotations:
+    nginx.ingress.kubernetes.io/enable-modsecurity: "true"
 spec:
   ingressClassName: nginx
   rules:

@@ -1,0 +1,78 @@
+package ingressnginx
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+var (
+	// definitions change no answer unless another directive refers to them.
+	definitions = sets.New("geoip2", "limit_conn_zone", "limit_req_zone", "log_format", "lua_package_path", "lua_shared_dict", "upstream")
+	// globalTuning complements tuningDirectives with those that are usual only in the controller's ConfigMap.
+	globalTuning = regexp.MustCompile(`^(opentelemetry|opentracing|open_(log_)?file_cache|aio)|_hash_(max|bucket)_size$|_temp_path$`)
+
+	plainWord   = regexp.MustCompile(`^[^\s;{}"'#\\]+$`)
+	wordEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+)
+
+// TrimGlobalSnippet removes the directives that change no answer from a snippet in the controller's ConfigMap.
+// It keeps a text that it cannot parse, so that ValidateClass reports the cause.
+func TrimGlobalSnippet(text string) string {
+	directives, err := parseDirectives(text)
+	if err != nil {
+		return text
+	}
+	return formatDirectives(slices.DeleteFunc(directives, changesNoAnswer), "")
+}
+
+func changesNoAnswer(d directive) bool {
+	switch {
+	case d.name == "map" || d.name == "geo" || d.name == "split_clients":
+		// These can also replace a variable that ingress-nginx uses.
+		return len(d.args) > 0 && templateVariableFor(strings.Trim(d.args[len(d.args)-1], "${}")) == ""
+	case d.name == "if":
+		return !slices.ContainsFunc(d.block, func(inner directive) bool { return !changesNoAnswer(inner) })
+	case d.name == "server":
+		return servesStatus(d)
+	case strings.HasSuffix(d.name, "_read_timeout") || strings.HasSuffix(d.name, "_send_timeout"):
+		return false
+	}
+	return isTuning(d) || definitions.Has(d.name) || globalTuning.MatchString(d.name)
+}
+
+// servesStatus reports whether d shows the statistics of nginx to a monitoring agent.
+func servesStatus(d directive) bool {
+	return d.name == "stub_status" || slices.ContainsFunc(d.block, servesStatus)
+}
+
+func formatDirectives(directives []directive, indent string) string {
+	var text strings.Builder
+	for _, d := range directives {
+		words := append([]string{d.name}, d.args...)
+		for i, word := range words {
+			if !plainWord.MatchString(word) {
+				words[i] = `"` + wordEscapes.Replace(word) + `"`
+			}
+		}
+
+		text.WriteString(indent + strings.Join(words, " "))
+		if d.hasBlock {
+			text.WriteString(" {\n" + formatDirectives(d.block, indent+"  ") + indent + "}\n")
+		} else {
+			text.WriteString(";\n")
+		}
+	}
+	return text.String()
+}
+
+// Unquote returns the value of a word in an nginx configuration. Any other text stays as it is.
+func Unquote(word string) string {
+	directives, err := parseDirectives(word + ";")
+	if err != nil || len(directives) != 1 || len(directives[0].args) > 0 {
+		return word
+	}
+	return directives[0].name
+}

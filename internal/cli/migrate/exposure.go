@@ -1,0 +1,163 @@
+package migrate
+
+import (
+	"cmp"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/lbclass"
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/utils/ptr"
+)
+
+var (
+	internalName = regexp.MustCompile(`(?i)internal|private|intranet|tailscale|\b(int|intern|priv|lan|local|vpn|corp|office)\b`)
+	publicName   = regexp.MustCompile(`(?i)external|public|internet|\b(ext|extern|pub|wan|dmz)\b`)
+)
+
+// services returns the Services that lead to the Pods of c. The one whose address it publishes is first.
+func (c *controller) services(o *Objects) []*corev1.Service {
+	if c.workload == nil {
+		return nil
+	}
+
+	var published, internal, others []*corev1.Service
+	for i := range o.Services {
+		svc := &o.Services[i]
+		selectsPods := svc.Namespace == c.workload.GetNamespace() && len(svc.Spec.Selector) > 0 &&
+			labels.SelectorFromSet(svc.Spec.Selector).Matches(labels.Set(c.pod.Labels))
+		switch {
+		case nameOf(svc) == c.flags["publish-service"]:
+			published = append(published, svc)
+		case !selectsPods:
+		case lbclass.RequestOf(svc.Annotations).InternalBy() != "":
+			internal = append(internal, svc)
+		default:
+			others = append(others, svc)
+		}
+	}
+	return slices.Concat(published, internal, others)
+}
+
+func (c *controller) usesHostPorts() bool {
+	return c.pod.Spec.HostNetwork || slices.ContainsFunc(c.pod.Spec.Containers, func(container corev1.Container) bool {
+		return slices.ContainsFunc(container.Ports, func(port corev1.ContainerPort) bool { return port.HostPort != 0 })
+	})
+}
+
+// translateExposure decides who can reach the class. In doubt, the class is internal.
+func (c *class) translateExposure(o *Objects) {
+	services := c.controller.services(o)
+	var balancers []*corev1.Service
+	onNodes := false
+	for _, svc := range services {
+		if svc.Spec.Type == corev1.ServiceTypeLoadBalancer {
+			balancers = append(balancers, svc)
+		}
+		onNodes = onNodes || svc.Spec.Type == corev1.ServiceTypeNodePort || len(svc.Spec.ExternalIPs) > 0
+	}
+
+	if internalName.MatchString(c.oldName + " " + c.controller.object) {
+		c.makeInternal("of the name of its controller or class")
+	}
+	switch {
+	case c.controller.workload == nil:
+	case len(balancers) > 0:
+		c.translateService(balancers[0])
+		for _, other := range balancers[1:] {
+			c.report(Changes, "The class replaces Service %s, but clients also use Service %s; "+
+				"let them use the new address, or copy the Ingresses to a second class", nameOf(balancers[0]), nameOf(other))
+		}
+	case len(services) > 0 && !onNodes && !c.controller.usesHostPorts():
+		c.makeInternal("the controller is reachable only inside the cluster")
+	default:
+		c.report(Changes, "No Service of type LoadBalancer was found for the controller, so the check cannot tell who can reach it; "+
+			"add the Service, or set spec.internal or spec.sourceRanges unless the hosts are public")
+	}
+
+	becomesPublic := func(ing *networkingv1.Ingress) bool {
+		name := requestedClass(ing)
+		return name != c.oldName && internalName.MatchString(name) && !c.spec.Internal
+	}
+	c.reportFor(becomesPublic, Blocked, "Some Ingresses have a class whose name looks internal, but this class is not; "+
+		"move them to a copy of it with spec.internal")
+}
+
+func (c *class) makeInternal(because string) {
+	if c.spec.Internal {
+		return
+	}
+	c.spec.Internal = true
+	c.advise("It is internal because %s; set the Tenant's spec.internalClass, or remove spec.internal if the hosts are public", because)
+}
+
+func (c *class) translateService(svc *corev1.Service) {
+	name := "Service " + nameOf(svc)
+	request := lbclass.RequestOf(svc.Annotations)
+	e := newExposed(svc)
+	pools := e.want.Spec.AddressPools
+	addresses := e.addresses
+	for _, status := range svc.Status.LoadBalancer.Ingress {
+		addresses.Insert(status.IP)
+	}
+	addresses.Insert(svc.Spec.LoadBalancerIP).Delete("")
+
+	balancerClass := ptr.Deref(svc.Spec.LoadBalancerClass, "")
+	switch {
+	case request.InternalBy() != "":
+		c.makeInternal(name + " has the annotation " + request.InternalBy())
+	case internalName.MatchString(svc.Name + " " + balancerClass + " " + strings.Join(pools, " ")):
+		c.makeInternal("of the name, class or pool of " + name)
+	case slices.ContainsFunc(sets.List(addresses), isPrivate) && !publicName.MatchString(c.oldName):
+		c.makeInternal(name + " has a private address")
+	}
+
+	// Either field could give an internal class a public address.
+	if !c.spec.Internal {
+		c.translate("the class of "+name, func(s *classSpec) {
+			s.LoadBalancerClass = request.Named
+			if named, isOurs := strings.CutPrefix(balancerClass, "fairlead.dev/"); isOurs {
+				s.LoadBalancerClass = named
+			}
+		})
+		c.translate("the pool of "+name, func(s *classSpec) { s.AddressPool = cmp.Or(pools...) })
+	}
+	if c.spec.AddressPool != "" {
+		c.advise("It uses the pool of %s; create the AddressPool %s in the hub, or remove spec.addressPool", name, c.spec.AddressPool)
+	}
+	if addresses.Len() > 0 {
+		c.advise("It gets a new address, because %s keeps %s during the move; "+
+			"update DNS records and firewall rules, or set spec.addresses after you delete that Service",
+			name, strings.Join(sets.List(addresses), " and "))
+	}
+
+	ranges := cmp.Or(strings.Join(svc.Spec.LoadBalancerSourceRanges, ","), svc.Annotations[corev1.AnnotationLoadBalancerSourceRangesKey])
+	c.restrict("the source ranges of "+name, func(s *classSpec) { s.SourceRanges = commalist.Split(ranges) })
+	c.checkPorts(svc)
+}
+
+func isPrivate(text string) bool {
+	address, err := netip.ParseAddr(text)
+	return err == nil && (address.IsPrivate() || netip.MustParsePrefix("100.64.0.0/10").Contains(address))
+}
+
+func (c *class) checkPorts(svc *corev1.Service) {
+	ports := sets.New[int32]()
+	for _, port := range svc.Spec.Ports {
+		ports.Insert(port.Port)
+		if port.Port == 443 && slices.Contains([]string{"http", "80"}, port.TargetPort.String()) {
+			c.reportFor(c.lacksCertificate, Blocked,
+				"The load balancer of Service %s terminates TLS; put its certificate in a Secret, and set spec.defaultCertificate", nameOf(svc))
+		}
+	}
+	if !ports.HasAll(80, 443) {
+		c.report(Changes, "The class serves the ports 80 and 443, unlike Service %s; "+
+			"update the clients, and set the default annotation force-ssl-redirect if they must use HTTPS", nameOf(svc))
+	}
+}

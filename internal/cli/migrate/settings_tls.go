@@ -1,0 +1,138 @@
+package migrate
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+var (
+	tlsVersions = map[string]v1alpha1.TLSVersion{"TLSv1": "1.0", "TLSv1.1": "1.1", "TLSv1.2": "1.2", "TLSv1.3": "1.3"}
+	curveNames  = map[string]string{
+		"x25519": "X25519", "prime256v1": "P-256", "secp256r1": "P-256", "secp384r1": "P-384", "secp521r1": "P-521",
+	}
+
+	// idleCipher matches the entries of ssl-ciphers that make no difference: suites of TLS 1.3, suites that need
+	// ssl-dh-param, and exclusions of what the proxies never offer.
+	idleCipher = regexp.MustCompile(`^(TLS|DHE-|EDH-|!([ae]?NULL|ADH|EXP|EXPORT|LOW|3?DES|RC4|MD5|PSK|SRP|DSS|CAMELLIA|SEED)$)`)
+	// cipherName matches a single suite, as opposed to an expression such as HIGH or EECDH+AESGCM.
+	cipherName = regexp.MustCompile(`^\w+(-\w+)+$`)
+)
+
+func (c *class) translateHSTS() {
+	const defaultAge = "31536000"
+	header := "max-age=" + cmp.Or(c.controller.value("hsts-max-age"), defaultAge)
+	if c.boolean("hsts-include-subdomains", true) {
+		header += "; includeSubDomains"
+	}
+	if c.boolean("hsts-preload", false) {
+		header += "; preload"
+	}
+
+	enabled := c.boolean("hsts", true)
+	if enabled && header == "max-age="+defaultAge+"; includeSubDomains" {
+		return
+	}
+
+	// Browsers remember the header, so it stays off if its value is invalid.
+	setEntry(&c.spec.DefaultAnnotations, v1alpha1.AnnotationHSTS, "false")
+	if enabled {
+		c.translate("hsts-max-age", func(s *classSpec) { s.DefaultAnnotations[v1alpha1.AnnotationHSTS] = header })
+	}
+}
+
+func (c *class) translateTLS() {
+	c.translateCiphers()
+	c.translateCurves()
+	c.translateTLSVersions()
+}
+
+func (c *class) translateTLSVersions() {
+	const key = "ssl-protocols"
+	if err := checkSubstituted(c.controller.value(key)); err != nil {
+		c.loseRestriction("The class lacks %s: %v", key, err)
+	}
+
+	var versions []v1alpha1.TLSVersion
+	for _, name := range strings.Fields(c.controller.value(key)) {
+		if version, ok := tlsVersions[name]; ok {
+			versions = append(versions, version)
+		}
+	}
+	if len(versions) == 0 {
+		return
+	}
+
+	switch oldest := slices.Min(versions); oldest {
+	case "1.2":
+	case "1.3":
+		c.restrict(key, func(s *classSpec) {
+			ensure(&s.TLS).MinVersion = oldest
+			s.TLS.CipherSuites = nil
+		})
+	default:
+		// The default ciphers of ingress-nginx need TLS 1.2.
+		if c.controller.value("ssl-ciphers") != "" {
+			c.translate(key, func(s *classSpec) { ensure(&s.TLS).MinVersion = oldest })
+		}
+	}
+	if newest := slices.Max(versions); newest != "1.3" {
+		c.translate(key, func(s *classSpec) { ensure(&s.TLS).MaxVersion = newest })
+	}
+}
+
+func (c *class) translateCiphers() {
+	const key = "ssl-ciphers"
+	if c.controller.value("ssl-protocols") == "TLSv1.3" {
+		return
+	}
+
+	names := slices.DeleteFunc(splitOpenSSLList(c.controller.value(key)), idleCipher.MatchString)
+	if slices.ContainsFunc(names, func(name string) bool { return !cipherName.MatchString(name) }) {
+		c.report(Changes, "%s is an OpenSSL expression, so the class has the default ciphers; "+
+			"list the names that openssl ciphers prints for it in spec.tls.cipherSuites", key)
+		return
+	}
+	if suites := c.keepSupported(key, names, lb.CipherSuites()); len(suites) > 0 {
+		c.translate(key, func(s *classSpec) { ensure(&s.TLS).CipherSuites = suites })
+	}
+}
+
+func (c *class) translateCurves() {
+	const key = "ssl-ecdh-curve"
+	var names []string
+	for _, name := range splitOpenSSLList(c.controller.value(key)) {
+		if name != "auto" {
+			names = append(names, cmp.Or(curveNames[name], name))
+		}
+	}
+	if curves := c.keepSupported(key, names, lb.Curves()); len(curves) > 0 {
+		c.translate(key, func(s *classSpec) { ensure(&s.TLS).Curves = curves })
+	}
+}
+
+func splitOpenSSLList(text string) []string {
+	return strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(":, \n", r) })
+}
+
+// keepSupported returns the supported names without duplicates, and reports the others.
+func (c *class) keepSupported(key string, names, supported []string) []string {
+	var kept, lost []string
+	for _, name := range names {
+		switch {
+		case !slices.Contains(supported, name):
+			lost = append(lost, name)
+		case !slices.Contains(kept, name):
+			kept = append(kept, name)
+		}
+	}
+	if len(lost) > 0 {
+		c.report(Changes, "Fairlead does not offer %s from %s; update the clients that support nothing else", diag.List(lost, 5), key)
+	}
+	return kept
+}
