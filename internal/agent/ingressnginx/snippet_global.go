@@ -18,14 +18,36 @@ var (
 	wordEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 )
 
-// TrimGlobalSnippet removes the directives that change no answer from a snippet in the controller's ConfigMap.
-// It keeps a text that it cannot parse, so that ValidateClass reports the cause.
-func TrimGlobalSnippet(text string) string {
+// GlobalSnippet is a snippet in the controller's ConfigMap, without the directives that change no answer.
+type GlobalSnippet struct {
+	// SetsTLS and TrustsProxies stand for directives whose equivalents are fields of a class.
+	SetsTLS, TrustsProxies bool
+	// Rest holds the other directives.
+	Rest string
+}
+
+// SplitGlobalSnippet keeps a text that it cannot parse in Rest, so that ValidateClass reports the cause.
+func SplitGlobalSnippet(text string) GlobalSnippet {
 	directives, err := parseDirectives(text)
 	if err != nil {
-		return text
+		return GlobalSnippet{Rest: text}
 	}
-	return formatDirectives(slices.DeleteFunc(directives, changesNoAnswer), "")
+
+	var snippet GlobalSnippet
+	var rest []directive
+	for _, d := range slices.DeleteFunc(directives, changesNoAnswer) {
+		switch d.name {
+		case "ssl_protocols", "ssl_ciphers", "ssl_ecdh_curve", "ssl_dhparam", "ssl_prefer_server_ciphers", "ssl_conf_command",
+			"proxy_ssl_protocols", "proxy_ssl_ciphers":
+			snippet.SetsTLS = true
+		case "set_real_ip_from", "real_ip_header", "real_ip_recursive":
+			snippet.TrustsProxies = true
+		default:
+			rest = append(rest, d)
+		}
+	}
+	snippet.Rest = formatDirectives(rest, "")
+	return snippet
 }
 
 func changesNoAnswer(d directive) bool {

@@ -178,7 +178,7 @@ func (c *chartOutput) addClasses() {
 		return
 	}
 
-	body := tree{}.with(class.text("controllerValue"), "spec", "controller")
+	body := tree{}.with(class.text("controllerValue"), "spec", "controller").with(c.labels, "metadata", "labels")
 	for _, alias := range class.list("aliases") {
 		c.add("networking.k8s.io/v1", "IngressClass", alias.String(), body)
 	}
@@ -213,5 +213,6 @@ func (c *chartOutput) addWorkload() {
 	pod := tree{}.with(c.labels, "metadata", "labels").
 		with(c.enabled("controller.hostNetwork"), "spec", "hostNetwork").
 		with([]any{map[string]any{"name": "controller", "args": args}}, "spec", "containers")
-	c.add("apps/v1", c.values.text("controller.kind"), c.controllerName, tree{}.with(pod.value, "spec", "template"))
+	workload := tree{}.with(c.labels, "metadata", "labels").with(pod.value, "spec", "template")
+	c.add("apps/v1", c.values.text("controller.kind"), c.controllerName, workload)
 }

@@ -124,12 +124,9 @@ func (c *controller) value(key string) string {
 	return strings.TrimSpace(c.config.Data[key])
 }
 
-// configMapNames lists the ConfigMaps that c reads, as NAMESPACE/NAME. An entry can be "".
-func (c *controller) configMapNames() []string {
-	return []string{
-		c.flags[flagConfigMap], c.flags[flagTCPServices], c.flags[flagUDPServices],
-		c.value(keyResponseHeaders), c.value(keyRequestHeaders),
-	}
+// otherConfigMaps lists the ConfigMaps that c reads besides config, as NAMESPACE/NAME. An entry can be "".
+func (c *controller) otherConfigMaps() []string {
+	return []string{c.flags[flagTCPServices], c.flags[flagUDPServices], c.value(keyResponseHeaders), c.value(keyRequestHeaders)}
 }
 
 // annotationClass is the value of the annotation kubernetes.io/ingress.class that selects c.

@@ -106,7 +106,7 @@ func (c *class) translateService(svc *corev1.Service) {
 	for _, status := range svc.Status.LoadBalancer.Ingress {
 		addresses.Insert(status.IP)
 	}
-	addresses.Insert(svc.Spec.LoadBalancerIP).Delete("")
+	addresses.Insert(svc.Spec.LoadBalancerIP).Insert(svc.Spec.ExternalIPs...).Delete("")
 
 	balancerClass := ptr.Deref(svc.Spec.LoadBalancerClass, "")
 	switch {
@@ -116,6 +116,8 @@ func (c *class) translateService(svc *corev1.Service) {
 		c.makeInternal("of the name, class or pool of " + name)
 	case slices.ContainsFunc(sets.List(addresses), isPrivate) && !publicName.MatchString(c.oldName):
 		c.makeInternal(name + " has a private address")
+	case hasUnknownAddress(svc) && !publicName.MatchString(c.oldName):
+		c.makeInternal("the address or pool of " + name + " is a variable, and may be private")
 	}
 
 	// Either field could give an internal class a public address.
@@ -140,6 +142,16 @@ func (c *class) translateService(svc *corev1.Service) {
 	ranges := cmp.Or(strings.Join(svc.Spec.LoadBalancerSourceRanges, ","), svc.Annotations[corev1.AnnotationLoadBalancerSourceRangesKey])
 	c.restrict("the source ranges of "+name, func(s *classSpec) { s.SourceRanges = commalist.Split(ranges) })
 	c.checkPorts(svc)
+}
+
+func hasUnknownAddress(svc *corev1.Service) bool {
+	for key, value := range svc.Annotations {
+		selectsAddress := strings.HasSuffix(strings.ToLower(key), "ips") || strings.HasSuffix(key, "pool")
+		if selectsAddress && unsubstituted.MatchString(value) {
+			return true
+		}
+	}
+	return unsubstituted.MatchString(svc.Spec.LoadBalancerIP + strings.Join(svc.Spec.ExternalIPs, ","))
 }
 
 func isPrivate(text string) bool {

@@ -26,7 +26,7 @@ const (
 
 var (
 	// unsubstituted matches what Flux, a template or the kubelet would replace. The variables of nginx are in lower case.
-	unsubstituted = regexp.MustCompile(`\$\{[A-Z][^}]*\}|\$\([A-Z]\w*\)|\{\{.*?\}\}`)
+	unsubstituted = regexp.MustCompile(`\$\{\w*([A-Z/:]|domain)[^}]*\}|\$\([A-Z]\w*\)|\{\{.*?\}\}`)
 	// restrictingField matches the keys of fieldsOf without which a class allows more requests.
 	restrictingField = regexp.MustCompile(`^sourceRanges$|^block\.|/auth-url$|-source-range$`)
 )

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -32,6 +33,8 @@ type Objects struct {
 	Secrets sets.Set[string]
 	// FromCluster is true if an object that is missing here does not exist.
 	FromCluster bool
+
+	IngressClassParameters []ingressv1.IngressClassParameters
 }
 
 func nameOf(o metav1.Object) string { return o.GetNamespace() + "/" + o.GetName() }
@@ -72,6 +75,9 @@ func ReadCluster(ctx context.Context, c client.Reader) (*Objects, error) {
 	if err := o.readConfigMaps(ctx, c); err != nil {
 		return nil, err
 	}
+	if err := o.readClassParameters(ctx, c); err != nil {
+		return nil, err
+	}
 	if err := o.readHeaderMaps(ctx, c); err != nil {
 		return nil, err
 	}
@@ -84,23 +90,36 @@ func ReadCluster(ctx context.Context, c client.Reader) (*Objects, error) {
 // readConfigMaps reads the ConfigMaps that the controllers refer to.
 func (o *Objects) readConfigMaps(ctx context.Context, c client.Reader) error {
 	for _, ctrl := range runningControllers(o) {
-		for _, flag := range []string{flagConfigMap, flagTCPServices, flagUDPServices} {
-			namespace, name, ok := strings.Cut(ctrl.flags[flag], "/")
-			if !ok {
-				continue
-			}
+		if err := o.readConfigMap(ctx, c, ctrl.flags[flagConfigMap]); err != nil {
+			return err
+		}
+		ctrl.config = o.configMap(ctrl.flags[flagConfigMap])
 
-			var configMap corev1.ConfigMap
-			err := c.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, &configMap)
-			if apierrors.IsNotFound(err) {
-				continue
+		for _, name := range ctrl.otherConfigMaps() {
+			if err := o.readConfigMap(ctx, c, name); err != nil {
+				return err
 			}
-			if err != nil {
-				return fmt.Errorf("reading ConfigMap %s/%s: %w", namespace, name, err)
-			}
-			o.ConfigMaps = append(o.ConfigMaps, configMap)
 		}
 	}
+	return nil
+}
+
+// readConfigMap adds the ConfigMap NAMESPACE/NAME, if it exists.
+func (o *Objects) readConfigMap(ctx context.Context, c client.Reader, key string) error {
+	namespace, name, ok := strings.Cut(key, "/")
+	if !ok || o.configMap(key) != nil {
+		return nil
+	}
+
+	var configMap corev1.ConfigMap
+	err := c.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, &configMap)
+	if apierrors.IsNotFound(err) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("reading ConfigMap %s: %w", key, err)
+	}
+	o.ConfigMaps = append(o.ConfigMaps, configMap)
 	return nil
 }
 
@@ -129,6 +148,8 @@ func (o *Objects) addDocument(document []byte, meta metav1.TypeMeta) error {
 		return appendObject(&o.Ingresses, document)
 	case "networking.k8s.io/v1 IngressClass":
 		return appendObject(&o.IngressClasses, document)
+	case ingressv1.GroupVersion.String() + " " + ingressv1.Kind:
+		return appendObject(&o.IngressClassParameters, document)
 	case "v1 Service":
 		return appendObject(&o.Services, document)
 	case "v1 ConfigMap":

@@ -7,12 +7,15 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/commalist"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -21,21 +24,22 @@ import (
 func (o *Objects) readHeaderMaps(ctx context.Context, c client.Reader) error {
 	for i := range o.Ingresses {
 		for _, key := range ingressnginx.ConfigMapsOf(&o.Ingresses[i]) {
-			if o.configMap(key.String()) != nil {
-				continue
+			if err := o.readConfigMap(ctx, c, key.String()); err != nil {
+				return err
 			}
-
-			var configMap corev1.ConfigMap
-			err := c.Get(ctx, key, &configMap)
-			if apierrors.IsNotFound(err) {
-				continue
-			}
-			if err != nil {
-				return fmt.Errorf("reading ConfigMap %s: %w", key, err)
-			}
-			o.ConfigMaps = append(o.ConfigMaps, configMap)
 		}
 	}
+	return nil
+}
+
+// readClassParameters does nothing before Fairlead is installed.
+func (o *Objects) readClassParameters(ctx context.Context, c client.Reader) error {
+	var list ingressv1.IngressClassParametersList
+	err := c.List(ctx, &list)
+	if err != nil && !meta.IsNoMatchError(err) && !apierrors.IsNotFound(err) && !runtime.IsNotRegisteredError(err) {
+		return fmt.Errorf("listing IngressClassParameters: %w", err)
+	}
+	o.IngressClassParameters = list.Items
 	return nil
 }
 
@@ -111,7 +115,7 @@ func (h *hostCheck) bypassFindings(c *candidate) []Finding {
 func (h *hostCheck) inheritedFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 	var findings []Finding
 	hasNodePort := slices.ContainsFunc(c.services.UnsortedList(), func(name string) bool { return h.hasNodePort(c, name) })
-	if hasNodePort && !c.selectsClients && preview.SelectsClients {
+	if hasNodePort && !c.selectsClients && (preview.SelectsClients || len(c.class.spec.SourceRanges) > 0) {
 		findings = append(findings, c.finding(Changes,
 			"Hosts that reach the Nodes can bypass its restrictions through the backends' node ports; use Pod targets or a firewall rule"))
 	}
@@ -168,6 +172,8 @@ func (h *hostCheck) namedServiceFindings(c *candidate, host, place string, unusa
 		return []Finding{c.finding(unusable, "The Service %s in %s does not exist; create it, or correct the name", name, place)}
 	case name.Namespace == c.ing.Namespace:
 		return nil
+	case place == "auth-url" && c.inherits(place):
+		return nil // The authenticator of a class needs no consent.
 	case svc == nil:
 		return []Finding{c.finding(Changes, "The Service %s in %s may have to consent, but is not in the files; add it", name, place)}
 	}
@@ -182,8 +188,7 @@ func (h *hostCheck) namedServiceFindings(c *candidate, host, place string, unusa
 func (h *hostCheck) secretFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 	var findings []Finding
 	// If the controller has a default certificate that the class lacks, the class has the finding.
-	hasDefault := c.class.spec.DefaultCertificate != nil || c.class.controller.flags[flagDefaultCertificate] != ""
-	if preview.NeedsDefaultCertificate && !hasDefault {
+	if preview.NeedsDefaultCertificate && c.class.controller.flags[flagDefaultCertificate] == "" {
 		findings = append(findings, c.finding(Changes,
 			"It needs HTTPS, but has no certificate; name a Secret in spec.tls, or set spec.defaultCertificate of the class"))
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"k8s.io/utils/ptr"
 )
 
 // TestCheckBlocksNoPopularIngress uses the manifests that TestPopularIngresses serves on real clusters.
@@ -16,6 +17,7 @@ func TestCheckBlocksNoPopularIngress(t *testing.T) {
 	}
 	// That test also selects Pod targets for the Ingresses with affinity.
 	for i := range objects.Ingresses {
+		objects.Ingresses[i].Spec.IngressClassName = ptr.To(defaultClassName)
 		if ing := &objects.Ingresses[i]; slices.Contains([]string{"jira", "collabora"}, ing.Name) {
 			ing.Annotations[v1alpha1.AnnotationTargetType] = string(v1alpha1.TargetTypePod)
 		}

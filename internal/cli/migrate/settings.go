@@ -29,12 +29,13 @@ func (c *class) translateConfig(o *Objects) {
 	c.translateAuthentication()
 	c.translateRedirects()
 	c.translateProxying()
+	c.translateErrorPages()
 	c.translateHeaders(o)
 	c.translateSnippets()
 	c.translateCompression()
 	c.translateHSTS()
 	c.translateTLS()
-	c.checkUnsupported()
+	c.checkUnsupported(o)
 }
 
 func isTrue(text string) bool {
@@ -140,11 +141,8 @@ func (c *class) translateProxying() {
 	for _, key := range []string{"proxy-connect-timeout", "proxy-next-upstream-tries"} {
 		c.translate(key, setDefault(key, c.number(key)))
 	}
-	for _, key := range []string{"proxy-cookie-domain", "proxy-cookie-path", "custom-http-errors"} {
+	for _, key := range []string{"proxy-cookie-domain", "proxy-cookie-path"} {
 		c.translate(key, setDefault(key, value(key)))
-	}
-	if c.boolean("disable-proxy-intercept-errors", false) {
-		c.translate("disable-proxy-intercept-errors", setDefault("disable-proxy-intercept-errors", "true"))
 	}
 
 	// The larger timeout applies to both directions, so a short one needs the default of the other.
@@ -164,6 +162,24 @@ func (c *class) translateProxying() {
 		setDefault("proxy-redirect-from", value("proxy-redirect-from"))(s)
 		setDefault("proxy-redirect-to", value("proxy-redirect-to"))(s)
 	})
+}
+
+func (c *class) translateErrorPages() {
+	const key = "custom-http-errors"
+	statuses := c.controller.value(key)
+	if statuses == "" {
+		return
+	}
+	if c.spec.DefaultBackend == nil {
+		c.reportFor(withoutAnnotation(key), Changes, "Clients get the backends' own error pages, because %s has no Service; "+
+			"set spec.defaultBackend and the default annotation of that name", key)
+		return
+	}
+
+	c.translate(key, setDefault(key, statuses))
+	if c.boolean("disable-proxy-intercept-errors", false) {
+		c.translate("disable-proxy-intercept-errors", setDefault("disable-proxy-intercept-errors", "true"))
+	}
 }
 
 func (c *class) translateHeaders(o *Objects) {
@@ -218,9 +234,18 @@ func (c *class) translateSnippets() {
 		{"server-snippet", "server-snippet"},
 		{"location-snippet", "configuration-snippet"},
 	} {
-		if text := ingressnginx.TrimGlobalSnippet(c.controller.value(snippet.key)); text != "" {
+		parts := ingressnginx.SplitGlobalSnippet(c.controller.value(snippet.key))
+		if parts.SetsTLS {
+			c.report(Changes, "%s selects TLS versions or ciphers; set those for clients in spec.tls, "+
+				"and check that HTTPS backends support TLS 1.2", snippet.key)
+		}
+		if parts.TrustsProxies {
+			c.report(Changes, "%s trusts a proxy in front; copy set_real_ip_from and real_ip_header to "+
+				"spec.ingress.trustedProxies and spec.ingress.clientAddressHeader of the LoadBalancerClass", snippet.key)
+		}
+		if parts.Rest != "" {
 			earlier := c.spec.DefaultAnnotations[nginxPrefix+snippet.annotation]
-			c.restrict(snippet.key, setDefault(snippet.annotation, earlier+text))
+			c.restrict(snippet.key, setDefault(snippet.annotation, earlier+parts.Rest))
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/agent/commalist"
 	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // unsupported describes keys of the ConfigMap for which a class has no field. They share one finding.
@@ -123,7 +124,7 @@ var unsupportedKeys = []unsupported{
 	},
 }
 
-func (c *class) checkUnsupported() {
+func (c *class) checkUnsupported(o *Objects) {
 	const thenRemove = "; do that in the application or in a firewall, and only then remove the key"
 	if c.boolean("enable-modsecurity", false) {
 		c.loseRestriction("enable-modsecurity filters requests, which Fairlead cannot do" + thenRemove)
@@ -131,7 +132,7 @@ func (c *class) checkUnsupported() {
 	if c.controller.value("plugins") != "" {
 		c.loseRestriction("plugins runs Lua, which may restrict access" + thenRemove)
 	}
-	c.checkAnnotationPolicy()
+	c.checkAnnotationPolicy(o)
 
 	for _, u := range unsupportedKeys {
 		const format = "A class has no equivalent of %s; %s"
@@ -162,7 +163,7 @@ func (c *class) changedKeys(u unsupported) []string {
 }
 
 // checkAnnotationPolicy reports the annotations that the controller refuses, but Fairlead would apply.
-func (c *class) checkAnnotationPolicy() {
+func (c *class) checkAnnotationPolicy(o *Objects) {
 	const remedy = ", but Fairlead applies them; remove those that should have no effect"
 	risk := strings.ToLower(c.controller.value("annotations-risk-level"))
 	if risk == "low" || risk == "medium" {
@@ -171,6 +172,13 @@ func (c *class) checkAnnotationPolicy() {
 		c.reportFor(withAnnotation("configuration-snippet", "server-snippet", "auth-snippet"), Changes,
 			"Current versions of ingress-nginx refuse snippets without allow-snippet-annotations and the risk level Critical"+remedy)
 	}
+
+	allowed := sets.New(commalist.Split(c.controller.value("global-allowed-response-headers"))...)
+	hasOtherHeader := func(ing *networkingv1.Ingress) bool {
+		headers := o.configMap(annotation(ing, "custom-headers"))
+		return headers != nil && !allowed.IsSuperset(sets.KeySet(headers.Data))
+	}
+	c.reportFor(hasOtherHeader, Changes, "global-allowed-response-headers refuses some headers in custom-headers"+remedy)
 
 	words := commalist.Split(c.controller.value("annotation-value-word-blocklist"))
 	hasWord := func(ing *networkingv1.Ingress) bool {

@@ -118,7 +118,7 @@ spec:
       containers:
       - name: sso
         image: test.invalid/echo:1
-        command: [/testpod, apps]
+        command: [/bin/testpod, apps]
         readinessProbe: {httpGet: {port: 8080}, periodSeconds: 1, timeoutSeconds: 5}
 ---
 apiVersion: v1
@@ -138,7 +138,7 @@ spec:
       containers:
       - name: site
         image: test.invalid/echo:1
-        command: [/testpod, apps]
+        command: [/bin/testpod, apps]
         readinessProbe: {httpGet: {port: 8080}, periodSeconds: 1, timeoutSeconds: 5}
 ---
 apiVersion: v1
