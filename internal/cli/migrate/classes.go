@@ -203,6 +203,8 @@ func (p *classPlan) serving(ing *networkingv1.Ingress, name string) []*class {
 			serves = serves || name == c.controller.annotationClass()
 		case object != nil:
 			serves = c.controller.owns(object)
+		default:
+			serves = serves || strings.HasSuffix(c.controller.flags["controller-class"], "/"+name)
 		}
 
 		switch {

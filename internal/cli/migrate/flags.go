@@ -27,8 +27,10 @@ func (c *class) translateFlags(o *Objects) {
 		}
 	}
 	if prefix := flags["annotations-prefix"]; prefix != "" && prefix+"/" != nginxPrefix {
-		c.reportFor(lacksCopiesOf(prefix+"/"), Blocked,
+		c.reportFor(lacksCopies(prefix+"/", nginxPrefix), Blocked,
 			"Fairlead ignores annotations with the prefix %s, which may restrict access; repeat them with the prefix %s", prefix, nginxPrefix)
+		c.reportFor(lacksCopies(nginxPrefix, prefix+"/"), Changes,
+			"The controller ignores annotations with the prefix %s; remove those that should have no effect", nginxPrefix)
 	}
 	c.translateDefaultCertificate(o, flags[flagDefaultCertificate])
 	c.translateDefaultBackend(flags["default-backend-service"])
@@ -63,11 +65,11 @@ func (c *class) translateFlags(o *Objects) {
 	}
 }
 
-// lacksCopiesOf selects the Ingresses with an annotation that has no equal with the usual prefix.
-func lacksCopiesOf(prefix string) scope {
+// lacksCopies selects the Ingresses with an annotation that starts with prefix, and has no equal with otherPrefix.
+func lacksCopies(prefix, otherPrefix string) scope {
 	return func(ing *networkingv1.Ingress) bool {
 		for key, value := range ing.Annotations {
-			if name, ok := strings.CutPrefix(key, prefix); ok && ing.Annotations[nginxPrefix+name] != value {
+			if name, ok := strings.CutPrefix(key, prefix); ok && ing.Annotations[otherPrefix+name] != value {
 				return true
 			}
 		}

@@ -33,7 +33,7 @@ type candidate struct {
 	services sets.Set[string]
 	// authHost is the host in auth-url, or "".
 	authHost string
-	// selectsClients and restricts disregard the class. The latter includes what snippets and redirects may hide.
+	// selectsClients disregards the class. restricts is as in Move.
 	selectsClients, restricts bool
 }
 
