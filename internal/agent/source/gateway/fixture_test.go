@@ -353,6 +353,9 @@ func (c *fakeCluster) List(ctx context.Context, list client.ObjectList, options 
 			return err
 		}
 	}
+	if _, isForeign := list.(runtime.Unstructured); isForeign {
+		return nil // The store would add the kind to the shared scheme.
+	}
 	return c.store.List(ctx, list, options...)
 }
 

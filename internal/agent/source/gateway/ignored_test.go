@@ -1,0 +1,86 @@
+package gateway_test
+
+import (
+	"testing"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/yaml"
+)
+
+// installSecurityPolicy adds a policy of Envoy Gateway, and forbids all other foreign kinds.
+func (s *shop) installSecurityPolicy(spec string) {
+	var policy unstructured.Unstructured
+	s.must(yaml.Unmarshal([]byte(`{apiVersion: gateway.envoyproxy.io/v1alpha1, kind: SecurityPolicy, `+
+		`metadata: {namespace: shop, name: office}, spec: {`+spec+`}}`), &policy.Object))
+
+	s.tenant.setFaults(faults{list: func(list client.ObjectList) error {
+		foreign, ok := list.(*unstructured.UnstructuredList)
+		if !ok {
+			return nil
+		}
+		if foreign.GetKind() != "SecurityPolicyList" {
+			return errForbidden
+		}
+		foreign.Items = []unstructured.Unstructured{policy}
+		return nil
+	}})
+	s.advance(time.Minute + settleTime)
+}
+
+func TestForeignPolicyIsReportedUntilReplaced(t *testing.T) {
+	const allowList = `, authorization: {rules: [{action: Allow, principal: {clientCIDRs: [192.0.2.0/24]}}]}`
+	for _, target := range []string{`targetRef: {` + onRoute + `}`, `targetRefs: [{` + onRoute + `}]`, `targetSelectors: [{kind: HTTPRoute}]`} {
+		run(t, func(f *fixture) {
+			s := newShop(f)
+			s.installSecurityPolicy(target + allowList)
+			policy := s.createPolicy("office", onGateway, `maxBodyBytes: 10`)
+			s.expectRoute(conditionIgnored, "True/ProtectionIgnored", "SecurityPolicy shop/office", "allowedSourceRanges")
+
+			s.patch(policy, `spec: {`+officeOnly+`}`)
+			s.refresh(s.route)
+			if got := meta.FindStatusCondition(s.route.Status.Parents[0].Conditions, conditionIgnored); got != nil {
+				f.Errorf("got %+v after the replacement", got)
+			}
+		})
+	}
+}
+
+func TestForeignPolicyOfGatewayIsReported(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.installSecurityPolicy(`targetRefs: [{` + onGateway + `}], oidc: {clientID: shop}`)
+
+		s.expectGateway(conditionIgnored, "True/ProtectionIgnored", "spec.oidc", "externalAuth")
+		s.expectGateway("Programmed", "True/Programmed")
+	})
+}
+
+func TestForeignFilterMustBeReplacedFirst(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.route, `spec: {rules: [{filters: [{type: ExtensionRef, `+
+			`extensionRef: {group: traefik.io, kind: Middleware, name: login}}], `+webBackend+`}]}`)
+
+		s.expectRules(ruleThatFails())
+		s.expectRoute("Accepted", "False/UnsupportedValue", "may restrict access", "RoutePolicy")
+		s.expectRoute("ResolvedRefs", "False/InvalidKind", "may restrict access", "RoutePolicy")
+	})
+}
+
+func TestIgnoredSettingOfGatewayIsReported(t *testing.T) {
+	for want, patch := range map[string]string{
+		"defaultScope":              `spec: {defaultScope: All}`,
+		"infrastructure.labels":     `spec: {infrastructure: {labels: {pool: lan}}}`,
+		"example.com/dns":           `spec: {infrastructure: {annotations: {example.com/dns: shop}}}`,
+		"fairlead.dev/idle-timeout": `metadata: {annotations: {fairlead.dev/idle-timeout: 1h}}`,
+	} {
+		run(t, func(f *fixture) {
+			s := newShop(f)
+			s.patch(s.gateway, patch)
+			s.expectGateway(conditionIgnored, "True/SettingIgnored", want)
+		})
+	}
+}
