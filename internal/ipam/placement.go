@@ -12,7 +12,7 @@ import (
 // Settings are the parts of a request that are stored with its allocation, because later decisions
 // depend on them.
 type Settings struct {
-	// ServiceNamespace and Class are set only for the LoadBalancer of a tenant's Service.
+	// ServiceNamespace and Class are set only for the LoadBalancer of a tenant's Service or Gateway.
 	ServiceNamespace, Class string
 	SharingKey              string
 	SharingNamespaces       []string
@@ -108,7 +108,7 @@ func (c *chooser) checkConsent(pool *poolState, e Entry) *diag.Problem {
 		!slices.ContainsFunc(e.Holders, func(h Holder) bool { return !h.Settings.admits(c.Settings) }) {
 		return nil
 	}
-	return diag.Problemf(clusterv1.ReasonAddressInUse, "The address %s is in use in another namespace. Request another address, or ask the owners of the Services that use it to add this namespace to their annotation %s.", e.Address, v1alpha1.AnnotationSharingNamespaces)
+	return diag.Problemf(clusterv1.ReasonAddressInUse, "The address %s is in use in another namespace. Request another address, or ask the owners of the Services or Gateways that use it to add this namespace to their annotation %s.", e.Address, v1alpha1.AnnotationSharingNamespaces)
 }
 
 // Denied returns the requested addresses that another namespace of the same cluster uses without

@@ -30,7 +30,7 @@ func (c *chooser) holderName(h Holder) string {
 	case !c.OriginKind.HidesHub():
 		return "LoadBalancer " + h.Name
 	case h.Settings.ServiceNamespace != "":
-		return "a Service in namespace " + h.Settings.ServiceNamespace
+		return "a Service or Gateway in namespace " + h.Settings.ServiceNamespace
 	}
 	return "another of your load balancers"
 }

@@ -33,7 +33,7 @@ func TestHolderNameRevealsOnlyWhatUserCanSee(t *testing.T) {
 	}{
 		{"", ofService, "LoadBalancer api-abc"},
 		{"", ofStranger, "another tenant"},
-		{v1alpha1.OriginGateway, ofService, "a Service in namespace shop"},
+		{v1alpha1.OriginGateway, ofService, "a Service or Gateway in namespace shop"},
 		{v1alpha1.OriginService, ofGateway, "another of your load balancers"},
 		{v1alpha1.OriginService, ofStranger, "another tenant"},
 	} {

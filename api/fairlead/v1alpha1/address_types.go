@@ -343,7 +343,7 @@ type Holder struct {
 	// +kubebuilder:validation:items:MaxLength=10
 	// +listType=atomic
 	Ports []string `json:"ports,omitempty"`
-	// serviceNamespace is the namespace of the LoadBalancer's Service in the tenant cluster.
+	// serviceNamespace is the namespace of the LoadBalancer's Service or Gateway in the tenant cluster.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	ServiceNamespace string `json:"serviceNamespace,omitempty"`

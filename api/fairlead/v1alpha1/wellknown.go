@@ -100,7 +100,7 @@ const (
 	// AnnotationAddressPool on a tenant's Service is a comma-separated list of the AddressPools to
 	// allocate from.
 	AnnotationAddressPool = "fairlead.dev/address-pool"
-	// AnnotationSharingKey on a tenant's Service gives it the address of other Services with the same value.
+	// AnnotationSharingKey on a tenant's Service or Gateway gives it the address of others with the same value.
 	AnnotationSharingKey = "fairlead.dev/sharing-key"
 	// AnnotationSharingNamespaces on a tenant's Service is a comma-separated list of the other
 	// namespaces whose Services can share its address, or "*". On an Ingress, it lists those whose

@@ -9,6 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/lbaddress"
 	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
@@ -117,9 +118,11 @@ func (g *gateway) publishedAddresses() (addresses []string) {
 		return g.current.Spec.PublishedAddresses
 	}
 	for _, address := range g.status.Addresses {
-		addresses = append(addresses, address.Value)
+		if ip, err := lbaddress.Parse(address.Value); err == nil { // Another implementation may have left a hostname.
+			addresses = append(addresses, ip.String())
+		}
 	}
-	return addresses
+	return addresses[:min(len(addresses), lbaddress.MaxRequests)]
 }
 
 // portBackends returns the backends of a TCP or UDP listener of next. The oldest route gets all traffic.

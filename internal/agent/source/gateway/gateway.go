@@ -2,12 +2,12 @@ package gateway
 
 import (
 	"net/netip"
-	"slices"
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/agent/lbaddress"
 	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/diag"
@@ -42,6 +42,10 @@ type gateway struct {
 	// listenerSets holds the ListenerSets that refer to the Gateway, oldest first.
 	listenerSets []*parent
 
+	// allAnnotations includes those of the GatewayClass and of spec.infrastructure.
+	allAnnotations     map[string]string
+	invalidAnnotations []lbaddress.Invalid
+
 	class lbclass.Choice
 	// classRequest is what class was chosen for. It is nil if the Gateway just keeps its class.
 	classRequest *lbclass.Request
@@ -50,7 +54,7 @@ type gateway struct {
 	// clientCertificate names the RouteCertificate for backends. unresolved says why there is none.
 	clientCertificate string
 	unresolved        *diag.Problem
-	// warning describes a setting that is ignored. unusableAddress concerns spec.addresses.
+	// warning describes a setting that is ignored. unusableAddress concerns the requested addresses.
 	warning, unusableAddress *diag.Problem
 }
 
@@ -106,24 +110,33 @@ func (g *gateway) belongsToFairlead(class *gwv1.GatewayClass) bool {
 // configure derives the settings of the LoadBalancer, and returns why the Gateway cannot be accepted.
 func (m *model) configure(g *gateway, class *gwv1.GatewayClass) *diag.Problem {
 	annotations := g.annotations(class.Annotations)
-	addressProblem := g.setAddresses()
+	g.allAnnotations = annotations
+	addressProblem := g.setAddresses(annotations)
 	rangeProblem := g.setSourceRanges(annotations)
 	classProblem := m.selectClass(g, lbclass.RequestOf(annotations))
 	return firstProblem(g.checkParameters(), checkGatewayClass(class), addressProblem, rangeProblem, classProblem)
 }
 
 // configureWithoutClass is like configure, for a Gateway whose GatewayClass was deleted. Its restrictions
-// may have come from the annotations of that class, so it keeps those of its LoadBalancer.
+// and addresses may have come from the annotations of that class, so it keeps those of its LoadBalancer.
 func (m *model) configureWithoutClass(g *gateway) *diag.Problem {
 	var closedProblem *diag.Problem
 	if len(g.current.Spec.Ports) == 0 {
 		closedProblem = problemf(gwv1.GatewayReasonInvalidParameters, "GatewayClass %s does not exist; create it", g.spec.GatewayClassName)
 	}
 
-	annotations := g.annotations(map[string]string{
+	ofClass := map[string]string{
+		v1alpha1.AnnotationAddressPool:           strings.Join(g.current.Spec.AddressPools, ","),
+		v1alpha1.AnnotationSharingKey:            g.current.Spec.SharingKey,
+		v1alpha1.AnnotationSharingNamespaces:     strings.Join(g.current.Spec.SharingNamespaces, ","),
 		v1.AnnotationLoadBalancerSourceRangesKey: strings.Join(g.current.Spec.SourceRanges, ","),
-	})
-	addressProblem := g.setAddresses()
+	}
+	if len(g.spec.Addresses) == 0 {
+		ofClass[v1alpha1.AnnotationAddresses] = strings.Join(g.current.Spec.Addresses, ",")
+	}
+	annotations := g.annotations(ofClass)
+	g.allAnnotations = annotations
+	addressProblem := g.setAddresses(annotations)
 	rangeProblem := g.setSourceRanges(annotations)
 
 	var classProblem *diag.Problem
@@ -152,7 +165,7 @@ func checkGatewayClass(class *gwv1.GatewayClass) *diag.Problem {
 		return nil
 	}
 	return problemf(gwv1.GatewayClassReasonInvalidParameters,
-		"GatewayClass %s has spec.parametersRef, but Fairlead has no parameters; remove it", class.Name)
+		"GatewayClass %s has spec.parametersRef, but Fairlead has no parameters; replace them with annotations and RoutePolicies", class.Name)
 }
 
 func (g *gateway) checkParameters() *diag.Problem {
@@ -160,43 +173,7 @@ func (g *gateway) checkParameters() *diag.Problem {
 		return nil
 	}
 	return problemf(gwv1.GatewayReasonInvalidParameters,
-		"spec.infrastructure.parametersRef is set, but Fairlead has no parameters; remove it")
-}
-
-// setAddresses requests the addresses in spec.addresses. An entry without a value stands for any address.
-func (g *gateway) setAddresses() *diag.Problem {
-	for _, address := range g.spec.Addresses {
-		if ptr.Deref(address.Type, gwv1.IPAddressType) != gwv1.IPAddressType {
-			return problemf(gwv1.GatewayReasonUnsupportedAddress, "spec.addresses has the type %s; use IPAddress", *address.Type)
-		}
-		if address.Value == "" {
-			continue
-		}
-		ip, err := netip.ParseAddr(address.Value)
-		if err != nil {
-			return problemf(gwv1.GatewayReasonUnsupportedAddress, "%q in spec.addresses is not an IP address; correct it", address.Value)
-		}
-		g.requestAddress(ip)
-	}
-
-	if len(g.spec.Addresses) > 1 && g.unusableAddress == nil {
-		g.loadBalancer.IPFamilyPolicy = clusterv1.RequireDualStack
-	}
-	return nil
-}
-
-func (g *gateway) requestAddress(ip netip.Addr) {
-	family := clusterv1.IPv4
-	if ip.Is6() {
-		family = clusterv1.IPv6
-	}
-	if slices.Contains(g.loadBalancer.IPFamilies, family) {
-		g.unusableAddress = problemf(gwv1.GatewayReasonAddressNotUsable,
-			"address %s is not used because a Gateway has one address per IP family; remove one from spec.addresses", ip)
-		return
-	}
-	g.loadBalancer.Addresses = append(g.loadBalancer.Addresses, ip.String())
-	g.loadBalancer.IPFamilies = append(g.loadBalancer.IPFamilies, family)
+		"spec.infrastructure.parametersRef is set, but Fairlead has no parameters; replace them with annotations and RoutePolicies")
 }
 
 func (g *gateway) setSourceRanges(annotations map[string]string) *diag.Problem {
@@ -222,7 +199,7 @@ func (m *model) chooseClass(g *gateway, request lbclass.Request) lbclass.Choice 
 
 // selectClass selects the LoadBalancerClass, and returns why the Gateway cannot be served in any.
 func (m *model) selectClass(g *gateway, request lbclass.Request) *diag.Problem {
-	request.Pinned = request.Pinned || len(g.loadBalancer.Addresses) > 0
+	request.Pinned = request.Pinned || len(g.loadBalancer.Addresses)+len(g.loadBalancer.AddressPools) > 0
 	g.classRequest = &request
 	g.class = m.chooseClass(g, request)
 

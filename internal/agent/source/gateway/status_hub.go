@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"slices"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -50,7 +51,8 @@ func (p *pass) loadBalancerProblem(g *gateway) (problem, warning *diag.Problem) 
 // concernsAddress reports whether a LoadBalancer's warning, which may be nil, is about the address of the
 // Gateway instead of its routes.
 func concernsAddress(warning *diag.Problem) bool {
-	return warning != nil && (warning.Reason == clusterv1.ReasonAddressReplaced || warning.Reason == clusterv1.ReasonDuplicateAddress)
+	reasons := []string{clusterv1.ReasonAddressReplaced, clusterv1.ReasonDuplicateAddress, clusterv1.ReasonAddressNotShared}
+	return warning != nil && slices.Contains(reasons, warning.Reason)
 }
 
 // writeProblem returns why the hub lacks the desired version of an object, or nil if it has it.

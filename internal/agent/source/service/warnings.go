@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/commalist"
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/lbaddress"
 	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
@@ -29,8 +29,7 @@ const maxCause = 400
 
 // knownAnnotations are the Service annotations that Fairlead reads or writes, and those in which
 // other load balancers only record their state.
-var knownAnnotations = slices.Concat(foreignAddressAnnotations, poolAnnotations, sharingKeyAnnotations, sharingNamespacesAnnotations, []string{
-	v1alpha1.AnnotationAddresses,
+var knownAnnotations = slices.Concat(lbaddress.Annotations(), []string{
 	v1alpha1.AnnotationAdoptedAddresses,
 	v1alpha1.AnnotationClass,
 	v1alpha1.AnnotationDirectAddresses,
@@ -51,15 +50,6 @@ var knownAnnotations = slices.Concat(foreignAddressAnnotations, poolAnnotations,
 	"cloud.google.com/neg", "cloud.google.com/neg-status", // GKE adds these by default.
 })
 
-// foreignAnnotationPrefixes match the annotations of other load balancers and clouds.
-var foreignAnnotationPrefixes = []string{
-	"service.beta.kubernetes.io/", "service.kubernetes.io/ibm-", "service.kubernetes.io/qcloud-",
-	"cloud.google.com/", "networking.gke.io/", "loadbalancer.openstack.org/", "load-balancer.hetzner.cloud/",
-	"oci.oraclecloud.com/", "oci-network-load-balancer.oraclecloud.com/", "kubernetes.io/elb.", "yandex.cloud/",
-	"metallb.io/", "metallb.universe.tf/", "kube-vip.io/", "lbipam.cilium.io/", "io.cilium/lb-ipam-",
-	"purelb.io/", "loxilb.io/", "kubelb.k8c.io/",
-}
-
 // addWarning reports a problem that does not stop traffic. The Service's condition stays True. Whenever
 // it changes, an event lists all warnings.
 func (w *Desired) addWarning(field, reason, message string) {
@@ -75,7 +65,7 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 		case lbclass.IsScopeAnnotation(key), slices.Contains(knownAnnotations, key):
 		case strings.HasPrefix(strings.ToLower(key), v1alpha1.GroupVersion.Group+"/"):
 			unknown = append(unknown, key)
-		case slices.ContainsFunc(foreignAnnotationPrefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) }):
+		case lbaddress.IsForeign(key):
 			foreign = append(foreign, key)
 		}
 	}
@@ -95,15 +85,12 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 	}
 	inUse := slices.Concat(w.Spec.Addresses, allPublishedIPs(s))
 	checkRequest := func(field, value string) {
-		if slices.ContainsFunc(commalist.Split(value), func(text string) bool {
-			a, err := netip.ParseAddr(text)
-			return err == nil && !a.IsUnspecified() && !slices.Contains(inUse, a.Unmap().String())
-		}) {
+		if slices.ContainsFunc(commalist.Split(value), lbaddress.NotAmong(inUse)) {
 			w.addWarning(field, feedback.ReasonSettingIgnored, "ignored because the Service has or requests another address; to change the address, use the annotation "+v1alpha1.AnnotationAddresses)
 		}
 	}
 	checkRequest("spec.loadBalancerIP", s.Spec.LoadBalancerIP)
-	for _, key := range foreignAddressAnnotations {
+	for _, key := range lbaddress.ForeignAnnotations() {
 		checkRequest("metadata.annotations["+key+"]", s.Annotations[key])
 	}
 	if len(s.Spec.ExternalIPs) > 0 {

@@ -92,7 +92,8 @@ func (b *Backend) AllocationRequest(req *backend.Request) ipam.Request {
 	}
 	origin := v1alpha1.OriginOf(l)
 	n.OriginKind = origin.Kind
-	if origin.Kind == v1alpha1.OriginService && len(origin.Namespace) <= validation.DNS1123LabelMaxLength {
+	needsConsent := origin.Kind == v1alpha1.OriginService || origin.Kind == v1alpha1.OriginGateway
+	if needsConsent && len(origin.Namespace) <= validation.DNS1123LabelMaxLength {
 		n.Settings.ServiceNamespace = origin.Namespace
 		n.Settings.Class = l.Spec.ClassName
 		n.PoolsRequested = len(n.Pools) > 0

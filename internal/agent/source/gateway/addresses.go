@@ -1,0 +1,100 @@
+package gateway
+
+import (
+	"net/netip"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/lbaddress"
+	"fairlead.dev/fairlead/internal/diag"
+	"k8s.io/utils/ptr"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// setAddresses sets the addresses, pools and sharing that the Gateway requests.
+func (g *gateway) setAddresses(annotations map[string]string) *diag.Problem {
+	request := lbaddress.Request{Annotations: annotations}
+	g.invalidAnnotations = request.SetPoolsAndSharing(&g.loadBalancer)
+	if err := lbaddress.CheckPools(g.loadBalancer.AddressPools); err != nil {
+		return problemf(gwv1.GatewayReasonInvalidParameters, "%v", err)
+	}
+	if problem := g.requestSpecAddresses(); problem != nil || len(g.loadBalancer.Addresses) > 0 {
+		return problem
+	}
+
+	addresses, key := request.Addresses(g.wouldMove)
+	for _, text := range addresses {
+		ip, err := lbaddress.Parse(text)
+		if err != nil {
+			g.invalidAnnotations = append(g.invalidAnnotations, lbaddress.Invalid{Key: key, Message: err.Error()})
+			continue
+		}
+		g.requestAddress(ip, "the annotation "+key)
+	}
+	if len(g.loadBalancer.Addresses) > 1 {
+		g.loadBalancer.IPFamilyPolicy = clusterv1.RequireDualStack
+	}
+	return nil
+}
+
+// wouldMove reports whether a request could replace an address that clients use.
+func (g *gateway) wouldMove(address string) bool {
+	if g.current == nil {
+		published := g.publishedAddresses()
+		return len(published) > 0 && lbaddress.NotAmong(published)(address)
+	}
+	isServed := len(g.current.Status.Addresses)+len(g.current.Spec.PublishedAddresses) > 0
+	return isServed && lbaddress.NotAmong(g.current.Spec.Addresses)(address)
+}
+
+// overruledAddressAnnotations returns the annotations whose addresses the Gateway neither has nor requests.
+func (g *gateway) overruledAddressAnnotations() (keys []string) {
+	inUse := slices.Clone(g.loadBalancer.Addresses)
+	for _, address := range g.assignedAddresses() {
+		inUse = append(inUse, address.Value)
+	}
+	for _, key := range append(lbaddress.ForeignAnnotations(), v1alpha1.AnnotationAddresses) {
+		if slices.ContainsFunc(commalist.Split(g.allAnnotations[key]), lbaddress.NotAmong(inUse)) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// requestSpecAddresses requests the addresses in spec.addresses. An entry without a value stands for any address.
+func (g *gateway) requestSpecAddresses() *diag.Problem {
+	for _, address := range g.spec.Addresses {
+		if ptr.Deref(address.Type, gwv1.IPAddressType) != gwv1.IPAddressType {
+			return problemf(gwv1.GatewayReasonUnsupportedAddress, "spec.addresses has the type %s; use IPAddress", *address.Type)
+		}
+		if address.Value == "" {
+			continue
+		}
+		ip, err := netip.ParseAddr(address.Value)
+		if err != nil {
+			return problemf(gwv1.GatewayReasonUnsupportedAddress, "%q in spec.addresses is not an IP address; correct it", address.Value)
+		}
+		g.requestAddress(ip, "spec.addresses")
+	}
+
+	if len(g.spec.Addresses) > 1 && g.unusableAddress == nil {
+		g.loadBalancer.IPFamilyPolicy = clusterv1.RequireDualStack
+	}
+	return nil
+}
+
+func (g *gateway) requestAddress(ip netip.Addr, field string) {
+	family := clusterv1.IPv4
+	if ip.Is6() {
+		family = clusterv1.IPv6
+	}
+	if slices.Contains(g.loadBalancer.IPFamilies, family) {
+		g.unusableAddress = problemf(gwv1.GatewayReasonAddressNotUsable,
+			"address %s is not used because a Gateway has one address per IP family; remove one from %s", ip, field)
+		return
+	}
+	g.loadBalancer.Addresses = append(g.loadBalancer.Addresses, ip.String())
+	g.loadBalancer.IPFamilies = append(g.loadBalancer.IPFamilies, family)
+}
