@@ -63,6 +63,10 @@ type RoutePolicySpec struct {
 	// basicAuth requires a user name and password. Other requests get status 401.
 	// +optional
 	BasicAuth *BasicAuth `json:"basicAuth,omitempty"`
+	// externalAuth asks a server whether to allow each request. Requests are denied while it is missing or
+	// unreachable.
+	// +optional
+	ExternalAuth *Authenticator `json:"externalAuth,omitempty"`
 	// clientLimits limits each client address, for each route and on each proxy. Requests over a limit get
 	// status 503.
 	// +optional
@@ -108,6 +112,83 @@ type BasicAuth struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=256
 	Realm string `json:"realm,omitempty"`
+}
+
+// Authenticator has the fields of Gateway API's experimental filter ExternalAuth.
+//
+// +kubebuilder:validation:XValidation:rule="!has(self.http) || self.protocol == 'HTTP'",message="http needs the protocol HTTP"
+// +kubebuilder:validation:XValidation:rule="!has(self.grpc) || self.protocol == 'GRPC'",message="grpc needs the protocol GRPC"
+type Authenticator struct {
+	// protocol is HTTP, or GRPC for Envoy's service envoy.service.auth.v3.Authorization. With HTTP, status
+	// 200 allows the request, and the client gets any other response.
+	// +kubebuilder:validation:Enum=HTTP;GRPC
+	Protocol string `json:"protocol"`
+	// backendRef identifies the authenticator's Service.
+	BackendRef AuthenticatorReference `json:"backendRef"`
+	// http holds the settings for the protocol HTTP.
+	// +optional
+	HTTP *HTTPAuthenticator `json:"http,omitempty"`
+	// grpc holds the settings for the protocol GRPC.
+	// +optional
+	GRPC *GRPCAuthenticator `json:"grpc,omitempty"`
+	// forwardBody sends the request's body to the authenticator.
+	// +optional
+	ForwardBody *ForwardBody `json:"forwardBody,omitempty"`
+}
+
+// AuthenticatorReference identifies a port of a Service.
+type AuthenticatorReference struct {
+	// name is the name of the Service.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=253
+	Name string `json:"name"`
+	// namespace defaults to that of the policy. Another one needs a ReferenceGrant for RoutePolicies.
+	// +optional
+	// +kubebuilder:validation:MaxLength=63
+	Namespace string `json:"namespace,omitempty"`
+	// port is the number of the Service's port.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=65535
+	Port int32 `json:"port"`
+}
+
+// HTTPAuthenticator describes the exchange with an HTTP authenticator.
+type HTTPAuthenticator struct {
+	// path is put before the path of the client's request.
+	// +optional
+	// +kubebuilder:validation:MaxLength=1024
+	Path string `json:"path,omitempty"`
+	// allowedHeaders lists the client's headers that the authenticator gets besides Host and Authorization.
+	// +optional
+	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:items:MaxLength=256
+	// +listType=atomic
+	AllowedHeaders []string `json:"allowedHeaders,omitempty"`
+	// allowedResponseHeaders lists the authenticator's headers that the backend gets. The client's own values
+	// are removed. An empty list copies all headers, and lets a client supply those that the authenticator omits.
+	// +optional
+	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:items:MaxLength=256
+	// +listType=atomic
+	AllowedResponseHeaders []string `json:"allowedResponseHeaders,omitempty"`
+}
+
+// GRPCAuthenticator describes the calls of a gRPC authenticator.
+type GRPCAuthenticator struct {
+	// allowedHeaders lists the client's headers that the authenticator gets. By default, it gets all.
+	// +optional
+	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:items:MaxLength=256
+	// +listType=atomic
+	AllowedHeaders []string `json:"allowedHeaders,omitempty"`
+}
+
+// ForwardBody limits the request body that an authenticator gets.
+type ForwardBody struct {
+	// maxSize is in bytes. Requests with a larger body get status 413.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=65535
+	MaxSize int32 `json:"maxSize"`
 }
 
 // HashAffinity chooses a Pod by consistent hashing.

@@ -100,6 +100,9 @@ func describePolicy(spec *policyv1.RoutePolicySpec) string {
 	if spec.BasicAuth != nil {
 		settings = append(settings, "passwords from Secret "+spec.BasicAuth.SecretName)
 	}
+	if spec.ExternalAuth != nil {
+		settings = append(settings, "authentication by Service "+spec.ExternalAuth.BackendRef.Name)
+	}
 	if limits := spec.ClientLimits; limits != nil {
 		addLimit := func(limit int32, unit string) {
 			if limit > 0 {

@@ -18,6 +18,8 @@ import (
 type backend struct {
 	port *servicePort
 	tls  *v1alpha1.BackendTLS
+	// ofPolicy is true for the authenticator of a RoutePolicy, whose protocol does not depend on the route.
+	ofPolicy bool
 }
 
 // visibility says what a proxy sees of the traffic to a backend.
@@ -66,27 +68,39 @@ func (b *binding) addBackend(ref gwv1.BackendObjectReference, traffic visibility
 		b.unresolved = firstProblem(b.unresolved, problem)
 		return ""
 	}
+
+	name, problem := b.useBackend(backend{port: port}, traffic)
+	b.warning = firstProblem(problem, b.warning)
+	return name
+}
+
+// useBackend adds a backend with its BackendTLSPolicy to the binding, and returns its name.
+func (b *binding) useBackend(used backend, traffic visibility) (string, *diag.Problem) {
+	port := used.port
 	name := portName(port.service, port.port)
+	if used.ofPolicy {
+		name += "+auth"
+	}
 
 	var tlsPolicy *policy
 	if traffic == plaintext {
 		tlsPolicy = b.usePolicy(port.service, port.port.Name)
 	}
 	if tlsPolicy == nil {
-		b.backends[name] = backend{port: port}
-		return name
+		b.backends[name] = used
+		return name, nil
 	}
 	if rejected := tlsPolicy.rejected; rejected != nil {
-		b.warning = problemf(rejected.Reason, "Service %s gets no traffic because BackendTLSPolicy %s is invalid: %s",
+		return "", problemf(rejected.Reason, "Service %s gets no traffic because BackendTLSPolicy %s is invalid: %s",
 			keyOf(port.service), tlsPolicy.Name, rejected.Message)
-		return ""
 	}
 
 	tls := tlsPolicy.settings
 	tls.ClientCertificate = b.gateway.clientCertificate
 	name += "+tls"
-	b.backends[name] = backend{port: port, tls: &tls}
-	return name
+	used.tls = &tls
+	b.backends[name] = used
+	return name, nil
 }
 
 func portName(s *v1.Service, port v1.ServicePort) string {
@@ -95,11 +109,22 @@ func portName(s *v1.Service, port v1.ServicePort) string {
 
 // findPort returns the Service port that ref names, and adds it to the model.
 func (b *binding) findPort(ref gwv1.BackendObjectReference) (*servicePort, *diag.Problem) {
-	s, problem := b.findService(ref)
+	if ptr.Deref(ref.Group, "") != "" || ptr.Deref(ref.Kind, kindService) != kindService {
+		return nil, problemf(gwv1.RouteReasonInvalidKind, "backend %s is not a Service; refer to a Service", ref.Name)
+	}
+	to := reference{kindService, targetKey(b.route, ref.Namespace, ref.Name)}
+	if problem := b.model.checkGrant(b.route.kind, b.route, to); problem != nil {
+		return nil, problem
+	}
+	return b.findServicePort(to, ptr.Deref(ref.Port, 0))
+}
+
+// findServicePort is like findPort, for a reference that is known to be permitted.
+func (b *binding) findServicePort(to reference, number int32) (*servicePort, *diag.Problem) {
+	s, problem := b.findService(to)
 	if problem != nil {
 		return nil, problem
 	}
-	number := ptr.Deref(ref.Port, 0)
 	protocol := v1.ProtocolTCP
 	if b.route.kind == kindUDP {
 		protocol = v1.ProtocolUDP
@@ -121,15 +146,7 @@ func (b *binding) findPort(ref gwv1.BackendObjectReference) (*servicePort, *diag
 	return nil, problemf(reason, "Service %s has no %s port %d; add the port, or correct the reference", keyOf(s), protocol, number)
 }
 
-func (b *binding) findService(ref gwv1.BackendObjectReference) (*v1.Service, *diag.Problem) {
-	if ptr.Deref(ref.Group, "") != "" || ptr.Deref(ref.Kind, kindService) != kindService {
-		return nil, problemf(gwv1.RouteReasonInvalidKind, "backend %s is not a Service; refer to a Service", ref.Name)
-	}
-	to := reference{kindService, targetKey(b.route, ref.Namespace, ref.Name)}
-	if problem := b.model.checkGrant(b.route.kind, b.route, to); problem != nil {
-		return nil, problem
-	}
-
+func (b *binding) findService(to reference) (*v1.Service, *diag.Problem) {
 	s := b.model.useService(b.route, to)
 	if s == nil {
 		return nil, problemf(gwv1.RouteReasonBackendNotFound, "Service %s does not exist; create it, or correct the reference", to.key)

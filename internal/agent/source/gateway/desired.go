@@ -178,7 +178,7 @@ func (d *desired) addBindingRoute(b *binding, current *v1alpha1.Route) {
 		out := used.port.routeBackend()
 		out.Name = name
 		out.TLS = used.tls
-		if b.route.kind == kindGRPC {
+		if b.route.kind == kindGRPC && !used.ofPolicy {
 			out.Protocol = grpcProtocol(out.Protocol)
 		}
 		next.Spec.Backends = append(next.Spec.Backends, out)

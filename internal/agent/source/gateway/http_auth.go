@@ -3,9 +3,11 @@ package gateway
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lb"
 	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -22,6 +24,11 @@ func (b *binding) setExternalAuth(rule *v1alpha1.RouteRule, in *gwv1.HTTPExterna
 			"or its ReferenceGrant or BackendTLSPolicy", in.BackendRef.Name)
 	}
 
+	return convertExternalAuth(rule, in, authenticator)
+}
+
+// convertExternalAuth sets the authentication of rule. authenticator is the name of a backend.
+func convertExternalAuth(rule *v1alpha1.RouteRule, in *gwv1.HTTPExternalAuthFilter, authenticator string) error {
 	auth := &v1alpha1.ExternalAuth{Backend: authenticator}
 	if in.ForwardBody != nil {
 		auth.MaxBodyBytes = int32(in.ForwardBody.MaxSize)
@@ -47,6 +54,12 @@ func (b *binding) setExternalAuth(rule *v1alpha1.RouteRule, in *gwv1.HTTPExterna
 	default:
 		return fmt.Errorf("externalAuth.protocol %s is not supported; use HTTP or GRPC", in.ExternalAuthProtocol)
 	}
+
+	for _, name := range slices.Concat(auth.AllowedHeaders, auth.ResponseHeaders) {
+		if strings.Contains(name, "*") { // Clients could forge the headers that it seems to cover.
+			return fmt.Errorf("the header %q in externalAuth has a wildcard; list each header", name)
+		}
+	}
 	rule.ExternalAuth = auth
 	return nil
 }
@@ -61,4 +74,69 @@ func checkExternalAuth(rule *v1alpha1.RouteRule) error {
 		return errors.New("the authenticator gets the unchanged request; move the filter ExternalAuth before those that change it")
 	}
 	return nil
+}
+
+// convertPolicyAuth converts the externalAuth of p. Each route resolves the backend, and so follows its Service.
+func (m *model) convertPolicyAuth(p *routePolicy) error {
+	in := p.Spec.ExternalAuth
+	if in == nil {
+		return nil
+	}
+	if problem := m.checkGrant(kindRoutePolicy, p, p.authenticator()); problem != nil {
+		return errors.New(problem.Message)
+	}
+
+	filter := &gwv1.HTTPExternalAuthFilter{ExternalAuthProtocol: gwv1.HTTPRouteExternalAuthProtocol(in.Protocol)}
+	if in.HTTP != nil {
+		filter.HTTPAuthConfig = &gwv1.HTTPAuthConfig{
+			Path:                   in.HTTP.Path,
+			AllowedRequestHeaders:  in.HTTP.AllowedHeaders,
+			AllowedResponseHeaders: in.HTTP.AllowedResponseHeaders,
+		}
+	}
+	if in.GRPC != nil {
+		filter.GRPCAuthConfig = &gwv1.GRPCAuthConfig{AllowedRequestHeaders: in.GRPC.AllowedHeaders}
+	}
+	if in.ForwardBody != nil {
+		filter.ForwardBody = &gwv1.ForwardBodyConfig{MaxSize: uint16(in.ForwardBody.MaxSize)}
+	}
+	return convertExternalAuth(&p.settings, filter, "unresolved")
+}
+
+// authenticator returns the Service in spec.externalAuth, which must be set.
+func (p *routePolicy) authenticator() reference {
+	ref := p.Spec.ExternalAuth.BackendRef
+	return reference{kindService, targetKey(p, new(gwv1.Namespace(ref.Namespace)), gwv1.ObjectName(ref.Name))}
+}
+
+// applyPolicyAuth gives a rule without an authenticator the first one among policies. After an error, the
+// rule must fail its requests.
+func (b *binding) applyPolicyAuth(rule *v1alpha1.RouteRule, policies []*routePolicy) error {
+	i := slices.IndexFunc(policies, func(p *routePolicy) bool { return p.settings.ExternalAuth != nil })
+	if i < 0 || rule.ExternalAuth != nil {
+		return nil
+	}
+	p := policies[i]
+
+	name, problem := b.addAuthenticator(p)
+	if problem != nil {
+		err := fmt.Errorf("the authenticator of RoutePolicy %s cannot be used: %s", keyOf(p), problem.Message)
+		b.warning = problemf(gwv1.PolicyReasonInvalid, "requests get status 500 because %v", err)
+		p.report(b.gateway, b.route, b.warning)
+		return err
+	}
+
+	auth := *p.settings.ExternalAuth
+	auth.Backend = name
+	rule.ExternalAuth = &auth
+	return nil
+}
+
+// addAuthenticator adds the backend for the externalAuth of a valid policy, and returns its name.
+func (b *binding) addAuthenticator(p *routePolicy) (string, *diag.Problem) {
+	port, problem := b.findServicePort(p.authenticator(), p.Spec.ExternalAuth.BackendRef.Port)
+	if problem != nil {
+		return "", problem
+	}
+	return b.useBackend(backend{port: port, ofPolicy: true}, plaintext)
 }

@@ -15,7 +15,7 @@ func (b *binding) applyRoutePolicies(rule *v1alpha1.RouteRule, in gwv1.HTTPRoute
 	for _, p := range policies {
 		b.applyPolicy(rule, p)
 	}
-	return err
+	return firstError(err, b.applyPolicyAuth(rule, policies))
 }
 
 // rulesOn returns the rules with the policies of l. It does not modify its argument.
@@ -29,20 +29,28 @@ func (b *binding) rulesOn(l *listener, rules []v1alpha1.RouteRule) []v1alpha1.Ro
 		switch {
 		case rule.DenyHost:
 		case l.closed != nil:
-			rules[i] = v1alpha1.RouteRule{
-				Path:        rule.Path,
-				Method:      rule.Method,
-				Headers:     rule.Headers,
-				QueryParams: rule.QueryParams,
-				Split:       failingShares(),
-			}
+			rules[i] = failingRule(rule)
 		default:
 			for _, p := range l.policies {
 				b.applyPolicy(&rules[i], p)
 			}
+			if err := b.applyPolicyAuth(&rules[i], l.policies); err != nil {
+				rules[i] = failingRule(rule)
+			}
 		}
 	}
 	return rules
+}
+
+// failingRule returns a rule that fails the requests that another one matches.
+func failingRule(rule v1alpha1.RouteRule) v1alpha1.RouteRule {
+	return v1alpha1.RouteRule{
+		Path:        rule.Path,
+		Method:      rule.Method,
+		Headers:     rule.Headers,
+		QueryParams: rule.QueryParams,
+		Split:       failingShares(),
+	}
 }
 
 func (l *listener) changesRules() bool { return l.closed != nil || len(l.policies) > 0 }

@@ -3,6 +3,7 @@ package gateway
 import (
 	"slices"
 
+	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
@@ -61,6 +62,9 @@ func (m *model) checkGrant(kind string, from client.Object, to reference) *diag.
 	}
 
 	referrer := gwv1.ReferenceGrantFrom{Group: gwv1.GroupName, Kind: gwv1.Kind(kind), Namespace: gwv1.Namespace(from.GetNamespace())}
+	if kind == kindRoutePolicy {
+		referrer.Group = gwv1.Group(policyv1.GroupVersion.Group)
+	}
 	coversTarget := func(t gwv1.ReferenceGrantTo) bool {
 		return t.Group == "" && string(t.Kind) == to.kind && (t.Name == nil || string(*t.Name) == to.key.Name)
 	}

@@ -38,7 +38,7 @@ type routePolicy struct {
 
 // restrictsClients reports whether p decides which clients get access.
 func (p *routePolicy) restrictsClients() bool {
-	return len(p.Spec.AllowedSourceRanges) > 0 || len(p.Spec.DeniedSourceRanges) > 0 || p.Spec.BasicAuth != nil
+	return len(p.Spec.AllowedSourceRanges) > 0 || len(p.Spec.DeniedSourceRanges) > 0 || p.Spec.BasicAuth != nil || p.Spec.ExternalAuth != nil
 }
 
 // restricts reports whether p refuses any requests.
@@ -74,7 +74,7 @@ func (m *model) convertRoutePolicy(p *routePolicy) error {
 	if affinity := p.Spec.Affinity; affinity != nil {
 		p.settings.Affinity = &v1alpha1.Affinity{HashKey: v1alpha1.Template(affinity.HashKey)}
 	}
-	authErr := m.convertBasicAuth(p)
+	authErr := firstError(m.convertBasicAuth(p), m.convertPolicyAuth(p))
 
 	sample := withMatch(p.settings, gwv1.HTTPRouteMatch{})
 	sample.Backend = "sample"

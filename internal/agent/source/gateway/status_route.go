@@ -161,10 +161,23 @@ func (p *servicePort) blocker() *diag.Problem {
 	return nil
 }
 
-// podProblem returns a problem if the route has backends, and none of them leads to a ready Pod.
+// podProblem checks the route's own backends apart from its policies' authenticators, because requests need both.
 func (b *binding) podProblem() *diag.Problem {
+	own, authenticators := map[string]backend{}, map[string]backend{}
+	for name, used := range b.backends {
+		if used.ofPolicy {
+			authenticators[name] = used
+		} else {
+			own[name] = used
+		}
+	}
+	return firstProblem(checkPods(own), checkPods(authenticators))
+}
+
+// checkPods returns a problem if there are backends, and none of them leads to a ready Pod.
+func checkPods(backends map[string]backend) *diag.Problem {
 	var services []string
-	for _, used := range b.backends {
+	for _, used := range backends {
 		if used.port.Pods != syncer.PodsMissing && used.port.blocker() == nil {
 			return nil
 		}
@@ -173,8 +186,8 @@ func (b *binding) podProblem() *diag.Problem {
 	if len(services) == 0 {
 		return nil
 	}
-	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
-		if problem := b.backends[name].port.blocker(); problem != nil {
+	for _, name := range slices.Sorted(maps.Keys(backends)) {
+		if problem := backends[name].port.blocker(); problem != nil {
 			return problem
 		}
 	}
