@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	infrav1 "fairlead.dev/fairlead/api/infrastructure/v1beta1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/foreignpolicy"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
@@ -77,6 +78,11 @@ func newRESTMapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 	addMapping(m, gatewayapi.CRDKind(), "customresourcedefinitions", meta.RESTScopeRoot)
 	for _, k := range gateway.Kinds() {
 		addMapping(m, k.GroupVersionKind(), k.Resource, k.Scope)
+	}
+	for _, k := range foreignpolicy.Kinds() {
+		if !k.Referenced {
+			addMapping(m, k.GroupVersionKind, k.Resource, meta.RESTScopeNamespace)
+		}
 	}
 	return m, nil
 }

@@ -50,6 +50,25 @@ rules:
   - backendtlspolicies.gateway.networking.k8s.io
   - referencegrants.gateway.networking.k8s.io
   verbs: [get]
+# Warn of other implementations' access restrictions. The agent also works without these rules.
+- apiGroups: [gateway.envoyproxy.io]
+  resources: [securitypolicies, clienttrafficpolicies, backendtrafficpolicies, envoyextensionpolicies, envoypatchpolicies]
+  verbs: [list]
+- apiGroups: [security.istio.io]
+  resources: [authorizationpolicies, requestauthentications]
+  verbs: [list]
+- apiGroups: [gateway.kgateway.dev]
+  resources: [trafficpolicies]
+  verbs: [list]
+- apiGroups: [kuadrant.io]
+  resources: [authpolicies, ratelimitpolicies]
+  verbs: [list]
+- apiGroups: [gateway.nginx.org]
+  resources: [clientsettingspolicies]
+  verbs: [list]
+- apiGroups: [networking.gke.io]
+  resources: [gcpbackendpolicies]
+  verbs: [list]
 # Gateways select Namespaces by label, and read CA certificates from ConfigMaps.
 - apiGroups: [""]
   resources: [namespaces, configmaps]

@@ -5,6 +5,10 @@ package feedback
 // Its reasons are defined below and in package clusterv1.
 const ConditionProgrammed = "fairlead.dev/Programmed"
 
+// ConditionSettingsIgnored is present on a Gateway, ListenerSet or route while one of its settings, or a
+// restriction of another implementation, has no effect.
+const ConditionSettingsIgnored = "fairlead.dev/SettingsIgnored"
+
 // Reasons that the agent reports in addition to those in package clusterv1. Each comment gives the
 // cause and the fix.
 const (
@@ -31,7 +35,10 @@ const (
 	// internal class; ask the hub administrator to set the Tenant's spec.internalClass to an existing
 	// class.
 	ReasonNoInternalClass = "NoInternalClass"
-	// ReasonSettingIgnored: an annotation or field of the Service has no effect; correct or remove it.
+	// ReasonProtectionIgnored: a policy or annotation of another implementation restricts access to a
+	// Gateway or route, and Fairlead does not apply it; create a RoutePolicy with the same protection.
+	ReasonProtectionIgnored = "ProtectionIgnored"
+	// ReasonSettingIgnored: an annotation or field of the object has no effect; correct or remove it.
 	ReasonSettingIgnored = "SettingIgnored"
 	// ReasonSourceNAT: Pods or Nodes see the proxy's address, although the Service's traffic policy or
 	// session affinity relies on the client's; fix the cause in the message, or use the PROXY protocol.

@@ -173,6 +173,7 @@ func gatewayStage(g *gwv1.Gateway, key types.NamespacedName) output.Stage {
 		Message: fmt.Sprintf("GatewayClass %s, %s", g.Spec.GatewayClassName, output.Count(len(g.Spec.Listeners), "listener")),
 	}
 	requireConditions(&s, g.Status.Conditions, g.Generation, string(gwv1.GatewayConditionAccepted), string(gwv1.GatewayConditionProgrammed))
+	warnOfIgnoredSettings(&s, g.Status.Conditions, g.Generation)
 
 	for _, listener := range g.Status.Listeners {
 		warnOfListener(&s, listener.Name, listener.Conditions, g.Generation)
@@ -191,6 +192,7 @@ func listenerSetStage(set *gwv1.ListenerSet, key types.NamespacedName) output.St
 	}
 	requireConditions(&s, set.Status.Conditions, set.Generation,
 		string(gwv1.ListenerSetConditionAccepted), string(gwv1.ListenerSetConditionProgrammed))
+	warnOfIgnoredSettings(&s, set.Status.Conditions, set.Generation)
 
 	for _, listener := range set.Status.Listeners {
 		warnOfListener(&s, listener.Name, listener.Conditions, set.Generation)
@@ -202,6 +204,12 @@ func listenerSetStage(set *gwv1.ListenerSet, key types.NamespacedName) output.St
 		s.Fix = fmt.Sprintf("Check that Gateway %s exists, and has Fairlead's GatewayClass. %s", inspect.GatewayOf(set), s.Fix)
 	}
 	return s
+}
+
+func warnOfIgnoredSettings(s *output.Stage, conditions []metav1.Condition, generation int64) {
+	if c := inspect.CurrentCondition(conditions, feedback.ConditionSettingsIgnored, generation); c != nil {
+		warnOfCondition(s, "settings", c)
+	}
 }
 
 // warnOfListener adds the first failing condition of a listener to s.
@@ -234,6 +242,7 @@ func routeParentStages(kind string, r *inspect.GatewayRoute, key types.Namespace
 		if invalid != nil && invalid.Status == metav1.ConditionTrue {
 			warnOfCondition(&s, "rules", invalid)
 		}
+		warnOfIgnoredSettings(&s, parent.Conditions, r.Generation)
 		if s.State.IsFailing() {
 			s.Fix = describeInTenant(kind, key)
 		}

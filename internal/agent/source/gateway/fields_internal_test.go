@@ -18,6 +18,19 @@ func TestEveryFieldOfARuleIsConverted(t *testing.T) {
 		object    any
 		converted string
 	}{
+		// ignored.go reports DefaultScope, UseDefaultGateways, Labels and foreign Options.
+		{gwv1.GatewayClassSpec{}, "ControllerName ParametersRef Description"},
+		{gwv1.GatewaySpec{}, "GatewayClassName Listeners Addresses Infrastructure AllowedListeners TLS DefaultScope"},
+		{gwv1.GatewayInfrastructure{}, "Labels Annotations ParametersRef"},
+		{gwv1.GatewayTLSConfig{}, "Backend Frontend"},
+		{gwv1.FrontendTLSValidation{}, "CACertificateRefs Mode"},
+		{gwv1.Listener{}, "Name Hostname Port Protocol TLS AllowedRoutes"},
+		{gwv1.ListenerTLSConfig{}, "Mode CertificateRefs Options"},
+		{gwv1.ListenerSetSpec{}, "ParentRef Listeners"},
+		{gwv1.BackendTLSPolicySpec{}, "TargetRefs Validation Options"},
+		{gwv1.BackendTLSPolicyValidation{}, "CACertificateRefs WellKnownCACertificates Hostname SubjectAltNames"},
+		{gwv1.CommonRouteSpec{}, "ParentRefs UseDefaultGateways"},
+		{gwv1.HTTPRouteSpec{}, "CommonRouteSpec Hostnames Rules"},
 		{gwv1.HTTPRouteMatch{}, "Path Headers QueryParams Method"},
 		{gwv1.HTTPRouteFilter{}, "Type RequestHeaderModifier ResponseHeaderModifier RequestMirror RequestRedirect URLRewrite CORS ExternalAuth ExtensionRef"},
 		{gwv1.HTTPBackendRef{}, "BackendRef Filters"},

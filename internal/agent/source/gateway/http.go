@@ -164,11 +164,20 @@ func (b *binding) applyFilter(rule *v1alpha1.RouteRule, filter gwv1.HTTPRouteFil
 	case filter.Type == gwv1.HTTPRouteFilterExternalAuth && filter.ExternalAuth != nil:
 		return b.setExternalAuth(rule, filter.ExternalAuth)
 	default:
-		if ref := filter.ExtensionRef; ref != nil {
-			problem := problemf(gwv1.RouteReasonInvalidKind, "the filter kind %s is not supported; remove the filter", ref.Kind)
-			b.unresolved = firstProblem(b.unresolved, problem)
+		err := unsupportedFilter(filter)
+		if filter.ExtensionRef != nil {
+			b.unresolved = firstProblem(b.unresolved, problemf(gwv1.RouteReasonInvalidKind, "%v", err))
 		}
-		return fmt.Errorf("the filter %s is not supported; remove it", filter.Type)
+		return err
 	}
 	return nil
+}
+
+// unsupportedFilter gives no advice to remove the filter, because that could open the route to everyone.
+func unsupportedFilter(filter gwv1.HTTPRouteFilter) error {
+	name := string(filter.Type)
+	if ref := filter.ExtensionRef; ref != nil {
+		name += fmt.Sprintf(" (%s %s)", ref.Kind, ref.Name)
+	}
+	return fmt.Errorf("the filter %s is not supported and %s", name, replaceUnknown)
 }

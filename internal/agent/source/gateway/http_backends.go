@@ -40,6 +40,9 @@ func (b *binding) setBackends(rule *v1alpha1.RouteRule, refs []gwv1.HTTPBackendR
 func checkBackendFilters(refs []gwv1.HTTPBackendRef) error {
 	for _, ref := range refs {
 		for _, filter := range ref.Filters {
+			if filter.ExtensionRef != nil {
+				return unsupportedFilter(filter)
+			}
 			if filter.Type != gwv1.HTTPRouteFilterRequestHeaderModifier && filter.Type != gwv1.HTTPRouteFilterResponseHeaderModifier {
 				return fmt.Errorf("the filter %s is not supported in backendRefs; move it to the rule", filter.Type)
 			}

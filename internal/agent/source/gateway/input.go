@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -68,7 +69,9 @@ func (s *source) buildModel(ctx context.Context, installed installation, hubRead
 
 	s.modelNumber++
 	m := newModel(s.newInput(ctx), hub, s.Defaults)
+	m.foreignPolicies = ptr.Deref(s.foreignPolicies.Load(), nil)
 	m.build(installed, objects)
+	s.hasGateways.Store(len(m.gateways) > 0)
 	if m.in.err != nil {
 		return nil, m.in.err
 	}

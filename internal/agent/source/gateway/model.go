@@ -6,6 +6,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/foreignpolicy"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
@@ -38,6 +39,8 @@ type model struct {
 	// routePolicies holds all RoutePolicies, and targetPolicies those of each Gateway and route, oldest first.
 	routePolicies  map[reference]*routePolicy
 	targetPolicies map[reference][]*routePolicy
+	// foreignPolicies holds the policies of other implementations.
+	foreignPolicies []*foreignpolicy.Policy
 	// parents holds the Gateways that the agent serves, and their ListenerSets.
 	parents  map[reference]*parent
 	gateways []*gateway

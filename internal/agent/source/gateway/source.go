@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/foreignpolicy"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"k8s.io/apimachinery/pkg/types"
@@ -26,6 +27,9 @@ type source struct {
 	retries  syncer.Retries[objectID]
 	// installed is nil while the kinds with a CRD are not all known and cached.
 	installed atomic.Pointer[installation]
+	// foreignPolicies is refreshed while hasGateways is true.
+	foreignPolicies atomic.Pointer[[]*foreignpolicy.Policy]
+	hasGateways     atomic.Bool
 	// references maps each reference that a model has read to the number of the last such model.
 	references sync.Map
 	// deletedGateways holds the Gateways whose deletion the agent has seen.

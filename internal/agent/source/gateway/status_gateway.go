@@ -48,6 +48,7 @@ func (p *pass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
 		conditions.add(string(gwv1.GatewayConditionInsecureFrontendValidationMode), metav1.ConditionTrue,
 			string(gwv1.GatewayReasonConfigurationChanged), "clients without a valid certificate are allowed")
 	}
+	p.reportIgnored(kindGateway, g, conditions, p.model.ignoredOfParent(g.parent))
 
 	status := gwv1.GatewayStatus{Addresses: addresses, Conditions: conditions.list, Listeners: listeners}
 	if !p.model.crds.Prunes(kindGateway, "status.attachedListenerSets") {
@@ -152,6 +153,7 @@ func (p *pass) listenerSetStatus(set *parent, old gwv1.ListenerSetStatus) (next 
 	conditions := newConditionList(set, old.Conditions)
 	conditions.addParentAccepted(set)
 	conditions.addProgrammed(conditionProgrammed, notProgrammed, nil)
+	p.reportIgnored(kindListenerSet, set, conditions, p.model.ignoredOfParent(set))
 	next.Conditions = conditions.list
 	return next
 }

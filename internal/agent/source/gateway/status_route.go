@@ -82,6 +82,7 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 		message := "Dropped Rule " + diag.Clauses(b.dropped, maxListedRules) // The specification prescribes the prefix.
 		conditions.add(string(gwv1.RouteConditionPartiallyInvalid), metav1.ConditionTrue, string(gwv1.RouteReasonUnsupportedValue), message)
 	}
+	p.reportIgnored(b.route.kind, b.route, conditions, b.ignored())
 	return conditions.list
 }
 

@@ -86,6 +86,7 @@ func (s *source) watches() []syncer.Watch {
 	startDiscovery := func(c cache.Cache) ctrlsource.Source {
 		return ctrlsource.Func(func(ctx context.Context, _ workqueue.TypedRateLimitingInterface[reconcile.Request]) error {
 			go s.discover(ctx, c)
+			go s.pollForeignPolicies(ctx)
 			return nil
 		})
 	}

@@ -1,0 +1,137 @@
+package foreignpolicy
+
+import "k8s.io/apimachinery/pkg/runtime/schema"
+
+// Kind describes a kind of another implementation.
+type Kind struct {
+	schema.GroupVersionKind
+	Resource string
+	// Referenced is true for filters and parameters. They name no targets, so the agent does not list them.
+	Referenced bool
+
+	// fields classifies paths below spec. others classifies the remaining ones.
+	fields fields
+	others classifier
+}
+
+type fields map[string]classifier
+
+const (
+	useCompression = "use compression in a RoutePolicy"
+	useCORS        = "use the filter CORS"
+	useHeaders     = "use the filters RequestHeaderModifier and ResponseHeaderModifier"
+	useRedirect    = "use the filter RequestRedirect"
+	useRewrite     = "use the filter URLRewrite"
+	useRetry       = "use retry in the rules, which needs the experimental CRDs"
+	useTimeouts    = "use timeouts in the rules"
+	useTLSOptions  = "use tls.options of the listeners"
+	useAffinity    = "for consistent hashing, use affinity in a RoutePolicy"
+)
+
+// Kinds returns the known kinds. Unless one is Referenced, config/rbac/ingress must allow listing it.
+func Kinds() []Kind {
+	envoy := schema.GroupVersion{Group: "gateway.envoyproxy.io", Version: "v1alpha1"}
+	istio := schema.GroupVersion{Group: "security.istio.io", Version: "v1beta1"}
+	kgateway := schema.GroupVersion{Group: "gateway.kgateway.dev", Version: "v1alpha1"}
+	kuadrant := schema.GroupVersion{Group: "kuadrant.io", Version: "v1"}
+	nginx := schema.GroupVersion{Group: "gateway.nginx.org", Version: "v1alpha1"}
+	gke := schema.GroupVersion{Group: "networking.gke.io", Version: "v1"}
+	traefik := schema.GroupVersion{Group: "traefik.io", Version: "v1alpha1"}
+	harmless, unknown := changes(""), needs(Unknown)
+
+	return []Kind{
+		{GroupVersionKind: envoy.WithKind("SecurityPolicy"), Resource: "securitypolicies", others: unknown, fields: fields{
+			"apiKeyAuth":    needs(ExternalAuth),
+			"authorization": classifyAuthorization,
+			"basicAuth":     needs(BasicAuth),
+			"cors":          changes(useCORS),
+			"extAuth":       needs(ExternalAuth),
+			"jwt":           needs(ExternalAuth),
+			"oidc":          needs(ExternalAuth),
+		}},
+		{GroupVersionKind: envoy.WithKind("ClientTrafficPolicy"), Resource: "clienttrafficpolicies", others: harmless, fields: fields{
+			"headers.earlyRequestHeaders": changes(useHeaders),
+			"tls.ciphers":                 changes(useTLSOptions),
+			"tls.clientValidation":        needs(ClientCertificates),
+			"tls.minVersion":              changes(useTLSOptions),
+		}},
+		{GroupVersionKind: envoy.WithKind("BackendTrafficPolicy"), Resource: "backendtrafficpolicies", others: harmless, fields: fields{
+			"compression":          changes(useCompression),
+			"compressor":           changes(useCompression),
+			"faultInjection.abort": unknown,
+			"loadBalancer":         changes(useAffinity),
+			"rateLimit":            needs(ClientLimits),
+			"requestBuffer":        needs(BodyLimit),
+			"retry":                changes(useRetry),
+			"timeout":              changes(useTimeouts),
+		}},
+		{GroupVersionKind: envoy.WithKind("EnvoyExtensionPolicy"), Resource: "envoyextensionpolicies", others: unknown},
+		{GroupVersionKind: envoy.WithKind("EnvoyPatchPolicy"), Resource: "envoypatchpolicies", others: unknown},
+		{GroupVersionKind: istio.WithKind("AuthorizationPolicy"), Resource: "authorizationpolicies", others: unknown},
+		{GroupVersionKind: istio.WithKind("RequestAuthentication"), Resource: "requestauthentications", others: needs(ExternalAuth)},
+		{GroupVersionKind: kgateway.WithKind("TrafficPolicy"), Resource: "trafficpolicies", others: unknown, fields: fields{
+			"basicAuth":       needs(BasicAuth),
+			"buffer":          needs(BodyLimit),
+			"compression":     changes(useCompression),
+			"cors":            changes(useCORS),
+			"extAuth":         needs(ExternalAuth),
+			"headerModifiers": changes(useHeaders),
+			"rateLimit":       needs(ClientLimits),
+			"retry":           changes(useRetry),
+			"timeouts":        changes(useTimeouts),
+		}},
+		{GroupVersionKind: kuadrant.WithKind("AuthPolicy"), Resource: "authpolicies", others: needs(ExternalAuth)},
+		{GroupVersionKind: kuadrant.WithKind("RateLimitPolicy"), Resource: "ratelimitpolicies", others: needs(ClientLimits)},
+		{GroupVersionKind: nginx.WithKind("ClientSettingsPolicy"), Resource: "clientsettingspolicies", others: harmless, fields: fields{
+			"body.maxSize": needs(BodyLimit),
+		}},
+		{GroupVersionKind: gke.WithKind("GCPBackendPolicy"), Resource: "gcpbackendpolicies", others: harmless, fields: fields{
+			"default.iap":            needs(ExternalAuth),
+			"default.securityPolicy": unknown,
+		}},
+
+		{GroupVersionKind: envoy.WithKind("EnvoyProxy"), Referenced: true, others: harmless, fields: fields{
+			"mergeGateways": changes("give the Gateways a sharing key, or use ListenerSets if they have the same port"),
+			"provider.kubernetes.envoyService.annotations":              classifyServiceAnnotations,
+			"provider.kubernetes.envoyService.loadBalancerIP":           changes("use spec.addresses of the Gateway"),
+			"provider.kubernetes.envoyService.loadBalancerSourceRanges": needs(AllowedRanges),
+			"provider.kubernetes.envoyService.type":                     classifyServiceType,
+		}},
+		{GroupVersionKind: envoy.WithKind("HTTPRouteFilter"), Referenced: true, others: unknown, fields: fields{
+			"credentialInjection": changes(useHeaders),
+			"urlRewrite":          changes(useRewrite),
+		}},
+		{GroupVersionKind: traefik.WithKind("Middleware"), Referenced: true, others: unknown, fields: fields{
+			"addPrefix":               changes(useRewrite),
+			"basicAuth":               needs(BasicAuth),
+			"buffering":               needs(BodyLimit),
+			"compress":                changes(useCompression),
+			"digestAuth":              needs(BasicAuth),
+			"errors":                  harmless,
+			"forwardAuth":             needs(ExternalAuth),
+			"headers":                 changes(useHeaders),
+			"inFlightReq":             needs(ClientLimits),
+			"ipAllowList.ipStrategy":  harmless,
+			"ipAllowList.sourceRange": needs(AllowedRanges),
+			"ipWhiteList.ipStrategy":  harmless,
+			"ipWhiteList.sourceRange": needs(AllowedRanges),
+			"rateLimit":               needs(ClientLimits),
+			"redirectRegex":           changes(useRedirect),
+			"redirectScheme":          changes(useRedirect),
+			"replacePath":             changes(useRewrite),
+			"replacePathRegex":        changes(useRewrite),
+			"retry":                   changes(useRetry),
+			"stripPrefix":             changes(useRewrite),
+		}},
+	}
+}
+
+// Find returns the description of a kind. Every field of an unknown kind may restrict access.
+func Find(groupKind schema.GroupKind) (kind Kind, known bool) {
+	for _, k := range Kinds() {
+		if k.GroupKind() == groupKind {
+			return k, true
+		}
+	}
+	return Kind{others: needs(Unknown)}, false
+}

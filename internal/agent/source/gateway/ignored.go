@@ -1,0 +1,188 @@
+package gateway
+
+// This file reports the settings that have no effect.
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/lbaddress"
+	"fairlead.dev/fairlead/internal/agent/lbclass"
+	"fairlead.dev/fairlead/internal/diag"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// maxListedSettings limits a list in the message of a condition.
+const maxListedSettings = 4
+
+// ignoredSettings holds problems with the reasons ProtectionIgnored and SettingIgnored.
+type ignoredSettings []*diag.Problem
+
+func (s *ignoredSettings) addf(format string, args ...any) {
+	*s = append(*s, problemf(feedback.ReasonSettingIgnored, format, args...))
+}
+
+// addAnnotations reports annotations that Fairlead does not read. Call it before addf, so that
+// protections come first.
+func (s *ignoredSettings) addAnnotations(keys []string) {
+	var harmless []string
+	for _, key := range slices.Sorted(slices.Values(keys)) {
+		if mayRestrict(key) {
+			*s = append(*s, problemf(feedback.ReasonProtectionIgnored, "Fairlead ignores the annotation %s, which %s", key, replaceUnknown))
+		} else {
+			harmless = append(harmless, key)
+		}
+	}
+	if len(harmless) > 0 {
+		s.addf("these annotations have no effect here: %s", diag.List(harmless, maxListedSettings))
+	}
+}
+
+// configuresProxy reports whether an annotation is meant for Fairlead, another load balancer or another proxy.
+func configuresProxy(key string) bool {
+	prefixes := []string{
+		v1alpha1.GroupVersion.Group + "/", "konghq.com/", "networking.istio.io/", "gateway.envoyproxy.io/", "service.cilium.io/",
+		"projectcontour.io/", "nginx.org/", "haproxy.org/", "k8s.apisix.apache.org/",
+	}
+	hasPrefix := func(prefix string) bool { return strings.HasPrefix(strings.ToLower(key), prefix) }
+	return slices.ContainsFunc(prefixes, hasPrefix) || strings.Contains(key, "ingress.kubernetes.io/") || lbaddress.IsForeign(key)
+}
+
+// mayRestrict reports whether the name of an annotation for a proxy suggests an access restriction.
+func mayRestrict(key string) bool {
+	_, name, _ := strings.Cut(key, "/")
+	words := []string{"auth", "plugins", "middlewares", "source-range", "security-groups", "snippet", "internal", "service-type"}
+	return configuresProxy(key) && slices.ContainsFunc(words, func(word string) bool { return strings.Contains(name, word) })
+}
+
+func isGatewayAnnotation(key string) bool {
+	others := []string{v1alpha1.AnnotationClass, lbclass.AnnotationExpose, v1.AnnotationLoadBalancerSourceRangesKey}
+	return slices.Contains(others, key) || lbclass.IsScopeAnnotation(key) || slices.Contains(lbaddress.Annotations(), key)
+}
+
+// proxyAnnotations returns the annotations of o that configure a proxy, except for the supported ones.
+func proxyAnnotations(o client.Object, supported ...string) (keys []string) {
+	for key := range o.GetAnnotations() {
+		if configuresProxy(key) && !slices.Contains(supported, key) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// ignoredOfParent returns what is ignored of a Gateway or ListenerSet, protections first.
+func (m *model) ignoredOfParent(p *parent) ignoredSettings {
+	ignored := ignoredSettings(lostProtections(m.foreignUses(p.targetedScopes)...))
+	if p.kind == kindGateway {
+		ignored.addGateway(p.gateway)
+	} else {
+		ignored.addAnnotations(proxyAnnotations(p))
+	}
+
+	for _, l := range p.listeners {
+		var keys []string
+		for key := range ptr.Deref(l.TLS, gwv1.ListenerTLSConfig{}).Options {
+			if !strings.HasPrefix(string(key), v1alpha1.GroupVersion.Group+"/") { // configureTLS handles the others.
+				keys = append(keys, string(key))
+			}
+		}
+		if len(keys) > 0 {
+			slices.Sort(keys)
+			ignored.addf("these tls.options of listener %s have no effect: %s", l.Name, diag.List(keys, maxListedSettings))
+		}
+	}
+	return ignored
+}
+
+func (s *ignoredSettings) addGateway(g *gateway) {
+	infrastructure := ptr.Deref(g.spec.Infrastructure, gwv1.GatewayInfrastructure{})
+	var unread []string
+	for key := range g.allAnnotations {
+		// Other controllers can read the metadata, but would get these annotations only from a generated object.
+		_, forGenerated := infrastructure.Annotations[gwv1.AnnotationKey(key)]
+		if !isGatewayAnnotation(key) && (forGenerated || configuresProxy(key)) {
+			unread = append(unread, key)
+		}
+	}
+	s.addAnnotations(unread)
+
+	for _, invalid := range g.invalidAnnotations {
+		s.addf("the annotation %s: %s", invalid.Key, invalid.Message)
+	}
+	for _, key := range g.overruledAddressAnnotations() {
+		s.addf("the annotation %s is ignored because the Gateway has or requests another address; use spec.addresses", key)
+	}
+	if len(infrastructure.Labels) > 0 {
+		s.addf("spec.infrastructure.labels has no effect because a Gateway has no Service or Pods; "+
+			"to select a pool, use the annotation %s", v1alpha1.AnnotationAddressPool)
+	}
+	if usesDefaultGateways(g.spec.DefaultScope) {
+		s.addf("spec.defaultScope is not supported; name the Gateway in spec.parentRefs of its routes")
+	}
+}
+
+func usesDefaultGateways(value gwv1.GatewayDefaultScope) bool {
+	return value != "" && value != gwv1.GatewayDefaultScopeNone
+}
+
+// ignored returns what is ignored of a route and its backends, protections first.
+func (b *binding) ignored() ignoredSettings {
+	ignored := ignoredSettings(lostProtections(b.model.foreignUses(b.targetedScopes)...))
+	ignored.addAnnotations(proxyAnnotations(b.route, v1alpha1.AnnotationMultiCluster))
+	if usesDefaultGateways(b.route.defaultScope()) {
+		ignored.addf("spec.useDefaultGateways is not supported; name each Gateway in spec.parentRefs")
+	}
+
+	for i, rule := range b.route.rules {
+		redirects := slices.ContainsFunc(rule.Filters, func(f gwv1.HTTPRouteFilter) bool { return f.RequestRedirect != nil })
+		mirrors := slices.ContainsFunc(rule.Filters, func(f gwv1.HTTPRouteFilter) bool { return f.RequestMirror != nil })
+		if redirects && mirrors {
+			ignored.addf("spec.rules[%d] redirects, so its filter RequestMirror has no effect", i)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
+		for _, p := range b.model.servicePolicies[keyOf(b.backends[name].port.service)] {
+			if len(p.Spec.Options) > 0 {
+				ignored.addf("spec.options of BackendTLSPolicy %s has no effect", keyOf(p))
+			}
+		}
+	}
+	return ignored
+}
+
+// defaultScope returns spec.useDefaultGateways.
+func (r *route) defaultScope() gwv1.GatewayDefaultScope {
+	switch o := r.Object.(type) {
+	case *gwv1.HTTPRoute:
+		return o.Spec.UseDefaultGateways
+	case *gwv1.GRPCRoute:
+		return o.Spec.UseDefaultGateways
+	case *gwv1.TLSRoute:
+		return o.Spec.UseDefaultGateways
+	case *gwv1.TCPRoute:
+		return o.Spec.UseDefaultGateways
+	}
+	return r.Object.(*gwv1.UDPRoute).Spec.UseDefaultGateways
+}
+
+// reportIgnored adds a condition and emits an event, unless nothing is ignored.
+func (p *pass) reportIgnored(kind string, o client.Object, conditions *conditionList, ignored ignoredSettings) {
+	if len(ignored) == 0 {
+		return
+	}
+
+	var messages []string
+	for _, problem := range ignored {
+		messages = append(messages, problem.Message)
+	}
+	warning := &diag.Problem{Reason: ignored[0].Reason, Message: diag.Clauses(messages, maxListedSettings)}
+	conditions.add(feedback.ConditionSettingsIgnored, metav1.ConditionTrue, warning.Reason, warning.Message)
+	p.emitNewWarning(kind, o, conditions.old, warning)
+}
