@@ -148,6 +148,7 @@ linters:
             - "${base-path}/internal/**"
             - "!${base-path}/internal/agent/*.go"
             - "!${base-path}/internal/app/agent.go"
+            - "!${base-path}/internal/cli/migrate/gateway*.go"
             - "!${base-path}/internal/cli/migrate/services.go"
             - "!${base-path}/internal/install/remove.go"
           deny:

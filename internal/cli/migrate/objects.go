@@ -27,6 +27,8 @@ type Objects struct {
 	DaemonSets     []appsv1.DaemonSet
 	// Others holds objects of other kinds, such as those of the Gateway API, but no Secrets.
 	Others []unstructured.Unstructured
+	// ForbiddenKinds lists the kinds for Others that the user may not list in the cluster.
+	ForbiddenKinds []string
 	// Skipped lists the files and documents that could not be used.
 	Skipped []Skipped
 	// Secrets holds all Secrets as NAMESPACE/NAME. It is nil if they are unknown.
@@ -82,6 +84,9 @@ func ReadCluster(ctx context.Context, c client.Reader) (*Objects, error) {
 		return nil, err
 	}
 	if err := o.readSecretNames(ctx, c); err != nil {
+		return nil, err
+	}
+	if err := o.readGateways(ctx, c); err != nil {
 		return nil, err
 	}
 	return o, nil

@@ -73,6 +73,8 @@ type Report struct {
 	Services []Result `json:"services"`
 	// Moves lists the Ingresses that no blocked host holds back, in the order in which to copy them.
 	Moves []Move `json:"moves"`
+	// GatewayAPI holds Gateways, routes, and the policies of other implementations.
+	GatewayAPI []GatewayResult `json:"gatewayAPI,omitempty"`
 	// Manifests holds the IngressClasses and IngressClassParameters that the verdicts assume.
 	Manifests []any `json:"manifests,omitempty"`
 	// Notes says what could not be checked.
@@ -98,8 +100,9 @@ func Check(objects *Objects) Report {
 	r.OK = countState(slices.Concat(r.Classes, r.Hosts, r.Services), Blocked) == 0
 
 	r.Skipped = objects.Skipped
-	if len(r.Hosts)+len(r.Services) == 0 {
-		r.Notes = append(r.Notes, "Nothing was checked. There is no Ingress of ingress-nginx and no Service of type LoadBalancer.")
+	r.addGateways(objects)
+	if len(r.Hosts)+len(r.Services)+len(r.GatewayAPI) == 0 {
+		r.Notes = append(r.Notes, "Nothing was checked. There is no Ingress of ingress-nginx, no Gateway and no Service of type LoadBalancer.")
 	}
 	if len(r.Services) > 0 {
 		r.Notes = append(r.Notes, "The hub's address pools were not checked. They must contain the addresses that Services keep, "+
@@ -133,6 +136,7 @@ func (r Report) WriteText(w io.Writer) error {
 	writeResults(p, "Class", r.Classes)
 	writeResults(p, "Host", r.Hosts)
 	writeResults(p, "Service", r.Services)
+	writeGatewayResults(p, r.GatewayAPI)
 	writeSkipped(p, r.Skipped)
 	for _, note := range r.Notes {
 		p.Line("Note: %s", note)
@@ -141,6 +145,7 @@ func (r Report) WriteText(w io.Writer) error {
 	const summary = "%s: %d ready, %d with changes, %d blocked"
 	p.Line(summary, "Hosts", countState(r.Hosts, Ready), countState(r.Hosts, Changes), countState(r.Hosts, Blocked))
 	p.Line(summary, "Services", countState(r.Services, Ready), countState(r.Services, Changes), countState(r.Services, Blocked))
+	writeGatewaySummary(p, summary, r.GatewayAPI)
 	writeSkippedSummary(p, r.Skipped)
 	return p.Err()
 }

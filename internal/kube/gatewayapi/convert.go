@@ -34,7 +34,7 @@ func (b *convertedBody) Read(p []byte) (int, error) {
 		if err := b.source.Decode(&document); err != nil {
 			return 0, err
 		}
-		convert(document)
+		Convert(document)
 		if err := json.NewEncoder(&b.pending).Encode(document); err != nil {
 			return 0, err
 		}
@@ -42,8 +42,8 @@ func (b *convertedBody) Read(p []byte) (int, error) {
 	return b.pending.Read(p)
 }
 
-// convert makes an object, a list or a watch event fit the Go types.
-func convert(o object) {
+// Convert makes an object, a list or a watch event fit the Go types.
+func Convert(o map[string]any) {
 	if ofEvent, ok := o["object"].(object); ok {
 		o = ofEvent
 	}
@@ -54,7 +54,7 @@ func convert(o object) {
 
 	o["apiVersion"] = gwv1.GroupName + "/" + currentVersion
 	for _, item := range objectsIn(o["items"]) {
-		convert(item)
+		Convert(item)
 	}
 	if spec, ok := o["spec"].(object); ok && o["kind"] == kindGateway {
 		convertGatewaySpec(spec)

@@ -24,9 +24,13 @@ type reference struct {
 type input struct {
 	// get reads an object of the core API group into the given one, and reports whether it exists.
 	get func(reference, client.Object) bool
+	// assume is set in a preview. It selects the Secrets, ConfigMaps and Namespaces that count as suitable unread.
+	assume func(reference) bool
 	// err is the first error of get. It makes the model unusable.
 	err error
 }
+
+func (in *input) assumes(ref reference) bool { return in.assume != nil && in.assume(ref) }
 
 // newInput returns an input that records the references that it follows, so that changes to other
 // Services, Secrets, ConfigMaps and Namespaces start no pass.

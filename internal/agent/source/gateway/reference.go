@@ -50,8 +50,12 @@ func (m *model) selectsNamespace(selector *metav1.LabelSelector, name string) bo
 	if err != nil {
 		return false
 	}
+	ref := reference{kindNamespace, syncer.Key{Name: name}}
+	if m.in.assumes(ref) {
+		return true
+	}
 	namespace := &v1.Namespace{}
-	found := m.in.get(reference{kindNamespace, syncer.Key{Name: name}}, namespace)
+	found := m.in.get(ref, namespace)
 	return found && parsed.Matches(labels.Set(namespace.Labels))
 }
 

@@ -18,6 +18,10 @@ type secretUse struct {
 
 // copySecret adds a copy of a Secret to the model. The hub gets it only after a call of useCertificate.
 func (m *model) copySecret(key syncer.Key, convert secretConverter) error {
+	if m.in.assumes(reference{kindSecret, key}) {
+		return nil
+	}
+
 	copied, err := convert(m.readSecret(key))
 	if err != nil {
 		m.secrets[key] = append(m.secrets[key], secretUse{convert: convert})

@@ -158,6 +158,10 @@ func (m *model) caCertificates(from client.Object, ref gwv1.ObjectReference, kin
 		return "", problem
 	}
 
+	if m.in.assumes(to) {
+		return "unread", nil
+	}
+
 	configMap := &v1.ConfigMap{}
 	found := m.in.get(to, configMap)
 	if !found {

@@ -1,0 +1,116 @@
+package gateway
+
+import (
+	"cmp"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// PreviewInput holds the objects of a cluster or of its manifests.
+type PreviewInput struct {
+	// Objects can have any kinds. It includes the Namespaces.
+	Objects  []unstructured.Unstructured
+	Services []v1.Service
+	// Secrets holds all Secrets as NAMESPACE/NAME. It is nil if they are unknown.
+	Secrets sets.Set[string]
+	// Complete is true if a Service, Gateway or route that is missing here does not exist.
+	Complete bool
+}
+
+// reader returns an input that assumes the best of the objects that it does not know.
+func (in PreviewInput) reader() *input {
+	services := map[syncer.Key]*v1.Service{}
+	for i := range in.Services {
+		s := in.Services[i].DeepCopy()
+		for j := range s.Spec.Ports {
+			s.Spec.Ports[j].Protocol = cmp.Or(s.Spec.Ports[j].Protocol, v1.ProtocolTCP)
+		}
+		services[keyOf(s)] = s
+	}
+	namespaces := map[string]labels.Set{}
+	for _, o := range in.Objects {
+		if o.GetKind() == kindNamespace {
+			namespaces[o.GetName()] = labels.Merge(o.GetLabels(), labels.Set{v1.LabelMetadataName: o.GetName()})
+		}
+	}
+
+	get := func(ref reference, into client.Object) bool {
+		switch o := into.(type) {
+		case *v1.Namespace:
+			o.Labels = namespaces[ref.key.Name]
+			return true
+		case *v1.Service:
+			if known := services[ref.key]; known != nil {
+				*o = *known
+				return true
+			}
+			o.Namespace, o.Name = ref.key.Namespace, ref.key.Name
+			o.Spec.Type = v1.ServiceTypeExternalName // It has every port.
+			return !in.Complete
+		}
+		return false
+	}
+	assume := func(ref reference) bool {
+		switch ref.kind {
+		case kindSecret:
+			return in.Secrets == nil || in.Secrets.Has(ref.key.String())
+		case kindNamespace:
+			return namespaces[ref.key.Name] == nil
+		}
+		return true
+	}
+	return &input{get: get, assume: assume}
+}
+
+// decode returns a typed copy of o, or nil if the source does not read its kind. After a strict decoding
+// error, the copy has all known fields.
+func decode(o *unstructured.Unstructured) (client.Object, error) {
+	for _, kind := range Kinds() {
+		if kind.GroupVersionKind().GroupKind() == o.GroupVersionKind().GroupKind() {
+			fields := o.DeepCopy().Object
+			gatewayapi.Convert(fields)
+			unstructured.RemoveNestedField(fields, "spec", "backendTLS") // Convert has copied it.
+			typed := kind.object.DeepCopyObject().(client.Object)
+			return typed, runtime.DefaultUnstructuredConverter.FromUnstructuredWithValidation(fields, typed, true)
+		}
+	}
+	return nil, nil
+}
+
+// withoutExtensions returns a copy of a route without the ExtensionRef filters of its rules.
+func withoutExtensions(route client.Object) client.Object {
+	route = route.DeepCopyObject().(client.Object)
+	switch o := route.(type) {
+	case *gwv1.HTTPRoute:
+		for i, rule := range o.Spec.Rules {
+			o.Spec.Rules[i].Filters = slices.DeleteFunc(rule.Filters, func(f gwv1.HTTPRouteFilter) bool { return f.ExtensionRef != nil })
+		}
+	case *gwv1.GRPCRoute:
+		for i, rule := range o.Spec.Rules {
+			o.Spec.Rules[i].Filters = slices.DeleteFunc(rule.Filters, func(f gwv1.GRPCRouteFilter) bool { return f.ExtensionRef != nil })
+		}
+	}
+	return route
+}
+
+// previewDefaults describes a hub that has every class. It has only the methods that a model calls.
+type previewDefaults struct{ syncer.Defaults }
+
+func (previewDefaults) Class() string                   { return "default" }
+func (previewDefaults) CheckClass(string) *diag.Problem { return nil }
+func (previewDefaults) TargetType() v1alpha1.TargetType { return v1alpha1.TargetTypeNodePort }
+
+func (previewDefaults) Tenant() *v1alpha1.Tenant {
+	return &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{InternalClass: "internal"}}
+}

@@ -1,0 +1,97 @@
+package migrate
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/internal/agent/source/gateway"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/diag"
+)
+
+// GatewayResult is the verdict for an object of Gateway API, or for a policy of another implementation.
+type GatewayResult struct {
+	Kind string `json:"kind"`
+	Result
+	// DependsOn names the objects whose findings also concern this one. Its state includes theirs.
+	DependsOn []string `json:"dependsOn,omitempty"`
+}
+
+// addGateways adds the verdicts for Gateways, routes and policies to a report whose field OK is set.
+func (r *Report) addGateways(o *Objects) {
+	verdicts := gateway.Preview(gateway.PreviewInput{Objects: o.Others, Services: o.Services, Secrets: o.Secrets, Complete: o.FromCluster})
+
+	if len(o.ForbiddenKinds) > 0 {
+		message := "Gateways cannot be checked without the permission to list " + strings.Join(o.ForbiddenKinds, ", ")
+		if len(verdicts) == 0 {
+			r.Notes = append(r.Notes, diag.Sentence(message))
+		}
+		for title, v := range verdicts {
+			if strings.HasPrefix(title, "Gateway ") {
+				v.Blockers = append(v.Blockers, message)
+			}
+		}
+	}
+
+	for _, title := range slices.Sorted(maps.Keys(verdicts)) {
+		result := gatewayResult(verdicts, title)
+		r.GatewayAPI = append(r.GatewayAPI, result)
+		r.OK = r.OK && result.State != Blocked
+	}
+	if len(verdicts) > 0 {
+		r.Notes = append(r.Notes, "For Gateways, the hub's address pools, the contents of certificates and passwords, "+
+			"and the old controller's own configuration were not checked.")
+	}
+}
+
+func gatewayResult(verdicts map[string]*gateway.Verdict, title string) GatewayResult {
+	v := verdicts[title]
+	kind, name, _ := strings.Cut(title, " ")
+	r := GatewayResult{Kind: kind, Result: Result{Name: name, State: Ready}}
+	for _, message := range v.Blockers {
+		r.add(Finding{State: Blocked, Object: title, Message: message})
+	}
+	for _, message := range v.Changes {
+		r.add(Finding{State: Changes, Object: title, Message: message})
+	}
+
+	for _, other := range v.DependsOn {
+		if state := gatewayResult(verdicts, other).State; state != Ready && !slices.Contains(r.DependsOn, other) {
+			r.DependsOn = append(r.DependsOn, other)
+			r.worsen(state)
+		}
+	}
+	return r
+}
+
+func writeGatewayResults(p *output.Printer, results []GatewayResult) {
+	for _, r := range results {
+		p.Line("%s %s: %s", r.Kind, r.Name, r.State)
+		for _, f := range r.Findings {
+			p.Line("  %s: %s", f.State, f.Message)
+		}
+		for _, other := range r.DependsOn {
+			p.Line("  See %s", other)
+		}
+		p.Line("")
+	}
+}
+
+func writeGatewaySummary(p *output.Printer, format string, results []GatewayResult) {
+	groups := map[string][]Result{}
+	for _, r := range results {
+		group := "Policies"
+		if r.Kind == "Gateway" || r.Kind == "ListenerSet" {
+			group = "Gateways"
+		} else if strings.HasSuffix(r.Kind, "Route") {
+			group = "Routes"
+		}
+		groups[group] = append(groups[group], r.Result)
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(groups)) {
+		group := groups[name]
+		p.Line(format, name, countState(group, Ready), countState(group, Changes), countState(group, Blocked))
+	}
+}

@@ -1,0 +1,126 @@
+package migrate
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const onEditor = `targetRefs: [{group: gateway.networking.k8s.io, kind: HTTPRoute, name: editor}], `
+
+func shopObjectYAML(apiVersion, kind, name, spec string) string {
+	const format = "---\napiVersion: %s\nkind: %s\nmetadata: {namespace: shop, name: %s, labels: {app: editor}}\nspec: {%s}\n"
+	return fmt.Sprintf(format, apiVersion, kind, name, spec)
+}
+
+func edgeGatewayYAML(name string) string {
+	return shopObjectYAML("gateway.networking.k8s.io/v1", "Gateway", name, `gatewayClassName: envoy, addresses: [{value: 192.0.2.1}], `+
+		`listeners: [{name: https, protocol: HTTPS, port: 443, tls: {certificateRefs: [{name: tls}]}}]`)
+}
+
+func editorRouteYAML(filter string) string {
+	return shopObjectYAML("gateway.networking.k8s.io/v1beta1", "HTTPRoute", "editor",
+		`parentRefs: [{name: edge}], rules: [{filters: [`+filter+`], backendRefs: [{name: web, port: 80}]}]`)
+}
+
+// wantGatewayState checks the state of the last result of a kind, and that the report has a text exactly once.
+func wantGatewayState(t *testing.T, r Report, kind string, want State, text string) {
+	t.Helper()
+	var out strings.Builder
+	if err := r.WriteText(&out); err != nil {
+		t.Fatal(err)
+	}
+
+	var got State
+	for _, result := range r.GatewayAPI {
+		if result.Kind == kind {
+			got = result.State
+		}
+	}
+	if got != want || r.OK == (want == Blocked) || strings.Count(out.String(), text) != 1 {
+		t.Errorf("want a %s with the state %s, and %q once; got OK %t and:\n%s", kind, want, text, r.OK, out.String())
+	}
+}
+
+func TestCheckOfGatewayRoute(t *testing.T) {
+	envoy := func(kind, spec string) string {
+		return shopObjectYAML("gateway.envoyproxy.io/v1alpha1", kind, "old", spec)
+	}
+	replacement := func(spec string) string {
+		return shopObjectYAML("gateway.fairlead.dev/v1alpha1", "RoutePolicy", "new", onEditor+spec)
+	}
+
+	plain := edgeGatewayYAML("edge") + editorRouteYAML("")
+	filtered := edgeGatewayYAML("edge") + editorRouteYAML(`{type: ExtensionRef, extensionRef: {group: traefik.io, kind: Middleware, name: sso}}`)
+	middleware := shopObjectYAML("traefik.io/v1alpha1", "Middleware", "sso", `forwardAuth: {address: "http://sso"}`)
+	passwords := envoy("SecurityPolicy", onEditor+`basicAuth: {users: {name: users}}`)
+	office := envoy("SecurityPolicy", onEditor+`authorization: {rules: [{action: Allow, principal: {clientCIDRs: [10.1.0.0/16]}}]}`)
+	selecting := func(app string) string {
+		return envoy("SecurityPolicy", `targetSelectors: [{kind: Gateway, matchLabels: {app: `+app+`}}], oidc: {clientID: a}`)
+	}
+	compression := envoy("BackendTrafficPolicy", onEditor+`targetSelectors: [{kind: Gateway}], compression: [{type: Gzip}]`)
+	authenticator := replacement(`externalAuth: {protocol: HTTP, backendRef: {name: sso, port: 80}}`)
+
+	for name, c := range map[string]struct {
+		input string
+		want  State
+		text  string
+	}{
+		"no policy":          {plain, Ready, "Routes: 1 ready"},
+		"passwords":          {plain + passwords, Blocked, "set basicAuth in a RoutePolicy"},
+		"replaced passwords": {plain + passwords + replacement(`basicAuth: {secretName: users}`), Changes, "is replaced"},
+		"other protection":   {plain + passwords + replacement(`maxBodyBytes: 1`), Blocked, "set basicAuth"},
+		"wider ranges":       {plain + office + replacement(`allowedSourceRanges: [10.0.0.0/8]`), Blocked, "to 10.1.0.0/16"},
+		"same ranges":        {plain + office + replacement(`allowedSourceRanges: [10.1.0.0/16]`), Changes, "is replaced"},
+		"selected Gateway":   {plain + selecting("editor"), Blocked, "set externalAuth"},
+		"unknown policy":     {plain + shopObjectYAML("example.com/v1", "Guard", "a", onEditor+`level: 1`), Blocked, "may restrict"},
+		"compression":        {plain + compression, Changes, "use compression"},
+		"missing Gateway":    {editorRouteYAML("") + passwords, Blocked, "set basicAuth"},
+		"missing filter":     {filtered, Blocked, "may restrict"},
+		"filter":             {filtered + middleware, Blocked, "set externalAuth"},
+		"replaced filter":    {filtered + middleware + authenticator, Changes, "status 500"},
+		"same port":          {plain + edgeGatewayYAML("team"), Blocked, "shop/team; make one a ListenerSet"},
+	} {
+		t.Run(name, func(t *testing.T) { wantGatewayState(t, Check(readText(t, c.input)), "HTTPRoute", c.want, c.text) })
+	}
+
+	t.Run("missing target", func(t *testing.T) {
+		wantGatewayState(t, Check(readText(t, plain+selecting("other"))), "SecurityPolicy", Blocked, "set externalAuth")
+	})
+}
+
+// hiddenPolicyCluster has the given objects, and forbids listing SecurityPolicies.
+type hiddenPolicyCluster struct {
+	client.Reader
+	objects []unstructured.Unstructured
+}
+
+func (c hiddenPolicyCluster) List(_ context.Context, into client.ObjectList, _ ...client.ListOption) error {
+	list, ok := into.(*unstructured.UnstructuredList)
+	if !ok {
+		return nil
+	}
+	if list.GetKind() == "SecurityPolicyList" {
+		return apierrors.NewForbidden(schema.GroupResource{}, "", nil)
+	}
+	for _, o := range c.objects {
+		if o.GetKind()+"List" == list.GetKind() {
+			list.Items = append(list.Items, o)
+		}
+	}
+	return nil
+}
+
+func TestUnreadablePoliciesBlockGateways(t *testing.T) {
+	o := &Objects{FromCluster: true}
+	if err := o.readGateways(t.Context(), hiddenPolicyCluster{objects: readText(t, edgeGatewayYAML("edge")).Others}); err != nil {
+		t.Fatal(err)
+	}
+	wantGatewayState(t, Check(o), "Gateway", Blocked, "permission to list SecurityPolicy")
+}
