@@ -105,7 +105,10 @@ func (s scope) replaces(setting foreignpolicy.Setting) bool {
 		rule.DeniedSourceRanges = sortedUnion(rule.DeniedSourceRanges, p.settings.DeniedSourceRanges)
 		allowRanges(&rule, p.settings.SourceRanges)
 	}
-	anyPolicy := func(has func(*routePolicy) bool) bool { return slices.ContainsFunc(s.policies, has) }
+
+	// No implementation applies the settings for requests to these listeners.
+	hasNoRequests := s.listener.isLayer4() || s.listener.Protocol == gwv1.TLSProtocolType
+	requestsHave := func(has func(*routePolicy) bool) bool { return hasNoRequests || slices.ContainsFunc(s.policies, has) }
 
 	switch setting.Needs {
 	case foreignpolicy.AllowedRanges:
@@ -116,13 +119,13 @@ func (s scope) replaces(setting foreignpolicy.Setting) bool {
 	case foreignpolicy.DeniedRanges:
 		return len(rule.DeniedSourceRanges) > 0 && allWithin(setting.Ranges, rule.DeniedSourceRanges)
 	case foreignpolicy.BasicAuth:
-		return anyPolicy(func(p *routePolicy) bool { return p.Spec.BasicAuth != nil })
+		return requestsHave(func(p *routePolicy) bool { return p.Spec.BasicAuth != nil })
 	case foreignpolicy.ExternalAuth:
-		return s.hasAuthFilter || anyPolicy(func(p *routePolicy) bool { return p.Spec.ExternalAuth != nil })
+		return s.hasAuthFilter || requestsHave(func(p *routePolicy) bool { return p.Spec.ExternalAuth != nil })
 	case foreignpolicy.ClientLimits:
-		return anyPolicy(func(p *routePolicy) bool { return p.Spec.ClientLimits != nil })
+		return requestsHave(func(p *routePolicy) bool { return p.Spec.ClientLimits != nil })
 	case foreignpolicy.BodyLimit:
-		return anyPolicy(func(p *routePolicy) bool { return p.Spec.MaxBodyBytes > 0 })
+		return requestsHave(func(p *routePolicy) bool { return p.Spec.MaxBodyBytes > 0 })
 	case foreignpolicy.ClientCertificates:
 		declared := s.listener.declared
 		return len(declared.Certificates) == 0 || declared.ClientCABundle != "" && !declared.AllowUnverifiedClients

@@ -329,7 +329,7 @@ func (p *preview) checkBinding(v *Verdict, b *binding) {
 func (p *preview) checkFilter(v *Verdict, id foreignpolicy.ID, scopes []scope) {
 	o := p.foreign[id]
 	if o == nil {
-		v.blockf("the filter %s was not found, and %s", id, replaceUnknown)
+		v.blockf("the filter %s is unknown and %s", id, replaceUnknown)
 		return
 	}
 	if losesProtection := p.checkReferenced(v, o, scopes); !losesProtection {

@@ -51,7 +51,13 @@ func (p *pass) loadBalancerProblem(g *gateway) (problem, warning *diag.Problem) 
 // concernsAddress reports whether a LoadBalancer's warning, which may be nil, is about the address of the
 // Gateway instead of its routes.
 func concernsAddress(warning *diag.Problem) bool {
-	reasons := []string{clusterv1.ReasonAddressReplaced, clusterv1.ReasonDuplicateAddress, clusterv1.ReasonAddressNotShared}
+	reasons := []string{
+		clusterv1.ReasonAddressInUse, clusterv1.ReasonAddressLost, clusterv1.ReasonAddressNotInPool,
+		clusterv1.ReasonAddressNotRequestable, clusterv1.ReasonAddressNotShared, clusterv1.ReasonAddressReplaced,
+		clusterv1.ReasonDuplicateAddress, clusterv1.ReasonFamilyNotInPool, clusterv1.ReasonIPAMFailed,
+		clusterv1.ReasonPoolExhausted, clusterv1.ReasonPoolNotAllowed, clusterv1.ReasonPoolNotFound,
+		clusterv1.ReasonPortInUse, clusterv1.ReasonQuotaExceeded,
+	}
 	return warning != nil && slices.Contains(reasons, warning.Reason)
 }
 
