@@ -39,7 +39,42 @@ func TestGatewayAPI(t *testing.T) {
 		t.Fatal(err)
 	}
 	g := guide{env: tenant, text: string(text), variables: "export KUBECONFIG=" + tenant.Kubeconfig + "\ncd " + t.TempDir() + "\nln -sfn \"$OLDPWD/examples\" .\n"}
-	for _, heading := range []string{"Create a GatewayClass", "Route HTTP requests", "Add HTTPS and a TCP port", "Add a second certificate", "Clean up"} {
+	for _, heading := range []string{"Create a GatewayClass", "Route HTTP requests", "Add HTTPS and a TCP port", "Add a second certificate", "Share an address"} {
 		g.run(heading)
 	}
+	if out, err := shell(client, g.variables+policyAuthenticationScript); err != nil {
+		t.Errorf("authentication by a RoutePolicy: %v\n%s", err, out)
+	}
+	g.run("Clean up")
 }
+
+// policyAuthenticationScript protects one of two Gateways with the same address. The authenticator answers
+// every HTTP request with status 200, so the limit of forwardBody shows that the proxies ask it.
+const policyAuthenticationScript = `
+IP=$(kubectl get gateway store -o jsonpath='{.status.addresses[0].value}')
+await() {
+  for i in $(seq 150); do
+    got=$(curl -s -m 5 -o /dev/null -w '%{http_code}' -H 'Host: store.example.com' "${@:3}" http://$IP:$2/ || true)
+    if [ "$got" = $1 ]; then return; fi
+    sleep 0.2
+  done
+  echo "port $2: got status $got, want $1"
+  return 1
+}
+
+trap 'kubectl delete routepolicy login' EXIT
+kubectl apply -f - <<END
+apiVersion: gateway.fairlead.dev/v1alpha1
+kind: RoutePolicy
+metadata: {name: login}
+spec:
+  targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: preview}]
+  externalAuth: {protocol: HTTP, backendRef: {name: store-v1, port: 80}, forwardBody: {maxSize: 4}}
+END
+await 413 8000 -d too-long
+await 200 8000
+
+kubectl patch routepolicy login --type=merge -p '{"spec": {"externalAuth": {"backendRef": {"name": "missing"}}}}'
+await 500 8000
+await 200 80
+`
