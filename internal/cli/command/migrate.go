@@ -20,7 +20,7 @@ type migrateFlags struct {
 func newMigrateCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "migrate",
-		Short: "Plan a migration from ingress-nginx, MetalLB or kube-vip",
+		Short: "Plan a migration from ingress-nginx, MetalLB, kube-vip or another Gateway",
 	}
 	c.AddCommand(newMigrateCheckCommand())
 	return c
@@ -30,17 +30,18 @@ func newMigrateCheckCommand() *cobra.Command {
 	o := migrateFlags{}
 	c := &cobra.Command{
 		Use:   "check",
-		Short: "Report which hosts and Services can move to Fairlead",
+		Short: "Report which hosts, Gateways and Services can move to Fairlead",
 		Long: `Report for each Ingress host and each Service of type LoadBalancer whether it is ready, changes
 its behavior, or is blocked. The check includes the ConfigMap and flags of ingress-nginx, and the
-annotations of MetalLB and kube-vip. It assumes a class that uses Envoy.
+annotations of MetalLB and kube-vip. It assumes a class that uses Envoy. It also covers Gateways
+and their routes, with the policies and filters of other implementations.
 
 The command is read-only, and does not need Fairlead to be installed. It reads all namespaces of the
 current cluster, or the manifests in --filename. Of a cluster's Secrets, it reads only the metadata.
 
 Exit codes:
   0  nothing is blocked
-  1  at least one host or Service is blocked
+  1  something is blocked
   2  usage, connection or permission error`,
 		Example: `  # Check the current cluster, and write a class for each ingress-nginx controller
   fairlead migrate check --write-classes classes.yaml
