@@ -123,7 +123,7 @@ spec:
                       x-kubernetes-list-type: atomic
                     serviceNamespace:
                       description: serviceNamespace is the namespace of the LoadBalancer's
-                        Service in the tenant cluster.
+                        Service or Gateway in the tenant cluster.
                       maxLength: 63
                       type: string
                     sharingKey:

@@ -253,8 +253,8 @@ spec:
                 type: object
               ingress:
                 description: |-
-                  ClassIngress configures how a class serves Ingresses. The settings for trusted proxies also apply to
-                  the HTTP, HTTPS and TLS listeners of Gateways.
+                  ClassIngress configures how a class serves Ingresses. The settings for trusted proxies and TLS also
+                  apply to the HTTP, HTTPS and TLS listeners of Gateways.
                 properties:
                   acceptProxyProtocol:
                     description: |-
@@ -291,6 +291,48 @@ spec:
                       is not delegated to another.
                     maxLength: 63
                     type: string
+                  tls:
+                    description: |-
+                      tls holds the default TLS versions and ciphers for the clients of Ingresses and Gateways. Tenants can
+                      override each field. It needs the Envoy data plane.
+                    properties:
+                      cipherSuites:
+                        description: cipherSuites lists the cipher suites for TLS
+                          1.2 and older by their OpenSSL names, in order of preference.
+                        items:
+                          maxLength: 64
+                          type: string
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      curves:
+                        description: curves lists the groups for the key exchange,
+                          such as X25519 or P-256, in order of preference.
+                        items:
+                          maxLength: 32
+                          type: string
+                        maxItems: 8
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      maxVersion:
+                        description: maxVersion is the newest version. The default
+                          is 1.3.
+                        enum:
+                        - "1.0"
+                        - "1.1"
+                        - "1.2"
+                        - "1.3"
+                        type: string
+                      minVersion:
+                        description: minVersion is the oldest version. The default
+                          is 1.2.
+                        enum:
+                        - "1.0"
+                        - "1.1"
+                        - "1.2"
+                        - "1.3"
+                        type: string
+                    type: object
                   trustedProxies:
                     description: |-
                       trustedProxies lists the CIDRs of the CDNs or load balancers in front of Fairlead. Their

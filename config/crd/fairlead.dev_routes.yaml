@@ -218,6 +218,13 @@ spec:
                 required:
                 - caBundle
                 type: object
+              defaultBackend:
+                description: |-
+                  defaultBackend names the backend for the requests that no rule of any Route matches. It applies to the
+                  hosts of this Route and, unless tenants share the LoadBalancer, to unlisted hosts. It does not apply
+                  to ports with listeners.
+                maxLength: 253
+                type: string
               listeners:
                 description: listeners adds listeners to the LoadBalancer, which must
                   be in the same namespace.
@@ -265,6 +272,46 @@ spec:
                       maximum: 65535
                       minimum: 1
                       type: integer
+                    tls:
+                      description: tls overrides fields of spec.tls.
+                      properties:
+                        cipherSuites:
+                          description: cipherSuites lists the cipher suites for TLS
+                            1.2 and older by their OpenSSL names, in order of preference.
+                          items:
+                            maxLength: 64
+                            type: string
+                          maxItems: 32
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        curves:
+                          description: curves lists the groups for the key exchange,
+                            such as X25519 or P-256, in order of preference.
+                          items:
+                            maxLength: 32
+                            type: string
+                          maxItems: 8
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        maxVersion:
+                          description: maxVersion is the newest version. The default
+                            is 1.3.
+                          enum:
+                          - "1.0"
+                          - "1.1"
+                          - "1.2"
+                          - "1.3"
+                          type: string
+                        minVersion:
+                          description: minVersion is the oldest version. The default
+                            is 1.2.
+                          enum:
+                          - "1.0"
+                          - "1.1"
+                          - "1.2"
+                          - "1.3"
+                          type: string
+                      type: object
                   required:
                   - port
                   type: object
@@ -283,6 +330,48 @@ spec:
                   creation time and name of the Ingress or route.
                 maxLength: 400
                 type: string
+              tls:
+                description: |-
+                  tls overrides fields of the class's spec.ingress.tls. On the ports without listeners, the first Route
+                  that sets it decides for all of the namespace's hostnames, because they share connections.
+                properties:
+                  cipherSuites:
+                    description: cipherSuites lists the cipher suites for TLS 1.2
+                      and older by their OpenSSL names, in order of preference.
+                    items:
+                      maxLength: 64
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  curves:
+                    description: curves lists the groups for the key exchange, such
+                      as X25519 or P-256, in order of preference.
+                    items:
+                      maxLength: 32
+                      type: string
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  maxVersion:
+                    description: maxVersion is the newest version. The default is
+                      1.3.
+                    enum:
+                    - "1.0"
+                    - "1.1"
+                    - "1.2"
+                    - "1.3"
+                    type: string
+                  minVersion:
+                    description: minVersion is the oldest version. The default is
+                      1.2.
+                    enum:
+                    - "1.0"
+                    - "1.1"
+                    - "1.2"
+                    - "1.3"
+                    type: string
+                type: object
               virtualHosts:
                 description: virtualHosts lists the hostnames and their rules.
                 items:
@@ -294,12 +383,60 @@ spec:
                         The requests that other Routes of the namespace restrict on that host get status 503 on this one.
                       maxLength: 253
                       type: string
+                    block:
+                      description: |-
+                        block lists the requests that get status 403 before any rule applies, including the rules of other
+                        Routes. Only the first block of a hostname applies, so give all hosts of a LoadBalancer the same one.
+                        It does not apply to passthrough.
+                      properties:
+                        referers:
+                          description: referers lists patterns for the Referer header.
+                          items:
+                            maxLength: 256
+                            type: string
+                          maxItems: 256
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        sourceRanges:
+                          description: sourceRanges lists the IP addresses or CIDRs
+                            of clients.
+                          items:
+                            maxLength: 49
+                            type: string
+                          maxItems: 256
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        userAgents:
+                          description: userAgents lists patterns for the User-Agent
+                            header.
+                          items:
+                            maxLength: 256
+                            type: string
+                          maxItems: 256
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      type: object
                     certificate:
                       description: |-
                         certificate is the name of a RouteCertificate in the same namespace. Without it, HTTPS uses the
                         hub's default certificate for the hostnames that are delegated to the Tenant.
                       maxLength: 253
                       type: string
+                    certificateIsFallback:
+                      description: |-
+                        certificateIsFallback uses certificate only if no other Route has one for the hostname, or for a
+                        wildcard that it inherits from.
+                      type: boolean
+                    cipherSuites:
+                      description: |-
+                        cipherSuites overrides that field of spec.tls, except on a listener. The first Route that sets it for a
+                        hostname decides.
+                      items:
+                        maxLength: 64
+                        type: string
+                      maxItems: 32
+                      type: array
+                      x-kubernetes-list-type: atomic
                     expectsDefaultCertificate:
                       description: |-
                         expectsDefaultCertificate makes the Route report NoCertificate while a hostname that may use the
@@ -393,7 +530,7 @@ spec:
                                   - name
                                   - value
                                   type: object
-                                maxItems: 16
+                                maxItems: 48
                                 type: array
                                 x-kubernetes-list-type: atomic
                               remove:
@@ -402,7 +539,7 @@ spec:
                                 items:
                                   maxLength: 256
                                   type: string
-                                maxItems: 16
+                                maxItems: 48
                                 type: array
                                 x-kubernetes-list-type: atomic
                               set:
@@ -431,7 +568,7 @@ spec:
                                   - name
                                   - value
                                   type: object
-                                maxItems: 16
+                                maxItems: 48
                                 type: array
                                 x-kubernetes-list-type: atomic
                             type: object
@@ -465,7 +602,7 @@ spec:
                                   - name
                                   - value
                                   type: object
-                                maxItems: 16
+                                maxItems: 48
                                 type: array
                                 x-kubernetes-list-type: atomic
                               remove:
@@ -474,7 +611,7 @@ spec:
                                 items:
                                   maxLength: 256
                                   type: string
-                                maxItems: 16
+                                maxItems: 48
                                 type: array
                                 x-kubernetes-list-type: atomic
                               set:
@@ -503,7 +640,7 @@ spec:
                                   - name
                                   - value
                                   type: object
-                                maxItems: 16
+                                maxItems: 48
                                 type: array
                                 x-kubernetes-list-type: atomic
                             type: object
@@ -665,6 +802,27 @@ spec:
                                 maximum: 1000000
                                 minimum: 1
                                 type: integer
+                            type: object
+                          compression:
+                            description: compression compresses the responses of backends.
+                              A data plane without it serves them unchanged.
+                            properties:
+                              encodings:
+                                description: encodings lists the encodings to offer.
+                                items:
+                                  description: Encoding is a content coding, as in
+                                    the header Content-Encoding.
+                                  enum:
+                                  - gzip
+                                  - br
+                                  - zstd
+                                  type: string
+                                maxItems: 3
+                                minItems: 1
+                                type: array
+                                x-kubernetes-list-type: set
+                            required:
+                            - encodings
                             type: object
                           cors:
                             description: CORS makes the proxy answer cross-origin
@@ -1101,7 +1259,7 @@ spec:
                                   - name
                                   - value
                                   type: object
-                                maxItems: 16
+                                maxItems: 48
                                 type: array
                                 x-kubernetes-list-type: atomic
                               remove:
@@ -1110,7 +1268,7 @@ spec:
                                 items:
                                   maxLength: 256
                                   type: string
-                                maxItems: 16
+                                maxItems: 48
                                 type: array
                                 x-kubernetes-list-type: atomic
                               set:
@@ -1139,7 +1297,7 @@ spec:
                                   - name
                                   - value
                                   type: object
-                                maxItems: 16
+                                maxItems: 48
                                 type: array
                                 x-kubernetes-list-type: atomic
                             type: object
@@ -1191,7 +1349,7 @@ spec:
                                   - name
                                   - value
                                   type: object
-                                maxItems: 16
+                                maxItems: 48
                                 type: array
                                 x-kubernetes-list-type: atomic
                               remove:
@@ -1200,7 +1358,7 @@ spec:
                                 items:
                                   maxLength: 256
                                   type: string
-                                maxItems: 16
+                                maxItems: 48
                                 type: array
                                 x-kubernetes-list-type: atomic
                               set:
@@ -1229,7 +1387,7 @@ spec:
                                   - name
                                   - value
                                   type: object
-                                maxItems: 16
+                                maxItems: 48
                                 type: array
                                 x-kubernetes-list-type: atomic
                             type: object
@@ -1390,7 +1548,7 @@ spec:
                                         - name
                                         - value
                                         type: object
-                                      maxItems: 16
+                                      maxItems: 48
                                       type: array
                                       x-kubernetes-list-type: atomic
                                     remove:
@@ -1399,7 +1557,7 @@ spec:
                                       items:
                                         maxLength: 256
                                         type: string
-                                      maxItems: 16
+                                      maxItems: 48
                                       type: array
                                       x-kubernetes-list-type: atomic
                                     set:
@@ -1429,7 +1587,7 @@ spec:
                                         - name
                                         - value
                                         type: object
-                                      maxItems: 16
+                                      maxItems: 48
                                       type: array
                                       x-kubernetes-list-type: atomic
                                   type: object
@@ -1463,7 +1621,7 @@ spec:
                                         - name
                                         - value
                                         type: object
-                                      maxItems: 16
+                                      maxItems: 48
                                       type: array
                                       x-kubernetes-list-type: atomic
                                     remove:
@@ -1472,7 +1630,7 @@ spec:
                                       items:
                                         maxLength: 256
                                         type: string
-                                      maxItems: 16
+                                      maxItems: 48
                                       type: array
                                       x-kubernetes-list-type: atomic
                                     set:
@@ -1502,7 +1660,7 @@ spec:
                                         - name
                                         - value
                                         type: object
-                                      maxItems: 16
+                                      maxItems: 48
                                       type: array
                                       x-kubernetes-list-type: atomic
                                   type: object

@@ -139,6 +139,27 @@ spec:
                     minimum: 1
                     type: integer
                 type: object
+              compression:
+                description: compression compresses text responses for the clients
+                  that accept it.
+                properties:
+                  encodings:
+                    description: encodings lists the encodings to offer.
+                    items:
+                      description: Encoding is a content coding, as in the header
+                        Content-Encoding.
+                      enum:
+                      - gzip
+                      - br
+                      - zstd
+                      type: string
+                    maxItems: 3
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: set
+                required:
+                - encodings
+                type: object
               deniedSourceRanges:
                 description: deniedSourceRanges lists the CIDRs of clients that get
                   status 403, even if they are allowed.
@@ -148,6 +169,104 @@ spec:
                 maxItems: 64
                 type: array
                 x-kubernetes-list-type: atomic
+              externalAuth:
+                description: |-
+                  externalAuth asks a server whether to allow each request. Requests are denied while it is missing or
+                  unreachable.
+                properties:
+                  backendRef:
+                    description: backendRef identifies the authenticator's Service.
+                    properties:
+                      name:
+                        description: name is the name of the Service.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      namespace:
+                        description: namespace defaults to that of the policy. Another
+                          one needs a ReferenceGrant for RoutePolicies.
+                        maxLength: 63
+                        type: string
+                      port:
+                        description: port is the number of the Service's port.
+                        format: int32
+                        maximum: 65535
+                        minimum: 1
+                        type: integer
+                    required:
+                    - name
+                    - port
+                    type: object
+                  forwardBody:
+                    description: forwardBody sends the request's body to the authenticator.
+                    properties:
+                      maxSize:
+                        description: maxSize is in bytes. Requests with a larger body
+                          get status 413.
+                        format: int32
+                        maximum: 65535
+                        minimum: 1
+                        type: integer
+                    required:
+                    - maxSize
+                    type: object
+                  grpc:
+                    description: grpc holds the settings for the protocol GRPC.
+                    properties:
+                      allowedHeaders:
+                        description: allowedHeaders lists the client's headers that
+                          the authenticator gets. By default, it gets all.
+                        items:
+                          maxLength: 256
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
+                  http:
+                    description: http holds the settings for the protocol HTTP.
+                    properties:
+                      allowedHeaders:
+                        description: allowedHeaders lists the client's headers that
+                          the authenticator gets besides Host and Authorization.
+                        items:
+                          maxLength: 256
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      allowedResponseHeaders:
+                        description: |-
+                          allowedResponseHeaders lists the authenticator's headers that the backend gets. The client's own values
+                          are removed. An empty list copies all headers, and lets a client supply those that the authenticator omits.
+                        items:
+                          maxLength: 256
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      path:
+                        description: path is put before the path of the client's request.
+                        maxLength: 1024
+                        type: string
+                    type: object
+                  protocol:
+                    description: |-
+                      protocol is HTTP, or GRPC for Envoy's service envoy.service.auth.v3.Authorization. With HTTP, status
+                      200 allows the request, and the client gets any other response.
+                    enum:
+                    - HTTP
+                    - GRPC
+                    type: string
+                required:
+                - backendRef
+                - protocol
+                type: object
+                x-kubernetes-validations:
+                - message: http needs the protocol HTTP
+                  rule: '!has(self.http) || self.protocol == ''HTTP'''
+                - message: grpc needs the protocol GRPC
+                  rule: '!has(self.grpc) || self.protocol == ''GRPC'''
               maxBodyBytes:
                 description: maxBodyBytes rejects larger request bodies with status
                   413.

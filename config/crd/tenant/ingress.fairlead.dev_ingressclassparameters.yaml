@@ -33,7 +33,7 @@ spec:
       openAPIV3Schema:
         description: |-
           IngressClassParameters holds the settings for all Ingresses of the IngressClasses that name it in
-          spec.parameters. Those Ingresses get an address of their own. Create it in the tenant cluster.
+          spec.parameters. Each IngressClass has an address of its own. Create it in the tenant cluster.
         properties:
           apiVersion:
             description: |-
@@ -268,6 +268,8 @@ spec:
                 type: object
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: status says whether the settings are valid.
             properties:
               conditions:
@@ -336,6 +338,13 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              observedGeneration:
+                description: observedGeneration is the metadata.generation that the
+                  status describes, or -1 for a new object.
+                format: int64
+                maximum: 9007199254740991
+                minimum: -1
+                type: integer
             type: object
         required:
         - spec

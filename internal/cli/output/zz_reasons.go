@@ -133,6 +133,8 @@ func reasonText(reason string) string {
 		return "A backend Service or port of the Ingress is missing or cannot be used; create the Service or correct the Ingress."
 	case "InvalidCertificate":
 		return "A TLS Secret of the Ingress is missing or invalid; create or correct it."
+	case "InvalidIngressClass":
+		return "The parameters of the IngressClass are missing, invalid or cannot be met, so its Ingresses serve no requests; correct the IngressClass or its IngressClassParameters."
 	case "LeaseExpired":
 		return "The proxy has stopped renewing its Lease; check that it is running and can reach the hub."
 	case "LoadBalancerBypassed":
@@ -219,6 +221,8 @@ func reasonText(reason string) string {
 		return "The port is outside the address pool's range, or the proxy lacks permission to bind it; use a port in the allowed range or above 1023, or give the proxy CAP_NET_BIND_SERVICE."
 	case "ProbingDirectForwarding":
 		return "A proxy is testing whether the targets can answer clients directly; wait a few seconds."
+	case "ProtectionIgnored":
+		return "A policy or annotation of another implementation restricts access to a Gateway or route, and Fairlead does not apply it; create a RoutePolicy with the same protection."
 	case "ProviderDegraded":
 		return "The load balancer is serving, but the provider reports a problem; see the message for the cause."
 	case "ProviderForbidden":
@@ -260,7 +264,7 @@ func reasonText(reason string) string {
 	case "Serving":
 		return "The proxy is serving traffic; no action is needed."
 	case "SettingIgnored":
-		return "An annotation or field of the Service has no effect; correct or remove it."
+		return "An annotation or field of the object has no effect; correct or remove it."
 	case "SourceNAT":
 		return "Pods or Nodes see the proxy's address, although the Service's traffic policy or session affinity relies on the client's; fix the cause in the message, or use the PROXY protocol."
 	case "SourcePortsExhausted":
