@@ -114,6 +114,7 @@ filter_chains:
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s
+        max_headers_count: 256
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -168,6 +169,10 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -309,6 +314,10 @@ filter_chains:
             '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
         - disabled: true
           name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: block
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
@@ -617,6 +626,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -676,6 +686,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:

@@ -213,6 +213,7 @@ filters:
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
+      max_headers_count: 256
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -267,6 +268,10 @@ filters:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
     - disabled: true
       name: listener-sources
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: block
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
@@ -408,6 +413,10 @@ filters:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -629,6 +638,7 @@ filters:
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
+      max_headers_count: 256
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -683,6 +693,10 @@ filters:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
     - disabled: true
       name: listener-sources
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: block
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
@@ -824,6 +838,10 @@ filters:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -1046,6 +1064,7 @@ filters:
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
+      max_headers_count: 256
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -1100,6 +1119,10 @@ filters:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
     - disabled: true
       name: listener-sources
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: block
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
@@ -1241,6 +1264,10 @@ filters:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -1675,6 +1702,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:

@@ -114,6 +114,7 @@ filter_chains:
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s
+        max_headers_count: 256
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -168,6 +169,10 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -309,6 +314,10 @@ filter_chains:
             '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
         - disabled: true
           name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: block
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
@@ -521,6 +530,10 @@ virtual_hosts:
   - match:
       path_separated_prefix: /account
     name: prod/cors-t7ii22kh3i
+    response_headers_to_add:
+    - header:
+        key: vary
+        value: Origin
     route:
       cluster: http/prod/Route/cors-t7ii22kh3i/shop/web:80
       timeout: 0s
@@ -540,6 +553,10 @@ virtual_hosts:
   - match:
       prefix: /
     name: prod/cors-t7ii22kh3i
+    response_headers_to_add:
+    - header:
+        key: vary
+        value: Origin
     route:
       cluster: http/prod/Route/cors-t7ii22kh3i/shop/web:80
       timeout: 0s
@@ -581,6 +598,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:

@@ -114,6 +114,7 @@ filter_chains:
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s
+        max_headers_count: 256
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -168,6 +169,10 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -309,6 +314,10 @@ filter_chains:
             '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
         - disabled: true
           name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: block
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
@@ -555,6 +564,20 @@ virtual_hosts:
           context_extensions:
             merge-slashes: "true"
   - match:
+      headers:
+      - name: upgrade
+        string_match:
+          exact: websocket
+      path: /shop.Cart/Add
+    name: prod/rpc-rtyg7xxmkn
+    request_headers_to_add:
+    - header:
+        key: via
+        value: edge
+    route:
+      cluster: upgrade/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9090
+      timeout: 0s
+  - match:
       path: /shop.Cart/Add
     name: prod/rpc-rtyg7xxmkn
     request_headers_to_add:
@@ -563,6 +586,21 @@ virtual_hosts:
         value: edge
     route:
       cluster: http/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9090
+      timeout: 0s
+  - match:
+      headers:
+      - name: upgrade
+        string_match:
+          exact: websocket
+      safe_regex:
+        regex: /(?:shop\.v[0-9]\.Order)/(?:[^/]+)
+    name: prod/rpc-rtyg7xxmkn
+    request_headers_to_add:
+    - header:
+        key: via
+        value: edge
+    route:
+      cluster: upgrade/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9090
       timeout: 0s
   - match:
       safe_regex:
@@ -574,6 +612,23 @@ virtual_hosts:
         value: edge
     route:
       cluster: http/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9090
+      timeout: 0s
+  - match:
+      headers:
+      - name: version
+        string_match:
+          exact: "2"
+      - name: upgrade
+        string_match:
+          exact: websocket
+      path_separated_prefix: /shop.Search
+    name: prod/rpc-rtyg7xxmkn
+    request_headers_to_add:
+    - header:
+        key: via
+        value: edge
+    route:
+      cluster: upgrade/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9090
       timeout: 0s
   - match:
       headers:
@@ -594,6 +649,22 @@ virtual_hosts:
     match:
       path_separated_prefix: /shop.Gone
     name: prod/rpc-rtyg7xxmkn
+  - match:
+      headers:
+      - name: upgrade
+        string_match:
+          exact: websocket
+      path_separated_prefix: /shop.Half
+    name: prod/rpc-rtyg7xxmkn
+    route:
+      cluster_not_found_response_code: INTERNAL_SERVER_ERROR
+      timeout: 0s
+      weighted_clusters:
+        clusters:
+        - name: upgrade/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9090
+          weight: 1
+        - name: upgrade/prod/Route/rpc-rtyg7xxmkn/unavailable
+          weight: 1
   - match:
       path_separated_prefix: /shop.Half
     name: prod/rpc-rtyg7xxmkn
@@ -617,6 +688,21 @@ virtual_hosts:
           reason: denied as another spelling of a restricted path
     name: prod/rpc-rtyg7xxmkn
   - match:
+      headers:
+      - name: upgrade
+        string_match:
+          exact: websocket
+      safe_regex:
+        regex: /.+/Check
+    name: prod/rpc-rtyg7xxmkn
+    request_headers_to_add:
+    - header:
+        key: via
+        value: edge
+    route:
+      cluster: upgrade/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9090
+      timeout: 0s
+  - match:
       safe_regex:
         regex: /.+/Check
     name: prod/rpc-rtyg7xxmkn
@@ -627,6 +713,24 @@ virtual_hosts:
     route:
       cluster: http/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9090
       timeout: 0s
+  - match:
+      headers:
+      - name: upgrade
+        string_match:
+          exact: websocket
+      prefix: /
+    name: prod/rpc-rtyg7xxmkn
+    route:
+      cluster_not_found_response_code: INTERNAL_SERVER_ERROR
+      timeout: 0s
+      weighted_clusters:
+        clusters:
+        - name: upgrade/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9090
+          weight: 3
+        - name: upgrade/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9443
+          response_headers_to_remove:
+          - server
+          weight: 1
   - match:
       prefix: /
     name: prod/rpc-rtyg7xxmkn
@@ -669,6 +773,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http2_protocol_options:
         initial_connection_window_size: 1048576
@@ -715,6 +820,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http2_protocol_options:
         initial_connection_window_size: 1048576
@@ -751,6 +857,120 @@ typed_extension_protocol_options:
     '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
     common_http_protocol_options:
       idle_timeout: 60s
+      max_headers_count: 256
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: upgrade/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9090
+per_connection_buffer_limit_bytes: 65536
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+      max_headers_count: 256
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: upgrade/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9443
+per_connection_buffer_limit_bytes: 65536
+transport_socket:
+  name: tls
+  typed_config:
+    '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext
+    common_tls_context:
+      alpn_protocols:
+      - http/1.1
+      tls_params:
+        tls_maximum_protocol_version: TLSv1_3
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+      max_headers_count: 256
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: upgrade/prod/Route/rpc-rtyg7xxmkn/unavailable
+per_connection_buffer_limit_bytes: 65536
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -784,5 +1004,30 @@ endpoints:
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/Route/rpc-rtyg7xxmkn/unavailable
+endpoints:
+- {}
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: upgrade/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9090
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.0.0.1
+          port_value: 30090
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: upgrade/prod/Route/rpc-rtyg7xxmkn/shop/rpc:9443
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.0.0.1
+          port_value: 30443
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: upgrade/prod/Route/rpc-rtyg7xxmkn/unavailable
 endpoints:
 - {}

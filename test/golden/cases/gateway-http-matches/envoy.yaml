@@ -114,6 +114,7 @@ filter_chains:
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s
+        max_headers_count: 256
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -168,6 +169,10 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -309,6 +314,10 @@ filter_chains:
             '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
         - disabled: true
           name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: block
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
@@ -569,10 +578,34 @@ virtual_hosts:
       - name: :method
         string_match:
           exact: POST
+      - name: upgrade
+        string_match:
+          exact: websocket
+      path: /cart
+    name: prod/shop-hddikht5ig
+    route:
+      cluster: upgrade/prod/Route/shop-hddikht5ig/shop/cluster-ip:8081
+      timeout: 2s
+  - match:
+      headers:
+      - name: :method
+        string_match:
+          exact: POST
       path: /cart
     name: prod/shop-hddikht5ig
     route:
       cluster: http/prod/Route/shop-hddikht5ig/shop/cluster-ip:8081
+      timeout: 2s
+  - match:
+      headers:
+      - name: upgrade
+        string_match:
+          exact: websocket
+      safe_regex:
+        regex: /items/[0-9]+
+    name: prod/shop-hddikht5ig
+    route:
+      cluster: upgrade/prod/Route/shop-hddikht5ig/shop/cluster-ip:8081
       timeout: 2s
   - match:
       safe_regex:
@@ -643,6 +676,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http2_protocol_options:
         initial_connection_window_size: 1048576
@@ -679,6 +713,7 @@ typed_extension_protocol_options:
     '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
     common_http_protocol_options:
       idle_timeout: 60s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -713,6 +748,42 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: upgrade/prod/Route/shop-hddikht5ig/shop/cluster-ip:8081
+per_connection_buffer_limit_bytes: 65536
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -753,3 +824,13 @@ endpoints:
         socket_address:
           address: 10.0.0.1
           port_value: 30080
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: upgrade/prod/Route/shop-hddikht5ig/shop/cluster-ip:8081
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.0.0.1
+          port_value: 30081

@@ -2,7 +2,7 @@ object: GatewayClass parameters
 status:
   conditions:
   - Accepted=False (InvalidParameters) GatewayClass parameters has spec.parametersRef,
-    but Fairlead has no parameters; remove it.
+    but Fairlead has no parameters; replace them with annotations and RoutePolicies.
   - SupportedVersion=True (SupportedVersion)
 ---
 object: Gateway shop/class-parameters
@@ -10,16 +10,16 @@ status:
   attachedListenerSets: 0
   conditions:
   - Accepted=False (InvalidParameters) GatewayClass parameters has spec.parametersRef,
-    but Fairlead has no parameters; remove it.
+    but Fairlead has no parameters; replace them with annotations and RoutePolicies.
   - Programmed=False (Invalid) GatewayClass parameters has spec.parametersRef, but
-    Fairlead has no parameters; remove it.
+    Fairlead has no parameters; replace them with annotations and RoutePolicies.
   - ResolvedRefs=True (ResolvedRefs)
   listeners:
   - attachedRoutes: 0
     conditions:
     - Accepted=True (Accepted)
     - Programmed=False (Invalid) GatewayClass parameters has spec.parametersRef, but
-      Fairlead has no parameters; remove it.
+      Fairlead has no parameters; replace them with annotations and RoutePolicies.
     - ResolvedRefs=True (ResolvedRefs)
     - Conflicted=False (NoConflicts)
     name: http
@@ -34,16 +34,16 @@ status:
   attachedListenerSets: 0
   conditions:
   - Accepted=False (InvalidParameters) spec.infrastructure.parametersRef is set, but
-    Fairlead has no parameters; remove it.
+    Fairlead has no parameters; replace them with annotations and RoutePolicies.
   - Programmed=False (Invalid) spec.infrastructure.parametersRef is set, but Fairlead
-    has no parameters; remove it.
+    has no parameters; replace them with annotations and RoutePolicies.
   - ResolvedRefs=True (ResolvedRefs)
   listeners:
   - attachedRoutes: 0
     conditions:
     - Accepted=True (Accepted)
     - Programmed=False (Invalid) spec.infrastructure.parametersRef is set, but Fairlead
-      has no parameters; remove it.
+      has no parameters; replace them with annotations and RoutePolicies.
     - ResolvedRefs=True (ResolvedRefs)
     - Conflicted=False (NoConflicts)
     name: http

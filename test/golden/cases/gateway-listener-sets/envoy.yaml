@@ -153,6 +153,7 @@ filter_chains:
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s
+        max_headers_count: 256
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -207,6 +208,10 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -348,6 +353,10 @@ filter_chains:
             '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
         - disabled: true
           name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: block
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
@@ -563,6 +572,7 @@ filter_chains:
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s
+        max_headers_count: 256
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -617,6 +627,10 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -758,6 +772,10 @@ filter_chains:
             '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
         - disabled: true
           name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: block
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
@@ -968,6 +986,7 @@ filters:
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
+      max_headers_count: 256
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -1022,6 +1041,10 @@ filters:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
     - disabled: true
       name: listener-sources
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: block
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
@@ -1163,6 +1186,10 @@ filters:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -1618,6 +1645,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:

@@ -19,7 +19,8 @@ status:
   loadBalancer: {}
 ---
 events:
-- Warning (SettingIgnored) Unsupported annotations have no effect; remove nginx.ingress.kubernetes.io/no-such-annotation
+- Warning (SettingIgnored) Unknown annotations have no effect, as in ingress-nginx;
+  correct or remove nginx.ingress.kubernetes.io/no-such-annotation
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for shop.example.com
 object: Ingress shop/public
 status:

@@ -153,6 +153,7 @@ filter_chains:
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s
+        max_headers_count: 256
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -207,6 +208,10 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -348,6 +353,10 @@ filter_chains:
             '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
         - disabled: true
           name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: block
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
@@ -664,6 +673,16 @@ virtual_hosts:
             regex: '[\w.-]+(?::\d*)?'
       prefix: /
   - match:
+      headers:
+      - name: upgrade
+        string_match:
+          exact: websocket
+      prefix: /
+    name: prod/grpcs-2izvmypyia
+    route:
+      cluster: upgrade/prod/Route/grpcs-2izvmypyia/h2c:8082
+      timeout: 0s
+  - match:
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
@@ -700,6 +719,16 @@ virtual_hosts:
           safe_regex:
             regex: '[\w.-]+(?::\d*)?'
       prefix: /
+  - match:
+      headers:
+      - name: upgrade
+        string_match:
+          exact: websocket
+      prefix: /
+    name: prod/app-protocol-laggwf7q5c
+    route:
+      cluster: upgrade/prod/Route/app-protocol-laggwf7q5c/h2c:8082
+      timeout: 0s
   - match:
       prefix: /
     name: prod/app-protocol-laggwf7q5c
@@ -866,6 +895,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http2_protocol_options:
         initial_connection_window_size: 1048576
@@ -912,6 +942,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http2_protocol_options:
         initial_connection_window_size: 1048576
@@ -958,6 +989,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -992,6 +1024,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -1026,6 +1059,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -1059,6 +1093,7 @@ typed_extension_protocol_options:
     '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
     common_http_protocol_options:
       idle_timeout: 60s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -1087,6 +1122,85 @@ eds_cluster_config:
 name: tcp/prod/Route/passthrough-jrbkdazrms/web:80
 per_connection_buffer_limit_bytes: 65536
 type: EDS
+---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: upgrade/prod/Route/app-protocol-laggwf7q5c/h2c:8082
+per_connection_buffer_limit_bytes: 65536
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+      max_headers_count: 256
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: upgrade/prod/Route/grpcs-2izvmypyia/h2c:8082
+per_connection_buffer_limit_bytes: 65536
+transport_socket:
+  name: tls
+  typed_config:
+    '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext
+    common_tls_context:
+      alpn_protocols:
+      - http/1.1
+      tls_params:
+        tls_maximum_protocol_version: TLSv1_3
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+      max_headers_count: 256
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/Route/app-protocol-laggwf7q5c/h2c:8082
@@ -1162,3 +1276,23 @@ endpoints:
         socket_address:
           address: 10.0.0.1
           port_value: 30080
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: upgrade/prod/Route/app-protocol-laggwf7q5c/h2c:8082
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.0.0.1
+          port_value: 30082
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: upgrade/prod/Route/grpcs-2izvmypyia/h2c:8082
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.0.0.1
+          port_value: 30082

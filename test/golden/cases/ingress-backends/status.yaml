@@ -33,7 +33,7 @@ status:
 events:
 - Warning (IngressRejected) The Ingress answers with status 503 because the annotation
   nginx.ingress.kubernetes.io/ssl-passthrough bypasses access restrictions such as
-  source ranges; remove it or them
+  source ranges; remove it or them, or override those of the class
 object: Ingress shop/passthrough-ranges
 status:
   loadBalancer: {}

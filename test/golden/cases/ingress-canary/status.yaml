@@ -38,9 +38,9 @@ status:
 ---
 events:
 - Warning (NoMainIngress) The canary is not served because no other Ingress in this
-  namespace has the same host and path; create the main Ingress, add shop to the annotation
-  fairlead.dev/sharing-namespaces of a main Ingress in another namespace, or remove
-  the annotation nginx.ingress.kubernetes.io/canary
+  namespace has the same class, host and path; create the main Ingress, add shop to
+  the annotation fairlead.dev/sharing-namespaces of a main Ingress in another namespace,
+  or remove the annotation nginx.ingress.kubernetes.io/canary
 object: Ingress shop/no-main
 status:
   loadBalancer: {}

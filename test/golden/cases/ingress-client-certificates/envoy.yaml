@@ -179,6 +179,7 @@ filter_chains:
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s
+        max_headers_count: 256
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -233,6 +234,10 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -374,6 +379,10 @@ filter_chains:
             '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
         - disabled: true
           name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: block
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
@@ -584,6 +593,7 @@ filters:
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
+      max_headers_count: 256
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -638,6 +648,10 @@ filters:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
     - disabled: true
       name: listener-sources
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: block
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
@@ -779,6 +793,10 @@ filters:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -996,6 +1014,7 @@ filters:
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
+      max_headers_count: 256
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -1050,6 +1069,10 @@ filters:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
     - disabled: true
       name: listener-sources
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: block
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
@@ -1191,6 +1214,10 @@ filters:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -1408,6 +1435,7 @@ filters:
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
+      max_headers_count: 256
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -1491,6 +1519,10 @@ filters:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
     - disabled: true
       name: listener-sources
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: block
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
@@ -1632,6 +1664,10 @@ filters:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -2358,6 +2394,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -2392,6 +2429,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -2426,6 +2464,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -2460,6 +2499,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:

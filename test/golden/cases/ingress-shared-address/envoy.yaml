@@ -153,6 +153,7 @@ filter_chains:
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s
+        max_headers_count: 256
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -207,6 +208,10 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -355,6 +360,10 @@ filter_chains:
             '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
         - disabled: true
           name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: block
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
@@ -565,6 +574,7 @@ filters:
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
+      max_headers_count: 256
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -619,6 +629,10 @@ filters:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
     - disabled: true
       name: listener-sources
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: block
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
@@ -760,6 +774,10 @@ filters:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -1197,6 +1215,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -1231,6 +1250,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:

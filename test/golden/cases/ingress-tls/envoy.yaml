@@ -213,6 +213,7 @@ filter_chains:
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s
+        max_headers_count: 256
       early_header_mutation_extensions:
       - name: forged-headers
         typed_config:
@@ -267,6 +268,10 @@ filter_chains:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -408,6 +413,10 @@ filter_chains:
             '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
         - disabled: true
           name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: block
           typed_config:
             '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
         - disabled: true
@@ -618,6 +627,7 @@ filters:
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
+      max_headers_count: 256
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -672,6 +682,10 @@ filters:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
     - disabled: true
       name: listener-sources
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: block
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
@@ -813,6 +827,10 @@ filters:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -1030,6 +1048,7 @@ filters:
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
+      max_headers_count: 256
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -1084,6 +1103,10 @@ filters:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
     - disabled: true
       name: listener-sources
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: block
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
@@ -1225,6 +1248,10 @@ filters:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -1442,6 +1469,7 @@ filters:
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
+      max_headers_count: 256
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -1496,6 +1524,10 @@ filters:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
     - disabled: true
       name: listener-sources
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: block
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
@@ -1637,6 +1669,10 @@ filters:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -1854,6 +1890,7 @@ filters:
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
+      max_headers_count: 256
     early_header_mutation_extensions:
     - name: forged-headers
       typed_config:
@@ -1908,6 +1945,10 @@ filters:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
     - disabled: true
       name: listener-sources
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: block
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
@@ -2049,6 +2090,10 @@ filters:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
       - disabled: true
         name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
       - disabled: true
@@ -3171,6 +3216,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -3205,6 +3251,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -3239,6 +3286,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
@@ -3273,6 +3321,7 @@ typed_extension_protocol_options:
     common_http_protocol_options:
       idle_timeout: 60s
       max_connection_duration: 2s
+      max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:

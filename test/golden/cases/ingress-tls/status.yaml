@@ -1,4 +1,7 @@
 events:
+- Warning (NoCertificate) Requests for forced.example.com are redirected to HTTPS,
+  but there is no certificate; add spec.tls, or set defaultCertificate in the parameters
+  of the IngressClass
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for forced.example.com
 object: Ingress shop/forced-redirect
 status:

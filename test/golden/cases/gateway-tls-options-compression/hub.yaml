@@ -1,0 +1,105 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-4
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  ports:
+  - mode: HTTPS
+    name: tcp-443
+    port: 443
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/origin: Gateway/shop/edge
+    fairlead.dev/origin-uid: uid-4
+  name: edge-bowh3y5iwy
+  namespace: prod
+spec:
+  className: default
+  listeners:
+  - certificates:
+    - site-ocg7zh6ojbexe3pr5wwnqncopx
+    hostname: modern.example.com
+    port: 443
+    tls:
+      curves:
+      - X25519
+      - P-384
+      minVersion: "1.3"
+  - certificates:
+    - site-ocg7zh6ojbexe3pr5wwnqncopx
+    hostname: legacy.example.com
+    port: 443
+    tls:
+      minVersion: "1.0"
+  - hostname: invalid.example.com
+    port: 443
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:02Z/shop/edge
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/multi-cluster: ""
+    fairlead.dev/origin: HTTPRoute/shop/web
+    fairlead.dev/origin-uid: uid-5
+  name: web-ljg37vwo3m
+  namespace: prod
+spec:
+  backends:
+  - name: shop/web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: edge-bowh3y5iwy
+  precedence: 2000-01-01T00:00:03Z/shop/web
+  virtualHosts:
+  - hostnames:
+    - modern.example.com
+    listener:
+      hostname: modern.example.com
+      port: 443
+    rules:
+    - backend: shop/web:80
+      compression:
+        encodings:
+        - gzip
+        - br
+        - zstd
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels
+  - hostnames:
+    - legacy.example.com
+    listener:
+      hostname: legacy.example.com
+      port: 443
+    rules:
+    - backend: shop/web:80
+      path:
+        type: Prefix
+        value: /
+    wildcardDepth: AnyLabels
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: RouteCertificate
+metadata:
+  annotations:
+    fairlead.dev/origin: GatewaySecret/shop/site
+  name: site-ocg7zh6ojbexe3pr5wwnqncopx
+  namespace: prod
+spec:
+  certificate: $(certificate)
+  privateKey: $(privateKey)

@@ -1,0 +1,806 @@
+# Route wiki-x4xpe64wpf is NoCertificate: HTTPS for wiki.example.com fails because it has no TLS Secret and no default certificate; set spec.tls[].secretName, or ask the hub administrator for a default certificate with this name
+'@type': type.googleapis.com/envoy.config.listener.v3.Listener
+address:
+  socket_address:
+    address: 192.0.2.1
+    port_value: 443
+fcds_config:
+  config_source:
+    ads: {}
+    initial_fetch_timeout: 0s
+filter_chain_matcher:
+  on_no_match:
+    action:
+      name: chain
+      typed_config:
+        '@type': type.googleapis.com/google.protobuf.StringValue
+        value: close
+filter_chains:
+- name: close
+listener_filters:
+- name: server-name
+  typed_config:
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
+listener_filters_timeout: 10s
+name: 192.0.2.1:443
+per_connection_buffer_limit_bytes: 65536
+---
+'@type': type.googleapis.com/envoy.config.listener.v3.Listener
+address:
+  socket_address:
+    address: 192.0.2.1
+    port_value: 80
+filter_chains:
+- filters:
+  - name: quota
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.local_ratelimit.v3.LocalRateLimit
+      runtime_enabled:
+        default_value: false
+        runtime_key: fairlead.refuse.prod
+      stat_prefix: prod
+      token_bucket:
+        fill_interval: 3600s
+  - name: http
+    typed_config:
+      '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
+      access_log:
+      - filter:
+          metadata_filter:
+            match_if_key_not_found: false
+            matcher:
+              filter: fairlead
+              path:
+              - key: method
+              value:
+                present_match: true
+        name: live
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+          additional_response_headers_to_log:
+          - grpc-status
+          common_config:
+            buffer_flush_interval: 0.200s
+            custom_tags:
+            - metadata:
+                kind:
+                  route: {}
+                metadata_key:
+                  key: fairlead
+                  path:
+                  - key: reason
+              tag: reason
+            grpc_service:
+              envoy_grpc:
+                cluster_name: fairlead.xds
+            log_name: live
+      - name: counters
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
+          counters:
+          - stat:
+              name: requests
+              tags:
+              - name: key
+                value_format: '%ROUTE_NAME%/%RESP(:STATUS):1%/%RESPONSE_FLAGS%'
+            value_fixed: "1"
+          - stat:
+              name: received
+              tags:
+              - name: key
+                value_format: '%ROUTE_NAME%'
+            value_format: '%DOWNSTREAM_WIRE_BYTES_RECEIVED%'
+          - stat:
+              name: sent
+              tags:
+              - name: key
+                value_format: '%ROUTE_NAME%'
+            value_format: '%DOWNSTREAM_WIRE_BYTES_SENT%'
+          stats_scope:
+            enable_eviction: true
+            prefix: route
+            sharing_name: route
+      - filter:
+          status_code_filter:
+            comparison:
+              op: NE
+              value:
+                default_value: 101
+        name: latency
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
+          histograms:
+          - stat:
+              name: latency
+              tags:
+              - name: key
+                value_format: '%ROUTE_NAME%'
+            value_format: '%DURATION%'
+          stats_scope:
+            enable_eviction: true
+            prefix: route
+            sharing_name: route
+      - filter:
+          response_flag_filter:
+            flags:
+            - UF
+        name: unreachable
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
+          counters:
+          - stat:
+              name: unreachable
+              tags:
+              - name: key
+                value_format: '%UPSTREAM_HOST%/%UPSTREAM_CLUSTER_RAW%'
+            value_fixed: "1"
+          stats_scope:
+            enable_eviction: true
+            prefix: route
+            sharing_name: route
+      common_http_protocol_options:
+        idle_timeout: 300s
+        max_connection_duration: 600s
+        max_headers_count: 256
+      early_header_mutation_extensions:
+      - name: forged-headers
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - remove_on_match:
+              key_matcher:
+                safe_regex:
+                  regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))|.*[_.!#$%&'*+^`|~].*
+      - name: path-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(:PATH)%#'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-path
+                value: '%REQ(x-fairlead-path):8193%'
+      - name: upgrades
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - remove: x-fairlead-upgrade
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-upgrade
+                value: '%REQ(UPGRADE)%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: upgrade
+                value: websocket
+      - name: retries
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+          mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-fairlead-retry
+                value: -%REQ(:METHOD)%,reset-
+      http_filters:
+      - disabled: true
+        name: mark
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+      - disabled: true
+        name: listener-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: block
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: dot-segments
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: dot-segments-fault
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+      - disabled: true
+        name: merge-slashes
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          clear_route_cache: true
+          encode_raw_headers: true
+          failure_mode_allow: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+            timeout: 5s
+          transport_api_version: V3
+      - disabled: true
+        name: denied-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: rule-sources
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: cors
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+      - disabled: true
+        name: client-limits
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: header-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+      - disabled: true
+        name: authentication
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          encode_raw_headers: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
+            retry_policy:
+              num_retries: 64
+              retry_back_off:
+                base_interval: 0.100s
+                max_interval: 1s
+              retry_on: connect-failure,refused-stream,reset-before-request
+            timeout: 65s
+          status_on_error:
+            code: ServiceUnavailable
+          transport_api_version: V3
+          validate_mutations: true
+          with_request_body:
+            allow_partial_message: true
+            max_request_bytes: 1
+            pack_as_bytes: true
+      - disabled: true
+        name: body-limit
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: reservation
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+      - disabled: true
+        name: session
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
+      - disabled: true
+        name: response-rewrites
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+      - disabled: true
+        name: error-pages
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - name: router
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          suppress_envoy_headers: true
+      http_protocol_options:
+        accept_http_10: true
+        allow_custom_methods: true
+        default_host_for_http_10: _
+        ignore_http_11_upgrade:
+        - contains: h2
+          ignore_case: true
+        - contains: http/
+          ignore_case: true
+        - contains: tls/
+          ignore_case: true
+      http1_safe_max_connection_duration: true
+      http2_protocol_options:
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
+        max_concurrent_streams: 128
+      local_reply_config:
+        mappers:
+        - filter:
+            response_flag_filter:
+              flags:
+              - UF
+              - UC
+              - UR
+          status_code: 502
+      max_request_headers_kb: 32
+      normalize_path: true
+      preserve_external_request_id: true
+      rds:
+        config_source:
+          ads: {}
+          initial_fetch_timeout: 0s
+        route_config_name: 192.0.2.1:80
+      request_headers_timeout: 10s
+      server_header_transformation: APPEND_IF_ABSENT
+      server_name: fairlead
+      skip_xff_append: true
+      stat_prefix: http
+      stream_idle_timeout: 3600s
+      strip_trailing_host_dot: true
+      upgrade_configs:
+      - filters:
+        - disabled: true
+          name: mark
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+        - disabled: true
+          name: listener-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: block
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: dot-segments
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+            default_filter_chain:
+              filters:
+              - name: dot-segments-fault
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+        - disabled: true
+          name: merge-slashes
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+            clear_route_cache: true
+            encode_raw_headers: true
+            failure_mode_allow: true
+            grpc_service:
+              envoy_grpc:
+                cluster_name: fairlead.xds
+              timeout: 5s
+            transport_api_version: V3
+        - disabled: true
+          name: denied-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: rule-sources
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+        - disabled: true
+          name: cors
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+        - disabled: true
+          name: client-limits
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        - disabled: true
+          name: header-aliases
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        - disabled: true
+          name: authentication
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+            encode_raw_headers: true
+            grpc_service:
+              envoy_grpc:
+                cluster_name: fairlead.xds
+              initial_metadata:
+              - key: x-envoy-upstream-rq-per-try-timeout-ms
+                value: "0"
+              retry_policy:
+                num_retries: 64
+                retry_back_off:
+                  base_interval: 0.100s
+                  max_interval: 1s
+                retry_on: connect-failure,refused-stream,reset-before-request
+              timeout: 65s
+            status_on_error:
+              code: ServiceUnavailable
+            transport_api_version: V3
+            validate_mutations: true
+            with_request_body:
+              allow_partial_message: true
+              max_request_bytes: 1
+              pack_as_bytes: true
+        - disabled: true
+          name: reservation
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+        - disabled: true
+          name: session
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
+        - disabled: true
+          name: response-rewrites
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        - disabled: true
+          name: error-pages
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+        - name: router
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+            suppress_envoy_headers: true
+        upgrade_type: websocket
+      use_remote_address: true
+listener_filters:
+- name: first-request
+  typed_config:
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+listener_filters_timeout: 10s
+name: 192.0.2.1:80
+per_connection_buffer_limit_bytes: 65536
+---
+'@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
+ignore_port_in_host_matching: true
+most_specific_header_mutations_wins: true
+name: 192.0.2.1:80
+request_headers_to_add:
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-original-forwarded-for
+    value: '%REQ(X-FORWARDED-FOR)%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-for
+    value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-host
+    value: '%REQ(:AUTHORITY)%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-port
+    value: "80"
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-proto
+    value: http
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-forwarded-scheme
+    value: http
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-real-ip
+    value: '%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%'
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-scheme
+    value: http
+- append_action: OVERWRITE_IF_EXISTS
+  header:
+    key: upgrade
+    value: '%REQ(x-fairlead-upgrade)%'
+- append_action: OVERWRITE_IF_EXISTS
+  header:
+    key: connection
+    value: upgrade
+- append_action: OVERWRITE_IF_EXISTS_OR_ADD
+  header:
+    key: x-envoy-retry-on
+    value: '%REQ(x-fairlead-retry):10%,%REQ(x-fairlead-retry):13%,%REQ(x-fairlead-retry):14%'
+request_headers_to_remove:
+- x-fairlead-path
+typed_per_filter_config:
+  dot-segments-fault:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+    abort:
+      http_status: 400
+      percentage:
+        numerator: 100
+    headers:
+    - name: :path
+      string_match:
+        safe_regex:
+          regex: (?:(?i)[^?]*(?:(?:/|\x5c|%2f|%5c)(?:\.|%2e){1,2}(?:(?:(?:/|\x5c|%2f|%5c)|(?:;|%3b))[^?]*)?|(?:%00|%(?:3[0-9]|[46][1-9a-f]|[57][0-9a]))[^?]*))(?:\?\C*)?
+virtual_hosts:
+- domains:
+  - '*'
+  name: host
+  request_headers_to_remove:
+  - x-fairlead-upgrade
+  - x-fairlead-retry
+  - x-envoy-external-address
+  routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
+      prefix: /
+  - direct_response:
+      status: 404
+    match:
+      prefix: /
+- domains:
+  - wiki.example.com
+  name: host
+  request_headers_to_remove:
+  - x-fairlead-upgrade
+  - x-fairlead-retry
+  - x-envoy-external-address
+  routes:
+  - direct_response:
+      status: 414
+    match:
+      headers:
+      - invert_match: true
+        name: x-fairlead-path
+        string_match:
+          suffix: '#'
+      prefix: /
+  - direct_response:
+      status: 400
+    match:
+      headers:
+      - name: :authority
+        string_match:
+          contains: ':'
+      - invert_match: true
+        name: :authority
+        string_match:
+          safe_regex:
+            regex: '[\w.-]+(?::\d*)?'
+      prefix: /
+  - match:
+      headers:
+      - name: :path
+        string_match:
+          contains: //
+      safe_regex:
+        regex: (?:/[^/]+){0,2}//.*
+    redirect:
+      regex_rewrite:
+        pattern:
+          regex: //+
+        substitution: /
+      response_code: TEMPORARY_REDIRECT
+    typed_per_filter_config:
+      header-aliases:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      merge-slashes:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
+        check_settings:
+          context_extensions:
+            merge-slashes: "true"
+      rule-sources:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
+      path: /.well-known/acme-challenge/token
+    name: prod/solver-dhx4tdotd5
+    request_headers_to_add:
+    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
+      header:
+        key: x-site
+        value: office
+    response_headers_to_add:
+    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
+      header:
+        key: x-frame-options
+        value: DENY
+    response_headers_to_remove:
+    - x-powered-by
+    route:
+      cluster: http/prod/Route/solver-dhx4tdotd5/web:80
+      timeout: 0s
+    typed_per_filter_config:
+      header-aliases:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutationPerRoute
+        mutations:
+          request_mutations:
+          - remove_on_match:
+              key_matcher:
+                safe_regex:
+                  regex: x[_.]site
+  - match:
+      path: /healthz
+    name: prod/wiki-x4xpe64wpf
+    request_headers_to_add:
+    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
+      header:
+        key: x-site
+        value: office
+    response_headers_to_add:
+    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
+      header:
+        key: x-frame-options
+        value: SAMEORIGIN
+    response_headers_to_remove:
+    - x-powered-by
+    route:
+      cluster: http/prod/Route/wiki-x4xpe64wpf/web:80
+      timeout: 0s
+    typed_per_filter_config:
+      header-aliases:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutationPerRoute
+        mutations:
+          request_mutations:
+          - remove_on_match:
+              key_matcher:
+                safe_regex:
+                  regex: x[_.]site
+      rule-sources:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
+        rbac:
+          rules:
+            policies:
+              sources:
+                permissions:
+                - any: true
+                principals:
+                - remote_ip:
+                    address_prefix: 10.0.0.0
+                    prefix_len: 8
+  - match:
+      prefix: /
+    name: prod/wiki-x4xpe64wpf
+    redirect:
+      host_redirect: wiki.example.com
+      response_code: PERMANENT_REDIRECT
+      scheme_redirect: https
+    request_headers_to_add:
+    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
+      header:
+        key: x-site
+        value: office
+    response_headers_to_add:
+    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
+      header:
+        key: x-frame-options
+        value: SAMEORIGIN
+    response_headers_to_remove:
+    - x-powered-by
+    typed_per_filter_config:
+      rule-sources:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
+        rbac:
+          rules:
+            policies:
+              sources:
+                permissions:
+                - any: true
+                principals:
+                - remote_ip:
+                    address_prefix: 10.0.0.0
+                    prefix_len: 8
+  typed_per_filter_config:
+    block:
+      '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
+      rbac:
+        rules:
+          action: DENY
+          policies:
+            block:
+              permissions:
+              - any: true
+              principals:
+              - remote_ip:
+                  address_prefix: 10.9.0.1
+                  prefix_len: 32
+              - header:
+                  name: user-agent
+                  string_match:
+                    contains: gptbo
+                    ignore_case: true
+              - header:
+                  name: user-agent
+                  string_match:
+                    exact: scanner
+                    ignore_case: true
+              - header:
+                  name: referer
+                  string_match:
+                    safe_regex:
+                      regex: \C*(?:(?:^https?://spam[0-9]))\C*
+    dot-segments:
+      '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+      config: {}
+---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: http/prod/Route/solver-dhx4tdotd5/web:80
+per_connection_buffer_limit_bytes: 65536
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+      max_headers_count: 256
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: http/prod/Route/wiki-x4xpe64wpf/web:80
+per_connection_buffer_limit_bytes: 65536
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+      max_headers_count: 256
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: http/prod/Route/solver-dhx4tdotd5/web:80
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.0.0.1
+          port_value: 30080
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: http/prod/Route/wiki-x4xpe64wpf/web:80
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.0.0.1
+          port_value: 30080

@@ -1,0 +1,140 @@
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata:
+  annotations:
+    fairlead.dev/origin: Ingresses/default/office
+  name: ingress-office-3kreifbggn67xpc2uftc4rp674
+  namespace: prod
+spec:
+  className: default
+  ipFamilyPolicy: PreferDualStack
+  ports:
+  - mode: HTTP
+    name: http
+    port: 80
+    protocol: TCP
+  - mode: HTTPS
+    name: https
+    port: 443
+    protocol: TCP
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/solver
+    fairlead.dev/origin-uid: uid-shop-solver
+  name: solver-dhx4tdotd5
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-office-3kreifbggn67xpc2uftc4rp674
+  precedence: 2000-01-01T00:00:04Z/shop/solver
+  virtualHosts:
+  - block:
+      referers:
+      - ~^https?://spam[0-9]
+      sourceRanges:
+      - 10.9.0.1
+      userAgents:
+      - GPTBot
+      - ~*GPTBot*
+      - Scanner
+    hostnames:
+    - wiki.example.com
+    owner: shop
+    rules:
+    - backend: web:80
+      path:
+        type: Exact
+        value: /.well-known/acme-challenge/token
+      redirectToHTTPS: true
+      requestHeaders:
+        set:
+        - name: X-Site
+          value: office
+      responseHeaders:
+        remove:
+        - x-powered-by
+        set:
+        - name: X-Frame-Options
+          value: DENY
+    strictTransportSecurity: max-age=600
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/wiki
+    fairlead.dev/origin-uid: uid-shop-wiki
+  name: wiki-x4xpe64wpf
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-office-3kreifbggn67xpc2uftc4rp674
+  precedence: 2000-01-01T00:00:03Z/shop/wiki
+  virtualHosts:
+  - block:
+      referers:
+      - ~^https?://spam[0-9]
+      sourceRanges:
+      - 10.9.0.1
+      userAgents:
+      - GPTBot
+      - ~*GPTBot*
+      - Scanner
+    expectsDefaultCertificate: true
+    hostnames:
+    - wiki.example.com
+    owner: shop
+    rules:
+    - backend: web:80
+      path:
+        type: Prefix
+        value: /
+      redirectToHTTPS: true
+      requestHeaders:
+        set:
+        - name: X-Site
+          value: office
+      responseHeaders:
+        remove:
+        - x-powered-by
+        set:
+        - name: X-Frame-Options
+          value: SAMEORIGIN
+      sourceRanges:
+      - 10.0.0.0/8
+    - backend: web:80
+      path:
+        type: Exact
+        value: /healthz
+      requestHeaders:
+        set:
+        - name: X-Site
+          value: office
+      responseHeaders:
+        remove:
+        - x-powered-by
+        set:
+        - name: X-Frame-Options
+          value: SAMEORIGIN
+      sourceRanges:
+      - 10.0.0.0/8
+    strictTransportSecurity: max-age=600
