@@ -23,6 +23,8 @@ type claim struct {
 	invalidPriority bool
 	// serving is true if connections to the targets should work.
 	serving bool
+	// internal is true for a Route in the internal class of its Tenant.
+	internal bool
 }
 
 // recordName returns the name of the DNSRecord for a host. Object names cannot contain "*".

@@ -72,3 +72,35 @@ func TestClaimReportsInvalidPriority(t *testing.T) {
 		}
 	}
 }
+
+func TestInternalIngressYieldsNameToExternalOne(t *testing.T) {
+	ingress := func(cluster, name string, addresses ...string) claim {
+		origin := v1alpha1.Origin{Kind: v1alpha1.OriginIngress, Namespace: "web", Name: name}
+		route := &v1alpha1.Route{ObjectMeta: metav1.ObjectMeta{Namespace: cluster, Name: name}}
+		route.Annotations = map[string]string{v1alpha1.AnnotationOrigin: origin.String()}
+		route.Spec.VirtualHosts = []v1alpha1.VirtualHost{{Hostnames: []string{"shop.test"}}}
+		route.Status.Addresses = addresses
+		return claimsOf(route)[0]
+	}
+	private := ingress("a", "office", "10.0.0.1")
+	internal := private
+	internal.internal = true
+
+	for name, c := range map[string]struct {
+		holder, other claim
+		want          string
+	}{
+		"internal class":      {internal, ingress("a", "www", "10.0.0.2"), "www"},
+		"private address":     {private, ingress("a", "www", "192.0.2.1"), "www"},
+		"no external address": {internal, ingress("a", "www"), ""},
+		"another cluster":     {internal, ingress("b", "www", "192.0.2.1"), "office"},
+	} {
+		var got string
+		if record := chooseForOwner(preferExternal([]claim{c.holder, c.other}), &c.holder.DNSRecordSpec); record != nil {
+			got = record.Source.Name
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

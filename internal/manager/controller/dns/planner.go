@@ -62,6 +62,10 @@ func (p *planner) Reconcile(ctx context.Context, req reconcile.Request) (reconci
 	if err != nil {
 		return reconcile.Result{}, err
 	}
+	if err := p.markInternal(ctx, claims); err != nil {
+		return reconcile.Result{}, err
+	}
+	claims = preferExternal(claims)
 	desired = chooseForOwner(claims, current)
 	if desired != nil {
 		desired.ZoneName = zone.Name

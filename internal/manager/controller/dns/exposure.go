@@ -1,0 +1,64 @@
+package dns
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube"
+)
+
+// exposure orders addresses by how many clients can reach them.
+type exposure int
+
+const (
+	exposureInternal exposure = iota
+	exposurePrivate
+	exposurePublic
+)
+
+func (c claim) exposure() exposure {
+	isPublic := func(target string) bool {
+		ip, err := netip.ParseAddr(target)
+		return err != nil || !ip.IsPrivate()
+	}
+	switch {
+	case c.internal:
+		return exposureInternal
+	case slices.ContainsFunc(c.Targets, isPublic):
+		return exposurePublic
+	}
+	return exposurePrivate
+}
+
+// markInternal sets claim.internal.
+func (p *planner) markInternal(ctx context.Context, claims []claim) error {
+	for i, c := range claims {
+		route, ok := c.object.(*v1alpha1.Route)
+		if !ok || route.Spec.ClassName == "" {
+			continue
+		}
+		tenant, err := kube.TenantOf(ctx, p.m.Client, route.Namespace)
+		if err != nil {
+			return fmt.Errorf("reading the Tenant of namespace %s: %w", route.Namespace, err)
+		}
+		claims[i].internal = tenant != nil && tenant.Spec.InternalClass == route.Spec.ClassName
+	}
+	return nil
+}
+
+// preferExternal keeps only the most exposed claims among each cluster's Ingresses. That takes no name from its
+// owner, because the agent gives a host one owner in all classes. It modifies claims.
+func preferExternal(claims []claim) []claim {
+	isIngress := func(c claim) bool { return v1alpha1.OriginOf(c.object).Kind == v1alpha1.OriginIngress }
+
+	widest := map[string]exposure{}
+	for _, c := range claims {
+		if isIngress(c) {
+			widest[c.Source.Namespace] = max(widest[c.Source.Namespace], c.exposure())
+		}
+	}
+	return slices.DeleteFunc(claims, func(c claim) bool { return isIngress(c) && c.exposure() < widest[c.Source.Namespace] })
+}
