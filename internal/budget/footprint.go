@@ -106,6 +106,8 @@ type reservation struct {
 	hostKey
 	certificate string
 	bytes       int64
+	// unlisted is the part of an lb.Route.Unlisted that each wildcard repeats.
+	unlisted load
 }
 
 // scopedAudience is the audience of one of the rules of a hostFootprint, or of one of its unlisted rules.
@@ -219,8 +221,27 @@ func (m *measurer) route(route *lb.Route, ports Ports) *footprint {
 	for _, name := range route.Reserved {
 		f.reserved = append(f.reserved, reservation{hostKey: keyOf(route, name), bytes: all*hostBytes + tls*tlsHostBytes})
 	}
+	m.addUnlisted(f, route, ports)
 	f.work = m.analyzedBytes + int64(m.guardSteps+m.derivedBytes*deriveSteps)
 	return f
+}
+
+// addUnlisted adds the cost of route.Unlisted, which the Routes of a LoadBalancer share.
+func (m *measurer) addUnlisted(f *footprint, route *lb.Route, ports Ports) {
+	v := route.Unlisted
+	if v == nil {
+		return
+	}
+
+	key := keyOf(route, "")
+	all, tls := ports.copies(lb.ListenerID{})
+	rules, _ := m.loads(v)
+	rules.base.bytes += m.block(v.Block).bytes
+	rules = rules.copied(all)
+	f.reserved = append(f.reserved,
+		reservation{hostKey: key, bytes: all*hostBytes + tls*tlsHostBytes + rules.base.bytes, unlisted: rules},
+		reservation{hostKey: key, certificate: v.Certificate, bytes: tls * TLSChainBytes},
+	)
 }
 
 // host returns the entry for a hostname, and adds it if necessary.

@@ -53,6 +53,7 @@ func refuseRules(route *lb.Route) *lb.Route {
 	out.Listeners = nil
 	out.Backends = nil
 	out.Hosts = nil
+	out.Unlisted = nil
 
 	// The hostnames of a virtual host share their rules, and so do their denials.
 	denials := map[*lb.Rule]*lb.Rule{}

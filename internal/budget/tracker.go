@@ -171,14 +171,14 @@ func (tr *tracker) change(f *footprint, sign int) usage {
 			}
 		}
 	}
-	for _, r := range f.reserved {
-		tr.reserve(r, sign)
-	}
 	for key, t := range f.terminations {
 		tr.addTermination(key, t, sign)
 	}
 
 	affected := tr.affectedBy(f)
+	for _, r := range f.reserved {
+		tr.reserve(r, sign, affected)
+	}
 	result := usage{affected: len(affected)}
 	for key := range affected {
 		next := tr.mergedCost(key)
@@ -194,14 +194,22 @@ func (tr *tracker) change(f *footprint, sign int) usage {
 	return result
 }
 
-func (tr *tracker) reserve(r reservation, sign int) {
-	if tr.reserved[r] == 0 {
-		tr.bytes += r.bytes
-	}
+// reserve counts a Route's use of r. It adds the hosts whose cost that changes to affected.
+func (tr *tracker) reserve(r reservation, sign int, affected map[hostKey]bool) {
+	before := tr.reserved[r]
 	tr.reserved[r] += sign
 	if tr.reserved[r] == 0 {
-		tr.bytes -= r.bytes
 		delete(tr.reserved, r)
+	} else if before > 0 {
+		return
+	}
+
+	tr.bytes += int64(sign) * r.bytes
+	if r.unlisted != (load{}) {
+		tr.unlisted.set(r.hostKey, tr.unlisted[r.hostKey].plus(r.unlisted.times(sign)))
+		for descendant := range tr.descendants[r.hostKey] {
+			affected[descendant] = true
+		}
 	}
 }
 

@@ -171,7 +171,7 @@ func (s HTTPSupport) restrictUnserved(r *Route) *Route {
 // denyRestricted returns a denial for each restricted rule. The main rule of a canary covers its requests.
 func denyRestricted(rules []*Rule) (denials []*Rule) {
 	for _, rule := range rules {
-		if !rule.Canary && rule.Restricted() {
+		if !rule.Canary && !rule.LastResort && rule.Restricted() {
 			denials = append(denials, rule.Denied())
 		}
 	}

@@ -19,3 +19,17 @@ func TestFallbackCertificateYieldsToOtherRoutes(t *testing.T) {
 		}
 	}
 }
+
+func TestUnknownNamesGetFallbackCertificate(t *testing.T) {
+	route := &Route{
+		Name:     "a",
+		Hosts:    []VirtualHost{{Name: "a.example.com", Certificate: "own"}},
+		Unlisted: &VirtualHost{Certificate: "class", CertificateIsFallback: true},
+	}
+	port := HTTPPort{TLS: true, HasCertificate: func(CertificateID) bool { return true }}
+
+	got := FindHost(MergeHosts([]Attachment{{Tenant: "t", Route: route}}, port), "unknown.test")
+	if got == nil || got.Certificate.Name != "class" || !got.SharesConnections || got.PrimaryRoute != "" {
+		t.Errorf("got %+v, want the certificate of the class, shared connections and no Route", got)
+	}
+}

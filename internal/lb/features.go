@@ -263,6 +263,9 @@ func (r *Route) Features() (needed Features) {
 	for _, host := range r.Hosts {
 		needed |= host.Features()
 	}
+	if r.Unlisted != nil {
+		needed |= r.Unlisted.Features()
+	}
 	return needed
 }
 
@@ -291,6 +294,7 @@ func (s HTTPSupport) Restrict(tenant TenantID, r *Route) (*Route, *Problem) {
 	denied.Listeners = nil
 	denied.Backends = nil
 	denied.Hosts = nil
+	denied.Unlisted = nil
 	effect := "requests are refused"
 	if isCanary(r) {
 		effect = "the canary gets no requests"
@@ -302,6 +306,8 @@ func (s HTTPSupport) Restrict(tenant TenantID, r *Route) (*Route, *Problem) {
 			Owner:       host.Owner,
 			Certificate: host.Certificate,
 			Rules:       s.deny(host.Rules),
+
+			CertificateIsFallback: host.CertificateIsFallback,
 		})
 		// The denials above cover only one label. The default host would serve the longer names.
 		if host.Features().Has(FeatureDeepWildcards) && slices.ContainsFunc(host.Rules, (*Rule).Restricted) {

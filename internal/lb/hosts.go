@@ -93,6 +93,7 @@ func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
 	m := &hostMerger{port: port, listeners: map[string]*Host{}, declared: map[string]*Host{}, owners: map[string]string{}}
 	routes = slices.SortedStableFunc(slices.Values(routes), compareAttachments)
 	m.index = indexAliases(routes)
+	m.lastResorts = map[string]*Rule{}
 	m.fallbacks = map[string]CertificateID{}
 	m.defaultCertificate = indexDefaultCertificate(routes)
 	m.sharedTLS = sharedTLSPolicies(routes)
@@ -110,8 +111,10 @@ func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
 	}
 	for _, a := range routes {
 		m.reserve(a.Route.Reserved)
+		if a.Route.Unlisted != nil {
+			m.addVirtualHost(a.Tenant, "", a.Route.Unlisted)
+		}
 	}
-	m.addLastResorts(routes)
 	for _, h := range m.declared {
 		h.ClientAuth = clientAuthOf(h)
 		h.Rules = port.applyClientAuth(h.Rules, h.ClientAuth)
@@ -186,7 +189,7 @@ func (m *hostMerger) addVirtualHost(tenant TenantID, route string, v *VirtualHos
 	h.PrimaryRoute = cmp.Or(h.PrimaryRoute, route)
 	m.owners[v.Name] = cmp.Or(m.owners[v.Name], v.Owner)
 	h.Block = cmp.Or(h.Block, v.Block)
-	h.Rules = append(h.Rules, v.Rules...)
+	m.addRules(h, v.Rules)
 	h.TLS = cmp.Or(h.TLS, v.TLS)
 	if h.Passthrough == nil && v.Passthrough != nil {
 		h.Passthrough = v.Passthrough

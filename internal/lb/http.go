@@ -121,10 +121,9 @@ type Route struct {
 	LoadBalancer, Class string
 	Listeners           []RouteListener
 	Hosts               []VirtualHost
-	// LastResort, if set, gets the requests for Hosts that no rule of any Route matches.
-	// LastResortForUnlisted extends that to all unlisted hosts.
-	LastResort            *Rule
-	LastResortForUnlisted bool
+	// Unlisted, if set, has a fallback certificate and a last resort for the host without a name. Many Routes
+	// repeat it, so it gives them no share in that host.
+	Unlisted *VirtualHost
 	// Reserved lists hostnames of other tenants that the Route's wildcards must not match.
 	Reserved []string
 	// Unserved holds the denials of the hosts that are not delegated to the tenant. They apply to aliases.

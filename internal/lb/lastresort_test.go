@@ -9,10 +9,10 @@ import (
 )
 
 func withPages(a lb.Attachment) lb.Attachment {
-	a.Route.Backends = map[lb.PoolID]lb.Backend{"pages": {}}
-	a.Route.LastResort = openRule("pages", "/")
-	a.Route.LastResort.LastResort = true
-	a.Route.LastResortForUnlisted = true
+	pages := openRule("pages", "/")
+	pages.LastResort = true
+	a.Route.Hosts[0].Rules = append(a.Route.Hosts[0].Rules, pages)
+	a.Route.Unlisted = &lb.VirtualHost{Rules: []*lb.Rule{pages}}
 	return a
 }
 

@@ -87,7 +87,7 @@ type Match struct {
 	Rank int
 	// Fallback is true for a default backend. Such a rule has the prefix "/", and comes last.
 	Fallback bool
-	// LastResort marks a Route.LastResort, which only replaces the proxy's own status 404.
+	// LastResort marks a rule that only replaces the proxy's own status 404. A host uses its first one.
 	LastResort bool
 	// First puts the rule before all others of its host.
 	First bool

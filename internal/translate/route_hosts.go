@@ -46,7 +46,7 @@ func (c *routeConverter) convert() *lb.Route {
 	for i := range c.in.Spec.VirtualHosts {
 		c.addVirtualHost(fmt.Sprintf("spec.virtualHosts[%d]", i), &c.in.Spec.VirtualHosts[i])
 	}
-	c.addDefaultBackend(c.in.Spec.DefaultBackend)
+	c.addUnlistedHosts(c.in.Spec.UnlistedHosts)
 
 	if len(c.out.Hosts)+len(c.out.Listeners) == 0 {
 		c.degrade("spec.virtualHosts", clusterv1.ReasonInvalid, "no hostname is served; add a hostname")
@@ -79,14 +79,26 @@ func (c *routeConverter) addBackend(in *v1alpha1.RouteBackend) {
 	}
 }
 
-func (c *routeConverter) addDefaultBackend(name string) {
-	if name == "" {
+// addUnlistedHosts must run after addVirtualHost. in can be nil.
+func (c *routeConverter) addUnlistedHosts(in *v1alpha1.UnlistedHosts) {
+	if in == nil || c.shared || len(c.out.Hosts) == 0 {
 		return
 	}
-	c.out.LastResort = c.rule("spec.defaultBackend", &v1alpha1.RouteRule{Backend: name})
-	if c.out.LastResort != nil {
-		c.out.LastResort.LastResort = true
-		c.out.LastResortForUnlisted = !c.shared
+	c.out.Unlisted = &lb.VirtualHost{Certificate: in.Certificate, CertificateIsFallback: true}
+	if in.Backend == "" {
+		return
+	}
+
+	rule := c.rule("spec.unlistedHosts", &v1alpha1.RouteRule{
+		LastResort:      true,
+		Backend:         in.Backend,
+		RequestHeaders:  in.RequestHeaders,
+		ResponseHeaders: in.ResponseHeaders,
+	})
+	if rule != nil {
+		rule.Route = "" // The owner of the Route must not see the requests for other names.
+		c.out.Unlisted.Rules = []*lb.Rule{rule}
+		c.out.Unlisted.Block = c.out.Hosts[0].Block
 	}
 }
 
@@ -190,6 +202,7 @@ func (c *routeConverter) rule(field string, in *v1alpha1.RouteRule) *lb.Rule {
 	if in.ClientAuth {
 		rule.ClientAuth = c.clientAuth
 	}
+	rule.LastResort = in.LastResort && in.Path == nil
 	rule.Tenant = tenant
 	rule.Route = c.in.Name
 	if matchErr == nil {

@@ -90,6 +90,8 @@ const validHosts = `
 - rules:
   - backend: web
     affinity: {hashKey: "${client}"}
+- rules:
+  - {backend: web, lastResort: true}
 - block: {sourceRanges: [192.0.2.0/24], userAgents: [crawler], referers: ["~spam"]}
 - rules:
   - backend: web

@@ -343,6 +343,10 @@ type RouteRule struct {
 	// compression compresses the responses of backends. A data plane without it serves them unchanged.
 	// +optional
 	Compression *Compression `json:"compression,omitempty"`
+	// lastResort puts a rule without a path after all others of its host, including inherited ones. Only the
+	// first such rule of a hostname applies, and other hosts do not inherit it.
+	// +optional
+	LastResort bool `json:"lastResort,omitempty"`
 	// redirectToHTTPS answers unencrypted requests with status 308, except ACME HTTP-01 challenges.
 	// +optional
 	RedirectToHTTPS bool `json:"redirectToHTTPS,omitempty"`
@@ -643,12 +647,28 @@ type RouteSpec struct {
 	// +listType=map
 	// +listMapKey=name
 	Backends []RouteBackend `json:"backends,omitempty"`
-	// defaultBackend names the backend for the requests that no rule of any Route matches. It applies to the
-	// hosts of this Route and, unless tenants share the LoadBalancer, to unlisted hosts. It does not apply
-	// to ports with listeners.
+	// unlistedHosts applies to the hostnames that no Route lists, and to clients without SNI. Virtual hosts
+	// without hostnames take precedence. It has no effect if tenants share the LoadBalancer, or on ports with listeners.
+	// +optional
+	UnlistedHosts *UnlistedHosts `json:"unlistedHosts,omitempty"`
+}
+
+// UnlistedHosts holds defaults for a whole LoadBalancer. The first Route that has one decides.
+type UnlistedHosts struct {
+	// certificate names a RouteCertificate.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
-	DefaultBackend string `json:"defaultBackend,omitempty"`
+	Certificate string `json:"certificate,omitempty"`
+	// backend names the backend for the requests. Without it, they get status 404.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	Backend string `json:"backend,omitempty"`
+	// requestHeaders changes the requests to the backend.
+	// +optional
+	RequestHeaders *HeaderChanges `json:"requestHeaders,omitempty"`
+	// responseHeaders changes its responses.
+	// +optional
+	ResponseHeaders *HeaderChanges `json:"responseHeaders,omitempty"`
 }
 
 // RouteStatus is the observed state of a Route.

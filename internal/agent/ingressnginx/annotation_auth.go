@@ -35,9 +35,12 @@ type authSettings struct {
 	Server
 }
 
-// LacksAuthentication reports whether ing has neither passwords nor an authenticator.
-func LacksAuthentication(ing *networkingv1.Ingress) bool {
-	return annotationValue(ing, "auth-url") == "" && annotationValue(ing, "auth-type") == ""
+// LacksAuthentication reports whether ing has a path with neither passwords nor an authenticator.
+func LacksAuthentication(ing *networkingv1.Ingress, noAuthPaths []string) bool {
+	if annotationValue(ing, "auth-url") == "" && annotationValue(ing, "auth-type") == "" {
+		return true
+	}
+	return slices.ContainsFunc(entries(ing), func(e entry) bool { return e.startsWithAny(noAuthPaths) })
 }
 
 func (p *parser) parseAuthentication() {

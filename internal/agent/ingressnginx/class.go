@@ -146,19 +146,21 @@ func (p *parser) applyClass(class ingressv1.IngressClassParametersSpec) {
 // exempt applies noAuthPaths and noRedirectPaths to a rule for e. As in ingress-nginx, they are compared with
 // the path of the Ingress, not with that of a request.
 func (in Input) exempt(rule *v1alpha1.RouteRule, e entry) {
+	if e.startsWithAny(in.Class.NoRedirectPaths) {
+		rule.RedirectToHTTPS = false
+	}
+	isChallenge := challengePath.MatchString(e.path) && rule.RewritePath == ""
+	if isChallenge || e.startsWithAny(in.Class.NoAuthPaths) {
+		removeAuthentication(rule)
+	}
+}
+
+func (e entry) startsWithAny(prefixes []string) bool {
 	path := e.path
 	if e.isDefaultBackend() {
 		path = "/"
 	}
-	startsPath := func(prefix string) bool { return strings.HasPrefix(path, prefix) }
-
-	if slices.ContainsFunc(in.Class.NoRedirectPaths, startsPath) {
-		rule.RedirectToHTTPS = false
-	}
-	isChallenge := challengePath.MatchString(path) && rule.RewritePath == ""
-	if isChallenge || slices.ContainsFunc(in.Class.NoAuthPaths, startsPath) {
-		removeAuthentication(rule)
-	}
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
 }
 
 // removeAuthentication leaves rule unchanged if clients could then forge the headers of the authenticator.

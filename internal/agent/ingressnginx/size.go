@@ -138,6 +138,10 @@ func (t *translation) routeBytes(in Input) int64 {
 		}
 	}
 
+	if in.Class.DefaultBackend != nil {
+		defaultBackend = max(defaultBackend, int64(common))
+	}
+
 	var total, block int64
 	if in.Class.Block != nil {
 		block = int64(jsonsize.Estimate(*in.Class.Block, routespec.MaxRulesBytes))

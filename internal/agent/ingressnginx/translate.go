@@ -131,6 +131,7 @@ func (t *translation) addHost(in Input, plan hostPlan) {
 		return
 	}
 
+	host.Rules = t.withLastResort(in, plan, host.Rules)
 	host.Block = (*v1alpha1.Block)(in.Class.Block).DeepCopy()
 	host.StrictTransportSecurity = t.hsts(in, plan.name)
 	host.ExpectsDefaultCertificate = in.Canary == nil && !t.passthrough && in.expectsDefaultCertificate(plan.name)

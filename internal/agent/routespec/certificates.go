@@ -23,6 +23,9 @@ func CertificateFields(spec *v1alpha1.RouteSpec) (fields []*string) {
 			}
 		}
 	}
+	if spec.UnlistedHosts != nil {
+		fields = append(fields, &spec.UnlistedHosts.Certificate)
+	}
 	for _, backend := range spec.Backends {
 		if backend.TLS != nil {
 			fields = append(fields, &backend.TLS.ClientCertificate)

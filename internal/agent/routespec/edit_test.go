@@ -177,7 +177,7 @@ const restrictedSpec = `className: public, loadBalancer: edge,
 func harmlessFields() (paths []string) {
 	share := []string{"Weight", "Priority", "RequestHeaders", "ResponseHeaders"}
 	for parent, names := range map[string][]string{
-		"":                          {"Precedence", "DefaultBackend"},
+		"":                          {"Precedence", "UnlistedHosts"},
 		"Backends.":                 {"Selector", "Port", "IPFamily", "Protocol", "ServerName", "NodePort", "ConnectTimeout"},
 		"VirtualHosts.":             {"Owner", "Certificate", "CertificateIsFallback", "ExpectsDefaultCertificate", "StrictTransportSecurity"},
 		"VirtualHosts.Passthrough.": share,
@@ -201,6 +201,7 @@ func TestCompareConsidersEveryField(t *testing.T) {
 		parseSpec(t, restrictedSpec),
 		parseSpec(t, withRules(`{canary: true, split: [{backend: web, weight: 1}]}`)),
 		parseSpec(t, withRules(`{denyHost: true}`)),
+		parseSpec(t, withRules(`{lastResort: true, backend: web}`)),
 		parseSpec(t, `
   tls: &tls {minVersion: "1.2", maxVersion: "1.3", cipherSuites: [AES128-SHA], curves: [X25519]},
   listeners: [{port: 443, tls: *tls}],

@@ -35,8 +35,8 @@ type hostKey struct {
 
 // match identifies a rule of a host across the versions of a Route.
 type match struct {
-	wholeHost, canary bool
-	path              v1alpha1.PathMatch
+	wholeHost, canary, lastResort bool
+	path                          v1alpha1.PathMatch
 	// conditions describes the method, headers and query parameters.
 	conditions string
 }
@@ -47,6 +47,7 @@ func matchOf(rule *v1alpha1.RouteRule) match {
 	}
 	return match{
 		canary:     rule.Canary,
+		lastResort: rule.LastResort,
 		path:       ptr.Deref(rule.Path, v1alpha1.PathMatch{}),
 		conditions: fmt.Sprintln(rule.Method, rule.Headers, rule.QueryParams),
 	}

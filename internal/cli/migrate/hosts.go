@@ -212,8 +212,9 @@ func (h *hostCheck) checkIngress(c *candidate) {
 
 // isStricterThanNeighbor reports whether c has the class's authentication, from which another Ingress of its hosts is exempt.
 func (h *hostCheck) isStricterThanNeighbor(c *candidate) bool {
+	isExempt := func(ing *networkingv1.Ingress) bool { return ingressnginx.LacksAuthentication(ing, nil) }
 	return c.inherits("auth-url") && slices.ContainsFunc(c.hosts.UnsortedList(), func(host string) bool {
-		return slices.ContainsFunc(h.neighbors[c.class][host], ingressnginx.LacksAuthentication)
+		return slices.ContainsFunc(h.neighbors[c.class][host], isExempt)
 	})
 }
 

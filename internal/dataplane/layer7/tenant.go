@@ -207,6 +207,9 @@ func missesCertificate(tenant lb.TenantID, r *lb.Route, certificates map[lb.Cert
 	missing := func(name string) bool {
 		return name != "" && certificates[lb.CertificateID{Tenant: tenant, Name: name}] == nil
 	}
+	if r.Unlisted != nil && missing(r.Unlisted.Certificate) {
+		return true
+	}
 	for _, b := range r.Backends {
 		if b.Verify != nil && missing(b.Verify.ClientCertificate) {
 			return true

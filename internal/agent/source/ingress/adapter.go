@@ -64,7 +64,8 @@ func NewSource(env *syncer.Env) syncer.Source {
 }
 
 func (s ingressSource) Controllers() []syncer.Controller {
-	return append(s.Source.Controllers(), s.collector.controller(), s.collector.parametersController())
+	c := s.collector
+	return append(s.Source.Controllers(), c.controller(), c.parametersController(), c.classCompanionController())
 }
 
 func (s ingressSource) Resync(ctx context.Context, hub *syncer.Snapshot) (bool, error) {

@@ -192,7 +192,7 @@ func companionOwners(svc metav1.Object) []syncer.Key {
 		return nil
 	}
 
-	keys := routing.CompanionUsers(svc)
+	keys := slices.DeleteFunc(routing.CompanionUsers(svc), func(user syncer.Key) bool { return user == classUser() })
 	for _, owner := range svc.GetOwnerReferences() {
 		if owner.Kind == kindIngress {
 			keys = append(keys, syncer.Key{Namespace: svc.GetNamespace(), Name: owner.Name})

@@ -132,16 +132,25 @@ func (c fallbackCertificate) apply(hosts []v1alpha1.VirtualHost, in ingressnginx
 }
 
 // checkRedirects reports the hosts that redirect to HTTPS without any certificate, or asks the hub to.
-func (b *builder) checkRedirects(hosts []v1alpha1.VirtualHost, in ingressnginx.Input, tenant *v1alpha1.Tenant, domain string) {
-	hubDecides := hubReportsCertificate(in, tenant, domain)
+func (b *builder) checkRedirects(ctx context.Context, hosts []v1alpha1.VirtualHost, in ingressnginx.Input, a arbiter) error {
+	hubDecides := hubReportsCertificate(in, a.tenant, a.at.domain)
 
 	var names []string
 	for i, host := range hosts {
-		switch {
-		case host.Certificate != "" || !in.RedirectsWithoutTLS(host):
-		case hubDecides(host.Hostnames[0]):
+		if host.Certificate != "" || !in.RedirectsWithoutTLS(host) {
+			continue
+		}
+		name := host.Hostnames[0]
+		if hubDecides(name) {
 			hosts[i].ExpectsDefaultCertificate = true
-		default:
+			continue
+		}
+
+		inherits, err := b.inheritsCertificate(ctx, name, a)
+		if err != nil {
+			return err
+		}
+		if !inherits {
 			names = append(names, host.Hostnames...)
 		}
 	}
@@ -149,6 +158,20 @@ func (b *builder) checkRedirects(hosts []v1alpha1.VirtualHost, in ingressnginx.I
 		b.problems.Add(v1alpha1.ReasonNoCertificate, "Requests for %s are redirected to HTTPS, but there is no certificate; "+
 			"add spec.tls, or set defaultCertificate in the parameters of the IngressClass", diag.List(names, 3))
 	}
+	return nil
+}
+
+// inheritsCertificate reports whether a wildcard with the same address and owner has a certificate for host.
+func (b *builder) inheritsCertificate(ctx context.Context, host string, a arbiter) (bool, error) {
+	wildcard := routespec.WildcardOver(host)
+	if wildcard == "" {
+		return false, nil
+	}
+	b.refreshHostsLater() // No watch reports a change of the wildcard's certificate.
+
+	served, err := a.virtualHostsNamed(ctx, wildcard)
+	owner := b.verdicts[host].owner.namespace
+	return slices.ContainsFunc(served, func(v v1alpha1.VirtualHost) bool { return v.Certificate != "" && v.Owner == owner }), err
 }
 
 // hubReportsCertificate returns a test for the hosts that may use the hub's default certificate, which the agent

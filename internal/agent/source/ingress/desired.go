@@ -113,6 +113,7 @@ func (r *adapter) newBuilder(
 	if class == nil {
 		return nil, errClassChanged
 	}
+	r.checkImplicitParameters(ctx, classes)
 
 	b := &builder{
 		adapter:    r,
@@ -272,7 +273,9 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	b.refusesRequests = t.Rejected || len(routespec.RefusedHosts(t.Hosts)) > 0
 
 	fallback.apply(t.Hosts, in)
-	b.checkRedirects(t.Hosts, in, tenant, at.domain)
+	if err := b.checkRedirects(ctx, t.Hosts, in, a); err != nil {
+		return nil, err
+	}
 
 	route := b.newRoute(at)
 	route.Spec.ClientAuth = in.Prepared.ClientAuth
@@ -285,9 +288,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	b.reportNodePortBypass(t, route.Spec.Backends)
 	route.Spec.Backends = append(route.Spec.Backends, t.BorrowedBackends(mainRoute)...)
 	route.Spec.Backends = append(route.Spec.Backends, in.Prepared.Backends...)
-	if in.Canary == nil && in.Prepared.Has(ingressnginx.ClassBackend) {
-		route.Spec.DefaultBackend = ingressnginx.ClassBackend
-	}
+	route.Spec.UnlistedHosts = in.UnlistedHosts(fallback.name)
 	route.Spec.VirtualHosts = ingressnginx.KeepBackends(t.Hosts, route.Spec.Backends)
 	if err := b.keepLoadedCopies(ctx, route); err != nil {
 		return nil, err

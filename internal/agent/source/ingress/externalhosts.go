@@ -69,12 +69,15 @@ func (b *builder) servedByIngress(ctx context.Context, host string) (bool, error
 
 // checkOwnHosts warns about the hosts on which nothing can answer an auth-url with $host.
 func (b *builder) checkOwnHosts(ctx context.Context) error {
+	isOpen := func(ing *networkingv1.Ingress) bool {
+		return ingressnginx.LacksAuthentication(ing, b.class.spec.NoAuthPaths)
+	}
 	for _, host := range ingressnginx.RuleHosts(b.ingress) {
 		listing, err := b.classmates(ctx, client.MatchingFields{referenceIndex: hostReference(host)})
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(listing, ingressnginx.LacksAuthentication) {
+		if !slices.ContainsFunc(listing, isOpen) {
 			b.refreshHostsLater()
 			b.problems.Add(feedback.ReasonInvalidBackend, "Requests for %s get status 500 because auth-url names that host, and no Ingress "+
 				"serves it without authentication; add one for the path of the authenticator, or name its Service in auth-url", host)
@@ -166,9 +169,9 @@ func (b *builder) resolveNamedService(
 			UID:        b.ingress.UID,
 		},
 	}
-	if svc.Namespace != b.key.Namespace {
-		// The cluster's administrator chooses the authenticator of a class, and an Ingress cannot change its settings.
-		chosenByClass := name == ingressnginx.ClassBackend || name == ingressnginx.AuthBackend && !b.hasOwnAuthURL
+	// The cluster's administrator chooses the authenticator of a class, and an Ingress cannot change its settings.
+	chosenByClass := name == ingressnginx.ClassBackend || name == ingressnginx.AuthBackend && !b.hasOwnAuthURL
+	if chosenByClass || svc.Namespace != b.key.Namespace {
 		if !chosenByClass && !consents([]*networkingv1.Ingress{{ObjectMeta: svc.ObjectMeta}}, b.key.Namespace) {
 			return v1alpha1.RouteBackend{}, fmt.Sprintf("Service %s is in another namespace; add %s to its annotation %s",
 				key, b.key.Namespace, v1alpha1.AnnotationSharingNamespaces), nil
@@ -176,6 +179,9 @@ func (b *builder) resolveNamedService(
 		// An owner must be in the namespace of the companion.
 		request.Suffix = sharedSuffix
 		request.User = b.key
+		if chosenByClass {
+			request.User = classUser()
+		}
 		request.Owner = metav1.OwnerReference{APIVersion: "v1", Kind: kindService, Name: svc.Name, UID: svc.UID}
 	}
 

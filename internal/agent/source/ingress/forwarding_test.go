@@ -61,12 +61,12 @@ func TestDefaultBackendOfClassServesOtherNamespaces(t *testing.T) {
 
 		spec := f.route(o.ingress).Spec
 		rule := spec.VirtualHosts[0].Rules[0]
-		if rule.Backend != "web:http" || rule.ErrorPages == nil || rule.ErrorPages.Backend != spec.DefaultBackend {
+		if rule.Backend != "web:http" || rule.ErrorPages == nil || rule.ErrorPages.Backend != spec.UnlistedHosts.Backend {
 			f.Fatalf("got %+v, want error pages from the default backend", spec)
 		}
 
 		f.remove(slice)
-		if got := f.route(o.ingress).Spec; got.DefaultBackend != "" || got.VirtualHosts[0].Rules[0].ErrorPages != nil {
+		if got := f.route(o.ingress).Spec; got.UnlistedHosts != nil || got.VirtualHosts[0].Rules[0].ErrorPages != nil {
 			f.Errorf("got %+v, want no use of a default backend without endpoints", got)
 		}
 		f.wantWarning(o.ingress, feedback.ReasonInvalidBackend, "no ready endpoints")

@@ -26,13 +26,15 @@ const standardClass = "fairlead"
 // ingressClass is one of the agent's IngressClasses, with its parameters.
 type ingressClass struct {
 	metav1.ObjectMeta
-	// parameters is the name in spec.parameters, or "". version identifies the revision of spec.
+	// parameters is the name of its parameters, or "". version identifies the revision of spec.
 	parameters, version string
 	spec                ingressv1.IngressClassParametersSpec
 	// pending is true while the agent does not know yet whether it can read the parameters.
 	pending bool
 	// unreadable holds the cause and the fix if it cannot.
 	unreadable string
+	// mayHaveParameters is true while the cache cannot tell whether implicit parameters exist.
+	mayHaveParameters bool
 }
 
 // classList holds the agent's IngressClasses: standardClass, and then the others from the oldest to the newest.

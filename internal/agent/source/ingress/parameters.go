@@ -133,7 +133,7 @@ func (r *adapter) watchParameters(affected func(context.Context) []syncer.Key) s
 // readParameters adds the parameters that ref names to class. ref may be nil.
 func (r *adapter) readParameters(ctx context.Context, ref *networkingv1.IngressClassParametersReference, class *ingressClass) error {
 	if ref == nil {
-		return nil
+		return r.readImplicitParameters(ctx, class)
 	}
 	if ptr.Deref(ref.APIGroup, "") != ingressv1.GroupVersion.Group || ref.Kind != ingressv1.Kind || ref.Namespace != nil {
 		class.unreadable = fmt.Sprintf("its spec.parameters is not supported; use the apiGroup %s, the kind %s and the scope Cluster",
@@ -142,6 +142,10 @@ func (r *adapter) readParameters(ctx context.Context, ref *networkingv1.IngressC
 	}
 
 	class.parameters = ref.Name
+	if class.Name == standardClass && ref.Name != standardClass {
+		class.unreadable = "a reinstallation would lose its spec.parameters; give the parameters the name " + standardClass
+		return nil
+	}
 	if !r.discovery.hasSynced() {
 		class.pending = !r.discovery.refused.Load()
 		class.unreadable = "the agent lacks the CRD of IngressClassParameters or the permission to list them; " +
@@ -159,6 +163,36 @@ func (r *adapter) readParameters(ctx context.Context, ref *networkingv1.IngressC
 	}
 	class.use(parameters)
 	return nil
+}
+
+// readImplicitParameters gives standardClass the parameters with its name, if they exist. An installer can
+// recreate that class without spec.parameters, which must not lift its restrictions.
+func (r *adapter) readImplicitParameters(ctx context.Context, class *ingressClass) error {
+	if class.Name != standardClass {
+		return nil
+	}
+	if !r.discovery.hasSynced() {
+		class.mayHaveParameters = !r.discovery.refused.Load()
+		return nil
+	}
+
+	parameters, err := syncer.Get[*ingressv1.IngressClassParameters](ctx, r.Tenant, syncer.Key{Name: standardClass})
+	if err != nil || parameters == nil {
+		return err
+	}
+	class.parameters = parameters.Name
+	class.use(parameters)
+	return nil
+}
+
+// checkImplicitParameters marks a class as pending unless the API server confirms that it has no parameters.
+func (r *adapter) checkImplicitParameters(ctx context.Context, classes classList) {
+	for _, class := range classes {
+		if class.mayHaveParameters {
+			err := r.TenantLive.Get(ctx, syncer.Key{Name: class.Name}, &ingressv1.IngressClassParameters{})
+			class.pending = !apierrors.IsNotFound(err)
+		}
+	}
 }
 
 func (c *ingressClass) use(parameters *ingressv1.IngressClassParameters) {

@@ -87,10 +87,10 @@ func TestClassKeepsAddressWhenItGainsParameters(t *testing.T) {
 	run(t, func(f *fixture) {
 		public := newIngress("www", "/")
 		f.create(public)
-		f.serveOffice(`{defaultAnnotations: {` + nginx + `force-ssl-redirect: "true"}}`)
+		o := f.serveOffice(`{defaultAnnotations: {` + nginx + `force-ssl-redirect: "true"}}`)
 		before := f.route(public).Spec.LoadBalancer
 
-		f.patch(newIngressClass(), `{spec: {parameters: {apiGroup: ingress.fairlead.dev, kind: IngressClassParameters, name: office}}}`)
+		f.create(&ingressv1.IngressClassParameters{ObjectMeta: metav1.ObjectMeta{Name: "fairlead"}, Spec: o.parameters.Spec})
 		if after := f.route(public).Spec; after.LoadBalancer != before || !after.VirtualHosts[0].Rules[0].RedirectToHTTPS {
 			f.Errorf("got %+v, want a redirect on LoadBalancer %s", after, before)
 		}
@@ -234,6 +234,9 @@ func TestDefaultCertificateOfClassFollowsItsSecret(t *testing.T) {
 		if host := f.route(o.ingress).Spec.VirtualHosts[0]; host.Certificate != copied.Name || !host.CertificateIsFallback {
 			f.Errorf("got %+v, want the fallback certificate %s", host, copied.Name)
 		}
+		if got := f.route(o.ingress).Spec.UnlistedHosts; got == nil || got.Certificate != copied.Name {
+			f.Errorf("got %+v for unlisted hosts, want the certificate %s", got, copied.Name)
+		}
 
 		f.patch(o.parameters, `{spec: {defaultCertificate: null}}`)
 		f.advance(time.Minute)
@@ -257,6 +260,136 @@ func TestRestoredHubGetsAddressOfEachClass(t *testing.T) {
 			if got := balancer.Spec.PublishedAddresses; !slices.Equal(got, []string{want[balancer.Name]}) {
 				f.Errorf("LoadBalancer %s requests %v, want %s", balancer.Name, got, want[balancer.Name])
 			}
+		}
+	})
+}
+
+func TestStandardClassNeverLosesItsParameters(t *testing.T) {
+	run(t, func(f *fixture) {
+		parameters := &ingressv1.IngressClassParameters{ObjectMeta: metav1.ObjectMeta{Name: "fairlead"}}
+		parameters.Spec.DefaultAnnotations = map[string]string{nginx + "allowlist-source-range": "10.0.0.0/8"}
+		ing := newIngress("www", "/")
+		f.create(parameters, ing)
+		f.forbidden.Store(true) // This delays the cache.
+		f.serveOffice(`{}`)
+		f.wantForwarding(ing, false)
+
+		f.forbidden.Store(false)
+		f.advance(time.Minute)
+		if got := f.route(ing).Spec.VirtualHosts[0].Rules[0]; len(got.SourceRanges) != 1 {
+			f.Errorf("got %+v, want the allow list without spec.parameters", got)
+		}
+
+		f.patch(newIngressClass(), `{spec: {parameters: {apiGroup: ingress.fairlead.dev, kind: IngressClassParameters, name: office}}}`)
+		f.wantWarning(ing, feedback.ReasonInvalidIngressClass, "reinstallation")
+	})
+}
+
+// addToOffice creates ing in the class of serveOffice.
+func (f *fixture) addToOffice(ing *networkingv1.Ingress) *networkingv1.Ingress {
+	f.Helper()
+	ing.Spec.IngressClassName = new("office")
+	f.create(ing)
+	f.advance(time.Minute)
+	return ing
+}
+
+func TestCompanionOfClassDoesNotDependOnItsIngresses(t *testing.T) {
+	run(t, func(f *fixture) {
+		version := func() string {
+			for _, svc := range syncertest.All[*v1.Service](f.tenant) {
+				if svc.Namespace == "auth" && svc.Name != "login" {
+					return svc.ResourceVersion
+				}
+			}
+			return ""
+		}
+		login := newService("login", 81)
+		login.Namespace = "auth"
+		f.create(login)
+		o := f.serveOffice(`{defaultAnnotations: {` + nginx + `auth-url: "http://login.auth.svc.cluster.local:81/check"}}`)
+		before := version()
+
+		f.addToOffice(newIngress("wiki", "/wiki"))
+		f.remove(o.ingress)
+		if got := version(); got == "" || got != before {
+			f.Errorf("got the version %q of the companion, want %q", got, before)
+		}
+
+		f.patch(o.parameters, `{spec: {defaultAnnotations: null}}`)
+		f.advance(time.Minute)
+		if version() != "" {
+			f.Error("the unused companion still exists")
+		}
+	})
+}
+
+func TestUnmatchedRequestsHaveDefaultsOfClass(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.create(newService("pages", 82), readySliceOf("pages"), newService("login", 81))
+		f.serveOffice(`{defaultBackend: {namespace: ` + namespace + `, name: pages}, headers: {response: {X-Site: office}}, ` +
+			`defaultAnnotations: {` + nginx + `allowlist-source-range: 10.0.0.0/8, ` +
+			nginx + `auth-url: "http://login.` + namespace + `.svc.cluster.local:81/check"}}`)
+
+		spec := f.route(f.addToOffice(newIngress("wiki", "/wiki"))).Spec
+		rules := spec.VirtualHosts[0].Rules
+		last := rules[len(rules)-1]
+		if !last.LastResort || len(last.SourceRanges) != 1 || last.ExternalAuth == nil || last.ResponseHeaders == nil {
+			f.Errorf("got %+v, want a last resort with the allow list, the authenticator and the headers", last)
+		}
+		if got := spec.UnlistedHosts; got == nil || got.Backend != last.Backend || got.ResponseHeaders == nil {
+			f.Errorf("got %+v for unlisted hosts, want the default backend with the headers", got)
+		}
+	})
+}
+
+func (f *fixture) wantNoEventWithReason(ing *networkingv1.Ingress, reason string) {
+	f.Helper()
+	for _, e := range f.eventsOf(ing) {
+		if e.Reason == reason {
+			f.Errorf("got the event %+v", e)
+		}
+	}
+}
+
+func TestRedirectMayRelyOnCertificateOfWildcard(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.create(f.newSecret())
+		f.serveOffice(`{defaultAnnotations: {` + nginx + `force-ssl-redirect: "true"}}`)
+		wildcard := withTLS(newIngress("wildcard", "/"))
+		wildcard.Spec.Rules[0].Host = "*.office.test"
+		wildcard.Spec.TLS[0].Hosts = []string{"*.office.test"}
+		f.addToOffice(wildcard)
+
+		wiki := newIngress("wiki", "/")
+		wiki.Spec.Rules[0].Host = "wiki.office.test"
+		f.wantNoEventWithReason(f.addToOffice(wiki), v1alpha1.ReasonNoCertificate)
+
+		f.remove(wildcard)
+		f.advance(time.Minute)
+		f.wantWarning(wiki, v1alpha1.ReasonNoCertificate, "wiki.office.test")
+	})
+}
+
+func TestNoAuthPathsCanOpenAuthenticatorOnOwnHost(t *testing.T) {
+	run(t, func(f *fixture) {
+		o := f.serveOffice(`{noAuthPaths: [/oauth2], defaultAnnotations: {` + nginx + `auth-url: "https://$host/oauth2/auth"}}`)
+		f.advance(time.Minute)
+		f.wantWarning(o.ingress, feedback.ReasonInvalidBackend, "status 500")
+		f.wantNoEventWithReason(f.addToOffice(newIngress("login", "/oauth2")), feedback.ReasonInvalidBackend)
+	})
+}
+
+func TestRouteFollowsTLSPolicyOfClass(t *testing.T) {
+	run(t, func(f *fixture) {
+		o := f.serveOffice(`{tls: {minVersion: "1.3"}}`)
+		if got := f.route(o.ingress).Spec.TLS; got == nil || got.MinVersion != "1.3" {
+			f.Errorf("got %+v, want at least TLS 1.3", got)
+		}
+
+		f.patch(o.parameters, `{spec: {tls: null}}`)
+		if got := f.route(o.ingress).Spec.TLS; got != nil {
+			f.Errorf("got %+v, want no policy", got)
 		}
 	})
 }

@@ -10,6 +10,11 @@ spec:
   - {port: 443, hostname: shop.example.com, certificates: [shop], passthrough: true, clientCABundle: a, allowUnverifiedClients: true,
     tls: {minVersion: "1.2", maxVersion: "1.3", cipherSuites: [AES128-SHA], curves: [X25519]}}
   clientAuth: {mode: Optional, caBundle: a, crl: a, maxIntermediates: 1, subject: a, forwardCertificate: true, errorURL: a}
+  unlistedHosts:
+    certificate: shop
+    backend: web
+    requestHeaders: {set: [{name: a, value: b, template: true}], add: [{name: c, value: d, template: true}], remove: [e]}
+    responseHeaders: {set: [{name: a, value: b, template: true}], add: [{name: c, value: d, template: true}], remove: [e]}
   virtualHosts:
   - listener: {port: 443, hostname: shop.example.com}
     hostnames: [shop.example.com]
@@ -66,6 +71,7 @@ spec:
       retry: {attempts: 2, statusCodes: [503], idempotentOnly: true, backoff: 1s, attemptTimeout: 5s}
       mirrorHostname: b.example.com
       responseRewrites: [{target: Location, from: /a, to: /b}]
+      lastResort: true
       compression: {encodings: [gzip]}
       errorPages: {backend: web, statusCodes: [404], proxyErrorsOnly: true, setHeaders: [{name: a, value: b, template: true}]}
       sourceRanges: [192.0.2.0/24]

@@ -1,0 +1,50 @@
+package ingressnginx
+
+// In ingress-nginx, the unmatched requests for a host have the annotations of its oldest Ingress, including the
+// controller's defaults. Those for unlisted hosts have only the controller's headers.
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	networkingv1 "k8s.io/api/networking/v1"
+)
+
+// withLastResort adds the rule for the default backend of the class, if requests can reach it.
+func (t *translation) withLastResort(in Input, plan hostPlan, rules []v1alpha1.RouteRule) []v1alpha1.RouteRule {
+	if !in.Prepared.Has(ClassBackend) || in.Canary != nil || t.rejected || solvesChallenges(in.Main) {
+		return rules
+	}
+	matchesAll := func(e entry) bool {
+		return e.isDefaultBackend() || e.path == "/" && e.pathType != networkingv1.PathTypeExact
+	}
+	if plan.redirectTo != "" || len(rules) >= maxItems || slices.ContainsFunc(plan.paths, matchesAll) {
+		return rules
+	}
+
+	rule := t.rule
+	rule.LastResort = true
+	rule.Backend = ClassBackend
+	rule.Affinity = nil // The backend may have a node port.
+	rule.RedirectToHTTPS = t.redirect.appliesTo(in.usesTLS(plan.name))
+	in.exempt(&rule, entry{path: "/"})
+	return append(rules, rule)
+}
+
+// UnlistedHosts returns what the class serves for unlisted hosts, or nil. certificate is the copy of its
+// default certificate, or "".
+func (in Input) UnlistedHosts(certificate string) *v1alpha1.UnlistedHosts {
+	hasBackend := in.Prepared.Has(ClassBackend)
+	if in.Canary != nil || in.SharedByTenants || certificate == "" && !hasBackend {
+		return nil
+	}
+
+	unlisted := &v1alpha1.UnlistedHosts{Certificate: certificate}
+	if hasBackend {
+		rule := parseInClass(nil, in.Class).rule
+		unlisted.Backend = ClassBackend
+		unlisted.RequestHeaders = rule.RequestHeaders
+		unlisted.ResponseHeaders = rule.ResponseHeaders
+	}
+	return unlisted
+}

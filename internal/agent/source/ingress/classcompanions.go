@@ -1,0 +1,85 @@
+package ingress
+
+// All Ingresses of a class use its authenticator and its default backend. The companions of those Services
+// record a single user, so that adding or deleting an Ingress does not change them.
+
+import (
+	"context"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	v1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// classUser stands for all IngressClasses. Unlike an Ingress, it has no namespace.
+func classUser() syncer.Key { return syncer.Key{Name: "ingressclasses"} }
+
+func isClassCompanion(svc *v1.Service) bool {
+	return svc != nil && svc.Labels[routing.LabelBackend] != "" && slices.Contains(routing.CompanionUsers(svc), classUser())
+}
+
+// classCompanionController releases the companions that the IngressClasses no longer need.
+func (r *adapter) classCompanionController() syncer.Controller {
+	companions := syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1.Service]) []syncer.Key {
+		if !isClassCompanion(e.Object) {
+			return nil
+		}
+		return []syncer.Key{client.ObjectKeyFromObject(e.Object)}
+	})
+	return syncer.Controller{
+		Name:       "ingress-class-companions",
+		Reconciler: reconcile.Func(r.releaseClassCompanion),
+		Workers:    1,
+		Watches:    []syncer.Watch{companions},
+	}
+}
+
+func (r *adapter) releaseClassCompanion(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
+	defer cancel()
+
+	companion, err := syncer.Get[*v1.Service](ctx, r.Tenant, request.NamespacedName)
+	if err != nil || !isClassCompanion(companion) {
+		return reconcile.Result{}, err
+	}
+	needed, err := r.classesNeed(ctx, companion)
+	if err != nil {
+		return reconcile.Result{}, err
+	}
+	if needed {
+		return reconcile.Result{RequeueAfter: recheckInterval}, nil
+	}
+	return reconcile.Result{}, r.resolver.ReleaseUser(ctx, request.NamespacedName, classUser())
+}
+
+// classesNeed reports whether a class may name the Service of companion, or a proxy may still use its node port.
+func (r *adapter) classesNeed(ctx context.Context, companion *v1.Service) (bool, error) {
+	classes, err := r.ingressClasses(ctx)
+	if err != nil {
+		return false, err
+	}
+	service := routing.OriginOf(kindService, syncer.Key{Namespace: companion.Namespace, Name: companion.Labels[routing.LabelBackend]})
+	for _, class := range classes {
+		if class.pending || class.mayHaveParameters || slices.Contains(class.references(companion.Namespace), service) {
+			return true, nil
+		}
+	}
+
+	routes, err := syncer.List[*v1alpha1.Route](ctx, r.Hub, &v1alpha1.RouteList{}, client.InNamespace(r.Namespace))
+	if err != nil {
+		return false, err
+	}
+	usesCompanion := func(backend v1alpha1.RouteBackend) bool {
+		return backend.NodePort && slices.ContainsFunc(companion.Spec.Ports, func(p v1.ServicePort) bool { return p.NodePort == backend.Port })
+	}
+	for _, route := range routes {
+		if !isForGateways(route) && (routing.WaitsForProxies(route) || slices.ContainsFunc(route.Spec.Backends, usesCompanion)) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
