@@ -40,7 +40,10 @@ type RoutePolicyList struct {
 }
 
 // RoutePolicySpec holds the targets of a policy and their settings. A request must pass the source ranges
-// and body limits of all its policies. Each other setting comes from the most specific policy that has it.
+// and body limits of all its policies, and the authentication of its listener or Gateway. Each other setting
+// comes from the most specific policy that has it.
+//
+// +kubebuilder:validation:XValidation:rule="!has(self.noAuthRoutes) || self.targetRefs.all(t, t.kind == 'Gateway')",message="noAuthRoutes needs targets of the kind Gateway"
 type RoutePolicySpec struct {
 	// targetRefs lists the targets. If several policies have the same target, only the oldest applies to it.
 	// +kubebuilder:validation:MinItems=1
@@ -67,6 +70,12 @@ type RoutePolicySpec struct {
 	// unreachable.
 	// +optional
 	ExternalAuth *Authenticator `json:"externalAuth,omitempty"`
+	// noAuthRoutes lists the routes of a Gateway to which this policy's basicAuth and externalAuth do not
+	// apply, such as that of a login page. Only these routes can replace them with their own.
+	// +optional
+	// +kubebuilder:validation:MaxItems=64
+	// +listType=atomic
+	NoAuthRoutes []RouteReference `json:"noAuthRoutes,omitempty"`
 	// clientLimits limits each client address, for each route and on each proxy. Requests over a limit get
 	// status 503.
 	// +optional
@@ -112,6 +121,21 @@ type BasicAuth struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=256
 	Realm string `json:"realm,omitempty"`
+}
+
+// RouteReference identifies a route in any namespace.
+type RouteReference struct {
+	// kind is the kind of the route.
+	// +kubebuilder:validation:Enum=HTTPRoute;GRPCRoute
+	Kind string `json:"kind"`
+	// namespace is the namespace of the route.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=63
+	Namespace string `json:"namespace"`
+	// name is the name of the route.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=253
+	Name string `json:"name"`
 }
 
 // Authenticator has the fields of Gateway API's experimental filter ExternalAuth.

@@ -91,6 +91,8 @@ func (s *source) listForeignPolicies(ctx context.Context, kind foreignpolicy.Kin
 // scope is the traffic of a listener, or of one rule on it.
 type scope struct {
 	listener *listener
+	// route is nil for a whole listener.
+	route *route
 	// policies holds the valid RoutePolicies that apply.
 	policies      []*routePolicy
 	hasAuthFilter bool
@@ -119,9 +121,9 @@ func (s scope) replaces(setting foreignpolicy.Setting) bool {
 	case foreignpolicy.DeniedRanges:
 		return len(rule.DeniedSourceRanges) > 0 && allWithin(setting.Ranges, rule.DeniedSourceRanges)
 	case foreignpolicy.BasicAuth:
-		return requestsHave(func(p *routePolicy) bool { return p.Spec.BasicAuth != nil })
+		return requestsHave(func(p *routePolicy) bool { return p.Spec.BasicAuth != nil && !p.exempts(s.route) })
 	case foreignpolicy.ExternalAuth:
-		return s.hasAuthFilter || requestsHave(func(p *routePolicy) bool { return p.Spec.ExternalAuth != nil })
+		return s.hasAuthFilter || requestsHave(func(p *routePolicy) bool { return p.Spec.ExternalAuth != nil && !p.exempts(s.route) })
 	case foreignpolicy.ClientLimits:
 		return requestsHave(func(p *routePolicy) bool { return p.Spec.ClientLimits != nil })
 	case foreignpolicy.BodyLimit:
@@ -174,7 +176,7 @@ func (b *binding) ruleScopes(rule gwv1.HTTPRouteRule) (scopes []scope) {
 		listeners = []*listener{{parent: b.gateway.parent}}
 	}
 	for _, l := range listeners {
-		scopes = append(scopes, scope{listener: l, policies: slices.Concat(own, l.policies), hasAuthFilter: hasFilter})
+		scopes = append(scopes, scope{listener: l, route: b.route, policies: slices.Concat(own, l.policies), hasAuthFilter: hasFilter})
 	}
 	return scopes
 }

@@ -1,8 +1,10 @@
 package gateway
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -109,9 +111,35 @@ func (p *routePolicy) authenticator() reference {
 	return reference{kindService, targetKey(p, new(gwv1.Namespace(ref.Namespace)), gwv1.ObjectName(ref.Name))}
 }
 
-// applyPolicyAuth gives a rule without an authenticator the first one among policies. After an error, the
-// rule must fail its requests.
+// applyListenerAuth adds the authentication that the Gateway's owner requires. A rule has room for one
+// password file and one authenticator, and neither owner's may be dropped. After an error, the rule must
+// fail its requests.
+func (b *binding) applyListenerAuth(rule *v1alpha1.RouteRule, l *listener) error {
+	policies := slices.DeleteFunc(slices.Clone(l.policies), func(p *routePolicy) bool { return p.exempts(b.route) })
+	var required v1alpha1.RouteRule
+	if err := b.applyPolicyAuth(&required, policies); err != nil {
+		return err
+	}
+
+	rule.BasicAuth = cmp.Or(rule.BasicAuth, required.BasicAuth)
+	rule.ExternalAuth = cmp.Or(rule.ExternalAuth, required.ExternalAuth)
+	otherPasswords := required.BasicAuth != nil && rule.BasicAuth.Credentials != required.BasicAuth.Credentials
+	otherAuthenticator := required.ExternalAuth != nil && !reflect.DeepEqual(rule.ExternalAuth, required.ExternalAuth)
+	if otherPasswords || otherAuthenticator {
+		b.warning = problemf(gwv1.PolicyReasonConflicted, "requests get status 500 because the route's authentication would replace "+
+			"that of listener %s; ask the Gateway's owner to add the route to noAuthRoutes of its RoutePolicy", l.Name)
+		return errors.New(b.warning.Message)
+	}
+	return nil
+}
+
+// applyPolicyAuth gives a rule the first passwords and the first authenticator among policies, unless it has
+// its own. After an error, the rule must fail its requests.
 func (b *binding) applyPolicyAuth(rule *v1alpha1.RouteRule, policies []*routePolicy) error {
+	for _, p := range policies {
+		rule.BasicAuth = cmp.Or(rule.BasicAuth, p.settings.BasicAuth)
+	}
+
 	i := slices.IndexFunc(policies, func(p *routePolicy) bool { return p.settings.ExternalAuth != nil })
 	if i < 0 || rule.ExternalAuth != nil {
 		return nil

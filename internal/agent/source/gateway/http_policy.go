@@ -34,7 +34,7 @@ func (b *binding) rulesOn(l *listener, rules []v1alpha1.RouteRule) []v1alpha1.Ro
 			for _, p := range l.policies {
 				b.applyPolicy(&rules[i], p)
 			}
-			if err := b.applyPolicyAuth(&rules[i], l.policies); err != nil {
+			if err := b.applyListenerAuth(&rules[i], l); err != nil {
 				rules[i] = failingRule(rule)
 			}
 		}
@@ -55,15 +55,14 @@ func failingRule(rule v1alpha1.RouteRule) v1alpha1.RouteRule {
 
 func (l *listener) changesRules() bool { return l.closed != nil || len(l.policies) > 0 }
 
-// applyPolicy adds p to a rule that has the more specific policies already. It replaces the fields of
-// rule instead of modifying their contents, which other rules share.
+// applyPolicy adds p, except for its authentication, to a rule that has the more specific policies already.
+// It replaces the fields of rule instead of modifying their contents, which other rules share.
 func (b *binding) applyPolicy(rule *v1alpha1.RouteRule, p *routePolicy) {
 	rule.DeniedSourceRanges = sortedUnion(rule.DeniedSourceRanges, p.settings.DeniedSourceRanges)
 	allowRanges(rule, p.settings.SourceRanges)
 	if limit := p.settings.MaxBodyBytes; limit > 0 {
 		rule.MaxBodyBytes = min(limit, cmp.Or(rule.MaxBodyBytes, limit))
 	}
-	rule.BasicAuth = cmp.Or(rule.BasicAuth, p.settings.BasicAuth)
 	rule.ClientLimits = cmp.Or(rule.ClientLimits, p.settings.ClientLimits)
 	rule.Compression = cmp.Or(rule.Compression, p.settings.Compression)
 

@@ -46,6 +46,14 @@ func (p *routePolicy) restricts() bool {
 	return p.restrictsClients() || p.Spec.ClientLimits != nil || p.Spec.MaxBodyBytes > 0
 }
 
+// exempts reports whether the authentication of p does not apply to r, which may be nil.
+func (p *routePolicy) exempts(r *route) bool {
+	if r == nil {
+		return false
+	}
+	return slices.Contains(p.Spec.NoAuthRoutes, policyv1.RouteReference{Kind: r.kind, Namespace: r.GetNamespace(), Name: r.GetName()})
+}
+
 func (p *routePolicy) targetOf(ref policyv1.TargetReference) reference {
 	return reference{ref.Kind, syncer.Key{Namespace: p.Namespace, Name: ref.Name}}
 }

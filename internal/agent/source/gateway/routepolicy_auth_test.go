@@ -52,12 +52,35 @@ func TestPolicyAuthenticatorNeedsGrantAndService(t *testing.T) {
 	}
 }
 
-func TestMostSpecificAuthenticatorApplies(t *testing.T) {
+const exemptShop = `spec: {noAuthRoutes: [{kind: HTTPRoute, namespace: shop, name: shop}]}`
+
+func TestExemptionRemovesOnlyAuthenticationOfNamedRoute(t *testing.T) {
 	run(t, func(f *fixture) {
 		s := newShop(f)
-		s.createPolicy("outer", onGateway, `externalAuth: {protocol: HTTP, backendRef: {name: web, port: 80}}`)
-		s.createPolicy("inner", onRoute, `externalAuth: {protocol: GRPC, backendRef: {name: web, port: 80}}`)
+		policy := s.createPolicy("outer", onGateway, officeOnly+`, externalAuth: {protocol: GRPC, backendRef: {name: web, port: 80}}, `+
+			`noAuthRoutes: [{kind: HTTPRoute, namespace: sso, name: shop}, {kind: GRPCRoute, namespace: shop, name: shop}]`)
+		want := v1alpha1.RouteRule{
+			Backend:      "shop/web:80",
+			SourceRanges: []string{"192.0.2.0/24"},
+			ExternalAuth: &v1alpha1.ExternalAuth{Style: v1alpha1.ExternalAuthGRPC, Backend: "shop/web:80+auth"},
+		}
+		s.expectRules(want)
 
+		s.patch(policy, exemptShop)
+		want.ExternalAuth = nil
+		s.expectRules(want)
+	})
+}
+
+func TestRouteReplacesAuthenticatorOfGatewayOnlyIfExempt(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		outer := s.createPolicy("outer", onGateway, `externalAuth: {protocol: HTTP, backendRef: {name: web, port: 80}}`)
+		s.createPolicy("inner", onRoute, `externalAuth: {protocol: GRPC, backendRef: {name: web, port: 80}}`)
+		s.expectRules(ruleThatFails())
+		s.expectPolicy(outer, "True/Accepted")
+
+		s.patch(outer, exemptShop)
 		want := &v1alpha1.ExternalAuth{Style: v1alpha1.ExternalAuthGRPC, Backend: "shop/web:80+auth"}
 		s.expectRules(v1alpha1.RouteRule{Backend: "shop/web:80", ExternalAuth: want})
 	})
