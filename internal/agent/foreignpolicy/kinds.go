@@ -6,7 +6,7 @@ import "k8s.io/apimachinery/pkg/runtime/schema"
 type Kind struct {
 	schema.GroupVersionKind
 	Resource string
-	// Referenced is true for filters and parameters. They name no targets, so the agent does not list them.
+	// Referenced is true for filters and parameters, and for policies that restrict nothing. The agent does not list them.
 	Referenced bool
 
 	// fields classifies paths below spec. others classifies the remaining ones.
@@ -24,7 +24,8 @@ const (
 	useRewrite     = "use the filter URLRewrite"
 	useRetry       = "use retry in the rules, which needs the experimental CRDs"
 	useTimeouts    = "use timeouts in the rules"
-	useTLSOptions  = "use tls.options of the listeners"
+	useTLSOption   = "in tls.options of the listeners, set fairlead.dev/"
+	reviewPatch    = "if it sets an internal address or source ranges, use the Gateway's annotations"
 	useAffinity    = "for consistent hashing, use affinity in a RoutePolicy"
 )
 
@@ -32,6 +33,9 @@ const (
 func Kinds() []Kind {
 	envoy := schema.GroupVersion{Group: "gateway.envoyproxy.io", Version: "v1alpha1"}
 	istio := schema.GroupVersion{Group: "security.istio.io", Version: "v1beta1"}
+	istioExtensions := schema.GroupVersion{Group: "extensions.istio.io", Version: "v1alpha1"}
+	istioNetworking := schema.GroupVersion{Group: "networking.istio.io", Version: "v1alpha3"}
+	kong := schema.GroupVersion{Group: kongGroup, Version: "v1"}
 	kgateway := schema.GroupVersion{Group: "gateway.kgateway.dev", Version: "v1alpha1"}
 	kuadrant := schema.GroupVersion{Group: "kuadrant.io", Version: "v1"}
 	nginx := schema.GroupVersion{Group: "gateway.nginx.org", Version: "v1alpha1"}
@@ -51,9 +55,12 @@ func Kinds() []Kind {
 		}},
 		{GroupVersionKind: envoy.WithKind("ClientTrafficPolicy"), Resource: "clienttrafficpolicies", others: harmless, fields: fields{
 			"headers.earlyRequestHeaders": changes(useHeaders),
-			"tls.ciphers":                 changes(useTLSOptions),
+			"headers.lateResponseHeaders": changes(useHeaders),
+			"tls.ciphers":                 changes(useTLSOption + "cipher-suites"),
 			"tls.clientValidation":        needs(ClientCertificates),
-			"tls.minVersion":              changes(useTLSOptions),
+			"tls.ecdhCurves":              changes(useTLSOption + "curves"),
+			"tls.maxVersion":              changes(useTLSOption + "max-version"),
+			"tls.minVersion":              changes(useTLSOption + "min-version"),
 		}},
 		{GroupVersionKind: envoy.WithKind("BackendTrafficPolicy"), Resource: "backendtrafficpolicies", others: harmless, fields: fields{
 			"compression":          changes(useCompression),
@@ -69,25 +76,40 @@ func Kinds() []Kind {
 		{GroupVersionKind: envoy.WithKind("EnvoyPatchPolicy"), Resource: "envoypatchpolicies", others: unknown},
 		{GroupVersionKind: istio.WithKind("AuthorizationPolicy"), Resource: "authorizationpolicies", others: unknown},
 		{GroupVersionKind: istio.WithKind("RequestAuthentication"), Resource: "requestauthentications", others: needs(ExternalAuth)},
+		{GroupVersionKind: istioExtensions.WithKind("TrafficExtension"), Resource: "trafficextensions", others: unknown},
+		{GroupVersionKind: istioExtensions.WithKind("WasmPlugin"), Resource: "wasmplugins", others: unknown},
+		{GroupVersionKind: istioNetworking.WithKind("EnvoyFilter"), Resource: "envoyfilters", others: unknown},
 		{GroupVersionKind: kgateway.WithKind("TrafficPolicy"), Resource: "trafficpolicies", others: unknown, fields: fields{
+			"apiKeyAuth":      needs(ExternalAuth),
+			"autoHostRewrite": changes(useRewrite),
 			"basicAuth":       needs(BasicAuth),
 			"buffer":          needs(BodyLimit),
 			"compression":     changes(useCompression),
 			"cors":            changes(useCORS),
 			"extAuth":         needs(ExternalAuth),
 			"headerModifiers": changes(useHeaders),
+			"jwtAuth":         needs(ExternalAuth),
+			"oauth2":          needs(ExternalAuth),
 			"rateLimit":       needs(ClientLimits),
 			"retry":           changes(useRetry),
+			"statPrefix":      harmless,
 			"timeouts":        changes(useTimeouts),
+			"tracing":         harmless,
+			"urlRewrite":      changes(useRewrite),
 		}},
 		{GroupVersionKind: kuadrant.WithKind("AuthPolicy"), Resource: "authpolicies", others: needs(ExternalAuth)},
 		{GroupVersionKind: kuadrant.WithKind("RateLimitPolicy"), Resource: "ratelimitpolicies", others: needs(ClientLimits)},
 		{GroupVersionKind: nginx.WithKind("ClientSettingsPolicy"), Resource: "clientsettingspolicies", others: harmless, fields: fields{
 			"body.maxSize": needs(BodyLimit),
 		}},
+		{GroupVersionKind: nginx.WithKind("AccessPolicy"), Resource: "accesspolicies", others: unknown},
+		{GroupVersionKind: nginx.WithKind("RateLimitPolicy"), Resource: "ratelimitpolicies", others: needs(ClientLimits)},
+		{GroupVersionKind: nginx.WithKind("SnippetsPolicy"), Resource: "snippetspolicies", others: unknown},
+		{GroupVersionKind: nginx.WithKind("WAFPolicy"), Resource: "wafpolicies", others: unknown},
 		{GroupVersionKind: gke.WithKind("GCPBackendPolicy"), Resource: "gcpbackendpolicies", others: harmless, fields: fields{
 			"default.iap":            needs(ExternalAuth),
 			"default.securityPolicy": unknown,
+			"default.timeoutSec":     changes(useTimeouts),
 		}},
 
 		{GroupVersionKind: envoy.WithKind("EnvoyProxy"), Referenced: true, others: harmless, fields: fields{
@@ -95,33 +117,47 @@ func Kinds() []Kind {
 			"provider.kubernetes.envoyService.annotations":              classifyServiceAnnotations,
 			"provider.kubernetes.envoyService.loadBalancerIP":           changes("use spec.addresses of the Gateway"),
 			"provider.kubernetes.envoyService.loadBalancerSourceRanges": needs(AllowedRanges),
+			"provider.kubernetes.envoyService.patch":                    changes(reviewPatch),
 			"provider.kubernetes.envoyService.type":                     classifyServiceType,
 		}},
 		{GroupVersionKind: envoy.WithKind("HTTPRouteFilter"), Referenced: true, others: unknown, fields: fields{
 			"credentialInjection": changes(useHeaders),
 			"urlRewrite":          changes(useRewrite),
 		}},
+		{GroupVersionKind: kong.WithKind("KongClusterPlugin"), Referenced: true, others: unknown},
+		{GroupVersionKind: kong.WithKind("KongPlugin"), Referenced: true, others: unknown},
+		{GroupVersionKind: nginx.WithKind("AuthenticationFilter"), Referenced: true, others: unknown, fields: fields{
+			"basic": needs(BasicAuth),
+			"oidc":  needs(ExternalAuth),
+			"type":  func(any) []Setting { return nil },
+		}},
+		{GroupVersionKind: nginx.WithKind("ObservabilityPolicy"), Referenced: true, others: harmless},
+		{GroupVersionKind: nginx.WithKind("ProxySettingsPolicy"), Referenced: true, others: harmless},
 		{GroupVersionKind: traefik.WithKind("Middleware"), Referenced: true, others: unknown, fields: fields{
-			"addPrefix":               changes(useRewrite),
-			"basicAuth":               needs(BasicAuth),
-			"buffering":               needs(BodyLimit),
-			"compress":                changes(useCompression),
-			"digestAuth":              needs(BasicAuth),
-			"errors":                  harmless,
-			"forwardAuth":             needs(ExternalAuth),
-			"headers":                 changes(useHeaders),
-			"inFlightReq":             needs(ClientLimits),
-			"ipAllowList.ipStrategy":  harmless,
-			"ipAllowList.sourceRange": needs(AllowedRanges),
-			"ipWhiteList.ipStrategy":  harmless,
-			"ipWhiteList.sourceRange": needs(AllowedRanges),
-			"rateLimit":               needs(ClientLimits),
-			"redirectRegex":           changes(useRedirect),
-			"redirectScheme":          changes(useRedirect),
-			"replacePath":             changes(useRewrite),
-			"replacePathRegex":        changes(useRewrite),
-			"retry":                   changes(useRetry),
-			"stripPrefix":             changes(useRewrite),
+			"addPrefix":                    changes(useRewrite),
+			"basicAuth":                    needs(BasicAuth),
+			"buffering":                    needs(BodyLimit),
+			"circuitBreaker":               harmless,
+			"compress":                     changes(useCompression),
+			"contentType":                  harmless,
+			"digestAuth":                   needs(BasicAuth),
+			"errors":                       harmless,
+			"forwardAuth":                  needs(ExternalAuth),
+			"headers":                      changes(useHeaders),
+			"inFlightReq":                  needs(ClientLimits),
+			"ipAllowList.ipStrategy":       harmless,
+			"ipAllowList.rejectStatusCode": harmless,
+			"ipAllowList.sourceRange":      needs(AllowedRanges),
+			"ipWhiteList.ipStrategy":       harmless,
+			"ipWhiteList.sourceRange":      needs(AllowedRanges),
+			"rateLimit":                    needs(ClientLimits),
+			"redirectRegex":                changes(useRedirect),
+			"redirectScheme":               changes(useRedirect),
+			"replacePath":                  changes(useRewrite),
+			"replacePathRegex":             changes(useRewrite),
+			"retry":                        changes(useRetry),
+			"stripPrefix":                  changes(useRewrite),
+			"stripPrefixRegex":             changes(useRewrite),
 		}},
 	}
 }

@@ -7,13 +7,11 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
-	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
 // ID identifies a foreign object.
@@ -26,6 +24,8 @@ type Policy struct {
 	ID
 	Settings []Setting
 	Targets  []Target
+	// Implicit is set if the policy can apply to Gateways that it does not name.
+	Implicit *Implicit
 }
 
 // Target selects objects of one kind. An empty Namespace, Name or Section matches all.
@@ -48,6 +48,11 @@ func Parse(o *unstructured.Unstructured) *Policy {
 	kind, known := Find(groupKind)
 	p := &Policy{ID: ID{groupKind.Group, groupKind.Kind, o.GetNamespace(), o.GetName()}}
 
+	if known && p.Group == kongGroup {
+		p.parseKongPlugin(o)
+		return p
+	}
+
 	spec := maps.Clone(as[object](o.Object["spec"]))
 	for _, ref := range targetReferences(groupKind.Group, spec) {
 		t := parseTarget(as[object](ref), p.Namespace)
@@ -57,7 +62,11 @@ func Parse(o *unstructured.Unstructured) *Policy {
 		}
 	}
 
-	for _, key := range append(TargetFields(), "selector", "mergeType") {
+	if known && isIstio(p.Group) && spec["targetRef"] == nil && len(as[[]any](spec["targetRefs"])) == 0 {
+		p.Implicit = istioWorkloads(p.Namespace, spec)
+	}
+
+	for _, key := range append(TargetFields(), "selector", "workloadSelector", "mergeType") {
 		delete(spec, key)
 	}
 	p.Settings = merge(kind.classify("", spec))
@@ -72,16 +81,13 @@ func TargetFields() []string { return []string{"targetRef", "targetRefs", "targe
 
 func targetReferences(group string, spec object) []any {
 	refs := slices.Concat([]any{spec["targetRef"]}, as[[]any](spec["targetRefs"]), as[[]any](spec["targetSelectors"]))
-	if !strings.HasSuffix(group, ".istio.io") {
+	if !isIstio(group) {
 		return refs
 	}
 
 	// Istio's policies can select the Pods of a Gateway instead.
-	podLabels := as[object](as[object](spec["selector"])["matchLabels"])
-	for _, key := range []string{gwv1.GroupName + "/gateway-name", "istio.io/gateway-name"} {
-		if name := podLabels[key]; name != nil {
-			refs = append(refs, object{"kind": "Gateway", "name": name})
-		}
+	if name := selectedGateway(istioPodLabels(spec)); name != "" {
+		refs = append(refs, object{"kind": "Gateway", "name": name})
 	}
 	return refs
 }

@@ -99,7 +99,7 @@ func classifyAuthorization(value any) (settings []Setting) {
 		principal := as[object](rule["principal"])
 		ranges := textsIn(principal["clientCIDRs"])
 		switch {
-		case len(ranges) == 0 || len(principal) > 1 || rule["operation"] != nil:
+		case len(ranges) == 0 || len(principal) > 1 || rule["operation"] != nil || rule["cel"] != nil:
 			return []Setting{{Needs: Unknown}}
 		case rule["action"] == "Allow":
 			allowed = append(allowed, ranges...)

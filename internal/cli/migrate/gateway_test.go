@@ -66,6 +66,17 @@ func TestCheckOfGatewayRoute(t *testing.T) {
 	}
 	compression := envoy("BackendTrafficPolicy", onEditor+`targetSelectors: [{kind: Gateway}], compression: [{type: Gzip}]`)
 	authenticator := replacement(`externalAuth: {protocol: HTTP, backendRef: {name: sso, port: 80}}`)
+	curves := envoy("ClientTrafficPolicy", `targetRefs: [{kind: Gateway, name: edge}], tls: {ecdhCurves: [X25519]}`)
+	gatewayPasswords := func(more string) string {
+		return shopObjectYAML("gateway.fairlead.dev/v1alpha1", "RoutePolicy", "edge",
+			`targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: edge}], basicAuth: {secretName: users}`+more)
+	}
+	exemption := gatewayPasswords(`, noAuthRoutes: [{kind: HTTPRoute, namespace: shop, name: editor}]`)
+	istio := func(namespace, spec string) string {
+		return strings.Replace(shopObjectYAML("security.istio.io/v1", "AuthorizationPolicy", "old", spec), "shop", namespace, 1)
+	}
+	const kong = "---\napiVersion: configuration.konghq.com/v1\nkind: KongClusterPlugin\n" +
+		"metadata: {name: keys, labels: {global: 'true'}}\nplugin: key-auth\n"
 
 	for name, c := range map[string]struct {
 		input string
@@ -84,7 +95,17 @@ func TestCheckOfGatewayRoute(t *testing.T) {
 		"missing Gateway":    {editorRouteYAML("") + passwords, Blocked, "set basicAuth"},
 		"missing filter":     {filtered, Blocked, "may restrict"},
 		"filter":             {filtered + middleware, Blocked, "set externalAuth"},
-		"replaced filter":    {filtered + middleware + authenticator, Changes, "status 500"},
+		"replaced filter":    {filtered + middleware + authenticator, Blocked, "status 500"},
+		"TLS curves":         {plain + curves, Changes, "set fairlead.dev/curves"},
+		"ranges with CEL":    {plain + strings.Replace(office, "action:", "cel: a, action:", 1), Blocked, "may restrict"},
+		"exempt route":       {plain + passwords + exemption, Blocked, "set basicAuth"},
+		"other passwords":    {plain + gatewayPasswords("") + replacement(`basicAuth: {secretName: own}`), Blocked, "noAuthRoutes"},
+		"Istio namespace":    {plain + istio("shop", ""), Blocked, "AuthorizationPolicy shop/old"},
+		"Istio mesh":         {plain + istio("istio-system", "rules: [{}]"), Blocked, "AuthorizationPolicy istio-system/old"},
+		"Istio other root":   {plain + istio("mesh", ""), Changes, "may apply"},
+		"Istio Pod labels":   {plain + istio("shop", "selector: {matchLabels: {app: editor}}"), Blocked, "may restrict"},
+		"Istio other Pods":   {plain + istio("shop", "selector: {matchLabels: {app: db}}"), Changes, "may apply"},
+		"global Kong plugin": {plain + kong, Blocked, "the plugin key-auth"},
 		"same port":          {plain + edgeGatewayYAML("team"), Blocked, "shop/team; make one a ListenerSet"},
 	} {
 		t.Run(name, func(t *testing.T) { wantGatewayState(t, Check(readText(t, c.input)), "HTTPRoute", c.want, c.text) })

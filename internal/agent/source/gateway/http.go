@@ -179,5 +179,5 @@ func unsupportedFilter(filter gwv1.HTTPRouteFilter) error {
 	if ref := filter.ExtensionRef; ref != nil {
 		name += fmt.Sprintf(" (%s %s)", ref.Kind, ref.Name)
 	}
-	return fmt.Errorf("the filter %s is not supported and %s", name, replaceUnknown)
+	return fmt.Errorf("requests get status 500 because the filter %s is not supported and %s", name, replaceUnknown)
 }

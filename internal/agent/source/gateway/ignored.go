@@ -22,6 +22,9 @@ import (
 // maxListedSettings limits a list in the message of a condition.
 const maxListedSettings = 4
 
+// kongPlugins on a Service applies plugins to all routes that use it.
+const kongPlugins = "konghq.com/plugins"
+
 // ignoredSettings holds problems with the reasons ProtectionIgnored and SettingIgnored.
 type ignoredSettings []*diag.Problem
 
@@ -135,6 +138,12 @@ func usesDefaultGateways(value gwv1.GatewayDefaultScope) bool {
 // ignored returns what is ignored of a route and its backends, protections first.
 func (b *binding) ignored() ignoredSettings {
 	ignored := ignoredSettings(lostProtections(b.model.foreignUses(b.targetedScopes)...))
+	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
+		if service := b.backends[name].port.service; service.GetAnnotations()[kongPlugins] != "" {
+			ignored = append(ignored, problemf(feedback.ReasonProtectionIgnored,
+				"Fairlead ignores the annotation %s of Service %s, which %s", kongPlugins, keyOf(service), replaceUnknown))
+		}
+	}
 	ignored.addAnnotations(proxyAnnotations(b.route, v1alpha1.AnnotationMultiCluster))
 	if usesDefaultGateways(b.route.defaultScope()) {
 		ignored.addf("spec.useDefaultGateways is not supported; name each Gateway in spec.parentRefs")

@@ -53,6 +53,7 @@ type preview struct {
 	// objects holds the objects of Kinds as they are before the move, and foreign all others.
 	objects  map[reference]client.Object
 	foreign  map[foreignpolicy.ID]*unstructured.Unstructured
+	implicit []*foreignpolicy.Policy
 	verdicts map[string]*Verdict
 }
 
@@ -76,6 +77,7 @@ func Preview(in PreviewInput) map[string]*Verdict {
 			p.checkParent(owner)
 		}
 		p.checkParameters(g)
+		p.checkImplicitPolicies(g)
 		p.checkSharing(g)
 	}
 	for _, r := range p.model.routes {
@@ -103,6 +105,9 @@ func (p *preview) addObject(o *unstructured.Unstructured) {
 	case typed == nil:
 		parsed := foreignpolicy.Parse(o)
 		p.foreign[parsed.ID] = o
+		if parsed.Implicit != nil {
+			p.implicit = append(p.implicit, parsed)
+		}
 		if len(parsed.Targets) > 0 {
 			p.model.foreignPolicies = append(p.model.foreignPolicies, parsed)
 		}
@@ -196,13 +201,35 @@ func (p *preview) addForeignChanges(v *Verdict, uses ...foreignUse) {
 	}
 }
 
-// checkReferenced adds what is lost with a filter or with parameters.
-func (p *preview) checkReferenced(v *Verdict, o *unstructured.Unstructured, scopes []scope) (losesProtection bool) {
-	use := foreignUse{foreignpolicy.Parse(o), scopes}
-	lost := lostProtections(use)
-	v.add(lost...)
+// checkUse adds what is lost with a foreign object that does not name its targets.
+func (p *preview) checkUse(v *Verdict, use foreignUse) {
+	v.add(lostProtections(use)...)
 	p.addForeignChanges(v, use)
-	return len(lost) > 0
+}
+
+// checkImplicitPolicies reports the policies for a whole namespace, mesh or controller.
+func (p *preview) checkImplicitPolicies(g *gateway) {
+	controller := p.classOf(g.spec).Spec.ControllerName
+	if controller == v1alpha1.GatewayController {
+		return
+	}
+
+	v := p.verdict(titleOf(kindGateway, g))
+	original := p.objects[reference{kindGateway, keyOf(g)}].(*gwv1.Gateway)
+	var uncertain []string
+	for _, foreign := range p.implicit {
+		switch foreign.Implicit.Reach(original, string(controller)) {
+		case foreignpolicy.Applies:
+			p.checkUse(v, foreignUse{foreign, g.scopes(wholeTarget)})
+		case foreignpolicy.MayApply:
+			uncertain = append(uncertain, foreign.String())
+		case foreignpolicy.DoesNotApply:
+		}
+	}
+	if len(uncertain) > 0 {
+		v.changef("%s may apply to the Gateway's current Pods, for example from the root namespace of a mesh; "+
+			"if so, first replace any protection with a RoutePolicy", diag.List(uncertain, maxListedSettings))
+	}
 }
 
 func foreignID(ref gwv1.LocalObjectReference, namespace string) foreignpolicy.ID {
@@ -215,7 +242,7 @@ func (p *preview) checkParameters(g *gateway) {
 		id := foreignpolicy.ID{Group: string(group), Kind: string(kind), Namespace: namespace, Name: name}
 		if o := p.foreign[id]; o != nil {
 			if _, known := foreignpolicy.Find(o.GroupVersionKind().GroupKind()); known {
-				p.checkReferenced(v, o, g.scopes(wholeTarget))
+				p.checkUse(v, foreignUse{foreignpolicy.Parse(o), g.scopes(wholeTarget)})
 				return
 			}
 		}
@@ -327,14 +354,15 @@ func (p *preview) checkBinding(v *Verdict, b *binding) {
 }
 
 func (p *preview) checkFilter(v *Verdict, id foreignpolicy.ID, scopes []scope) {
+	v.blockf("every request to a rule with the filter %s gets status 500; replace the filter, and remove it "+
+		"(if it restricts access, only once the old Gateway has stopped)", id)
+
 	o := p.foreign[id]
 	if o == nil {
 		v.blockf("the filter %s is unknown and %s", id, replaceUnknown)
 		return
 	}
-	if losesProtection := p.checkReferenced(v, o, scopes); !losesProtection {
-		v.changef("its rules with the filter %s answer with status 500; remove the filter once the old Gateway has stopped", id)
-	}
+	p.checkUse(v, foreignUse{foreignpolicy.Parse(o), scopes})
 }
 
 // checkMissingTargets reports the restrictions of objects that the manifests lack, such as those of charts.
