@@ -1,14 +1,20 @@
 package ingressnginx
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// harmlessCipherExclusions match none of the supported cipher suites.
-var harmlessCipherExclusions = []string{"!aNULL", "!eNULL", "!EXPORT", "!LOW", "!DES", "!3DES", "!RC4", "!MD5", "!PSK", "!DSS"}
+var (
+	// idleCipher matches the entries that make no difference: suites of TLS 1.3, suites that need ssl-dh-param, and
+	// exclusions of what the proxies never offer.
+	idleCipher = regexp.MustCompile(`^(TLS(13)?[-_]|DHE-|EDH-|!([ae]?NULL|ADH|EXP|EXPORT|LOW|3?DES|RC4|MD5|PSK|SRP|DSS|CAMELLIA|SEED)$)`)
+	// cipherName matches a single suite, as opposed to an expression such as HIGH or EECDH+AESGCM.
+	cipherName = regexp.MustCompile(`^\w+(-\w+)+$`)
+)
 
 func (p *parser) parseCiphers() {
 	text := p.take("ssl-ciphers")
@@ -16,24 +22,25 @@ func (p *parser) parseCiphers() {
 		return
 	}
 
-	p.cipherSuites = parseCipherList(text)
+	p.cipherSuites, _, _ = ParseCipherList(text)
 	if p.cipherSuites == nil {
 		p.ignore("ssl-ciphers", "names such as ECDHE-RSA-AES128-GCM-SHA256, separated by colons, without keywords such as HIGH")
 	}
 }
 
-// parseCipherList returns the supported suites in an OpenSSL cipher list. Like OpenSSL, it skips other
-// names. It returns nil if none remains, or if the list depends on keywords or operators.
-func parseCipherList(text string) (suites []string) {
-	supported := lb.CipherSuites()
+// ParseCipherList returns the suites in an OpenSSL cipher list. It fails if the list depends on keywords or operators.
+func ParseCipherList(text string) (supported, unsupported []string, ok bool) {
+	offered := lb.CipherSuites()
 	for name := range strings.FieldsFuncSeq(text, func(r rune) bool { return strings.ContainsRune(":, \n", r) }) {
 		switch {
-		case slices.Contains(harmlessCipherExclusions, name), slices.Contains(suites, name):
-		case slices.Contains(supported, name):
-			suites = append(suites, name)
-		case strings.ContainsAny(name[:1], "!+-@"), !strings.ContainsAny(name, "-_"):
-			return nil
+		case idleCipher.MatchString(name), slices.Contains(supported, name):
+		case slices.Contains(offered, name):
+			supported = append(supported, name)
+		case cipherName.MatchString(name):
+			unsupported = append(unsupported, name)
+		default:
+			return nil, nil, false
 		}
 	}
-	return suites
+	return supported, unsupported, true
 }

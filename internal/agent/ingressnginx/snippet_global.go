@@ -24,6 +24,8 @@ type GlobalSnippet struct {
 	SetsTLS, TrustsProxies bool
 	// Rest holds the other directives.
 	Rest string
+	// FiltersClients is true if Rest has allow or deny outside of blocks.
+	FiltersClients bool
 }
 
 // SplitGlobalSnippet keeps a text that it cannot parse in Rest, so that ValidateClass reports the cause.
@@ -42,6 +44,9 @@ func SplitGlobalSnippet(text string) GlobalSnippet {
 			snippet.SetsTLS = true
 		case "set_real_ip_from", "real_ip_header", "real_ip_recursive":
 			snippet.TrustsProxies = true
+		case "allow", "deny":
+			snippet.FiltersClients = true
+			rest = append(rest, d)
 		default:
 			rest = append(rest, d)
 		}

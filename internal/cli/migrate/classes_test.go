@@ -67,6 +67,7 @@ func TestClassWithoutARestrictionRefusesAllClients(t *testing.T) {
 		"variable in Service":  strings.Replace(controllerYAML(""), "ports:", `loadBalancerSourceRanges: ["${OFFICE}"], ports:`, 1),
 		"too many patterns":    controllerYAML(`block-referers: "` + strings.Repeat("a,", 257) + `"`),
 		"Lua":                  controllerYAML(`location-snippet: "access_by_lua_file /check.lua;"`),
+		"deny in a snippet":    controllerYAML(`http-snippet: "deny 192.0.2.1;"`),
 		"missing headers":      controllerYAML("proxy-set-headers: edge/missing"),
 		"missing ConfigMap":    deploymentYAML,
 	} {
@@ -81,6 +82,28 @@ func TestClassWithoutARestrictionRefusesAllClients(t *testing.T) {
 				t.Errorf("got %+v and %+v, want findings only for the class, and no moves", r.Hosts, r.Moves)
 			}
 		})
+	}
+}
+
+func TestClassFindingsNameTheRemedy(t *testing.T) {
+	for data, want := range map[string]string{
+		`server-snippet: "allow 192.0.2.0/24; deny all;"`: "to whitelist-source-range",
+		`ssl-ciphers: "TLSv1.2:!aNULL"`:                   "OpenSSL expression",
+		`ssl-ciphers: RC4-SHA`:                            "does not offer RC4-SHA",
+	} {
+		r := Check(readText(t, controllerYAML(data)+ingressYAML("a/shop", "", "shop.test")))
+		if got := fmt.Sprint(r.Classes); !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %q", data, got, want)
+		}
+	}
+}
+
+func TestSchemaHasTheLimitsOfTheCRD(t *testing.T) {
+	for length, valid := range map[int]bool{4096: true, 4097: false} {
+		err := checkSchema(classSpec{DefaultAnnotations: map[string]string{"a": strings.Repeat("b", length)}})
+		if (err == nil) != valid {
+			t.Errorf("an annotation of %d characters: got the error %v", length, err)
+		}
 	}
 }
 

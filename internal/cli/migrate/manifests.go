@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"regexp"
-	"slices"
-	"strings"
 
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
@@ -71,26 +69,6 @@ func validateSpec(spec classSpec) error {
 		return errors.New(problems[0].Message)
 	}
 	return checkSchema(spec)
-}
-
-// checkSchema applies the limits of the CRD that the settings of a controller can exceed.
-func checkSchema(spec classSpec) error {
-	block := ptr.Deref(spec.Block, ingressv1.Block{})
-	headers := ptr.Deref(spec.Headers, ingressv1.Headers{})
-	paths := slices.Concat(spec.NoAuthPaths, spec.NoRedirectPaths)
-	texts := slices.Concat(paths, block.UserAgents, block.Referers)
-
-	switch {
-	case max(len(spec.SourceRanges), len(block.SourceRanges), len(block.UserAgents), len(block.Referers)) > 256:
-		return errors.New("it has more than 256 entries; merge some")
-	case max(len(spec.NoAuthPaths), len(spec.NoRedirectPaths), len(headers.Request), len(headers.Response)) > 32:
-		return errors.New("it has more than 32 entries; remove some")
-	case slices.ContainsFunc(texts, func(text string) bool { return len(text) > 256 }):
-		return errors.New("an entry has more than 256 characters; split or shorten it")
-	case slices.ContainsFunc(paths, func(path string) bool { return !strings.HasPrefix(path, "/") }):
-		return errors.New("a path does not start with a slash; correct it")
-	}
-	return nil
 }
 
 // fieldsOf returns the values in spec by paths such as block.userAgents.

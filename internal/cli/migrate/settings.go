@@ -243,7 +243,10 @@ func (c *class) translateSnippets() {
 			c.report(Changes, "%s trusts a proxy in front; copy set_real_ip_from and real_ip_header to "+
 				"spec.ingress.trustedProxies and spec.ingress.clientAddressHeader of the LoadBalancerClass", snippet.key)
 		}
-		if parts.Rest != "" {
+		if parts.FiltersClients && snippet.annotation == "server-snippet" {
+			c.loseRestriction("The class lacks %s, which has allow or deny; in the controller's ConfigMap, move the denied ranges to "+
+				`denylist-source-range, and those allowed before "deny all" to whitelist-source-range, then check again`, snippet.key)
+		} else if parts.Rest != "" {
 			earlier := c.spec.DefaultAnnotations[nginxPrefix+snippet.annotation]
 			c.restrict(snippet.key, setDefault(snippet.annotation, earlier+parts.Rest))
 		}

@@ -2,11 +2,11 @@ package migrate
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lb"
 )
@@ -16,12 +16,6 @@ var (
 	curveNames  = map[string]string{
 		"x25519": "X25519", "prime256v1": "P-256", "secp256r1": "P-256", "secp384r1": "P-384", "secp521r1": "P-521",
 	}
-
-	// idleCipher matches the entries of ssl-ciphers that make no difference: suites of TLS 1.3, suites that need
-	// ssl-dh-param, and exclusions of what the proxies never offer.
-	idleCipher = regexp.MustCompile(`^(TLS|DHE-|EDH-|!([ae]?NULL|ADH|EXP|EXPORT|LOW|3?DES|RC4|MD5|PSK|SRP|DSS|CAMELLIA|SEED)$)`)
-	// cipherName matches a single suite, as opposed to an expression such as HIGH or EECDH+AESGCM.
-	cipherName = regexp.MustCompile(`^\w+(-\w+)+$`)
 )
 
 func (c *class) translateHSTS() {
@@ -92,47 +86,39 @@ func (c *class) translateCiphers() {
 		return
 	}
 
-	names := slices.DeleteFunc(splitOpenSSLList(c.controller.value(key)), idleCipher.MatchString)
-	if slices.ContainsFunc(names, func(name string) bool { return !cipherName.MatchString(name) }) {
+	suites, unsupported, ok := ingressnginx.ParseCipherList(c.controller.value(key))
+	if !ok {
 		c.report(Changes, "%s is an OpenSSL expression, so the class has the default ciphers; "+
 			"list the names that openssl ciphers prints for it in spec.tls.cipherSuites", key)
 		return
 	}
-	if suites := c.keepSupported(key, names, lb.CipherSuites()); len(suites) > 0 {
+	c.reportNotOffered(key, unsupported)
+	if len(suites) > 0 {
 		c.translate(key, func(s *classSpec) { ensure(&s.TLS).CipherSuites = suites })
 	}
 }
 
 func (c *class) translateCurves() {
 	const key = "ssl-ecdh-curve"
-	var names []string
-	for _, name := range splitOpenSSLList(c.controller.value(key)) {
-		if name != "auto" {
-			names = append(names, cmp.Or(curveNames[name], name))
+	var curves, unsupported []string
+	for name := range strings.SplitSeq(c.controller.value(key), ":") {
+		curve := cmp.Or(curveNames[name], name)
+		switch {
+		case name == "", name == "auto", slices.Contains(curves, curve):
+		case slices.Contains(lb.Curves(), curve):
+			curves = append(curves, curve)
+		default:
+			unsupported = append(unsupported, name)
 		}
 	}
-	if curves := c.keepSupported(key, names, lb.Curves()); len(curves) > 0 {
+	c.reportNotOffered(key, unsupported)
+	if len(curves) > 0 {
 		c.translate(key, func(s *classSpec) { ensure(&s.TLS).Curves = curves })
 	}
 }
 
-func splitOpenSSLList(text string) []string {
-	return strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(":, \n", r) })
-}
-
-// keepSupported returns the supported names without duplicates, and reports the others.
-func (c *class) keepSupported(key string, names, supported []string) []string {
-	var kept, lost []string
-	for _, name := range names {
-		switch {
-		case !slices.Contains(supported, name):
-			lost = append(lost, name)
-		case !slices.Contains(kept, name):
-			kept = append(kept, name)
-		}
+func (c *class) reportNotOffered(key string, names []string) {
+	if len(names) > 0 {
+		c.report(Changes, "Fairlead does not offer %s from %s; update the clients that support nothing else", diag.List(names, 5), key)
 	}
-	if len(lost) > 0 {
-		c.report(Changes, "Fairlead does not offer %s from %s; update the clients that support nothing else", diag.List(lost, 5), key)
-	}
-	return kept
 }
