@@ -103,6 +103,9 @@ func describePolicy(spec *policyv1.RoutePolicySpec) string {
 	if spec.ExternalAuth != nil {
 		settings = append(settings, "authentication by Service "+spec.ExternalAuth.BackendRef.Name)
 	}
+	for _, route := range spec.NoAuthRoutes {
+		settings = append(settings, fmt.Sprintf("no authentication for %s %s/%s", route.Kind, route.Namespace, route.Name))
+	}
 	if limits := spec.ClientLimits; limits != nil {
 		addLimit := func(limit int32, unit string) {
 			if limit > 0 {

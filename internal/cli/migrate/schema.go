@@ -28,10 +28,7 @@ func readClassSchema() (*openapi.Schema, error) {
 			continue
 		}
 
-		encoded, err := json.Marshal(spec.list("versions")[0].at("schema.openAPIV3Schema.properties.spec").value)
-		if err != nil {
-			return nil, err
-		}
+		encoded := spec.list("versions")[0].at("schema.openAPIV3Schema.properties.spec").encode()
 		schema := &openapi.Schema{}
 		return schema, json.Unmarshal(encoded, schema)
 	}
