@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"fairlead.dev/fairlead/test/cluster"
 )
 
 // TestGatewayAPI runs a sample of the conformance suite, and then follows the guide. TestConformance
@@ -48,8 +50,8 @@ func TestGatewayAPI(t *testing.T) {
 	g.run("Clean up")
 }
 
-// policyAuthenticationScript protects one of two Gateways with the same address. The authenticator answers
-// every HTTP request with status 200, so the limit of forwardBody shows that the proxies ask it.
+// policyAuthenticationScript protects one of two Gateways with the same address. The authenticator requires
+// the cookie "session".
 const policyAuthenticationScript = `
 IP=$(kubectl get gateway store -o jsonpath='{.status.addresses[0].value}')
 await() {
@@ -62,19 +64,30 @@ await() {
   return 1
 }
 
-trap 'kubectl delete routepolicy login' EXIT
+trap 'kubectl delete routepolicy,service,deployment login' EXIT
+kubectl create deployment login --image ` + cluster.EchoImage + `
+kubectl expose deployment login --port 80 --target-port 8080
+kubectl wait deployment/login --for=condition=Available --timeout=1m
 kubectl apply -f - <<END
 apiVersion: gateway.fairlead.dev/v1alpha1
 kind: RoutePolicy
 metadata: {name: login}
 spec:
   targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: preview}]
-  externalAuth: {protocol: HTTP, backendRef: {name: store-v1, port: 80}, forwardBody: {maxSize: 4}}
+  externalAuth:
+    protocol: HTTP
+    backendRef: {name: login, port: 80}
+    http: {path: /authenticate, allowedHeaders: [Cookie]}
+    forwardBody: {maxSize: 4}
 END
-await 413 8000 -d too-long
-await 200 8000
+await 401 8000
+await 413 8000 -b session=alice -d too-long
+await 200 8000 -b session=alice
 
 kubectl patch routepolicy login --type=merge -p '{"spec": {"externalAuth": {"backendRef": {"name": "missing"}}}}'
 await 500 8000
 await 200 80
+
+kubectl patch routepolicy login --type=merge -p '{"spec": {"noAuthRoutes": [{"kind": "HTTPRoute", "namespace": "default", "name": "preview"}]}}'
+await 200 8000
 `

@@ -83,6 +83,11 @@ func serveHTTP(held *sync.WaitGroup) error {
 	if key := os.Getenv("KEY_AUTHORIZATION"); key != "" {
 		mux.HandleFunc("/.well-known/acme-challenge/", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, key) })
 	}
+	mux.HandleFunc("/authenticate/", func(w http.ResponseWriter, r *http.Request) {
+		if _, err := r.Cookie("session"); err != nil {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	})
 	mux.HandleFunc("/hold", func(w http.ResponseWriter, r *http.Request) {
 		held.Add(1)
 		defer held.Done()
