@@ -19,19 +19,19 @@ func TestEnvoyKnowsItsMemoryLimit(t *testing.T) {
 	if container.Resources.Limits.Memory().IsZero() {
 		t.Error("the container has no memory limit")
 	}
-	if want := []string{"--config-yaml", envoy.MemoryLimitOption("$(MEMORY_LIMIT)")}; !slices.Equal(container.Args, want) {
-		t.Errorf("the container has the arguments %q, want %q", container.Args, want)
+	if want := "--memory-limit=$(MEMORY_LIMIT)"; !slices.Contains(container.Command, want) {
+		t.Errorf("the container has the command %q, want one with %q", container.Command, want)
 	}
 	if env := container.Env[0]; env.Name != "MEMORY_LIMIT" || env.ValueFrom.ResourceFieldRef.Resource != "limits.memory" {
 		t.Errorf("got the variable %v, want MEMORY_LIMIT with the container's limit", env)
 	}
 
-	unit := string(read(t, "systemd/fairlead-envoy.service"))
+	unit := string(read(t, "systemd/fairlead-envoy@.service"))
 	_, rest, _ := strings.Cut(unit, "\nMemoryMax=")
 	limit, _, _ := strings.Cut(rest, "\n")
-	for _, want := range []string{"\nEnvironment=MEMORY_LIMIT=" + limit + "\n", envoy.MemoryLimitOption("${MEMORY_LIMIT}")} {
+	for _, want := range []string{"\nEnvironment=MEMORY_LIMIT=" + limit + "\n", "--memory-limit=${MEMORY_LIMIT}"} {
 		if !strings.Contains(unit, want) {
-			t.Errorf("fairlead-envoy.service lacks %q", want)
+			t.Errorf("fairlead-envoy@.service lacks %q", want)
 		}
 	}
 }
@@ -48,10 +48,10 @@ func TestProxyIsInGroupOfEnvoy(t *testing.T) {
 }
 
 func TestEnvoyUnitHasNoPrivileges(t *testing.T) {
-	lines := strings.Split(string(read(t, "systemd/fairlead-envoy.service")), "\n")
+	lines := strings.Split(string(read(t, "systemd/fairlead-envoy@.service")), "\n")
 	for _, want := range []string{"User=fairlead-envoy", "CapabilityBoundingSet=", "NoNewPrivileges=yes"} {
 		if !slices.Contains(lines, want) {
-			t.Errorf("fairlead-envoy.service lacks the line %q", want)
+			t.Errorf("fairlead-envoy@.service lacks the line %q", want)
 		}
 	}
 }

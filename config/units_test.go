@@ -38,7 +38,7 @@ func TestUnitsAreValid(t *testing.T) {
 			t.Fatalf("%s has no ExecStart", unit)
 		}
 		verify(t, unit, start[1], text)
-		if filepath.Base(start[1]) != "fairlead" {
+		if strings.HasPrefix(start[2], "envoy run ") {
 			continue
 		}
 		words := strings.Fields(start[2])

@@ -30,6 +30,6 @@ func newRootCommand() *cobra.Command {
 	}
 	root.PersistentFlags().StringVar(&log.Level, "log-level", "info", "log level: debug, info, warn or error")
 	root.AddCommand(newAgentCommand(log), newAPIProxyCommand(log), newHookCommand(), newManagerCommand(log), newProxyCommand(log))
-	root.AddCommand(newServeNonceCommand(), newRequestNonceCommand())
+	root.AddCommand(newEnvoyCommand(log), newServeNonceCommand(), newRequestNonceCommand())
 	return root
 }

@@ -1,5 +1,5 @@
 # Runs Envoy beside each proxy. It has its own Pod, so it keeps serving while the proxy's Pod is
-# replaced. Replacing Envoy closes its connections, so drain the proxy before you delete this Pod.
+# replaced. During an update, the old and the new Envoy share their ports.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -13,8 +13,11 @@ spec:
     matchLabels:
       app.kubernetes.io/name: fairlead
       app.kubernetes.io/component: envoy
+  # The old Envoy keeps accepting connections until the new one has served for this long.
+  minReadySeconds: 10
   updateStrategy:
-    type: OnDelete
+    type: RollingUpdate
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   template:
     metadata:
       labels:
@@ -30,25 +33,51 @@ spec:
       # Envoy resolves only the name of an OpenTelemetry collector, which can be a Service.
       dnsPolicy: ClusterFirstWithHostNet
       priorityClassName: system-node-critical
+      # This must exceed --drain-time by 10 seconds.
+      terminationGracePeriodSeconds: 130
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
         # SELinux denies the default container type access to the proxy's sockets.
         seLinuxOptions: {type: spc_t}
+      initContainers:
+      - name: install
+        image: fairlead
+        imagePullPolicy: IfNotPresent
+        args: [envoy, install, /supervisor/fairlead]
+        resources:
+          requests: {cpu: 250m, memory: 128Mi}
+          limits: {memory: 256Mi}
+        securityContext:
+          runAsGroup: 65529
+          runAsUser: 65529
+          runAsNonRoot: true
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities: {drop: [ALL]}
+          seccompProfile: {type: RuntimeDefault}
+        volumeMounts:
+        - {name: supervisor, mountPath: /supervisor}
       containers:
       - name: envoy
         image: envoyproxy/envoy:distroless-v1.40.0
         imagePullPolicy: IfNotPresent
+        # The supervisor drains Envoy on SIGTERM, and exits if Envoy hangs. Envoy sheds load near the memory limit.
+        command: [/supervisor/fairlead, envoy, run, --memory-limit=$(MEMORY_LIMIT), --drain-time=120s]
         # Only components that see no requests log warnings and errors. The others would quote queries.
-        command: [envoy, --config-path, /etc/envoy/envoy.json, --disable-hot-restart, --ignore-unknown-dynamic-fields,
+        args: [--, envoy, --config-path, /etc/envoy/envoy.json, --disable-hot-restart, --ignore-unknown-dynamic-fields,
           --log-level, critical, --component-log-level, "main:warn,config:warn,upstream:warn,runtime:warn,conn_handler:warn"]
-        # Envoy sheds load as it approaches the container's memory limit.
-        args:
-        - --config-yaml
-        - "{layered_runtime: {layers: [{name: memory, static_layer: {fairlead.memory_limit: $(MEMORY_LIMIT)}}]}}"
         env:
         - name: MEMORY_LIMIT
           valueFrom: {resourceFieldRef: {resource: limits.memory}}
+        - name: ENVOY_ID
+          valueFrom: {fieldRef: {fieldPath: metadata.uid}}
+        # A restart would not help an Envoy that waits for its proxy.
+        startupProbe:
+          exec: {command: [/supervisor/fairlead, envoy, wait, --timeout=20s]}
+          periodSeconds: 2
+          timeoutSeconds: 30
+          failureThreshold: 1000000
         # On a busy node, Envoy gets CPU time in proportion to this request. Raise it for heavy TLS traffic.
         resources:
           requests: {cpu: 250m, memory: 128Mi}
@@ -65,7 +94,10 @@ spec:
         volumeMounts:
         - {name: config, mountPath: /etc/envoy, readOnly: true}
         - {name: sockets, mountPath: /run/fairlead/envoy}
+        - {name: supervisor, mountPath: /supervisor, readOnly: true}
       volumes:
+      - name: supervisor
+        emptyDir: {}
       - name: config
         configMap: {name: fairlead-envoy}
       # The Pod waits until the proxy has prepared this directory.

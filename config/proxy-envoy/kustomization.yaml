@@ -2,6 +2,10 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../proxy, envoy.yaml]
+images:
+- name: fairlead
+  newName: fairlead
+  newTag: latest
 configMapGenerator:
 - name: fairlead-envoy
   namespace: fairlead-hosts

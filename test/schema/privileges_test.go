@@ -64,7 +64,8 @@ func checkPrivileges(t *testing.T, manifests string) {
 			"/run/fairlead", "/var/lib/fairlead", "NET_ADMIN", "NET_BIND_SERVICE", "NET_RAW",
 			"fixed ID", "hostNetwork", "root", "spc_t",
 		},
-		"envoy": {"/run/fairlead/envoy", "fixed ID", "hostNetwork", "spc_t"},
+		"envoy":   {"/run/fairlead/envoy", "fixed ID", "hostNetwork", "spc_t"},
+		"install": {"/run/fairlead/envoy", "fixed ID", "hostNetwork", "spc_t"}, // It is in Envoy's Pod.
 		"api-proxy": {
 			"/etc/kubernetes/kubelet.conf", "/var/lib/fairlead-api-proxy", "/var/lib/kubelet/pki",
 			"fixed ID", "hostNetwork", "root", "spc_t",

@@ -35,7 +35,23 @@ rules:
 {{- /* Merging keeps the memory limit if the values set only requests. */}}
 {{- $resources := mergeOverwrite $envoy.resources (.Values.envoy.resources | default dict) }}
 {{- $values := merge (pick .Values.proxy "nodeSelector" "tolerations") .Values.envoy }}
-{{ include "fairlead.workload" (dict "root" . "file" $file "values" (set $values "resources" $resources) "image" $image "affinity" $affinity) }}
+{{- $_ := set $values "resources" $resources }}
+{{- /* Envoy reads its files only when it starts. */}}
+{{- $annotations := dict "checksum/config" (print (.Files.Get "config/proxy-envoy/envoy.json") $otlp.caBundle | sha256sum) }}
+{{- $options := dict "root" . "file" $file "values" $values "image" $image "affinity" $affinity "annotations" $annotations }}
+{{- $daemonSet := include "fairlead.workload" $options | fromYaml }}
+{{- $pod := $daemonSet.spec.template.spec }}
+{{- $container := first $pod.containers }}
+{{- $install := first $pod.initContainers }}
+{{- $_ = set $install "image" (.Values.envoy.supervisorImage | default (include "fairlead.image" .)) }}
+{{- $_ = set $install "securityContext" $container.securityContext }}
+{{- $_ = set $install "resources" $container.resources }}
+{{- with .Values.envoy.drainSeconds }}
+{{- $_ = set $container "command" (append (initial $container.command) (printf "--drain-time=%ds" (int .))) }}
+{{- $_ = set $pod "terminationGracePeriodSeconds" (add . 10) }}
+{{- end }}
+---
+{{ toYaml $daemonSet }}
 ---
 apiVersion: v1
 kind: ConfigMap

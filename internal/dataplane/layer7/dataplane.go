@@ -234,6 +234,12 @@ func (d *Dataplane) SetDraining(draining bool) {
 	}
 }
 
+// NeedsProxy reports whether an ExternalServer makes some requests wait while the proxy is down.
+func (d *Dataplane) NeedsProxy() bool {
+	server, external := d.o.Server.(ExternalServer)
+	return external && server.NeedsProxy()
+}
+
 // OutlivesProxy implements dataplane.HTTP.
 func (d *Dataplane) OutlivesProxy() bool {
 	_, external := d.o.Server.(ExternalServer)

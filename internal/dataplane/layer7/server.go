@@ -45,8 +45,8 @@ type Server interface {
 // ExternalServer is a Server that does not own its process, such as Envoy's.
 type ExternalServer interface {
 	Server
-	// External is a marker, and does nothing.
-	External()
+	// NeedsProxy reports whether some requests wait while the proxy is down. Any goroutine can call it.
+	NeedsProxy() bool
 }
 
 // Config is the complete configuration of a Server. Every backend and certificate that it refers to

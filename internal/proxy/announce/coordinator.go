@@ -83,6 +83,8 @@ type Coordinator struct {
 	// active is true while Run has config, dataplane and links.
 	active    bool
 	departure departure
+	// restarting is true after DrainForRestart.
+	restarting bool
 	// hubAnswered is the time of the last call to HubAnswered.
 	hubAnswered time.Time
 
@@ -220,6 +222,18 @@ func (c *Coordinator) Run(ctx context.Context, key *ecdh.PrivateKey) error {
 		c.handOver(how)
 	}
 	return c.close()
+}
+
+// DrainForRestart leaves the addresses to the peers until Run ends. It does nothing and returns false unless
+// a peer is as fit as this proxy, and can relay the open connections.
+func (c *Coordinator) DrainForRestart() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	isPeer := func(name string) bool { return name != c.options.Name }
+	hasFitPeer := func(s *subnet) bool { return slices.ContainsFunc(s.group.Announcers(), isPeer) }
+	c.restarting = c.active && c.relayEnabled() && slices.ContainsFunc(c.subnets, hasFitPeer)
+	return c.restarting
 }
 
 func (c *Coordinator) departureFor(exit error) departure {
@@ -404,7 +418,7 @@ func (c *Coordinator) localStatus() membership.Status {
 	switch {
 	case c.dataplane.Stopped || c.departure != staying:
 		return membership.Stopped
-	case c.config.Draining:
+	case c.config.Draining || c.restarting:
 		return membership.Draining
 	case c.dataplane.Failing:
 		return membership.Degraded

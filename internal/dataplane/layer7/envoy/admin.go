@@ -15,19 +15,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	"google.golang.org/protobuf/encoding/protodelim"
 )
 
-// admin is a client for Envoy's admin interface. It implements prometheus.Collector.
+// admin is a client for Envoy's admin interface.
 type admin struct {
-	socket   string
-	client   http.Client
-	requests *prometheus.Desc
+	socket string
+	client http.Client
 }
 
 func newAdmin(socket string) *admin {
@@ -39,8 +36,6 @@ func newAdmin(socket string) *admin {
 				return dialNoFollow(ctx, socket)
 			},
 		}},
-		requests: prometheus.NewDesc("fairlead_proxy_http_requests_total",
-			"HTTP requests for a tenant's backends, by class of status code.", []string{"tenant", "code"}, nil),
 	}
 }
 
@@ -168,25 +163,4 @@ func (a *admin) processID() (string, error) {
 func (a *admin) listening(ctx context.Context) (bool, error) {
 	stats, err := a.gauges(ctx, "^listener_manager")
 	return stats["listener_manager.workers_started"] == 1 && stats["listener_manager.total_listeners_warming"] == 0, err
-}
-
-func (a *admin) Describe(out chan<- *prometheus.Desc) { out <- a.requests }
-
-// Collect exports nothing while Envoy is unreachable, so that the other metrics stay available.
-func (a *admin) Collect(out chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
-	defer cancel()
-	stats, _ := a.stats(ctx, `^cluster\.(extra\.\d+\.)?[^.]*\.upstream_rq_[1-5]xx$`)
-
-	type labels struct{ tenant, code string }
-	sums := map[labels]float64{} // See clusterStatName.
-	for name, value := range stats {
-		if prefix, code, ok := strings.Cut(name, ".upstream_rq_"); ok {
-			tenant := prefix[strings.LastIndex(prefix, ".")+1:]
-			sums[labels{tenant, code}] += value
-		}
-	}
-	for l, sum := range sums {
-		out <- prometheus.MustNewConstMetric(a.requests, prometheus.CounterValue, sum, l.tenant, l.code)
-	}
 }

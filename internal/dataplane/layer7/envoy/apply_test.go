@@ -19,7 +19,7 @@ func newConnectedServer(t *testing.T) (*Server, *session) {
 	}
 	t.Cleanup(func() { s.Close(context.Background()) })
 	s.listening = true
-	current := &session{wake: make(chan struct{}, 1)}
+	current := newSession(nil, nil, reporting{})
 	s.addSession(current)
 	return s, current
 }

@@ -21,10 +21,11 @@ const (
 	defaultMemoryLimit = 2 << 30
 )
 
-// MemoryLimitOption returns the value of --config-yaml that tells Envoy its memory limit. bytes is a
-// number, or a reference to a variable that the container runtime or systemd expands.
-func MemoryLimitOption(bytes string) string {
-	return fmt.Sprintf("{layered_runtime: {layers: [{name: memory, static_layer: {%s: %s}}]}}", memoryLimitKey, bytes)
+// MemoryLimitOption returns the value of --config-yaml that tells an Envoy without a Supervisor its memory limit.
+func MemoryLimitOption(bytes string) string { return "{" + memoryLimitField(bytes) + "}" }
+
+func memoryLimitField(bytes string) string {
+	return fmt.Sprintf("layered_runtime: {layers: [{name: memory, static_layer: {%s: %s}}]}", memoryLimitKey, bytes)
 }
 
 // Bootstrap returns Envoy's static configuration, which is both JSON and YAML.
@@ -34,7 +35,7 @@ func Bootstrap(socketDir string) []byte {
 		return quoted
 	}
 	return fmt.Appendf(nil, bootstrap, path(adminSocket), path(xdsSocket), validationTable,
-		memoryLimitKey, int64(defaultMemoryLimit), layer7.MaxConnections, inlineHeaders(), latencyBuckets())
+		memoryLimitKey, int64(defaultMemoryLimit), layer7.MaxConnections, inlineHeaders(), latencyBuckets(), idleSwitchKey)
 }
 
 // inlineHeaders returns a JSON list of the headers that Envoy changes in every request. Envoy reserves
@@ -135,6 +136,7 @@ const bootstrap = `{
     {"suffix": ".rate_limited"},
     {"prefix": "overload."}
   ]}}},
+  "watchdogs": {"main_thread_watchdog": {"kill_timeout": "600s"}, "worker_watchdog": {"kill_timeout": "600s"}},
   "overload_manager": {
     "refresh_interval": "0.1s",
     "buffer_factory_config": {"minimum_account_to_track_power_of_two": 16},
@@ -142,6 +144,10 @@ const bootstrap = `{
       {"name": "heap", "typed_config": {
         "@type": "type.googleapis.com/envoy.extensions.resource_monitors.fixed_heap.v3.FixedHeapConfig",
         "max_heap_size_bytes_runtime": {"runtime_key": %[4]q, "default_value": %[5]d}
+      }},
+      {"name": "idle_switch", "typed_config": {
+        "@type": "type.googleapis.com/envoy.extensions.resource_monitors.fixed_heap.v3.FixedHeapConfig",
+        "max_heap_size_bytes_runtime": {"runtime_key": %[9]q, "default_value": 1000000000000000}
       }},
       {"name": "envoy.resource_monitors.global_downstream_max_connections", "typed_config": {
         "@type": "type.googleapis.com/envoy.extensions.resource_monitors.downstream_connections.v3.DownstreamConnectionsConfig",
@@ -156,10 +162,20 @@ const bootstrap = `{
         "typed_config": {
           "@type": "type.googleapis.com/envoy.config.overload.v3.ScaleTimersOverloadActionConfig",
           "timer_scale_factors": [
-            {"timer": "HTTP_DOWNSTREAM_CONNECTION_IDLE", "min_timeout": "2s"},
             {"timer": "HTTP_DOWNSTREAM_STREAM_IDLE", "min_timeout": "10s"},
             {"timer": "TRANSPORT_SOCKET_CONNECT", "min_timeout": "2s"}
           ]
+        }
+      },
+      {
+        "name": "fairlead.close_idle_connections",
+        "triggers": [
+          {"name": "heap", "scaled": {"scaling_threshold": 0.6, "saturation_threshold": 0.75}},
+          {"name": "idle_switch", "threshold": {"value": 1}}
+        ],
+        "typed_config": {
+          "@type": "type.googleapis.com/envoy.config.overload.v3.ScaleTimersOverloadActionConfig",
+          "timer_scale_factors": [{"timer": "HTTP_DOWNSTREAM_CONNECTION_IDLE", "min_timeout": "2s"}]
         }
       },
       {

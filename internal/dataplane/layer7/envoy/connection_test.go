@@ -67,7 +67,7 @@ func TestCloseEndsSessions(t *testing.T) {
 func TestOnlyNewestEnvoyDeterminesResult(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, old := newConnectedServer(t)
-		newest := &session{wake: make(chan struct{}, 1)}
+		newest := newSession(nil, nil, reporting{})
 		s.addSession(newest)
 		go func() {
 			<-newest.wake
@@ -170,14 +170,13 @@ func TestAdminErrorFailsWaitForListeners(t *testing.T) {
 
 func TestHangingAdminDelaysMetricsOnlyBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAdmin(adminSocket)
-		a.client.Transport = transportFunc(func(r *http.Request) (*http.Response, error) {
+		silent := transportFunc(func(r *http.Request) (*http.Response, error) {
 			<-r.Context().Done()
 			return nil, r.Context().Err()
 		})
 
 		started := time.Now()
-		a.Collect(nil)
+		newRequestTotals(serverWithAdmin(t, dirOfRunningEnvoy(t), silent, nil)).Collect(nil)
 		if got := time.Since(started); got > 5*time.Second {
 			t.Errorf("Collect took %v, want at most 5s", got)
 		}

@@ -114,33 +114,40 @@ func (s *Server) ReadCounters(ctx context.Context) ([]telemetry.Sample, error) {
 // readStatistics returns the samples of all Routes, and updates s.dials. The caller must hold s.reading.
 func (s *Server) readStatistics(ctx context.Context, c *layer7.Config) ([]telemetry.Sample, error) {
 	defer s.dials.postponeRead(time.Now())
-	process, err := s.admin.processID()
-	if err != nil {
+	all := routeStatistics{dialFailures: map[string]uint64{}}
+	if err := s.eachEnvoy(func(a *admin) error { return all.add(ctx, a) }); err != nil {
 		return nil, err
 	}
-	families, err := s.admin.metrics(ctx, routeStats)
+	s.dials.update(all, c)
+	return all.samples, nil
+}
+
+// add reads the statistics of one process.
+func (r *routeStatistics) add(ctx context.Context, a *admin) error {
+	process, err := a.processID()
 	if err != nil {
-		return nil, err
+		return err
+	}
+	families, err := a.metrics(ctx, routeStats)
+	if err != nil {
+		return err
 	}
 
-	var samples []telemetry.Sample
-	failures := map[string]uint64{}
 	for _, family := range families {
 		for _, metric := range family.Metric {
 			if family.GetName() == dialFailureFamily {
-				failures[statKey(metric)] = uint64(metric.GetCounter().GetValue())
+				r.dialFailures[statKey(metric)+" "+process] = uint64(metric.GetCounter().GetValue())
 				continue
 			}
 			route, outcome := parseKey(metric)
 			part, counters := countersOf(family.GetName(), outcome, metric)
 			if route.Name != "" {
 				series := telemetry.Series{Object: route, Part: process + "/" + part}
-				samples = append(samples, telemetry.Sample{Series: series, Counters: counters})
+				r.samples = append(r.samples, telemetry.Sample{Series: series, Counters: counters})
 			}
 		}
 	}
-	s.dials.update(routeStatistics{samples: samples, dialFailures: failures}, c)
-	return samples, nil
+	return nil
 }
 
 // parseKey returns the Route of a statistic, and the rest of its key. The Route has no name if the

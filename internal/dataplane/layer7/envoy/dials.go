@@ -44,6 +44,7 @@ func dialFailureCounter(flag string) *accesslogv3.AccessLog {
 }
 
 func parseDialFailure(key string) (lb.BackendID, netip.AddrPort) {
+	key, _, _ = strings.Cut(key, " ")
 	parts := strings.SplitN(key, "/", 4) // See clusterName.
 	if len(parts) < 4 {
 		return lb.BackendID{}, netip.AddrPort{}
@@ -55,7 +56,7 @@ func parseDialFailure(key string) (lb.BackendID, netip.AddrPort) {
 // routeStatistics is the result of one read.
 type routeStatistics struct {
 	samples []telemetry.Sample
-	// dialFailures holds the values of dialFailureCounter by key.
+	// dialFailures holds the values of dialFailureCounter by key. A space and the process follow each key.
 	dialFailures map[string]uint64
 }
 

@@ -58,10 +58,10 @@ type Options struct {
 type Server struct {
 	log       *slog.Logger
 	grpc      *grpcServer
-	admin     *admin
+	newAdmin  func(socket string) *admin
 	access    *access.Checker
 	reserved  reservations
-	socket    string
+	dir       string
 	reporting reporting
 	logged    atomic.Pointer[layer7.LogSelection]
 	draining  atomic.Bool
@@ -83,9 +83,11 @@ type Server struct {
 	// timedOut is true if the last session ended because Envoy took too long to answer.
 	timedOut bool
 	desired  *update
-	// sessions has two entries during a hot restart of Envoy. Apply reports on the last one.
+	// sessions has several entries while Envoy is replaced.
 	sessions []*session
 	applying bool
+	// unconfirmed is true if the last Apply timed out.
+	unconfirmed bool
 }
 
 // update is one call of Apply. Applying the same Config again retries what failed.
@@ -108,15 +110,15 @@ func New(o Options) (*Server, error) {
 
 	s := &Server{
 		log:       cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
-		admin:     newAdmin(filepath.Join(o.SocketDir, adminSocket)),
-		socket:    filepath.Join(o.SocketDir, xdsSocket),
+		newAdmin:  newAdmin,
+		dir:       o.SocketDir,
 		reporting: reporting{counters: !o.DisableCounters, stdout: o.AccessLog, collector: collector},
 		leftovers: loadLeftovers(filepath.Clean(o.SocketDir) + leftoversSuffix),
 		changed:   make(chan struct{}, 1),
 		progress:  make(chan struct{}, 1),
 	}
 	if o.Registerer != nil {
-		if err := o.Registerer.Register(s.admin); err != nil {
+		if err := o.Registerer.Register(newRequestTotals(s)); err != nil {
 			return nil, err
 		}
 	}
@@ -132,7 +134,7 @@ func (s *Server) start() error {
 	if s.listening {
 		return nil
 	}
-	socket, err := listen(s.socket)
+	socket, err := listen(filepath.Join(s.dir, xdsSocket))
 	if err != nil {
 		return err
 	}
@@ -150,9 +152,6 @@ func (s *Server) start() error {
 func (s *Server) Changed() <-chan struct{} { return s.changed }
 
 var _ layer7.ExternalServer = (*Server)(nil)
-
-// External implements layer7.ExternalServer.
-func (*Server) External() {}
 
 // Close implements layer7.Server. Envoy keeps serving.
 func (s *Server) Close(ctx context.Context) error {
@@ -174,6 +173,7 @@ func (s *Server) Apply(ctx context.Context, c *layer7.Config) ([]lb.Problem, err
 
 	s.desired = &update{config: c, routes: sync.OnceValue(c.Routes)}
 	s.applying = true
+	s.unconfirmed = false
 	defer func() { s.applying = false }()
 	for _, session := range s.sessions {
 		wake.Signal(session.wake)
@@ -182,15 +182,32 @@ func (s *Server) Apply(ctx context.Context, c *layer7.Config) ([]lb.Problem, err
 	for {
 		session := s.newest()
 		switch {
-		case session != nil && session.completed == s.desired:
+		case session != nil && s.allCompleted() && !s.awaitsOtherEnvoys(ctx):
 			return session.problems, nil
-		case session == nil && !s.awaitsConnection(c):
+		case session == nil && s.allCompleted() && !s.awaitsConnection(c):
 			return unavailable(c, "Envoy is not connected to the proxy; check that it is running, and check its logs"), nil
 		case ctx.Err() != nil:
+			s.unconfirmed = true
 			return nil, fmt.Errorf("waiting for Envoy to confirm its configuration: %w", ctx.Err())
 		}
 		s.waitForProgress(ctx)
 	}
+}
+
+// allCompleted reports whether every Envoy that may have clients has applied the desired update.
+func (s *Server) allCompleted() bool {
+	for _, session := range s.sessions {
+		isOverdue := session.phase == phaseStarting && session.completed == nil && time.Since(session.connected) > startTime
+		if session.completed != s.desired && (!isOverdue || session == s.newest()) {
+			return false
+		}
+	}
+	return true
+}
+
+// awaitsOtherEnvoys reports whether a running Envoy has yet to reconnect after the proxy's start.
+func (s *Server) awaitsOtherEnvoys(ctx context.Context) bool {
+	return time.Now().Before(s.connectBy) && countRunning(ctx, s.dir) > len(s.sessions)
 }
 
 // awaitsConnection reports whether to wait for Envoy to connect. A proxy without listeners waits only
@@ -199,18 +216,18 @@ func (s *Server) awaitsConnection(c *layer7.Config) bool {
 	return time.Now().Before(s.connectBy) && (len(c.Listeners) > 0 || s.timedOut)
 }
 
-// waitForProgress releases s.mu until a session changes, the time to connect ends, or ctx is done.
+// waitForProgress releases s.mu until a session changes, a time limit may have ended, or ctx is done.
 func (s *Server) waitForProgress(ctx context.Context) {
-	var giveUp <-chan time.Time
-	if s.newest() == nil {
-		giveUp = wake.At(s.connectBy)
+	recheck := time.After(time.Second)
+	if time.Now().Before(s.connectBy) {
+		recheck = wake.At(s.connectBy)
 	}
 
 	s.mu.Unlock()
 	defer s.mu.Lock()
 	select {
 	case <-s.progress:
-	case <-giveUp:
+	case <-recheck:
 	case <-ctx.Done():
 	}
 }
@@ -222,11 +239,16 @@ func (s *Server) desiredUpdate() *update {
 	return s.desired
 }
 
+// newest returns the session whose problems Apply reports, or nil if no Envoy can accept connections.
 func (s *Server) newest() *session {
-	if len(s.sessions) == 0 {
-		return nil
+	for _, wanted := range []phase{phaseServing, phaseStarting} {
+		for _, session := range slices.Backward(s.sessions) {
+			if session.phase == wanted {
+				return session
+			}
+		}
 	}
-	return s.sessions[len(s.sessions)-1]
+	return nil
 }
 
 func unavailable(c *layer7.Config, message string) []lb.Problem {
@@ -270,7 +292,7 @@ func (s *Server) completeUpdate(current *session, completed *update, problems []
 // notify reports the change of a session to the running Apply. If there is none, it asks for one,
 // unless a newer session determines the result. The caller must hold s.mu.
 func (s *Server) notify(changed *session) {
-	if changed == s.newest() && !s.applying {
+	if (changed == s.newest() || s.unconfirmed) && !s.applying {
 		wake.Signal(s.changed)
 	}
 	wake.Signal(s.progress)
@@ -284,12 +306,16 @@ type service struct {
 // DeltaAggregatedResources keeps one Envoy process at the desired configuration.
 func (v service) DeltaAggregatedResources(grpcStream discoveryv3.AggregatedDiscoveryService_DeltaAggregatedResourcesServer) error {
 	s := v.server
-	current := newSession(newStream(grpcStream), s.admin, s.reporting)
+	current := newSession(newStream(grpcStream), nil, s.reporting)
 	s.log.Info("Envoy connected")
 	s.addSession(current)
-	go s.followDraining(grpcStream.Context())
 
-	err := s.followUntilHung(grpcStream.Context(), current)
+	ctx := grpcStream.Context()
+	err := s.identify(ctx, current)
+	if err == nil {
+		go s.followDraining(ctx, current)
+		err = s.followUntilHung(ctx, current)
+	}
 	s.log.Info("Envoy disconnected", "cause", err)
 	s.removeSession(current, err)
 	return err
@@ -314,7 +340,9 @@ func (s *Server) follow(ctx context.Context, current *session) error {
 		current.logged = logged
 		syncCtx, cancel := context.WithTimeout(ctx, syncTimeout)
 		s.runningUpdates.Add(1)
+		current.updating.Lock()
 		problems, err := current.sync(syncCtx, desired.config)
+		current.updating.Unlock()
 		s.runningUpdates.Add(-1)
 		cancel()
 		if err != nil {

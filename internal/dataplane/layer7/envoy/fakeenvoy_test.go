@@ -65,7 +65,11 @@ func startServer(t *testing.T, o Options, initial *layer7.Config) (*Server, stri
 
 	socket, err := net.Listen("unix", filepath.Join(dir, adminSocket))
 	must(t, err)
-	admin := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	admin := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/runtime" {
+			fmt.Fprint(w, "{}")
+			return
+		}
 		fmt.Fprint(w, "listener_manager.workers_started: 1\nlistener_manager.total_listeners_warming: 0\n")
 		fmt.Fprint(w, "cluster.blue.upstream_rq_2xx: 4\ncluster.extra.2.blue.upstream_rq_2xx: 3\n")
 	})}

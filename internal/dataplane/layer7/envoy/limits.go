@@ -3,6 +3,7 @@ package envoy
 import (
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"strconv"
 	"strings"
@@ -93,21 +94,36 @@ func quotaFilter(tenant lb.TenantID) *listenerv3.Filter {
 
 var _ layer7.TenantLimiter = (*Server)(nil)
 
-// Load implements layer7.TenantLimiter.
+// Load implements layer7.TenantLimiter. While Envoy is replaced, the load of both processes must fit into either.
 func (s *Server) Load(ctx context.Context) (layer7.Load, error) {
-	stats, err := s.admin.stats(ctx, loadStats)
+	sums := map[string]float64{}
+	limit, heapPercent := math.Inf(1), 0.0
+	err := s.eachEnvoy(func(a *admin) error {
+		stats, err := a.stats(ctx, loadStats)
+		if err != nil {
+			return err
+		}
+		runtime, err := a.runtime(ctx)
+		if err != nil {
+			return err
+		}
+
+		for name, value := range stats {
+			sums[name] += value
+		}
+		limit = min(limit, memoryLimit(runtime))
+		heapPercent = max(heapPercent, stats[heapStat])
+		return nil
+	})
 	if err != nil {
 		return layer7.Load{}, err
 	}
-	runtime, err := s.admin.runtime(ctx)
-	if err != nil {
-		return layer7.Load{}, err
-	}
-	s.reserved.setMemoryLimit(memoryLimit(runtime))
+
+	s.reserved.setMemoryLimit(limit)
 	return layer7.Load{
-		Capacity:      int(memoryLimit(runtime) / memoryPerConnection),
-		MemoryPercent: int(stats[heapStat]),
-		Tenants:       tenantLoads(stats),
+		Capacity:      int(limit / memoryPerConnection),
+		MemoryPercent: int(heapPercent),
+		Tenants:       tenantLoads(sums),
 	}, nil
 }
 
@@ -163,7 +179,11 @@ func tenantLoads(stats map[string]float64) map[lb.TenantID]layer7.TenantLoad {
 // Refuse implements layer7.TenantLimiter. It compares with Envoy's own state, because either process
 // may have restarted.
 func (s *Server) Refuse(ctx context.Context, refusals map[lb.TenantID]layer7.Refusal) error {
-	current, err := s.admin.runtime(ctx)
+	return s.eachEnvoy(func(a *admin) error { return s.refuseIn(ctx, a, refusals) })
+}
+
+func (s *Server) refuseIn(ctx context.Context, a *admin, refusals map[lb.TenantID]layer7.Refusal) error {
+	current, err := a.runtime(ctx)
 	if err != nil {
 		return err
 	}
@@ -178,7 +198,7 @@ func (s *Server) Refuse(ctx context.Context, refusals map[lb.TenantID]layer7.Ref
 			changes[key] = ""
 		}
 	}
-	return s.admin.modifyRuntime(ctx, changes)
+	return a.modifyRuntime(ctx, changes)
 }
 
 func (s *Server) desiredBackends() map[lb.BackendID]*layer7.Backend {

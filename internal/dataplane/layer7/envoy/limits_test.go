@@ -62,7 +62,7 @@ func serverWithAdmin(t *testing.T, dir string, transport http.RoundTripper, conf
 	s, err := New(Options{SocketDir: dir})
 	must(t, err)
 	t.Cleanup(s.grpc.Stop)
-	s.admin.client.Transport = transport
+	s.newAdmin = func(socket string) *admin { return &admin{socket: socket, client: http.Client{Transport: transport}} }
 	if config != nil {
 		s.desired = &update{config: config, routes: sync.OnceValue(config.Routes)}
 	}
@@ -80,7 +80,7 @@ func TestLoadAddsUpTheStatisticsOfEachTenant(t *testing.T) {
 		"http.guest.green.downstream_cx_active":     5,
 		"cluster.fairlead.xds.upstream_rq_active":   100,
 	}}
-	load, err := serverWithAdmin(t, t.TempDir(), envoy, nil).Load(t.Context())
+	load, err := serverWithAdmin(t, dirOfRunningEnvoy(t), envoy, nil).Load(t.Context())
 	must(t, err)
 	expectEqual(t, "tenants", load.Tenants, map[lb.TenantID]layer7.TenantLoad{
 		"blue":  {Requests: 3, BackendConnections: 4, Refused: 70},
@@ -90,7 +90,7 @@ func TestLoadAddsUpTheStatisticsOfEachTenant(t *testing.T) {
 
 func TestCapacityFollowsEnvoysMemoryLimit(t *testing.T) {
 	capacity := func(keys map[string]string) int {
-		load, err := serverWithAdmin(t, t.TempDir(), &runtimeAdmin{keys: keys}, nil).Load(t.Context())
+		load, err := serverWithAdmin(t, dirOfRunningEnvoy(t), &runtimeAdmin{keys: keys}, nil).Load(t.Context())
 		must(t, err)
 		return load.Capacity
 	}
@@ -103,7 +103,7 @@ func TestCapacityFollowsEnvoysMemoryLimit(t *testing.T) {
 
 func TestRefusalsAffectOnlyTheirTenantAndReplaceEarlierOnes(t *testing.T) {
 	envoy := &runtimeAdmin{keys: map[string]string{"unrelated": "1", "fairlead.refuse.green": "true"}}
-	s := serverWithAdmin(t, t.TempDir(), envoy, &layer7.Config{Backends: map[lb.BackendID]*layer7.Backend{
+	s := serverWithAdmin(t, dirOfRunningEnvoy(t), envoy, &layer7.Config{Backends: map[lb.BackendID]*layer7.Backend{
 		{Tenant: "blue", Pool: "web"}:  {MaxMirrored: 1},
 		{Tenant: "green", Pool: "web"}: {},
 	}})
@@ -144,7 +144,7 @@ func TestLimiterReportsFailuresOfTheAdminInterface(t *testing.T) {
 		"/runtime":        {loadFails: true, refuseFails: true},
 		"/runtime_modify": {refuseFails: true},
 	} {
-		s := serverWithAdmin(t, t.TempDir(), &runtimeAdmin{keys: map[string]string{}, failing: path}, nil)
+		s := serverWithAdmin(t, dirOfRunningEnvoy(t), &runtimeAdmin{keys: map[string]string{}, failing: path}, nil)
 		_, err := s.Load(t.Context())
 		expectEqual(t, path+": Load fails", err != nil, c.loadFails)
 		err = s.Refuse(t.Context(), map[lb.TenantID]layer7.Refusal{"blue": {Connections: true}})

@@ -16,13 +16,14 @@ const (
 	hungIntervals = 12
 )
 
-// followUntilHung is like follow, but also returns a timeout if Envoy hangs between updates.
+// followUntilHung is like follow, but also returns a timeout if Envoy hangs between updates. That covers
+// an Envoy that no Supervisor can end, such as one in a frozen container.
 func (s *Server) followUntilHung(ctx context.Context, current *session) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
 		for backoff.Sleep(ctx, livenessInterval) {
-			if s.isHung(ctx) {
+			if s.isHung(ctx, current.admin) {
 				cancel(fmt.Errorf("waiting for Envoy's admin interface: %w", context.DeadlineExceeded))
 			}
 		}
@@ -37,12 +38,12 @@ func (s *Server) followUntilHung(ctx context.Context, current *session) error {
 
 // isHung sends one request to the admin interface, and reports whether Envoy leaves it unanswered. An update
 // occupies the thread that answers, so only syncTimeout applies while one runs.
-func (s *Server) isHung(ctx context.Context) bool {
+func (s *Server) isHung(ctx context.Context, a *admin) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
 		defer cancel()
-		_, _ = s.admin.call(ctx, http.MethodGet, "/ready", nil) // Only silence shows a hang.
+		_, _ = a.call(ctx, http.MethodGet, "/ready", nil) // Only silence shows a hang.
 	}()
 
 	silent := 0

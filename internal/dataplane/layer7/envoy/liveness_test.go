@@ -30,13 +30,13 @@ func TestSessionEndsEarlyOnlyIfEnvoyHangsWithoutUpdate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s, _ := newConnectedServer(t)
-				s.admin.client.Transport = c.admin
+				a := &admin{client: http.Client{Transport: c.admin}}
 				s.desired = c.desired
 				ctx, cancel := context.WithTimeout(t.Context(), streamLifetime)
 				defer cancel()
 
 				started := time.Now()
-				err := service{server: s}.DeltaAggregatedResources(silentStream{ctx: ctx})
+				err := s.followUntilHung(ctx, newSession(newStream(silentStream{ctx: ctx}), a, reporting{}))
 				if got := time.Since(started); got != c.want {
 					t.Errorf("the session ended after %v, want %v", got, c.want)
 				}

@@ -34,17 +34,17 @@ const (
 	clientKey = "fairlead-client"
 )
 
-// authenticationService fails if the proxy stays unreachable for about 30 seconds, which covers the
+// authenticationService fails if the proxy stays unreachable for about 90 seconds, which covers a slow
 // replacement of its Pod. Each pause is random, and lasts half of its limit on average.
 func authenticationService(retryOn string) *corev3.GrpcService {
 	return &corev3.GrpcService{
 		TargetSpecifier: proxyService(),
-		Timeout:         durationpb.New(access.Timeout + 5*time.Second),
+		Timeout:         durationpb.New(access.Timeout + 95*time.Second),
 		// Envoy would otherwise use MaxInterval as the timeout of each attempt.
 		InitialMetadata: []*corev3.HeaderValue{{Key: "x-envoy-upstream-rq-per-try-timeout-ms", Value: "0"}},
 		RetryPolicy: &corev3.RetryPolicy{
 			RetryOn:    retryOn,
-			NumRetries: wrapperspb.UInt32(64),
+			NumRetries: wrapperspb.UInt32(184),
 			RetryBackOff: &corev3.BackoffStrategy{
 				BaseInterval: durationpb.New(100 * time.Millisecond),
 				MaxInterval:  durationpb.New(time.Second),

@@ -43,7 +43,13 @@ type session struct {
 	// collectorRejection is Envoy's objection to the collector's cluster, or "".
 	collectorRejection string
 
-	// completed and problems are written under Server.mu.
+	connected  time.Time
+	supervised bool
+	// updating is held during sync.
+	updating sync.Mutex
+
+	// These are written under Server.mu. Until Envoy's phase is known, it counts as serving.
+	phase     phase
 	completed *update
 	problems  []lb.Problem
 }
@@ -55,6 +61,8 @@ func newSession(stream *stream, admin *admin, reporting reporting) *session {
 		wake:         make(chan struct{}, 1),
 		reporting:    reporting,
 		pacer:        newPacer(),
+		connected:    time.Now(),
+		phase:        phaseServing,
 		rejectedWith: map[string][]string{},
 		selfSigned:   sync.OnceValues(generateSelfSigned),
 	}

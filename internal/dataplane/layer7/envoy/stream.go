@@ -40,6 +40,9 @@ type stream struct {
 
 	clusters, endpoints, secrets, routes, chains, listeners *collection
 
+	// envoyID is known after the first request. It stays empty if Envoy has no supervisor.
+	envoyID string
+
 	nonce int
 	// unanswered holds the resources of each response that Envoy has yet to answer, by nonce.
 	unanswered map[string][]*resource
@@ -134,6 +137,9 @@ func (s *stream) step(ctx context.Context, wake <-chan struct{}) (woken bool, er
 	case request, ok := <-s.requests:
 		if !ok {
 			return false, context.Canceled
+		}
+		if request.Node != nil {
+			s.envoyID = request.Node.GetMetadata().GetFields()[idField].GetStringValue()
 		}
 		for _, c := range s.collections() {
 			if c.typeURL == request.TypeUrl {

@@ -150,7 +150,7 @@ func TestTenantCannotBreakEnvoysConnectionToTheProxy(t *testing.T) {
 
 func TestEnvoyLogOmitsQueries(t *testing.T) {
 	logFlag := regexp.MustCompile(`(--[a-z-]*log-level)[\s,"-]+([\w:,]*\w)`)
-	for _, file := range []string{"proxy-envoy/envoy.yaml", "systemd/fairlead-envoy.service"} {
+	for _, file := range []string{"proxy-envoy/envoy.yaml", "systemd/fairlead-envoy@.service"} {
 		t.Run(file, func(t *testing.T) {
 			shipped, err := os.ReadFile("../../../../config/" + file)
 			check(t, err)

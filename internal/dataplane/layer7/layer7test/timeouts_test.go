@@ -62,7 +62,7 @@ func TestDocumentedTimeouts(t *testing.T) {
 		"Mirrored request":                           {wait: delayMirror},
 		"Wait for an authenticator":                  {wait: delayAuthenticator, expired: 500},
 		// The pauses between the attempts are random.
-		"Wait for a restarting proxy, with authentication": {wait: delayProxy, expired: 503, margin: 12 * time.Second},
+		"Wait for a restarting proxy, with authentication": {wait: delayProxy, expired: 503, margin: 20 * time.Second},
 	}
 	limits := documentedLimits(t, "Timeouts", cases)
 

@@ -61,6 +61,19 @@ func (t Table) Delete(b *nl.Batch) { b.Add(unix.NFT_MSG_DELTABLE, 0, t.Family, t
 // Create creates the table with chains and empty sets. It assigns the IDs of the sets.
 func (t Table) Create(b *nl.Batch, sets []*Set, chains []Chain) {
 	t.Add(b, "")
+	t.fill(b, sets, chains)
+}
+
+// CreateOwned is like Create, but the kernel deletes the table when the committing connection closes.
+func (t Table) CreateOwned(b *nl.Batch, sets []*Set, chains []Chain) {
+	const flagOwner = 2 // NFT_TABLE_F_OWNER
+	a := t.attrs()
+	a.U32(unix.NFTA_TABLE_FLAGS, flagOwner)
+	b.Add(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, t.Family, a)
+	t.fill(b, sets, chains)
+}
+
+func (t Table) fill(b *nl.Batch, sets []*Set, chains []Chain) {
 	for i, s := range sets {
 		s.ID = uint32(i + 1)
 		t.AddSet(b, s)

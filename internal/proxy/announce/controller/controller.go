@@ -52,6 +52,10 @@ const (
 	maxPassword = 80
 	// drainSettleTicks is the number of polls for which neighbors learn the new owners after a drain.
 	drainSettleTicks = 2
+	// Before a restart, neighbors get restartSettleTime to learn the new owners, and HTTP clients then get
+	// restartDrainTime to reconnect. That includes the time after which Envoy closes idle connections.
+	restartSettleTime = time.Second
+	restartDrainTime  = 3 * time.Second
 	// settingsTimeout is how long the first read of the pool's settings may take before that is reported.
 	settingsTimeout = 10 * time.Second
 )
@@ -60,6 +64,8 @@ const (
 type HTTPDataplane interface {
 	dataplane.ConnectionCounter
 	dataplane.ClientDrainer
+	// NeedsProxy reports whether the data plane outlives this process, but makes requests wait for the next one.
+	NeedsProxy() bool
 }
 
 // Options configures a Controller.
@@ -162,7 +168,8 @@ func (c *Controller) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 
 	var wg sync.WaitGroup
 	wg.Go(func() { settings.run(ctx) })
-	wg.Go(func() { c.watchStatus(ctx) })
+	watching, stopWatching := context.WithCancel(ctx)
+	wg.Go(func() { c.watchStatus(watching) })
 	wg.Go(func() { claims.run(ctx) })
 	wg.Go(func() {
 		if err := c.coordinator.Run(ctx, key); err != nil {
@@ -170,14 +177,28 @@ func (c *Controller) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 		}
 	})
 	return func(exit proxy.Exit) {
+		stopWatching()
 		if exit == proxy.ExitDecommissioned {
 			cancel(announce.ExitDecommissioned)
 		} else {
+			c.moveHTTPClients()
 			cancel(nil)
 		}
 		wg.Wait()
 		c.dhcp.Wait()
 	}
+}
+
+// moveHTTPClients sends the clients to the peers if their requests would otherwise wait for the restart.
+func (c *Controller) moveHTTPClients() {
+	if !c.o.HTTP.NeedsProxy() || !c.coordinator.DrainForRestart() {
+		return
+	}
+
+	c.o.Logger.Info("moving HTTP clients to the peers, because authentication needs a running proxy")
+	time.Sleep(restartSettleTime)
+	c.o.HTTP.SetDraining(true)
+	time.Sleep(restartDrainTime)
 }
 
 func (c *Controller) fail(message string) {

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"time"
+
+	"fairlead.dev/fairlead/internal/app"
+	"github.com/spf13/cobra"
+)
+
+// newEnvoyCommand returns the commands of Envoy's DaemonSet and systemd unit.
+func newEnvoyCommand(log *app.LogOptions) *cobra.Command {
+	s := &app.EnvoySupervisor{}
+	c := &cobra.Command{Use: "envoy", Short: "Supervise the Envoy of a proxy", Hidden: true}
+	c.PersistentFlags().StringVar(&s.ID, "id", os.Getenv("ENVOY_ID"), "name of this Envoy, unique on its host (default: $ENVOY_ID)")
+	c.PersistentFlags().StringVar(&s.SocketDir, "socket-dir", app.DefaultEnvoySocketDir(), "directory that the proxy shares with Envoy")
+
+	c.AddCommand(newEnvoyRunCommand(s, log), newEnvoyWaitCommand(s), &cobra.Command{
+		Use:   "install PATH",
+		Short: "Copy this program, so that Envoy's container can run it",
+		Args:  cobra.ExactArgs(1),
+		RunE:  func(_ *cobra.Command, args []string) error { return app.CopyExecutable(args[0]) },
+	})
+	return c
+}
+
+func newEnvoyRunCommand(s *app.EnvoySupervisor, log *app.LogOptions) *cobra.Command {
+	c := &cobra.Command{
+		Use:    "run -- ENVOY [ARGUMENT...]",
+		Short:  "Run Envoy, drain it on SIGTERM, and exit if it hangs",
+		Args:   cobra.MinimumNArgs(1),
+		PreRun: func(_ *cobra.Command, args []string) { s.Command = args },
+		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
+			s.Logger = logger
+			return s.Run(ctx)
+		}),
+	}
+	c.Flags().Int64Var(&s.MemoryLimit, "memory-limit", 0, "bytes of memory that Envoy can use; 0 means 2 GiB")
+	c.Flags().DurationVar(&s.DrainTime, "drain-time", 2*time.Minute, "how long to keep open connections after SIGTERM")
+	return c
+}
+
+func newEnvoyWaitCommand(s *app.EnvoySupervisor) *cobra.Command {
+	var timeout time.Duration
+	c := &cobra.Command{
+		Use:   "wait",
+		Short: "Wait until the proxy has configured Envoy",
+		Args:  cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
+			defer cancel()
+			return s.WaitUntilReady(ctx)
+		},
+	}
+	c.Flags().DurationVar(&timeout, "timeout", time.Minute, "how long to wait")
+	return c
+}

@@ -1,0 +1,210 @@
+package envoy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strconv"
+	"syscall"
+	"time"
+
+	"fairlead.dev/fairlead/internal/backoff"
+)
+
+const (
+	supervisorInterval = 500 * time.Millisecond
+	// successorTime is how long a terminating Envoy waits for another one to start, as after its Pod was deleted.
+	successorTime = 30 * time.Second
+	// lingerTime lets the proxy read the last counters of an idle Envoy.
+	lingerTime = 4 * time.Second
+	// exitTime is how long Envoy may take to exit after SIGTERM.
+	exitTime = 5 * time.Second
+)
+
+var errRejected = errors.New("this Envoy rejects configuration that the previous one serves; check the proxy's logs")
+
+// Supervisor is the parent process of one Envoy. It does what Envoy cannot do itself: it drains on SIGTERM, and
+// ends an Envoy that hangs. See replacement.go.
+type Supervisor struct {
+	// ID must differ from that of every other Envoy that runs on the host.
+	ID        string
+	SocketDir string
+	// Command is Envoy's path and arguments, without --config-yaml.
+	Command []string
+	// MemoryLimit is in bytes. Zero selects the default.
+	MemoryLimit int64
+	DrainTime   time.Duration
+	Logger      *slog.Logger
+}
+
+func (s Supervisor) admin() (*admin, error) {
+	if s.ID == "" {
+		return nil, errors.New("a supervised Envoy needs an ID")
+	}
+	socket, err := adminSocketOf(s.SocketDir, s.ID)
+	return newAdmin(socket), err
+}
+
+// WaitUntilReady returns once the proxy has configured the Envoy with s.ID.
+func (s Supervisor) WaitUntilReady(ctx context.Context) error {
+	a, err := s.admin()
+	if err != nil {
+		return err
+	}
+	for {
+		keys, _ := a.runtime(ctx) // Envoy may not have started yet.
+		if phase(keys[phaseKey]) == phaseServing {
+			return nil
+		}
+		if !backoff.Sleep(ctx, supervisorInterval) {
+			return errors.New("the proxy has not configured Envoy; check the logs of both")
+		}
+	}
+}
+
+// Run returns nil once Envoy has drained after the end of ctx. If it fails, Envoy must be started again.
+func (s Supervisor) Run(ctx context.Context) error {
+	a, err := s.admin()
+	if err != nil {
+		return err
+	}
+	if isRunning(ctx, a.socket) {
+		return fmt.Errorf("%s is in use or not accessible; check Envoy's ID and group", a.socket)
+	}
+	s.removeStaleSockets(ctx)
+	defer os.Remove(a.socket)
+
+	running, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer stop(nil)
+	runtime.LockOSThread() // Pdeathsig refers to this thread.
+	defer runtime.UnlockOSThread()
+	envoy := s.command(running, a.socket)
+	if err := envoy.Start(); err != nil {
+		return fmt.Errorf("starting Envoy: %w", err)
+	}
+
+	go func() {
+		if err := watchThreads(running, envoy.Process.Pid); err != nil {
+			stop(err)
+			_ = envoy.Process.Kill() // It may have exited.
+		}
+	}()
+	go func() {
+		if isRejected(running, a) {
+			s.drain(running, a)
+			stop(errRejected)
+		}
+	}()
+	defer context.AfterFunc(ctx, func() {
+		s.drain(running, a)
+		stop(nil)
+	})()
+
+	_ = envoy.Wait() // ProcessState has the result.
+	switch {
+	case ctx.Err() != nil:
+		return nil
+	case running.Err() != nil:
+		return context.Cause(running)
+	}
+	return fmt.Errorf("the Envoy process ended: %s", envoy.ProcessState)
+}
+
+func (s Supervisor) command(ctx context.Context, socket string) *exec.Cmd {
+	limit := s.MemoryLimit
+	if limit == 0 {
+		limit = defaultMemoryLimit
+	}
+	overrides := fmt.Sprintf("{admin: {address: {pipe: {path: %q}}}, node: {metadata: {%s: %q}}, %s}",
+		socket, idField, s.ID, memoryLimitField(strconv.FormatInt(limit, 10)))
+
+	c := exec.CommandContext(ctx, s.Command[0], slices.Concat(s.Command[1:], []string{"--config-yaml", overrides})...)
+	c.Stdout, c.Stderr = os.Stdout, os.Stderr
+	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
+	c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }
+	c.WaitDelay = exitTime
+	return c
+}
+
+func (s Supervisor) removeStaleSockets(ctx context.Context) {
+	isStale := func(socket string) bool { return !isRunning(ctx, socket) }
+	for _, socket := range adminSockets(s.SocketDir) {
+		// A starting Envoy binds its socket shortly before it listens.
+		if isStale(socket) && backoff.Sleep(ctx, supervisorInterval) && isStale(socket) {
+			_ = os.Remove(socket) // A remaining one does no harm.
+		}
+	}
+}
+
+// isRejected waits for the proxy's decision about a starting Envoy.
+func isRejected(ctx context.Context, a *admin) bool {
+	for backoff.Sleep(ctx, supervisorInterval) {
+		keys, _ := a.runtime(ctx) // Envoy may not have started yet.
+		if decided := phase(keys[phaseKey]); decided != phaseStarting {
+			return decided == phaseRetired
+		}
+	}
+	return false
+}
+
+// drain returns when Envoy is no longer needed, or after the drain time.
+func (s Supervisor) drain(ctx context.Context, a *admin) {
+	s.Logger.Info("draining Envoy", "timeout", s.DrainTime)
+	ctx, cancel := context.WithTimeout(ctx, s.DrainTime)
+	defer cancel()
+
+	lastUsed, lastSuccessor := time.Now(), time.Now()
+	for backoff.Sleep(ctx, supervisorInterval) {
+		state, err := markTerminating(ctx, a)
+		if err != nil {
+			s.Logger.Debug("failed to read Envoy's state", "err", err)
+			continue
+		}
+		if state.accepts || state.connections > 0 {
+			lastUsed = time.Now()
+		}
+		if !state.accepts || countRunning(ctx, s.SocketDir) > 1 {
+			lastSuccessor = time.Now()
+		}
+
+		switch {
+		case time.Since(lastUsed) > lingerTime:
+			s.Logger.Info("stopping Envoy, because it is idle")
+			return
+		case time.Since(lastSuccessor) > successorTime:
+			s.Logger.Info("stopping Envoy, because no other one has started", "connections", state.connections)
+			return
+		}
+	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		s.Logger.Warn("drain time expired; closing the remaining connections")
+	}
+}
+
+type drainState struct {
+	accepts     bool
+	connections int
+}
+
+func markTerminating(ctx context.Context, a *admin) (drainState, error) {
+	keys, err := a.runtime(ctx)
+	if err == nil && keys[terminatingKey] == "" {
+		err = a.modifyRuntime(ctx, map[string]string{terminatingKey: "true"})
+	}
+	if err != nil {
+		return drainState{}, err
+	}
+
+	stats, err := a.gauges(ctx, `^(listener_manager|server)\.`)
+	// One listener is that of validationTable.
+	listens := stats["listener_manager.workers_started"] == 1 && stats["listener_manager.total_listeners_active"] > 1
+	return drainState{
+		accepts:     listens && phase(keys[phaseKey]) != phaseRetired,
+		connections: int(stats["server.total_connections"]),
+	}, err
+}

@@ -1,0 +1,84 @@
+package envoy
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"fairlead.dev/fairlead/internal/backoff"
+)
+
+// Timers wake Envoy's main thread and each worker several times per second, with or without traffic and a
+// proxy. A thread that sleeps for much longer is therefore stopped or deadlocked. A busy or throttled thread
+// is runnable instead. The watchdogs in the bootstrap file end one that loops forever.
+
+const (
+	threadInterval = time.Second
+	// These count intervals, which unlike a deadline do not expire while the whole host is stalled. A single
+	// thread gets longer, because it may wait for a busy one.
+	allStalledIntervals = 5
+	oneStalledIntervals = 30
+)
+
+// thread is a sample of a thread's status file.
+type thread struct {
+	// active is true if the thread runs, or waits for a CPU or a disk.
+	active   bool
+	switches string
+}
+
+// watchThreads returns an error when the process hangs, or nil when ctx is done.
+func watchThreads(ctx context.Context, pid int) error {
+	var detector stallDetector
+	for backoff.Sleep(ctx, threadInterval) {
+		if detector.isHung(readEventLoops(pid)) {
+			return fmt.Errorf("killed Envoy, because it hangs; seconds without progress by thread ID: %v", detector.stalled)
+		}
+	}
+	return nil
+}
+
+// readEventLoops returns the main thread and the workers by ID.
+func readEventLoops(pid int) map[string]thread {
+	threads := map[string]thread{}
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid)) // The pattern is valid.
+	for _, file := range files {
+		text, _ := os.ReadFile(file) // The thread may have ended.
+		status := map[string]string{}
+		for line := range strings.Lines(string(text)) {
+			name, value, _ := strings.Cut(line, ":")
+			status[name] = strings.TrimSpace(value)
+		}
+
+		if status["Pid"] == strconv.Itoa(pid) || strings.HasPrefix(status["Name"], "wrk:") {
+			state, _, _ := strings.Cut(status["State"], " ")
+			threads[status["Pid"]] = thread{active: state == "R" || state == "D", switches: status["voluntary_ctxt_switches"]}
+		}
+	}
+	return threads
+}
+
+type stallDetector struct {
+	previous map[string]thread
+	// stalled counts the intervals for which each thread has slept without interruption.
+	stalled map[string]int
+}
+
+// isHung takes one sample for each interval.
+func (d *stallDetector) isHung(threads map[string]thread) bool {
+	stalled := map[string]int{}
+	all, one := len(threads) > 0, false
+	for id, t := range threads {
+		if !t.active && t == d.previous[id] {
+			stalled[id] = d.stalled[id] + 1
+		}
+		all = all && stalled[id] >= allStalledIntervals
+		one = one || stalled[id] >= oneStalledIntervals
+	}
+	d.previous, d.stalled = threads, stalled
+	return all || one
+}
