@@ -163,7 +163,7 @@ func (s Supervisor) drain(ctx context.Context, a *admin) {
 		state, err := markTerminating(ctx, a)
 		if err != nil {
 			s.Logger.Debug("failed to read Envoy's state", "err", err)
-			continue
+			state.accepts = true
 		}
 		if state.accepts || state.connections > 0 {
 			lastUsed = time.Now()
