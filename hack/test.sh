@@ -48,7 +48,7 @@ e2e() {
 
 long() {
   part faults "build kube nft envoy" test/faults
-  part announce "build kube nft conntrack ip bird vtysh envoy" test/announce
+  part announce "build kube nft conntrack ip bird vtysh envoy pgrep" test/announce
   part limits "build kube" test/limits
   part gatewayapi kube internal/agent
   part http envoy internal/dataplane/layer7/layer7test
@@ -61,12 +61,13 @@ long() {
   part bootstrap "cluster-images bootstrap named conntrack" test/bootstrap
   part clouds "kube moto" bootstrap/test
   part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns
-  except='Cilium|Conformance|UpstreamLoadBalancers|NodeLifecycle|SlowAPIServers|CertManager|ExternalDNS|OldestVersions|IPv6Only' \
+  except='Cilium|Conformance|UpstreamLoadBalancers|NodeLifecycle|SlowAPIServers|CertManager|ExternalDNS|OldestVersions|IPv6Only|EnvoyUpgrade' \
     part cluster "cluster-images conntrack" test/cluster
   only=TestConformance part conformance "cluster-images conformance-suite" test/cluster
   only=ExperimentalConformance part experimental "cluster-images conformance-suite" test/cluster
   only=UpstreamLoadBalancers part services "cluster-images services-suite dnsmasq" test/cluster
   only=TestCilium part cilium "cluster-images cilium curl" test/cluster
+  only=EnvoyUpgrade part envoy "cluster-images openssl pgrep" test/cluster
   only=NodeLifecycle part lifecycle cluster-images test/cluster
   only=SlowAPIServers part slowapi "cluster-images curl" test/cluster
   only='CertManager|ExternalDNS' part neighbors "cluster-images neighbors pebble named openssl curl" test/cluster

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/envoytest"
 	"fairlead.dev/fairlead/test/framework/lan"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
@@ -140,8 +141,10 @@ func routeFaults() []matrixFault {
 }
 
 func suspendEnvoy(e env, p *lan.Proxy) func() {
-	e.must(p.Envoy.Signal(syscall.SIGSTOP))
-	return func() { e.must(p.Envoy.Signal(syscall.SIGCONT)) }
+	pid, err := envoytest.ChildPID(p.Envoy)
+	e.must(err)
+	e.must(syscall.Kill(pid, syscall.SIGSTOP))
+	return func() { e.must(p.Envoy.Start()) } // The supervisor has exited.
 }
 
 // warmUp is how long clients must connect before a proxy notices their absence.
@@ -173,7 +176,7 @@ func hostFaults() []matrixFault {
 	closedPort := lan.Firewall("input", "iifname lan0 meta l4proto tcp reject with icmpx admin-prohibited")
 	lostAddresses := lan.Fault{Cause: "ip -o -4 address | awk '$4 ~ /.32$/ { print \"address delete\", $4, \"dev\", $2 }' | ip -batch -"}
 	return []matrixFault{
-		{name: "Envoy hangs", apply: suspendEnvoy, cause: "Envoy", delay: time.Minute},
+		{name: "Envoy hangs", apply: suspendEnvoy, cause: "Envoy"},
 		{name: "SYNs dropped before conntrack", apply: dropBeforeConntrack, cause: "to its peers", delay: warmUp},
 		{name: "firewall rejects the HTTP port", apply: onHost(closedPort), cause: "to its peers"},
 		{name: "network manager removes the addresses", apply: onHost(lostAddresses)},

@@ -140,7 +140,7 @@ func (p *Namespaces) boot(ctx context.Context, name string, size, controlPlanes 
 			alias_of fairlead:latest library/fairlead:next
 			alias_of echo:1 "$(sed -n 's/.*image: //p' ../examples/hello.yaml)"
 			alias_of nginx:1 "library/$(sed -n 's/.*image: //p' ../examples/client-address.yaml)"
-			alias_of envoy:1 "$(sed -n 's/.*image: //p' ../config/proxy-envoy/envoy.yaml)"`
+			alias_of envoy:1 "$(grep -o 'envoyproxy/.*' ../config/proxy-envoy/envoy.yaml)"`
 		if _, err := Run(ctx, h, "", "sh", "-ec", script, p.root, release); err != nil {
 			return nil, "", err
 		}

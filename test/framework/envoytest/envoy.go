@@ -5,6 +5,7 @@ package envoytest
 import (
 	"cmp"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -27,6 +28,8 @@ type Options struct {
 	MemoryBytes int
 	// Bootstrap is the content of another version's config/proxy-envoy/envoy.json.
 	Bootstrap string
+	// Supervisor is the path of fairlead. Without it, the process is Envoy itself.
+	Supervisor string
 }
 
 // Enable returns the options of a fleet whose two proxies serve Ingresses with Envoy.
@@ -55,7 +58,7 @@ func Command(name, dir, runtimeDir string, o Options) (testkit.Command, error) {
 	if err != nil {
 		return testkit.Command{}, err
 	}
-	memory := envoy.MemoryLimitOption(strconv.Itoa(cmp.Or(o.MemoryBytes, shippedMemory)))
+	memory := strconv.Itoa(cmp.Or(o.MemoryBytes, shippedMemory))
 	bootstrap := cmp.Or(o.Bootstrap, string(envoy.Bootstrap(shippedSocketDir)))
 
 	sockets := filepath.Join(runtimeDir, "envoy")
@@ -67,13 +70,24 @@ func Command(name, dir, runtimeDir string, o Options) (testkit.Command, error) {
 		return testkit.Command{}, err
 	}
 
-	return testkit.Command{
-		Name: name,
-		Path: filepath.Join(root, "bin", "envoy"),
-		Args: []string{
-			"--config-path", config, "--config-yaml", memory,
-			"--disable-hot-restart", "--ignore-unknown-dynamic-fields", "--concurrency", "2", "--log-level", "warn",
-		},
-		Log: filepath.Join(dir, name+".log"),
-	}, nil
+	args := []string{
+		filepath.Join(root, "bin", "envoy"), "--config-path", config,
+		"--disable-hot-restart", "--ignore-unknown-dynamic-fields", "--concurrency", "2", "--log-level", "warn",
+	}
+	if o.Supervisor == "" {
+		args = append(args, "--config-yaml", envoy.MemoryLimitOption(memory))
+	} else {
+		supervisor := []string{o.Supervisor, "envoy", "run", "--id=1", "--socket-dir", sockets, "--memory-limit", memory, "--drain-time=0", "--"}
+		args = append(supervisor, args...)
+	}
+	return testkit.Command{Name: name, Path: args[0], Args: args[1:], Log: filepath.Join(dir, name+".log")}, nil
+}
+
+// ChildPID returns the process ID of a supervisor's Envoy.
+func ChildPID(supervisor *testkit.Process) (int, error) {
+	out, err := exec.Command("pgrep", "--parent", strconv.Itoa(supervisor.PID())).Output()
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(strings.TrimSpace(string(out)))
 }

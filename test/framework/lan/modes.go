@@ -102,7 +102,7 @@ func (l *Lab) MixedClients(r traffic.Route) traffic.Service {
 }
 
 func (l *Lab) startEnvoy(host *netns.Namespace, runtimeDir string) (*testkit.Process, error) {
-	c, err := envoytest.Command("envoy-"+host.Name(), l.Dir, runtimeDir, envoytest.Options{})
+	c, err := envoytest.Command("envoy-"+host.Name(), l.Dir, runtimeDir, envoytest.Options{Supervisor: l.Binary})
 	if err != nil {
 		return nil, err
 	}
