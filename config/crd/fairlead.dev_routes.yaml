@@ -218,13 +218,6 @@ spec:
                 required:
                 - caBundle
                 type: object
-              defaultBackend:
-                description: |-
-                  defaultBackend names the backend for the requests that no rule of any Route matches. It applies to the
-                  hosts of this Route and, unless tenants share the LoadBalancer, to unlisted hosts. It does not apply
-                  to ports with listeners.
-                maxLength: 253
-                type: string
               listeners:
                 description: listeners adds listeners to the LoadBalancer, which must
                   be in the same namespace.
@@ -371,6 +364,159 @@ spec:
                     - "1.2"
                     - "1.3"
                     type: string
+                type: object
+              unlistedHosts:
+                description: |-
+                  unlistedHosts applies to the hostnames that no Route lists, and to clients without SNI. Virtual hosts
+                  without hostnames take precedence. It has no effect if tenants share the LoadBalancer, or on ports with listeners.
+                properties:
+                  backend:
+                    description: backend names the backend for the requests. Without
+                      it, they get status 404.
+                    maxLength: 253
+                    type: string
+                  certificate:
+                    description: certificate names a RouteCertificate.
+                    maxLength: 253
+                    type: string
+                  requestHeaders:
+                    description: requestHeaders changes the requests to the backend.
+                    properties:
+                      add:
+                        description: add appends values.
+                        items:
+                          description: Header is an HTTP header.
+                          properties:
+                            name:
+                              description: name is the name of the header, in any
+                                case.
+                              maxLength: 256
+                              minLength: 1
+                              type: string
+                            template:
+                              description: template is true if value is a template.
+                                The header is left out if the result is empty.
+                              type: boolean
+                            value:
+                              description: value is used literally, unless template
+                                is true.
+                              maxLength: 4096
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          - value
+                          type: object
+                        maxItems: 48
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      remove:
+                        description: remove lists the names of headers to remove before
+                          set and add apply.
+                        items:
+                          maxLength: 256
+                          type: string
+                        maxItems: 48
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      set:
+                        description: set replaces all values of these headers.
+                        items:
+                          description: Header is an HTTP header.
+                          properties:
+                            name:
+                              description: name is the name of the header, in any
+                                case.
+                              maxLength: 256
+                              minLength: 1
+                              type: string
+                            template:
+                              description: template is true if value is a template.
+                                The header is left out if the result is empty.
+                              type: boolean
+                            value:
+                              description: value is used literally, unless template
+                                is true.
+                              maxLength: 4096
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          - value
+                          type: object
+                        maxItems: 48
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
+                  responseHeaders:
+                    description: responseHeaders changes its responses.
+                    properties:
+                      add:
+                        description: add appends values.
+                        items:
+                          description: Header is an HTTP header.
+                          properties:
+                            name:
+                              description: name is the name of the header, in any
+                                case.
+                              maxLength: 256
+                              minLength: 1
+                              type: string
+                            template:
+                              description: template is true if value is a template.
+                                The header is left out if the result is empty.
+                              type: boolean
+                            value:
+                              description: value is used literally, unless template
+                                is true.
+                              maxLength: 4096
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          - value
+                          type: object
+                        maxItems: 48
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      remove:
+                        description: remove lists the names of headers to remove before
+                          set and add apply.
+                        items:
+                          maxLength: 256
+                          type: string
+                        maxItems: 48
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      set:
+                        description: set replaces all values of these headers.
+                        items:
+                          description: Header is an HTTP header.
+                          properties:
+                            name:
+                              description: name is the name of the header, in any
+                                case.
+                              maxLength: 256
+                              minLength: 1
+                              type: string
+                            template:
+                              description: template is true if value is a template.
+                                The header is left out if the result is empty.
+                              type: boolean
+                            value:
+                              description: value is used literally, unless template
+                                is true.
+                              maxLength: 4096
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          - value
+                          type: object
+                        maxItems: 48
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
                 type: object
               virtualHosts:
                 description: virtualHosts lists the hostnames and their rules.
@@ -1085,6 +1231,11 @@ spec:
                                 720h, such as 60s
                               rule: duration(self) >= duration('1s') && duration(self)
                                 <= duration('720h')
+                          lastResort:
+                            description: |-
+                              lastResort puts a rule without a path after all others of its host, including inherited ones. Only the
+                              first such rule of a hostname applies, and other hosts do not inherit it.
+                            type: boolean
                           maxBodyBytes:
                             description: maxBodyBytes rejects larger request bodies
                               with status 413. By default, there is no limit.

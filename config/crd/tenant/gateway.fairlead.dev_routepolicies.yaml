@@ -274,6 +274,37 @@ spec:
                 maximum: 9007199254740991
                 minimum: 1
                 type: integer
+              noAuthRoutes:
+                description: |-
+                  noAuthRoutes lists the routes of a Gateway to which this policy's basicAuth and externalAuth do not
+                  apply, such as that of a login page. Only these routes can replace them with their own.
+                items:
+                  description: RouteReference identifies a route in any namespace.
+                  properties:
+                    kind:
+                      description: kind is the kind of the route.
+                      enum:
+                      - HTTPRoute
+                      - GRPCRoute
+                      type: string
+                    name:
+                      description: name is the name of the route.
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    namespace:
+                      description: namespace is the namespace of the route.
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                  required:
+                  - kind
+                  - name
+                  - namespace
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               targetRefs:
                 description: targetRefs lists the targets. If several policies have
                   the same target, only the oldest applies to it.
@@ -316,6 +347,9 @@ spec:
             required:
             - targetRefs
             type: object
+            x-kubernetes-validations:
+            - message: noAuthRoutes needs targets of the kind Gateway
+              rule: '!has(self.noAuthRoutes) || self.targetRefs.all(t, t.kind == ''Gateway'')'
           status:
             default:
               observedGeneration: -1
