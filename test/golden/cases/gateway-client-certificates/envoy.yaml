@@ -327,12 +327,12 @@ filters:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
           retry_policy:
-            num_retries: 64
+            num_retries: 184
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
             retry_on: connect-failure,refused-stream,reset-before-request
-          timeout: 65s
+          timeout: 155s
         status_on_error:
           code: ServiceUnavailable
         transport_api_version: V3
@@ -472,12 +472,12 @@ filters:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
             retry_policy:
-              num_retries: 64
+              num_retries: 184
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
               retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 65s
+            timeout: 155s
           status_on_error:
             code: ServiceUnavailable
           transport_api_version: V3
@@ -752,12 +752,12 @@ filters:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
           retry_policy:
-            num_retries: 64
+            num_retries: 184
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
             retry_on: connect-failure,refused-stream,reset-before-request
-          timeout: 65s
+          timeout: 155s
         status_on_error:
           code: ServiceUnavailable
         transport_api_version: V3
@@ -897,12 +897,12 @@ filters:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
             retry_policy:
-              num_retries: 64
+              num_retries: 184
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
               retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 65s
+            timeout: 155s
           status_on_error:
             code: ServiceUnavailable
           transport_api_version: V3
@@ -1178,12 +1178,12 @@ filters:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
           retry_policy:
-            num_retries: 64
+            num_retries: 184
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
             retry_on: connect-failure,refused-stream,reset-before-request
-          timeout: 65s
+          timeout: 155s
         status_on_error:
           code: ServiceUnavailable
         transport_api_version: V3
@@ -1323,12 +1323,12 @@ filters:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
             retry_policy:
-              num_retries: 64
+              num_retries: 184
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
               retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 65s
+            timeout: 155s
           status_on_error:
             code: ServiceUnavailable
           transport_api_version: V3

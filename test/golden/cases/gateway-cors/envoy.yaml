@@ -228,12 +228,12 @@ filter_chains:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
             retry_policy:
-              num_retries: 64
+              num_retries: 184
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
               retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 65s
+            timeout: 155s
           status_on_error:
             code: ServiceUnavailable
           transport_api_version: V3
@@ -373,12 +373,12 @@ filter_chains:
               - key: x-envoy-upstream-rq-per-try-timeout-ms
                 value: "0"
               retry_policy:
-                num_retries: 64
+                num_retries: 184
                 retry_back_off:
                   base_interval: 0.100s
                   max_interval: 1s
                 retry_on: connect-failure,refused-stream,reset-before-request
-              timeout: 65s
+              timeout: 155s
             status_on_error:
               code: ServiceUnavailable
             transport_api_version: V3

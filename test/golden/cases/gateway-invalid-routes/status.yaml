@@ -27,15 +27,15 @@ status:
   parents:
   - conditions:
     - Accepted=True (Accepted)
-    - ResolvedRefs=False (InvalidKind) The filter ExtensionRef (Login a) is not supported
-      and may restrict access; first replace any protection with a RoutePolicy (externalAuth,
-      basicAuth or allowedSourceRanges).
-    - fairlead.dev/Programmed=True (Programmed)
-    - 'PartiallyInvalid=True (UnsupportedValue) Dropped Rule spec.rules[0]: the filter
+    - ResolvedRefs=False (InvalidKind) Requests get status 500 because the filter
       ExtensionRef (Login a) is not supported and may restrict access; first replace
-      any protection with a RoutePolicy (externalAuth, basicAuth or allowedSourceRanges);
-      spec.rules[1]: retry.attempts can be at most 10; reduce it; spec.rules[2]: header
-      "hos…; 2 more.'
+      any protection with a RoutePolicy (externalAuth, basicAuth or allowedSourceRanges).
+    - fairlead.dev/Programmed=True (Programmed)
+    - 'PartiallyInvalid=True (UnsupportedValue) Dropped Rule spec.rules[0]: requests
+      get status 500 because the filter ExtensionRef (Login a) is not supported and
+      may restrict access; first replace any protection with a RoutePolicy (externalAuth,
+      basicAuth or allowedSourceRanges); spec.rules[1]: retry.attempts can be at most
+      10; reduc…; 2 more.'
     controllerName: fairlead.dev/gateway
     parentRef:
       name: edge

@@ -293,12 +293,12 @@ filter_chains:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
             retry_policy:
-              num_retries: 64
+              num_retries: 184
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
               retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 65s
+            timeout: 155s
           status_on_error:
             code: ServiceUnavailable
           transport_api_version: V3
@@ -438,12 +438,12 @@ filter_chains:
               - key: x-envoy-upstream-rq-per-try-timeout-ms
                 value: "0"
               retry_policy:
-                num_retries: 64
+                num_retries: 184
                 retry_back_off:
                   base_interval: 0.100s
                   max_interval: 1s
                 retry_on: connect-failure,refused-stream,reset-before-request
-              timeout: 65s
+              timeout: 155s
             status_on_error:
               code: ServiceUnavailable
             transport_api_version: V3
@@ -707,12 +707,12 @@ filters:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
           retry_policy:
-            num_retries: 64
+            num_retries: 184
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
             retry_on: connect-failure,refused-stream,reset-before-request
-          timeout: 65s
+          timeout: 155s
         status_on_error:
           code: ServiceUnavailable
         transport_api_version: V3
@@ -852,12 +852,12 @@ filters:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
             retry_policy:
-              num_retries: 64
+              num_retries: 184
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
               retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 65s
+            timeout: 155s
           status_on_error:
             code: ServiceUnavailable
           transport_api_version: V3
@@ -1128,12 +1128,12 @@ filters:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
           retry_policy:
-            num_retries: 64
+            num_retries: 184
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
             retry_on: connect-failure,refused-stream,reset-before-request
-          timeout: 65s
+          timeout: 155s
         status_on_error:
           code: ServiceUnavailable
         transport_api_version: V3
@@ -1273,12 +1273,12 @@ filters:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
             retry_policy:
-              num_retries: 64
+              num_retries: 184
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
               retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 65s
+            timeout: 155s
           status_on_error:
             code: ServiceUnavailable
           transport_api_version: V3

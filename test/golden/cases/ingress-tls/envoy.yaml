@@ -327,12 +327,12 @@ filter_chains:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
             retry_policy:
-              num_retries: 64
+              num_retries: 184
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
               retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 65s
+            timeout: 155s
           status_on_error:
             code: ServiceUnavailable
           transport_api_version: V3
@@ -472,12 +472,12 @@ filter_chains:
               - key: x-envoy-upstream-rq-per-try-timeout-ms
                 value: "0"
               retry_policy:
-                num_retries: 64
+                num_retries: 184
                 retry_back_off:
                   base_interval: 0.100s
                   max_interval: 1s
                 retry_on: connect-failure,refused-stream,reset-before-request
-              timeout: 65s
+              timeout: 155s
             status_on_error:
               code: ServiceUnavailable
             transport_api_version: V3
@@ -741,12 +741,12 @@ filters:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
           retry_policy:
-            num_retries: 64
+            num_retries: 184
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
             retry_on: connect-failure,refused-stream,reset-before-request
-          timeout: 65s
+          timeout: 155s
         status_on_error:
           code: ServiceUnavailable
         transport_api_version: V3
@@ -886,12 +886,12 @@ filters:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
             retry_policy:
-              num_retries: 64
+              num_retries: 184
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
               retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 65s
+            timeout: 155s
           status_on_error:
             code: ServiceUnavailable
           transport_api_version: V3
@@ -1162,12 +1162,12 @@ filters:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
           retry_policy:
-            num_retries: 64
+            num_retries: 184
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
             retry_on: connect-failure,refused-stream,reset-before-request
-          timeout: 65s
+          timeout: 155s
         status_on_error:
           code: ServiceUnavailable
         transport_api_version: V3
@@ -1307,12 +1307,12 @@ filters:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
             retry_policy:
-              num_retries: 64
+              num_retries: 184
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
               retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 65s
+            timeout: 155s
           status_on_error:
             code: ServiceUnavailable
           transport_api_version: V3
@@ -1583,12 +1583,12 @@ filters:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
           retry_policy:
-            num_retries: 64
+            num_retries: 184
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
             retry_on: connect-failure,refused-stream,reset-before-request
-          timeout: 65s
+          timeout: 155s
         status_on_error:
           code: ServiceUnavailable
         transport_api_version: V3
@@ -1728,12 +1728,12 @@ filters:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
             retry_policy:
-              num_retries: 64
+              num_retries: 184
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
               retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 65s
+            timeout: 155s
           status_on_error:
             code: ServiceUnavailable
           transport_api_version: V3
@@ -2004,12 +2004,12 @@ filters:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
           retry_policy:
-            num_retries: 64
+            num_retries: 184
             retry_back_off:
               base_interval: 0.100s
               max_interval: 1s
             retry_on: connect-failure,refused-stream,reset-before-request
-          timeout: 65s
+          timeout: 155s
         status_on_error:
           code: ServiceUnavailable
         transport_api_version: V3
@@ -2149,12 +2149,12 @@ filters:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
             retry_policy:
-              num_retries: 64
+              num_retries: 184
               retry_back_off:
                 base_interval: 0.100s
                 max_interval: 1s
               retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 65s
+            timeout: 155s
           status_on_error:
             code: ServiceUnavailable
           transport_api_version: V3
