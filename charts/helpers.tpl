@@ -42,9 +42,6 @@ it would break "helm template": without a cluster, Helm knows no kinds and assum
 {{- $_ := set $object.metadata.annotations "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" }}
 {{- $_ = set $object.metadata.annotations "kustomize.toolkit.fluxcd.io/prune" "disabled" }}
 {{ toYaml $object }}
-{{- else if and (eq $object.kind "IngressClass") $.root.Values.ingress.requireParameters }}
-{{- $_ := set $object.spec "parameters" (dict "apiGroup" "ingress.fairlead.dev" "kind" "IngressClassParameters" "name" "fairlead" "scope" "Cluster") }}
-{{ toYaml $object }}
 {{- else if eq $object.metadata.name "fairlead-agent-objects" }}
 {{- $prefix := "fairlead.dev" }}
 {{- range regexFindAll `--class-prefix[= ]\S+` (join " " $.root.Values.agent.extraArgs) -1 }}

@@ -13,8 +13,6 @@ joinToken: ""
 ingress:
   # Also serve Ingresses and Gateways. This lets the agent read the cluster's Secrets and ConfigMaps.
   enabled: false
-  # Refuse the requests of the IngressClass fairlead while the IngressClassParameters fairlead are missing.
-  requireParameters: false
 
 agent:
   # Serve Services without spec.loadBalancerClass: true, false or auto. With auto, the first installation

@@ -13,8 +13,6 @@ ingress:
   # Serve the Ingresses and Gateways of this cluster. This lets its agent read all Secrets and ConfigMaps
   # of the hub. Other tenants do not need it. Most features also need envoy.enabled.
   enabled: false
-  # Refuse the requests of the IngressClass fairlead while the IngressClassParameters fairlead are missing.
-  requireParameters: false
 
 envoy:
   # Run Envoy beside each proxy, for the Ingresses and Gateways of all tenants.

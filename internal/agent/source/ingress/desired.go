@@ -310,6 +310,10 @@ func (b *builder) closeRoute(refusal string, tenant *v1alpha1.Tenant) *v1alpha1.
 	b.problems.Add(feedback.ReasonInvalidIngressClass, "The Ingress is not served because IngressClass %s cannot be used: %s",
 		b.class.Name, refusal)
 	b.refusesRequests = true
+	if !b.discovery.hasSynced() {
+		// No watch event follows if the class turns out to have no parameters.
+		b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, recheckInterval)
+	}
 	if b.route == nil {
 		return nil
 	}

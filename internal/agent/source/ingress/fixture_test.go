@@ -169,6 +169,9 @@ func (r liveReader) Get(ctx context.Context, key client.ObjectKey, obj client.Ob
 	if _, ok := obj.(*v1.ConfigMap); ok && r.forbidden.Load() {
 		return apierrors.NewForbidden(schema.GroupResource{Resource: "configmaps"}, key.Name, nil)
 	}
+	if _, ok := obj.(*ingressv1.IngressClassParameters); ok && r.forbidden.Load() {
+		return apierrors.NewForbidden(schema.GroupResource{Resource: "ingressclassparameters"}, key.Name, nil)
+	}
 	return r.Reader.Get(ctx, key, obj, opts...)
 }
 

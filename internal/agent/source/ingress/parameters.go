@@ -1,7 +1,7 @@
 package ingress
 
 // An older installation can lack the CRD of IngressClassParameters, or the permission to read them. That must
-// affect only the classes with parameters, so their cache starts once they can be listed.
+// affect only the classes that may have parameters, so their cache starts once they can be listed.
 
 import (
 	"context"
@@ -34,6 +34,9 @@ const (
 	discoveryInterval = 5 * time.Second
 	// maxCachedValidations limits the revisions of parameters whose validation is remembered.
 	maxCachedValidations = 256
+
+	parametersUnavailable = "the agent lacks the CRD of IngressClassParameters or the permission to list them; " +
+		"upgrade its Helm release or manifests, or repeat kubectl fairlead join"
 )
 
 var errParametersPending = errors.New("waiting to read the IngressClassParameters")
@@ -46,10 +49,12 @@ type (
 // discovery says whether IngressClassParameters can be read.
 type discovery struct {
 	// synced is closed once they are cached.
-	synced chan struct{}
-	// refused is true if the API server has kept answering that the CRD or the permission is missing.
-	refused atomic.Bool
+	synced  chan struct{}
+	refused atomic.Pointer[metav1.StatusReason]
 }
+
+// refusal returns NotFound or Forbidden if the API server has kept giving that answer, and otherwise "".
+func (d *discovery) refusal() metav1.StatusReason { return ptr.Deref(d.refused.Load(), "") }
 
 func (d *discovery) hasSynced() bool {
 	select {
@@ -73,8 +78,15 @@ func inBackground(run func(context.Context, cache.Cache, requestQueue)) syncer.W
 // discoverParameters returns when IngressClassParameters are cached, or ctx is done.
 func (r *adapter) discoverParameters(ctx context.Context, c cache.Cache, _ requestQueue) {
 	var refusedFor time.Duration
+	var previous metav1.StatusReason
 	for {
 		err := r.cacheParameters(ctx, c)
+		reason := apierrors.ReasonForError(err)
+		if reason != previous {
+			refusedFor = 0
+		}
+		previous = reason
+
 		switch {
 		case err == nil:
 			close(r.discovery.synced)
@@ -84,12 +96,11 @@ func (r *adapter) discoverParameters(ctx context.Context, c cache.Cache, _ reque
 		case apierrors.IsNotFound(err) || apierrors.IsForbidden(err):
 			refusedFor += discoveryInterval
 		default:
-			refusedFor = 0
 			r.Log.Warn("failed to list IngressClassParameters; retrying", "err", err)
 		}
 		// An API server that is starting gives the same answers.
 		if refusedFor > syncer.ReportDelay {
-			r.discovery.refused.Store(true)
+			r.discovery.refused.Store(&reason)
 		}
 
 		select {
@@ -147,9 +158,8 @@ func (r *adapter) readParameters(ctx context.Context, ref *networkingv1.IngressC
 		return nil
 	}
 	if !r.discovery.hasSynced() {
-		class.pending = !r.discovery.refused.Load()
-		class.unreadable = "the agent lacks the CRD of IngressClassParameters or the permission to list them; " +
-			"upgrade its Helm release or manifests, or repeat kubectl fairlead join"
+		class.pending = r.discovery.refusal() == ""
+		class.unreadable = parametersUnavailable
 		return nil
 	}
 
@@ -172,7 +182,13 @@ func (r *adapter) readImplicitParameters(ctx context.Context, class *ingressClas
 		return nil
 	}
 	if !r.discovery.hasSynced() {
-		class.mayHaveParameters = !r.discovery.refused.Load()
+		switch r.discovery.refusal() {
+		case metav1.StatusReasonNotFound: // Without the CRD, there are no parameters.
+		case metav1.StatusReasonForbidden:
+			class.unreadable = parametersUnavailable
+		default:
+			class.mayHaveParameters = true
+		}
 		return nil
 	}
 

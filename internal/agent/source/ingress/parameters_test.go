@@ -158,10 +158,11 @@ func TestOnlyLastingLackOfPermissionClosesTheClass(t *testing.T) {
 
 		f.advance(time.Minute)
 		f.wantForwarding(o.ingress, false)
-		f.wantForwarding(public, true)
+		f.wantForwarding(public, false)
 
 		f.forbidden.Store(false)
 		f.advance(time.Minute)
+		f.wantForwarding(public, true)
 		f.wantForwarding(o.ingress, true)
 	})
 }
@@ -282,6 +283,29 @@ func TestStandardClassNeverLosesItsParameters(t *testing.T) {
 
 		f.patch(newIngressClass(), `{spec: {parameters: {apiGroup: ingress.fairlead.dev, kind: IngressClassParameters, name: office}}}`)
 		f.wantWarning(ing, feedback.ReasonInvalidIngressClass, "reinstallation")
+	})
+}
+
+func TestStandardClassIsClosedWhileItMayHaveUnreadableParameters(t *testing.T) {
+	run(t, func(f *fixture) {
+		parameters := &ingressv1.IngressClassParameters{ObjectMeta: metav1.ObjectMeta{Name: "fairlead"}}
+		parameters.Spec.SourceRanges = []string{"10.0.0.0/8"}
+		ing := newIngress("www", "/")
+		f.create(newService("web", 80), parameters, ing)
+		f.start()
+		f.advance(time.Minute)
+		f.wantForwarding(ing, true)
+
+		f.forbidden.Store(true)
+		f.start()
+		f.advance(time.Minute)
+		f.wantForwarding(ing, false)
+		f.wantWarning(ing, feedback.ReasonInvalidIngressClass, "permission")
+
+		f.remove(parameters)
+		f.forbidden.Store(false)
+		f.advance(time.Minute)
+		f.wantForwarding(ing, true)
 	})
 }
 
