@@ -15,8 +15,9 @@ type Edit struct {
 	// wait for its backends.
 	Tightens bool
 	// Fallback is the spec to write if the hub rejects the change: the current one, without the access
-	// that the change takes away. It has no rule, listener or backend of the new spec, because any of those
-	// may be what the hub rejects. It is nil for a new Route that restricts nothing.
+	// that the change takes away. It has no rule, listener, backend or TLS setting of the new spec, because
+	// any of those may be what the hub rejects, for example with an older CRD.
+	// It is nil for a new Route that restricts nothing.
 	Fallback *v1alpha1.RouteSpec
 }
 
@@ -55,6 +56,8 @@ type comparison struct {
 	refused sets.Set[hostKey]
 	// reblocked holds the hosts that get a new or changed block list.
 	reblocked sets.Set[hostKey]
+	// newTLS holds the hosts that get new or changed TLS versions or ciphers.
+	newTLS sets.Set[hostKey]
 	// narrowed caches the results of narrows, because several hostnames share their rules.
 	narrowed map[[2]*v1alpha1.RouteRule]bool
 
@@ -71,13 +74,19 @@ func newComparison(current, desired *v1alpha1.RouteSpec) *comparison {
 		overtaken:    map[hostKey]sets.Set[match]{},
 		refused:      sets.New[hostKey](),
 		reblocked:    sets.New[hostKey](),
+		newTLS:       sets.New[hostKey](),
 		narrowed:     map[[2]*v1alpha1.RouteRule]bool{},
 	}
+	newPolicy := desired.TLS != nil && !equality.Semantic.DeepEqual(current.TLS, desired.TLS)
 	for key, next := range c.desiredHosts {
 		old := c.currentHosts[key]
 		c.overtaken[key] = overtakenMatches(old, next)
 		if next.block != nil && !equality.Semantic.DeepEqual(old.block, next.block) {
 			c.reblocked.Insert(key)
+		}
+		newCiphers := len(next.cipherSuites) > 0 && !slices.Equal(old.cipherSuites, next.cipherSuites)
+		if newPolicy || newCiphers {
+			c.newTLS.Insert(key)
 		}
 		for m := range next.rules {
 			if old.rules[m] == nil {
@@ -163,7 +172,10 @@ func (c *comparison) attach(out *v1alpha1.RouteSpec) {
 	out.ClassName = at.ClassName
 	out.LoadBalancer = at.LoadBalancer
 
-	out.TLS = at.TLS // It belongs to the address.
+	// An outdated policy must not replace the newer one of another Route on the address.
+	if equality.Semantic.DeepEqual(c.current.TLS, at.TLS) {
+		out.TLS = at.TLS
+	}
 	if !equality.Semantic.DeepEqual(c.current.TLS, c.desired.TLS) {
 		c.tightens = true
 	}
@@ -214,7 +226,7 @@ func (c *comparison) keepHost(out *v1alpha1.RouteSpec, host v1alpha1.VirtualHost
 		}
 		if !slices.Equal(old.cipherSuites, next.cipherSuites) {
 			c.tightens = true
-			host.CipherSuites = next.cipherSuites
+			host.CipherSuites = nil
 		}
 		// An alias has the restrictions of its original.
 		if next.aliasOf != "" && next.aliasOf != old.aliasOf && !old.isRefused() {
@@ -261,7 +273,7 @@ func (c *comparison) keepRules(host *v1alpha1.VirtualHost, keys []hostKey) {
 
 func (c *comparison) outcomeOf(key hostKey, m match) ruleOutcome {
 	old, next := c.currentHosts[key].rules[m], c.desiredHosts[key].rules[m]
-	hostStaysOpen := !c.leavesClass() && !c.refused.Has(key) && !c.reblocked.Has(key)
+	hostStaysOpen := !c.leavesClass() && !c.refused.Has(key) && !c.reblocked.Has(key) && !c.newTLS.Has(key)
 	switch {
 	case next != nil && hostStaysOpen && !c.overtaken[key].Has(m) && !c.narrows(old, next):
 		return ruleKept

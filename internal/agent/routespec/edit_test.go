@@ -99,6 +99,24 @@ func TestCompareTakesAwayOnlyWhatTheEditDoes(t *testing.T) {
 		fallback: withRules(`{}`),
 		tightens: true,
 	}, {
+		name:     "TLS policy that an older hub lacks",
+		current:  withRules(open),
+		desired:  `tls: {minVersion: "1.3"}, ` + withRules(open),
+		fallback: withRules(`{}`),
+		tightens: true,
+	}, {
+		name:     "cipher suites that an older hub lacks",
+		current:  withRules(open),
+		desired:  `virtualHosts: [{cipherSuites: [AES256-SHA], rules: [` + open + `]}]`,
+		fallback: withRules(`{}`),
+		tightens: true,
+	}, {
+		name:     "block list that an older hub lacks",
+		current:  withRules(open),
+		desired:  `virtualHosts: [{block: {userAgents: [crawler]}, rules: [` + open + `]}]`,
+		fallback: withRules(`{}`),
+		tightens: true,
+	}, {
 		name:     "end of passthrough",
 		current:  `virtualHosts: [{passthrough: [{backend: web, weight: 1}]}]` + web,
 		desired:  withRules(open) + web,
