@@ -16,6 +16,9 @@ const (
 	nodesPerBackend = 6
 	// defaultMaxRequests applies to the backends of a tenant without a connection quota.
 	defaultMaxRequests = 10_000
+	// defaultMaxCompressing replaces it with compression, where each request counts many times although few
+	// have a compressor. It is just below a tenant's largest share of Envoy's default memory.
+	defaultMaxCompressing = 24_000
 )
 
 // tenantState is the part of a Config that depends on only one tenant.
@@ -39,6 +42,7 @@ type servedRoute struct {
 	mirrors map[lb.PoolID]bool
 	// extraRequests holds the positive values of Backend.ExtraRequests.
 	extraRequests map[lb.PoolID]int
+	compresses    bool
 }
 
 // tenant returns the state of a tenant that has Routes. Unchanged Routes and backends keep their pointers.
@@ -62,6 +66,7 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 			served.supported, served.unsupported = c.support.Restrict(id, r)
 			served.mirrors = mirrorsOf(served.supported)
 			served.extraRequests = extraRequestsOf(served.supported)
+			served.compresses = served.supported.Features().Has(lb.FeatureCompression)
 		}
 		served.active = failOver(served.supported, served.active, snapshot, in.config.Health)
 		t.routes[r] = served
@@ -91,6 +96,7 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 			}
 
 			backend := c.backend(backendID, r, t.maxEndpoints, in)
+			backend.MaxRequests = t.maxRequests(r)
 			backend.ExtraRequests = served.extraRequests[pool]
 			if mirrors[pool] {
 				// Mirrors multiply requests faster than a periodic count can follow, so they divide half
@@ -106,6 +112,14 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 	return t
 }
 
+// maxRequests returns Backend.MaxRequests for the backends of r.
+func (t *tenantState) maxRequests(r *lb.Route) int {
+	if t.routes[r].compresses {
+		return cmp.Or(t.snapshot.Limits.Connections, defaultMaxCompressing)
+	}
+	return cmp.Or(t.snapshot.Limits.Connections, defaultMaxRequests)
+}
+
 // canReuse reports whether a backend of r is as in previous, provided that the health of its targets is, and
 // that it is no mirror.
 func (t *tenantState) canReuse(previous *tenantState, r *lb.Route, id lb.BackendID) bool {
@@ -113,7 +127,7 @@ func (t *tenantState) canReuse(previous *tenantState, r *lb.Route, id lb.Backend
 	if old == nil || old.Backend != r.Backends[id.Pool] || old.Verify != nil || old.MaxMirrored > 0 {
 		return false
 	}
-	if old.ExtraRequests != t.routes[r].extraRequests[id.Pool] {
+	if old.ExtraRequests != t.routes[r].extraRequests[id.Pool] || old.MaxRequests != t.maxRequests(r) {
 		return false
 	}
 
@@ -167,9 +181,8 @@ func extraRequestsOf(r *lb.Route) map[lb.PoolID]int {
 func (c *compiler) backend(id lb.BackendID, r *lb.Route, maxEndpoints int, in compileInput) *Backend {
 	snapshot := in.config.Tenants[id.Tenant]
 	b := &Backend{
-		Backend:     r.Backends[id.Pool],
-		Route:       r.Name,
-		MaxRequests: cmp.Or(snapshot.Limits.Connections, defaultMaxRequests),
+		Backend: r.Backends[id.Pool],
+		Route:   r.Name,
 	}
 	if b.Verify != nil {
 		b.ClientCertificate = in.certificates[lb.CertificateID{Tenant: id.Tenant, Name: b.Verify.ClientCertificate}]
