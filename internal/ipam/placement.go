@@ -108,7 +108,9 @@ func (c *chooser) checkConsent(pool *poolState, e Entry) *diag.Problem {
 		!slices.ContainsFunc(e.Holders, func(h Holder) bool { return !h.Settings.admits(c.Settings) }) {
 		return nil
 	}
-	return diag.Problemf(clusterv1.ReasonAddressInUse, "The address %s is in use in another namespace. Request another address, or ask the owners of the Services or Gateways that use it to add this namespace to their annotation %s.", e.Address, v1alpha1.AnnotationSharingNamespaces)
+	return diag.Problemf(clusterv1.ReasonAddressInUse, "The address %s is in use in another namespace. Request another address, "+
+		"or ask the owners of the Services or Gateways that use it to add this namespace to their annotation %s.",
+		e.Address, v1alpha1.AnnotationSharingNamespaces)
 }
 
 // Denied returns the requested addresses that another namespace of the same cluster uses without

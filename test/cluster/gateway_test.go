@@ -41,7 +41,9 @@ func TestGatewayAPI(t *testing.T) {
 		t.Fatal(err)
 	}
 	g := guide{env: tenant, text: string(text), variables: "export KUBECONFIG=" + tenant.Kubeconfig + "\ncd " + t.TempDir() + "\nln -sfn \"$OLDPWD/examples\" .\n"}
-	for _, heading := range []string{"Create a GatewayClass", "Route HTTP requests", "Add HTTPS and a TCP port", "Add a second certificate", "Share an address"} {
+	for _, heading := range []string{
+		"Create a GatewayClass", "Route HTTP requests", "Add HTTPS and a TCP port", "Add a second certificate", "Share an address",
+	} {
 		g.run(heading)
 	}
 	if out, err := shell(client, g.variables+policyAuthenticationScript); err != nil {

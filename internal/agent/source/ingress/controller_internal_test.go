@@ -68,7 +68,8 @@ func TestPlace(t *testing.T) {
 		if c.current != "" {
 			route = &v1alpha1.Route{Spec: v1alpha1.RouteSpec{ClassName: c.current}}
 		}
-		if got := new(ingressClass).place(map[string]string{c.key: c.value}, route, &v1alpha1.Tenant{Spec: c.tenant}, fakeDefaults{}); got.class != c.want || reasons(got.problems) != c.reasons {
+		got := new(ingressClass).place(map[string]string{c.key: c.value}, route, &v1alpha1.Tenant{Spec: c.tenant}, fakeDefaults{})
+		if got.class != c.want || reasons(got.problems) != c.reasons {
 			t.Errorf("%s: got %+v, want class %q and reasons %q", name, got, c.want, c.reasons)
 		}
 	}
