@@ -63,8 +63,8 @@ type fixture struct {
 	stop func()
 	// unreadable is the type of the objects or lists that the source fails to read.
 	unreadable atomic.Pointer[reflect.Type]
-	// forbidden makes the source's uncached reads of ConfigMaps and IngressClassParameters fail.
-	forbidden atomic.Bool
+	// forbidden makes the source's uncached reads of ConfigMaps fail, and parametersForbidden those of IngressClassParameters.
+	forbidden, parametersForbidden atomic.Bool
 
 	mu     sync.Mutex
 	events []syncer.Event
@@ -107,7 +107,7 @@ func (f *fixture) must(err error) {
 func (f *fixture) newSource() syncer.Source {
 	return ingress.NewSource(&syncer.Env{
 		Tenant:     flakyCache{Client: f.tenant, unreadable: &f.unreadable},
-		TenantLive: liveReader{Reader: f.tenant, forbidden: &f.forbidden},
+		TenantLive: liveReader{Reader: f.tenant, forbidden: &f.forbidden, parametersForbidden: &f.parametersForbidden},
 		Pods:       f.pods,
 		Hub:        flakyCache{Client: f.hub, unreadable: &f.unreadable},
 		HubLive:    f.hub,
@@ -162,21 +162,21 @@ func (c flakyCache) List(ctx context.Context, list client.ObjectList, opts ...cl
 // liveReader is the source's uncached client for the tenant cluster.
 type liveReader struct {
 	client.Reader
-	forbidden *atomic.Bool
+	forbidden, parametersForbidden *atomic.Bool
 }
 
 func (r liveReader) Get(ctx context.Context, key client.ObjectKey, obj client.Object, opts ...client.GetOption) error {
 	if _, ok := obj.(*v1.ConfigMap); ok && r.forbidden.Load() {
 		return apierrors.NewForbidden(schema.GroupResource{Resource: "configmaps"}, key.Name, nil)
 	}
-	if _, ok := obj.(*ingressv1.IngressClassParameters); ok && r.forbidden.Load() {
+	if _, ok := obj.(*ingressv1.IngressClassParameters); ok && r.parametersForbidden.Load() {
 		return apierrors.NewForbidden(schema.GroupResource{Resource: "ingressclassparameters"}, key.Name, nil)
 	}
 	return r.Reader.Get(ctx, key, obj, opts...)
 }
 
 func (r liveReader) List(ctx context.Context, list client.ObjectList, opts ...client.ListOption) error {
-	if _, ok := list.(*ingressv1.IngressClassParametersList); ok && r.forbidden.Load() {
+	if _, ok := list.(*ingressv1.IngressClassParametersList); ok && r.parametersForbidden.Load() {
 		return apierrors.NewForbidden(schema.GroupResource{Resource: "ingressclassparameters"}, "", nil)
 	}
 	return r.Reader.List(ctx, list, opts...)

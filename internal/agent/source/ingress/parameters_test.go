@@ -149,7 +149,7 @@ func TestUnusableParametersCloseTheClass(t *testing.T) {
 func TestOnlyLastingLackOfPermissionClosesTheClass(t *testing.T) {
 	run(t, func(f *fixture) {
 		o := f.serveOffice(`{}`)
-		f.forbidden.Store(true)
+		f.parametersForbidden.Store(true)
 		f.start()
 		public := newIngress("www", "/")
 		f.create(public)
@@ -160,7 +160,7 @@ func TestOnlyLastingLackOfPermissionClosesTheClass(t *testing.T) {
 		f.wantForwarding(o.ingress, false)
 		f.wantForwarding(public, false)
 
-		f.forbidden.Store(false)
+		f.parametersForbidden.Store(false)
 		f.advance(time.Minute)
 		f.wantForwarding(public, true)
 		f.wantForwarding(o.ingress, true)
@@ -271,11 +271,11 @@ func TestStandardClassNeverLosesItsParameters(t *testing.T) {
 		parameters.Spec.DefaultAnnotations = map[string]string{nginx + "allowlist-source-range": "10.0.0.0/8"}
 		ing := newIngress("www", "/")
 		f.create(parameters, ing)
-		f.forbidden.Store(true) // This delays the cache.
+		f.parametersForbidden.Store(true) // This delays the cache.
 		f.serveOffice(`{}`)
 		f.wantForwarding(ing, false)
 
-		f.forbidden.Store(false)
+		f.parametersForbidden.Store(false)
 		f.advance(time.Minute)
 		if got := f.route(ing).Spec.VirtualHosts[0].Rules[0]; len(got.SourceRanges) != 1 {
 			f.Errorf("got %+v, want the allow list without spec.parameters", got)
@@ -296,14 +296,14 @@ func TestStandardClassIsClosedWhileItMayHaveUnreadableParameters(t *testing.T) {
 		f.advance(time.Minute)
 		f.wantForwarding(ing, true)
 
-		f.forbidden.Store(true)
+		f.parametersForbidden.Store(true)
 		f.start()
 		f.advance(time.Minute)
 		f.wantForwarding(ing, false)
 		f.wantWarning(ing, feedback.ReasonInvalidIngressClass, "permission")
 
 		f.remove(parameters)
-		f.forbidden.Store(false)
+		f.parametersForbidden.Store(false)
 		f.advance(time.Minute)
 		f.wantForwarding(ing, true)
 	})
