@@ -21,9 +21,12 @@ func TestDefaultBackendForUnlistedHostsCountsOnceAndForEachWildcard(t *testing.T
 		t.Errorf("got %d and %d bytes, want only the first Route to pay for the host", first, second)
 	}
 
-	tr = newTracker()
-	tr.change(measure(routeWith(lb.VirtualHost{Name: "*.test", Rules: prefixes(1)}), bothPorts), 1)
-	if got := growth(tr); got <= first {
-		t.Errorf("got %d bytes beside a wildcard, want more than %d", got, first)
+	beside := func(name string) int64 {
+		tr := newTracker()
+		tr.change(measure(routeWith(lb.VirtualHost{Name: name, Rules: prefixes(1)}), bothPorts), 1)
+		return growth(tr)
+	}
+	if wildcard, exact := beside("*.test"), beside("a.test"); wildcard <= exact {
+		t.Errorf("got %d bytes beside a wildcard, want more than %d", wildcard, exact)
 	}
 }
