@@ -193,3 +193,37 @@ func TestCheckMovesTheClusterOfTheGuide(t *testing.T) {
 		t.Errorf("got %+v, want all settings and the moves %+v", r, want)
 	}
 }
+
+func TestCheckConsidersWhatIsInFrontOfTheController(t *testing.T) {
+	annotated := func(annotation, data string) string {
+		return strings.Replace(controllerYAML(data), "annotations: {}", "annotations: {service.beta.kubernetes.io/"+annotation+"}", 1)
+	}
+	pool := func(addresses string) string {
+		return controllerYAML("") + shopObjectYAML("metallb.io/v1beta1", "IPAddressPool", "a", "addresses: ["+addresses+"]")
+	}
+	firewall := annotated("aws-load-balancer-security-groups: sg-1", "")
+	hostPorts := helmReleaseYAML(nginxChart, "values: {controller: {hostPort: {enabled: true}, service: {type: ClusterIP}}}")
+
+	for name, test := range map[string]struct {
+		controller string
+		want       State
+		internal   bool
+	}{
+		"firewall":          {firewall, Blocked, false},
+		"firewall's ranges": {strings.Replace(firewall, "ports:", "loadBalancerSourceRanges: [192.0.2.0/24], ports:", 1), Changes, false},
+		"PROXY protocol":    {annotated(`do-loadbalancer-enable-proxy-protocol: "true"`, `use-proxy-protocol: "true"`), Ready, false},
+		"redirecting port":  {controllerYAML(`http-snippet: "server { listen 81; return 308 https://$host$request_uri; }"`), Changes, false},
+		"refusing port":     {controllerYAML(`http-snippet: "server { listen 81; return 403; }"`), Blocked, false},
+		"private pool":      {pool("10.0.0.1-10.0.0.9"), Ready, true},
+		"public pool":       {pool("192.0.2.0/24"), Ready, false},
+		"host ports":        {hostPorts, Changes, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := Check(readText(t, test.controller+ingressYAML("a/shop", "", "shop.test")))
+			wantStates(t, r.Hosts, map[string]State{"shop.test": test.want})
+			if writtenSpec(t, r, "fairlead-nginx").Internal != test.internal {
+				t.Errorf("got %+v, want internal: %t", r.Classes, test.internal)
+			}
+		})
+	}
+}

@@ -154,3 +154,44 @@ func TestCheckBlocksHostsIfValuesAreMissing(t *testing.T) {
 	manifests := helmReleaseYAML(nginxChart, "valuesFrom: [{kind: Secret, name: values}]") + ingressYAML("a/shop", "", "shop.test")
 	wantStates(t, Check(readText(t, manifests)).Hosts, map[string]State{"shop.test": Blocked})
 }
+
+func TestFluxKustomizationsShareBasesAndComponents(t *testing.T) {
+	deploy := func(name, more string) string {
+		return shopObjectYAML(fluxKustomizeGroup+"/v1", "Kustomization", name, "path: ./base, postBuild: {substitute: {APP: "+name+"}}"+more)
+	}
+	policy := shopObjectYAML("gateway.envoyproxy.io/v1alpha1", "SecurityPolicy", `"${APP}"`,
+		`targetRefs: [{kind: HTTPRoute, name: "${TARGET:-${APP}}"}], oidc: {clientID: a}`)
+	o := readRepository(t, writeRepository(t, map[string]string{
+		"edge.yaml":               edgeGatewayYAML("edge"),
+		"flux.yaml":               deploy("admin", ", components: [../auth]") + deploy("blog", ""),
+		"base/kustomization.yaml": "resources: [route.yaml]",
+		"base/route.yaml":         strings.Replace(editorRouteYAML(""), "namespace: shop, name: editor", `name: "${APP}"`, 1),
+		"auth/kustomization.yaml": "kind: Component\nresources: [policy.yaml]",
+		"auth/policy.yaml":        policy,
+	}), nil)
+
+	var results []Result
+	for _, r := range Check(o).GatewayAPI {
+		results = append(results, r.Result)
+	}
+	wantStates(t, results, map[string]State{"shop/edge": Ready, "shop/admin": Blocked, "shop/blog": Ready})
+}
+
+func TestMissingValueOfOneKeyBlocksOnlyIfItMayRestrict(t *testing.T) {
+	for key, want := range map[string]State{"proxy-real-ip-cidr": Ready, "whitelist-source-range": Blocked, "server-snippet": Blocked} {
+		release := helmReleaseYAML(nginxChart, "valuesFrom: [{kind: Secret, name: a, targetPath: controller.config."+key+"}]")
+		wantStates(t, Check(readText(t, release+ingressYAML("a/shop", "", "shop.test"))).Hosts, map[string]State{"shop.test": want})
+	}
+}
+
+func TestSecretsAndRemoteCRDsAreUnimportant(t *testing.T) {
+	o := readRepository(t, writeRepository(t, map[string]string{
+		"secrets.yaml":       "\x00GITCRYPT\x00\xff",
+		"kustomization.yaml": `resources: ["https://example.com/crds.yaml"]`,
+	}), map[string]int{"encrypted": 1, "kustomize": 1})
+	for _, group := range o.Skipped {
+		if group.Inputs[0].Important {
+			t.Errorf("%+v is important", group)
+		}
+	}
+}

@@ -145,3 +145,19 @@ func TestUnreadablePoliciesBlockGateways(t *testing.T) {
 	}
 	wantGatewayState(t, Check(o), "Gateway", Blocked, "permission to list SecurityPolicy")
 }
+
+func TestGatewayThatLooksInternalNeedsAnAddress(t *testing.T) {
+	pinned := edgeGatewayYAML("internal")
+	wantGatewayState(t, Check(readText(t, pinned)), "Gateway", Ready, "Gateways: 1 ready")
+
+	unpinned := strings.Replace(pinned, "addresses: [{value: 192.0.2.1}], ", "", 1)
+	wantGatewayState(t, Check(readText(t, unpinned)), "Gateway", Changes, "looks internal")
+}
+
+func TestDeploymentOfOldProxiesIsNoFinding(t *testing.T) {
+	class := shopObjectYAML("gateway.networking.k8s.io/v1", "GatewayClass", "envoy",
+		`controllerName: example.com/envoy, parametersRef: {group: gateway.envoyproxy.io, kind: EnvoyProxy, namespace: shop, name: a}`)
+	parameters := shopObjectYAML("gateway.envoyproxy.io/v1alpha1", "EnvoyProxy", "a",
+		`logging: {}, provider: {type: Kubernetes, kubernetes: {envoyDeployment: {replicas: 2}}}`)
+	wantGatewayState(t, Check(readText(t, edgeGatewayYAML("edge")+class+parameters)), "Gateway", Ready, "Gateways: 1 ready")
+}

@@ -255,3 +255,14 @@ func TestReportExplainsItself(t *testing.T) {
 		}
 	}
 }
+
+func TestReportPrintsASharedFindingOnce(t *testing.T) {
+	r := checkWithController(t, ingressYAML("a/one", modSecurity, "one.test", "two.test")+ingressYAML("a/three", modSecurity, "three.test"))
+	var text strings.Builder
+	if err := r.WriteText(&text); err != nil {
+		t.Fatal(err)
+	}
+	if got := text.String(); strings.Count(got, r.Hosts[0].Findings[0].Message) != 1 || strings.Count(got, "see Host finding 1") != 3 {
+		t.Errorf("want one finding and three references in:\n%s", got)
+	}
+}
