@@ -143,6 +143,8 @@ type document struct {
 	path string
 	// entry is the outermost kustomization that includes the document, or else path.
 	entry string
+	// buildID identifies a Flux Kustomization that has its own copies of documents. They have it in builtFor.
+	buildID, builtFor int
 }
 
 func (d document) kind() string      { return d.text("kind") }

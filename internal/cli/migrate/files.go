@@ -66,7 +66,7 @@ func ReadFiles(paths []string, stdin io.Reader) (*Objects, error) {
 		}
 	}
 
-	documents := r.kustomize()
+	documents := r.buildForFlux(r.kustomize())
 	r.applyGitOps(documents)
 	documents = append(documents, r.renderReleases(documents)...)
 	r.substituteVariables(documents)
@@ -138,6 +138,8 @@ func (r *fileReader) read(path string, in io.Reader, limit int64) {
 		r.skip(skipUnreadable, path, err.Error(), true)
 	case int64(len(data)) > limit:
 		r.skip(skipUnreadable, path, fmt.Sprintf("larger than %d MiB", limit>>20), true)
+	case bytes.HasPrefix(data, []byte("\x00GITCRYPT")):
+		r.skip(skipEncrypted, path, "", !strings.Contains(filepath.Base(path), "secret"))
 	case !utf8.Valid(data) || bytes.ContainsRune(data, 0):
 		r.skip(skipUnreadable, path, "not UTF-8 text", true)
 	case templateFile.MatchString(path):

@@ -27,6 +27,8 @@ const (
 	argoGroup          = "argoproj.io"
 )
 
+var crdPath = regexp.MustCompile(`\bcrds?\b`)
+
 func (r *fileReader) kustomizationIn(dir string) (document, bool) {
 	for _, name := range []string{"kustomization.yaml", "kustomization.yml"} {
 		if found := r.files[filepath.Join(dir, name)]; len(found) > 0 && !found[0].has("spec") {
@@ -90,7 +92,7 @@ func (r *fileReader) build(k document, documents []document, parents []string) [
 		case isFile:
 			documents = append(documents, r.include(path)...)
 		case !isDir:
-			r.skip(skipKustomize, k.path, resource.String()+" is not in the files", true)
+			r.skip(skipKustomize, k.path, resource.String()+" is not in the files", !crdPath.MatchString(resource.String()))
 		case child.kind() == "Component":
 			documents = r.build(child, documents, parents)
 		default:
@@ -264,6 +266,62 @@ func (r *fileReader) transform(d *document, patches []kustomizePatch, namespace 
 	}
 }
 
+// buildForFlux gives each Flux Kustomization its own copy of a kustomization's output, with its spec.components.
+// Several can deploy the same files with different variables.
+func (r *fileReader) buildForFlux(documents []document) []document {
+	// A copy may be a Flux Kustomization itself, so all get their IDs first.
+	originals := map[int][]*document{}
+	for i, owner := range documents {
+		path := filepath.Clean(owner.text("spec.path"))
+		if !owner.is(fluxKustomizeGroup, "Kustomization") || path == "." {
+			continue
+		}
+		dir := r.locate(owner, path)
+		if _, ok := r.kustomizationIn(dir); dir != "" && (ok || owner.has("spec.components")) {
+			originals[i] = r.deployedBy(owner, path, documents)
+			documents[i].buildID = i + 1
+		}
+	}
+
+	var built []document
+	replaced := sets.New[string]()
+	for i, owner := range documents {
+		if owner.buildID == 0 {
+			continue
+		}
+		r.inclusions += len(originals[i])
+		if r.inclusions > maxInclusions {
+			r.skip(skipKustomize, owner.path, owner.title()+" includes too much", true)
+			continue
+		}
+
+		var copies []document
+		for _, d := range originals[i] {
+			copies = append(copies, *d)
+			replaced.Insert(d.entry)
+		}
+		k := r.componentsOf(owner)
+		for _, path := range k.list("components") {
+			if component, ok := r.kustomizationIn(k.beside(path.String())); ok {
+				replaced.Insert(component.path)
+			}
+		}
+		for _, d := range r.build(k, copies, nil) {
+			d.entry, d.builtFor = owner.path, owner.buildID
+			built = append(built, d)
+		}
+	}
+	return append(built, slices.DeleteFunc(documents, func(d document) bool { return replaced.Has(d.entry) })...)
+}
+
+// componentsOf returns a kustomization with the components that Flux adds to the directory of owner.
+func (r *fileReader) componentsOf(owner document) document {
+	dir := r.locate(owner, owner.text("spec.path"))
+	base, _ := r.kustomizationIn(dir)
+	fields := map[string]any{"components": owner.at("spec.components").value, "namespace": base.text("namespace")}
+	return document{tree: tree{fields}, path: filepath.Join(dir, "kustomization.yaml")}
+}
+
 // applyGitOps makes the changes that Flux and Argo CD make to the directories that they deploy.
 func (r *fileReader) applyGitOps(documents []document) {
 	for _, owner := range documents {
@@ -271,7 +329,12 @@ func (r *fileReader) applyGitOps(documents []document) {
 			spec := document{tree: owner.at("spec"), path: owner.path}
 			patches := r.patchesOf(spec)
 			for _, d := range r.deployedBy(owner, spec.text("path"), documents) {
-				r.transform(d, patches, spec.text("targetNamespace"), spec.at("commonMetadata.annotations"))
+				namespace := cmp.Or(spec.text("targetNamespace"), d.namespace())
+				if namespace == "" && d.builtFor != 0 {
+					// Flux needs a namespace, so a replacement that was not applied must set it.
+					namespace = owner.namespace()
+				}
+				r.transform(d, patches, namespace, spec.at("commonMetadata.annotations"))
 			}
 		}
 
@@ -310,8 +373,8 @@ func (r *fileReader) deployedBy(owner document, path string, documents []documen
 	}
 
 	var found []*document
-	for i := range documents {
-		if strings.HasPrefix(documents[i].entry, prefix) {
+	for i, d := range documents {
+		if d.builtFor == owner.buildID && (d.builtFor != 0 || strings.HasPrefix(d.entry, prefix)) {
 			found = append(found, &documents[i])
 		}
 	}

@@ -160,6 +160,8 @@ func fluxRelease(d document, documents []document) release {
 		text, found := referencedData(d, ref, documents)[cmp.Or(ref.text("valuesKey"), "values.yaml")]
 		switch {
 		case field == "controller.maxmindLicenseKey":
+		case !found && strings.HasPrefix(field, "controller.config."):
+			fields[field] = "{{ " + name + " }}" // Like a variable, it matters only for some keys.
 		case !found:
 			rel.missing = append(rel.missing, name)
 		case field != "":

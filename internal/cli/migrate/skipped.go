@@ -33,7 +33,7 @@ var (
 	skipInvalid    = skipReason{"invalid", "correct the documents that are manifests"}
 	skipTemplate   = skipReason{"template", "pass the output of helm template, or of the tool that renders them"}
 	skipRelease    = skipReason{"chart", "pass the output of helm template, or check the cluster"}
-	skipEncrypted  = skipReason{"encrypted", "pass the output of sops decrypt"}
+	skipEncrypted  = skipReason{"encrypted", "pass the output of sops decrypt, or run git-crypt unlock"}
 	skipKustomize  = skipReason{"kustomize", "pass the output of kubectl kustomize"}
 	skipDuplicate  = skipReason{"duplicate", "check one cluster or overlay at a time"}
 	skipRemovedAPI = skipReason{"removed-api", "convert them with kubectl convert"}

@@ -10,7 +10,7 @@ import (
 const maxVariableBytes = 4096
 
 // fluxVariable captures an escape, the name, a default, and the three parts of a replacement.
-var fluxVariable = regexp.MustCompile(`\$(\$?)\{([A-Za-z_]\w*)(?::?[=-]([^}]*)|(//?)([^/}]+)/([^}]{0,16}))?\}`)
+var fluxVariable = regexp.MustCompile(`\$(\$?)\{([A-Za-z_]\w*)(?::?[=-]((?:\$\{[^}]*\}|[^}])*)|(//?)([^/}]+)/([^}]{0,16}))?\}`)
 
 // variables substitutes the variables of Flux.
 type variables struct {
@@ -102,7 +102,7 @@ func (v variables) expand(field, text string) string {
 		return text[1:]
 	case known && len(value) <= maxVariableBytes && !strings.Contains(value, "${"):
 	case fallback != "":
-		value = fallback
+		value = tree{v.substitute(field, fallback)}.String()
 	case name == lower && !strings.HasPrefix(field, "host") && !strings.Contains(name, "domain"):
 		return text // nginx has the same syntax, as in ${request_uri}.
 	case v.keepsUnknown && field != "name" && field != "namespace":
