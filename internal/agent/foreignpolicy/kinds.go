@@ -42,6 +42,7 @@ func Kinds() []Kind {
 	gke := schema.GroupVersion{Group: "networking.gke.io", Version: "v1"}
 	traefik := schema.GroupVersion{Group: "traefik.io", Version: "v1alpha1"}
 	harmless, unknown := changes(""), needs(Unknown)
+	irrelevant := func(any) []Setting { return nil }
 
 	return []Kind{
 		{GroupVersionKind: envoy.WithKind("SecurityPolicy"), Resource: "securitypolicies", others: unknown, fields: fields{
@@ -119,6 +120,18 @@ func Kinds() []Kind {
 			"provider.kubernetes.envoyService.loadBalancerSourceRanges": needs(AllowedRanges),
 			"provider.kubernetes.envoyService.patch":                    changes(reviewPatch),
 			"provider.kubernetes.envoyService.type":                     classifyServiceType,
+
+			// These only operate the old proxies.
+			"logging":                                                irrelevant,
+			"provider.kubernetes.envoyDaemonSet":                     irrelevant,
+			"provider.kubernetes.envoyDeployment":                    irrelevant,
+			"provider.kubernetes.envoyHpa":                           irrelevant,
+			"provider.kubernetes.envoyPDB":                           irrelevant,
+			"provider.kubernetes.envoyService.externalTrafficPolicy": irrelevant,
+			"provider.type":                                          irrelevant,
+			"shutdown":                                               irrelevant,
+			"telemetry.accessLog":                                    irrelevant,
+			"telemetry.metrics":                                      irrelevant,
 		}},
 		{GroupVersionKind: envoy.WithKind("HTTPRouteFilter"), Referenced: true, others: unknown, fields: fields{
 			"credentialInjection": changes(useHeaders),
@@ -129,7 +142,7 @@ func Kinds() []Kind {
 		{GroupVersionKind: nginx.WithKind("AuthenticationFilter"), Referenced: true, others: unknown, fields: fields{
 			"basic": needs(BasicAuth),
 			"oidc":  needs(ExternalAuth),
-			"type":  func(any) []Setting { return nil },
+			"type":  irrelevant,
 		}},
 		{GroupVersionKind: nginx.WithKind("ObservabilityPolicy"), Referenced: true, others: harmless},
 		{GroupVersionKind: nginx.WithKind("ProxySettingsPolicy"), Referenced: true, others: harmless},

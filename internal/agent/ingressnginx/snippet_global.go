@@ -13,6 +13,8 @@ var (
 	definitions = sets.New("geoip2", "limit_conn_zone", "limit_req_zone", "log_format", "lua_package_path", "lua_shared_dict", "upstream")
 	// globalTuning complements tuningDirectives with those that are usual only in the controller's ConfigMap.
 	globalTuning = regexp.MustCompile(`^(opentelemetry|opentracing|open_(log_)?file_cache|aio)|_hash_(max|bucket)_size$|_temp_path$`)
+	// redirectingServer matches the server for plain HTTP behind a load balancer that terminates TLS.
+	redirectingServer = regexp.MustCompile(`^(listen .*;\n)+return 30\d https://\$host\$request_uri;\n$`)
 
 	plainWord   = regexp.MustCompile(`^[^\s;{}"'#\\]+$`)
 	wordEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
@@ -20,8 +22,8 @@ var (
 
 // GlobalSnippet is a snippet in the controller's ConfigMap, without the directives that change no answer.
 type GlobalSnippet struct {
-	// SetsTLS and TrustsProxies stand for directives whose equivalents are fields of a class.
-	SetsTLS, TrustsProxies bool
+	// These stand for directives whose equivalents are fields of a class.
+	SetsTLS, TrustsProxies, RedirectsToHTTPS bool
 	// Rest holds the other directives.
 	Rest string
 	// FiltersClients is true if Rest has allow or deny outside of blocks.
@@ -44,6 +46,12 @@ func SplitGlobalSnippet(text string) GlobalSnippet {
 			snippet.SetsTLS = true
 		case "set_real_ip_from", "real_ip_header", "real_ip_recursive":
 			snippet.TrustsProxies = true
+		case "server":
+			if redirectingServer.MatchString(formatDirectives(d.block, "")) {
+				snippet.RedirectsToHTTPS = true
+			} else {
+				rest = append(rest, d)
+			}
 		case "allow", "deny":
 			snippet.FiltersClients = true
 			rest = append(rest, d)

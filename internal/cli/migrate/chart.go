@@ -210,9 +210,13 @@ func (c *chartOutput) addWorkload() {
 	for _, flag := range slices.Sorted(maps.Keys(c.flags)) {
 		args = append(args, fmt.Sprintf("--%s=%s", flag, c.flags[flag]))
 	}
+	container := map[string]any{"name": "controller", "args": args}
+	if c.enabled("controller.hostPort.enabled") {
+		container["ports"] = []any{map[string]any{"hostPort": 80}}
+	}
 	pod := tree{}.with(c.labels, "metadata", "labels").
 		with(c.enabled("controller.hostNetwork"), "spec", "hostNetwork").
-		with([]any{map[string]any{"name": "controller", "args": args}}, "spec", "containers")
+		with([]any{container}, "spec", "containers")
 	workload := tree{}.with(c.labels, "metadata", "labels").with(pod.value, "spec", "template")
 	c.add("apps/v1", c.values.text("controller.kind"), c.controllerName, workload)
 }

@@ -30,6 +30,8 @@ type class struct {
 	spec      classSpec
 	// lacksRestriction is true if spec may allow requests that the controller refuses.
 	lacksRestriction bool
+	// replacesProxyProtocolSender is true if the controller's own load balancer sends the PROXY protocol.
+	replacesProxyProtocolSender bool
 	// differences enter result once they concern an Ingress.
 	differences []difference
 	result      Result

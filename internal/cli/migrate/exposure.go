@@ -19,6 +19,10 @@ import (
 var (
 	internalName = regexp.MustCompile(`(?i)internal|private|intranet|tailscale|\b(int|intern|priv|lan|local|vpn|corp|office)\b`)
 	publicName   = regexp.MustCompile(`(?i)external|public|internet|\b(ext|extern|pub|wan|dmz)\b`)
+
+	firewallAnnotation = regexp.MustCompile(`firewall|security-groups$|(allow|deny)-rules|allowed-(ip|service|cidr)|\bacl\b`)
+	addressAnnotation  = regexp.MustCompile(`(?i)(ips|pool|addresses)$`)
+	ipv4Address        = regexp.MustCompile(`\d+(\.\d+){3}`)
 )
 
 // services returns the Services that lead to the Pods of c. The one whose address it publishes is first.
@@ -69,7 +73,7 @@ func (c *class) translateExposure(o *Objects) {
 	switch {
 	case c.controller.workload == nil:
 	case len(balancers) > 0:
-		c.translateService(balancers[0])
+		c.translateService(o, balancers[0])
 		for _, other := range balancers[1:] {
 			c.report(Changes, "The class replaces Service %s, but clients also use Service %s; "+
 				"let them use the new address, or copy the Ingresses to a second class", nameOf(balancers[0]), nameOf(other))
@@ -97,7 +101,7 @@ func (c *class) makeInternal(because string) {
 	c.advise("It is internal because %s; set the Tenant's spec.internalClass, or remove spec.internal if the hosts are public", because)
 }
 
-func (c *class) translateService(svc *corev1.Service) {
+func (c *class) translateService(o *Objects, svc *corev1.Service) {
 	name := "Service " + nameOf(svc)
 	request := lbclass.RequestOf(svc.Annotations)
 	e := newExposed(svc)
@@ -118,6 +122,8 @@ func (c *class) translateService(svc *corev1.Service) {
 		c.makeInternal(name + " has a private address")
 	case hasUnknownAddress(svc) && !publicName.MatchString(c.oldName):
 		c.makeInternal("the address or pool of " + name + " is a variable, and may be private")
+	case addresses.Len() == 0 && o.hasPrivatePool(pools) && !publicName.MatchString(c.oldName):
+		c.makeInternal(name + " may get its address from a private pool")
 	}
 
 	// Either field could give an internal class a public address.
@@ -142,12 +148,44 @@ func (c *class) translateService(svc *corev1.Service) {
 	ranges := cmp.Or(strings.Join(svc.Spec.LoadBalancerSourceRanges, ","), svc.Annotations[corev1.AnnotationLoadBalancerSourceRangesKey])
 	c.restrict("the source ranges of "+name, func(s *classSpec) { s.SourceRanges = commalist.Split(ranges) })
 	c.checkPorts(svc)
+	c.checkCloudAnnotations(svc)
+}
+
+// checkCloudAnnotations must run after the source ranges are set.
+func (c *class) checkCloudAnnotations(svc *corev1.Service) {
+	const lacksFirewall = "The class lacks the firewall in the annotation %s of Service %s; "
+	for _, key := range sets.List(sets.KeySet(svc.Annotations)) {
+		switch {
+		case slices.Contains([]string{"", "false", "none", "off"}, svc.Annotations[key]):
+		case strings.Contains(strings.ReplaceAll(key, "-", ""), "proxyprotocol"):
+			c.replacesProxyProtocolSender = true
+		case !firewallAnnotation.MatchString(key):
+		case len(c.spec.SourceRanges) > 0:
+			c.report(Changes, lacksFirewall+"check that spec.sourceRanges admits the same clients", key, nameOf(svc))
+		default:
+			c.loseRestriction(lacksFirewall+"list the ranges that it admits in the Service's spec.loadBalancerSourceRanges", key, nameOf(svc))
+		}
+	}
+}
+
+// hasPrivatePool reports whether a pool of MetalLB or Cilium may have private addresses. Without names, all pools count.
+func (o *Objects) hasPrivatePool(names []string) bool {
+	for _, pool := range o.Others {
+		isPool := pool.GetKind() == "IPAddressPool" || pool.GetKind() == "CiliumLoadBalancerIPPool"
+		if !isPool || (len(names) > 0 && !slices.Contains(names, pool.GetName())) {
+			continue
+		}
+		addresses := ipv4Address.FindAllString(tree{pool.Object}.text("spec"), -1)
+		if len(addresses) == 0 || slices.ContainsFunc(addresses, isPrivate) {
+			return true
+		}
+	}
+	return false
 }
 
 func hasUnknownAddress(svc *corev1.Service) bool {
 	for key, value := range svc.Annotations {
-		selectsAddress := strings.HasSuffix(strings.ToLower(key), "ips") || strings.HasSuffix(key, "pool")
-		if selectsAddress && unsubstituted.MatchString(value) {
+		if addressAnnotation.MatchString(key) && unsubstituted.MatchString(value) {
 			return true
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/diag"
@@ -21,6 +23,13 @@ type GatewayResult struct {
 // addGateways adds the verdicts for Gateways, routes and policies to a report whose field OK is set.
 func (r *Report) addGateways(o *Objects) {
 	verdicts := gateway.Preview(gateway.PreviewInput{Objects: o.Others, Services: o.Services, Secrets: o.Secrets, Complete: o.FromCluster})
+	for _, object := range o.Others {
+		v := verdicts["Gateway "+nameOf(&object)]
+		if v != nil && object.GetKind() == "Gateway" && mayBecomePublic(tree{object.Object}) {
+			v.Changes = append(v.Changes, "its name or class looks internal, but it requests no address or pool; "+
+				"unless its hosts are public, set the annotation "+v1alpha1.AnnotationInternal+` to "true"`)
+		}
+	}
 
 	if len(o.ForbiddenKinds) > 0 {
 		message := "Gateways cannot be checked without the permission to list " + strings.Join(o.ForbiddenKinds, ", ")
@@ -43,6 +52,18 @@ func (r *Report) addGateways(o *Objects) {
 		r.Notes = append(r.Notes, "For Gateways, the hub's address pools, the contents of certificates and passwords, "+
 			"and the old controller's own configuration were not checked.")
 	}
+}
+
+// mayBecomePublic reports whether a Gateway looks internal, but would get an address of the default class.
+func mayBecomePublic(g tree) bool {
+	annotations := g.stringMap("metadata.annotations")
+	maps.Copy(annotations, g.stringMap("spec.infrastructure.annotations"))
+	request := lbclass.RequestOf(annotations)
+	class := g.text("spec.gatewayClassName")
+
+	selectsClass := request.InternalBy() != "" || request.Named != "" || strings.HasPrefix(class, "fairlead-")
+	selectsAddress := g.has("spec.addresses") || slices.ContainsFunc(slices.Collect(maps.Keys(annotations)), addressAnnotation.MatchString)
+	return !selectsClass && !selectsAddress && internalName.MatchString(g.text("metadata.name")+" "+class)
 }
 
 func gatewayResult(verdicts map[string]*gateway.Verdict, title string) GatewayResult {

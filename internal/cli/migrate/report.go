@@ -3,6 +3,7 @@
 package migrate
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -108,6 +109,9 @@ func Check(objects *Objects) Report {
 		r.Notes = append(r.Notes, "The hub's address pools were not checked. They must contain the addresses that Services keep, "+
 			"and have the names that Services request.")
 	}
+	if len(r.Services) > 0 && len(plan.running) > 0 {
+		r.Notes = append(r.Notes, "A class replaces the Service of its controller. Ignore that Service's findings unless you keep ingress-nginx.")
+	}
 	if plan.foreign > 0 {
 		r.Notes = append(r.Notes, fmt.Sprintf("Ingresses of Fairlead or of other controllers were not checked: %d.", plan.foreign))
 	}
@@ -150,7 +154,27 @@ func (r Report) WriteText(w io.Writer) error {
 	return p.Err()
 }
 
+// writeSharedFindings prints the messages that many results have. It returns the text that refers to each.
+func writeSharedFindings(p *output.Printer, kind string, results []Result) map[string]string {
+	const minShared = 3
+	counts := map[string]int{}
+	references := map[string]string{}
+	for _, r := range results {
+		for _, f := range r.Findings {
+			counts[f.Message]++
+			if counts[f.Message] == minShared {
+				title := fmt.Sprintf("%s finding %d", kind, len(references)+1)
+				references[f.Message] = "see " + title
+				p.Line("%s: %s", title, f.Message)
+				p.Line("")
+			}
+		}
+	}
+	return references
+}
+
 func writeResults(p *output.Printer, kind string, results []Result) {
+	references := writeSharedFindings(p, kind, results)
 	for _, r := range results {
 		title := kind + " " + r.Name
 		if r.Name == unlistedHosts {
@@ -167,10 +191,11 @@ func writeResults(p *output.Printer, kind string, results []Result) {
 			p.Line("  Ingress %s", name)
 		}
 		for _, f := range r.Findings {
+			message := cmp.Or(references[f.Message], f.Message)
 			if f.Object == title {
-				p.Line("  %s: %s", f.State, f.Message)
+				p.Line("  %s: %s", f.State, message)
 			} else {
-				p.Line("  %s: %s: %s", f.State, f.Object, f.Message)
+				p.Line("  %s: %s: %s", f.State, f.Object, message)
 			}
 		}
 		p.Line("")

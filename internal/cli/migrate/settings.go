@@ -239,6 +239,11 @@ func (c *class) translateSnippets() {
 			c.report(Changes, "%s selects TLS versions or ciphers; set those for clients in spec.tls, "+
 				"and check that HTTPS backends support TLS 1.2", snippet.key)
 		}
+		if parts.RedirectsToHTTPS {
+			c.restrict(snippet.key, setDefault("force-ssl-redirect", "true"))
+			c.report(Changes, "%s redirects a port to HTTPS, so the class redirects port 80; "+
+				"remove the default annotation force-ssl-redirect if hosts need plain HTTP", snippet.key)
+		}
 		if parts.TrustsProxies {
 			c.report(Changes, "%s trusts a proxy in front; copy set_real_ip_from and real_ip_header to "+
 				"spec.ingress.trustedProxies and spec.ingress.clientAddressHeader of the LoadBalancerClass", snippet.key)

@@ -138,7 +138,7 @@ func (c *class) checkUnsupported(o *Objects) {
 		const format = "A class has no equivalent of %s; %s"
 		keys := strings.Join(c.changedKeys(u), " and ")
 		switch {
-		case keys == "":
+		case keys == "", keys == "use-proxy-protocol" && c.replacesProxyProtocolSender:
 		case u.concerns == nil:
 			c.advise(format, keys, u.advice)
 		default:
