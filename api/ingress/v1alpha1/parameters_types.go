@@ -73,6 +73,14 @@ type IngressClassParametersSpec struct {
 	// defaultCertificate is the TLS Secret for the hosts that have no certificate of their own.
 	// +optional
 	DefaultCertificate *SecretReference `json:"defaultCertificate,omitempty"`
+	// clientCASecrets lists the Secrets, as NAMESPACE/NAME, that the Ingresses of all namespaces can name in
+	// the annotation auth-tls-secret. Only ca.crt and ca.crl are used.
+	// +optional
+	// +listType=set
+	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:items:MaxLength=317
+	// +kubebuilder:validation:items:Pattern=`^[a-z0-9-]+/[a-z0-9.-]+$`
+	ClientCASecrets []string `json:"clientCASecrets,omitempty"`
 	// defaultBackend answers the requests that no rule matches, and serves the error pages of
 	// Ingresses that name no Service for them.
 	// +optional

@@ -58,6 +58,14 @@ func WithDefaults(ing *networkingv1.Ingress, class ingressv1.IngressClassParamet
 	return &out
 }
 
+// ClientCANamespace returns the namespace in which an Ingress of namespace may look up reference, its auth-tls-secret.
+func ClientCANamespace(namespace, reference string, class ingressv1.IngressClassParametersSpec) string {
+	if shared, _, ok := strings.Cut(reference, "/"); ok && slices.Contains(class.ClientCASecrets, reference) {
+		return shared
+	}
+	return namespace
+}
+
 func solvesChallenges(ing *networkingv1.Ingress) bool {
 	paths := entries(ing)
 	return len(paths) > 0 && !slices.ContainsFunc(paths, func(e entry) bool { return !challengePath.MatchString(e.path) })

@@ -25,7 +25,7 @@ type Preview struct {
 	// NeedsDefaultCertificate is true if a host is in spec.tls or redirects to HTTPS, but neither an Ingress
 	// nor the class names a Secret for it.
 	NeedsDefaultCertificate bool
-	// Secrets lists the Secrets in its namespace without which it is rejected.
+	// Secrets lists the Secrets without which it is rejected, as NAMESPACE/NAME if they are in another namespace.
 	Secrets []string
 	// AuthHost and MirrorHost are the hosts in auth-url and mirror-target.
 	AuthHost, MirrorHost string
@@ -49,6 +49,10 @@ func PreviewIngress(
 		"auth-secret":      s.auth.secret,
 		"proxy-ssl-secret": s.proxySSL.secret,
 		clientCAAnnotation: s.clientAuth.secret,
+	}
+	if ClientCANamespace(main.Namespace, s.clientAuth.secret, class) != main.Namespace {
+		preview.Secrets = append(preview.Secrets, s.clientAuth.secret)
+		delete(secrets, clientCAAnnotation)
 	}
 	for annotation, reference := range secrets {
 		if key, ok := LocalReference(main.Namespace, reference); ok {

@@ -82,4 +82,4 @@ func LocalReference(namespace, reference string) (types.NamespacedName, bool) {
 }
 
 // OtherNamespace is the refusal for a Secret that LocalReference does not accept.
-const OtherNamespace = "does not name a Secret in the namespace of the Ingress; copy the Secret there"
+const OtherNamespace = "does not name a Secret in the namespace of the Ingress; copy the Secret there, and name the copy"

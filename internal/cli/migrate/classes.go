@@ -120,6 +120,7 @@ func planClasses(o *Objects) *classPlan {
 		c.translateExposure(o)
 		c.translateFlags(o)
 		c.translateConfig(o)
+		c.shareClientCAs()
 		c.finish(o)
 	}
 	return p

@@ -224,7 +224,8 @@ func (h *hostCheck) selectsClientsItself(c *candidate) bool {
 	if c.isCanary() {
 		main = cmp.Or(h.mainOf(c), c)
 	}
-	return ingressnginx.PreviewIngress(main.original, nil, h.neighbors[c.class], classSpec{}).SelectsClients
+	grants := classSpec{ClientCASecrets: c.class.spec.ClientCASecrets}
+	return ingressnginx.PreviewIngress(main.original, nil, h.neighbors[c.class], grants).SelectsClients
 }
 
 func (h *hostCheck) denyHost(c *candidate, host string) {

@@ -58,7 +58,9 @@ func TestCheckFollowsReferencesAndNeighbors(t *testing.T) {
 	}{
 		{"passwords", shop(basicAuth + "users"), Ready},
 		{"passwords of another namespace", shop(basicAuth + "b/users"), Blocked},
-		{"client CA of another namespace", shop(clientCA+"b/ca") + ownTLS, Blocked},
+		{"client CA of another namespace", shop(clientCA+"b/ca") + ownTLS, Changes},
+		{"shared client CA", shop(clientCA+"b/ca") + ownTLS + controllerYAML(`allow-cross-namespace-resources: "true"`), Ready},
+		{"forbidden client CA", shop(clientCA+"b/ca") + ownTLS + controllerYAML(`allow-cross-namespace-resources: "false"`), Blocked},
 		{"client CA of a neighbor", shop(clientCA+"ca") + ownTLS + ingressYAML("a/other", pods, host), Ready},
 		{"authenticator without consent", shop(authURL) + web("sso", "", "ClusterIP"), Blocked},
 		{"authenticator with consent", shop(authURL) + web("sso", "fairlead.dev/sharing-namespaces: a", "ClusterIP"), Ready},

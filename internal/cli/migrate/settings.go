@@ -11,6 +11,9 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/commalist"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 const (
@@ -119,6 +122,31 @@ func (c *class) translateAuthentication() {
 			setDefault(name, value("global-"+name))(s)
 		}
 	})
+}
+
+// shareClientCAs grants the CAs that the Ingresses take from other namespaces, unless the controller forbids that.
+func (c *class) shareClientCAs() {
+	const key = "allow-cross-namespace-resources"
+	isForeign := func(ing *networkingv1.Ingress) bool {
+		namespace, _, ok := strings.Cut(annotation(ing, "auth-tls-secret"), "/")
+		return ok && namespace != ing.Namespace
+	}
+	secrets := sets.New[string]()
+	for _, ing := range c.ingresses {
+		reference := annotation(ing, "auth-tls-secret")
+		if _, _, err := splitReference(reference, validation.IsDNS1123Subdomain); err == nil && isForeign(ing) {
+			secrets.Insert(reference)
+		}
+	}
+	if secrets.Len() == 0 || !c.boolean(key, true) {
+		return
+	}
+
+	c.translate("the CAs of other namespaces", func(s *classSpec) { s.ClientCASecrets = sets.List(secrets) })
+	if !isTrue(c.controller.value(key)) {
+		c.reportFor(isForeign, Changes, "Current versions of ingress-nginx refuse an auth-tls-secret of another namespace without %s; "+
+			"remove from spec.clientCASecrets those that should not be shared", key)
+	}
 }
 
 func (c *class) translateRedirects() {

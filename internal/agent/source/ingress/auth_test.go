@@ -102,3 +102,28 @@ func TestAuthenticatorWithCAIsVerifiedOrUnused(t *testing.T) {
 		f.wantWarning(ing, feedback.ReasonIngressRejected, "needs an HTTPS URL with a fixed DNS name")
 	})
 }
+
+func TestClassSharesOnlyItsClientCAs(t *testing.T) {
+	ca := golden.Expand("$(ca)")
+	for name, shared := range map[string]bool{"clients": true, "other": false} {
+		run(t, func(f *fixture) {
+			o := f.serveOffice(`{"clientCASecrets": ["pki/clients"]}`)
+			ing := newIngress("cart", "/cart")
+			ing.Spec.IngressClassName = o.ingress.Spec.IngressClassName
+			ing.Annotations[nginx+"auth-tls-secret"] = "pki/" + name
+			secret := &v1.Secret{
+				ObjectMeta: metav1.ObjectMeta{Namespace: "pki", Name: name},
+				Data:       map[string][]byte{"ca.crt": []byte(ca)},
+			}
+			f.create(secret, ing)
+			if auth := f.route(ing).Spec.ClientAuth; (auth != nil) != shared {
+				f.Errorf("got %+v from Secret %s, want a CA: %t", auth, name, shared)
+			}
+
+			f.remove(secret)
+			if auth := f.route(ing).Spec.ClientAuth; auth != nil {
+				f.Errorf("got %+v, want no CA without the Secret", auth)
+			}
+		})
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
@@ -134,6 +135,10 @@ func (c *ingressClass) references(namespace string) []string {
 	refs := references(ingressnginx.WithDefaults(blank, c.spec))
 	if secret, ok := c.defaultCertificate(); ok {
 		refs = append(refs, routing.OriginOf(kindSecret, secret))
+	}
+	for _, reference := range c.spec.ClientCASecrets {
+		shared, name, _ := strings.Cut(reference, "/")
+		refs = append(refs, routing.OriginOf(kindSecret, syncer.Key{Namespace: shared, Name: name}))
 	}
 	if svc := c.spec.DefaultBackend; svc != nil {
 		refs = append(refs, routing.OriginOf(kindService, syncer.Key{Namespace: svc.Namespace, Name: svc.Name}))

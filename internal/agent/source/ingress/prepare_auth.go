@@ -145,6 +145,7 @@ func (b *builder) prepareClientAuth(ctx context.Context, p *ingressnginx.Prepare
 	if needs.ClientCASecret == "" {
 		return nil
 	}
+	namespace = ingressnginx.ClientCANamespace(namespace, needs.ClientCASecret, b.class.spec)
 	secret, err := b.readCASecret(ctx, p, annotation, namespace, needs.ClientCASecret)
 	if err != nil || secret == nil {
 		return err
