@@ -102,18 +102,6 @@ func startOnClient(t *testing.T, name string, args ...string) {
 	})
 }
 
-// waitForAddress returns the first address in the status of an Ingress, a Service or a Gateway,
-// such as "ingress/shop".
-func (e env) waitForAddress(object string) string {
-	e.t.Helper()
-	field := "{.status.loadBalancer.ingress[0].ip}"
-	if strings.HasPrefix(object, "gateway/") {
-		field = "{.status.addresses[0].value}"
-	}
-	e.kubectl("wait %s --for=jsonpath='%s' --timeout=2m", object, field)
-	return e.kubectl("get %s -o jsonpath='%s'", object, field)
-}
-
 // waitForCurl runs curl on a host until its output contains want. The output ends with the status and
 // the target of a redirect, such as "status 308 https://example.com/".
 func (e env) waitForCurl(from cluster.Host, args, want string) {

@@ -146,6 +146,11 @@ func (in *IngressClassParametersSpec) DeepCopyInto(out *IngressClassParametersSp
 		*out = new(SecretReference)
 		**out = **in
 	}
+	if in.ClientCASecrets != nil {
+		in, out := &in.ClientCASecrets, &out.ClientCASecrets
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.DefaultBackend != nil {
 		in, out := &in.DefaultBackend, &out.DefaultBackend
 		*out = new(ServiceReference)

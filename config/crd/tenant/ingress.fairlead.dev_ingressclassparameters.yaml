@@ -98,6 +98,17 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                 type: object
+              clientCASecrets:
+                description: |-
+                  clientCASecrets lists the Secrets, as NAMESPACE/NAME, that the Ingresses of all namespaces can name in
+                  the annotation auth-tls-secret. Only ca.crt and ca.crl are used.
+                items:
+                  maxLength: 317
+                  pattern: ^[a-z0-9-]+/[a-z0-9.-]+$
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: set
               compression:
                 description: compression enables the compression of responses.
                 properties:

@@ -101,6 +101,8 @@ type classPlan struct {
 	classes []*class
 	// foreign counts the Ingresses of other controllers.
 	foreign int
+	// assumesDefaults is true if a class stands for a controller with the default settings.
+	assumesDefaults bool
 }
 
 func planClasses(o *Objects) *classPlan {
@@ -251,10 +253,19 @@ func (p *classPlan) classWithoutWorkload(name string) *class {
 
 	const remedy = "pass its Deployment, Service, ConfigMap and IngressClass with --filename"
 	c := p.add(ctrl, name)
-	if len(configs) > 1 {
+	switch {
+	case len(configs) > 1:
 		c.loseRestriction("Several ConfigMaps may belong to the controller of the class %s, and may restrict access; "+remedy, name)
-	} else {
+	case name == defaultClassName && p.omitsControllers():
+		p.assumesDefaults = true
+	default:
 		c.report(Changes, "No controller was found for these Ingresses of the class %s, and it may restrict access; "+remedy, name)
 	}
 	return c
+}
+
+// omitsControllers reports whether the user has passed only files without a controller, such as those of one application.
+func (p *classPlan) omitsControllers() bool {
+	_, important := countSkipped(p.objects.Skipped)
+	return !p.objects.FromCluster && len(p.running) == 0 && important == 0
 }

@@ -227,3 +227,15 @@ func TestCheckConsidersWhatIsInFrontOfTheController(t *testing.T) {
 		})
 	}
 }
+
+func TestFilesWithoutControllerAreReadyOnlyIfNothingCanHideOne(t *testing.T) {
+	objects := readText(t, ingressYAML("a/shop", "", "shop.test"))
+	r := Check(objects)
+	wantStates(t, r.Hosts, map[string]State{"shop.test": Ready})
+	if !strings.Contains(strings.Join(r.Notes, " "), "assumes the defaults") {
+		t.Errorf("got the notes %q, want one about the assumption", r.Notes)
+	}
+
+	objects.Skipped = []Skipped{{Count: 1, Inputs: []SkippedInput{{Path: "controller.yaml", Important: true}}}}
+	wantStates(t, Check(objects).Hosts, map[string]State{"shop.test": Changes})
+}

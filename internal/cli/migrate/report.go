@@ -118,6 +118,10 @@ func Check(objects *Objects) Report {
 	if len(r.Hosts) == 0 {
 		return r
 	}
+	if plan.assumesDefaults {
+		r.Notes = append(r.Notes, "The files have no controller, so the check assumes the defaults for its missing settings. "+
+			"Those may restrict access; check the cluster before you move a host.")
+	}
 	if objects.Secrets == nil {
 		r.Notes = append(r.Notes, "Secrets were not checked. That needs a cluster, and the permission to list its Secrets.")
 	}

@@ -80,8 +80,7 @@ func writeSkipped(p *output.Printer, groups []Skipped) {
 	}
 }
 
-func writeSkippedSummary(p *output.Printer, groups []Skipped) {
-	var total, important int
+func countSkipped(groups []Skipped) (total, important int) {
 	for _, group := range groups {
 		total += group.Count
 		for _, input := range group.Inputs {
@@ -90,7 +89,11 @@ func writeSkippedSummary(p *output.Printer, groups []Skipped) {
 			}
 		}
 	}
+	return total, important
+}
 
+func writeSkippedSummary(p *output.Printer, groups []Skipped) {
+	total, important := countSkipped(groups)
 	if total > 0 {
 		p.Line("Skipped: %d", total)
 	}
