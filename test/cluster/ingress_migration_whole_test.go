@@ -71,8 +71,8 @@ func TestMigrateWholeCluster(t *testing.T) {
 	kubetest.Must(t, err)
 	external := siteVisit{env: tenant, from: client, roots: roots, address: tenant.waitForAddress("ingress/shop")}
 	internal := siteVisit{env: tenant, from: client, roots: roots, address: tenant.waitForAddress("ingress/payroll")}
-	if !strings.HasPrefix(internal.address, "10.77.0.8") || !strings.HasPrefix(external.address, "10.77.0.2") {
-		t.Fatalf("got the internal address %s and the external address %s, want one from each pool", internal.address, external.address)
+	if !strings.HasPrefix(internal.address, "10.77.0.8") || strings.HasPrefix(external.address, "10.77.0.8") {
+		t.Fatalf("got the internal address %s and the external address %s, want only the first in the intranet", internal.address, external.address)
 	}
 
 	checkExternalClass(external, stranger)

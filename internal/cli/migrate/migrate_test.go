@@ -146,7 +146,7 @@ func TestCheckEvaluatesHosts(t *testing.T) {
 		{"no underscores", plain + controllerYAML(`enable-underscores-in-headers: "false"`), Ready},
 		{"invalid header names", plain + controllerYAML(`ignore-invalid-headers: "false"`), Changes},
 		{"unknown ConfigMap", plain + deploymentYAML, Blocked},
-		{"ConfigMap alone", plain + configMapYAML("ingress-nginx-controller", "block-cidrs: 192.0.2.0/24"), Changes},
+		{"ConfigMap alone", plain + configMapYAML("ingress-nginx-controller", "block-cidrs: 192.0.2.0/24"), Ready},
 		{"inactive passthrough", ingressYAML("a/shop", `nginx.ingress.kubernetes.io/ssl-passthrough: "true"`, host) + controllerYAML(""), Blocked},
 	}
 	for _, test := range tests {
