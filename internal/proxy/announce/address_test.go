@@ -247,3 +247,18 @@ func TestARPIsRestrictedOnlyForIPv4AddressesOnHost(t *testing.T) {
 		}
 	})
 }
+
+func TestRestartingProxyDrainsOnlyToFitPeer(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, b, address := l.startPair()
+		if !a.process.coordinator.DrainForRestart() {
+			t.Fatal("the first proxy did not drain")
+		}
+		l.run(time.Second)
+		l.expectOwner(address, b.name)
+
+		if b.process.coordinator.DrainForRestart() {
+			t.Error("the second proxy drained to one that restarts")
+		}
+	})
+}
