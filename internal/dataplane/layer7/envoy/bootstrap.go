@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/lb"
 )
 
 // validationTable is a route table that receives no traffic. Envoy's answer to an update of it tells
@@ -43,10 +42,8 @@ func Bootstrap(socketDir string) []byte {
 // which costs about 3% of the throughput.
 func inlineHeaders() string {
 	names := []string{pathCopyHeader, retryCopyHeader, upgradeCopyHeader}
-	for _, h := range lb.ProxyHeaders() {
-		if h.Value != lb.ValueNone {
-			names = append(names, h.Name)
-		}
+	for _, h := range namedProxyHeaders() {
+		names = append(names, h.Name)
 	}
 
 	var entries []string

@@ -7,7 +7,6 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	faultv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/fault/v3"
 	filterchainv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/filter_chain/v3"
-	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"fairlead.dev/fairlead/internal/lb"
@@ -17,12 +16,8 @@ import (
 // 19 kB for each of them. Instead, a table holds the expression once, in the settings of a fault filter.
 // Those settings would enable the filter for all hosts, so it is nested in another, which a host enables.
 
-const (
-	// dotSegmentsFault names the inner filter.
-	dotSegmentsFault = "dot-segments-fault"
-	// dotSegmentsDetails are the response code details of a request that it refuses.
-	dotSegmentsDetails = "fault_filter_abort"
-)
+// dotSegmentsFault names the inner filter.
+const dotSegmentsFault = "dot-segments-fault"
 
 var dotSegmentsFilter = httpFilter{name: "dot-segments", config: &filterchainv3.FilterChainConfig{
 	DefaultFilterChain: &filterchainv3.FilterChain{
@@ -34,13 +29,7 @@ var dotSegmentsFilter = httpFilter{name: "dot-segments", config: &filterchainv3.
 func dotSegmentsSettings() *faultv3.HTTPFault {
 	// The header includes the query. With HTTP/2, that can be invalid UTF-8, which only \C matches.
 	path := strings.ReplaceAll(lb.EscapedPaths.HiddenDotSegments(), ".*", "[^?]*")
-	return &faultv3.HTTPFault{
-		Headers: []*routev3.HeaderMatcher{headerMatcher(":path", regexMatcher(`(?:`+path+`)(?:\?\C*)?`))},
-		Abort: &faultv3.FaultAbort{
-			ErrorType:  &faultv3.FaultAbort_HttpStatus{HttpStatus: uint32(lb.GuardDotSegments.Status())},
-			Percentage: &typev3.FractionalPercent{Numerator: 100},
-		},
-	}
+	return refusal(lb.GuardDotSegments.Status(), headerMatcher(":path", regexMatcher(`(?:`+path+`)(?:\?\C*)?`)))
 }
 
 // refuseDotSegments returns a VirtualHost message that enables dotSegmentsFilter for all routes.

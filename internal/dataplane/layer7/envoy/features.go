@@ -82,7 +82,7 @@ func enabledWithoutSettings() *anypb.Any { return pack(&routev3.FilterConfig{Con
 // httpFilterChain returns the filters for requests, and the same ones for upgrades, apart from those
 // that opt out.
 func httpFilterChain(l *layer7.Listener) (requests, upgrades []*hcmv3.HttpFilter) {
-	filters := []*httpFilter{&markFilter, &listenerSourcesFilter, &blockFilter, &dotSegmentsFilter, &mergeFilter}
+	filters := []*httpFilter{&markFilter, &listenerSourcesFilter, &checksFilter, &blockFilter, &dotSegmentsFilter, &mergeFilter}
 	for _, f := range ruleFeatures {
 		if f.filter != nil {
 			filters = append(filters, f.filter)

@@ -5,8 +5,10 @@ import (
 	"math"
 	"net/http"
 
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
-	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	faultv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/fault/v3"
+	filterchainv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/filter_chain/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
@@ -61,17 +63,50 @@ func refuseLargeUpgrades(h *lb.Host, rule *lb.Rule) []byte {
 	return refuse(h, rule, http.StatusRequestEntityTooLarge, layer7.ReasonBodyTooLarge, isUpgrade, hasLength, isTooLarge)
 }
 
-// refuseInvalidHosts returns a VirtualHost message. Envoy selects a virtual host without looking at what
-// follows the last colon, and has already removed a final dot.
-func refuseInvalidHosts(h *lb.Host) []byte {
-	if h.Name == "" || lb.IsWildcard(h.Name) {
-		return respond(http.StatusBadRequest, authorityIsNot(lb.HostnamePattern+lb.PortPattern))
-	}
+// refusalDetails are the response code details of a request that a refusal answers.
+const refusalDetails = "fault_filter_abort"
 
-	// The name is that of the host, so only the port can be invalid. Most requests have none, which saves
-	// the time and the memory for evaluating an expression.
-	colon := &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Contains{Contains: ":"}}
-	return respond(http.StatusBadRequest, headerMatcher(":authority", colon), authorityIsNot(`[\w.-]+`+lb.PortPattern))
+// refusal returns a filter that answers requests with a status if they meet all conditions. Unlike a route,
+// it does not have to be repeated in each virtual host.
+func refusal(status int, conditions ...*routev3.HeaderMatcher) *faultv3.HTTPFault {
+	return &faultv3.HTTPFault{
+		Headers: conditions,
+		Abort: &faultv3.FaultAbort{
+			ErrorType:  &faultv3.FaultAbort_HttpStatus{HttpStatus: uint32(status)},
+			Percentage: &typev3.FractionalPercent{Numerator: 100},
+		},
+	}
+}
+
+// validAuthority has no final dot, because Envoy has already removed that.
+const validAuthority = lb.HostnamePattern + lb.PortPattern
+
+// checksFilter runs the checks that all requests need. Its filters are in the route table, which a tenant's
+// hosts share. Envoy cannot disable the filters of such a list, so the optional ones cannot join it.
+var checksFilter = httpFilter{name: "checks", config: &filterchainv3.FilterChainConfig{}}
+
+// checksSettings returns a table's settings for checksFilter.
+func checksSettings(l *layer7.Listener) *filterchainv3.FilterChainConfigPerRoute {
+	filters := []*corev3.TypedExtensionConfig{
+		{Name: "long-path", TypedConfig: pack(refusal(http.StatusRequestURITooLong, hasLongPath()))},
+		// Envoy selects a virtual host without looking at what follows the last colon. Most requests have
+		// none, which spares them the expression.
+		{Name: "invalid-port", TypedConfig: pack(refusal(http.StatusBadRequest, hasPort(), authorityIsNot(validAuthority)))},
+	}
+	if !l.StrictHeaderNames {
+		filters = append(filters, removeForgedAliases())
+	}
+	return &filterchainv3.FilterChainConfigPerRoute{FilterChain: &filterchainv3.FilterChain{Filters: filters}}
+}
+
+func hasPort() *routev3.HeaderMatcher { return headerMatcher(":authority", containsMatcher(":")) }
+
+// refuseInvalidHosts returns a VirtualHost message. It is empty if only the port can be invalid.
+func refuseInvalidHosts(h *lb.Host) []byte {
+	if h.Name != "" && !lb.IsWildcard(h.Name) {
+		return nil
+	}
+	return respond(http.StatusBadRequest, authorityIsNot(validAuthority))
 }
 
 func authorityIsNot(expression string) *routev3.HeaderMatcher {

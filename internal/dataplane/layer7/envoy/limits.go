@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -70,14 +69,23 @@ func markLongPaths() *corev3.TypedExtensionConfig {
 	}
 }
 
-// refuseLongPaths returns a VirtualHost message with a route that must precede all others.
-func refuseLongPaths(name string) []byte {
+// hasLongPath matches the paths that markLongPaths has truncated.
+func hasLongPath() *routev3.HeaderMatcher {
 	complete := &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Suffix{Suffix: pathEnd}}
-	return respondAs(name, http.StatusRequestURITooLong, &routev3.HeaderMatcher{
-		Name:                 pathCopyHeader,
-		HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: complete},
-		InvertMatch:          true,
-	})
+	condition := headerMatcher(pathCopyHeader, complete)
+	condition.InvertMatch = true
+	return condition
+}
+
+// needsShortPath reports whether a long path makes a step costly even if a filter refuses the request. Filters
+// run after matching, and their responses get the headers of the route.
+func needsShortPath(step lb.Step) bool {
+	if step.Guard == lb.GuardDotSegments {
+		return false
+	}
+	scansPath := step.PathType == lb.PathRegex || len(step.Query) > 0
+	copiesPath := step.Response != nil || step.Features().Has(lb.FeatureTemplates)
+	return scansPath || copiesPath
 }
 
 // quotaFilter closes new connections while the tenant's runtime key is set. Its bucket has no tokens.

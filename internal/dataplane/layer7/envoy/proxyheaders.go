@@ -6,31 +6,54 @@ import (
 	"strconv"
 	"strings"
 
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
 // removeForgedHeaders returns the extension that applies StrictHeaderNames and removes a client's
-// lb.ProxyHeaders before routing. One expression is faster than a search for each spelling.
+// lb.ProxyHeaders before routing. It uses no expression, because each filter chain would have its own
+// automaton, which grows with the names that clients send.
 func removeForgedHeaders(l *layer7.Listener) []*corev3.TypedExtensionConfig {
-	pattern := forgedHeaderPattern()
-	if l.StrictHeaderNames {
-		pattern += "|.*[" + lb.HeaderPunctuation + "].*"
+	forEnvoy := &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Prefix{Prefix: lb.EnvoyHeaderPrefix}}
+	mutations := []*mutationrulesv3.HeaderMutation{removeMatching(forEnvoy)}
+	for _, h := range namedProxyHeaders() {
+		needsClientValue := h.Name == "x-forwarded-for" || h.Value == lb.ValueRequestID
+		if !needsClientValue {
+			mutations = append(mutations, headerRemoval(h.Name))
+		}
 	}
-	return earlyMutations("forged-headers", removeMatching(regexMatcher(pattern)))
+
+	if l.StrictHeaderNames {
+		for _, character := range lb.HeaderPunctuation {
+			mutations = append(mutations, removeMatching(containsMatcher(string(character))))
+		}
+	}
+	return earlyMutations("forged-headers", mutations...)
 }
 
-func forgedHeaderPattern() string {
-	names := [][]string{anySpelling(lb.EnvoyHeaderPrefix + ".*")}
-	for _, h := range lb.ProxyHeaders() {
-		switch {
-		case h.Name == "x-forwarded-for" || h.Value == lb.ValueRequestID: // The client's value is still needed.
-			names = append(names, otherSpellings(h.Name)...)
-		case !strings.HasPrefix(h.Name, lb.EnvoyHeaderPrefix):
-			names = append(names, anySpelling(h.Name))
-		}
+// namedProxyHeaders returns the lb.ProxyHeaders that lb.EnvoyHeaderPrefix does not cover.
+func namedProxyHeaders() []lb.ProxyHeader {
+	return slices.DeleteFunc(lb.ProxyHeaders(), func(h lb.ProxyHeader) bool { return strings.HasPrefix(h.Name, lb.EnvoyHeaderPrefix) })
+}
+
+// removeForgedAliases returns the HTTP filter that removes the other spellings of lb.ProxyHeaders, which are
+// too many to list. It must precede the filters that send headers elsewhere.
+func removeForgedAliases() *corev3.TypedExtensionConfig {
+	config := &headermutationv3.HeaderMutation{Mutations: &headermutationv3.Mutations{
+		RequestMutations: []*mutationrulesv3.HeaderMutation{removeMatching(regexMatcher(forgedAliasPattern()))},
+	}}
+	return &corev3.TypedExtensionConfig{Name: "forged-aliases", TypedConfig: pack(config)}
+}
+
+func forgedAliasPattern() string {
+	names := otherSpellings(lb.EnvoyHeaderPrefix + ".*")
+	for _, h := range namedProxyHeaders() {
+		names = append(names, otherSpellings(h.Name)...)
 	}
 	return anySequence(names)
 }
@@ -64,7 +87,7 @@ func otherSpellings(name string) (sequences [][]string) {
 }
 
 // anySequence returns an expression that matches each sequence of expressions. It contains their common
-// prefixes only once, which saves about 10 kB in every filter chain.
+// prefixes only once, which keeps the automaton small.
 func anySequence(sequences [][]string) string {
 	var alternatives []string
 	remainders := map[string][][]string{}

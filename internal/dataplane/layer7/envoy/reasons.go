@@ -3,6 +3,7 @@ package envoy
 import (
 	"cmp"
 	"net/http"
+	"regexp"
 	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -49,7 +50,6 @@ var reasonsByDetails = map[string]string{
 	"overload":          layer7.ReasonOverload,
 	clientLimitDetails:  layer7.ReasonClientLimit,
 	tenantLimitDetails:  layer7.ReasonTenantLimit,
-	dotSegmentsDetails:  layer7.ReasonUnsafePath,
 }
 
 func reasonFields(reason string) *structpb.Struct {
@@ -105,6 +105,8 @@ func reasonFor(in *datav3.HTTPAccessLogEntry) string {
 		return "" // A WebSocket normally ends when either side closes the connection.
 	case details == "direct_response":
 		return cmp.Or(common.GetCustomTags()[reasonKey], reasonsByStatus[status], layer7.ReasonOther)
+	case details == refusalDetails:
+		return refusalReason(in)
 	case details == "ext_authz_denied":
 		return common.GetMetadata().GetFilterMetadata()[authenticationNamespace].GetFields()[reasonKey].GetStringValue()
 	case failure != "", details == "via_upstream":
@@ -113,6 +115,20 @@ func reasonFor(in *datav3.HTTPAccessLogEntry) string {
 		return layer7.ReasonBodyTooLarge
 	}
 	return cmp.Or(reasonsByDetails[details], layer7.ReasonOther)
+}
+
+var validAuthorityRegexp = regexp.MustCompile("^" + validAuthority + "$")
+
+// refusalReason finds out which filter has refused a request, because Envoy reports all of them alike.
+func refusalReason(in *datav3.HTTPAccessLogEntry) string {
+	authority := in.GetRequest().GetAuthority()
+	switch {
+	case statusOf(in) != http.StatusBadRequest:
+		return layer7.ReasonPathTooLong
+	case strings.Contains(authority, ":") && !validAuthorityRegexp.MatchString(authority):
+		return layer7.ReasonInvalidRequest
+	}
+	return layer7.ReasonUnsafePath
 }
 
 // failureReason explains Envoy's response flags, or is empty.

@@ -33,7 +33,8 @@ func TestLogExplainsWhyEnvoyEndedARequest(t *testing.T) {
 		{403, "rbac_access_denied_matched_policy[none]", nil, layer7.ReasonAllowList},
 		{403, "rbac_access_denied_matched_policy[sources]", nil, layer7.ReasonDenyList},
 		{503, clientLimitDetails, nil, layer7.ReasonClientLimit},
-		{400, dotSegmentsDetails, &flags{FaultInjected: true}, layer7.ReasonUnsafePath},
+		{414, refusalDetails, &flags{FaultInjected: true}, layer7.ReasonPathTooLong},
+		{400, refusalDetails, &flags{FaultInjected: true}, layer7.ReasonUnsafePath},
 		{404, "direct_response", nil, layer7.ReasonNoRule},
 		{500, "unknown", nil, layer7.ReasonOther},
 

@@ -19,6 +19,8 @@ type routePart struct {
 	encoded []byte
 	// matchesAll is true if one of those routes takes every request for the host.
 	matchesAll bool
+	// needsShortPath is true if checksFilter runs too late for one of them.
+	needsShortPath bool
 	// rejection is Envoy's error, or empty.
 	rejection string
 }
@@ -35,6 +37,7 @@ func routeParts(l *layer7.Listener, h *lb.Host) (parts []*routePart) {
 		}
 		part.encoded = append(part.encoded, encodeStep(h, step)...)
 		part.matchesAll = part.matchesAll || step.MatchesAll()
+		part.needsShortPath = part.needsShortPath || needsShortPath(step)
 	}
 	return parts
 }

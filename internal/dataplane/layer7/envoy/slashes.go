@@ -116,10 +116,9 @@ func matchRepeatedSlashes(depth int) *routev3.RouteMatch {
 	}
 
 	// Envoy checks the headers first, which spares most requests the expression.
-	anywhere := &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Contains{Contains: "//"}}
 	return &routev3.RouteMatch{
 		PathSpecifier: &routev3.RouteMatch_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: expression}},
-		Headers:       []*routev3.HeaderMatcher{headerMatcher(":path", anywhere)},
+		Headers:       []*routev3.HeaderMatcher{headerMatcher(":path", containsMatcher("//"))},
 	}
 }
 

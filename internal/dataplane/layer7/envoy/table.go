@@ -34,7 +34,10 @@ func tableHeader(l *layer7.Listener) []byte {
 		IgnorePortInHostMatching: true,
 		RequestHeadersToAdd:      append(setProxyHeaders(l), restoreUpgrade(), dropConnectionOptions(), retryAfterReset()),
 		RequestHeadersToRemove:   []string{pathCopyHeader},
-		TypedPerFilterConfig:     map[string]*anypb.Any{dotSegmentsFault: pack(dotSegmentsSettings())},
+		TypedPerFilterConfig: map[string]*anypb.Any{
+			dotSegmentsFault:  pack(dotSegmentsSettings()),
+			checksFilter.name: pack(checksSettings(l)),
+		},
 		// A route's own changes apply afterward.
 		MostSpecificHeaderMutationsWins: true,
 	}
@@ -48,11 +51,6 @@ func tableHeader(l *layer7.Listener) []byte {
 // virtualHost returns a RouteConfiguration message with one virtual host. Each element of routes is a
 // VirtualHost message.
 func virtualHost(domains []string, routes ...[]byte) []byte {
-	return rawVirtualHost(domains, append([][]byte{refuseLongPaths("")}, routes...)...)
-}
-
-// rawVirtualHost is like virtualHost, but the routes must start with refuseLongPaths.
-func rawVirtualHost(domains []string, routes ...[]byte) []byte {
 	// The table reads the copies, so it cannot remove them itself.
 	internal := []string{upgradeCopyHeader, retryCopyHeader, "x-envoy-external-address"}
 	header := encode(&routev3.VirtualHost{Name: "host", Domains: domains, RequestHeadersToRemove: internal})
@@ -93,7 +91,10 @@ func responseRoute(name string, status uint32, conditions ...*routev3.HeaderMatc
 
 // routes returns a VirtualHost message that answers every request for h.
 func (l *listener) routes(h *lb.Host) (routes []byte) {
-	routes = slices.Concat(refuseLongHosts(h), refuseInvalidHosts(h), refuseMethodSpellings(h), strictTransportSecurity(h))
+	if slices.ContainsFunc(l.hosts[h].parts, func(p *routePart) bool { return p.needsShortPath }) {
+		routes = respondAs(primaryRouteName(h), http.StatusRequestURITooLong, append(hostConditions(h), hasLongPath())...)
+	}
+	routes = slices.Concat(refuseLongHosts(h), routes, refuseInvalidHosts(h), refuseMethodSpellings(h), strictTransportSecurity(h))
 	routes = append(routes, mergeSlashes(h, l.hosts[h].parts)...)
 	for _, part := range l.hosts[h].parts {
 		routes = append(routes, part.served(h)...)
@@ -118,8 +119,7 @@ func (l *listener) outerHost(wildcard *lb.Host) *lb.Host {
 func (l *listener) ownVirtualHost(h *lb.Host) []byte {
 	cached := l.hosts[h]
 	if cached.virtualHost == nil {
-		longPaths := cached.markLogged(refuseLongPaths(primaryRouteName(h)))
-		cached.virtualHost = rawVirtualHost([]string{domain(h)}, longPaths, l.routes(h))
+		cached.virtualHost = virtualHost([]string{domain(h)}, l.routes(h))
 	}
 	return cached.virtualHost
 }
