@@ -1,6 +1,7 @@
 package layer7
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 	"testing"
@@ -135,10 +136,12 @@ func TestMirrorsDivideHalfOfQuota(t *testing.T) {
 		Groups: map[lb.GroupID]*lb.Group{"pods": {}},
 	}}}
 	compiled, _ := testCompiler(lb.AllFeatures).compile(compileInput{config: config})
-	for pool, want := range map[lb.PoolID]int{"web": 0, "x": 25, "y": 25} {
-		if got := compiled.Backends[lb.BackendID{Tenant: "a", Pool: pool}].MaxMirrored; got != want {
-			t.Errorf("backend %s has MaxMirrored %d, want %d", pool, got, want)
-		}
+	got := map[lb.PoolID]int{}
+	for id, backend := range compiled.Backends {
+		got[compiled.UsersOf(id)[0].Pool] = backend.MaxMirrored
+	}
+	if want := (map[lb.PoolID]int{"web": 0, "x": 25, "y": 25}); !maps.Equal(got, want) {
+		t.Errorf("got MaxMirrored %v, want %v", got, want)
 	}
 }
 

@@ -64,6 +64,8 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 		Backends:     make(map[lb.BackendID]*Backend, len(c.last.Backends)),
 		Certificates: make(map[lb.CertificateID]*Certificate, len(c.last.Certificates)),
 		Passwords:    in.passwords,
+
+		SharedBackends: make(map[lb.BackendID][]BackendUser, len(c.last.SharedBackends)),
 	}
 	var problems []lb.Problem
 	var frontends []*lb.Frontend
@@ -78,10 +80,11 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 		tenant := c.tenant(id, in)
 		tenants[id] = tenant
 		maps.Copy(out.Backends, tenant.backends)
+		maps.Copy(out.SharedBackends, tenant.users)
 		problems = append(problems, tenant.problems...)
 		for _, r := range snapshot.Routes {
 			key := parent{r.Parent, r.LoadBalancer, r.Class}
-			routesOf[key] = append(routesOf[key], lb.Attachment{Tenant: id, Route: tenant.routes[r].active})
+			routesOf[key] = append(routesOf[key], lb.Attachment{Tenant: id, Route: tenant.routes[r].sharing.route})
 		}
 	}
 

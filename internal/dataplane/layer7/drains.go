@@ -68,7 +68,7 @@ func drainingTargets(in *lb.Config, c *Config) map[drain]time.Duration {
 	timeouts := map[drain]time.Duration{}
 	for id := range c.Backends {
 		tenant := in.Tenants[id.Tenant]
-		pool := tenant.Pools[id.Pool]
+		pool := tenant.Pools[c.UsersOf(id)[0].Pool]
 		for _, target := range tenant.Groups[pool.Group].Targets {
 			if !target.Draining {
 				continue

@@ -56,6 +56,8 @@ type Config struct {
 	Listeners    []*Listener
 	Backends     map[lb.BackendID]*Backend
 	Certificates map[lb.CertificateID]*Certificate
+	// SharedBackends holds the users of the Backends that belong to no single Route.
+	SharedBackends map[lb.BackendID][]BackendUser
 	// Passwords holds the password files. Unlike the above, it can lack one that a rule names.
 	Passwords map[lb.CertificateID]*lb.Passwords
 }
@@ -149,7 +151,7 @@ const NodePortReuse = 2 * time.Second
 // others. Without endpoints, requests get status 503.
 type Backend struct {
 	lb.Backend
-	// Route is the name of the Route that the backend belongs to.
+	// Route is the name of the Route that the backend belongs to. It is empty for Config.SharedBackends.
 	Route string
 	// ClientCertificate is the certificate that Verify names, or nil.
 	ClientCertificate *Certificate

@@ -26,6 +26,8 @@ type tenantState struct {
 	snapshot *lb.Snapshot
 	routes   map[*lb.Route]servedRoute
 	backends map[lb.BackendID]*Backend
+	// users has an entry for each shared backend.
+	users    map[lb.BackendID][]BackendUser
 	problems []lb.Problem
 	// maxEndpoints is the result of endpointsPerBackend.
 	maxEndpoints int
@@ -38,6 +40,8 @@ type servedRoute struct {
 	unsupported *lb.Problem
 	// active is supported after failover.
 	active *lb.Route
+	// sharing is active with shared backends.
+	sharing sharingRoute
 	// mirrors holds the backends that supported mirrors requests to.
 	mirrors map[lb.PoolID]bool
 	// extraRequests holds the positive values of Backend.ExtraRequests.
@@ -57,6 +61,7 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 		snapshot:     snapshot,
 		routes:       make(map[*lb.Route]servedRoute, len(snapshot.Routes)),
 		backends:     make(map[lb.BackendID]*Backend, len(previous.backends)),
+		users:        make(map[lb.BackendID][]BackendUser, len(previous.users)),
 		maxEndpoints: endpointsPerBackend(snapshot),
 	}
 	mirrors := map[lb.PoolID]bool{}
@@ -69,6 +74,7 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 			served.compresses = served.supported.Features().Has(lb.FeatureCompression)
 		}
 		served.active = failOver(served.supported, served.active, snapshot, in.config.Health)
+		served.sharing = shareBackends(served, snapshot)
 		t.routes[r] = served
 		maps.Copy(mirrors, served.mirrors)
 	}
@@ -90,12 +96,19 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 
 		for pool := range served.supported.Backends {
 			backendID := lb.BackendID{Tenant: id, Pool: pool}
-			if !in.healthChanged && !mirrors[pool] && t.canReuse(previous, r, backendID) {
+			if shared, ok := served.sharing.ids[pool]; ok {
+				backendID.Pool = shared
+				t.users[backendID] = append(t.users[backendID], BackendUser{Route: r.Name, Pool: pool})
+			}
+			if t.backends[backendID] != nil {
+				continue
+			}
+			if !in.healthChanged && !mirrors[pool] && t.canReuse(previous, r, pool, backendID) {
 				t.backends[backendID] = previous.backends[backendID]
 				continue
 			}
 
-			backend := c.backend(backendID, r, t.maxEndpoints, in)
+			backend := c.backend(backendID, r, pool, t.maxEndpoints, in)
 			backend.MaxRequests = t.maxRequests(r)
 			backend.ExtraRequests = served.extraRequests[pool]
 			if mirrors[pool] {
@@ -122,18 +135,18 @@ func (t *tenantState) maxRequests(r *lb.Route) int {
 
 // canReuse reports whether a backend of r is as in previous, provided that the health of its targets is, and
 // that it is no mirror.
-func (t *tenantState) canReuse(previous *tenantState, r *lb.Route, id lb.BackendID) bool {
+func (t *tenantState) canReuse(previous *tenantState, r *lb.Route, poolID lb.PoolID, id lb.BackendID) bool {
 	old := previous.backends[id]
-	if old == nil || old.Backend != r.Backends[id.Pool] || old.Verify != nil || old.MaxMirrored > 0 {
+	if old == nil || old.Backend != r.Backends[poolID] || old.Verify != nil || old.MaxMirrored > 0 {
 		return false
 	}
-	if old.ExtraRequests != t.routes[r].extraRequests[id.Pool] || old.MaxRequests != t.maxRequests(r) {
+	if old.ExtraRequests != t.routes[r].extraRequests[poolID] || old.MaxRequests != t.maxRequests(r) {
 		return false
 	}
 
 	before, now := previous.snapshot, t.snapshot
-	pool := now.Pools[id.Pool]
-	sameTargets := before.Pools[id.Pool] == pool && before.Groups[pool.Group] == now.Groups[pool.Group]
+	pool := now.Pools[poolID]
+	sameTargets := before.Pools[poolID] == pool && before.Groups[pool.Group] == now.Groups[pool.Group]
 	return sameTargets && previous.maxEndpoints == t.maxEndpoints && before.Limits.Connections == now.Limits.Connections
 }
 
@@ -178,17 +191,19 @@ func extraRequestsOf(r *lb.Route) map[lb.PoolID]int {
 	return pools
 }
 
-func (c *compiler) backend(id lb.BackendID, r *lb.Route, maxEndpoints int, in compileInput) *Backend {
+func (c *compiler) backend(id lb.BackendID, r *lb.Route, poolID lb.PoolID, maxEndpoints int, in compileInput) *Backend {
 	snapshot := in.config.Tenants[id.Tenant]
 	b := &Backend{
-		Backend: r.Backends[id.Pool],
-		Route:   r.Name,
+		Backend: r.Backends[poolID],
+	}
+	if id.Pool == poolID {
+		b.Route = r.Name
 	}
 	if b.Verify != nil {
 		b.ClientCertificate = in.certificates[lb.CertificateID{Tenant: id.Tenant, Name: b.Verify.ClientCertificate}]
 	}
 
-	pool := snapshot.Pools[id.Pool]
+	pool := snapshot.Pools[poolID]
 	targets := lb.Eligible(snapshot.Groups[pool.Group], pool, in.config.Health)
 	if b.NodePort {
 		maxEndpoints = nodesPerBackend

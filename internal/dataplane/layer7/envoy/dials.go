@@ -19,7 +19,7 @@ import (
 
 // Envoy reuses its connections, so a working target has few dials and a broken one has many. The outcomes
 // therefore count requests. One has failed if it has no connection after all retries. Only those are
-// counted by backend; the completed ones come from the counters of the Route.
+// counted by backend; the completed ones come from the counters of its Routes.
 
 const (
 	dialFailureFamily = "envoy_route_unreachable"
@@ -70,6 +70,7 @@ type dialTotals struct {
 
 type backendDials struct {
 	dataplane.Outcomes
+	users []layer7.BackendUser
 	// succeeded can fall, unlike Completed, because a passthrough connection is counted before it fails.
 	succeeded float64
 }
@@ -88,8 +89,11 @@ func (d *dialTotals) update(now routeStatistics, c *layer7.Config) {
 		totals, seen := next[id]
 		if !seen {
 			totals = d.backends[id]
-			route := layer7.RouteRef(id.Tenant, c.Backends[id].Route)
-			byRoute[route] = append(byRoute[route], id)
+			totals.users = c.UsersOf(id)
+			for _, user := range totals.users {
+				route := layer7.RouteRef(id.Tenant, user.Route)
+				byRoute[route] = append(byRoute[route], id)
+			}
 		}
 		if before := d.previous.dialFailures[key]; before <= count {
 			count -= before
@@ -146,7 +150,7 @@ func (d *dialTotals) postponeRead(started time.Time) {
 }
 
 // Dials implements dataplane.DialCounter. It lists only the backends with recent failures, which share
-// the completed requests of their Route. It never waits for Envoy, so the totals advance in steps.
+// the completed requests of their Routes. It never waits for Envoy, so the totals advance in steps.
 func (s *Server) Dials() (map[dataplane.PoolRef]dataplane.Outcomes, error) {
 	desired := s.desiredUpdate()
 	if desired == nil || len(desired.config.Backends) == 0 {
@@ -168,7 +172,9 @@ func (s *Server) Dials() (map[dataplane.PoolRef]dataplane.Outcomes, error) {
 
 	totals := make(map[dataplane.PoolRef]dataplane.Outcomes, len(s.dials.backends))
 	for id, b := range s.dials.backends {
-		totals[dataplane.PoolRef{Tenant: id.Tenant, Pool: id.Pool}] = b.Outcomes
+		for _, user := range b.users {
+			totals[dataplane.PoolRef{Tenant: id.Tenant, Pool: user.Pool}] = b.Outcomes
+		}
 	}
 	return totals, nil
 }

@@ -1,0 +1,129 @@
+package layer7
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// Each Route has its own pools, although many Routes lead to the same Service. A tenant's pools with equal
+// targets and settings become one Backend, so that they share a Server's memory and connections. Its ID
+// depends on neither the Routes nor the endpoints, so a change to one Route affects no other.
+
+// BackendUser is a Route, and the pool by which it refers to a Backend.
+type BackendUser struct {
+	Route string
+	Pool  lb.PoolID
+}
+
+// UsersOf returns at least one user for each of c.Backends.
+func (c *Config) UsersOf(id lb.BackendID) []BackendUser {
+	if users, shared := c.SharedBackends[id]; shared {
+		return users
+	}
+	return []BackendUser{{Route: c.Backends[id].Route, Pool: id.Pool}}
+}
+
+// sharingRoute is a Route whose rules refer to shared backends. It is immutable.
+type sharingRoute struct {
+	original, route *lb.Route
+	// ids holds the shared backend of each pool that has one.
+	ids map[lb.PoolID]lb.PoolID
+	// pools holds the pools from which ids was derived.
+	pools []*lb.Pool
+}
+
+// shareBackends returns served.sharing if that is up to date.
+func shareBackends(served servedRoute, snapshot *lb.Snapshot) sharingRoute {
+	if served.sharing.original == served.active && served.sharing.usesPoolsOf(snapshot) {
+		return served.sharing
+	}
+
+	var pools []*lb.Pool
+	ids := map[lb.PoolID]lb.PoolID{}
+	exclusive := exclusivePools(served.supported)
+	for id, backend := range served.supported.Backends {
+		if !exclusive[id] {
+			pool := snapshot.Pools[id]
+			pools = append(pools, pool)
+			ids[id] = sharedID(*pool, backend, served.extraRequests[id])
+		}
+	}
+
+	route := withDestinations(served.active, func(id lb.BackendID) lb.BackendID {
+		if shared, ok := ids[id.Pool]; ok {
+			id.Pool = shared
+		}
+		return id
+	})
+	return sharingRoute{original: served.active, route: route, ids: ids, pools: pools}
+}
+
+func (r sharingRoute) usesPoolsOf(snapshot *lb.Snapshot) bool {
+	for _, pool := range r.pools {
+		if snapshot.Pools[pool.ID] != pool {
+			return false
+		}
+	}
+	return true
+}
+
+// exclusivePools returns the pools that keep a Backend of their own. Those have their own problems or limits,
+// or connections and sessions that must survive a change of their settings.
+func exclusivePools(r *lb.Route) map[lb.PoolID]bool {
+	pools := mirrorsOf(r)
+	for id, backend := range r.Backends {
+		if backend.Verify != nil || backend.Affinity {
+			pools[id] = true
+		}
+	}
+
+	for _, h := range r.Hosts {
+		for _, share := range h.Passthrough {
+			pools[share.Backend.Pool] = true
+		}
+		for _, rule := range h.Rules {
+			if rule.ExternalAuth != nil {
+				pools[rule.ExternalAuth.Backend.Pool] = true
+			}
+			if rule.ErrorPages != nil {
+				pools[rule.ErrorPages.Backend.Pool] = true
+			}
+		}
+	}
+	return pools
+}
+
+func sharedID(pool lb.Pool, backend lb.Backend, extraRequests int) lb.PoolID {
+	pool.ID = ""
+	sum := sha256.Sum256(fmt.Appendf(nil, "%#v %#v %d", pool, backend, extraRequests))
+	return lb.PoolID(fmt.Sprintf("shared/%d-%x", pool.Port, sum[:16]))
+}
+
+// withDestinations returns a copy of r in which the Destinations of all rules are replaced.
+func withDestinations(r *lb.Route, replace func(lb.BackendID) lb.BackendID) *lb.Route {
+	out := *r
+	out.Hosts = slices.Clone(r.Hosts)
+	copies := map[*lb.Rule]*lb.Rule{} // The hostnames of a virtual host share their rules.
+	for i, h := range r.Hosts {
+		out.Hosts[i].Rules = nil
+		for _, rule := range h.Rules {
+			if copies[rule] == nil {
+				copies[rule] = ruleWithDestinations(*rule, replace)
+			}
+			out.Hosts[i].Rules = append(out.Hosts[i].Rules, copies[rule])
+		}
+	}
+	return &out
+}
+
+func ruleWithDestinations(rule lb.Rule, replace func(lb.BackendID) lb.BackendID) *lb.Rule {
+	rule.Backend = replace(rule.Backend)
+	rule.Split = slices.Clone(rule.Split)
+	for i, share := range rule.Split {
+		rule.Split[i].Backend = replace(share.Backend)
+	}
+	return &rule
+}
