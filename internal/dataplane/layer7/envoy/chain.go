@@ -177,6 +177,9 @@ func (l *listener) connectionManager(table, statPrefix string, extensions ...*co
 	hcm.LocalReplyConfig = reportBadGateway()
 	hcm.EarlyHeaderMutationExtensions = append(hcm.EarlyHeaderMutationExtensions, extensions...)
 	l.reporting.apply(hcm)
+	if l.reporting.counters && l.canShareRedirects() {
+		hcm.AccessLog = append(hcm.AccessLog, redirectCounters()...)
+	}
 	detectClient(hcm, l.source.TrustedProxies)
 	return networkFilter("http", hcm)
 }

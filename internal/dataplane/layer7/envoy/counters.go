@@ -47,25 +47,34 @@ func routeStat(name, keyFormat string) *statsv3.Config_Stat {
 // requestCounters returns the loggers that count HTTP requests.
 func requestCounters() []*accesslogv3.AccessLog {
 	const route = "%ROUTE_NAME%"
+	latency := latencyCounter(route)
+	// The lifetime of a WebSocket is not a latency.
+	latency.Filter = statusFilter(accesslogv3.ComparisonFilter_NE, http.StatusSwitchingProtocols)
+	return []*accesslogv3.AccessLog{trafficCounter(route), latency, dialFailureCounter("UF")}
+}
+
+// trafficCounter takes the format string for a routeName, as does latencyCounter.
+func trafficCounter(route string) *accesslogv3.AccessLog {
 	counters := &statsv3.Config{StatsScope: routeScope(), Counters: []*statsv3.Config_Counter{
 		{Stat: routeStat("requests", route+"/%RESP(:STATUS):1%/%RESPONSE_FLAGS%"), ValueFixed: wrapperspb.UInt64(1)},
 		{Stat: routeStat("received", route), ValueFormat: "%DOWNSTREAM_WIRE_BYTES_RECEIVED%"},
 		{Stat: routeStat("sent", route), ValueFormat: "%DOWNSTREAM_WIRE_BYTES_SENT%"},
 	}}
+	return newAccessLog("counters", counters)
+}
 
-	latency := newAccessLog("latency", &statsv3.Config{
+func latencyCounter(route string) *accesslogv3.AccessLog {
+	return newAccessLog("latency", &statsv3.Config{
 		StatsScope: routeScope(),
 		Histograms: []*statsv3.Config_Histogram{{Stat: routeStat("latency", route), ValueFormat: "%DURATION%"}},
 	})
-	// The lifetime of a WebSocket is not a latency.
-	isNoUpgrade := &accesslogv3.ComparisonFilter{
-		Op:    accesslogv3.ComparisonFilter_NE,
-		Value: &corev3.RuntimeUInt32{DefaultValue: http.StatusSwitchingProtocols},
-	}
-	latency.Filter = &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_StatusCodeFilter{
-		StatusCodeFilter: &accesslogv3.StatusCodeFilter{Comparison: isNoUpgrade},
+}
+
+func statusFilter(op accesslogv3.ComparisonFilter_Op, status uint32) *accesslogv3.AccessLogFilter {
+	comparison := &accesslogv3.ComparisonFilter{Op: op, Value: &corev3.RuntimeUInt32{DefaultValue: status}}
+	return &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_StatusCodeFilter{
+		StatusCodeFilter: &accesslogv3.StatusCodeFilter{Comparison: comparison},
 	}}
-	return []*accesslogv3.AccessLog{newAccessLog("counters", counters), latency, dialFailureCounter("UF")}
 }
 
 // passthroughStats returns the prefix for the statistics of a Route's TCP proxy. Envoy would split it

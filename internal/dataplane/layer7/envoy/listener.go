@@ -48,6 +48,8 @@ type host struct {
 	chain *filterChain
 	// virtualHost is the result of ownVirtualHost, or nil.
 	virtualHost []byte
+	// onlyRedirects is set together with virtualHost.
+	onlyRedirects bool
 	// table is the result of tlsTable if that does not depend on other hosts, or nil.
 	table *resource
 }

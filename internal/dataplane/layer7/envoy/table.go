@@ -119,7 +119,9 @@ func (l *listener) outerHost(wildcard *lb.Host) *lb.Host {
 func (l *listener) ownVirtualHost(h *lb.Host) []byte {
 	cached := l.hosts[h]
 	if cached.virtualHost == nil {
-		cached.virtualHost = virtualHost([]string{domain(h)}, l.routes(h))
+		routes := l.routes(h)
+		cached.virtualHost = virtualHost([]string{domain(h)}, routes)
+		cached.onlyRedirects = l.onlyRedirects(h, routes)
 	}
 	return cached.virtualHost
 }
@@ -130,9 +132,16 @@ func (l *listener) plainVirtualHosts() (all []byte) {
 	if lb.FindHost(l.source.Hosts, "") == nil {
 		all = virtualHost([]string{"*"}, notFound)
 	}
+
+	var redirected []*lb.Host
 	for _, h := range l.source.Hosts {
 		if !isOneLabelWildcard(h) {
-			all = append(all, l.ownVirtualHost(h)...)
+			own := l.ownVirtualHost(h)
+			if l.hosts[h].onlyRedirects {
+				redirected = append(redirected, h)
+			} else {
+				all = append(all, own...)
+			}
 			continue
 		}
 		longerNames := notFound
@@ -141,7 +150,7 @@ func (l *listener) plainVirtualHosts() (all []byte) {
 		}
 		all = append(all, virtualHost([]string{h.Name}, l.routes(h), longerNames)...)
 	}
-	return all
+	return append(all, sharedRedirect(redirected)...)
 }
 
 // tlsTable returns the table for the connections to a host.
