@@ -111,7 +111,7 @@ func (f *fixture) routes(table, domain string) (routes []string) {
 			if status := route.GetDirectResponse().GetStatus(); status == 400 || status == 414 {
 				continue
 			}
-			if route.GetRedirect().GetRegexRewrite().GetPattern().GetRegex() == repeatedSlashes {
+			if route.GetRedirect().GetRegexRewrite().GetPattern().GetRegex() == repeatedSlashes || route.Match.GetPrefix() == "//" {
 				continue
 			}
 			target := route.GetRoute().GetCluster()

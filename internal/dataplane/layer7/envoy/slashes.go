@@ -87,6 +87,11 @@ func mergeSlashes(h *lb.Host, parts []*routePart) []byte {
 		mergeFilter.enable(route, &extauthzv3.ExtAuthzPerRoute{
 			Override: &extauthzv3.ExtAuthzPerRoute_CheckSettings{CheckSettings: settings},
 		})
+		if depth == 1 {
+			// An expression would take a quarter of the time to update the table. The redirect is only a
+			// fallback here, so it may as well remove one slash at a time.
+			route.GetRedirect().PathRewriteSpecifier = &routev3.RedirectAction_PrefixRewrite{PrefixRewrite: "/"}
+		}
 	}
 	return encode(&routev3.VirtualHost{Routes: []*routev3.Route{route}})
 }
