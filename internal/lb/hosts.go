@@ -90,6 +90,13 @@ type HTTPPort struct {
 // MergeHosts returns the hosts of a port, sorted by name. routes holds the Routes of its LoadBalancer.
 // Each host is complete, because data planes do not fall through from one host to another.
 func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
+	hosts, _ := mergeHosts(routes, port)
+	return hosts
+}
+
+// mergeHosts also returns the highest count toward maxAliasDenials. If a Route gets a new way to affect the
+// hosts of others, relatedRoutes must know it.
+func mergeHosts(routes []Attachment, port HTTPPort) (hosts []*Host, denials int) {
 	m := &hostMerger{port: port, listeners: map[string]*Host{}, declared: map[string]*Host{}, owners: map[string]string{}}
 	routes = slices.SortedStableFunc(slices.Values(routes), compareAttachments)
 	m.index = indexAliases(routes)
@@ -121,11 +128,13 @@ func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
 		slices.SortStableFunc(h.Rules, compareRules)
 	}
 
-	var hosts []*Host
 	for _, name := range slices.Sorted(maps.Keys(m.declared)) {
 		hosts = append(hosts, m.complete(m.declared[name]))
 	}
-	return hosts
+	for _, count := range m.index.denials {
+		denials = max(denials, count)
+	}
+	return hosts, denials
 }
 
 type hostMerger struct {

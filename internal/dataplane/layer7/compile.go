@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"reflect"
 	"slices"
 
 	"fairlead.dev/fairlead/internal/lb"
@@ -26,8 +25,9 @@ type compiler struct {
 	last *Config
 	// tenants holds the results for each tenant that has Routes.
 	tenants map[lb.TenantID]*tenantState
-	// attached holds the Routes from which each listener was built.
-	attached map[lb.FrontendID][]lb.Attachment
+	// hosts holds the hosts of each listener, and certificates those that were available for them.
+	hosts        map[lb.FrontendID]lb.MergedHosts
+	certificates map[lb.CertificateID]*Certificate
 }
 
 // compileInput is what a Config depends on.
@@ -88,6 +88,13 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 		}
 	}
 
+	var toggled map[lb.CertificateID]bool
+	if in.certificatesChanged {
+		toggled = toggledCertificates(c.certificates, in.certificates)
+	}
+	c.certificates = in.certificates
+
+	hosts := map[lb.FrontendID]lb.MergedHosts{}
 	attached := map[lb.FrontendID][]lb.Attachment{}
 	sourceRanges := map[lb.TenantID]int{}
 	for _, f := range frontends {
@@ -106,7 +113,8 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 
 		sourceRanges[f.ID.Tenant] += len(f.Sources)
 		attached[f.ID] = routesOf[parent{f.ID.Tenant, f.ID.LoadBalancer, f.Class}]
-		listener := c.listener(f, bind, attached[f.ID], in)
+		hosts[f.ID] = c.mergeHosts(f, attached[f.ID], toggled)
+		listener := c.listener(f, bind, attached[f.ID], hosts[f.ID].Hosts)
 		out.Listeners = append(out.Listeners, listener)
 		if listener.DefaultCertificateWithoutSNI {
 			out.Certificates[lb.DefaultCertificate()] = in.certificates[lb.DefaultCertificate()]
@@ -123,7 +131,7 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 
 	c.last = out
 	c.tenants = tenants
-	c.attached = attached
+	c.hosts = hosts
 	return out, problems
 }
 
@@ -164,7 +172,7 @@ func sourceRangesProblem(f *lb.Frontend) lb.Problem {
 }
 
 // listener returns the listener for a frontend. It is the previous one if nothing has changed.
-func (c *compiler) listener(f *lb.Frontend, bind netip.AddrPort, routes []lb.Attachment, in compileInput) *Listener {
+func (c *compiler) listener(f *lb.Frontend, bind netip.AddrPort, routes []lb.Attachment, hosts []*lb.Host) *Listener {
 	next := &Listener{
 		ID:      f.ID,
 		Bind:    bind,
@@ -172,28 +180,19 @@ func (c *compiler) listener(f *lb.Frontend, bind netip.AddrPort, routes []lb.Att
 		Class:   f.Class,
 		Shared:  f.Shared,
 		Sources: f.Sources,
+		Hosts:   hosts,
 
 		TrustedProxies: f.TrustedProxies,
 	}
-	if next.TLS && in.certificates[lb.DefaultCertificate()] != nil {
+	if next.TLS && c.certificates[lb.DefaultCertificate()] != nil {
 		next.DefaultCertificateWithoutSNI = slices.ContainsFunc(routes, func(a lb.Attachment) bool {
 			return a.Tenant == f.ID.Tenant && a.Route.DefaultCertificate.AllHosts
 		})
 	}
 	previous := c.lastListener(f.ID)
 	samePort := previous.ID == f.ID && previous.Bind == next.Bind && previous.TLS == next.TLS && previous.Class == next.Class
-	sameCertificates := !next.TLS || !in.certificatesChanged
 	sameDefault := previous.DefaultCertificateWithoutSNI == next.DefaultCertificateWithoutSNI
 
-	if samePort && sameCertificates && slices.Equal(routes, c.attached[f.ID]) {
-		next.Hosts = previous.Hosts
-	} else {
-		next.Hosts = reuseHosts(previous.Hosts, lb.MergeHosts(routes, lb.HTTPPort{
-			Number:         f.ID.Port,
-			TLS:            next.TLS,
-			HasCertificate: func(id lb.CertificateID) bool { return in.certificates[id] != nil },
-		}))
-	}
 	// Users of ingress-nginx rely on this default. Gateways need such names, for example for gRPC metadata.
 	next.StrictHeaderNames = !f.AllowUnderscoresInHeaders && !next.ServesGateway()
 
@@ -213,15 +212,36 @@ func (c *compiler) lastListener(id lb.FrontendID) *Listener {
 	return c.last.Listeners[i]
 }
 
-// reuseHosts replaces the hosts in next that are unchanged with those in old. Both are sorted.
-func reuseHosts(old, next []*lb.Host) []*lb.Host {
-	for i, h := range next {
-		for len(old) > 0 && old[0].Name < h.Name {
-			old = old[1:]
-		}
-		if len(old) > 0 && reflect.DeepEqual(old[0], h) {
-			next[i] = old[0]
+// mergeHosts returns the hosts of a frontend. toggled is the result of toggledCertificates.
+func (c *compiler) mergeHosts(f *lb.Frontend, routes []lb.Attachment, toggled map[lb.CertificateID]bool) lb.MergedHosts {
+	port := lb.HTTPPort{
+		Number:         f.ID.Port,
+		TLS:            f.Mode == lb.ModeHTTPS,
+		HasCertificate: func(id lb.CertificateID) bool { return c.certificates[id] != nil },
+	}
+	if !port.TLS {
+		toggled = nil
+	}
+
+	previous := c.hosts[f.ID]
+	if c.lastListener(f.ID).TLS != port.TLS {
+		previous = lb.MergedHosts{}
+	}
+	return previous.Update(routes, port, toggled)
+}
+
+// toggledCertificates returns the certificates that are in only one of the maps.
+func toggledCertificates(before, after map[lb.CertificateID]*Certificate) map[lb.CertificateID]bool {
+	toggled := map[lb.CertificateID]bool{}
+	for id := range before {
+		if after[id] == nil {
+			toggled[id] = true
 		}
 	}
-	return next
+	for id := range after {
+		if before[id] == nil {
+			toggled[id] = true
+		}
+	}
+	return toggled
 }
