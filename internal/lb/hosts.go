@@ -90,20 +90,20 @@ type HTTPPort struct {
 // MergeHosts returns the hosts of a port, sorted by name. routes holds the Routes of its LoadBalancer.
 // Each host is complete, because data planes do not fall through from one host to another.
 func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
-	hosts, _ := mergeHosts(routes, port)
+	hosts, _ := mergeHosts(routes, port, sharedTLSPolicies(routes))
 	return hosts
 }
 
 // mergeHosts also returns the highest count toward maxAliasDenials. If a Route gets a new way to affect the
 // hosts of others, relatedRoutes must know it.
-func mergeHosts(routes []Attachment, port HTTPPort) (hosts []*Host, denials int) {
+func mergeHosts(routes []Attachment, port HTTPPort, sharedTLS map[TenantID]TLSPolicy) (hosts []*Host, denials int) {
 	m := &hostMerger{port: port, listeners: map[string]*Host{}, declared: map[string]*Host{}, owners: map[string]string{}}
 	routes = slices.SortedStableFunc(slices.Values(routes), compareAttachments)
 	m.index = indexAliases(routes)
 	m.lastResorts = map[string]*Rule{}
 	m.fallbacks = map[string]CertificateID{}
 	m.defaultCertificate = indexDefaultCertificate(routes)
-	m.sharedTLS = sharedTLSPolicies(routes)
+	m.sharedTLS = sharedTLS
 	for _, a := range routes {
 		m.addListeners(a)
 	}

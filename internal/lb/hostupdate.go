@@ -2,6 +2,7 @@ package lb
 
 import (
 	"cmp"
+	"maps"
 	"reflect"
 	"slices"
 )
@@ -14,8 +15,9 @@ const maxRelationPasses = 4
 
 // MergedHosts holds the result of MergeHosts for one port. It is immutable, and the zero value has no Routes.
 type MergedHosts struct {
-	Hosts  []*Host
-	routes []Attachment
+	Hosts     []*Host
+	routes    []Attachment
+	sharedTLS map[TenantID]TLSPolicy
 	// denials is at least what any tenant's aliases count toward maxAliasDenials.
 	denials int
 }
@@ -29,15 +31,19 @@ func (m MergedHosts) Update(routes []Attachment, port HTTPPort, toggled map[Cert
 		return m
 	}
 
-	if names, related, ok := relatedRoutes(changed, routes); ok {
-		hosts, denials := mergeHosts(related, port)
-		if m.denials+denials <= maxAliasDenials {
-			return MergedHosts{Hosts: replaceHosts(m.Hosts, hosts, names), routes: routes, denials: m.denials + denials}
+	next := MergedHosts{routes: routes, sharedTLS: sharedTLSPolicies(routes)}
+	if names, related, ok := relatedRoutes(changed, routes); ok && maps.Equal(m.sharedTLS, next.sharedTLS) {
+		hosts, denials := mergeHosts(related, port, next.sharedTLS)
+		next.denials = m.denials + denials
+		if next.denials <= maxAliasDenials {
+			next.Hosts = replaceHosts(m.Hosts, hosts, names)
+			return next
 		}
 	}
 
-	hosts, denials := mergeHosts(routes, port)
-	return MergedHosts{Hosts: reuseHosts(m.Hosts, hosts), routes: routes, denials: denials}
+	next.Hosts, next.denials = mergeHosts(routes, port, next.sharedTLS)
+	next.Hosts = reuseHosts(m.Hosts, next.Hosts)
+	return next
 }
 
 // differingAttachments returns those that are in only one of the lists.
@@ -110,7 +116,7 @@ func relatedRoutes(changed, routes []Attachment) (names map[string]bool, related
 
 // affectsPort reports whether r can change hosts that it does not mention.
 func (r *Route) affectsPort() bool {
-	return len(r.Listeners)+len(r.Reserved) > 0 || r.DefaultCertificate.AllHosts || r.mentions(isPattern)
+	return len(r.Listeners)+len(r.Reserved) > 0 || r.DefaultCertificate.AllHosts || r.LastResortForUnlisted || r.mentions(isPattern)
 }
 
 func isPattern(name string) bool { return name == "" || IsWildcard(name) }

@@ -25,6 +25,14 @@ func randomAttachment(random *rand.Rand, name string, listener ListenerID) Attac
 	if oneIn(30) {
 		r.Reserved = []string{hostname()}
 	}
+	if oneIn(15) {
+		r.OverridesTLS = true
+		r.TLS.Curves = name
+	}
+	if oneIn(6) {
+		r.LastResort = &Rule{Tenant: tenant, Route: name, Backend: BackendID{Tenant: tenant, Pool: "default"}}
+		r.LastResortForUnlisted = oneIn(4)
+	}
 	if listener.Port != 0 && oneIn(6) {
 		r.Listeners = []RouteListener{{ListenerID: listener, Certificates: []string{"0"}}}
 	}
@@ -36,6 +44,7 @@ func randomAttachment(random *rand.Rand, name string, listener ListenerID) Attac
 			rule.Sources = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
 		}
 		v := VirtualHost{Name: hostname(), Listener: listener, Certificate: fmt.Sprint(random.IntN(4)), Rules: []*Rule{rule}}
+		v.CertificateIsFallback = oneIn(4)
 		if oneIn(3) {
 			v.AliasOf = new(hostname())
 		}

@@ -75,15 +75,19 @@ func (p TLSPolicy) CanNegotiate(version uint16, keys ...x509.PublicKeyAlgorithm)
 	return false
 }
 
-// sharedTLSPolicies returns the policy of the connections that each tenant's hosts share. routes must be
-// in the order of precedence.
+// sharedTLSPolicies returns the policy of the connections that each tenant's hosts share. The first Route
+// with OverridesTLS decides. The others all have the policy of the port's class.
 func sharedTLSPolicies(routes []Attachment) map[TenantID]TLSPolicy {
 	policies := map[TenantID]TLSPolicy{}
-	decided := map[TenantID]bool{}
+	deciders := map[TenantID]Attachment{}
 	for _, a := range routes {
-		if !decided[a.Tenant] {
-			policies[a.Tenant] = a.Route.TLS
-			decided[a.Tenant] = a.Route.OverridesTLS
+		decider, decided := deciders[a.Tenant]
+		if decided && (!a.Route.OverridesTLS || compareAttachments(decider, a) <= 0) {
+			continue
+		}
+		policies[a.Tenant] = a.Route.TLS
+		if a.Route.OverridesTLS {
+			deciders[a.Tenant] = a
 		}
 	}
 	return policies

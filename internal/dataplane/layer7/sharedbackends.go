@@ -105,6 +105,10 @@ func sharedID(pool lb.Pool, backend lb.Backend, extraRequests int) lb.PoolID {
 // withDestinations returns a copy of r in which the Destinations of all rules are replaced.
 func withDestinations(r *lb.Route, replace func(lb.BackendID) lb.BackendID) *lb.Route {
 	out := *r
+	if r.LastResort != nil {
+		out.LastResort = ruleWithDestinations(*r.LastResort, replace)
+	}
+
 	out.Hosts = slices.Clone(r.Hosts)
 	copies := map[*lb.Rule]*lb.Rule{} // The hostnames of a virtual host share their rules.
 	for i, h := range r.Hosts {

@@ -80,3 +80,16 @@ func TestRouteLeavesSharedBackendWithoutAffectingOthers(t *testing.T) {
 		t.Errorf("got the users %v, want %v", users, want)
 	}
 }
+
+func TestDefaultBackendCanBeShared(t *testing.T) {
+	r := routeToWeb(t, "a/first", "path: {type: Exact, value: /a}")
+	r.Spec.DefaultBackend = "web"
+	b := sharedHub()
+	b.Set(r)
+
+	config, _ := testCompiler(lb.AllFeatures).compile(compileInput{config: b.Config()})
+
+	if rules := config.Listeners[0].Hosts[0].Rules; len(rules) != 2 || config.Backends[rules[1].Backend] == nil {
+		t.Errorf("got %q, want a second rule whose backend exists", describe(config))
+	}
+}
