@@ -159,6 +159,14 @@ func (a *admin) processID() (string, error) {
 	return strconv.FormatInt(info.ModTime().UnixMilli(), 36), nil
 }
 
+// warmed is like listening for an Envoy whose workers have started. It reads no statistics, which would
+// delay an update by a visit to every filter chain.
+func (a *admin) warmed(ctx context.Context) (bool, error) {
+	body, err := a.call(ctx, http.MethodGet, "/init_dump?mask=listener", nil)
+	// The list has an entry for each warming listener, and is omitted if it is empty.
+	return err == nil && !bytes.Contains(body, []byte(`"unready_targets_dumps"`)), err
+}
+
 // listening reports whether all listeners accept connections. Envoy acknowledges them before that.
 func (a *admin) listening(ctx context.Context) (bool, error) {
 	stats, err := a.gauges(ctx, "^listener_manager")

@@ -409,11 +409,16 @@ func (s *session) replaceListeners(ctx context.Context, c *layer7.Config) error 
 
 // awaitListening polls Envoy until its new listeners accept connections.
 func (s *session) awaitListening(ctx context.Context) error {
+	listening := s.admin.warmed
+	if s.completed == nil {
+		listening = s.admin.listening
+	}
+
 	for delay := time.Millisecond; ; delay = min(2*delay, 200*time.Millisecond) {
 		if err := s.sendRequestedChains(ctx); err != nil {
 			return err
 		}
-		if ok, err := s.admin.listening(ctx); ok || err != nil {
+		if ok, err := listening(ctx); ok || err != nil {
 			return err
 		}
 		// Envoy requests the tables and chains of new listeners in the meantime.
