@@ -139,12 +139,11 @@ const unnamedHost = "_"
 // connectionManager returns the filter that routes HTTP requests with the named table. The extensions change
 // the headers before routing.
 func (l *listener) connectionManager(table, statPrefix string, extensions ...*corev3.TypedExtensionConfig) *listenerv3.Filter {
-	requestFilters, upgradeFilters := httpFilterChain(l.source)
 	hcm := &hcmv3.HttpConnectionManager{
 		StatPrefix:     statPrefix,
 		RouteSpecifier: &hcmv3.HttpConnectionManager_Rds{Rds: &hcmv3.Rds{RouteConfigName: table, ConfigSource: fromStream()}},
-		HttpFilters:    requestFilters,
-		UpgradeConfigs: []*hcmv3.HttpConnectionManager_UpgradeConfig{{UpgradeType: "websocket", Filters: upgradeFilters}},
+		HttpFilters:    httpFilterChain(l.source),
+		UpgradeConfigs: []*hcmv3.HttpConnectionManager_UpgradeConfig{{UpgradeType: "websocket"}},
 
 		// The route table sets X-Forwarded-For.
 		UseRemoteAddress:           wrapperspb.Bool(true),

@@ -79,9 +79,8 @@ func (f *httpFilter) enable(route *routev3.Route, settings proto.Message) {
 // enabledWithoutSettings returns an entry of TypedPerFilterConfig that only makes its filter run.
 func enabledWithoutSettings() *anypb.Any { return pack(&routev3.FilterConfig{Config: &anypb.Any{}}) }
 
-// httpFilterChain returns the filters for requests, and the same ones for upgrades, apart from those
-// that opt out.
-func httpFilterChain(l *layer7.Listener) (requests, upgrades []*hcmv3.HttpFilter) {
+// httpFilterChain returns the filters for requests and upgrades.
+func httpFilterChain(l *layer7.Listener) (chain []*hcmv3.HttpFilter) {
 	filters := []*httpFilter{&markFilter, &listenerSourcesFilter, &checksFilter, &blockFilter, &dotSegmentsFilter, &mergeFilter}
 	for _, f := range ruleFeatures {
 		if f.filter != nil {
@@ -93,20 +92,20 @@ func httpFilterChain(l *layer7.Listener) (requests, upgrades []*hcmv3.HttpFilter
 	}
 
 	for _, f := range filters {
-		filter := &hcmv3.HttpFilter{
+		config := f.config
+		if f.skipForUpgrades {
+			config = unlessUpgrade(f)
+		}
+		chain = append(chain, &hcmv3.HttpFilter{
 			Name:       f.name,
-			ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: pack(f.config)},
+			ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: pack(config)},
 			Disabled:   true,
-		}
-		requests = append(requests, filter)
-		if !f.skipForUpgrades {
-			upgrades = append(upgrades, filter)
-		}
+		})
 	}
 
 	router := &hcmv3.HttpFilter{
 		Name:       "router",
 		ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: pack(&routerv3.Router{SuppressEnvoyHeaders: true})},
 	}
-	return append(requests, router), append(upgrades, router)
+	return append(chain, router)
 }

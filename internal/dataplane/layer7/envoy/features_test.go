@@ -9,7 +9,7 @@ import (
 	"time"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
-	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
+	matchingv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/matching/v3"
 	"google.golang.org/protobuf/proto"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
@@ -136,16 +136,13 @@ func TestEnvoyImplementsEveryFeature(t *testing.T) {
 }
 
 func TestUpgradesPassEveryFilterButTheBodyLimit(t *testing.T) {
-	names := func(filters []*hcmv3.HttpFilter) (names []string) {
-		for _, f := range filters {
-			names = append(names, f.Name)
+	var names []string
+	for _, f := range httpFilterChain(&layer7.Listener{}) {
+		names = append(names, f.Name)
+		skipped := f.GetTypedConfig().MessageIs(&matchingv3.ExtensionWithMatcher{})
+		if skipped != (f.Name == bodyLimitFilter.name) {
+			t.Errorf("upgrades skip the filter %s: %t", f.Name, skipped)
 		}
-		return names
-	}
-	requests, upgrades := httpFilterChain(&layer7.Listener{})
-	want := slices.DeleteFunc(names(requests), func(name string) bool { return name == bodyLimitFilter.name })
-	if !slices.Equal(names(upgrades), want) {
-		t.Errorf("got %q, want %q", names(upgrades), want)
 	}
 
 	// Envoy ignores the settings for a filter that is not in the chain.
@@ -153,7 +150,7 @@ func TestUpgradesPassEveryFilterButTheBodyLimit(t *testing.T) {
 		var host routev3.VirtualHost
 		must(t, proto.Unmarshal(encodeRule(&lb.Host{}, rule), &host))
 		for name := range host.Routes[0].TypedPerFilterConfig {
-			if !slices.Contains(names(requests), name) {
+			if !slices.Contains(names, name) {
 				t.Errorf("a route enables the filter %s, which is not in the chain", name)
 			}
 		}

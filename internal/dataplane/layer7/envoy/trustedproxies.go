@@ -145,7 +145,7 @@ func detectClient(hcm *hcmv3.HttpConnectionManager, trusted *lb.TrustedProxies) 
 		hcm.EarlyHeaderMutationExtensions = slices.Concat(rename, hcm.EarlyHeaderMutationExtensions)
 	}
 
-	for _, filter := range hcm.HttpFilters { // The chain for upgrades has the same pointers.
+	for _, filter := range hcm.HttpFilters {
 		sendAddresses(filter)
 	}
 }

@@ -23,7 +23,6 @@ var reconnectFilter = httpFilter{
 	config: &luav3.Lua{DefaultSourceCode: &corev3.DataSource{
 		Specifier: &corev3.DataSource_InlineString{InlineString: reconnectScript},
 	}},
-	skipForUpgrades: true,
 }
 
 // usesReconnectFilter limits the filter to the hub's own listeners, because it takes 100 KiB for each

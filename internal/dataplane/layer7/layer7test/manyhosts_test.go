@@ -77,3 +77,15 @@ func TestForgedHeadersDoNotGrowFilterChains(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyRealUpgradesSkipTheBodyLimit(t *testing.T) {
+	e := newEnvoyEnv(t, 233)
+	e.apply(e.host("a.test", e.all("web", func(r *lb.Rule) { r.MaxBodyBytes = 4 })))
+
+	e.webSocket("http://a.test/")()
+	for _, header := range []string{"Accept: */*", "Upgrade: websocket", "Upgrade: h2c\r\nConnection: upgrade"} {
+		c := e.begin("a.test", "/", header, "Transfer-Encoding: chunked")
+		fmt.Fprint(c, "5\r\nlarge\r\n0\r\n\r\n")
+		e.equal(header, readHeaders(c).status(), 413)
+	}
+}
