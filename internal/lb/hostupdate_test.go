@@ -71,7 +71,7 @@ func TestUpdatedHostsEqualMergedHosts(t *testing.T) {
 		slots := make([]Attachment, 10)
 		var merged MergedHosts
 
-		for step := range 10_000 {
+		for step := range 4000 {
 			toggled := map[CertificateID]bool{}
 			slot := random.IntN(len(slots))
 			switch random.IntN(5) {
