@@ -381,9 +381,10 @@ func (s *session) replaceListeners(ctx context.Context, c *layer7.Config) error 
 		return err
 	}
 
+	// An empty response lets a new Envoy start its workers. Until they run, it cannot free any secretLoader.
+	xds.ensureFirstResponse(xds.listeners)
 	sent := xds.offer(xds.listeners, listeners...)
 	removed := xds.retain(xds.listeners, listeners)
-	xds.ensureFirstResponse(xds.listeners)
 	if err := xds.settle(ctx); err != nil {
 		return err
 	}
