@@ -198,9 +198,12 @@ func pendingPort(id lb.FrontendID) lb.Problem {
 
 // removedHTTPTargets returns the targets that can receive HTTP requests in before, but not in next.
 func removedHTTPTargets(before, next *lb.Config, changes lb.Changes) []tenantTarget {
-	tenants := sets.New(changes.Routes...)
+	// A Route that loses a backend also loses its pool.
+	tenants := sets.New[lb.TenantID]()
 	for _, change := range changes.Pools {
-		tenants.Insert(change.Tenant)
+		if change.Old != nil {
+			tenants.Insert(change.Tenant)
+		}
 	}
 	for _, change := range changes.Groups {
 		tenants.Insert(change.Tenant)
