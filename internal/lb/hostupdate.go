@@ -75,7 +75,8 @@ func usersOfCertificates(routes []Attachment, ids map[CertificateID]bool) (users
 		isListed := func(name string) bool { return ids[CertificateID{Tenant: a.Tenant, Name: name}] }
 		forHost := func(v VirtualHost) bool { return isListed(v.Certificate) }
 		forListener := func(l RouteListener) bool { return slices.ContainsFunc(l.Certificates, isListed) }
-		if slices.ContainsFunc(a.Route.Hosts, forHost) || slices.ContainsFunc(a.Route.Listeners, forListener) {
+		forUnlisted := a.Route.Unlisted != nil && forHost(*a.Route.Unlisted)
+		if forUnlisted || slices.ContainsFunc(a.Route.Hosts, forHost) || slices.ContainsFunc(a.Route.Listeners, forListener) {
 			users = append(users, a)
 		}
 	}
@@ -116,7 +117,7 @@ func relatedRoutes(changed, routes []Attachment) (names map[string]bool, related
 
 // affectsPort reports whether r can change hosts that it does not mention.
 func (r *Route) affectsPort() bool {
-	return len(r.Listeners)+len(r.Reserved) > 0 || r.DefaultCertificate.AllHosts || r.LastResortForUnlisted || r.mentions(isPattern)
+	return len(r.Listeners)+len(r.Reserved) > 0 || r.DefaultCertificate.AllHosts || r.Unlisted != nil || r.mentions(isPattern)
 }
 
 func isPattern(name string) bool { return name == "" || IsWildcard(name) }

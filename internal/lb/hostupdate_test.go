@@ -29,9 +29,9 @@ func randomAttachment(random *rand.Rand, name string, listener ListenerID) Attac
 		r.OverridesTLS = true
 		r.TLS.Curves = name
 	}
-	if oneIn(6) {
-		r.LastResort = &Rule{Tenant: tenant, Route: name, Backend: BackendID{Tenant: tenant, Pool: "default"}}
-		r.LastResortForUnlisted = oneIn(4)
+	if oneIn(20) {
+		lastResort := &Rule{Tenant: tenant, Match: Match{LastResort: true}}
+		r.Unlisted = &VirtualHost{Certificate: "1", CertificateIsFallback: true, Rules: []*Rule{lastResort}}
 	}
 	if listener.Port != 0 && oneIn(6) {
 		r.Listeners = []RouteListener{{ListenerID: listener, Certificates: []string{"0"}}}
@@ -40,6 +40,7 @@ func randomAttachment(random *rand.Rand, name string, listener ListenerID) Attac
 	for range 1 + random.IntN(2) {
 		rule := &Rule{Tenant: tenant, Route: name, Match: Match{PathType: PathPrefix, Path: "/" + name}}
 		rule.Backend = BackendID{Tenant: tenant, Pool: "web"}
+		rule.LastResort = oneIn(8)
 		if oneIn(2) {
 			rule.Sources = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
 		}

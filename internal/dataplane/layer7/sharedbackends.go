@@ -80,7 +80,11 @@ func exclusivePools(r *lb.Route) map[lb.PoolID]bool {
 		}
 	}
 
-	for _, h := range r.Hosts {
+	hosts := r.Hosts
+	if r.Unlisted != nil {
+		hosts = append(slices.Clip(hosts), *r.Unlisted)
+	}
+	for _, h := range hosts {
 		for _, share := range h.Passthrough {
 			pools[share.Backend.Pool] = true
 		}
@@ -104,21 +108,25 @@ func sharedID(pool lb.Pool, backend lb.Backend, extraRequests int) lb.PoolID {
 
 // withDestinations returns a copy of r in which the Destinations of all rules are replaced.
 func withDestinations(r *lb.Route, replace func(lb.BackendID) lb.BackendID) *lb.Route {
-	out := *r
-	if r.LastResort != nil {
-		out.LastResort = ruleWithDestinations(*r.LastResort, replace)
-	}
-
-	out.Hosts = slices.Clone(r.Hosts)
 	copies := map[*lb.Rule]*lb.Rule{} // The hostnames of a virtual host share their rules.
-	for i, h := range r.Hosts {
-		out.Hosts[i].Rules = nil
-		for _, rule := range h.Rules {
+	convert := func(h lb.VirtualHost) lb.VirtualHost {
+		h.Rules = slices.Clone(h.Rules)
+		for i, rule := range h.Rules {
 			if copies[rule] == nil {
 				copies[rule] = ruleWithDestinations(*rule, replace)
 			}
-			out.Hosts[i].Rules = append(out.Hosts[i].Rules, copies[rule])
+			h.Rules[i] = copies[rule]
 		}
+		return h
+	}
+
+	out := *r
+	out.Hosts = make([]lb.VirtualHost, len(r.Hosts))
+	for i, h := range r.Hosts {
+		out.Hosts[i] = convert(h)
+	}
+	if r.Unlisted != nil {
+		out.Unlisted = new(convert(*r.Unlisted))
 	}
 	return &out
 }

@@ -81,15 +81,14 @@ func TestRouteLeavesSharedBackendWithoutAffectingOthers(t *testing.T) {
 	}
 }
 
-func TestDefaultBackendCanBeShared(t *testing.T) {
-	r := routeToWeb(t, "a/first", "path: {type: Exact, value: /a}")
-	r.Spec.DefaultBackend = "web"
-	b := sharedHub()
-	b.Set(r)
+func TestUnlistedHostKeepsItsBackends(t *testing.T) {
+	rule := &lb.Rule{Backend: lb.BackendID{Pool: "web"}, ExternalAuth: &lb.ExternalAuth{Backend: lb.BackendID{Pool: "auth"}}}
+	r := &lb.Route{Unlisted: &lb.VirtualHost{Rules: []*lb.Rule{rule}}, Backends: map[lb.PoolID]lb.Backend{"web": {}, "auth": {}}}
+	snapshot := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{"web": {ID: "web"}, "auth": {ID: "auth"}}}
 
-	config, _ := testCompiler(lb.AllFeatures).compile(compileInput{config: b.Config()})
+	sharing := shareBackends(servedRoute{supported: r, active: r}, snapshot)
 
-	if rules := config.Listeners[0].Hosts[0].Rules; len(rules) != 2 || config.Backends[rules[1].Backend] == nil {
-		t.Errorf("got %q, want a second rule whose backend exists", describe(config))
+	if got := sharing.route.Unlisted.Rules[0].Backend.Pool; got != sharing.ids["web"] || len(sharing.ids) != 1 {
+		t.Errorf("got the backend %s and the shared ones %v, want only web to be shared", got, sharing.ids)
 	}
 }
