@@ -89,15 +89,25 @@ func exclusivePools(r *lb.Route) map[lb.PoolID]bool {
 			pools[share.Backend.Pool] = true
 		}
 		for _, rule := range h.Rules {
-			if rule.ExternalAuth != nil {
-				pools[rule.ExternalAuth.Backend.Pool] = true
-			}
-			if rule.ErrorPages != nil {
-				pools[rule.ErrorPages.Backend.Pool] = true
+			for _, id := range exclusiveBackends(rule) {
+				pools[id.Pool] = true
 			}
 		}
 	}
 	return pools
+}
+
+func exclusiveBackends(rule *lb.Rule) (ids []lb.BackendID) {
+	if rule.Authenticates() {
+		ids = rule.Destinations() // A request can wait for a minute, and then needs the same ID.
+	}
+	if rule.ExternalAuth != nil {
+		ids = append(ids, rule.ExternalAuth.Backend)
+	}
+	if rule.ErrorPages != nil {
+		ids = append(ids, rule.ErrorPages.Backend)
+	}
+	return ids
 }
 
 func sharedID(pool lb.Pool, backend lb.Backend, extraRequests int) lb.PoolID {

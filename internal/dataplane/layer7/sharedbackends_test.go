@@ -33,6 +33,7 @@ func TestRoutesShareOnlyEqualBackendsOfOneTenant(t *testing.T) {
 		"other targets":     {withBackend(func(b *v1alpha1.RouteBackend) { b.Selector["app"] = "other" }), 2},
 		"other protocol":    {withBackend(func(b *v1alpha1.RouteBackend) { b.Protocol = v1alpha1.BackendHTTP2 }), 2},
 		"enlarged requests": {routeToWeb(t, "a/second", enlarges), 2},
+		"password":          {routeToWeb(t, "a/second", "basicAuth: {credentials: users}"), 2},
 		"authenticator":     {routeToWeb(t, "a/second", "externalAuth: {backend: web}"), 2},
 		"error pages":       {routeToWeb(t, "a/second", "errorPages: {backend: web, statusCodes: [404]}"), 2},
 	} {
@@ -82,9 +83,9 @@ func TestRouteLeavesSharedBackendWithoutAffectingOthers(t *testing.T) {
 }
 
 func TestUnlistedHostKeepsItsBackends(t *testing.T) {
-	rule := &lb.Rule{Backend: lb.BackendID{Pool: "web"}, ExternalAuth: &lb.ExternalAuth{Backend: lb.BackendID{Pool: "auth"}}}
-	r := &lb.Route{Unlisted: &lb.VirtualHost{Rules: []*lb.Rule{rule}}, Backends: map[lb.PoolID]lb.Backend{"web": {}, "auth": {}}}
-	snapshot := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{"web": {ID: "web"}, "auth": {ID: "auth"}}}
+	rule := &lb.Rule{Backend: lb.BackendID{Pool: "web"}, ErrorPages: &lb.ErrorPages{Backend: lb.BackendID{Pool: "pages"}}}
+	r := &lb.Route{Unlisted: &lb.VirtualHost{Rules: []*lb.Rule{rule}}, Backends: map[lb.PoolID]lb.Backend{"web": {}, "pages": {}}}
+	snapshot := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{"web": {ID: "web"}, "pages": {ID: "pages"}}}
 
 	sharing := shareBackends(servedRoute{supported: r, active: r}, snapshot)
 
