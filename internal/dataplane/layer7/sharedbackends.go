@@ -44,11 +44,11 @@ func shareBackends(served servedRoute, snapshot *lb.Snapshot) sharingRoute {
 	var pools []*lb.Pool
 	ids := map[lb.PoolID]lb.PoolID{}
 	exclusive := exclusivePools(served.supported)
-	for id, backend := range served.supported.Backends {
+	for id := range served.supported.Backends {
 		if !exclusive[id] {
 			pool := snapshot.Pools[id]
 			pools = append(pools, pool)
-			ids[id] = sharedID(*pool, backend, served.extraRequests[id])
+			ids[id] = served.sharedID(id, *pool)
 		}
 	}
 
@@ -110,9 +110,10 @@ func exclusiveBackends(rule *lb.Rule) (ids []lb.BackendID) {
 	return ids
 }
 
-func sharedID(pool lb.Pool, backend lb.Backend, extraRequests int) lb.PoolID {
+// sharedID must cover everything that a Backend takes from its Route.
+func (r servedRoute) sharedID(id lb.PoolID, pool lb.Pool) lb.PoolID {
 	pool.ID = ""
-	sum := sha256.Sum256(fmt.Appendf(nil, "%#v %#v %d", pool, backend, extraRequests))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%#v %#v %d %t", pool, r.supported.Backends[id], r.extraRequests[id], r.compresses))
 	return lb.PoolID(fmt.Sprintf("shared/%d-%x", pool.Port, sum[:16]))
 }
 
