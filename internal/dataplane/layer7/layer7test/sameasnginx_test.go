@@ -116,7 +116,7 @@ func requestCorpus() []wireRequest {
 		{target: "/caf\xc3\xa9", difference: rawBytes},
 		{target: "/?caf\xc3\xa9", difference: rawBytes},
 		{target: "//a", difference: repeatedSlashes},
-		{headers: slices.Repeat([]string{"X-List: 1"}, 101), difference: largerLimits},
+		{headers: slices.Repeat([]string{"X-List: 1"}, 101)},
 		{target: "http://a.test/absolute?a=b"},
 		{headers: []string{"Api_Key: 1"}},
 		{headers: []string{"Api.Key: 1"}},
