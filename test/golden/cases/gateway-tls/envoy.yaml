@@ -306,8 +306,29 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              safe_regex:
-                regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))
+              prefix: x-envoy-
+        - remove: x-original-forwarded-for
+        - remove: x-forwarded-host
+        - remove: x-forwarded-port
+        - remove: x-forwarded-proto
+        - remove: x-forwarded-scheme
+        - remove: x-real-ip
+        - remove: x-scheme
+        - remove: forwarded
+        - remove: x-forwarded-server
+        - remove: x-forwarded-ssl
+        - remove: x-original-forwarded-host
+        - remove: proxy
+        - remove: ssl-client-cert
+        - remove: ssl-client-issuer-dn
+        - remove: ssl-client-subject-dn
+        - remove: ssl-client-verify
+        - remove: x-forwarded-client-cert
+        - remove: x-forwarded-prefix
+        - remove: x-forwarded-uri
+        - remove: x-original-uri
+        - remove: x-original-url
+        - remove: x-rewrite-url
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -355,6 +376,10 @@ filters:
       name: listener-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: checks
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
       name: block
       typed_config:
@@ -429,7 +454,28 @@ filters:
     - disabled: true
       name: body-limit
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+        extension_config:
+          name: body-limit
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        xds_matcher:
+          matcher_list:
+            matchers:
+            - on_match:
+                action:
+                  name: skip
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+              predicate:
+                single_predicate:
+                  input:
+                    name: input
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                      header_name: upgrade
+                  value_match:
+                    exact: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -491,107 +537,7 @@ filters:
     stream_idle_timeout: 3600s
     strip_trailing_host_dot: true
     upgrade_configs:
-    - filters:
-      - disabled: true
-        name: mark
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
-      - disabled: true
-        name: listener-sources
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: block
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: dot-segments
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-          default_filter_chain:
-            filters:
-            - name: dot-segments-fault
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
-      - disabled: true
-        name: merge-slashes
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-          clear_route_cache: true
-          encode_raw_headers: true
-          failure_mode_allow: true
-          grpc_service:
-            envoy_grpc:
-              cluster_name: fairlead.xds
-            timeout: 5s
-          transport_api_version: V3
-      - disabled: true
-        name: denied-sources
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: rule-sources
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: cors
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
-      - disabled: true
-        name: client-limits
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-      - disabled: true
-        name: header-aliases
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-      - disabled: true
-        name: authentication
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-          encode_raw_headers: true
-          grpc_service:
-            envoy_grpc:
-              cluster_name: fairlead.xds
-            initial_metadata:
-            - key: x-envoy-upstream-rq-per-try-timeout-ms
-              value: "0"
-            retry_policy:
-              num_retries: 184
-              retry_back_off:
-                base_interval: 0.100s
-                max_interval: 1s
-              retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 155s
-          status_on_error:
-            code: ServiceUnavailable
-          transport_api_version: V3
-          validate_mutations: true
-          with_request_body:
-            allow_partial_message: true
-            max_request_bytes: 1
-            pack_as_bytes: true
-      - disabled: true
-        name: reservation
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-      - disabled: true
-        name: session
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
-      - disabled: true
-        name: response-rewrites
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-      - disabled: true
-        name: error-pages
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
-      - name: router
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
-          suppress_envoy_headers: true
-      upgrade_type: websocket
+    - upgrade_type: websocket
     use_remote_address: true
 name: 192.0.2.1:443/www.example.com/HASH
 transport_socket:
@@ -663,6 +609,47 @@ request_headers_to_add:
 request_headers_to_remove:
 - x-fairlead-path
 typed_per_filter_config:
+  checks:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
+    filter_chain:
+      filters:
+      - name: long-path
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+          abort:
+            http_status: 414
+            percentage:
+              numerator: 100
+          headers:
+          - invert_match: true
+            name: x-fairlead-path
+            string_match:
+              suffix: '#'
+      - name: invalid-port
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+          abort:
+            http_status: 400
+            percentage:
+              numerator: 100
+          headers:
+          - name: :authority
+            string_match:
+              contains: ':'
+          - invert_match: true
+            name: :authority
+            string_match:
+              safe_regex:
+                regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
+      - name: forged-aliases
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+          mutations:
+            request_mutations:
+            - remove_on_match:
+                key_matcher:
+                  safe_regex:
+                    regex: (?:ssl(?:[-_.]client(?:[-_.](?:issuer[_.]dn|subject[_.]dn)|[_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify))|[_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify))|x(?:[-_.](?:envoy[_.].*|forwarded(?:[-_.]client[_.]cert|[_.](?:client[-_.]cert|for|host|port|prefix|proto|scheme|server|ssl|uri))|original(?:[-_.]forwarded[_.](?:for|host)|[_.](?:forwarded[-_.](?:for|host)|uri|url))|real[_.]ip|request[_.]id|rewrite[_.]url)|[_.](?:envoy[-_.].*|forwarded[-_.](?:client[-_.]cert|for|host|port|prefix|proto|scheme|server|ssl|uri)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[-_.]id|rewrite[-_.]url|scheme)))
   dot-segments-fault:
     '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
     abort:
@@ -683,34 +670,11 @@ virtual_hosts:
   - x-fairlead-retry
   - x-envoy-external-address
   routes:
-  - direct_response:
-      status: 414
-    match:
-      headers:
-      - invert_match: true
-        name: x-fairlead-path
-        string_match:
-          suffix: '#'
-      prefix: /
-    name: prod/web-ljg37vwo3m
-  - direct_response:
-      status: 400
-    match:
-      headers:
-      - name: :authority
-        string_match:
-          contains: ':'
-      - invert_match: true
-        name: :authority
-        string_match:
-          safe_regex:
-            regex: '[\w.-]+(?::\d*)?'
-      prefix: /
   - match:
       prefix: /
     name: prod/web-ljg37vwo3m
     route:
-      cluster: http/prod/Route/web-ljg37vwo3m/shop/web:80
+      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
       timeout: 0s
 - domains:
   - '*.db.example.com'
@@ -723,15 +687,6 @@ virtual_hosts:
   - x-fairlead-retry
   - x-envoy-external-address
   routes:
-  - direct_response:
-      status: 414
-    match:
-      headers:
-      - invert_match: true
-        name: x-fairlead-path
-        string_match:
-          suffix: '#'
-      prefix: /
   - direct_response:
       status: 421
     match:
@@ -802,7 +757,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/Route/web-ljg37vwo3m/shop/web:80
+name: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -852,7 +807,7 @@ endpoints:
           port_value: 30432
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/Route/web-ljg37vwo3m/shop/web:80
+cluster_name: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
 endpoints:
 - lb_endpoints:
   - endpoint:

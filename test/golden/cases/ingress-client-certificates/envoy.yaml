@@ -176,6 +176,60 @@ filter_chains:
             enable_eviction: true
             prefix: route
             sharing_name: route
+      - filter:
+          status_code_filter:
+            comparison:
+              value:
+                default_value: 308
+        name: counters
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
+          counters:
+          - stat:
+              name: requests
+              tags:
+              - name: key
+                value_format: '%CEL(xds.virtual_host_metadata.filter_metadata.fairlead[request.host.contains('':'')
+                  ? re.extract(request.host, ''^[^:]*'', r''\0'') : request.host])%/%RESP(:STATUS):1%/%RESPONSE_FLAGS%'
+            value_fixed: "1"
+          - stat:
+              name: received
+              tags:
+              - name: key
+                value_format: '%CEL(xds.virtual_host_metadata.filter_metadata.fairlead[request.host.contains('':'')
+                  ? re.extract(request.host, ''^[^:]*'', r''\0'') : request.host])%'
+            value_format: '%DOWNSTREAM_WIRE_BYTES_RECEIVED%'
+          - stat:
+              name: sent
+              tags:
+              - name: key
+                value_format: '%CEL(xds.virtual_host_metadata.filter_metadata.fairlead[request.host.contains('':'')
+                  ? re.extract(request.host, ''^[^:]*'', r''\0'') : request.host])%'
+            value_format: '%DOWNSTREAM_WIRE_BYTES_SENT%'
+          stats_scope:
+            enable_eviction: true
+            prefix: route
+            sharing_name: route
+      - filter:
+          status_code_filter:
+            comparison:
+              value:
+                default_value: 308
+        name: latency
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
+          histograms:
+          - stat:
+              name: latency
+              tags:
+              - name: key
+                value_format: '%CEL(xds.virtual_host_metadata.filter_metadata.fairlead[request.host.contains('':'')
+                  ? re.extract(request.host, ''^[^:]*'', r''\0'') : request.host])%'
+            value_format: '%DURATION%'
+          stats_scope:
+            enable_eviction: true
+            prefix: route
+            sharing_name: route
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s
@@ -187,8 +241,71 @@ filter_chains:
           mutations:
           - remove_on_match:
               key_matcher:
-                safe_regex:
-                  regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))|.*[_.!#$%&'*+^`|~].*
+                prefix: x-envoy-
+          - remove: x-original-forwarded-for
+          - remove: x-forwarded-host
+          - remove: x-forwarded-port
+          - remove: x-forwarded-proto
+          - remove: x-forwarded-scheme
+          - remove: x-real-ip
+          - remove: x-scheme
+          - remove: forwarded
+          - remove: x-forwarded-server
+          - remove: x-forwarded-ssl
+          - remove: x-original-forwarded-host
+          - remove: proxy
+          - remove: ssl-client-cert
+          - remove: ssl-client-issuer-dn
+          - remove: ssl-client-subject-dn
+          - remove: ssl-client-verify
+          - remove: x-forwarded-client-cert
+          - remove: x-forwarded-prefix
+          - remove: x-forwarded-uri
+          - remove: x-original-uri
+          - remove: x-original-url
+          - remove: x-rewrite-url
+          - remove_on_match:
+              key_matcher:
+                contains: _
+          - remove_on_match:
+              key_matcher:
+                contains: .
+          - remove_on_match:
+              key_matcher:
+                contains: '!'
+          - remove_on_match:
+              key_matcher:
+                contains: '#'
+          - remove_on_match:
+              key_matcher:
+                contains: $
+          - remove_on_match:
+              key_matcher:
+                contains: '%'
+          - remove_on_match:
+              key_matcher:
+                contains: '&'
+          - remove_on_match:
+              key_matcher:
+                contains: ''''
+          - remove_on_match:
+              key_matcher:
+                contains: '*'
+          - remove_on_match:
+              key_matcher:
+                contains: +
+          - remove_on_match:
+              key_matcher:
+                contains: ^
+          - remove_on_match:
+              key_matcher:
+                contains: '`'
+          - remove_on_match:
+              key_matcher:
+                contains: '|'
+          - remove_on_match:
+              key_matcher:
+                contains: "~"
       - name: path-length
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -236,6 +353,10 @@ filter_chains:
         name: listener-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+      - disabled: true
+        name: checks
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
       - disabled: true
         name: block
         typed_config:
@@ -310,7 +431,28 @@ filter_chains:
       - disabled: true
         name: body-limit
         typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+          extension_config:
+            name: body-limit
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          xds_matcher:
+            matcher_list:
+              matchers:
+              - on_match:
+                  action:
+                    name: skip
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+                predicate:
+                  single_predicate:
+                    input:
+                      name: input
+                      typed_config:
+                        '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                        header_name: upgrade
+                    value_match:
+                      exact: websocket
       - disabled: true
         name: reservation
         typed_config:
@@ -372,107 +514,7 @@ filter_chains:
       stream_idle_timeout: 3600s
       strip_trailing_host_dot: true
       upgrade_configs:
-      - filters:
-        - disabled: true
-          name: mark
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
-        - disabled: true
-          name: listener-sources
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-        - disabled: true
-          name: block
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-        - disabled: true
-          name: dot-segments
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-            default_filter_chain:
-              filters:
-              - name: dot-segments-fault
-                typed_config:
-                  '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
-        - disabled: true
-          name: merge-slashes
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-            clear_route_cache: true
-            encode_raw_headers: true
-            failure_mode_allow: true
-            grpc_service:
-              envoy_grpc:
-                cluster_name: fairlead.xds
-              timeout: 5s
-            transport_api_version: V3
-        - disabled: true
-          name: denied-sources
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-        - disabled: true
-          name: rule-sources
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-        - disabled: true
-          name: cors
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
-        - disabled: true
-          name: client-limits
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-        - disabled: true
-          name: header-aliases
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-        - disabled: true
-          name: authentication
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-            encode_raw_headers: true
-            grpc_service:
-              envoy_grpc:
-                cluster_name: fairlead.xds
-              initial_metadata:
-              - key: x-envoy-upstream-rq-per-try-timeout-ms
-                value: "0"
-              retry_policy:
-                num_retries: 184
-                retry_back_off:
-                  base_interval: 0.100s
-                  max_interval: 1s
-                retry_on: connect-failure,refused-stream,reset-before-request
-              timeout: 155s
-            status_on_error:
-              code: ServiceUnavailable
-            transport_api_version: V3
-            validate_mutations: true
-            with_request_body:
-              allow_partial_message: true
-              max_request_bytes: 1
-              pack_as_bytes: true
-        - disabled: true
-          name: reservation
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-        - disabled: true
-          name: session
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
-        - disabled: true
-          name: response-rewrites
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-        - disabled: true
-          name: error-pages
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
-        - name: router
-          typed_config:
-            '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
-            suppress_envoy_headers: true
-        upgrade_type: websocket
+      - upgrade_type: websocket
       use_remote_address: true
 listener_filters:
 - name: first-request
@@ -601,8 +643,71 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              safe_regex:
-                regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))|.*[_.!#$%&'*+^`|~].*
+              prefix: x-envoy-
+        - remove: x-original-forwarded-for
+        - remove: x-forwarded-host
+        - remove: x-forwarded-port
+        - remove: x-forwarded-proto
+        - remove: x-forwarded-scheme
+        - remove: x-real-ip
+        - remove: x-scheme
+        - remove: forwarded
+        - remove: x-forwarded-server
+        - remove: x-forwarded-ssl
+        - remove: x-original-forwarded-host
+        - remove: proxy
+        - remove: ssl-client-cert
+        - remove: ssl-client-issuer-dn
+        - remove: ssl-client-subject-dn
+        - remove: ssl-client-verify
+        - remove: x-forwarded-client-cert
+        - remove: x-forwarded-prefix
+        - remove: x-forwarded-uri
+        - remove: x-original-uri
+        - remove: x-original-url
+        - remove: x-rewrite-url
+        - remove_on_match:
+            key_matcher:
+              contains: _
+        - remove_on_match:
+            key_matcher:
+              contains: .
+        - remove_on_match:
+            key_matcher:
+              contains: '!'
+        - remove_on_match:
+            key_matcher:
+              contains: '#'
+        - remove_on_match:
+            key_matcher:
+              contains: $
+        - remove_on_match:
+            key_matcher:
+              contains: '%'
+        - remove_on_match:
+            key_matcher:
+              contains: '&'
+        - remove_on_match:
+            key_matcher:
+              contains: ''''
+        - remove_on_match:
+            key_matcher:
+              contains: '*'
+        - remove_on_match:
+            key_matcher:
+              contains: +
+        - remove_on_match:
+            key_matcher:
+              contains: ^
+        - remove_on_match:
+            key_matcher:
+              contains: '`'
+        - remove_on_match:
+            key_matcher:
+              contains: '|'
+        - remove_on_match:
+            key_matcher:
+              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -650,6 +755,10 @@ filters:
       name: listener-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: checks
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
       name: block
       typed_config:
@@ -724,7 +833,28 @@ filters:
     - disabled: true
       name: body-limit
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+        extension_config:
+          name: body-limit
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        xds_matcher:
+          matcher_list:
+            matchers:
+            - on_match:
+                action:
+                  name: skip
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+              predicate:
+                single_predicate:
+                  input:
+                    name: input
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                      header_name: upgrade
+                  value_match:
+                    exact: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -786,107 +916,7 @@ filters:
     stream_idle_timeout: 3600s
     strip_trailing_host_dot: true
     upgrade_configs:
-    - filters:
-      - disabled: true
-        name: mark
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
-      - disabled: true
-        name: listener-sources
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: block
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: dot-segments
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-          default_filter_chain:
-            filters:
-            - name: dot-segments-fault
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
-      - disabled: true
-        name: merge-slashes
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-          clear_route_cache: true
-          encode_raw_headers: true
-          failure_mode_allow: true
-          grpc_service:
-            envoy_grpc:
-              cluster_name: fairlead.xds
-            timeout: 5s
-          transport_api_version: V3
-      - disabled: true
-        name: denied-sources
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: rule-sources
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: cors
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
-      - disabled: true
-        name: client-limits
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-      - disabled: true
-        name: header-aliases
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-      - disabled: true
-        name: authentication
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-          encode_raw_headers: true
-          grpc_service:
-            envoy_grpc:
-              cluster_name: fairlead.xds
-            initial_metadata:
-            - key: x-envoy-upstream-rq-per-try-timeout-ms
-              value: "0"
-            retry_policy:
-              num_retries: 184
-              retry_back_off:
-                base_interval: 0.100s
-                max_interval: 1s
-              retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 155s
-          status_on_error:
-            code: ServiceUnavailable
-          transport_api_version: V3
-          validate_mutations: true
-          with_request_body:
-            allow_partial_message: true
-            max_request_bytes: 1
-            pack_as_bytes: true
-      - disabled: true
-        name: reservation
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-      - disabled: true
-        name: session
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
-      - disabled: true
-        name: response-rewrites
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-      - disabled: true
-        name: error-pages
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
-      - name: router
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
-          suppress_envoy_headers: true
-      upgrade_type: websocket
+    - upgrade_type: websocket
     use_remote_address: true
 name: 192.0.2.1:443/_generated/HASH
 transport_socket:
@@ -1022,8 +1052,71 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              safe_regex:
-                regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))|.*[_.!#$%&'*+^`|~].*
+              prefix: x-envoy-
+        - remove: x-original-forwarded-for
+        - remove: x-forwarded-host
+        - remove: x-forwarded-port
+        - remove: x-forwarded-proto
+        - remove: x-forwarded-scheme
+        - remove: x-real-ip
+        - remove: x-scheme
+        - remove: forwarded
+        - remove: x-forwarded-server
+        - remove: x-forwarded-ssl
+        - remove: x-original-forwarded-host
+        - remove: proxy
+        - remove: ssl-client-cert
+        - remove: ssl-client-issuer-dn
+        - remove: ssl-client-subject-dn
+        - remove: ssl-client-verify
+        - remove: x-forwarded-client-cert
+        - remove: x-forwarded-prefix
+        - remove: x-forwarded-uri
+        - remove: x-original-uri
+        - remove: x-original-url
+        - remove: x-rewrite-url
+        - remove_on_match:
+            key_matcher:
+              contains: _
+        - remove_on_match:
+            key_matcher:
+              contains: .
+        - remove_on_match:
+            key_matcher:
+              contains: '!'
+        - remove_on_match:
+            key_matcher:
+              contains: '#'
+        - remove_on_match:
+            key_matcher:
+              contains: $
+        - remove_on_match:
+            key_matcher:
+              contains: '%'
+        - remove_on_match:
+            key_matcher:
+              contains: '&'
+        - remove_on_match:
+            key_matcher:
+              contains: ''''
+        - remove_on_match:
+            key_matcher:
+              contains: '*'
+        - remove_on_match:
+            key_matcher:
+              contains: +
+        - remove_on_match:
+            key_matcher:
+              contains: ^
+        - remove_on_match:
+            key_matcher:
+              contains: '`'
+        - remove_on_match:
+            key_matcher:
+              contains: '|'
+        - remove_on_match:
+            key_matcher:
+              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1071,6 +1164,10 @@ filters:
       name: listener-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
+    - disabled: true
+      name: checks
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
     - disabled: true
       name: block
       typed_config:
@@ -1145,7 +1242,28 @@ filters:
     - disabled: true
       name: body-limit
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+        extension_config:
+          name: body-limit
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        xds_matcher:
+          matcher_list:
+            matchers:
+            - on_match:
+                action:
+                  name: skip
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+              predicate:
+                single_predicate:
+                  input:
+                    name: input
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                      header_name: upgrade
+                  value_match:
+                    exact: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -1207,107 +1325,7 @@ filters:
     stream_idle_timeout: 3600s
     strip_trailing_host_dot: true
     upgrade_configs:
-    - filters:
-      - disabled: true
-        name: mark
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
-      - disabled: true
-        name: listener-sources
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: block
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: dot-segments
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-          default_filter_chain:
-            filters:
-            - name: dot-segments-fault
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
-      - disabled: true
-        name: merge-slashes
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-          clear_route_cache: true
-          encode_raw_headers: true
-          failure_mode_allow: true
-          grpc_service:
-            envoy_grpc:
-              cluster_name: fairlead.xds
-            timeout: 5s
-          transport_api_version: V3
-      - disabled: true
-        name: denied-sources
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: rule-sources
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: cors
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
-      - disabled: true
-        name: client-limits
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-      - disabled: true
-        name: header-aliases
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-      - disabled: true
-        name: authentication
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-          encode_raw_headers: true
-          grpc_service:
-            envoy_grpc:
-              cluster_name: fairlead.xds
-            initial_metadata:
-            - key: x-envoy-upstream-rq-per-try-timeout-ms
-              value: "0"
-            retry_policy:
-              num_retries: 184
-              retry_back_off:
-                base_interval: 0.100s
-                max_interval: 1s
-              retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 155s
-          status_on_error:
-            code: ServiceUnavailable
-          transport_api_version: V3
-          validate_mutations: true
-          with_request_body:
-            allow_partial_message: true
-            max_request_bytes: 1
-            pack_as_bytes: true
-      - disabled: true
-        name: reservation
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-      - disabled: true
-        name: session
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
-      - disabled: true
-        name: response-rewrites
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-      - disabled: true
-        name: error-pages
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
-      - name: router
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
-          suppress_envoy_headers: true
-      upgrade_type: websocket
+    - upgrade_type: websocket
     use_remote_address: true
 name: 192.0.2.1:443/_server-cqmrxeygf6tkic7a7jij5kjcu6/HASH
 transport_socket:
@@ -1443,8 +1461,71 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              safe_regex:
-                regex: (?:forwarded|proxy|ssl[-_.]client[-_.](?:cert|issuer[-_.]dn|subject[-_.]dn|verify)|x(?:[-_.](?:envoy[-_.].*|forwarded(?:[-_.](?:client[-_.]cert|host|port|prefix|proto|scheme|server|ssl|uri)|[_.]for)|original[-_.](?:forwarded[-_.](?:for|host)|uri|url)|real[-_.]ip|request[_.]id|rewrite[-_.]url|scheme)|[_.](?:forwarded[-_.]for|request[-_.]id)))|.*[_.!#$%&'*+^`|~].*
+              prefix: x-envoy-
+        - remove: x-original-forwarded-for
+        - remove: x-forwarded-host
+        - remove: x-forwarded-port
+        - remove: x-forwarded-proto
+        - remove: x-forwarded-scheme
+        - remove: x-real-ip
+        - remove: x-scheme
+        - remove: forwarded
+        - remove: x-forwarded-server
+        - remove: x-forwarded-ssl
+        - remove: x-original-forwarded-host
+        - remove: proxy
+        - remove: ssl-client-cert
+        - remove: ssl-client-issuer-dn
+        - remove: ssl-client-subject-dn
+        - remove: ssl-client-verify
+        - remove: x-forwarded-client-cert
+        - remove: x-forwarded-prefix
+        - remove: x-forwarded-uri
+        - remove: x-original-uri
+        - remove: x-original-url
+        - remove: x-rewrite-url
+        - remove_on_match:
+            key_matcher:
+              contains: _
+        - remove_on_match:
+            key_matcher:
+              contains: .
+        - remove_on_match:
+            key_matcher:
+              contains: '!'
+        - remove_on_match:
+            key_matcher:
+              contains: '#'
+        - remove_on_match:
+            key_matcher:
+              contains: $
+        - remove_on_match:
+            key_matcher:
+              contains: '%'
+        - remove_on_match:
+            key_matcher:
+              contains: '&'
+        - remove_on_match:
+            key_matcher:
+              contains: ''''
+        - remove_on_match:
+            key_matcher:
+              contains: '*'
+        - remove_on_match:
+            key_matcher:
+              contains: +
+        - remove_on_match:
+            key_matcher:
+              contains: ^
+        - remove_on_match:
+            key_matcher:
+              contains: '`'
+        - remove_on_match:
+            key_matcher:
+              contains: '|'
+        - remove_on_match:
+            key_matcher:
+              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1522,6 +1603,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
     - disabled: true
+      name: checks
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+    - disabled: true
       name: block
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -1595,7 +1680,28 @@ filters:
     - disabled: true
       name: body-limit
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+        extension_config:
+          name: body-limit
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        xds_matcher:
+          matcher_list:
+            matchers:
+            - on_match:
+                action:
+                  name: skip
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+              predicate:
+                single_predicate:
+                  input:
+                    name: input
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                      header_name: upgrade
+                  value_match:
+                    exact: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -1657,107 +1763,7 @@ filters:
     stream_idle_timeout: 3600s
     strip_trailing_host_dot: true
     upgrade_configs:
-    - filters:
-      - disabled: true
-        name: mark
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
-      - disabled: true
-        name: listener-sources
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: block
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: dot-segments
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-          default_filter_chain:
-            filters:
-            - name: dot-segments-fault
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
-      - disabled: true
-        name: merge-slashes
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-          clear_route_cache: true
-          encode_raw_headers: true
-          failure_mode_allow: true
-          grpc_service:
-            envoy_grpc:
-              cluster_name: fairlead.xds
-            timeout: 5s
-          transport_api_version: V3
-      - disabled: true
-        name: denied-sources
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: rule-sources
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: cors
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
-      - disabled: true
-        name: client-limits
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-      - disabled: true
-        name: header-aliases
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-      - disabled: true
-        name: authentication
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-          encode_raw_headers: true
-          grpc_service:
-            envoy_grpc:
-              cluster_name: fairlead.xds
-            initial_metadata:
-            - key: x-envoy-upstream-rq-per-try-timeout-ms
-              value: "0"
-            retry_policy:
-              num_retries: 184
-              retry_back_off:
-                base_interval: 0.100s
-                max_interval: 1s
-              retry_on: connect-failure,refused-stream,reset-before-request
-            timeout: 155s
-          status_on_error:
-            code: ServiceUnavailable
-          transport_api_version: V3
-          validate_mutations: true
-          with_request_body:
-            allow_partial_message: true
-            max_request_bytes: 1
-            pack_as_bytes: true
-      - disabled: true
-        name: reservation
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-      - disabled: true
-        name: session
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.stateful_session.v3.StatefulSession
-      - disabled: true
-        name: response-rewrites
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-      - disabled: true
-        name: error-pages
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
-      - name: router
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
-          suppress_envoy_headers: true
-      upgrade_type: websocket
+    - upgrade_type: websocket
     use_remote_address: true
 name: 192.0.2.1:443/partners.example.com/HASH
 transport_socket:
@@ -1834,6 +1840,38 @@ request_headers_to_add:
 request_headers_to_remove:
 - x-fairlead-path
 typed_per_filter_config:
+  checks:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
+    filter_chain:
+      filters:
+      - name: long-path
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+          abort:
+            http_status: 414
+            percentage:
+              numerator: 100
+          headers:
+          - invert_match: true
+            name: x-fairlead-path
+            string_match:
+              suffix: '#'
+      - name: invalid-port
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+          abort:
+            http_status: 400
+            percentage:
+              numerator: 100
+          headers:
+          - name: :authority
+            string_match:
+              contains: ':'
+          - invert_match: true
+            name: :authority
+            string_match:
+              safe_regex:
+                regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
   dot-segments-fault:
     '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
     abort:
@@ -1859,35 +1897,10 @@ virtual_hosts:
       key: strict-transport-security
       value: max-age=31536000; includeSubDomains
   routes:
-  - direct_response:
-      status: 414
-    match:
-      headers:
-      - invert_match: true
-        name: x-fairlead-path
-        string_match:
-          suffix: '#'
-      prefix: /
-  - direct_response:
-      status: 400
-    match:
-      headers:
-      - name: :authority
-        string_match:
-          contains: ':'
-      - invert_match: true
-        name: :authority
-        string_match:
-          safe_regex:
-            regex: '[\w.-]+(?::\d*)?'
-      prefix: /
   - match:
       prefix: //
     redirect:
-      regex_rewrite:
-        pattern:
-          regex: //+
-        substitution: /
+      prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
       merge-slashes:
@@ -1917,15 +1930,6 @@ virtual_hosts:
   - x-fairlead-retry
   - x-envoy-external-address
   routes:
-  - direct_response:
-      status: 414
-    match:
-      headers:
-      - invert_match: true
-        name: x-fairlead-path
-        string_match:
-          suffix: '#'
-      prefix: /
   - direct_response:
       status: 421
     match:
@@ -1983,6 +1987,38 @@ request_headers_to_add:
 request_headers_to_remove:
 - x-fairlead-path
 typed_per_filter_config:
+  checks:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
+    filter_chain:
+      filters:
+      - name: long-path
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+          abort:
+            http_status: 414
+            percentage:
+              numerator: 100
+          headers:
+          - invert_match: true
+            name: x-fairlead-path
+            string_match:
+              suffix: '#'
+      - name: invalid-port
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+          abort:
+            http_status: 400
+            percentage:
+              numerator: 100
+          headers:
+          - name: :authority
+            string_match:
+              contains: ':'
+          - invert_match: true
+            name: :authority
+            string_match:
+              safe_regex:
+                regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
   dot-segments-fault:
     '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
     abort:
@@ -2008,28 +2044,6 @@ virtual_hosts:
       key: strict-transport-security
       value: max-age=31536000; includeSubDomains
   routes:
-  - direct_response:
-      status: 414
-    match:
-      headers:
-      - invert_match: true
-        name: x-fairlead-path
-        string_match:
-          suffix: '#'
-      prefix: /
-  - direct_response:
-      status: 400
-    match:
-      headers:
-      - name: :authority
-        string_match:
-          contains: ':'
-      - invert_match: true
-        name: :authority
-        string_match:
-          safe_regex:
-            regex: '[\w.-]+(?::\d*)?'
-      prefix: /
   - match:
       headers:
       - name: :path
@@ -2098,19 +2112,19 @@ virtual_hosts:
       path_separated_prefix: /.well-known/acme-challenge/token
     name: prod/solver-dhx4tdotd5
     route:
-      cluster: http/prod/Route/solver-dhx4tdotd5/web:80
+      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
       timeout: 0s
   - match:
       path_separated_prefix: /docs
     name: prod/docs-ndzasnwqyd
     route:
-      cluster: http/prod/Route/docs-ndzasnwqyd/web:80
+      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
       timeout: 0s
   - match:
       path_separated_prefix: /api
     name: prod/api-on5ebopynp
     route:
-      cluster: http/prod/Route/api-on5ebopynp/web:80
+      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
       timeout: 0s
   - direct_response:
       status: 404
@@ -2128,15 +2142,6 @@ virtual_hosts:
   - x-fairlead-retry
   - x-envoy-external-address
   routes:
-  - direct_response:
-      status: 414
-    match:
-      headers:
-      - invert_match: true
-        name: x-fairlead-path
-        string_match:
-          suffix: '#'
-      prefix: /
   - direct_response:
       status: 421
     match:
@@ -2194,6 +2199,38 @@ request_headers_to_add:
 request_headers_to_remove:
 - x-fairlead-path
 typed_per_filter_config:
+  checks:
+    '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
+    filter_chain:
+      filters:
+      - name: long-path
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+          abort:
+            http_status: 414
+            percentage:
+              numerator: 100
+          headers:
+          - invert_match: true
+            name: x-fairlead-path
+            string_match:
+              suffix: '#'
+      - name: invalid-port
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+          abort:
+            http_status: 400
+            percentage:
+              numerator: 100
+          headers:
+          - name: :authority
+            string_match:
+              contains: ':'
+          - invert_match: true
+            name: :authority
+            string_match:
+              safe_regex:
+                regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
   dot-segments-fault:
     '@type': type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
     abort:
@@ -2215,15 +2252,6 @@ virtual_hosts:
   - x-envoy-external-address
   routes:
   - direct_response:
-      status: 414
-    match:
-      headers:
-      - invert_match: true
-        name: x-fairlead-path
-        string_match:
-          suffix: '#'
-      prefix: /
-  - direct_response:
       status: 404
     match:
       prefix: /
@@ -2235,35 +2263,10 @@ virtual_hosts:
   - x-fairlead-retry
   - x-envoy-external-address
   routes:
-  - direct_response:
-      status: 414
-    match:
-      headers:
-      - invert_match: true
-        name: x-fairlead-path
-        string_match:
-          suffix: '#'
-      prefix: /
-  - direct_response:
-      status: 400
-    match:
-      headers:
-      - name: :authority
-        string_match:
-          contains: ':'
-      - invert_match: true
-        name: :authority
-        string_match:
-          safe_regex:
-            regex: '[\w.-]+(?::\d*)?'
-      prefix: /
   - match:
       prefix: //
     redirect:
-      regex_rewrite:
-        pattern:
-          regex: //+
-        substitution: /
+      prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
       merge-slashes:
@@ -2293,28 +2296,6 @@ virtual_hosts:
   - x-fairlead-retry
   - x-envoy-external-address
   routes:
-  - direct_response:
-      status: 414
-    match:
-      headers:
-      - invert_match: true
-        name: x-fairlead-path
-        string_match:
-          suffix: '#'
-      prefix: /
-  - direct_response:
-      status: 400
-    match:
-      headers:
-      - name: :authority
-        string_match:
-          contains: ':'
-      - invert_match: true
-        name: :authority
-        string_match:
-          safe_regex:
-            regex: '[\w.-]+(?::\d*)?'
-      prefix: /
   - match:
       headers:
       - name: :path
@@ -2338,7 +2319,7 @@ virtual_hosts:
       path_separated_prefix: /.well-known/acme-challenge/token
     name: prod/solver-dhx4tdotd5
     route:
-      cluster: http/prod/Route/solver-dhx4tdotd5/web:80
+      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
       timeout: 0s
   - match:
       path_separated_prefix: /docs
@@ -2385,112 +2366,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/Route/api-on5ebopynp/web:80
-per_connection_buffer_limit_bytes: 65536
-type: EDS
-typed_extension_protocol_options:
-  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
-    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-    common_http_protocol_options:
-      idle_timeout: 60s
-      max_connection_duration: 2s
-      max_headers_count: 256
-    explicit_http_config:
-      http_protocol_options: {}
-    retry_policy:
-      host_selection_retry_max_attempts: "10"
-      num_retries: 2
-      retry_host_predicate:
-      - name: envoy.retry_host_predicates.previous_hosts
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
-      retry_on: connect-failure,refused-stream,reset-before-request
----
-'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
-alt_stat_name: prod
-circuit_breakers:
-  thresholds:
-  - max_connections: 2147483647
-    max_pending_requests: 10000
-    max_requests: 10000
-    max_retries: 10000
-common_lb_config:
-  healthy_panic_threshold: {}
-connect_timeout: 5s
-eds_cluster_config:
-  eds_config:
-    ads: {}
-name: http/prod/Route/docs-ndzasnwqyd/web:80
-per_connection_buffer_limit_bytes: 65536
-type: EDS
-typed_extension_protocol_options:
-  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
-    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-    common_http_protocol_options:
-      idle_timeout: 60s
-      max_connection_duration: 2s
-      max_headers_count: 256
-    explicit_http_config:
-      http_protocol_options: {}
-    retry_policy:
-      host_selection_retry_max_attempts: "10"
-      num_retries: 2
-      retry_host_predicate:
-      - name: envoy.retry_host_predicates.previous_hosts
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
-      retry_on: connect-failure,refused-stream,reset-before-request
----
-'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
-alt_stat_name: prod
-circuit_breakers:
-  thresholds:
-  - max_connections: 2147483647
-    max_pending_requests: 10000
-    max_requests: 10000
-    max_retries: 10000
-common_lb_config:
-  healthy_panic_threshold: {}
-connect_timeout: 5s
-eds_cluster_config:
-  eds_config:
-    ads: {}
-name: http/prod/Route/neighbor-uy4osxbar7/web:80
-per_connection_buffer_limit_bytes: 65536
-type: EDS
-typed_extension_protocol_options:
-  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
-    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-    common_http_protocol_options:
-      idle_timeout: 60s
-      max_connection_duration: 2s
-      max_headers_count: 256
-    explicit_http_config:
-      http_protocol_options: {}
-    retry_policy:
-      host_selection_retry_max_attempts: "10"
-      num_retries: 2
-      retry_host_predicate:
-      - name: envoy.retry_host_predicates.previous_hosts
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
-      retry_on: connect-failure,refused-stream,reset-before-request
----
-'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
-alt_stat_name: prod
-circuit_breakers:
-  thresholds:
-  - max_connections: 2147483647
-    max_pending_requests: 10000
-    max_requests: 10000
-    max_retries: 10000
-common_lb_config:
-  healthy_panic_threshold: {}
-connect_timeout: 5s
-eds_cluster_config:
-  eds_config:
-    ads: {}
-name: http/prod/Route/solver-dhx4tdotd5/web:80
+name: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -2512,37 +2388,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/Route/api-on5ebopynp/web:80
-endpoints:
-- lb_endpoints:
-  - endpoint:
-      address:
-        socket_address:
-          address: 10.0.0.1
-          port_value: 30080
----
-'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/Route/docs-ndzasnwqyd/web:80
-endpoints:
-- lb_endpoints:
-  - endpoint:
-      address:
-        socket_address:
-          address: 10.0.0.1
-          port_value: 30080
----
-'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/Route/neighbor-uy4osxbar7/web:80
-endpoints:
-- lb_endpoints:
-  - endpoint:
-      address:
-        socket_address:
-          address: 10.0.0.1
-          port_value: 30080
----
-'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/Route/solver-dhx4tdotd5/web:80
+cluster_name: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
 endpoints:
 - lb_endpoints:
   - endpoint:
