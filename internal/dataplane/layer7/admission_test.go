@@ -168,7 +168,7 @@ func TestDefaultLimitsAllowThousandsOfRequestsWithGzip(t *testing.T) {
 		Groups: map[lb.GroupID]*lb.Group{"pods": {}},
 	}}}
 	compiled, _ := testCompiler(lb.AllFeatures).compile(compileInput{config: config})
-	backend := compiled.Backends[id]
+	backend := slices.Collect(maps.Values(compiled.Backends))[0]
 
 	counted := 4000 * (1 + backend.ExtraRequests)
 	load := Load{Capacity: 32_768, MemoryPercent: 20, Tenants: map[lb.TenantID]TenantLoad{"a": {Requests: counted}}}
