@@ -64,15 +64,18 @@ func (k hostKey) lineage() iter.Seq[hostKey] {
 type relation[T comparable] map[hostKey]map[T]int
 
 func (r relation[T]) add(from hostKey, to T, count int) {
-	if r[from] == nil {
-		r[from] = map[T]int{}
+	related := r[from] // Hashing the keys takes most of the time of an admission.
+	if related == nil {
+		related = map[T]int{}
+		r[from] = related
 	}
-	r[from][to] += count
 
-	if r[from][to] == 0 {
-		delete(r[from], to)
+	if total := related[to] + count; total != 0 {
+		related[to] = total
+	} else {
+		delete(related, to)
 	}
-	if len(r[from]) == 0 {
+	if len(related) == 0 {
 		delete(r, from)
 	}
 }
