@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"fairlead.dev/fairlead/internal/regex"
 	jsonpatch "github.com/evanphx/json-patch/v5"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -198,8 +199,8 @@ func (r *fileReader) patchesOf(k document) []kustomizePatch {
 
 func (p kustomizePatch) selects(d document) bool {
 	matchesText := func(field, text string) bool {
-		matches, _ := regexp.MatchString("^(?:"+cmp.Or(p.target.text(field), ".*")+")$", text)
-		return matches
+		expression, err := new(regex.Set).Embed("^(?:", cmp.Or(p.target.text(field), ".*"), ")$")
+		return err == nil && expression.Find(text) != nil
 	}
 	matchesMap := func(field, path string) bool {
 		selector, err := labels.Parse(p.target.text(field))

@@ -46,11 +46,12 @@ var (
 
 // Memory.
 var (
-	envoyHTTPMemoryBounds  = report.AtMost(350, 375)             // 356 MiB
-	envoyHTTPSMemoryBounds = report.AtMost(450, 1000)            // 944 and 956 MiB
-	envoyNoisyMemoryBounds = report.AtMost(envoyMemory>>20, 115) // 102 and 103 MiB
-	proxyMemoryBounds      = report.AtMost(300, 225)             // 201 MB
-	metricsMemoryBounds    = report.AtMost(20, 9).AllowingZero() // 5.3 and 8.1 kB; the difference of two heaps
+	envoyHTTPMemoryBounds    = report.AtMost(350, 375)  // 356 MiB
+	envoyHTTPSMemoryBounds   = report.AtMost(450, 1000) // 944 and 956 MiB
+	envoyChangedMemoryBounds = report.AtMost(450, 1000)
+	envoyNoisyMemoryBounds   = report.AtMost(envoyMemory>>20, 115) // 102 and 103 MiB
+	proxyMemoryBounds        = report.AtMost(300, 225)             // 201 MB
+	metricsMemoryBounds      = report.AtMost(20, 9).AllowingZero() // 5.3 and 8.1 kB; the difference of two heaps
 )
 
 // Status and traffic metrics.

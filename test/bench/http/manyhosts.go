@@ -14,6 +14,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -89,12 +90,24 @@ func (b *bench) https() {
 	closed = countClosed([]*tls.Conn{control})
 	b.results.AddFailures("control: the same after Envoy is killed", closed, 1, report.Control(1), "")
 
+	b.addHTTPSMemory("Envoy with HTTPS, just after adding the hosts", address, envoyChangedMemoryBounds)
+	b.restartEnvoy("https")
+	b.addHTTPSMemory("Envoy with HTTPS, started with the hosts", address, envoyHTTPSMemoryBounds)
+
+	b.compareHTTPSWithContour(address, b.hosts+len(now))
+}
+
+func (b *bench) addHTTPSMemory(name, address string, bounds report.Bounds) {
 	for i := range b.hosts {
 		b.awaitHTTPS(address, i) // Envoy completes a cluster on its first request.
 	}
-	b.addMemory("Envoy with HTTPS", b.envoy, envoyHTTPSMemoryBounds, "MiB", 1<<20)
+	b.addMemory(name, b.envoy, bounds, "MiB", 1<<20)
+}
 
-	b.compareHTTPSWithContour(address, b.hosts+len(now))
+func (b *bench) restartEnvoy(part string) {
+	must(b.envoy.Kill())
+	b.processes = slices.DeleteFunc(b.processes, func(p *testkit.Process) bool { return p == b.envoy })
+	b.startOwnEnvoy(part)
 }
 
 // compareHTTPSWithContour adds hosts from the number first on. Contour is paused until Fairlead serves each

@@ -47,6 +47,11 @@ func (b *bench) start(part string, others ...string) {
 	b.tenant = b.Tenants[0]
 	must(b.LiftQuota(b.ctx, b.tenant.Name()))
 
+	b.startOwnEnvoy(part)
+}
+
+// startOwnEnvoy starts the Envoy that the first proxy configures.
+func (b *bench) startOwnEnvoy(part string) {
 	sockets := filepath.Join(b.RuntimeDir(b.Proxies[0].Name), "envoy")
 	shipped := value(os.ReadFile(filepath.Join(b.checkout, "config", "proxy-envoy", "envoy.json")))
 	bootstrap := b.write("envoy.json", strings.ReplaceAll(string(shipped), "/run/fairlead/envoy", sockets))
