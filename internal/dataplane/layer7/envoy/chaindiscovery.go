@@ -35,16 +35,21 @@ type filterChain struct {
 
 // sendRequestedChains returns once Envoy has accepted or rejected the chains that it is waiting for.
 func (s *session) sendRequestedChains(ctx context.Context) error {
-	var missing []*filterChain
+	// One chain of each listener goes last, so that the listeners of a new Envoy open together.
+	var first, last []*filterChain
 	for _, l := range s.listeners {
+		var missing []*filterChain
 		for _, chain := range l.chains {
 			if s.needsChain(chain) {
 				missing = append(missing, chain)
 			}
 		}
+		split := max(len(missing)-1, 0)
+		first = append(first, missing[:split]...)
+		last = append(last, missing[split:]...)
 	}
 
-	for batch := range slices.Chunk(missing, chainsPerBatch) {
+	for batch := range slices.Chunk(slices.Concat(first, last), chainsPerBatch) {
 		if err := s.sendChains(ctx, batch); err != nil {
 			return err
 		}

@@ -383,6 +383,11 @@ func (s *session) replaceListeners(ctx context.Context, c *layer7.Config) error 
 
 	// An empty response lets a new Envoy start its workers. Until they run, it cannot free any secretLoader.
 	xds.ensureFirstResponse(xds.listeners)
+	if s.supervised && s.completed == nil && len(xds.listeners.held) == 0 {
+		if err := s.startTLSListeners(ctx); err != nil {
+			return err
+		}
+	}
 	sent := xds.offer(xds.listeners, listeners...)
 	removed := xds.retain(xds.listeners, listeners)
 	if err := xds.settle(ctx); err != nil {
@@ -406,6 +411,22 @@ func (s *session) replaceListeners(ctx context.Context, c *layer7.Config) error 
 		}
 	}
 	return xds.settle(ctx)
+}
+
+// startTLSListeners goes first in a new Envoy. Its other listeners would take clients from the previous Envoy
+// while certificates load, during which it gets no updates.
+func (s *session) startTLSListeners(ctx context.Context) error {
+	var listeners []*resource
+	for _, l := range s.listeners {
+		if len(l.chains) > 0 {
+			listeners = append(listeners, l.resource)
+		}
+	}
+	s.stream.offer(s.stream.listeners, listeners...)
+	if err := s.stream.settle(ctx); err != nil {
+		return err
+	}
+	return s.awaitListening(ctx)
 }
 
 // awaitListening polls Envoy until its new listeners accept connections.
