@@ -14,7 +14,8 @@ import (
 
 // Timers wake Envoy's main thread and each worker several times per second, with or without traffic and a
 // proxy. A thread that sleeps for much longer is therefore stopped or deadlocked. A busy or throttled thread
-// is runnable instead. The watchdogs in the bootstrap file end one that loops forever.
+// is runnable instead. A loop in the main thread shows in its CPU time. A saturated worker never sleeps
+// either, so only the watchdog in the bootstrap file can tell whether it loops.
 
 const (
 	threadInterval = time.Second
@@ -22,6 +23,8 @@ const (
 	// thread gets longer, because it may wait for a busy one.
 	allStalledIntervals = 5
 	oneStalledIntervals = 30
+	// maxSpin is the CPU time that the main thread may use without sleeping once.
+	maxSpin = syncTimeout
 )
 
 // thread is a sample of a thread's status file.
@@ -34,8 +37,14 @@ type thread struct {
 // watchThreads returns an error when the process hangs, or nil when ctx is done.
 func watchThreads(ctx context.Context, pid int) error {
 	var detector stallDetector
+	var spin spinDetector
 	for backoff.Sleep(ctx, threadInterval) {
-		if detector.isHung(readEventLoops(pid)) {
+		threads := readEventLoops(pid)
+		cpuTime, ok := readMainCPUTime(pid)
+		if ok && spin.isSpinning(threads[strconv.Itoa(pid)], cpuTime) {
+			return fmt.Errorf("killed Envoy, because its main thread has computed for %s without a pause", maxSpin)
+		}
+		if detector.isHung(threads) {
 			return fmt.Errorf("killed Envoy, because it hangs; seconds without progress by thread ID: %v", detector.stalled)
 		}
 	}
@@ -60,6 +69,36 @@ func readEventLoops(pid int) map[string]thread {
 		}
 	}
 	return threads
+}
+
+// readMainCPUTime returns the time that the main thread has spent in user and kernel mode.
+func readMainCPUTime(pid int) (time.Duration, bool) {
+	const (
+		utime, stime = 11, 12 // These count the fields after the name.
+		tick         = 10 * time.Millisecond
+	)
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/stat", pid, pid)) // The process may have ended.
+	_, rest, _ := strings.Cut(string(text), ") ")
+	fields := strings.Fields(rest)
+	if len(fields) <= stime {
+		return 0, false
+	}
+	user, userErr := strconv.Atoi(fields[utime])
+	kernel, kernelErr := strconv.Atoi(fields[stime])
+	return time.Duration(user+kernel) * tick, userErr == nil && kernelErr == nil
+}
+
+// spinDetector holds the first sample after a thread has last slept.
+type spinDetector struct {
+	switches string
+	cpuTime  time.Duration
+}
+
+func (d *spinDetector) isSpinning(t thread, cpuTime time.Duration) bool {
+	if !t.active || t.switches != d.switches {
+		d.switches, d.cpuTime = t.switches, cpuTime
+	}
+	return cpuTime-d.cpuTime >= maxSpin
 }
 
 type stallDetector struct {

@@ -28,3 +28,12 @@ func TestOnlyThreadsThatNeverWakeAreHung(t *testing.T) {
 		expectEqual(t, name, interval, c.want)
 	}
 }
+
+func TestOnlyCPUTimeWithoutSleepIsSpinning(t *testing.T) {
+	var d spinDetector
+	before, after := thread{active: true, switches: "1"}, thread{active: true, switches: "2"}
+	expectEqual(t, "the first sample", d.isSpinning(before, maxSpin), false)
+	expectEqual(t, "throttled", d.isSpinning(before, maxSpin), false)
+	expectEqual(t, "busy", d.isSpinning(after, 2*maxSpin), false)
+	expectEqual(t, "looping", d.isSpinning(after, 3*maxSpin), true)
+}
