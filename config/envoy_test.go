@@ -55,3 +55,17 @@ func TestEnvoyUnitHasNoPrivileges(t *testing.T) {
 		}
 	}
 }
+
+func TestEnvoyPodDoesNotDependOnFairleadImage(t *testing.T) {
+	pod := workloads(t, "proxy-envoy/envoy.yaml")[0].Spec.Template.Spec
+	for _, c := range slices.Concat(pod.InitContainers, pod.Containers) {
+		if !strings.HasPrefix(c.Image, "envoyproxy/") {
+			t.Errorf("container %s has the image %s", c.Name, c.Image)
+		}
+		for _, mount := range c.VolumeMounts {
+			if !mount.ReadOnly && mount.Name != "sockets" {
+				t.Errorf("container %s can write to %s", c.Name, mount.MountPath)
+			}
+		}
+	}
+}

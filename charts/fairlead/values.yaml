@@ -21,8 +21,6 @@ envoy:
   image: ""
   # How long a replaced Envoy keeps its WebSockets and other long connections. "helm --wait" includes this time.
   drainSeconds: 120
-  # The Fairlead image that supplies Envoy's supervisor. Defaults to image, so that each upgrade replaces Envoy.
-  supervisorImage: ""
   # Merged with the resources in envoy.yaml. limits.memory (2Gi) also determines when Envoy sheds load,
   # and how many connections it accepts: about 16,000 per GiB.
   resources: {}

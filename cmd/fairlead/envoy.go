@@ -17,12 +17,7 @@ func newEnvoyCommand(log *app.LogOptions) *cobra.Command {
 	c.PersistentFlags().StringVar(&s.ID, "id", os.Getenv("ENVOY_ID"), "name of this Envoy, unique on its host (default: $ENVOY_ID)")
 	c.PersistentFlags().StringVar(&s.SocketDir, "socket-dir", app.DefaultEnvoySocketDir(), "directory that the proxy shares with Envoy")
 
-	c.AddCommand(newEnvoyRunCommand(s, log), newEnvoyWaitCommand(s), &cobra.Command{
-		Use:   "install PATH",
-		Short: "Copy this program, so that Envoy's container can run it",
-		Args:  cobra.ExactArgs(1),
-		RunE:  func(_ *cobra.Command, args []string) error { return app.CopyExecutable(args[0]) },
-	})
+	c.AddCommand(newEnvoyRunCommand(s, log), newEnvoyWaitCommand(s))
 	return c
 }
 
@@ -37,6 +32,7 @@ func newEnvoyRunCommand(s *app.EnvoySupervisor, log *app.LogOptions) *cobra.Comm
 			return s.Run(ctx)
 		}),
 	}
+	c.Flags().StringVar(&s.HealthAddress, "health-address", "", "listen address for liveness probes (default: disabled)")
 	c.Flags().Int64Var(&s.MemoryLimit, "memory-limit", 0, "bytes of memory that Envoy can use; 0 means 2 GiB")
 	c.Flags().DurationVar(&s.DrainTime, "drain-time", 2*time.Minute, "how long to keep open connections after SIGTERM")
 	return c

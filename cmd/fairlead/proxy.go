@@ -53,6 +53,7 @@ with both.`,
 	f.Float64Var(&o.HTTP.Collector.TracePercent, "otlp-trace-percent", 0, "percentage of HTTP requests that start a sampled trace; 0 disables tracing")
 	f.BoolVar(&o.HTTP.Collector.TLS, "otlp-tls", false, "connect to --otlp-endpoint with TLS")
 	f.StringVar(&o.HTTP.Collector.CAFile, "otlp-ca-file", "", "file from which Envoy reads the CA certificates for --otlp-tls (default: the system's)")
+	f.BoolVar(&o.HTTP.PublishSupervisor, "publish-envoy-supervisor", false, "copy this program to --state-dir, from where Envoy's Pod runs it")
 	f.StringVar(&o.HTTP.RuntimeDir, "runtime-dir", app.DefaultRuntimeDir, "directory for private keys and the files shared with Envoy or nginx; it should be on tmpfs")
 	f.BoolVar(&o.Announce, "announce", true, "announce addresses by ARP, NDP or BGP, as their class specifies; turn it off if the network routes all addresses to this host")
 	f.BoolVar(&o.RouteReplies, "route-replies", true,

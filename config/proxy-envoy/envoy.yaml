@@ -40,30 +40,12 @@ spec:
       securityContext:
         # SELinux denies the default container type access to the proxy's sockets.
         seLinuxOptions: {type: spc_t}
-      initContainers:
-      - name: install
-        image: fairlead
-        imagePullPolicy: IfNotPresent
-        args: [envoy, install, /supervisor/fairlead]
-        resources:
-          requests: {cpu: 250m, memory: 128Mi}
-          limits: {memory: 256Mi}
-        securityContext:
-          runAsGroup: 65529
-          runAsUser: 65529
-          runAsNonRoot: true
-          allowPrivilegeEscalation: false
-          readOnlyRootFilesystem: true
-          capabilities: {drop: [ALL]}
-          seccompProfile: {type: RuntimeDefault}
-        volumeMounts:
-        - {name: supervisor, mountPath: /supervisor}
       containers:
       - name: envoy
         image: envoyproxy/envoy:distroless-v1.40.0
         imagePullPolicy: IfNotPresent
         # The supervisor drains Envoy on SIGTERM, and exits if Envoy hangs. Envoy sheds load near the memory limit.
-        command: [/supervisor/fairlead, envoy, run, --memory-limit=$(MEMORY_LIMIT), --drain-time=120s]
+        command: [/supervisor/fairlead, envoy, run, --memory-limit=$(MEMORY_LIMIT), "--health-address=127.0.0.1:9444", --drain-time=120s]
         # Only components that see no requests log warnings and errors. The others would quote queries.
         args: [--, envoy, --config-path, /etc/envoy/envoy.json, --disable-hot-restart, --ignore-unknown-dynamic-fields,
           --log-level, critical, --component-log-level, "main:warn,config:warn,upstream:warn,runtime:warn,conn_handler:warn"]
@@ -78,6 +60,13 @@ spec:
           periodSeconds: 2
           timeoutSeconds: 30
           failureThreshold: 1000000
+        # The supervisor answers, so this fails only if the whole container is frozen.
+        livenessProbe:
+          httpGet: {host: 127.0.0.1, port: 9444}
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 12
+          terminationGracePeriodSeconds: 1
         # On a busy node, Envoy gets CPU time in proportion to this request. Raise it for heavy TLS traffic.
         resources:
           requests: {cpu: 250m, memory: 128Mi}
@@ -94,10 +83,12 @@ spec:
         volumeMounts:
         - {name: config, mountPath: /etc/envoy, readOnly: true}
         - {name: sockets, mountPath: /run/fairlead/envoy}
-        - {name: supervisor, mountPath: /supervisor, readOnly: true}
+        - {name: supervisor, mountPath: /supervisor/fairlead, readOnly: true}
       volumes:
+      # The proxy publishes this file, so that a new Fairlead image does not replace this Pod.
+      # A container keeps the version with which it started.
       - name: supervisor
-        emptyDir: {}
+        hostPath: {path: /var/lib/fairlead/envoy-supervisor, type: File}
       - name: config
         configMap: {name: fairlead-envoy}
       # The Pod waits until the proxy has prepared this directory.

@@ -2,11 +2,6 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../proxy, envoy.yaml]
-# Envoy's Pod gets its supervisor from this image.
-images:
-- name: fairlead
-  newName: fairlead
-  newTag: latest
 configMapGenerator:
 - name: fairlead-envoy
   namespace: fairlead-hosts

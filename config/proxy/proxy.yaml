@@ -67,6 +67,8 @@ spec:
         - --log-format=json
         - --metrics-address=[$(HOST_IP)]:9443
         - --metrics-secure
+        # With any HTTP data plane, so that Envoy can start before the proxy switches to it.
+        - --publish-envoy-supervisor
         env:
         - name: NODE_NAME
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}

@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/credential"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/proxy"
@@ -95,6 +96,7 @@ func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 	}
 	return errors.Join(
 		os.RemoveAll(announcecontroller.StateFile(o.StateDir, o.Name)),
+		envoy.UnpublishSupervisor(o.StateDir),
 		os.RemoveAll(proxy.DataplaneFile(o.StateDir, o.Name)),
 	)
 }

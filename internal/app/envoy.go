@@ -1,10 +1,12 @@
 package app
 
 import (
-	"errors"
-	"io"
-	"os"
+	"context"
+	"log/slog"
+	"sync"
+	"time"
 
+	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
 )
 
@@ -16,22 +18,22 @@ func DefaultEnvoySocketDir() string {
 	return HTTPOptions{RuntimeDir: DefaultRuntimeDir}.envoySocketDir()
 }
 
-// CopyExecutable copies this program. Neither its image nor Envoy's has a tool for that.
-func CopyExecutable(path string) error {
-	source, err := os.Open("/proc/self/exe")
-	if err != nil {
-		return err
+// startPublishingSupervisor works in the background, because a slow or full disk must not delay the proxy.
+func startPublishingSupervisor(ctx context.Context, stateDir string, log *slog.Logger) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() {
+		for ctx.Err() == nil {
+			err := envoy.PublishSupervisor("/proc/self/exe", stateDir)
+			if err == nil {
+				return
+			}
+			log.Warn("failed to publish the supervisor that Envoy needs to start; check --state-dir", "err", err)
+			backoff.Sleep(ctx, time.Minute)
+		}
+	})
+	return func() {
+		cancel()
+		running.Wait()
 	}
-	defer source.Close()
-
-	temporary := path + ".new" // A running copy cannot be overwritten.
-	target, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o755)
-	if err != nil {
-		return err
-	}
-	_, copyErr := io.Copy(target, source)
-	if err := errors.Join(copyErr, target.Close()); err != nil {
-		return err
-	}
-	return os.Rename(temporary, path)
 }

@@ -36,6 +36,8 @@ type HTTPOptions struct {
 	Collector  envoy.CollectorOptions
 	// ConnectionsPerClient is as in layer7.Options.
 	ConnectionsPerClient int
+	// PublishSupervisor copies this program to the state directory, for Envoy's Pod.
+	PublishSupervisor bool
 }
 
 func (o HTTPOptions) envoySocketDir() string { return filepath.Join(o.RuntimeDir, "envoy") }
@@ -88,6 +90,9 @@ func newHTTPDataplane(o *ProxyOptions, ports *hostports.Table, r prometheus.Regi
 	}
 	if o.HTTP.Collector.Endpoint != "" && name != "envoy" {
 		return nil, errors.New("--otlp-endpoint requires --http-dataplane=envoy")
+	}
+	if o.HTTP.PublishSupervisor && o.StateDir == "" {
+		return nil, errors.New("--publish-envoy-supervisor requires --state-dir")
 	}
 	translations, err := parseBindAs(o.BindAs)
 	if err != nil {

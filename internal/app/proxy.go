@@ -220,6 +220,10 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 	} else if err := returnpath.PurgeUnlessRunning(); err != nil {
 		log.Warn("failed to remove the routes for replies", "err", err)
 	}
+	if o.HTTP.PublishSupervisor {
+		stopPublishing := startPublishingSupervisor(ctx, o.StateDir, log)
+		defer stopPublishing()
+	}
 	go keys.Run(ctx, p.HubTrusted)
 	return p.Run(ctx)
 }

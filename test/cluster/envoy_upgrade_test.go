@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -42,6 +43,7 @@ func TestEnvoyUpgrade(t *testing.T) {
 		{"idle Pods end early", envoyLab.deletePods},
 		{"a proxy takes a minute to restart", envoyLab.restartProxySlowly},
 		{"a hung Envoy is restarted", envoyLab.hang},
+		{"a frozen container is restarted", envoyLab.freeze},
 		{"control: killing Envoy fails requests", envoyLab.kill},
 	} {
 		t.Run(step.name, func(t *testing.T) {
@@ -68,7 +70,7 @@ func (l envoyLab) upgrade() {
 	before := strings.Fields(l.kubectl(envoyPods + " -o name"))
 	started, closed := time.Now(), l.holdWebSocket()
 	l.expectNoFailures(5000, func() {
-		l.helmUpgrade("--set image=fairlead:next --wait")
+		l.helmUpgrade("--set image=fairlead:next,envoy.podLabels.revision=next --wait")
 		l.waitUntilSettled()
 	})
 
@@ -138,6 +140,17 @@ func (l envoyLab) hang() {
 		l.t.Error("the address did not move promptly")
 	}
 	l.eventually("Envoy restarts", func() error { return contains("the restarts", l.envoyRestarts(), "1") })
+}
+
+func (l envoyLab) freeze() {
+	owner := l.owner()
+	pod := l.kubectl(envoyPods+" -o name --field-selector spec.nodeName=%s", owner.Name())
+	status := "-n fairlead-hosts get %s -o jsonpath='{.status.containerStatuses[0].restartCount}'"
+	restarts, err := strconv.Atoi(l.kubectl(status, pod))
+	kubetest.Must(l.t, err)
+
+	l.signal(owner, "STOP", "(/supervisor/fairlead )?envoy ")
+	l.kubectl("-n fairlead-hosts wait %s --for=jsonpath='{.status.containerStatuses[0].restartCount}'=%d --timeout=2m", pod, restarts+1)
 }
 
 func (l envoyLab) kill() {

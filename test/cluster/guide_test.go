@@ -88,7 +88,7 @@ func (g guide) fails(script string, texts ...string) string {
 // checkHostIsClean returns an error if a node has Fairlead's rules, addresses or checkpoint.
 func (e env) checkHostIsClean() error {
 	const script = `nft list tables; ip -brief address; ip rule; ls /var/lib/fairlead | sed 's/^/file /'`
-	left := regexp.MustCompile(`(?m)^.*(fairlead|10\.77\.0\.2\d\d/|file .*checkpoint).*$`).FindAllString(e.on(e.Nodes[0], script), -1)
+	left := regexp.MustCompile(`(?m)^.*(fairlead|10\.77\.0\.2\d\d/|file .*(checkpoint|supervisor)).*$`).FindAllString(e.on(e.Nodes[0], script), -1)
 	if len(left) > 0 {
 		return fmt.Errorf("the node still has %q", left)
 	}

@@ -114,10 +114,7 @@ func TestIngress(t *testing.T) {
 			return err
 		})
 		tenant.kubectl("delete ingress thief --timeout=1m")
-		// Envoy stays, so that connections outlast any drain time. TestEnvoyUpgrade replaces it too.
-		supervisor := hub.kubectl("-n fairlead-hosts get daemonset fairlead-envoy -o jsonpath='{..initContainers[0].image}'")
-		hub.on(client, "helm --kubeconfig "+hub.Kubeconfig+" upgrade fairlead charts/fairlead --reuse-values --wait "+
-			"--set image=fairlead:next,envoy.supervisorImage="+supervisor)
+		hub.on(client, "helm --kubeconfig "+hub.Kubeconfig+" upgrade fairlead charts/fairlead --reuse-values --set image=fairlead:next --wait")
 	})
 	if problem := report.CheckFailures(); problem != "" {
 		t.Error(problem)

@@ -64,8 +64,7 @@ func checkPrivileges(t *testing.T, manifests string) {
 			"/run/fairlead", "/var/lib/fairlead", "NET_ADMIN", "NET_BIND_SERVICE", "NET_RAW",
 			"fixed ID", "hostNetwork", "root", "spc_t",
 		},
-		"envoy":   {"/run/fairlead/envoy", "fixed ID", "hostNetwork", "spc_t"},
-		"install": {"/run/fairlead/envoy", "fixed ID", "hostNetwork", "spc_t"}, // It is in Envoy's Pod.
+		"envoy": {"/run/fairlead/envoy", "/var/lib/fairlead/envoy-supervisor", "fixed ID", "hostNetwork", "spc_t"},
 		"api-proxy": {
 			"/etc/kubernetes/kubelet.conf", "/var/lib/fairlead-api-proxy", "/var/lib/kubelet/pki",
 			"fixed ID", "hostNetwork", "root", "spc_t",

@@ -42,10 +42,6 @@ rules:
 {{- $daemonSet := include "fairlead.workload" $options | fromYaml }}
 {{- $pod := $daemonSet.spec.template.spec }}
 {{- $container := first $pod.containers }}
-{{- $install := first $pod.initContainers }}
-{{- $_ = set $install "image" (.Values.envoy.supervisorImage | default (include "fairlead.image" .)) }}
-{{- $_ = set $install "securityContext" $container.securityContext }}
-{{- $_ = set $install "resources" $container.resources }}
 {{- with .Values.envoy.drainSeconds }}
 {{- $_ = set $container "command" (append (initial $container.command) (printf "--drain-time=%ds" (int .))) }}
 {{- $_ = set $pod "terminationGracePeriodSeconds" (add . 10) }}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"runtime"
@@ -14,6 +16,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/backoff"
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -30,6 +33,8 @@ var errRejected = errors.New("this Envoy rejects configuration that the previous
 
 // Supervisor is the parent process of one Envoy. It does what Envoy cannot do itself: it drains on SIGTERM, and
 // ends an Envoy that hangs. See replacement.go.
+//
+// It outlasts upgrades of the proxy, so the names of sockets and the runtime keys must stay compatible.
 type Supervisor struct {
 	// ID must differ from that of every other Envoy that runs on the host.
 	ID        string
@@ -40,6 +45,8 @@ type Supervisor struct {
 	MemoryLimit int64
 	DrainTime   time.Duration
 	Logger      *slog.Logger
+	// HealthAddress is optional. The supervisors of a host share it.
+	HealthAddress string
 }
 
 func (s Supervisor) admin() (*admin, error) {
@@ -75,6 +82,13 @@ func (s Supervisor) Run(ctx context.Context) error {
 	}
 	if isRunning(ctx, a.socket) {
 		return fmt.Errorf("%s is in use or not accessible; check Envoy's ID and group", a.socket)
+	}
+	if s.HealthAddress != "" {
+		health, err := serveHealth(ctx, s.HealthAddress)
+		if err != nil {
+			return fmt.Errorf("listening for liveness probes: %w", err)
+		}
+		defer health.Close()
 	}
 	s.removeStaleSockets(ctx)
 	defer os.Remove(a.socket)
@@ -113,6 +127,24 @@ func (s Supervisor) Run(ctx context.Context) error {
 		return context.Cause(running)
 	}
 	return fmt.Errorf("the Envoy process ended: %s", envoy.ProcessState)
+}
+
+// serveHealth lets the kubelet detect a frozen container. An exec probe could not start there, which the
+// kubelet does not count as a failure.
+func serveHealth(ctx context.Context, address string) (*http.Server, error) {
+	config := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) error {
+		var optionErr error
+		err := socket.Control(func(fd uintptr) { optionErr = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) })
+		return errors.Join(err, optionErr)
+	}}
+	listener, err := config.Listen(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+
+	server := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), ReadTimeout: time.Minute}
+	go func() { _ = server.Serve(listener) }() // The probe reports a failure.
+	return server, nil
 }
 
 func (s Supervisor) command(ctx context.Context, socket string) *exec.Cmd {
