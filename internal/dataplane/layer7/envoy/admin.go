@@ -98,12 +98,13 @@ func (a *admin) modifyRuntime(ctx context.Context, changes map[string]string) er
 	return nil
 }
 
-// stats returns the counters and gauges whose names match the regular expression.
-func (a *admin) stats(ctx context.Context, filter string) (map[string]float64, error) {
-	return a.queryStats(ctx, url.Values{"filter": {filter}})
+// counters returns the counters whose names match the regular expression. Envoy visits all filter chains
+// once for each type of statistic, and applies no change meanwhile, so each call asks for one type.
+func (a *admin) counters(ctx context.Context, filter string) (map[string]float64, error) {
+	return a.queryStats(ctx, url.Values{"filter": {filter}, "type": {"Counters"}})
 }
 
-// gauges is like stats, but three times as fast, because Envoy visits all filter chains once for each type.
+// gauges is like counters.
 func (a *admin) gauges(ctx context.Context, filter string) (map[string]float64, error) {
 	return a.queryStats(ctx, url.Values{"filter": {filter}, "type": {"Gauges"}})
 }

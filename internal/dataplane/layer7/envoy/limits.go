@@ -3,6 +3,7 @@ package envoy
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"strconv"
 	"strings"
@@ -107,7 +108,11 @@ func (s *Server) Load(ctx context.Context) (layer7.Load, error) {
 	sums := map[string]float64{}
 	limit, heapPercent := math.Inf(1), 0.0
 	err := s.eachEnvoy(func(a *admin) error {
-		stats, err := a.stats(ctx, loadStats)
+		stats, err := a.gauges(ctx, loadStats)
+		if err != nil {
+			return err
+		}
+		counters, err := a.counters(ctx, loadStats)
 		if err != nil {
 			return err
 		}
@@ -116,6 +121,7 @@ func (s *Server) Load(ctx context.Context) (layer7.Load, error) {
 			return err
 		}
 
+		maps.Copy(stats, counters)
 		for name, value := range stats {
 			sums[name] += value
 		}

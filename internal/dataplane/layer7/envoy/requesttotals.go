@@ -44,7 +44,7 @@ func (r *requestTotals) Collect(out chan<- prometheus.Metric) {
 
 	current := map[string]map[string]float64{}
 	err := r.server.eachEnvoy(func(a *admin) (err error) {
-		current[a.socket], err = a.stats(ctx, `^cluster\.(extra\.\d+\.)?[^.]*\.upstream_rq_[1-5]xx$`)
+		current[a.socket], err = a.counters(ctx, `^cluster\.(extra\.\d+\.)?[^.]*\.upstream_rq_[1-5]xx$`)
 		return err
 	})
 	if err != nil {
