@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -296,13 +297,17 @@ func (r *adapter) reportParameters(ctx context.Context, _ reconcile.Request) (re
 func (r *adapter) setAccepted(parameters *ingressv1.IngressClassParameters, classes classList, tenant *v1alpha1.Tenant) {
 	set := conditions.Setter(&parameters.Status.Conditions, parameters.Generation)
 
-	alone := &ingressClass{}
+	alone := &ingressClass{parameters: parameters.Name}
 	alone.use(parameters)
 	if problem := r.validate(alone); problem != "" {
 		set(clusterv1.ConditionAccepted, metav1.ConditionFalse, clusterv1.ReasonInvalid, problem)
 		return
 	}
 
+	// Users wait for this condition before an IngressClass names the parameters.
+	if !slices.ContainsFunc(classes, func(class *ingressClass) bool { return class.parameters == parameters.Name }) {
+		classes = classList{alone}
+	}
 	for _, class := range classes {
 		if class.parameters != parameters.Name {
 			continue

@@ -65,6 +65,22 @@ func (f *fixture) wantAcceptedReason(parameters *ingressv1.IngressClassParameter
 	}
 }
 
+func TestUnusedParametersReportWhatCannotHold(t *testing.T) {
+	for spec, reason := range map[string]string{
+		`{}`:                           clusterv1.ReasonAccepted,
+		`{internal: true}`:             feedback.ReasonNoInternalClass,
+		`{sourceRanges: [10.0.0.0/8]}`: clusterv1.ReasonNotSupported,
+	} {
+		run(t, func(f *fixture) {
+			f.must(yaml.UnmarshalStrict([]byte(`{ingress: {sharedLoadBalancer: shared}}`), &f.settings.class))
+			o := f.serveOffice(spec)
+			draft := &ingressv1.IngressClassParameters{ObjectMeta: metav1.ObjectMeta{Name: "draft"}, Spec: o.parameters.Spec}
+			f.create(draft)
+			f.wantAcceptedReason(draft, reason)
+		})
+	}
+}
+
 func TestClassesServeOneHostSeparately(t *testing.T) {
 	run(t, func(f *fixture) {
 		o := f.serveOffice(`{}`)
