@@ -119,7 +119,7 @@ func (in Input) ReportClientAuth(problems *feedback.Problems) {
 			decrypted = append(decrypted, host)
 		case own.enabled && slices.ContainsFunc(others, differs):
 			conflicting = append(conflicting, host)
-		case own.enabled && !in.usesTLS(host):
+		case own.enabled && !in.usesTLS(host) && in.Class.DefaultCertificate == nil:
 			withoutTLS = append(withoutTLS, host)
 		}
 	}
