@@ -157,23 +157,22 @@ func TestFullMemoryStopsOnlyTheLargeTenant(t *testing.T) {
 	}
 }
 
-func TestDefaultLimitsAllowThousandsOfRequestsWithGzip(t *testing.T) {
-	id := lb.BackendID{Tenant: "a", Pool: "web"}
+// compiledBackend takes a Route whose rules use the pool "web".
+func compiledBackend(route *lb.Route) *Backend {
+	route.Backends = map[lb.PoolID]lb.Backend{"web": {}}
 	config := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{"a": {
-		Routes: []*lb.Route{{
-			Hosts:    []lb.VirtualHost{{Rules: []*lb.Rule{{Backend: id, Compression: lb.Compression{Gzip: true}}}}},
-			Backends: map[lb.PoolID]lb.Backend{"web": {}},
-		}},
+		Routes: []*lb.Route{route},
 		Pools:  map[lb.PoolID]*lb.Pool{"web": {Group: "pods"}},
 		Groups: map[lb.GroupID]*lb.Group{"pods": {}},
 	}}}
 	compiled, _ := testCompiler(lb.AllFeatures).compile(compileInput{config: config})
-	backend := slices.Collect(maps.Values(compiled.Backends))[0]
+	return slices.Collect(maps.Values(compiled.Backends))[0]
+}
 
-	counted := 4000 * (1 + backend.ExtraRequests)
-	load := Load{Capacity: 32_768, MemoryPercent: 20, Tenants: map[lb.TenantID]TenantLoad{"a": {Requests: counted}}}
-	v := new(admission).decide(quotaOf(0), nil, load, load.Capacity)
-	if counted > backend.MaxRequests || v.refusals["a"].Requests {
-		t.Errorf("got %+v and a limit of %d for the backend, want room for all requests", v.usage["a"], backend.MaxRequests)
+func TestCompressionKeepsTheLimitOnRequests(t *testing.T) {
+	rule := &lb.Rule{Backend: lb.BackendID{Tenant: "a", Pool: "web"}, Compression: lb.Compression{Zstd: true}}
+	backend := compiledBackend(&lb.Route{Hosts: []lb.VirtualHost{{Rules: []*lb.Rule{rule}}}})
+	if backend.MaxRequests != defaultMaxRequests || backend.ExtraRequests != 0 {
+		t.Errorf("got %+v, want the limits of a plain rule", backend)
 	}
 }

@@ -162,8 +162,7 @@ type Backend struct {
 	MaxRequests int
 	// MaxMirrored limits the concurrent copies of requests. It is positive if a rule mirrors to the backend.
 	MaxMirrored int
-	// ExtraRequests is the highest sum of budget.ExtraRequests and budget.CompressionRequests among the
-	// rules that use the backend. Each request counts that many more times toward both limits, and in
-	// TenantLoad.Requests.
+	// ExtraRequests is the highest budget.ExtraRequests among the rules that use the backend. Each request
+	// counts that many more times toward both limits, and in TenantLoad.Requests.
 	ExtraRequests int
 }

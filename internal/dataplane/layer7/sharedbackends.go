@@ -113,7 +113,7 @@ func exclusiveBackends(rule *lb.Rule) (ids []lb.BackendID) {
 // sharedID must cover everything that a Backend takes from its Route.
 func (r servedRoute) sharedID(id lb.PoolID, pool lb.Pool) lb.PoolID {
 	pool.ID = ""
-	sum := sha256.Sum256(fmt.Appendf(nil, "%#v %#v %d %t", pool, r.supported.Backends[id], r.extraRequests[id], r.compresses))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%#v %#v %d", pool, r.supported.Backends[id], r.extraRequests[id]))
 	return lb.PoolID(fmt.Sprintf("shared/%d-%x", pool.Port, sum[:16]))
 }
 

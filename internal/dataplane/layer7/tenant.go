@@ -16,9 +16,6 @@ const (
 	nodesPerBackend = 6
 	// defaultMaxRequests applies to the backends of a tenant without a connection quota.
 	defaultMaxRequests = 10_000
-	// defaultMaxCompressing replaces it with compression, where each request counts many times although few
-	// have a compressor. It is just below a tenant's largest share of Envoy's default memory.
-	defaultMaxCompressing = 24_000
 )
 
 // tenantState is the part of a Config that depends on only one tenant.
@@ -46,7 +43,6 @@ type servedRoute struct {
 	mirrors map[lb.PoolID]bool
 	// extraRequests holds the positive values of Backend.ExtraRequests.
 	extraRequests map[lb.PoolID]int
-	compresses    bool
 }
 
 // tenant returns the state of a tenant that has Routes. Unchanged Routes and backends keep their pointers.
@@ -71,7 +67,6 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 			served.supported, served.unsupported = c.support.Restrict(id, r)
 			served.mirrors = mirrorsOf(served.supported)
 			served.extraRequests = extraRequestsOf(served.supported)
-			served.compresses = served.supported.Features().Has(lb.FeatureCompression)
 		}
 		served.active = failOver(served.supported, served.active, snapshot, in.config.Health)
 		served.sharing = shareBackends(served, snapshot)
@@ -109,7 +104,7 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 			}
 
 			backend := c.backend(backendID, r, pool, t.maxEndpoints, in)
-			backend.MaxRequests = t.maxRequests(r)
+			backend.MaxRequests = cmp.Or(snapshot.Limits.Connections, defaultMaxRequests)
 			backend.ExtraRequests = served.extraRequests[pool]
 			if mirrors[pool] {
 				// Mirrors multiply requests faster than a periodic count can follow, so they divide half
@@ -125,14 +120,6 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 	return t
 }
 
-// maxRequests returns Backend.MaxRequests for the backends of r.
-func (t *tenantState) maxRequests(r *lb.Route) int {
-	if t.routes[r].compresses {
-		return cmp.Or(t.snapshot.Limits.Connections, defaultMaxCompressing)
-	}
-	return cmp.Or(t.snapshot.Limits.Connections, defaultMaxRequests)
-}
-
 // canReuse reports whether a backend of r is as in previous, provided that the health of its targets is, and
 // that it is no mirror.
 func (t *tenantState) canReuse(previous *tenantState, r *lb.Route, poolID lb.PoolID, id lb.BackendID) bool {
@@ -140,7 +127,7 @@ func (t *tenantState) canReuse(previous *tenantState, r *lb.Route, poolID lb.Poo
 	if old == nil || old.Backend != r.Backends[poolID] || old.Verify != nil || old.MaxMirrored > 0 {
 		return false
 	}
-	if old.ExtraRequests != t.routes[r].extraRequests[poolID] || old.MaxRequests != t.maxRequests(r) {
+	if old.ExtraRequests != t.routes[r].extraRequests[poolID] {
 		return false
 	}
 
@@ -172,7 +159,7 @@ func extraRequestsOf(r *lb.Route) map[lb.PoolID]int {
 
 	pools := map[lb.PoolID]int{}
 	for rule := range rules {
-		extra := budget.ExtraRequests(rule) + budget.CompressionRequests(rule)
+		extra := budget.ExtraRequests(rule)
 		if extra == 0 {
 			continue
 		}

@@ -29,6 +29,7 @@ import (
 type accessService struct {
 	checker      *access.Checker
 	reservations *reservations
+	compressors  *compressors
 }
 
 func (s accessService) register(server *grpc.Server) {
@@ -134,13 +135,16 @@ func headerOptions(header http.Header) (options []*corev3.HeaderValueOption) {
 // validText returns text that a protobuf string can hold.
 func validText(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
 
-// Process answers the filters for client limits, reservations and response rewrites.
+// Process answers the filters for client limits, reservations, compressors and response rewrites.
 func (s accessService) Process(stream procv3.ExternalProcessor_ProcessServer) error {
 	if len(metadata.ValueFromIncomingContext(stream.Context(), rewritesKey)) > 0 {
 		return rewriteResponse(stream)
 	}
 	if settings := metadata.ValueFromIncomingContext(stream.Context(), reservationKey); len(settings) > 0 {
 		return s.reservations.serve(stream, settings[0])
+	}
+	if settings := metadata.ValueFromIncomingContext(stream.Context(), compressorKey); len(settings) > 0 {
+		return s.compressors.serve(stream, settings[0])
 	}
 	return s.limit(stream)
 }

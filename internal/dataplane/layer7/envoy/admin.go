@@ -83,6 +83,19 @@ func (a *admin) runtime(ctx context.Context) (map[string]string, error) {
 	return values, nil
 }
 
+// heap returns the allocated bytes. Unlike heapStat, it is current, and cheap to read.
+func (a *admin) heap(ctx context.Context) (int64, error) {
+	body, err := a.call(ctx, http.MethodGet, "/memory", nil)
+	if err != nil {
+		return 0, err
+	}
+	var memory struct {
+		Allocated int64 `json:"allocated,string"`
+	}
+	err = json.Unmarshal(body, &memory)
+	return memory.Allocated, err
+}
+
 // modifyRuntime sets runtime keys. An empty value removes its key.
 func (a *admin) modifyRuntime(ctx context.Context, changes map[string]string) error {
 	const keysPerRequest = 2000 // Envoy accepts a body of 1 MiB.

@@ -66,6 +66,8 @@ type Server struct {
 	logged    atomic.Pointer[layer7.LogSelection]
 	draining  atomic.Bool
 	changed   chan struct{}
+
+	compressors compressors
 	// progress is signaled when a session starts, ends or completes an update.
 	progress chan struct{}
 	// runningUpdates counts the sessions that are in the middle of an update.
@@ -126,7 +128,8 @@ func New(o Options) (*Server, error) {
 	discoveryv3.RegisterAggregatedDiscoveryServiceServer(s.grpc, service{server: s})
 	logservicev3.RegisterAccessLogServiceServer(s.grpc, service{server: s})
 	s.access = access.NewChecker(s.log)
-	accessService{checker: s.access, reservations: &s.reserved}.register(s.grpc.Server)
+	s.compressors.heap.measure = s.largestHeap
+	accessService{checker: s.access, reservations: &s.reserved, compressors: &s.compressors}.register(s.grpc.Server)
 	return s, nil
 }
 

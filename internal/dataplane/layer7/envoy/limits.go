@@ -134,6 +134,7 @@ func (s *Server) Load(ctx context.Context) (layer7.Load, error) {
 	}
 
 	s.reserved.setMemoryLimit(limit)
+	s.compressors.setMemoryLimit(limit)
 	return layer7.Load{
 		Capacity:      int(limit / memoryPerConnection),
 		MemoryPercent: int(heapPercent),

@@ -2,6 +2,7 @@ package envoy
 
 import (
 	"net/http"
+	"time"
 
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -10,9 +11,12 @@ import (
 	gzipv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/compression/gzip/compressor/v3"
 	zstdv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/compression/zstd/compressor/v3"
 	compressorv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/compressor/v3"
+	extprocv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_proc/v3"
 	filterchainv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/filter_chain/v3"
 	mutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"fairlead.dev/fairlead/internal/lb"
@@ -22,6 +26,10 @@ import (
 
 const minCompressedBytes = 256
 
+// skipCompressionHeader makes a compressor skip a response if it lists that compressor's encoding. It replaces a
+// matcher, which a list of filters cannot hold. Envoy frames the response without this header.
+const skipCompressionHeader = "transfer-encoding"
+
 // compressedTypes omits server-sent events, NDJSON and gRPC, whose long responses would each keep a compressor.
 var compressedTypes = []string{
 	"application/atom+xml", "application/javascript", "application/json", "application/manifest+json", "application/rss+xml",
@@ -29,15 +37,16 @@ var compressedTypes = []string{
 	"image/svg+xml", "text/css", "text/csv", "text/html", "text/javascript", "text/plain", "text/xml",
 }
 
-// applyCompression must run after applyResponseRewrites. budget.CompressionRequests depends on its settings.
+// applyCompression must run after applyResponseRewrites. compressorBytes depends on its settings.
 func applyCompression(route *routev3.Route, rule *lb.Rule) {
 	if rule.Compression == (lb.Compression{}) || route.GetRoute() == nil {
 		return
 	}
 
-	filters := responseFilters(route)
+	// A response passes the last filter first.
+	filters := append(responseFilters(route), changeResponse("unmark", headerRemoval(skipCompressionHeader)))
 	if rule.Compression.Zstd {
-		filters = append(filters, unlessStreamed(compressor("zstd", &zstdv3.Zstd{CompressionLevel: wrapperspb.UInt32(1)}))...)
+		filters = append(filters, compressor("zstd", &zstdv3.Zstd{CompressionLevel: wrapperspb.UInt32(1)}), skipZstdForStreams())
 	}
 	if rule.Compression.Gzip {
 		filters = append(filters, compressor("gzip", &gzipv3.Gzip{
@@ -53,7 +62,39 @@ func applyCompression(route *routev3.Route, rule *lb.Rule) {
 			InputBlockBits: wrapperspb.UInt32(16),
 		}))
 	}
-	setResponseFilters(route, filters)
+	skipAll := changeResponse("mark", headerMutation(setHeader(skipCompressionHeader, "gzip,br,zstd")))
+	setResponseFilters(route, append(filters, askForCompressor(rule), skipAll))
+}
+
+// compressorBytes returns the measured size of the largest compressor.
+func compressorBytes(c lb.Compression) int64 {
+	switch {
+	case c.Zstd:
+		return 1536 << 10
+	case c.Brotli:
+		return 768 << 10
+	}
+	return 320 << 10
+}
+
+// askForCompressor returns the filter that lets the proxy remove skipCompressionHeader.
+func askForCompressor(rule *lb.Rule) *corev3.TypedExtensionConfig {
+	r := reservation{Tenant: rule.Tenant, Bytes: compressorBytes(rule.Compression)}
+	headers := []*matcherv3.StringMatcher{exactMatcher(":status"), exactMatcher("content-type"), exactMatcher("content-encoding")}
+	return &corev3.TypedExtensionConfig{Name: "permission", TypedConfig: pack(&extprocv3.ExternalProcessor{
+		GrpcService: &corev3.GrpcService{
+			TargetSpecifier: proxyService(),
+			InitialMetadata: []*corev3.HeaderValue{{Key: compressorKey, Value: escapeFormat(toJSON(r))}},
+		},
+		FailureModeAllow: true,
+		MessageTimeout:   durationpb.New(2 * time.Second),
+		ProcessingMode: &extprocv3.ProcessingMode{
+			RequestHeaderMode:   extprocv3.ProcessingMode_SKIP,
+			ResponseHeaderMode:  extprocv3.ProcessingMode_SEND,
+			ResponseTrailerMode: extprocv3.ProcessingMode_SEND, // This keeps the stream open until the response ends.
+		},
+		ForwardRules: &extprocv3.HeaderForwardingRules{AllowedHeaders: &matcherv3.ListStringMatcher{Patterns: headers}},
+	})}
 }
 
 func compressor(encoding string, library proto.Message) *corev3.TypedExtensionConfig {
@@ -71,19 +112,16 @@ func compressor(encoding string, library proto.Message) *corev3.TypedExtensionCo
 	})}
 }
 
-// unlessStreamed limits the zstd filter to responses with a Content-Length, because it does not flush after
-// each chunk. A list of filters cannot hold a matcher, but a compressor skips a response whose
-// Transfer-Encoding is exactly its own encoding. Envoy frames the response without that header.
-func unlessStreamed(zstd *corev3.TypedExtensionConfig) []*corev3.TypedExtensionConfig {
-	filter := func(name string, mutations ...*mutationrulesv3.HeaderMutation) *corev3.TypedExtensionConfig {
-		config := &mutationv3.HeaderMutation{Mutations: &mutationv3.Mutations{ResponseMutations: mutations}}
-		return &corev3.TypedExtensionConfig{Name: name, TypedConfig: pack(config)}
-	}
-	mark := headerMutation(setHeader("transfer-encoding", "zstd%RESP(CONTENT-LENGTH)%"))
-	unmark := &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_Remove{Remove: "transfer-encoding"}}
+// skipZstdForStreams limits zstd to responses with a Content-Length, because it does not flush after each chunk.
+func skipZstdForStreams() *corev3.TypedExtensionConfig {
+	mark := setHeader(skipCompressionHeader, "zstd%RESP(CONTENT-LENGTH)%")
+	mark.AppendAction = corev3.HeaderValueOption_ADD_IF_ABSENT
+	return changeResponse("mark-stream", headerMutation(mark))
+}
 
-	// A response passes the last filter first.
-	return []*corev3.TypedExtensionConfig{filter("unmark-stream", unmark), zstd, filter("mark-stream", mark)}
+func changeResponse(name string, mutations ...*mutationrulesv3.HeaderMutation) *corev3.TypedExtensionConfig {
+	config := &mutationv3.HeaderMutation{Mutations: &mutationv3.Mutations{ResponseMutations: mutations}}
+	return &corev3.TypedExtensionConfig{Name: name, TypedConfig: pack(config)}
 }
 
 // removeCompression undoes applyCompression.

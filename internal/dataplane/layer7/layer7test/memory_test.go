@@ -79,6 +79,7 @@ func TestBudgetCoversEnvoysMemory(t *testing.T) {
 		"reservations":      withRules(path + `requestHeaders: {set: [{name: b, value: "${header.a}${uri}", template: true}]}`),
 		"body limit":        withRules(path + "maxBodyBytes: 1"),
 		"compression":       withRules(path + "compression: {encodings: [gzip, br, zstd]}"),
+		"gzip":              withRules(path + "compression: {encodings: [gzip]}"),
 		"affinity":          withRules(path + "affinity: {cookie: {name: a}}"),
 
 		"hosts and backends": withRoutes(func(*env, *lb.Route) {}),
