@@ -26,6 +26,8 @@ type routeConverter struct {
 	// shared is true if the LoadBalancer also serves other tenants.
 	shared      bool
 	delegations func() policy.Delegations
+	// hasInvalidBlock keeps unlisted hosts from being served without that block list.
+	hasInvalidBlock bool
 	// classTLS can be nil.
 	classTLS *v1alpha1.TLSPolicy
 	// clientAuth is for the rules that ask for it.
@@ -85,7 +87,7 @@ func (c *routeConverter) addUnlistedHosts(in *v1alpha1.UnlistedHosts) {
 		return
 	}
 	c.out.Unlisted = &lb.VirtualHost{Certificate: in.Certificate, CertificateIsFallback: true}
-	if in.Backend == "" {
+	if in.Backend == "" || c.hasInvalidBlock {
 		return
 	}
 
@@ -147,6 +149,7 @@ func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) 
 
 	block, err := convertBlock(in.Block, &c.expressions)
 	if err != nil {
+		c.hasInvalidBlock = true
 		c.degrade(field+".block", clusterv1.ReasonInvalid, "all requests for the host are refused: %v", err)
 		host.Rules = append(host.Rules, lb.DenyHost(lb.TenantID(c.in.Namespace), c.in.Name))
 	}

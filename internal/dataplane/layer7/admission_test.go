@@ -176,3 +176,11 @@ func TestCompressionKeepsTheLimitOnRequests(t *testing.T) {
 		t.Errorf("got %+v, want the limits of a plain rule", backend)
 	}
 }
+
+func TestEnlargedRequestsForUnlistedHostsCountMore(t *testing.T) {
+	rule := &lb.Rule{Backend: lb.BackendID{Tenant: "a", Pool: "web"}}
+	rule.RequestHeaders.Set = []lb.Header{{Name: "b", Value: "${header.a}${header.a}", Template: true}}
+	if got := compiledBackend(&lb.Route{Unlisted: &lb.VirtualHost{Rules: []*lb.Rule{rule}}}).ExtraRequests; got != 2 {
+		t.Errorf("got %d extra requests, want 2", got)
+	}
+}

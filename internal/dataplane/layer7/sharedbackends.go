@@ -80,11 +80,7 @@ func exclusivePools(r *lb.Route) map[lb.PoolID]bool {
 		}
 	}
 
-	hosts := r.Hosts
-	if r.Unlisted != nil {
-		hosts = append(slices.Clip(hosts), *r.Unlisted)
-	}
-	for _, h := range hosts {
+	for _, h := range hostsWithUnlisted(r) {
 		for _, share := range h.Passthrough {
 			pools[share.Backend.Pool] = true
 		}
@@ -95,6 +91,13 @@ func exclusivePools(r *lb.Route) map[lb.PoolID]bool {
 		}
 	}
 	return pools
+}
+
+func hostsWithUnlisted(r *lb.Route) []lb.VirtualHost {
+	if r.Unlisted == nil {
+		return r.Hosts
+	}
+	return append(slices.Clip(r.Hosts), *r.Unlisted)
 }
 
 func exclusiveBackends(rule *lb.Rule) (ids []lb.BackendID) {

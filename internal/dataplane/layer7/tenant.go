@@ -151,7 +151,7 @@ func mirrorsOf(r *lb.Route) map[lb.PoolID]bool {
 
 func extraRequestsOf(r *lb.Route) map[lb.PoolID]int {
 	rules := map[*lb.Rule]bool{} // The hostnames of a virtual host share their rules.
-	for _, h := range r.Hosts {
+	for _, h := range hostsWithUnlisted(r) {
 		for _, rule := range h.Rules {
 			rules[rule] = true
 		}
