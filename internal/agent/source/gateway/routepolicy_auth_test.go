@@ -72,6 +72,16 @@ func TestExemptionRemovesOnlyAuthenticationOfNamedRoute(t *testing.T) {
 	})
 }
 
+func TestClientsOfExemptRouteCannotForgeIdentityHeaders(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		policy := s.createPolicy("outer", onGateway,
+			`externalAuth: {protocol: HTTP, backendRef: {name: web, port: 80}, http: {allowedResponseHeaders: [Remote-User, Authorization]}}`)
+		s.patch(policy, exemptShop)
+		s.expectRules(v1alpha1.RouteRule{Backend: "shop/web:80", RequestHeaders: &v1alpha1.HeaderChanges{Remove: []string{"remote-user"}}})
+	})
+}
+
 func TestRouteReplacesAuthenticatorOfGatewayOnlyIfExempt(t *testing.T) {
 	run(t, func(f *fixture) {
 		s := newShop(f)
