@@ -70,14 +70,18 @@ func errorCluster(pages *lb.ErrorPages) string {
 }
 
 func needsPage(pages *lb.ErrorPages) *xdsmatcherv3.Matcher_MatcherList_Predicate {
-	hasStatus := hasAnyStatus(pages.Statuses)
-	if !pages.ProxyErrorsOnly {
-		return hasStatus
+	// Envoy cannot route an upgrade again. After trying, it would never send an error that has no body.
+	isUpgrade := inputEquals(&matcherv3.HttpRequestHeaderMatchInput{HeaderName: "connection"}, "upgrade") // See dropConnectionOptions.
+	isOrdinary := &xdsmatcherv3.Matcher_MatcherList_Predicate{
+		MatchType: &xdsmatcherv3.Matcher_MatcherList_Predicate_NotMatcher{NotMatcher: isUpgrade},
 	}
 
-	both := &xdsmatcherv3.Matcher_MatcherList_Predicate_PredicateList{}
-	both.Predicate = append(both.Predicate, inputEquals(&matcherv3.HttpResponseLocalReplyMatchInput{}, "true"), hasStatus)
-	return &xdsmatcherv3.Matcher_MatcherList_Predicate{MatchType: &xdsmatcherv3.Matcher_MatcherList_Predicate_AndMatcher{AndMatcher: both}}
+	all := &xdsmatcherv3.Matcher_MatcherList_Predicate_PredicateList{}
+	all.Predicate = append(all.Predicate, hasAnyStatus(pages.Statuses), isOrdinary)
+	if pages.ProxyErrorsOnly {
+		all.Predicate = append(all.Predicate, inputEquals(&matcherv3.HttpResponseLocalReplyMatchInput{}, "true"))
+	}
+	return &xdsmatcherv3.Matcher_MatcherList_Predicate{MatchType: &xdsmatcherv3.Matcher_MatcherList_Predicate_AndMatcher{AndMatcher: all}}
 }
 
 func hasAnyStatus(statuses []int) *xdsmatcherv3.Matcher_MatcherList_Predicate {

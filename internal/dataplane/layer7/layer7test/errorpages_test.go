@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
@@ -102,5 +103,14 @@ func testIdempotentRetries(e *env) {
 	for method, want := range map[string]int{http.MethodGet: 3, http.MethodDelete: 3, http.MethodPost: 1} {
 		e.equal(method, e.do(e.request(method, "http://a.test/", nil)), "502")
 		e.equal(method+" requests", web.count.Swap(0), want)
+	}
+}
+
+func TestRefusedUpgradeIsAnsweredDespiteErrorPages(t *testing.T) {
+	e := newEnvoyEnv(t, 235)
+	h := e.tenantHost(tenant, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotFound) })
+	h.Rules[0].ErrorPages = &lb.ErrorPages{Backend: h.Rules[0].Backend, Statuses: []int{http.StatusNotFound}}
+	for _, protocol := range []string{"websocket", "other"} {
+		e.equal(protocol, e.statusFrom(h, "/", "Connection: keep-alive, Upgrade", "Upgrade: "+protocol), http.StatusNotFound)
 	}
 }
