@@ -914,7 +914,7 @@ virtual_hosts:
       prefix: /
     name: prod/web-ljg37vwo3m
     route:
-      cluster: http/prod/shared/30080-7004189ba614955cfac1677aafae98ea
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
 - domains:
   - invalid.example.com
@@ -1047,14 +1047,14 @@ virtual_hosts:
       prefix: /
     name: prod/web-ljg37vwo3m
     route:
-      cluster: http/prod/shared/30080-7004189ba614955cfac1677aafae98ea
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
     typed_per_filter_config:
       response-rewrites:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
         filter_chain:
           filters:
-          - name: unmark-stream
+          - name: unmark
             typed_config:
               '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
               mutations:
@@ -1099,7 +1099,7 @@ virtual_hosts:
               mutations:
                 response_mutations:
                 - append:
-                    append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                    append_action: ADD_IF_ABSENT
                     header:
                       key: transfer-encoding
                       value: zstd%RESP(CONTENT-LENGTH)%
@@ -1174,6 +1174,37 @@ virtual_hosts:
                 uncompressible_response_codes:
                 - 206
                 weaken_etag_on_compress: true
+          - name: permission
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.ext_proc.v3.ExternalProcessor
+              failure_mode_allow: true
+              forward_rules:
+                allowed_headers:
+                  patterns:
+                  - exact: :status
+                  - exact: content-type
+                  - exact: content-encoding
+              grpc_service:
+                envoy_grpc:
+                  cluster_name: fairlead.xds
+                initial_metadata:
+                - key: fairlead-compressor
+                  value: '{"Tenant":"prod","Bytes":1572864}'
+              message_timeout: 2s
+              processing_mode:
+                request_header_mode: SKIP
+                response_header_mode: SEND
+                response_trailer_mode: SEND
+          - name: mark
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+              mutations:
+                response_mutations:
+                - append:
+                    append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                    header:
+                      key: transfer-encoding
+                      value: gzip,br,zstd
 - domains:
   - invalid.example.com
   - legacy.example.com
@@ -1197,20 +1228,20 @@ tls_certificate:
     inline_bytes: $(privateKey)
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
-alt_stat_name: extra.24.prod
+alt_stat_name: prod
 circuit_breakers:
   thresholds:
   - max_connections: 2147483647
-    max_pending_requests: 960
-    max_requests: 960
-    max_retries: 960
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
 common_lb_config:
   healthy_panic_threshold: {}
 connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-7004189ba614955cfac1677aafae98ea
+name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1232,7 +1263,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-7004189ba614955cfac1677aafae98ea
+cluster_name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
 endpoints:
 - lb_endpoints:
   - endpoint:

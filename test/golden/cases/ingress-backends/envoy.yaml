@@ -699,13 +699,13 @@ virtual_hosts:
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
-      cluster: upgrade/prod/shared/30082-92a71af064158933a23e475a7bc79d3f
+      cluster: upgrade/prod/shared/30082-fb91526d144d4097b067579ec946076a
       timeout: 0s
   - match:
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
-      cluster: http/prod/shared/30082-92a71af064158933a23e475a7bc79d3f
+      cluster: http/prod/shared/30082-fb91526d144d4097b067579ec946076a
       timeout: 0s
 - domains:
   - h2c.example.com
@@ -723,13 +723,13 @@ virtual_hosts:
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
-      cluster: upgrade/prod/shared/30082-8e9d2915dfc24955b019af576f074e53
+      cluster: upgrade/prod/shared/30082-658585f64b38a82d086c1c21a1bab060
       timeout: 0s
   - match:
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
-      cluster: http/prod/shared/30082-8e9d2915dfc24955b019af576f074e53
+      cluster: http/prod/shared/30082-658585f64b38a82d086c1c21a1bab060
       timeout: 0s
 - domains:
   - https.example.com
@@ -743,7 +743,7 @@ virtual_hosts:
       prefix: /
     name: prod/https-ntjtzd7get
     route:
-      cluster: http/prod/shared/30080-e981958a3eeb55e5348d0af86464df55
+      cluster: http/prod/shared/30080-1d446224364ccbae8cbc2c630665cbea
       timeout: 0s
 - domains:
   - passthrough.example.com
@@ -769,7 +769,7 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/passthrough-jrbkdazrms
     route:
-      cluster: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
       timeout: 0s
   - match:
       prefix: /
@@ -793,7 +793,7 @@ virtual_hosts:
       prefix: /
     name: prod/pods-dltk7olk6x
     route:
-      cluster: http/prod/shared/8080-7a23d3287dbbc18adfe380b073afcfa5
+      cluster: http/prod/shared/8080-95f285526574c2213c6664fe951e6591
       timeout: 0s
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
@@ -845,7 +845,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-e981958a3eeb55e5348d0af86464df55
+name: http/prod/shared/30080-1d446224364ccbae8cbc2c630665cbea
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -889,7 +889,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -924,7 +924,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30082-8e9d2915dfc24955b019af576f074e53
+name: http/prod/shared/30082-658585f64b38a82d086c1c21a1bab060
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -962,7 +962,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30082-92a71af064158933a23e475a7bc79d3f
+name: http/prod/shared/30082-fb91526d144d4097b067579ec946076a
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -1009,7 +1009,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/8080-7a23d3287dbbc18adfe380b073afcfa5
+name: http/prod/shared/8080-95f285526574c2213c6664fe951e6591
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1061,7 +1061,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30082-8e9d2915dfc24955b019af576f074e53
+name: upgrade/prod/shared/30082-658585f64b38a82d086c1c21a1bab060
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1096,7 +1096,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30082-92a71af064158933a23e475a7bc79d3f
+name: upgrade/prod/shared/30082-fb91526d144d4097b067579ec946076a
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -1137,7 +1137,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-e981958a3eeb55e5348d0af86464df55
+cluster_name: http/prod/shared/30080-1d446224364ccbae8cbc2c630665cbea
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1147,7 +1147,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+cluster_name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1157,7 +1157,7 @@ endpoints:
           port_value: 30081
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30082-8e9d2915dfc24955b019af576f074e53
+cluster_name: http/prod/shared/30082-658585f64b38a82d086c1c21a1bab060
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1167,7 +1167,7 @@ endpoints:
           port_value: 30082
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30082-92a71af064158933a23e475a7bc79d3f
+cluster_name: http/prod/shared/30082-fb91526d144d4097b067579ec946076a
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1177,7 +1177,7 @@ endpoints:
           port_value: 30082
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/8080-7a23d3287dbbc18adfe380b073afcfa5
+cluster_name: http/prod/shared/8080-95f285526574c2213c6664fe951e6591
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1202,7 +1202,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30082-8e9d2915dfc24955b019af576f074e53
+cluster_name: upgrade/prod/shared/30082-658585f64b38a82d086c1c21a1bab060
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1212,7 +1212,7 @@ endpoints:
           port_value: 30082
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30082-92a71af064158933a23e475a7bc79d3f
+cluster_name: upgrade/prod/shared/30082-fb91526d144d4097b067579ec946076a
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -1870,13 +1870,19 @@ virtual_hosts:
       prefix: /
     name: prod/keywords-daddoxju3f
     route:
-      cluster: http/prod/shared/30080-383df4a8129c0e6a651101975a682f07
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
     typed_per_filter_config:
       response-rewrites:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
         filter_chain:
           filters:
+          - name: unmark
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+              mutations:
+                response_mutations:
+                - remove: transfer-encoding
           - name: gzip
             typed_config:
               '@type': type.googleapis.com/envoy.extensions.filters.http.compressor.v3.Compressor
@@ -1912,6 +1918,37 @@ virtual_hosts:
                 uncompressible_response_codes:
                 - 206
                 weaken_etag_on_compress: true
+          - name: permission
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.ext_proc.v3.ExternalProcessor
+              failure_mode_allow: true
+              forward_rules:
+                allowed_headers:
+                  patterns:
+                  - exact: :status
+                  - exact: content-type
+                  - exact: content-encoding
+              grpc_service:
+                envoy_grpc:
+                  cluster_name: fairlead.xds
+                initial_metadata:
+                - key: fairlead-compressor
+                  value: '{"Tenant":"prod","Bytes":327680}'
+              message_timeout: 2s
+              processing_mode:
+                request_header_mode: SKIP
+                response_header_mode: SEND
+                response_trailer_mode: SEND
+          - name: mark
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+              mutations:
+                response_mutations:
+                - append:
+                    append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                    header:
+                      key: transfer-encoding
+                      value: gzip,br,zstd
 - domains:
   - '*'
   name: host
@@ -2038,13 +2075,19 @@ virtual_hosts:
       prefix: /
     name: prod/names-guhkdewhdi
     route:
-      cluster: http/prod/shared/30080-ee38564bc65ec60fa1810484ffd72687
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
     typed_per_filter_config:
       response-rewrites:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
         filter_chain:
           filters:
+          - name: unmark
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+              mutations:
+                response_mutations:
+                - remove: transfer-encoding
           - name: br
             typed_config:
               '@type': type.googleapis.com/envoy.extensions.filters.http.compressor.v3.Compressor
@@ -2081,6 +2124,37 @@ virtual_hosts:
                 uncompressible_response_codes:
                 - 206
                 weaken_etag_on_compress: true
+          - name: permission
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.ext_proc.v3.ExternalProcessor
+              failure_mode_allow: true
+              forward_rules:
+                allowed_headers:
+                  patterns:
+                  - exact: :status
+                  - exact: content-type
+                  - exact: content-encoding
+              grpc_service:
+                envoy_grpc:
+                  cluster_name: fairlead.xds
+                initial_metadata:
+                - key: fairlead-compressor
+                  value: '{"Tenant":"prod","Bytes":786432}'
+              message_timeout: 2s
+              processing_mode:
+                request_header_mode: SKIP
+                response_header_mode: SEND
+                response_trailer_mode: SEND
+          - name: mark
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+              mutations:
+                response_mutations:
+                - append:
+                    append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                    header:
+                      key: transfer-encoding
+                      value: gzip,br,zstd
 - domains:
   - '*'
   name: host
@@ -2236,55 +2310,20 @@ tls_certificate:
     inline_bytes: $(privateKey)
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
-alt_stat_name: extra.5.prod
+alt_stat_name: prod
 circuit_breakers:
   thresholds:
   - max_connections: 2147483647
-    max_pending_requests: 4000
-    max_requests: 4000
-    max_retries: 4000
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
 common_lb_config:
   healthy_panic_threshold: {}
 connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-383df4a8129c0e6a651101975a682f07
-per_connection_buffer_limit_bytes: 65536
-type: EDS
-typed_extension_protocol_options:
-  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
-    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-    common_http_protocol_options:
-      idle_timeout: 60s
-      max_connection_duration: 2s
-      max_headers_count: 256
-    explicit_http_config:
-      http_protocol_options: {}
-    retry_policy:
-      host_selection_retry_max_attempts: "10"
-      num_retries: 2
-      retry_host_predicate:
-      - name: envoy.retry_host_predicates.previous_hosts
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
-      retry_on: connect-failure,refused-stream,reset-before-request
----
-'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
-alt_stat_name: extra.12.prod
-circuit_breakers:
-  thresholds:
-  - max_connections: 2147483647
-    max_pending_requests: 1846
-    max_requests: 1846
-    max_retries: 1846
-common_lb_config:
-  healthy_panic_threshold: {}
-connect_timeout: 5s
-eds_cluster_config:
-  eds_config:
-    ads: {}
-name: http/prod/shared/30080-ee38564bc65ec60fa1810484ffd72687
+name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -2306,17 +2345,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-383df4a8129c0e6a651101975a682f07
-endpoints:
-- lb_endpoints:
-  - endpoint:
-      address:
-        socket_address:
-          address: 10.0.0.1
-          port_value: 30080
----
-'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-ee38564bc65ec60fa1810484ffd72687
+cluster_name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
 endpoints:
 - lb_endpoints:
   - endpoint:

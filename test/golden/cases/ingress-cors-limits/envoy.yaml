@@ -627,7 +627,7 @@ virtual_hosts:
         key: vary
         value: Origin
     route:
-      cluster: http/prod/shared/30080-3c9ee4e35e4a23daa78164c547a32164
+      cluster: http/prod/shared/30080-9fb9af026c4a1caf408f235869f2f454
       idle_timeout: 120s
       timeout: 0s
     typed_per_filter_config:
@@ -684,7 +684,7 @@ virtual_hosts:
         key: vary
         value: Origin
     route:
-      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
     typed_per_filter_config:
       body-limit:
@@ -717,7 +717,7 @@ virtual_hosts:
       prefix: /
     name: prod/invalid-zbg62t5iy4
     route:
-      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
 - domains:
   - limits.example.com
@@ -749,7 +749,7 @@ virtual_hosts:
       prefix: /
     name: prod/limits-zx65ckqhah
     route:
-      cluster: http/prod/shared/30080-3c9ee4e35e4a23daa78164c547a32164
+      cluster: http/prod/shared/30080-9fb9af026c4a1caf408f235869f2f454
       idle_timeout: 30s
       timeout: 0s
     typed_per_filter_config:
@@ -772,11 +772,11 @@ circuit_breakers:
     max_retries: 10000
 common_lb_config:
   healthy_panic_threshold: {}
-connect_timeout: 3s
+connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-3c9ee4e35e4a23daa78164c547a32164
+name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -807,11 +807,11 @@ circuit_breakers:
     max_retries: 10000
 common_lb_config:
   healthy_panic_threshold: {}
-connect_timeout: 5s
+connect_timeout: 3s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+name: http/prod/shared/30080-9fb9af026c4a1caf408f235869f2f454
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -833,7 +833,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-3c9ee4e35e4a23daa78164c547a32164
+cluster_name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -843,7 +843,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+cluster_name: http/prod/shared/30080-9fb9af026c4a1caf408f235869f2f454
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -1460,7 +1460,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
 - domains:
   - shop.example.com
@@ -1491,13 +1491,13 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
       timeout: 0s
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
   typed_per_filter_config:
     dot-segments:
@@ -1520,7 +1520,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
@@ -1641,7 +1641,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
 - domains:
   - shop.example.com
@@ -1726,7 +1726,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1761,7 +1761,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1783,7 +1783,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+cluster_name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1793,7 +1793,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+cluster_name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
 endpoints:
 - lb_endpoints:
   - endpoint:

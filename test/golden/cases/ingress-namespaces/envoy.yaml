@@ -603,7 +603,7 @@ virtual_hosts:
       prefix: /
     name: prod/hostless-gmk3yd7zxj
     route:
-      cluster: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
       timeout: 0s
 - domains:
   - '*.example.com'
@@ -642,7 +642,7 @@ virtual_hosts:
       prefix: /
     name: prod/wildcard-m3bnzhigbt
     route:
-      cluster: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
       timeout: 0s
   - direct_response:
       status: 400
@@ -658,7 +658,7 @@ virtual_hosts:
       prefix: /
     name: prod/hostless-gmk3yd7zxj
     route:
-      cluster: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
       timeout: 0s
 - domains:
   - blog.example.com
@@ -684,7 +684,7 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/blog-rwfqa56uxq
     route:
-      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
   - direct_response:
       status: 404
@@ -718,13 +718,13 @@ virtual_hosts:
       path_separated_prefix: /docs
     name: prod/docs-dy4q4hjnov
     route:
-      cluster: http/prod/shared/30082-34ec51583d8525c0d96cacb58ceb8b2f
+      cluster: http/prod/shared/30082-4700261b67e86b163c163ebe508d5a2e
       timeout: 0s
   - match:
       prefix: /
     name: prod/site-t7itcgc6iq
     route:
-      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
   typed_per_filter_config:
     dot-segments:
@@ -745,7 +745,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -780,7 +780,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -815,7 +815,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30082-34ec51583d8525c0d96cacb58ceb8b2f
+name: http/prod/shared/30082-4700261b67e86b163c163ebe508d5a2e
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -837,7 +837,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+cluster_name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -847,7 +847,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+cluster_name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -857,7 +857,7 @@ endpoints:
           port_value: 30081
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30082-34ec51583d8525c0d96cacb58ceb8b2f
+cluster_name: http/prod/shared/30082-4700261b67e86b163c163ebe508d5a2e
 endpoints:
 - lb_endpoints:
   - endpoint:

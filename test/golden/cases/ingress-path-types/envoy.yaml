@@ -624,37 +624,37 @@ virtual_hosts:
       path: /cart/
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
       timeout: 0s
   - match:
       prefix: /static
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
   - match:
       path_separated_prefix: /api/v2
     name: prod/later-axu47lpx7x
     route:
-      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
   - match:
       path_separated_prefix: /api
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
       timeout: 0s
   - match:
       path_separated_prefix: /api
     name: prod/later-axu47lpx7x
     route:
-      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
   typed_per_filter_config:
     dot-segments:
@@ -675,7 +675,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -710,7 +710,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -732,7 +732,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-d3e348e80a6bbcb358313b8d47d66c5b
+cluster_name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -742,7 +742,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-e8913745a89d8e9ca3fea383ea2e259d
+cluster_name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
 endpoints:
 - lb_endpoints:
   - endpoint:
