@@ -255,3 +255,15 @@ func contains(source, text, want string) error {
 	}
 	return nil
 }
+
+// waitForAddress returns the first address in the status of an Ingress, a Service or a Gateway,
+// such as "ingress/shop".
+func (e env) waitForAddress(object string) string {
+	e.t.Helper()
+	field := "{.status.loadBalancer.ingress[0].ip}"
+	if strings.HasPrefix(object, "gateway/") {
+		field = "{.status.addresses[0].value}"
+	}
+	e.kubectl("wait %s --for=jsonpath='%s' --timeout=2m", object, field)
+	return e.kubectl("get %s -o jsonpath='%s'", object, field)
+}

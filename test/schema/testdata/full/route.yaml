@@ -24,6 +24,8 @@ spec:
     owner: shop
     strictTransportSecurity: max-age=60
     expectsDefaultCertificate: true
+    certificateIsFallback: true
+    block: {sourceRanges: [192.0.2.0/24], userAgents: [bot], referers: [spam]}
     certificate: shop
     passthrough: [{backend: web, priority: 1, weight: 1, requestHeaders: {set: [{name: a, value: b, template: true}], add: [{name: a, value: b, template: true}], remove: [a]}, responseHeaders: {set: [{name: a, value: b, template: true}], add: [{name: a, value: b, template: true}], remove: [a]}}]
     rules:
