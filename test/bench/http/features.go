@@ -45,6 +45,8 @@ func (b *bench) authentication() {
 		{name: "basic, with bcrypt", host: b.applyProtected("basic", "auth-type", "basic", "auth-secret", "users"), baseline: open, bounds: basicAuthBounds},
 		{name: "external", host: b.applyProtected("external", "auth-url", "http://static-1.default.svc/check"), baseline: open, bounds: externalAuthBounds},
 		{name: "none, with a rate limit", host: b.applyProtected("limited", "limit-rps", "100000"), baseline: open, bounds: rateLimitBounds},
+		// The responses are too short to compress, so this is the cost of asking the proxy.
+		{name: "none, with compression", host: b.applyProtected("compressed", "configuration-snippet", "gzip on;"), baseline: open},
 	}
 	for _, v := range variants {
 		v.url = fmt.Sprintf("http://%s:%d/", b.address(), httpPort)
