@@ -20,8 +20,11 @@ import (
 // noProxy is the value of Hub.ProxyURL that ignores the proxy in the hub's kubeconfig.
 const noProxy = "none"
 
-// annotationServerOf is on the agent's kubeconfig if --server chose its address. It holds the hub's UID.
-const annotationServerOf = "fairlead.dev/server-of"
+// annotationServer is on the agent's kubeconfig once the agent has connected through --server. It holds
+// the result of serverRecord.
+const annotationServer = "fairlead.dev/server"
+
+func (h *Hub) serverRecord(server string) string { return h.UID + " " + server }
 
 // withAgentConnection returns a Hub whose Server and ProxyURL default to those of the cluster's agent.
 // It does not change h, which automatic joins share among clusters.
@@ -39,18 +42,24 @@ func (h *Hub) withAgentConnection(ctx context.Context, cluster *Cluster) (*Hub, 
 
 	next := *h
 	next.ProxyURL = cmp.Or(h.ProxyURL, connection.ProxyURL, noProxy)
-	if uid, isChosen := secret.Annotations[annotationServerOf]; isChosen && uid == h.UID {
+	if secret.Annotations[annotationServer] == h.serverRecord(connection.Server) {
 		next.Server = cmp.Or(h.Server, connection.Server)
 	}
 	return &next, nil
 }
 
-// kubeconfigAnnotations returns the annotations that withAgentConnection reads.
-func (h *Hub) kubeconfigAnnotations() map[string]string {
+// rememberServer makes h.Server the default of later joins. Call it only for an address that has worked.
+func (h *Hub) rememberServer(ctx context.Context, cluster *Cluster) error {
 	if h.Server == "" {
 		return nil
 	}
-	return map[string]string{annotationServerOf: h.UID}
+	secret := &corev1.Secret{ObjectMeta: inSystemNamespace(kubeconfigSecret)}
+	patch := client.MergeFrom(secret.DeepCopy())
+	secret.Annotations = map[string]string{annotationServer: h.serverRecord(h.Server)}
+	if err := cluster.Patch(ctx, secret, patch); err != nil {
+		return fmt.Errorf("recording --server for later joins: %w", err)
+	}
+	return nil
 }
 
 // currentCluster returns nil for an empty or damaged kubeconfig.

@@ -273,7 +273,6 @@ func (h *Hub) installAgent(ctx context.Context, cluster *Cluster, o JoinOptions,
 	}
 
 	secret := corev1apply.Secret(kubeconfigSecret, v1alpha1.SystemNamespace).
-		WithAnnotations(h.kubeconfigAnnotations()).
 		WithData(map[string][]byte{"kubeconfig": token.Kubeconfig})
 	if err := cluster.Apply(ctx, secret, client.ForceOwnership); err != nil {
 		return err
@@ -320,7 +319,10 @@ func (h *Hub) WaitForAgent(ctx context.Context, cluster *Cluster, tenant string)
 		return err
 	}
 	t := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: tenant}}
-	return h.waitForCondition(ctx, t, v1alpha1.ConditionAgentConnected, "the agent to connect")
+	if err := h.waitForCondition(ctx, t, v1alpha1.ConditionAgentConnected, "the agent to connect"); err != nil {
+		return err
+	}
+	return h.rememberServer(ctx, cluster)
 }
 
 // checkAgentRolledOut returns why the agent's Deployment is not rolled out, or nil. It only warns about a

@@ -136,7 +136,7 @@ func TestJoinAgainKeepsHTTPProxy(t *testing.T) {
 	})
 }
 
-func TestJoinAgainKeepsServerOfSameHub(t *testing.T) {
+func TestJoinAgainKeepsServerThatReachedSameHub(t *testing.T) {
 	const chosen = "https://hub.internal:6443"
 	withFixture(t, func(f *fixture) {
 		joinAndExpect := func(want string) {
@@ -148,9 +148,16 @@ func TestJoinAgainKeepsServerOfSameHub(t *testing.T) {
 			}
 		}
 
+		f.hub.Server = "https://unreachable.example.com"
+		f.join(prodOptions())
+		f.hub.Server = ""
+		joinAndExpect(f.hub.Config.Host)
+
 		f.hub.Server = chosen
 		joinAndExpect(chosen)
+		f.must(f.hub.rememberServer(f.Context(), f.cluster))
 		f.hub.Server = ""
+		joinAndExpect(chosen)
 		joinAndExpect(chosen)
 		f.hub.UID = "another-hub"
 		joinAndExpect(f.hub.Config.Host)
