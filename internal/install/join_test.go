@@ -158,7 +158,6 @@ func TestJoinAgainKeepsServerThatReachedSameHub(t *testing.T) {
 		f.must(f.hub.rememberServer(f.Context(), f.cluster))
 		f.hub.Server = ""
 		joinAndExpect(chosen)
-		joinAndExpect(chosen)
 		f.hub.UID = "another-hub"
 		joinAndExpect(f.hub.Config.Host)
 	})

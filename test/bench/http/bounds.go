@@ -10,7 +10,7 @@ var (
 	sameFeaturesBounds  = report.AtLeast(0.95, 0.86)          // 0.95 and 0.93 (0.88 to 0.97)
 	checksBounds        = report.AtLeast(0.95, 0.79)          // 0.88 (0.82 to 0.94)
 	envoyRateBounds     = report.AtLeast(report.NoGoal, 0.77) // 0.87 (0.82 to 0.96)
-	sharedTLSRateBounds = report.AtLeast(report.NoGoal, 0.54) // 0.64 (0.58 to 0.69)
+	sharedTLSRateBounds = report.AtLeast(report.NoGoal, 0.7)  // 0.85 (0.74 to 0.89), both with TLS
 	builtinRateBounds   = report.AtLeast(report.NoGoal, 0.72) // 0.93 (0.77 to 1.15)
 	nginxRateBounds     = report.AtLeast(report.NoGoal, 2)    // 2.33 (2.18 to 2.70)
 )
@@ -27,10 +27,10 @@ var (
 
 // The time for a change, relative to Contour's or to that of the commit in baseline.sh.
 var (
-	ingressToContourBounds = report.AtMost(0.6, 1.5)   // 1.23 (1.06 to 1.40)
-	httpsToContourBounds   = report.AtMost(0.25, 0.16) // 0.11 (0.08 to 0.15)
-	httpsChangeBounds      = report.AtMost(0.45, 1)    // 14.9 and 17.9 (12.5 to 25.1)
-	httpRouteChangeBounds  = report.AtMost(0.45, 1)    // 14.6 and 17.1 (8.4 to 22.0)
+	ingressToContourBounds = report.AtMost(0.6, 0.8)   // 0.68 (0.60 to 0.75)
+	httpsToContourBounds   = report.AtMost(0.25, 0.1)  // 0.06 (0.03 to 0.09)
+	httpsChangeBounds      = report.AtMost(0.45, 0.72) // 0.55 (0.49 to 0.68)
+	httpRouteChangeBounds  = report.AtMost(0.45, 0.84) // 0.62 (0.50 to 0.80)
 )
 
 // The 99th percentile beside a noisy tenant, relative to that beside plain requests.
@@ -46,9 +46,9 @@ var (
 
 // Memory.
 var (
-	envoyHTTPMemoryBounds    = report.AtMost(350, 375)  // 356 MiB
-	envoyHTTPSMemoryBounds   = report.AtMost(450, 1000) // 944 and 956 MiB
-	envoyChangedMemoryBounds = report.AtMost(450, 1000)
+	envoyHTTPMemoryBounds    = report.AtMost(350, 150)             // 132 MiB
+	envoyHTTPSMemoryBounds   = report.AtMost(450, 450)             // 415 MiB
+	envoyChangedMemoryBounds = report.AtMost(450, 800)             // 726 MiB
 	envoyNoisyMemoryBounds   = report.AtMost(envoyMemory>>20, 115) // 102 and 103 MiB
 	proxyMemoryBounds        = report.AtMost(300, 225)             // 201 MB
 	metricsMemoryBounds      = report.AtMost(20, 9).AllowingZero() // 5.3 and 8.1 kB; the difference of two heaps
