@@ -224,8 +224,10 @@ func (c *remoteComponent) checkRotation(kubeconfig []byte, old, next, unrelated 
 	streams, err := stream.NewClient(c.config, stream.Manager)
 	kubetest.Must(t, err)
 
-	c.publish("malformed")
+	// A CA that the hub publishes and then starts to serve is rightly learned if the change falls between
+	// the read and the probe. A malformed bundle ends the publication, and leaves the trusted CAs as they are.
 	c.publish(unrelated.text)
+	c.publish("malformed")
 	c.rejects(unrelated, "a bundle that did not verify the hub")
 	c.accepts(old, "a CA that the hub does not publish")
 
@@ -247,6 +249,8 @@ func (c *remoteComponent) checkRotation(kubeconfig []byte, old, next, unrelated 
 	c.rejects(old, "a retired CA after a restart")
 	c.accepts(next, "a learned CA after a restart")
 
+	c.publish("malformed")
+	c.accepts(next, "a learned CA and a malformed bundle")
 	c.relay.serve(unrelated)
 	c.setKubeconfig(kubeconfig, unrelated)
 	c.accepts(unrelated, "a changed kubeconfig")
