@@ -166,6 +166,8 @@ type AllowedConsumers struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.sharingPolicy) || self.sharingPolicy == 'Any' || !has(self.proxyHosts) && (!has(self.granularity) || self.granularity == 'Address')",message="with Port granularity or proxyHosts, sharingPolicy must be Any or unset"
 // +kubebuilder:validation:XValidation:rule="has(self.proxyHosts) || (has(self.granularity) ? self.granularity : 'Address') == (has(oldSelf.granularity) ? oldSelf.granularity : 'Address')",message="granularity is immutable: create another pool"
 // +kubebuilder:validation:XValidation:rule="has(self.ranges) || !has(self.takeOverOnly) || !self.takeOverOnly",message="takeOverOnly requires ranges"
+// +kubebuilder:validation:XValidation:rule="!has(self.externalLoadBalancer) || has(self.ranges) && !has(self.nat)",message="externalLoadBalancer requires ranges, and excludes nat"
+// +kubebuilder:validation:XValidation:rule="has(self.externalLoadBalancer) == has(oldSelf.externalLoadBalancer)",message="cannot add or remove externalLoadBalancer: create another pool"
 type AddressPoolSpec struct {
 	// ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. In a CIDR other than a /32,
 	// addresses that end in .0 or .255 are allocated only on request, as is the first address of an
@@ -183,6 +185,13 @@ type AddressPoolSpec struct {
 	DHCP *DHCPSource `json:"dhcp,omitempty"`
 	// +optional
 	IPAM *IPAMSource `json:"ipam,omitempty"`
+	// +optional
+	ExternalLoadBalancer *ExternalLoadBalancer `json:"externalLoadBalancer,omitempty"`
+	// nat maps the pool's addresses to the public addresses that status and DNS show.
+	// +optional
+	// +kubebuilder:validation:MaxItems=64
+	// +listType=atomic
+	NAT []NATMapping `json:"nat,omitempty"`
 	// granularity is the unit of allocation. Defaults to Port if proxyHosts is set, and to Address
 	// otherwise. It is immutable.
 	// +optional
@@ -396,6 +405,14 @@ type AddressSpec struct {
 	// releasingSince is when the phase became Releasing, by the manager's clock. It is informational.
 	// +optional
 	ReleasingSince *metav1.Time `json:"releasingSince,omitempty"`
+	// public lists the addresses to which clients connect, if the pool has nat or externalLoadBalancer.
+	// +optional
+	// +kubebuilder:validation:MaxItems=16
+	// +listType=atomic
+	Public []PublicAddress `json:"public,omitempty"`
+	// external is set from the start if the pool has externalLoadBalancer. Proxies never announce such an address.
+	// +optional
+	External *AddressExternal `json:"external,omitempty"`
 }
 
 // Address records the allocation of an address or port to LoadBalancers. It is named after the
