@@ -147,12 +147,13 @@ func TestFailedApplyIsRetriedAndNotAcknowledged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, "")
 		defer w.stop()
-		w.list(proxytest.Class())
+		// Without its Address, the LoadBalancer needs no Apply and is acknowledged.
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, proxytest.Class())
 		advance(time.Second)
 		applied := w.status().AppliedResourceVersions
+
 		w.dp.fail(1)
-		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
-		w.set(l)
 		w.set(a)
 		advance(5 * time.Second)
 		st := w.status()
