@@ -79,6 +79,74 @@ spec:
                   rule: isIP(self)
                 - message: address is immutable
                   rule: self == oldSelf
+              external:
+                description: external is set from the start if the pool has externalLoadBalancer.
+                  Proxies never announce such an address.
+                properties:
+                  clientUnknown:
+                    description: clientUnknown says why proxies cannot tell a client's
+                      address. It is empty if they can.
+                    maxLength: 200
+                    type: string
+                  ports:
+                    description: ports has the state of the holders' ports. A port
+                      that is not listed is pending.
+                    items:
+                      description: ExternalPort is a port of an external load balancer.
+                      properties:
+                        message:
+                          description: message explains the reason.
+                          maxLength: 300
+                          type: string
+                        nodePort:
+                          description: |-
+                            nodePort is the port of the proxy hosts that receives the traffic. It is unset while the hub's
+                            Service does not have the port.
+                          format: int32
+                          maximum: 65535
+                          minimum: 1
+                          type: integer
+                        port:
+                          description: port is the port to which clients connect.
+                          format: int32
+                          maximum: 65535
+                          minimum: 1
+                          type: integer
+                        protocol:
+                          description: protocol is the port's protocol.
+                          enum:
+                          - TCP
+                          - UDP
+                          - SCTP
+                          type: string
+                        reason:
+                          description: reason says why the load balancer does not
+                            forward the port. It is empty if the port works.
+                          maxLength: 63
+                          type: string
+                      required:
+                      - port
+                      - protocol
+                      type: object
+                    maxItems: 1000
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  proxyProtocolFrom:
+                    description: |-
+                      proxyProtocolFrom is set if every connection starts with a PROXY protocol header. It lists the
+                      CIDRs that can connect.
+                    items:
+                      maxLength: 49
+                      type: string
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  serviceName:
+                    description: serviceName names the Service in the fairlead-system
+                      namespace.
+                    maxLength: 63
+                    type: string
+                type: object
               holders:
                 description: holders lists the LoadBalancers that the address is allocated
                   to.
@@ -166,6 +234,29 @@ spec:
                   It is empty if a provider serves it.
                 maxLength: 63
                 type: string
+              public:
+                description: public lists the addresses to which clients connect,
+                  if the pool has nat or externalLoadBalancer.
+                items:
+                  description: PublicAddress is an address to which clients connect.
+                    It has an IP address, a hostname or both.
+                  properties:
+                    hostname:
+                      description: hostname is the DNS name.
+                      maxLength: 253
+                      type: string
+                    ip:
+                      description: ip is the IP address.
+                      maxLength: 45
+                      type: string
+                    routed:
+                      description: routed is true if packets reach the proxies with
+                        ip as their destination.
+                      type: boolean
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
               releasingSince:
                 description: releasingSince is when the phase became Releasing, by
                   the manager's clock. It is informational.

@@ -255,6 +255,82 @@ spec:
                 - leases
                 - proxyPool
                 type: object
+              externalLoadBalancer:
+                description: |-
+                  ExternalLoadBalancer puts each address of a pool behind a Service of type LoadBalancer in the hub. The
+                  hub's own implementation, such as a cloud's or MetalLB, then provides the address that clients use.
+                  The pool's ranges are used only inside the proxy hosts, and their size limits the number of Services.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: annotations are added to the Services.
+                    maxProperties: 64
+                    type: object
+                  clientAddress:
+                    description: |-
+                      clientAddress says whether the load balancer preserves the clients' source addresses. By default,
+                      it is Preserved if the Service's status has only IP addresses with ipMode VIP, and Hidden otherwise.
+                      Where the address is hidden and proxyProtocol does not apply, a restriction by address refuses all clients.
+                    enum:
+                    - Preserved
+                    - Hidden
+                    type: string
+                  deregistrationSeconds:
+                    description: |-
+                      deregistrationSeconds is how long the load balancer needs to stop sending new connections to a Node
+                      whose health check fails. A draining proxy accepts connections for this long. Defaults to 30.
+                    format: int32
+                    maximum: 120
+                    minimum: 1
+                    type: integer
+                  labels:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: labels are added to the Services.
+                    maxProperties: 64
+                    type: object
+                  loadBalancerClass:
+                    description: loadBalancerClass is the spec.loadBalancerClass of
+                      new Services.
+                    maxLength: 253
+                    type: string
+                  proxyProtocol:
+                    description: |-
+                      ExternalProxyProtocol reads the client's address from a PROXY protocol header. It applies to the
+                      external load balancers that are created for Ingresses, or for Gateways without TCP and UDP listeners.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 4096
+                          type: string
+                        description: annotations make the load balancer send the header.
+                          They are added to those Services only.
+                        maxProperties: 16
+                        minProperties: 1
+                        type: object
+                      trustedProxies:
+                        description: |-
+                          trustedProxies lists the CIDRs from which the load balancers connect. Every host in them can claim
+                          any client address, so they must contain no Node or Pod.
+                        items:
+                          maxLength: 49
+                          type: string
+                        maxItems: 128
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                        x-kubernetes-validations:
+                        - message: trustedProxies must be CIDRs, such as 192.0.2.0/24,
+                            and cannot cover all addresses
+                          rule: self.all(r, isCIDR(r) && !r.endsWith('/0'))
+                    required:
+                    - annotations
+                    - trustedProxies
+                    type: object
+                type: object
               granularity:
                 description: |-
                   granularity is the unit of allocation. Defaults to Port if proxyHosts is set, and to Address
@@ -344,6 +420,33 @@ spec:
                 maximum: 2147483647
                 minimum: 0
                 type: integer
+              nat:
+                description: nat maps the pool's addresses to the public addresses
+                  that status and DNS show.
+                items:
+                  description: |-
+                    NATMapping describes the one-to-one NAT of a router or a cloud. Both sides have the same size and IP
+                    family, and their addresses correspond in order.
+                  properties:
+                    private:
+                      description: private is an IP address, a CIDR or a range such
+                        as 10.0.0.10-10.0.0.20.
+                      maxLength: 91
+                      minLength: 1
+                      type: string
+                    public:
+                      description: public is the IP address, CIDR or range to which
+                        clients connect.
+                      maxLength: 91
+                      minLength: 1
+                      type: string
+                  required:
+                  - private
+                  - public
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               proxyHosts:
                 description: |-
                   ProxyHostsSource serves LoadBalancers on the proxy hosts' own IP addresses. The pool allocates
@@ -464,6 +567,11 @@ spec:
                 : ''Address'')'
             - message: takeOverOnly requires ranges
               rule: has(self.ranges) || !has(self.takeOverOnly) || !self.takeOverOnly
+            - message: externalLoadBalancer requires ranges, and excludes nat
+              rule: '!has(self.externalLoadBalancer) || has(self.ranges) && !has(self.nat)'
+            - message: 'cannot add or remove externalLoadBalancer: create another
+                pool'
+              rule: has(self.externalLoadBalancer) == has(oldSelf.externalLoadBalancer)
           status:
             default:
               observedGeneration: -1

@@ -1,7 +1,7 @@
 package v1alpha1
 
 import (
-	corev1 "k8s.io/api/core/v1"
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 )
 
 // LabelExternalLoadBalancer marks the Services and EndpointSlices that the manager creates for an
@@ -99,8 +99,7 @@ type PublicAddress struct {
 // ExternalPort is a port of an external load balancer.
 type ExternalPort struct {
 	// protocol is the port's protocol.
-	// +kubebuilder:validation:Enum=TCP;UDP;SCTP
-	Protocol corev1.Protocol `json:"protocol"`
+	Protocol clusterv1.Protocol `json:"protocol"`
 	// port is the port to which clients connect.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535
