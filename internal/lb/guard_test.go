@@ -67,11 +67,18 @@ func TestGuardsRefuseOtherSpellings(t *testing.T) {
 				"open":   {"/projects/group%2Fname", "/a/administrator", "/.well-known/x", "/a...b", "/x;y"},
 			},
 		},
+		"encoded twice": {
+			rules: []*lb.Rule{openRule("health", "/health"), pathRule("site", lb.PathPrefix, "/", office)},
+			want: map[string][]string{
+				"400":    {"/health/%252e%252E/x", "/health/..%252Fx", "/health/a%255c.%252e", "/health/..%253B/x"},
+				"health": {"/health/a%252Fb", "/health/%252ea", "/health/100%25"},
+			},
+		},
 		"decoded prefix": {
 			form:  lb.DecodedPaths,
 			rules: []*lb.Rule{pathRule("admin", lb.PathPrefix, "/a%20b/admin", office), open},
 			want: map[string][]string{
-				"400":  {`/x\..\a b/admin`, "/x/..;/a b"},
+				"400":  {`/x\..\a b/admin`, "/x/..;/a b", "/x/%2e%2E/a b", "/x/..%2Fa b"},
 				"403":  {`/a b\admin`, "/A B;x/admin/y"},
 				"open": {"/a b/administrator", "/.well-known"},
 			},

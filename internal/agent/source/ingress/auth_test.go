@@ -1,6 +1,8 @@
 package ingress_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -118,6 +120,9 @@ func TestClassSharesOnlyItsClientCAs(t *testing.T) {
 			f.create(secret, ing)
 			if auth := f.route(ing).Spec.ClientAuth; (auth != nil) != shared {
 				f.Errorf("got %+v from Secret %s, want a CA: %t", auth, name, shared)
+			}
+			if events := fmt.Sprint(f.eventsOf(ing)); !shared && !strings.Contains(events, "spec.clientCASecrets") {
+				f.Errorf("got the events %s, want one that says how to share the CA", events)
 			}
 
 			f.remove(secret)

@@ -66,7 +66,7 @@ func testErrorPages(e *env) {
 			e.equal(name, h.Get("Got-"+name), want)
 		}
 	}
-	e.expect("a", "http://a.test/")
+	e.equal("internal header", e.expect("a", "http://a.test/").Header.Get("X-Envoy-Request-Duration"), "")
 	e.expect("410", "http://a.test/gone")
 	e.expect("404", "http://a.test/kept")
 	e.equal("X-Code", e.expect("pages", "http://a.test/idle").Header.Get("Got-X-Code"), "503")
@@ -106,11 +106,17 @@ func testIdempotentRetries(e *env) {
 	}
 }
 
-func TestRefusedUpgradeIsAnsweredDespiteErrorPages(t *testing.T) {
+func TestIncompleteRequestIsAnsweredDespiteErrorPages(t *testing.T) {
 	e := newEnvoyEnv(t, 235)
-	h := e.tenantHost(tenant, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotFound) })
+	h := e.tenantHost(tenant, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Connection", "close") // Otherwise, the server would wait for the body.
+		w.WriteHeader(http.StatusNotFound)
+	})
 	h.Rules[0].ErrorPages = &lb.ErrorPages{Backend: h.Rules[0].Backend, Statuses: []int{http.StatusNotFound}}
 	for _, protocol := range []string{"websocket", "other"} {
 		e.equal(protocol, e.statusFrom(h, "/", "Connection: keep-alive, Upgrade", "Upgrade: "+protocol), http.StatusNotFound)
+	}
+	for _, upload := range []string{"Content-Length: 100", "Transfer-Encoding: chunked"} {
+		e.equal(upload, e.statusFrom(h, "/", upload), http.StatusNotFound)
 	}
 }

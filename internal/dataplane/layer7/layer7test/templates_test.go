@@ -77,4 +77,14 @@ func testBlock(e *env) {
 	e.expect("a", "http://a.test/docs", "User-Agent", "Scanner/2", "Referer", "http://a.test/http://spam1")
 	e.expect("403", "http://b.test/")
 	e.expect("a", "http://c.test/", "User-Agent", "crawler")
+
+	// Envoy serves the names that are too long for a wildcard from the wildcard's virtual host.
+	unlisted, wildcard := e.host("", e.all("b")), e.host("*.a.test", e.all("a"))
+	unlisted.Block = &lb.Block{Headers: []lb.HeaderPattern{{Name: "user-agent", Type: lb.PatternExact, Value: "other"}}}
+	wildcard.Block = site.Block
+	e.apply(unlisted, wildcard)
+	e.expect("403", "http://x.a.test/", "User-Agent", "crawler")
+	e.expect("a", "http://x.a.test/", "User-Agent", "other")
+	e.expect("403", "http://y.x.a.test/", "User-Agent", "other")
+	e.expect("b", "http://y.x.a.test/", "User-Agent", "crawler")
 }
