@@ -81,11 +81,13 @@ func HidesDotSegment(path string) bool {
 }
 
 // HiddenDotSegments returns the expression of GuardDotSegments. Its only wildcards are ".*".
+// It also matches the dot segments that appear if a backend decodes the path twice.
 func (f PathForm) HiddenDotSegments() string {
+	const segment = anySlash + anyDot + `{1,2}` + afterDots
 	if f == DecodedPaths {
-		return `(?s).*(?:[/\x5c]\.{1,2}(?:[/\x5c;].*)?|\x00.*)`
+		return `(?is).*(?:` + segment + `|\x00.*)`
 	}
-	return `(?i).*(?:` + anySlash + anyDot + `{1,2}` + afterDots + `|(?:%00|` + escapedAlphanumeric + `).*)`
+	return `(?i).*(?:` + strings.ReplaceAll(segment, "%", "%(?:25)?") + `|(?:%00|` + escapedAlphanumeric + `).*)`
 }
 
 // separator matches what can stand between two segments, or after the last one.
