@@ -24,6 +24,13 @@ import (
 // prefix, so that route needs no access restrictions.
 const errorPageHeader = lb.EnvoyHeaderPrefix + "error-page"
 
+// requestDurationHeader is a response header that tells errorPagesFilter whether the request is complete.
+// Until then, its value is only durationUnit. markFilter removes it.
+const (
+	requestDurationHeader = lb.EnvoyHeaderPrefix + "request-duration"
+	durationUnit          = "ms"
+)
+
 // errorPagesFilter must follow the filters that restrict access. It ignores requests that it has not seen.
 var errorPagesFilter = httpFilter{name: "error-pages", config: &customresponsev3.CustomResponse{}}
 
@@ -59,6 +66,9 @@ func applyErrorPages(route *routev3.Route, rule *lb.Rule) {
 	list := &xdsmatcherv3.Matcher_MatcherList{
 		Matchers: []*xdsmatcherv3.Matcher_MatcherList_FieldMatcher{{Predicate: needsPage(pages), OnMatch: action}},
 	}
+
+	duration := setHeader(requestDurationHeader, "%REQUEST_DURATION%"+durationUnit)
+	route.ResponseHeadersToAdd = append(route.ResponseHeadersToAdd, duration)
 	markFilter.enable(route, markOriginal())
 	errorPagesFilter.enable(route, &customresponsev3.CustomResponse{
 		CustomResponseMatcher: &xdsmatcherv3.Matcher{MatcherType: &xdsmatcherv3.Matcher_MatcherList_{MatcherList: list}},
@@ -70,18 +80,23 @@ func errorCluster(pages *lb.ErrorPages) string {
 }
 
 func needsPage(pages *lb.ErrorPages) *xdsmatcherv3.Matcher_MatcherList_Predicate {
-	// Envoy cannot route an upgrade again. After trying, it would never send an error that has no body.
+	// Envoy cannot route an upgrade or an unfinished upload again. After trying, it would never send an
+	// error that has no body.
 	isUpgrade := inputEquals(&matcherv3.HttpRequestHeaderMatchInput{HeaderName: "connection"}, "upgrade") // See dropConnectionOptions.
-	isOrdinary := &xdsmatcherv3.Matcher_MatcherList_Predicate{
-		MatchType: &xdsmatcherv3.Matcher_MatcherList_Predicate_NotMatcher{NotMatcher: isUpgrade},
-	}
+	isUploading := inputEquals(&matcherv3.HttpResponseHeaderMatchInput{HeaderName: requestDurationHeader}, durationUnit)
 
 	all := &xdsmatcherv3.Matcher_MatcherList_Predicate_PredicateList{}
-	all.Predicate = append(all.Predicate, hasAnyStatus(pages.Statuses), isOrdinary)
+	all.Predicate = append(all.Predicate, hasAnyStatus(pages.Statuses), negatePredicate(isUpgrade), negatePredicate(isUploading))
 	if pages.ProxyErrorsOnly {
 		all.Predicate = append(all.Predicate, inputEquals(&matcherv3.HttpResponseLocalReplyMatchInput{}, "true"))
 	}
 	return &xdsmatcherv3.Matcher_MatcherList_Predicate{MatchType: &xdsmatcherv3.Matcher_MatcherList_Predicate_AndMatcher{AndMatcher: all}}
+}
+
+func negatePredicate(p *xdsmatcherv3.Matcher_MatcherList_Predicate) *xdsmatcherv3.Matcher_MatcherList_Predicate {
+	return &xdsmatcherv3.Matcher_MatcherList_Predicate{
+		MatchType: &xdsmatcherv3.Matcher_MatcherList_Predicate_NotMatcher{NotMatcher: p},
+	}
 }
 
 func hasAnyStatus(statuses []int) *xdsmatcherv3.Matcher_MatcherList_Predicate {
@@ -131,7 +146,12 @@ func errorPageRoutes(l *layer7.Listener, parts []*routePart) []byte {
 const originalKey = "original"
 
 func markOriginal() *tometadatav3.Config {
-	return &tometadatav3.Config{RequestRules: []*tometadatav3.Config_Rule{saveHeader(":method", originalKey)}}
+	removeDuration := saveHeader(requestDurationHeader, requestDurationHeader) // The filter removes only what it saves.
+	removeDuration.Remove = true
+	return &tometadatav3.Config{
+		RequestRules:  []*tometadatav3.Config_Rule{saveHeader(":method", originalKey)},
+		ResponseRules: []*tometadatav3.Config_Rule{removeDuration},
+	}
 }
 
 // routeForOriginal keeps a request from counting twice. Envoy moves the failed request to the route of
