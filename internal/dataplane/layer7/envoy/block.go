@@ -1,6 +1,8 @@
 package envoy
 
 import (
+	"slices"
+
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	httprbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
@@ -20,20 +22,69 @@ func blockParts(h *lb.Host) []*routePart {
 		return nil
 	}
 
-	policy := sourcesPolicy(h.Block.Sources)
-	for _, pattern := range h.Block.Headers {
+	return []*routePart{{
+		route:   layer7.RouteRef(h.Tenant, h.Block.Route),
+		rules:   []*lb.Rule{lb.DenyHost(h.Tenant, h.Block.Route)},
+		encoded: encodeBlock(map[string]*rbacv3.Policy{"block": blockPolicy(h.Block)}),
+	}}
+}
+
+// wildcardBlocks returns the last VirtualHost message for a one-label wildcard. It shares a virtual host,
+// and thus the settings of blockFilter, with its outerHost. The message limits each Block to its own names.
+func (l *listener) wildcardBlocks(wildcard *lb.Host) []byte {
+	outer := l.outerHost(wildcard)
+	if outer == nil {
+		return nil
+	}
+	if sameEntries(l.acceptedBlock(wildcard), l.acceptedBlock(outer)) {
+		return nil
+	}
+
+	policies := map[string]*rbacv3.Policy{}
+	for _, h := range []*lb.Host{wildcard, outer} {
+		block := l.acceptedBlock(h)
+		if block == nil {
+			continue
+		}
+		names := hasLabelsOf(wildcard)
+		names.InvertMatch = h == outer
+		policy := blockPolicy(block)
+		policy.Permissions = []*rbacv3.Permission{{Rule: &rbacv3.Permission_Header{Header: names}}}
+		policies[domain(h)] = policy
+	}
+	return encodeBlock(policies)
+}
+
+// acceptedBlock returns h.Block, or nil if Envoy has rejected its part, which is the first one.
+func (l *listener) acceptedBlock(h *lb.Host) *lb.Block {
+	if h.Block == nil || l.hosts[h].parts[0].rejection != "" {
+		return nil
+	}
+	return h.Block
+}
+
+func sameEntries(a, b *lb.Block) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return slices.Equal(a.Sources, b.Sources) && slices.Equal(a.Headers, b.Headers)
+}
+
+func blockPolicy(block *lb.Block) *rbacv3.Policy {
+	policy := sourcesPolicy(block.Sources)
+	for _, pattern := range block.Headers {
 		policy.Principals = append(policy.Principals, &rbacv3.Principal{
 			Identifier: &rbacv3.Principal_Header{Header: headerMatcher(pattern.Name, patternMatcher(pattern))},
 		})
 	}
+	return policy
+}
 
-	rules := &rbacv3.RBAC{Action: rbacv3.RBAC_DENY, Policies: map[string]*rbacv3.Policy{"block": policy}}
+// encodeBlock returns a VirtualHost message that replaces any earlier settings of blockFilter.
+func encodeBlock(policies map[string]*rbacv3.Policy) []byte {
+	rules := &rbacv3.RBAC{Action: rbacv3.RBAC_DENY, Policies: policies}
 	settings := &httprbacv3.RBACPerRoute{Rbac: &httprbacv3.RBAC{Rules: rules}}
-	return []*routePart{{
-		route:   layer7.RouteRef(h.Tenant, h.Block.Route),
-		rules:   []*lb.Rule{lb.DenyHost(h.Tenant, h.Block.Route)},
-		encoded: encode(&routev3.VirtualHost{TypedPerFilterConfig: map[string]*anypb.Any{blockFilter.name: pack(settings)}}),
-	}}
+	return encode(&routev3.VirtualHost{TypedPerFilterConfig: map[string]*anypb.Any{blockFilter.name: pack(settings)}})
 }
 
 func patternMatcher(pattern lb.HeaderPattern) *matcherv3.StringMatcher {

@@ -67,8 +67,13 @@ func hostConditions(h *lb.Host) []*routev3.HeaderMatcher {
 	if !isOneLabelWildcard(h) {
 		return nil
 	}
+	return []*routev3.HeaderMatcher{hasLabelsOf(h)}
+}
+
+// hasLabelsOf matches the hostnames with as many labels as the name of h.
+func hasLabelsOf(h *lb.Host) *routev3.HeaderMatcher {
 	sameNumberOfLabels := fmt.Sprintf(`[\w-]+(?:\.[\w:-]+){%d}`, strings.Count(h.Name, "."))
-	return []*routev3.HeaderMatcher{headerMatcher(":authority", regexMatcher(sameNumberOfLabels))}
+	return headerMatcher(":authority", regexMatcher(sameNumberOfLabels))
 }
 
 // respond returns a VirtualHost message with a route that answers requests with a status.
@@ -148,7 +153,7 @@ func (l *listener) plainVirtualHosts() (all []byte) {
 		if outer := l.outerHost(h); outer != nil {
 			longerNames = l.routes(outer)
 		}
-		all = append(all, virtualHost([]string{h.Name}, l.routes(h), longerNames)...)
+		all = append(all, virtualHost([]string{h.Name}, l.routes(h), longerNames, l.wildcardBlocks(h))...)
 	}
 	return append(all, sharedRedirect(redirected)...)
 }
@@ -196,7 +201,12 @@ func (l *listener) virtualHostsFor(hosts []*lb.Host, serves func(*lb.Host) bool,
 	for _, h := range hosts {
 		switch {
 		case isOneLabelWildcard(h):
-			all = append(all, virtualHost([]string{h.Name}, answer(h), answer(l.outerHost(h)))...)
+			outer := l.outerHost(h)
+			routes := [][]byte{answer(h), answer(outer)}
+			if outer != nil && serves(h) && serves(outer) {
+				routes = append(routes, l.wildcardBlocks(h))
+			}
+			all = append(all, virtualHost([]string{h.Name}, routes...)...)
 		case serves(h):
 			all = append(all, l.ownVirtualHost(h)...)
 		default:
