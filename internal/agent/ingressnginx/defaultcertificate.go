@@ -7,7 +7,7 @@ import (
 )
 
 // RedirectsWithoutTLS reports whether host sends clients to HTTPS although no Ingress has it in spec.tls.
-// A generated name that repeats another host does not count, because nobody asked for it.
+// It ignores a generated hostname that is an alias of another host, because the Ingress does not list it.
 func (in Input) RedirectsWithoutTLS(host v1alpha1.VirtualHost) bool {
 	if in.Canary != nil || len(host.Hostnames) == 0 || len(host.Passthrough) > 0 {
 		return false

@@ -58,13 +58,13 @@ func PreviewIngress(
 		if key, ok := LocalReference(main.Namespace, reference); ok {
 			preview.Secrets = append(preview.Secrets, key.Name)
 		} else if reference != "" {
-			in.Prepared.Refusals[annotation] = OtherNamespace
+			in.Prepared.Refusals[annotation] = OtherNamespace(annotation)
 		}
 	}
 	if key, ok := LocalReference(main.Namespace, s.auth.caSecret); ok {
 		preview.Secrets = append(preview.Secrets, key.Name)
 	} else if s.auth.caSecret != "" {
-		in.Prepared.Refusals["auth-url"] = Unverifiable + OtherNamespace
+		in.Prepared.Refusals["auth-url"] = Unverifiable + OtherNamespace("auth-url")
 	}
 	slices.Sort(preview.Secrets)
 

@@ -81,5 +81,11 @@ func LocalReference(namespace, reference string) (types.NamespacedName, bool) {
 	return types.NamespacedName{Namespace: namespace, Name: name}, name != "" && !strings.Contains(name, "/")
 }
 
-// OtherNamespace is the refusal for a Secret that LocalReference does not accept.
-const OtherNamespace = "does not name a Secret in the namespace of the Ingress; copy the Secret there, and name the copy"
+// OtherNamespace returns the refusal for an annotation whose Secret LocalReference does not accept.
+func OtherNamespace(annotation string) string {
+	const refusal = "does not name a Secret in the namespace of the Ingress; copy the Secret there, and name the copy"
+	if annotation == clientCAAnnotation {
+		return refusal + ", or list it in spec.clientCASecrets of the IngressClassParameters"
+	}
+	return refusal
+}

@@ -56,7 +56,7 @@ func (b *builder) prepare(ctx context.Context, main *networkingv1.Ingress, mainR
 func (b *builder) readCASecret(ctx context.Context, p *ingressnginx.Prepared, annotation, namespace, reference string) (*v1.Secret, error) {
 	key, ok := ingressnginx.LocalReference(namespace, reference)
 	if !ok {
-		p.Refusals[annotation] = ingressnginx.OtherNamespace
+		p.Refusals[annotation] = ingressnginx.OtherNamespace(annotation)
 		return nil, nil
 	}
 

@@ -21,7 +21,7 @@ func (b *builder) preparePasswords(ctx context.Context, p *ingressnginx.Prepared
 	}
 	key, ok := ingressnginx.LocalReference(namespace, needs.PasswordSecret)
 	if !ok {
-		p.Refusals["auth-secret"] = ingressnginx.OtherNamespace
+		p.Refusals["auth-secret"] = ingressnginx.OtherNamespace("auth-secret")
 		return nil
 	}
 
