@@ -184,7 +184,8 @@ func equalTenants(a, b *v1alpha1.Tenant) bool {
 
 // equalInputs reports whether a and b are equal in all fields that affect translation.
 func equalInputs(a, b *clusterv1.LoadBalancer) bool {
-	return (a.DeletionTimestamp == nil) == (b.DeletionTimestamp == nil) && reflect.DeepEqual(a.Spec, b.Spec)
+	return (a.DeletionTimestamp == nil) == (b.DeletionTimestamp == nil) && reflect.DeepEqual(a.Spec, b.Spec) &&
+		unknownField(a) == unknownField(b)
 }
 
 // SetLastGood records the configuration in use. If the data plane rejects a change to a frontend,

@@ -59,6 +59,10 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 	}
 	out.uses = usedSelections{{selection: in.selected}}
 	f := &validator{object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: l.Namespace, Name: l.Name}}
+	out.rejected = rejectUnknownField(f.object, l)
+	if len(out.rejected) > 0 {
+		return out
+	}
 	if in.selected.empty && NeedsTargets(l) {
 		f.degrade("spec.selector", clusterv1.ReasonNoTargets,
 			"no TargetGroup matches the selector, so connections are refused; label a TargetGroup, or correct the selector")

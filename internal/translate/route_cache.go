@@ -19,6 +19,8 @@ type route struct {
 	model  *lb.Route
 	pools  []*lb.Pool
 	uses   usedSelections
+	// rejected holds the problems that the manager cannot find itself.
+	rejected []lb.Problem
 }
 
 // routeKey distinguishes a Route from the LoadBalancers of its namespace.
@@ -38,11 +40,15 @@ func (n *namespace) setRoute(name string, r *v1alpha1.Route) bool {
 	case old == nil:
 		old = &route{}
 		n.routes[key] = old
-	case old.object != nil && r != nil && reflect.DeepEqual(old.object.Spec, r.Spec) && sameRank(old.object, r):
+	case old.object != nil && r != nil && equalRoutes(old.object, r):
 		return false
 	}
 	old.object, n.dirty[key] = r, true
 	return true
+}
+
+func equalRoutes(a, b *v1alpha1.Route) bool {
+	return reflect.DeepEqual(a.Spec, b.Spec) && sameRank(a, b) && unknownField(a) == unknownField(b)
 }
 
 // markRoutesDirty schedules the translation of the Routes that match.
@@ -72,6 +78,7 @@ func (b *Builder) syncRoute(n *namespace, key string, d *delta) {
 	} else {
 		d.pools = append(d.pools, poolDelta{current.pools, next.pools})
 	}
+	d.problems = d.problems || !slices.Equal(next.rejected, current.rejected)
 	d.moveAll(n, key, current.uses, next.uses)
 
 	*current = next
@@ -86,6 +93,9 @@ func (b *Builder) translateRoute(n *namespace, object *v1alpha1.Route) route {
 	if object == nil {
 		return r
 	}
+	if b.servesClass(b.classes[object.Spec.ClassName]) {
+		r.rejected = rejectUnknownField(lb.ObjectRef{Kind: lb.KindRoute, Namespace: n.name, Name: object.Name}, object)
+	}
 	r.model = n.routeBudget.Verdict(object.Name).Route
 	if r.model != nil {
 		r.addPools(n, b.classes[object.Spec.ClassName])
@@ -99,12 +109,19 @@ func (b *Builder) routeModel(n *namespace, object *v1alpha1.Route) *lb.Route {
 		return nil
 	}
 	class := b.classes[object.Spec.ClassName]
-	if class == nil || class.Spec.Proxy == nil || class.Spec.Proxy.Pool != b.opts.ProxyPool {
+	if !b.servesClass(class) {
 		return nil
+	}
+	if unknownField(object) != "" {
+		object = closedRoute(object)
 	}
 
 	model, _ := Route(object, class, n.tenant, b.currentDelegations) // The manager reports the problems.
 	return model
+}
+
+func (b *Builder) servesClass(class *v1alpha1.LoadBalancerClass) bool {
+	return class != nil && class.Spec.Proxy != nil && class.Spec.Proxy.Pool == b.opts.ProxyPool
 }
 
 func (b *Builder) currentDelegations() policy.Delegations {

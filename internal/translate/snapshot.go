@@ -179,6 +179,9 @@ func (n *namespace) problems() (problems, rejected []lb.Problem) {
 		problems = append(problems, l.problems...)
 		rejected = append(rejected, l.rejected...)
 	}
+	for _, r := range n.routes {
+		rejected = append(rejected, r.rejected...)
+	}
 	for _, g := range n.targetGroups {
 		problems = append(problems, g.problems...)
 	}

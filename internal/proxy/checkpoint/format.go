@@ -137,7 +137,7 @@ func (g *Checkpoint) replay(r record) error {
 		delete(g.Objects[resource], *r.Deleted)
 	case known:
 		o := resource.New()
-		if err := json.Unmarshal(r.Data, o); err != nil {
+		if err := watch.Unmarshal(r.Data, o); err != nil {
 			return err
 		}
 		watch.Compact(o)

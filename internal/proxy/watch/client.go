@@ -42,7 +42,7 @@ func NewClient(cfg *rest.Config, scheme *runtime.Scheme, name string, watchError
 	if err != nil {
 		return nil, fmt.Errorf("creating hub client: %w", err)
 	}
-	codecs := serializer.NewCodecFactory(scheme).WithoutConversion()
+	codecs := markingCodecs{serializer.NewCodecFactory(scheme).WithoutConversion()}
 	c.groups = map[schema.GroupVersion]rest.Interface{corev1.SchemeGroupVersion: nil, coordinationv1.SchemeGroupVersion: nil, v1alpha1.GroupVersion: nil}
 	for _, k := range kinds {
 		c.groups[k.groupVersion] = nil

@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/resourceversion"
@@ -73,13 +74,15 @@ func strip(r Resource, o Object) {
 	kinds[r].trim(o)
 }
 
-// usedAnnotations returns the annotations of a LoadBalancer or TargetGroup that the proxy reads, cut
+// usedAnnotations returns the annotations of a namespaced object that the proxy reads, cut
 // to a length that no valid value reaches.
 func usedAnnotations(r Resource, all map[string]string) (used map[string]string) {
 	if list := all[v1alpha1.AnnotationReadyTargets]; list != "" && r == LoadBalancers {
 		used = map[string]string{v1alpha1.AnnotationReadyTargets: list} // This list can be long, so it is not cut.
 	}
-	for _, key := range []string{clusterv1.MoveAnnotation, clusterv1.DisabledAnnotation, v1alpha1.AnnotationOrigin} {
+	for _, key := range []string{
+		clusterv1.MoveAnnotation, clusterv1.DisabledAnnotation, v1alpha1.AnnotationOrigin, translate.AnnotationUnknownField,
+	} {
 		if value, ok := all[key]; ok {
 			if used == nil {
 				used = map[string]string{}
