@@ -528,7 +528,7 @@ func TestHubChangedIsSetBeforeLeaseRenewal(t *testing.T) {
 			k := watch.Key{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}
 			return w.hub.leases[k].ResourceVersion != old.leases[k].ResourceVersion
 		}
-		for range 30_000 {
+		for range 600_000 { // Random failures can repeat many times.
 			advance(time.Millisecond)
 			if renewed() {
 				break

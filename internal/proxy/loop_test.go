@@ -194,7 +194,7 @@ func TestUnreliableHubAndDataplane(t *testing.T) {
 				want = append(want, fmt.Sprint("192.0.2.", 100+i, ":80/TCP"))
 			}
 		}
-		advance(10 * time.Second)
+		advance(10 * time.Minute) // Random failures can repeat, and the backoff grows to a minute.
 		w.expectListeners(want...)
 		if st := w.status(); int(st.Frontends) != len(want) || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
 			t.Errorf("status %+v, want %d frontends", st, len(want))
