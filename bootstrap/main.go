@@ -20,7 +20,11 @@ func main() {
 		cluster.AWS:   aws.Connect,
 		cluster.Azure: azure.Connector{}.Connect,
 		cluster.GCP:   gcp.Connector{}.Connect,
-	}, aws.Route53)
+	}, command.Zones{
+		Route53:  aws.Route53,
+		AzureDNS: azure.Connector{}.Zone,
+		CloudDNS: gcp.Connector{}.Zone,
+	})
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := root.ExecuteContext(ctx)
 	stop()

@@ -111,6 +111,7 @@ func startAWS(t *testing.T) *simulator {
 		subnets = append(subnets, *id)
 	}
 	return &simulator{
+		zones:  command.Zones{Route53: aws.Route53},
 		clouds: command.Clouds{cluster.AWS: aws.Connect},
 		status: fmt.Sprintf("type: AWS, aws: {region: %s, serviceEndpoints: [{name: ec2, url: %q}]}", region, endpoint),
 		secret: map[string]string{"aws_access_key_id": "key", "aws_secret_access_key": password}, password: password,

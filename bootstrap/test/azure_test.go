@@ -34,15 +34,18 @@ type azureCloud struct {
 	ips       map[string]*network.PublicIPAddress
 	balancers map[string]*network.LoadBalancer
 	serial    int
+	records   zone
 }
 
-// Do serves Microsoft Entra ID itself, and passes other requests to the fake servers.
+// Do serves Microsoft Entra ID and DNS itself, and passes other requests to the fake servers.
 func (c *azureCloud) Do(r *http.Request) (*http.Response, error) {
 	w, lb := httptest.NewRecorder(), c.balancers["demo-rg/demo-internal"]
 	const tenant = "https://login.microsoftonline.com/tenant"
 	switch {
 	case r.URL.Path == azureBalancer && r.Method != http.MethodGet && lb != nil && r.Header.Get("If-Match") != *lb.Etag:
 		w.WriteHeader(http.StatusPreconditionFailed)
+	case strings.Contains(strings.ToLower(r.URL.Path), "dnszones/"):
+		c.records.azureAPI().ServeHTTP(w, r)
 	case r.URL.Host == "management.azure.com":
 		return c.network.Do(r)
 	case r.Method == http.MethodGet:
@@ -156,6 +159,7 @@ func startAzure(t *testing.T) *simulator {
 	c := &azureCloud{t: t, ips: map[string]*network.PublicIPAddress{}, balancers: map[string]*network.LoadBalancer{}}
 	c.network = fake.NewServerFactoryTransport(c.servers())
 	s := &simulator{
+		zones: command.Zones{AzureDNS: azure.Connector{Transport: c}.Zone}, records: &c.records,
 		clouds: command.Clouds{cluster.Azure: azure.Connector{Transport: c}.Connect},
 		status: "type: Azure, azure: {networkResourceGroupName: net}", config: "azure: {region: westeurope, virtualNetwork: vnet, controlPlaneSubnet: nodes}",
 		secret:   map[string]string{"azure_subscription_id": "sub", "azure_tenant_id": "tenant", "azure_client_id": "client", "azure_client_secret": azurePassword},

@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/bootstrap/internal/address"
-	"fairlead.dev/fairlead/bootstrap/internal/cloud/aws"
 	"fairlead.dev/fairlead/bootstrap/internal/command"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
@@ -26,6 +25,9 @@ const infraID = "demo"
 // simulator is a cloud that holds the network of the cluster infraID.
 type simulator struct {
 	clouds command.Clouds
+	zones  command.Zones
+	// records is the content of the zone example.com, on Azure and GCP.
+	records *zone
 	// status and config are this platform's part of the Infrastructure object and the install config.
 	status, config string
 	// secret is the data of the credentials Secret, and password is a confidential part of it.
@@ -92,7 +94,7 @@ func marshal(t *testing.T, v any) string {
 func (c cli) run(args string) (string, error) {
 	c.t.Helper()
 	var out, progress strings.Builder
-	root := command.NewRoot(c.clouds, aws.Route53)
+	root := command.NewRoot(c.clouds, c.zones)
 	root.SetArgs(strings.Fields(args + " " + c.args))
 	root.SetOut(&out)
 	root.SetErr(&progress)

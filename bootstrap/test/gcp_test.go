@@ -71,6 +71,8 @@ func startGCP(t *testing.T) *simulator {
 		return running
 	})
 	handle("POST "+region+"/operations/op/wait", func(*http.Request) any { return compute.Operation{Status: "DONE", Error: operation()} })
+	records := &zone{}
+	mux.Handle("/dns/", records.cloudDNSAPI())
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 
@@ -84,6 +86,7 @@ func startGCP(t *testing.T) *simulator {
 		f(addresses[name])
 	}
 	return &simulator{
+		zones: command.Zones{CloudDNS: gcp.Connector{Endpoint: server.URL}.Zone}, records: records,
 		clouds: command.Clouds{cluster.GCP: gcp.Connector{Endpoint: server.URL}.Connect},
 		status: "type: GCP, gcp: {projectID: own, region: europe-west1}", config: "gcp: {networkProjectID: host, controlPlaneSubnet: nodes}",
 		secret: map[string]string{"service_account.json": account}, password: strings.Split(keyPEM, "\n")[1],

@@ -37,7 +37,8 @@ type Publisher interface {
 	// Get returns the record of a name. For a name without an owner, it may omit the targets if Set
 	// checks that there are none.
 	Get(ctx context.Context, name string) (Record, error)
-	// Set atomically replaces current, which Get returned, with desired.
+	// Set atomically replaces current, which Get returned, with desired. If the server has no
+	// transactions, Set creates the owner record first and deletes it last.
 	Set(ctx context.Context, current, desired Record) error
 }
 

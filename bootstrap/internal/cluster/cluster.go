@@ -119,6 +119,16 @@ func Load(installDir string, flags Cluster) (*Cluster, error) {
 	return c, nil
 }
 
+// ForCloud returns c without its credentials file, unless that file is for platform. A
+// cluster's DNS zone can be in another cloud.
+func (c *Cluster) ForCloud(platform Platform) *Cluster {
+	out := *c
+	if c.Platform != platform {
+		out.CredentialsFile = ""
+	}
+	return &out
+}
+
 // fill sets an unset field to the first value that is not zero.
 func fill[T comparable](field *T, values ...T) { *field = cmp.Or(*field, cmp.Or(values...)) }
 

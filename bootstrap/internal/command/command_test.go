@@ -27,7 +27,7 @@ const (
 // run runs the command without clouds, so it panics if the command does not stay offline.
 func run(t *testing.T, args string) (stdout, stderr string, err error) {
 	var out, progress strings.Builder
-	root := NewRoot(nil, nil)
+	root := NewRoot(nil, Zones{})
 	root.SetArgs(strings.Fields(args))
 	root.SetOut(&out)
 	root.SetErr(&progress)

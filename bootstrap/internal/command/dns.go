@@ -22,8 +22,13 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 )
 
-// Route53 returns the publisher of a hosted zone. roleARN and externalID can be empty.
-type Route53 func(ctx context.Context, c *cluster.Cluster, hostedZoneID, roleARN, externalID string) (dns.Publisher, error)
+// Zones holds, for each cloud's DNS service, a function that returns the publisher of a zone.
+type Zones struct {
+	// Route53 accepts an empty roleARN and externalID.
+	Route53  func(ctx context.Context, c *cluster.Cluster, hostedZoneID, roleARN, externalID string) (dns.Publisher, error)
+	AzureDNS func(ctx context.Context, c *cluster.Cluster, zoneID string) (dns.Publisher, error)
+	CloudDNS func(ctx context.Context, c *cluster.Cluster, project, managedZone string) (dns.Publisher, error)
+}
 
 // The views of the DNS. A cluster has a public and a private one, or a single one for all clients.
 const publicView, privateView, singleView = "public", "private", "single"
@@ -58,7 +63,7 @@ type dnsCommand struct {
 	bootstrap []string
 }
 
-func newDNS(clouds Clouds, route53 Route53) *cobra.Command {
+func newDNS(clouds Clouds, zones Zones) *cobra.Command {
 	parent := &cobra.Command{
 		Use:   "dns",
 		Short: "Print, verify or apply the API's DNS records",
@@ -75,7 +80,7 @@ bootstrap host is gone.`,
 	parent.AddCommand(printer.bindDNS(&cobra.Command{
 		Use: "print", Short: "Print the records",
 		Example: "  fairlead-bootstrap dns print --install-dir install --stage 1 --bootstrap-address 10.0.0.5",
-	}, nil), newDNSVerify(clouds), newDNSApply(clouds, route53))
+	}, nil), newDNSVerify(clouds), newDNSApply(clouds, zones))
 	return parent
 }
 
@@ -173,9 +178,11 @@ type publisherFlags struct {
 	powerDNS                          powerdns.Publisher
 	zone, secretFile                  string
 	hostedZoneID, roleARN, externalID string
+	azureZoneID                       string
+	gcpProject, gcpZone               string
 }
 
-func newDNSApply(clouds Clouds, route53 Route53) *cobra.Command {
+func newDNSApply(clouds Clouds, zones Zones) *cobra.Command {
 	d := &dnsCommand{invocation: invocation{clouds: clouds}}
 	cmd := &cobra.Command{
 		Use:   "apply",
@@ -199,12 +206,16 @@ A TXT record marks each name. The command changes nothing if a name has records 
 	f.StringVar(&p.hostedZoneID, "route53-zone-id", "", "ID of a Route 53 hosted zone")
 	f.StringVar(&p.roleARN, "route53-role-arn", "", "role to assume for the hosted zone")
 	f.StringVar(&p.externalID, "route53-external-id", "", "external ID that the role requires")
-	cmd.MarkFlagsOneRequired("rfc2136-server", "powerdns-url", "route53-zone-id")
-	cmd.MarkFlagsMutuallyExclusive("rfc2136-server", "powerdns-url", "route53-zone-id")
+	f.StringVar(&p.azureZoneID, "azure-dns-zone-id", "", "resource ID of a public or private Azure DNS zone")
+	f.StringVar(&p.gcpZone, "gcp-dns-zone", "", "name of a public or private Cloud DNS managed zone")
+	f.StringVar(&p.gcpProject, "gcp-dns-project", "", "project of the managed zone (default: the cluster's)")
+	servers := []string{"rfc2136-server", "powerdns-url", "route53-zone-id", "azure-dns-zone-id", "gcp-dns-zone"}
+	cmd.MarkFlagsOneRequired(servers...)
+	cmd.MarkFlagsMutuallyExclusive(servers...)
 	cmd.MarkFlagsRequiredTogether("rfc2136-server", "rfc2136-user")
 	d.addDryRunFlag(cmd)
 	return d.bindDNS(cmd, func(ctx context.Context, records []record) error {
-		publisher, err := p.publisher(ctx, d.cluster, route53, records)
+		publisher, err := p.publisher(ctx, d.cluster, zones, records)
 		if err != nil {
 			return err
 		}
@@ -236,9 +247,14 @@ A TXT record marks each name. The command changes nothing if a name has records 
 	})
 }
 
-func (p *publisherFlags) publisher(ctx context.Context, c *cluster.Cluster, route53 Route53, records []record) (dns.Publisher, error) {
-	if p.hostedZoneID != "" {
-		return route53(ctx, c, p.hostedZoneID, p.roleARN, p.externalID)
+func (p *publisherFlags) publisher(ctx context.Context, c *cluster.Cluster, zones Zones, records []record) (dns.Publisher, error) {
+	switch {
+	case p.hostedZoneID != "":
+		return zones.Route53(ctx, c.ForCloud(cluster.AWS), p.hostedZoneID, p.roleARN, p.externalID)
+	case p.azureZoneID != "":
+		return zones.AzureDNS(ctx, c.ForCloud(cluster.Azure), p.azureZoneID)
+	case p.gcpZone != "":
+		return zones.CloudDNS(ctx, c.ForCloud(cluster.GCP), cmp.Or(p.gcpProject, c.GCP.Project), p.gcpZone)
 	}
 	for _, r := range records {
 		if !strings.HasSuffix("."+r.Name, "."+p.zone) {

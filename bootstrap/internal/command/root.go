@@ -26,7 +26,7 @@ import (
 type Clouds map[cluster.Platform]func(context.Context, *cluster.Cluster) (address.Cloud, error)
 
 // NewRoot returns the fairlead-bootstrap command.
-func NewRoot(clouds Clouds, route53 Route53) *cobra.Command {
+func NewRoot(clouds Clouds, zones Zones) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "fairlead-bootstrap",
 		Short: "Install clusters whose API load balancers are Kubernetes Services",
@@ -38,7 +38,7 @@ that platform's flags. Flags override the install directory.`,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.AddCommand(newReserve(clouds), newRelease(clouds), newRender(clouds), newDNS(clouds, route53), newWait(clouds), newCheck(clouds), newPublish(clouds), newUnpublish(clouds))
+	root.AddCommand(newReserve(clouds), newRelease(clouds), newRender(clouds), newDNS(clouds, zones), newWait(clouds), newCheck(clouds), newPublish(clouds), newUnpublish(clouds))
 	return root
 }
 

@@ -62,10 +62,7 @@ func Route53(ctx context.Context, c *cluster.Cluster, hostedZoneID, roleARN, ext
 }
 
 func loadConfig(ctx context.Context, c *cluster.Cluster) (cfg aws.Config, err error) {
-	var secret map[string]string
-	if c.Platform == cluster.AWS { // On other platforms, the file has another cloud's credentials.
-		secret, err = c.Credentials("aws_access_key_id", "aws_secret_access_key")
-	}
+	secret, err := c.Credentials("aws_access_key_id", "aws_secret_access_key")
 	if err != nil {
 		return aws.Config{}, err
 	}

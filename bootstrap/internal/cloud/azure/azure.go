@@ -1,4 +1,4 @@
-// Package azure reserves addresses on Azure.
+// Package azure reserves addresses and writes DNS records on Azure.
 //
 // Azure has no resource that reserves a private address. This package holds one as a frontend of
 // the internal load balancer, which the cloud controller manager then reuses for the Services.
@@ -51,12 +51,6 @@ type cloud struct {
 
 // Connect authenticates with the cluster's credentials file or the SDK's default credential chain.
 func (o Connector) Connect(ctx context.Context, c *cluster.Cluster) (address.Cloud, error) {
-	environment, ok := map[string]azcloud.Configuration{
-		"AzurePublicCloud": azcloud.AzurePublic, "AzureUSGovernmentCloud": azcloud.AzureGovernment, "AzureChinaCloud": azcloud.AzureChina,
-	}[c.Azure.Cloud]
-	if !ok {
-		return nil, fmt.Errorf("the Azure cloud %q is not supported: correct --azure-cloud, or reserve the addresses yourself and pass them to render", c.Azure.Cloud)
-	}
 	secret, err := c.Credentials()
 	if err != nil {
 		return nil, err
@@ -65,22 +59,11 @@ func (o Connector) Connect(ctx context.Context, c *cluster.Cluster) (address.Clo
 	if subscription == "" || c.Region == "" {
 		return nil, errors.New("the Azure subscription or region is unknown: set --azure-subscription and --region")
 	}
-	options := azcore.ClientOptions{Cloud: environment, Transport: o.Transport}
-	var credential azcore.TokenCredential
-	fix := "check " + c.CredentialsFile
-	if password := secret["azure_client_secret"]; password != "" {
-		credential, err = azidentity.NewClientSecretCredential(secret["azure_tenant_id"], secret["azure_client_id"], password, &azidentity.ClientSecretCredentialOptions{ClientOptions: options})
-	} else {
-		fix = `run "az login", or set AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET`
-		credential, err = azidentity.NewDefaultAzureCredential(&azidentity.DefaultAzureCredentialOptions{ClientOptions: options})
-	}
-	if err == nil {
-		_, err = credential.GetToken(ctx, policy.TokenRequestOptions{Scopes: []string{environment.Services[azcloud.ResourceManager].Audience + "/.default"}})
-	}
+	credential, options, err := o.authenticate(ctx, c, secret)
 	if err != nil {
-		return nil, fmt.Errorf("failed to authenticate to Azure: %s: %w", fix, err)
+		return nil, err
 	}
-	clients, err := armnetwork.NewClientFactory(subscription, credential, &arm.ClientOptions{ClientOptions: options})
+	clients, err := armnetwork.NewClientFactory(subscription, credential, options)
 	if err != nil {
 		return nil, err
 	}
@@ -95,6 +78,36 @@ func (o Connector) Connect(ctx context.Context, c *cluster.Cluster) (address.Clo
 		internal: internal, internalID: id(c.Azure.ResourceGroup, "loadBalancers/"+internal),
 		subnetID: id(c.Azure.NetworkResourceGroup, "virtualNetworks/"+c.Azure.VirtualNetwork+"/subnets/"+c.Subnet),
 	}, nil
+}
+
+// authenticate uses the service principal in secret, or else the SDK's default credential chain.
+func (o Connector) authenticate(
+	ctx context.Context, c *cluster.Cluster, secret map[string]string,
+) (azcore.TokenCredential, *arm.ClientOptions, error) {
+	environment, ok := map[string]azcloud.Configuration{
+		"AzurePublicCloud": azcloud.AzurePublic, "AzureUSGovernmentCloud": azcloud.AzureGovernment, "AzureChinaCloud": azcloud.AzureChina,
+	}[c.Azure.Cloud]
+	if !ok {
+		return nil, nil, fmt.Errorf("the Azure cloud %q is not supported: correct --azure-cloud, or reserve the addresses yourself and pass them to render", c.Azure.Cloud)
+	}
+
+	options := azcore.ClientOptions{Cloud: environment, Transport: o.Transport}
+	var credential azcore.TokenCredential
+	var err error
+	fix := "check " + c.CredentialsFile
+	if password := secret["azure_client_secret"]; password != "" {
+		credential, err = azidentity.NewClientSecretCredential(secret["azure_tenant_id"], secret["azure_client_id"], password, &azidentity.ClientSecretCredentialOptions{ClientOptions: options})
+	} else {
+		fix = `run "az login", or set AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET`
+		credential, err = azidentity.NewDefaultAzureCredential(&azidentity.DefaultAzureCredentialOptions{ClientOptions: options})
+	}
+	if err == nil {
+		_, err = credential.GetToken(ctx, policy.TokenRequestOptions{Scopes: []string{environment.Services[azcloud.ResourceManager].Audience + "/.default"}})
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("failed to authenticate to Azure: %s: %w", fix, err)
+	}
+	return credential, &arm.ClientOptions{ClientOptions: options}, nil
 }
 
 // HasOutbound reports whether the control plane's subnet has a NAT gateway or a default route.

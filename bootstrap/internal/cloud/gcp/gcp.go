@@ -1,4 +1,4 @@
-// Package gcp reserves regional addresses on Google Cloud.
+// Package gcp reserves regional addresses and writes DNS records on Google Cloud.
 package gcp
 
 import (
@@ -46,12 +46,9 @@ func (o Connector) Connect(ctx context.Context, c *cluster.Cluster) (address.Clo
 	if c.GCP.Project == "" || c.Region == "" {
 		return nil, errors.New("the GCP project or region is unknown: set --gcp-project and --region")
 	}
-	tokens, err := tokenSource(ctx, c)
+	tokens, err := authenticate(ctx, c, compute.ComputeScope)
 	if err != nil {
 		return nil, err
-	}
-	if _, err := tokens.Token(); err != nil {
-		return nil, fmt.Errorf("failed to authenticate to GCP: check %s: %w", cmp.Or(c.CredentialsFile, "the Application Default Credentials"), err)
 	}
 	api, err := compute.NewService(ctx, option.WithTokenSource(tokens), option.WithEndpoint(o.Endpoint))
 	if err != nil {
@@ -63,19 +60,31 @@ func (o Connector) Connect(ctx context.Context, c *cluster.Cluster) (address.Clo
 	}, nil
 }
 
-func tokenSource(ctx context.Context, c *cluster.Cluster) (oauth2.TokenSource, error) {
+// authenticate fetches a first token, so that an error names the credentials as its cause.
+func authenticate(ctx context.Context, c *cluster.Cluster, scope string) (oauth2.TokenSource, error) {
+	tokens, err := tokenSource(ctx, c, scope)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := tokens.Token(); err != nil {
+		return nil, fmt.Errorf("failed to authenticate to GCP: check %s: %w", cmp.Or(c.CredentialsFile, "the Application Default Credentials"), err)
+	}
+	return tokens, nil
+}
+
+func tokenSource(ctx context.Context, c *cluster.Cluster, scope string) (oauth2.TokenSource, error) {
 	secret, err := c.Credentials(credentialsKey)
 	if err != nil {
 		return nil, err
 	}
 	if secret == nil {
-		tokens, err := google.DefaultTokenSource(ctx, compute.ComputeScope)
+		tokens, err := google.DefaultTokenSource(ctx, scope)
 		if err != nil {
 			return nil, fmt.Errorf(`found no GCP credentials: set GOOGLE_APPLICATION_CREDENTIALS, or run "gcloud auth application-default login": %w`, err)
 		}
 		return tokens, nil
 	}
-	config, err := google.JWTConfigFromJSON([]byte(secret[credentialsKey]), compute.ComputeScope)
+	config, err := google.JWTConfigFromJSON([]byte(secret[credentialsKey]), scope)
 	if err != nil {
 		// The parser's error can quote the key.
 		return nil, fmt.Errorf("%s: data.%s is not a service account key: correct the file, or remove it to use Application Default Credentials", c.CredentialsFile, credentialsKey)
