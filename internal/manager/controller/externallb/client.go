@@ -1,0 +1,197 @@
+package externallb
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/policy"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const (
+	// proxyProtocolRecord is the annotation that holds a Service's ExternalProxyProtocol as JSON.
+	proxyProtocolRecord = "fairlead.dev/accepted-proxy-protocol"
+	// clientRecheckInterval is how often a Service with the PROXY protocol must be reconciled. The manager
+	// polls, because watching Nodes is an optional permission.
+	clientRecheckInterval = 15 * time.Second
+)
+
+// These are the values of spec.external.clientUnknown. Tenants read them, so they name no Node or Tenant.
+const (
+	clientPending = "the external load balancer has no address yet"
+	clientHidden  = "the external load balancer hides it; ask the hub administrator for one that preserves it " +
+		"(the AddressPool's clientAddress) or, for HTTP, a new one with proxyProtocol"
+	clientMasqueraded = "the hub's Service does not have externalTrafficPolicy Local; ask the hub administrator to find what changes it"
+	clientNoHeader    = "the hub's Service lacks its PROXY protocol annotations; ask the hub administrator to find what changes them"
+	clientForgeable   = "%s could forge it; ask the hub administrator to narrow the AddressPool's proxyProtocol.trustedProxies"
+)
+
+// recordedProxyProtocol returns nil if the Service does not use the PROXY protocol.
+func recordedProxyProtocol(service *corev1.Service) *v1alpha1.ExternalProxyProtocol {
+	recorded := &v1alpha1.ExternalProxyProtocol{}
+	if json.Unmarshal([]byte(service.Annotations[proxyProtocolRecord]), recorded) != nil || len(recorded.TrustedProxies) == 0 {
+		return nil
+	}
+	return recorded
+}
+
+// setProxyProtocol annotates a Service that is to use the PROXY protocol. It does nothing if p is nil.
+// For an existing Service, p is the result of keptProxyProtocol.
+func setProxyProtocol(service *corev1.Service, p *v1alpha1.ExternalProxyProtocol) {
+	if p == nil {
+		return
+	}
+	for key, value := range p.Annotations {
+		metav1.SetMetaDataAnnotation(&service.ObjectMeta, key, value)
+	}
+	record, _ := json.Marshal(p) // It has only strings.
+	metav1.SetMetaDataAnnotation(&service.ObjectMeta, proxyProtocolRecord, string(record))
+}
+
+// keptProxyProtocol returns the settings for an existing Service, or nil. Only trustedProxies follows the
+// pool. No load balancer reports when it starts or stops sending the header, and while proxies expect one
+// that it does not send, every client can write its own.
+func keptProxyProtocol(settings *v1alpha1.ExternalLoadBalancer, service *corev1.Service) *v1alpha1.ExternalProxyProtocol {
+	kept := recordedProxyProtocol(service)
+	if kept != nil && settings.ProxyProtocol != nil {
+		kept.TrustedProxies = slices.Clone(settings.ProxyProtocol.TrustedProxies)
+	}
+	return kept
+}
+
+// clientChecker decides whether proxies can tell the clients' addresses. It is safe for concurrent use.
+type clientChecker struct {
+	// cache reads Tenants, and api reads Nodes.
+	cache, api client.Reader
+
+	mu       sync.Mutex
+	networks []untrustedNetwork
+	readAt   time.Time
+}
+
+// untrustedNetwork has hosts that must not be able to claim a client's address.
+type untrustedNetwork struct {
+	prefix netip.Prefix
+	// hosts describes them in a message.
+	hosts string
+}
+
+// describe sets ProxyProtocolFrom and ClientUnknown for a Service as the API server has it, which may be nil.
+// If it sets ProxyProtocolFrom, the caller must call it again after clientRecheckInterval.
+func (c *clientChecker) describe(
+	ctx context.Context, settings *v1alpha1.ExternalLoadBalancer, service *corev1.Service, out *v1alpha1.AddressExternal,
+) error {
+	out.ProxyProtocolFrom = nil
+	out.ClientUnknown = clientPending
+	if service == nil {
+		return nil
+	}
+
+	header := keptProxyProtocol(settings, service)
+	if header == nil {
+		out.ClientUnknown = whySourceIsHidden(settings, service)
+		return nil
+	}
+
+	networks, err := c.untrustedNetworks(ctx)
+	if err != nil {
+		return err
+	}
+	out.ProxyProtocolFrom = header.TrustedProxies
+	out.ClientUnknown = whyHeaderIsForgeable(header, service, networks)
+	return nil
+}
+
+// whySourceIsHidden returns "" if packets have the client's source address.
+func whySourceIsHidden(settings *v1alpha1.ExternalLoadBalancer, service *corev1.Service) string {
+	isProxied := func(in corev1.LoadBalancerIngress) bool {
+		return in.IP == "" || in.IPMode != nil && *in.IPMode != corev1.LoadBalancerIPModeVIP
+	}
+	ingress := service.Status.LoadBalancer.Ingress
+
+	switch {
+	case service.Spec.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal:
+		return clientMasqueraded
+	case settings.ClientAddress == v1alpha1.ClientAddressPreserved:
+		return ""
+	case settings.ClientAddress == v1alpha1.ClientAddressHidden || slices.ContainsFunc(ingress, isProxied):
+		return clientHidden
+	case len(ingress) == 0:
+		return clientPending
+	}
+	return ""
+}
+
+// whyHeaderIsForgeable returns "" if only the load balancer can send a PROXY header. The traffic policy does
+// not matter, because a masqueraded connection comes from a Node, which is not trusted.
+func whyHeaderIsForgeable(header *v1alpha1.ExternalProxyProtocol, service *corev1.Service, networks []untrustedNetwork) string {
+	for key, value := range header.Annotations {
+		if service.Annotations[key] != value {
+			return clientNoHeader
+		}
+	}
+
+	trusted := validPrefixes(header.TrustedProxies)
+	for _, network := range networks {
+		if slices.ContainsFunc(trusted, network.prefix.Overlaps) {
+			return fmt.Sprintf(clientForgeable, network.hosts)
+		}
+	}
+	return ""
+}
+
+// untrustedNetworks ignores TargetGroups, with which one tenant could close the restricted Routes of all.
+func (c *clientChecker) untrustedNetworks(ctx context.Context) ([]untrustedNetwork, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.readAt) < clientRecheckInterval {
+		return c.networks, nil
+	}
+
+	nodes := &corev1.NodeList{}
+	if err := c.api.List(ctx, nodes); err != nil {
+		return nil, fmt.Errorf("listing the hub's Nodes: %w", err)
+	}
+	tenants := &v1alpha1.TenantList{}
+	if err := c.cache.List(ctx, tenants, client.UnsafeDisableDeepCopy); err != nil {
+		return nil, fmt.Errorf("listing Tenants: %w", err)
+	}
+
+	var networks []untrustedNetwork
+	for node := range policy.Items(nodes.Items) {
+		for _, address := range node.Status.Addresses {
+			if a, err := netip.ParseAddr(address.Address); err == nil {
+				networks = append(networks, untrustedNetwork{netip.PrefixFrom(a, a.BitLen()), "the hub's Nodes"})
+			}
+		}
+		for _, p := range validPrefixes(node.Spec.PodCIDRs) {
+			networks = append(networks, untrustedNetwork{p, "the hub's Pods"})
+		}
+	}
+	for tenant := range policy.Items(tenants.Items) {
+		for _, p := range policy.TargetRanges(tenant) {
+			networks = append(networks, untrustedNetwork{p, "hosts in a Tenant's targetCIDRs"})
+		}
+	}
+
+	c.networks = networks
+	c.readAt = time.Now()
+	return networks, nil
+}
+
+func validPrefixes(cidrs []string) (prefixes []netip.Prefix) {
+	for _, text := range cidrs {
+		if p, err := netip.ParsePrefix(text); err == nil {
+			prefixes = append(prefixes, p)
+		}
+	}
+	return prefixes
+}
