@@ -253,6 +253,9 @@ type Frontend struct {
 	Shared bool
 	// TrustedProxies is nil unless Mode is set.
 	TrustedProxies *TrustedProxies
+	// ClientUnknown says why the clients' addresses are unknown, if they are and Mode is set. Sources already
+	// accounts for it. See Route.ForUnknownClients.
+	ClientUnknown string
 	// AllowUnderscoresInHeaders is true if Mode is set, and Ingresses get header names with HyphenSubstitutes.
 	AllowUnderscoresInHeaders bool
 	// AffinityTimeout is how long a client sticks to its target if the Pool uses HashClientIP.

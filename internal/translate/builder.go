@@ -22,6 +22,9 @@ type Builder struct {
 	namespaces  map[string]*namespace
 	allocations *allocationIndex
 	targetRules targetRules
+	public      publicSockets
+	// clientSources has an entry for each Address behind an external load balancer.
+	clientSources map[string]clientSource
 	// delegations caches the hostname delegations. It is nil if they must be computed.
 	delegations policy.Delegations
 	// dirty holds the namespaces that the next call to Config must rebuild.
@@ -43,6 +46,7 @@ func New(opts Options) *Builder {
 		namespaces: map[string]*namespace{}, allocations: newAllocationIndex(opts.ProxyPool, opts.Addresses), dirty: map[string]*namespace{},
 		targetRules: targetRules{addresses: map[string]netip.Addr{}, allocated: map[netip.Addr]int{}, users: map[netip.Addr][]*namespace{}, stale: map[string]*namespace{}},
 		config:      &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}, dirtyPermissions: map[string]bool{},
+		public: newPublicSockets(), clientSources: map[string]clientSource{},
 	}
 }
 
@@ -81,6 +85,8 @@ func (b *Builder) update(o metav1.Object, deleted bool) {
 			return
 		}
 		b.targetRules.setAddress(o.Name, nilIf(deleted, o), b.opts.Addresses)
+		b.setPublicSockets(o.Name, nilIf(deleted, o))
+		b.setClientSource(o.Name, nilIf(deleted, o))
 		for h := range b.allocations.set(o.Name, nilIf(deleted, o)) {
 			if n := b.namespaces[h.namespace]; n != nil && n.loadBalancers[h.name] != nil {
 				n.dirty[h.name] = true
@@ -288,6 +294,7 @@ func (b *Builder) syncLoadBalancer(n *namespace, name string, d *delta) {
 				in.sockets = b.allocations.socketsOf(holder{n.name, name})
 			}
 			next = translateLoadBalancer(in, problems)
+			b.identifyClients(l.object, &next)
 		}
 	}
 	frontends, pools, problems := next.reuse(&l.outputs)

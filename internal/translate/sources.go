@@ -20,13 +20,10 @@ func (s sources) blocksAll(f family) bool { return s[f] != nil && len(s[f]) == 0
 // a multicast address, which no client can have. Omitting the frontend instead would let its
 // connections drain.
 func (s sources) forAddress(a netip.Addr) []netip.Prefix {
-	switch f := familyOf(a); {
-	case !s.blocksAll(f):
+	if f := familyOf(a); !s.blocksAll(f) {
 		return s[f]
-	case a.Is4():
-		return []netip.Prefix{netip.MustParsePrefix("224.0.0.0/32")}
 	}
-	return []netip.Prefix{netip.MustParsePrefix("ff00::/128")}
+	return lb.NoClients(a)
 }
 
 // parseSources parses a LoadBalancer's spec.sourceRanges. An empty list allows all clients. If the

@@ -239,6 +239,8 @@ type checkedGroup struct {
 	onHost []netip.Addr
 	// removed lists the other targets.
 	removed []lb.ForbiddenTarget
+	// hubNodes lists the addresses of the proxy's host and of the hub's Nodes, permitted or not.
+	hubNodes []netip.Addr
 }
 
 // groupUse holds the properties of a pool that determine which targets of its group are permitted.
@@ -251,6 +253,8 @@ type groupUse struct {
 	kubelet bool
 	// remoteOnly is the result of missesLocalNodePort.
 	remoteOnly bool
+	// publicPort is the result of publicSockets.reachedBy.
+	publicPort bool
 }
 
 // narrowedID returns the ID of the group without its forbidden targets.
@@ -262,17 +266,25 @@ func (u groupUse) narrowedID() lb.GroupID {
 	if u.remoteOnly {
 		id += "|remote"
 	}
+	if u.publicPort {
+		id += "|public"
+	}
 	return lb.GroupID(id)
 }
 
 // checkGroup returns g itself, or a copy that lacks the forbidden targets.
 func (b *Builder) checkGroup(n *namespace, g *lb.Group, use groupUse) checkedGroup {
 	out, ranges := checkedGroup{group: g}, classAllowlist(b.classes[use.class], n.name)
+	isHubNode := b.hubNodeFinder()
 	for i, m := range g.Targets {
 		a, reason, why := m.Address, clusterv1.ReasonTargetNotAllowed, ""
 		user, claim := b.claimant(n, m)
 		forTenant := n.tenant != nil || user != n.name
 		isLocal := b.isOwnAddress(a) || b.targetRules.local.Contains(a)
+		onHub := b.isOwnAddress(a) || isHubNode(user, a)
+		if onHub {
+			out.hubNodes = append(out.hubNodes, a)
+		}
 		switch {
 		case !forTenant && !ranges.allows(a):
 			why = "is outside the ranges allowed for this namespace; ask the hub administrator to add it to the class's spec.proxy.targetRanges"
@@ -281,7 +293,9 @@ func (b *Builder) checkGroup(n *namespace, g *lb.Group, use groupUse) checkedGro
 		case use.remoteOnly && b.isOwnAddress(a):
 			reason, why = clusterv1.ReasonNotSupported, causeLocalNodePort
 		case slices.ContainsFunc(b.opts.AllowTargets, func(p netip.Prefix) bool { return p.Contains(a) }):
-		case b.targetRules.isLoadBalancerAddress(a) && !b.isOwnAddress(a):
+		case onHub && use.publicPort:
+			why = "belongs to a Node of the hub, where this target port or health check port leads to a load balancer; use another port"
+		case b.targetRules.isLoadBalancerAddress(a) && !b.isOwnAddress(a), b.public.hasAddress(a) && !onHub:
 			why = "belongs to a load balancer; use another address, or ask the hub administrator to allow it (--allow-targets)"
 		case isSensitive(a):
 			if !forTenant && ranges.unrestricted { // Otherwise, an allowed range names it explicitly.
@@ -330,6 +344,7 @@ func withAllTargets(p *lb.Pool) *lb.Pool {
 
 // permitted returns n.snapshot without the targets that this proxy must not connect to.
 func (b *Builder) permitted(n *namespace) *lb.Snapshot {
+	delete(b.public.hubUsers, n.name)
 	s, old := n.snapshot, cmp.Or(n.served, &lb.Snapshot{})
 	if s == nil {
 		return nil
@@ -354,6 +369,11 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 	narrow := func(p *lb.Pool, class string, protocol lb.Protocol, object, whole lb.ObjectRef, remoteOnly bool) (onHost []netip.Addr) {
 		use := groupUse{group: p.Group, class: class, allowHost: true, kubelet: reachesKubelet(p, protocol), remoteOnly: remoteOnly}
 		c := check(use)
+		if len(c.hubNodes) > 0 {
+			b.public.hubUsers[n.name] = n
+			use.publicPort = b.public.reachedBy(p, protocol, c.hubNodes)
+			c = check(use)
+		}
 		if len(c.onHost) > 0 {
 			forTenant := n.tenant != nil || slices.ContainsFunc(c.group.Targets, func(m lb.Target) bool { return n.copiedFrom(m) != "" })
 			discards := p.Port == lb.DiscardPort && n.isHubCluster()

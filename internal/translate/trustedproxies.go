@@ -52,7 +52,12 @@ func trustedProxies(class *v1alpha1.LoadBalancerClass) (*lb.TrustedProxies, erro
 	case !addressHeaderPattern.MatchString(header) || slices.Contains(reservedAddressHeaders, header):
 		return nil, fmt.Errorf("clientAddressHeader cannot be %q; use a header that holds only an address, such as CF-Connecting-IP", in.ClientAddressHeader)
 	}
-	return &lb.TrustedProxies{Ranges: ranges.forBothFamilies(), Header: header, ProxyProtocol: in.AcceptProxyProtocol}, nil
+
+	trusted := &lb.TrustedProxies{Ranges: ranges.forBothFamilies(), Header: header}
+	if in.AcceptProxyProtocol {
+		trusted.ProxyProtocolFrom = trusted.Ranges
+	}
+	return trusted, nil
 }
 
 // forBothFamilies returns the Sources of a frontend behind a proxy, whose clients can have either IP family.

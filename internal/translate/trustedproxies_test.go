@@ -29,9 +29,9 @@ func TestTrustedProxiesApplyOnlyToHTTPPorts(t *testing.T) {
 		want     string
 	}{
 		"none":           {settings{Domain: "lb.test"}, "<nil>"},
-		"both families":  {settings{TrustedProxies: []string{"2001:db8::/32", "::ffff:198.51.100.9/120"}}, "&{[198.51.100.0/24 2001:db8::/32]  false}"},
-		"all settings":   {settings{TrustedProxies: cdn, ClientAddressHeader: "X-Real-IP", AcceptProxyProtocol: true}, "&{[198.51.100.0/24] x-real-ip true}"},
-		"default header": {settings{TrustedProxies: cdn, ClientAddressHeader: "X-Forwarded-For"}, "&{[198.51.100.0/24]  false}"},
+		"both families":  {settings{TrustedProxies: []string{"2001:db8::/32", "::ffff:198.51.100.9/120"}}, "&{[198.51.100.0/24 2001:db8::/32]  []}"},
+		"all settings":   {settings{TrustedProxies: cdn, ClientAddressHeader: "X-Real-IP", AcceptProxyProtocol: true}, "&{[198.51.100.0/24] x-real-ip [198.51.100.0/24]}"},
+		"default header": {settings{TrustedProxies: cdn, ClientAddressHeader: "X-Forwarded-For"}, "&{[198.51.100.0/24]  []}"},
 		"invalid range":  {settings{TrustedProxies: []string{"198.51.100.1"}}, rejected},
 		"everyone":       {settings{TrustedProxies: []string{"0.0.0.0/0"}}, rejected},
 		"no ranges":      {settings{AcceptProxyProtocol: true}, rejected},

@@ -121,8 +121,8 @@ const (
 	// ReasonNotServed: no port is served, or a required IP family has no served port; see
 	// status.ports or the message for the cause and fix.
 	ReasonNotServed = "NotServed"
-	// ReasonAllClientsBlocked: no source range is in the load balancer's IP family, so all clients are
-	// blocked; add a range in that family.
+	// ReasonAllClientsBlocked: no source range is in the load balancer's IP family, or an external load
+	// balancer hides the clients from a restriction by address; add a range in that family, or see the message.
 	ReasonAllClientsBlocked = "AllClientsBlocked"
 	// ReasonNoTargets: there is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector.
 	ReasonNoTargets = "NoTargets"

@@ -28,6 +28,8 @@ type compiler struct {
 	// hosts holds the hosts of each listener, and certificates those that were available for them.
 	hosts        map[lb.FrontendID]lb.MergedHosts
 	certificates map[lb.CertificateID]*Certificate
+	// closed holds the Routes of the frontends that do not know their clients.
+	closed map[*lb.Route]closedRoute
 }
 
 // compileInput is what a Config depends on.
@@ -97,6 +99,7 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 	hosts := map[lb.FrontendID]lb.MergedHosts{}
 	attached := map[lb.FrontendID][]lb.Attachment{}
 	sourceRanges := map[lb.TenantID]int{}
+	closer := routeCloser{previous: c.closed, current: map[*lb.Route]closedRoute{}}
 	for _, f := range frontends {
 		bind, ok := c.socket(f.ID)
 		if !ok {
@@ -112,7 +115,7 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 		}
 
 		sourceRanges[f.ID.Tenant] += len(f.Sources)
-		attached[f.ID] = routesOf[parent{f.ID.Tenant, f.ID.LoadBalancer, f.Class}]
+		attached[f.ID] = closer.routesFor(f, routesOf[parent{f.ID.Tenant, f.ID.LoadBalancer, f.Class}])
 		hosts[f.ID] = c.mergeHosts(f, attached[f.ID], toggled)
 		listener := c.listener(f, bind, attached[f.ID], hosts[f.ID].Hosts)
 		out.Listeners = append(out.Listeners, listener)
@@ -126,12 +129,14 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 		}
 	}
 
+	problems = append(problems, closer.problems...)
 	problems = append(problems, missingCertificates(out, attached)...)
 	problems = append(problems, tlsPolicyProblems(out, attached)...)
 
 	c.last = out
 	c.tenants = tenants
 	c.hosts = hosts
+	c.closed = closer.current
 	return out, problems
 }
 
@@ -160,8 +165,12 @@ func missingCertificates(config *Config, attached map[lb.FrontendID][]lb.Attachm
 // trustedProxiesProblem reports a frontend that is not served, because its deny lists would see the address
 // of a proxy.
 func (c *compiler) trustedProxiesProblem(f *lb.Frontend) lb.Problem {
+	alternative := fmt.Sprintf("remove spec.ingress.trustedProxies from the class %q", f.Class)
+	if !f.TrustedProxies.BelievesHeaders() {
+		alternative = "provide an external load balancer without proxyProtocol"
+	}
 	message := fmt.Sprintf("the port is not served because the %s data plane does not support trusted proxies; ask the hub administrator "+
-		"to use Envoy (Helm value envoy.enabled), or to remove spec.ingress.trustedProxies from the class %q", c.support.Dataplane, f.Class)
+		"to use Envoy (Helm value envoy.enabled), or to %s", c.support.Dataplane, alternative)
 	return (&Listener{ID: f.ID}).Problem("NotSupported", message)
 }
 
@@ -183,6 +192,7 @@ func (c *compiler) listener(f *lb.Frontend, bind netip.AddrPort, routes []lb.Att
 		Hosts:   hosts,
 
 		TrustedProxies: f.TrustedProxies,
+		ClientUnknown:  f.ClientUnknown != "",
 	}
 	if next.TLS && c.certificates[lb.DefaultCertificate()] != nil {
 		next.DefaultCertificateWithoutSNI = slices.ContainsFunc(routes, func(a lb.Attachment) bool {
@@ -196,7 +206,8 @@ func (c *compiler) listener(f *lb.Frontend, bind netip.AddrPort, routes []lb.Att
 	// Users of ingress-nginx rely on this default. Gateways need such names, for example for gRPC metadata.
 	next.StrictHeaderNames = !f.AllowUnderscoresInHeaders && !next.ServesGateway()
 
-	sameClients := slices.Equal(previous.Sources, next.Sources) && previous.ReadsRequestsLike(next)
+	sameClients := slices.Equal(previous.Sources, next.Sources) && previous.ReadsRequestsLike(next) &&
+		previous.ClientUnknown == next.ClientUnknown
 	if samePort && sameDefault && sameClients && slices.Equal(previous.Hosts, next.Hosts) {
 		return previous
 	}

@@ -83,7 +83,7 @@ type limitSettings struct {
 	owners map[netip.AddrPort]lb.TenantID
 	// sharing holds the tenants that have a shared listener.
 	sharing map[lb.TenantID]bool
-	// trusted holds the trusted proxies by the local address of each listener.
+	// trusted holds the peers that carry many clients, by the local address of each listener.
 	trusted map[netip.AddrPort]*lb.TrustedProxies
 }
 
@@ -105,6 +105,9 @@ func newLimitSettings(in *lb.Config, c *Config) *limitSettings {
 	for _, l := range c.Listeners {
 		s.owners[l.Bind] = l.ID.Tenant
 		s.trusted[l.Bind] = l.TrustedProxies
+		if l.ClientUnknown && l.TrustedProxies == nil {
+			s.trusted[l.Bind] = &lb.TrustedProxies{Ranges: lb.AllClients()}
+		}
 		if slices.ContainsFunc(l.Hosts, l.IsGuest) {
 			s.owners[l.Bind] = sharedListener
 			s.sharing[l.ID.Tenant] = true

@@ -79,6 +79,8 @@ type Listener struct {
 	// TrustedProxies can be nil. Without TLS, a request from one of them with X-Forwarded-Proto: https
 	// counts as HTTPS, and RedirectToHTTPS does not apply to it.
 	TrustedProxies *lb.TrustedProxies
+	// ClientUnknown is true if any peer may carry many clients. Sources and Hosts already account for it.
+	ClientUnknown bool
 	// StrictHeaderNames removes a client's headers whose names have one of lb.HeaderPunctuation.
 	StrictHeaderNames bool
 	// Hosts is sorted by name. A request uses the host that lb.FindHost returns. It gets status 404 if
@@ -115,7 +117,7 @@ func (l *Listener) Scheme() string {
 // PortFor returns the port that a client connected to with a scheme. If a trusted proxy has ended TLS, its
 // port is assumed to be the standard one.
 func (l *Listener) PortFor(scheme string) int {
-	if scheme == "https" && !l.TLS && l.TrustedProxies != nil {
+	if scheme == "https" && !l.TLS && l.TrustedProxies.BelievesHeaders() {
 		return 443
 	}
 	return int(l.ID.Port)

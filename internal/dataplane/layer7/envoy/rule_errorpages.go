@@ -176,7 +176,7 @@ func errorPageRoute(l *layer7.Listener, rule *lb.Rule) *routev3.Route {
 		}},
 		RequestHeadersToRemove: []string{errorPageHeader},
 	}
-	if l.TrustedProxies != nil {
+	if l.TrustedProxies.BelievesHeaders() {
 		keepClient(route, l.TrustedProxies)
 	}
 	return route

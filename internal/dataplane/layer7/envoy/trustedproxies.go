@@ -69,27 +69,33 @@ func (l *listener) encodeBehindProxies(message *listenerv3.Listener) []byte {
 		return encode(message)
 	}
 
-	if !l.source.TLS {
-		direct := message.FilterChains[0]
-		direct.Name = directChain
-		proxied := proto.CloneOf(direct)
+	if believesScheme(l.source) {
+		proxied := proto.CloneOf(message.FilterChains[0])
 		proxied.Name = proxiedChain
 		for _, filter := range proxied.Filters {
 			keepScheme(filter)
 		}
 
-		message.FilterChains = append(message.FilterChains, proxied, &listenerv3.FilterChain{Name: closeChain})
+		message.FilterChains = append(message.FilterChains, proxied)
 		message.FilterChainMatcher = matchAddress(&inputsv3.SourceIPInput{}, trusted.Ranges, useChain(proxiedChain), useChain(directChain))
 	}
 
-	if trusted.ProxyProtocol {
+	if !l.source.TLS {
+		message.FilterChains[0].Name = directChain
+		message.FilterChains = append(message.FilterChains, &listenerv3.FilterChain{Name: closeChain})
+	}
+
+	if len(trusted.ProxyProtocolFrom) > 0 {
 		// The filter believes every peer, so the matcher closes the connections of the untrusted ones.
 		message.ListenerFilters = slices.Insert(message.ListenerFilters, 0, &listenerv3.ListenerFilter{
 			Name:       "proxy-protocol",
 			ConfigType: &listenerv3.ListenerFilter_TypedConfig{TypedConfig: pack(&proxyprotocolv3.ProxyProtocol{})},
 		})
-		serve := &xdsmatcherv3.Matcher_OnMatch{OnMatch: &xdsmatcherv3.Matcher_OnMatch_Matcher{Matcher: message.FilterChainMatcher}}
-		message.FilterChainMatcher = matchAddress(&inputsv3.DirectSourceIPInput{}, trusted.Ranges, serve, useChain(closeChain))
+		serve := useChain(directChain)
+		if message.FilterChainMatcher != nil {
+			serve = &xdsmatcherv3.Matcher_OnMatch{OnMatch: &xdsmatcherv3.Matcher_OnMatch_Matcher{Matcher: message.FilterChainMatcher}}
+		}
+		message.FilterChainMatcher = matchAddress(&inputsv3.DirectSourceIPInput{}, trusted.ProxyProtocolFrom, serve, useChain(closeChain))
 	}
 	return encode(message)
 }
@@ -125,6 +131,13 @@ func detectClient(hcm *hcmv3.HttpConnectionManager, trusted *lb.TrustedProxies) 
 		return
 	}
 
+	for _, filter := range hcm.HttpFilters {
+		sendAddresses(filter)
+	}
+	if !trusted.BelievesHeaders() {
+		return
+	}
+
 	detection := &xffv3.XffConfig{
 		XffTrustedCidrs: &xffv3.XffTrustedCidrs{Cidrs: cidrRanges(trusted.Ranges)},
 		SkipXffAppend:   wrapperspb.Bool(true),
@@ -143,10 +156,6 @@ func detectClient(hcm *hcmv3.HttpConnectionManager, trusted *lb.TrustedProxies) 
 			headerReplacement("x-forwarded-for", "%REQ("+trusted.Header+")%"),
 			removeMatching(regexMatcher(spellings)))
 		hcm.EarlyHeaderMutationExtensions = slices.Concat(rename, hcm.EarlyHeaderMutationExtensions)
-	}
-
-	for _, filter := range hcm.HttpFilters {
-		sendAddresses(filter)
 	}
 }
 
@@ -205,7 +214,7 @@ func withSentAddresses(ctx context.Context, r access.Request) access.Request {
 }
 
 // believesScheme reports whether a request on a listener without TLS can count as HTTPS.
-func believesScheme(l *layer7.Listener) bool { return l.TrustedProxies != nil && !l.TLS }
+func believesScheme(l *layer7.Listener) bool { return l.TrustedProxies.BelievesHeaders() && !l.TLS }
 
 // useClaimedScheme changes the formats of the proxy headers for a listener that believesScheme.
 func useClaimedScheme(formats map[lb.HeaderValue]string, l *layer7.Listener) {
@@ -234,7 +243,7 @@ func stepsOf(l *layer7.Listener, h *lb.Host) (steps []lb.Step) {
 
 // applyTrustedProxies completes the settings that all tables of a listener share.
 func applyTrustedProxies(table *routev3.RouteConfiguration, l *layer7.Listener) {
-	if l.TrustedProxies == nil {
+	if !l.TrustedProxies.BelievesHeaders() {
 		return
 	}
 	if name := l.TrustedProxies.Header; name != "" {

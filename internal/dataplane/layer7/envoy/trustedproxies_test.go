@@ -16,10 +16,17 @@ import (
 )
 
 func TestProxyProtocolClosesTheConnectionsOfUntrustedPeers(t *testing.T) {
+	t.Run("with a CDN", func(t *testing.T) {
+		checkProxyProtocolPeers(t, &lb.TrustedProxies{Ranges: peerRange, ProxyProtocolFrom: peerRange})
+	})
+	t.Run("without a CDN", func(t *testing.T) { checkProxyProtocolPeers(t, &lb.TrustedProxies{ProxyProtocolFrom: peerRange}) })
+}
+
+func checkProxyProtocolPeers(t *testing.T, trusted *lb.TrustedProxies) {
 	f := newFixture(t)
 	config := f.config(f.host("a.test", f.rule("a", "/")))
 	for _, l := range config.Listeners {
-		l.TrustedProxies = &lb.TrustedProxies{Ranges: peerRange, ProxyProtocol: true}
+		l.TrustedProxies = trusted
 	}
 	expectEqual(t, "problems", applyAndWait(t, f.server, config), "[]")
 	f.checkValid()
@@ -45,7 +52,7 @@ func TestClientHeaderOfTrustedProxiesReplacesXForwardedFor(t *testing.T) {
 
 func TestTrustedProxiesKeepTheAllowListOfTheListener(t *testing.T) {
 	config := &routev3.RouteConfiguration{}
-	applyTrustedProxies(config, &layer7.Listener{Sources: peerRange, TrustedProxies: &lb.TrustedProxies{}})
+	applyTrustedProxies(config, &layer7.Listener{Sources: peerRange, TrustedProxies: &lb.TrustedProxies{Ranges: peerRange}})
 
 	allowed := findAll[*rbacv3.Principal](config)
 	if len(allowed) != 1 || allowed[0].GetRemoteIp().GetAddressPrefix() != "192.0.2.0" {
@@ -61,6 +68,7 @@ func TestOnlyHTTPSThroughATrustedProxySkipsTheRedirect(t *testing.T) {
 		skips   bool
 	}{
 		"no trusted proxy":   {},
+		"PROXY header only":  {proxies: &lb.TrustedProxies{ProxyProtocolFrom: peerRange}},
 		"trusted proxy":      {proxies: trusted, skips: true},
 		"client certificate": {proxies: trusted, auth: &lb.ClientAuth{CABundle: "ca"}},
 	} {

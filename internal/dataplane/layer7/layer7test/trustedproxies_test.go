@@ -183,7 +183,7 @@ func testProxyProtocol(e *env) {
 	// This names the client 192.0.2.7:40000 and the server 203.0.113.80:443.
 	const version2 = "\r\n\r\n\x00\r\nQUIT\n" + "\x21\x11\x00\x0c" + "\xc0\x00\x02\x07" + "\xcb\x00\x71\x50" + "\x9c\x40\x01\xbb"
 
-	e.trust(lb.TrustedProxies{ProxyProtocol: true})
+	e.trust(lb.TrustedProxies{ProxyProtocolFrom: prefixes(trustedAddress + "/32")})
 	e.backend("through", lb.Backend{TLS: true})
 	passthrough := &lb.Host{Name: "p.test", Tenant: tenant, Passthrough: []lb.Share{{Backend: backendID("through"), Weight: 1}}}
 	host := e.hostBehindProxy()
@@ -210,6 +210,17 @@ func testProxyProtocol(e *env) {
 		e.expectFrom(peer{address: untrustedAddress}, "error", url)
 		e.expectFrom(peer{address: trustedAddress}, "error", url)
 	}
+
+	// An external load balancer without a CDN: no client's headers count, not even from the balancer's range.
+	e.plain.TrustedProxies = &lb.TrustedProxies{ProxyProtocolFrom: prefixes(trustedAddress + "/32")}
+	e.secure.TrustedProxies = e.plain.TrustedProxies
+	e.apply(host, passthrough)
+	neighbor := peer{trustedAddress, version1(trustedAddress)}
+	e.expectClient(e.expectFrom(neighbor, "a", "http://a.test/", forged...), trustedAddress, "http", "28080")
+	e.expectAuthenticatorSaw(e.expectFrom(neighbor, "a", "https://a.test/private", forged...), "[127.0.0.2] [28443]")
+	e.expectFrom(peer{trustedAddress, version2}, "a", "http://a.test/allow")
+	e.expectFrom(peer{untrustedAddress, version2}, "error", "http://a.test/")
+	e.expectFrom(peer{trustedAddress, version1("224.0.0.0")}, "error", "http://a.test/") // See lb.NoClients.
 
 	e.secure.Sources = prefixes("192.0.2.0/24")
 	e.apply(host, passthrough)

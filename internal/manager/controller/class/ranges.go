@@ -25,7 +25,9 @@ func (r *Reconciler) addressRanges(ctx context.Context, class *v1alpha1.LoadBala
 
 		// Other hosts can have the addresses of a pool with takeOverOnly, so they remain valid targets.
 		hasOwnRanges := len(pool.Spec.Ranges) > 0 && !pool.Spec.TakeOverOnly
-		if !hasOwnRanges || r.Allocator.CountsOf(name).OutOfRange > 0 {
+		// Other proxy pools need the Addresses to refuse the public addresses as targets.
+		hasPublicAddresses := len(pool.Spec.NAT) > 0 || pool.Spec.ExternalLoadBalancer != nil
+		if !hasOwnRanges || hasPublicAddresses || r.Allocator.CountsOf(name).OutOfRange > 0 {
 			return nil, nil
 		}
 		ranges.Insert(pool.Spec.Ranges...)
