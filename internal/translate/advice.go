@@ -71,6 +71,8 @@ const networkFix = "Check NetworkPolicies, firewalls and return routes between t
 // is one short sentence, because it follows the cause in a condition. The explain command has the rest.
 func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 	switch source := targetSourceOf(l); {
+	case reason == clusterv1.ReasonAllClientsBlocked:
+		return "Otherwise, remove the source ranges."
 	case reason == clusterv1.ReasonForwardingBlocked:
 		return "Check the targets' NetworkPolicies, then ask the hub administrator to check the proxy host's firewall."
 	case reason == clusterv1.ReasonConnectionsBlocked:
