@@ -126,6 +126,11 @@ func (l *Allocations) SetPools(pools []Pool) {
 // IsLeased reports whether a pool's addresses come from DHCP.
 func (l *Allocations) IsLeased(pool string) bool { return l.pools[pool] != nil && l.pools[pool].Leased }
 
+// HasExternalLoadBalancer reports whether a pool's addresses are behind external load balancers.
+func (l *Allocations) HasExternalLoadBalancer(pool string) bool {
+	return l.pools[pool] != nil && l.pools[pool].ExternalLoadBalancer
+}
+
 // LeaseHolders returns the LoadBalancers whose addresses come from DHCP.
 func (l *Allocations) LeaseHolders() (out []Ref) {
 	for _, e := range l.entries {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -95,6 +96,8 @@ type Pool struct {
 	// IPAMFamilies lists the families, IPv4 first, whose addresses come from an IPAM provider instead
 	// of Ranges. See [Allocations.SetSupplied].
 	IPAMFamilies []Family
+	// ExternalLoadBalancer is true if the addresses are internal, and clients reach them through Services of the hub.
+	ExternalLoadBalancer bool
 	// Deleting is true if the AddressPool is being deleted.
 	Deleting bool
 	// ByPort is true if the pool allocates individual ports, so that LoadBalancers share its
@@ -174,6 +177,9 @@ type Entry struct {
 	// Created is the creation time of the Address object, or zero if the object does not exist yet. A
 	// LoadBalancer that has more Addresses than it needs keeps the oldest.
 	Created time.Time
+	// Public and External are read from the Address object. Allocation never changes them.
+	Public   []v1alpha1.PublicAddress
+	External *v1alpha1.AddressExternal
 }
 
 // Key returns the address or port that the entry allocates.
@@ -225,7 +231,8 @@ func (e Entry) Without(r Ref) Entry {
 // Equal reports whether the entries are equal, ignoring Created.
 func (e Entry) Equal(o Entry) bool {
 	return e.Name == o.Name && e.Address == o.Address && e.Port == o.Port && e.Pool == o.Pool && e.ProxyPool == o.ProxyPool && e.Phase == o.Phase &&
-		slices.EqualFunc(e.Holders, o.Holders, equalHolders)
+		slices.EqualFunc(e.Holders, o.Holders, equalHolders) &&
+		slices.Equal(e.Public, o.Public) && reflect.DeepEqual(e.External, o.External)
 }
 
 func compareRefs(a, b Ref) int {

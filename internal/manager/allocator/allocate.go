@@ -276,6 +276,7 @@ func (k *Allocator) write(ctx context.Context, name string) (bool, error) {
 	e, known := k.allocations.Get(name)
 	_, pending := k.unwritten[name]
 	r, claims := k.objects[name], k.adopted[name]
+	public, external := k.publicOf(e)
 	k.mu.Unlock()
 	if !known || !pending {
 		return false, nil
@@ -287,6 +288,7 @@ func (k *Allocator) write(ctx context.Context, name string) (bool, error) {
 	case r != nil:
 		written = r.object.DeepCopy()
 		written.Spec = toSpec(e, written.Spec.ReleasingSince)
+		written.Spec.Public, written.Spec.External = public, external
 		if e.Phase == ipam.Releasing {
 			clearHolderAnnotations(written)
 		}
@@ -296,6 +298,7 @@ func (k *Allocator) write(ctx context.Context, name string) (bool, error) {
 		err = k.Client.Update(ctx, written)
 	case e.Phase == ipam.Allocated:
 		written = &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: toSpec(e, nil)}
+		written.Spec.Public, written.Spec.External = public, external
 		if len(claims) > 0 {
 			setAdoptedFrom(written, claims)
 		}

@@ -127,7 +127,7 @@ func toEntry(a *v1alpha1.Address) (ipam.Entry, error) {
 	}
 	e := ipam.Entry{
 		Name: a.Name, Address: address.Unmap(), Pool: a.Spec.Pool, ProxyPool: a.Spec.ProxyPool, Phase: ipam.Phase(a.Spec.Phase),
-		Created: a.CreationTimestamp.Time,
+		Created: a.CreationTimestamp.Time, Public: a.Spec.Public, External: a.Spec.External,
 	}
 	if w, err := ipam.ParseName(a.Name); err == nil {
 		e.Port = w.Port

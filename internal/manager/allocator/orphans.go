@@ -3,6 +3,7 @@ package allocator
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -58,9 +59,6 @@ func clearHolderAnnotations(a *v1alpha1.Address) {
 // annotate updates annotations of an Address and reports whether they changed. An empty value
 // removes the annotation.
 func (k *Allocator) annotate(ctx context.Context, a *v1alpha1.Address, want map[string]string) (bool, error) {
-	lock := k.stripe(a.Name)
-	lock.Lock()
-	defer lock.Unlock()
 	next, differs := a.DeepCopy(), false
 	for key, value := range want {
 		if next.Annotations[key] == value {
@@ -79,17 +77,32 @@ func (k *Allocator) annotate(ctx context.Context, a *v1alpha1.Address, want map[
 	if !differs {
 		return false, nil
 	}
+	err := k.update(ctx, next)
+	return err == nil, err
+}
+
+// update writes a change that does not affect the allocation.
+func (k *Allocator) update(ctx context.Context, next *v1alpha1.Address) error {
+	lock := k.stripe(next.Name)
+	lock.Lock()
+	defer lock.Unlock()
+	defer k.trackDeletions(next.Name)()
 	if err := k.Client.Update(ctx, next); err != nil {
 		if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
-			if refreshErr := k.refresh(ctx, a.Name); refreshErr != nil {
-				return false, refreshErr
+			if refreshErr := k.refresh(ctx, next.Name); refreshErr != nil {
+				return refreshErr
 			}
 		}
-		return false, fmt.Errorf("annotating address %s: %w", a.Name, err)
+		return fmt.Errorf("updating address %s: %w", next.Name, err)
 	}
+
 	next.ManagedFields = nil
-	k.Observe(next)
-	return true, nil
+	k.mu.Lock()
+	if !slices.Contains(k.inFlight[next.Name], next.UID) {
+		k.observe(next)
+	}
+	k.unlockAndNotify()
+	return nil
 }
 
 // OrphanedInPool returns the Addresses in a pool that are retained for missing LoadBalancers.

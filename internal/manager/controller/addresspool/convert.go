@@ -51,6 +51,7 @@ func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 		}
 	}
 	out.IPAMFamilies = ipamFamilies(p.Spec.IPAM)
+	out.ExternalLoadBalancer = p.Spec.ExternalLoadBalancer != nil
 	out.Deleting = p.DeletionTimestamp != nil
 	out.Leased = p.Spec.DHCP != nil
 	for _, l := range p.Status.Leases {

@@ -1,0 +1,34 @@
+package allocator
+
+import (
+	"context"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ipam"
+	"k8s.io/apimachinery/pkg/api/equality"
+)
+
+// SetPublic writes spec.public and spec.external of an Address, unless the object has changed since a.
+// The holders are enqueued, and their next [Result] has the new values and version.
+func (k *Allocator) SetPublic(
+	ctx context.Context, a *v1alpha1.Address, public []v1alpha1.PublicAddress, external *v1alpha1.AddressExternal,
+) error {
+	if slices.Equal(a.Spec.Public, public) && equality.Semantic.DeepEqual(a.Spec.External, external) {
+		return nil
+	}
+	next := a.DeepCopy()
+	next.Spec.Public, next.Spec.External = slices.Clone(public), external.DeepCopy()
+	return k.update(ctx, next)
+}
+
+// publicOf returns spec.public and spec.external for a write of e. The caller must hold k.mu.
+func (k *Allocator) publicOf(e ipam.Entry) ([]v1alpha1.PublicAddress, *v1alpha1.AddressExternal) {
+	if r := k.objects[e.Name]; r != nil {
+		return slices.Clone(r.object.Spec.Public), r.object.Spec.External.DeepCopy()
+	}
+	if k.allocations.HasExternalLoadBalancer(e.Pool) {
+		return nil, &v1alpha1.AddressExternal{}
+	}
+	return nil, nil
+}
