@@ -127,6 +127,20 @@ func (l *Allocations) HoldersOf(a netip.Addr) (holders []Holder) {
 	return holders
 }
 
+// NamesAt returns the sorted names of the entries for an address or its ports.
+func (l *Allocations) NamesAt(a netip.Addr) (names []string) {
+	if e, ok := l.At(a); ok {
+		return []string{e.Name}
+	}
+	for key, name := range l.byPort {
+		if key.Address == a {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
 // HeldBy returns the allocations of LoadBalancer r, oldest first, including those being released.
 func (l *Allocations) HeldBy(r Ref) []Entry {
 	names := l.byHolder[r]

@@ -17,6 +17,9 @@ func (c *chooser) checkPool(pool *poolState) *diag.Problem {
 		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s is misconfigured and must be fixed by the hub administrator: %s", pool.Name, pool.Unusable)
 	case c.External && (pool.ByPort || pool.Leased):
 		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s allocates ports or DHCP leases, which a provider cannot use. Ask the hub administrator to give the class a pool of whole addresses.", pool.Name)
+	case c.External && pool.ExternalLoadBalancer:
+		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s has external load balancers, which only proxies can use. "+
+			"Ask the hub administrator to give the class another pool.", pool.Name)
 	case pool.Hosts != "" && pool.Hosts != c.ProxyPool:
 		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s uses the host addresses of proxy pool %s, but the load balancer class uses proxy pool %s. Ask the hub administrator to remove the address pool from the class.", pool.Name, pool.Hosts, c.ProxyPool)
 	case slices.Contains(c.ForeignPools, pool.Name):

@@ -124,6 +124,7 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 		return err
 	}
 	o.Metrics.MustRegister(addresspool.NewCollector(s.pools), tenant.NewCollector(s.tenants), proxyhealth.NewCollector(s.tracker))
+	o.Metrics.MustRegister(s.external)
 	backends := s.backends()
 	for name, controllers := range s.controllers(backends) {
 		if !slices.Contains(o.Controllers, name) {
@@ -213,6 +214,7 @@ func (s *state) controllers(backends backend.Registry) map[string][]controller {
 				Metrics: loadbalancer.NewMetrics(s.Metrics), Events: setup.Recorder[*clusterv1.LoadBalancer](m, "Reconcile"), Now: time.Now,
 			}),
 			s.addresses,
+			s.external,
 			proxyhealth.New(m.Client, s.tracker),
 			proxypool.New(m.Client, s.tracker),
 			adoption.New(adoption.Options{

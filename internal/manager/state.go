@@ -16,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/backend/service"
 	"fairlead.dev/fairlead/internal/manager/controller/address"
 	"fairlead.dev/fairlead/internal/manager/controller/addresspool"
+	"fairlead.dev/fairlead/internal/manager/controller/externallb"
 	"fairlead.dev/fairlead/internal/manager/controller/ipamclaim"
 	"fairlead.dev/fairlead/internal/manager/controller/targetgroup"
 	"fairlead.dev/fairlead/internal/manager/controller/tenant"
@@ -44,6 +45,7 @@ type state struct {
 	loadBalancers *kube.Queue
 	addresses     *address.Reconciler
 	pools         *addresspool.Reconciler
+	external      *externallb.Reconciler
 	claims        *ipamclaim.Reconciler
 	tenants       *tenant.Reconciler
 	groups        *targetgroup.Reconciler
@@ -59,10 +61,19 @@ func newState(m *setup.Manager, o Options) *state {
 		Applied: s.addressesApplied, OutOfSync: s.tracker.OutOfSync, PoolsOf: s.poolsOf, Classes: s.classes,
 		Enqueue: enqueue, UsageChanged: s.usageChanged,
 	})
+	s.external = externallb.New(externallb.Options{
+		Logger:      s.logger("externallb"),
+		Client:      m.Client,
+		Reader:      m.GetAPIReader(),
+		Allocator:   s.allocator,
+		Events:      setup.Recorder[*v1alpha1.AddressPool](m, "Provision"),
+		PoolChanged: func(pool string) { s.pools.Changed(pool) },
+		Now:         time.Now,
+	})
 	s.addresses = address.New(address.Options{
 		Logger: s.logger("address"), Client: m.Client, Reader: m.GetAPIReader(),
 		Allocator: s.allocator, Tracker: s.tracker, Enqueue: enqueue, Events: setup.Recorder[*v1alpha1.Address](m, "Retain"), Now: time.Now,
-		Reservation: address.DefaultReservation,
+		Reservation: address.DefaultReservation, ReleaseExternal: s.external.Release,
 	})
 	s.services = service.New(service.Options{
 		Logger: o.Logger.With("part", "service"), Client: m.Client, Reader: m.GetAPIReader(), Now: time.Now,
@@ -76,6 +87,7 @@ func newState(m *setup.Manager, o Options) *state {
 		},
 	})
 	s.pools = &addresspool.Reconciler{Client: m.Client, Allocator: s.allocator, Tracker: s.tracker, Queue: &kube.Queue{}, Events: setup.Recorder[*v1alpha1.AddressPool](m, "Release")}
+	s.pools.External = s.external
 	s.claims = ipamclaim.New(ipamclaim.Options{
 		Logger:    s.logger("ipamclaim"),
 		Client:    m.Client,
@@ -114,10 +126,12 @@ func (s *state) addEventHandlers(ctx context.Context) error {
 		{&v1alpha1.Address{}, kube.Handler(
 			func(a *v1alpha1.Address) {
 				s.allocator.Observe(a)
+				s.external.AddressChanged(a)
 				s.addresses.Queue.Add("", a.Name)
 			},
 			func(a *v1alpha1.Address) {
 				s.allocator.Forget(a)
+				s.external.AddressChanged(a)
 				s.addresses.Forget(a)
 			})},
 		{&clusterv1.LoadBalancer{}, kube.Handler(observe, s.versions.Forget)},

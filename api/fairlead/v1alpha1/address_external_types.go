@@ -104,8 +104,8 @@ type ExternalPort struct {
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535
 	Port int32 `json:"port"`
-	// nodePort is the port of the proxy hosts that receives the traffic. It is unset while the hub's
-	// Service does not have the port.
+	// nodePort is the port of the proxy hosts that receives the traffic. It is unset until the load
+	// balancer has accepted the port.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535

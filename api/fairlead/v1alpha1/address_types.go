@@ -168,6 +168,7 @@ type AllowedConsumers struct {
 // +kubebuilder:validation:XValidation:rule="has(self.ranges) || !has(self.takeOverOnly) || !self.takeOverOnly",message="takeOverOnly requires ranges"
 // +kubebuilder:validation:XValidation:rule="!has(self.externalLoadBalancer) || has(self.ranges) && !has(self.nat)",message="externalLoadBalancer requires ranges, and excludes nat"
 // +kubebuilder:validation:XValidation:rule="has(self.externalLoadBalancer) == has(oldSelf.externalLoadBalancer)",message="cannot add or remove externalLoadBalancer: create another pool"
+// +kubebuilder:validation:XValidation:rule="!has(self.externalLoadBalancer) || !has(self.takeOverOnly) || !self.takeOverOnly",message="externalLoadBalancer excludes takeOverOnly"
 type AddressPoolSpec struct {
 	// ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. In a CIDR other than a /32,
 	// addresses that end in .0 or .255 are allocated only on request, as is the first address of an

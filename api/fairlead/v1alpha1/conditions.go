@@ -72,6 +72,9 @@ const (
 	// day; recreate the LoadBalancer, or set the Address's fairlead.dev/retain-until annotation to an
 	// earlier time.
 	ReasonHolderMissing = "HolderMissing"
+	// ReasonExternalPortRefused: the external load balancer in front of the proxies did not accept a
+	// port; fix the cause in the message, or use another class. The manager retries.
+	ReasonExternalPortRefused = "ExternalPortRefused"
 	// ReasonDHCPFailed: the proxies cannot get or renew a DHCP lease, and keep trying; see the message
 	// and the AddressPool's status.leases.
 	ReasonDHCPFailed = "DHCPFailed"

@@ -366,6 +366,18 @@ func (k *Allocator) Get(name string) (Address, bool) {
 	return Address{}, false
 }
 
+// AddressesAt returns the observed Addresses of an IP address or of its ports, sorted by name.
+func (k *Allocator) AddressesAt(a netip.Addr) (addresses []Address) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, name := range k.allocations.NamesAt(a) {
+		if r := k.objects[name]; r != nil {
+			addresses = append(addresses, Address{r.object, r.version})
+		}
+	}
+	return addresses
+}
+
 // Names returns the names of all Addresses.
 func (k *Allocator) Names() []string {
 	k.mu.Lock()

@@ -1,12 +1,11 @@
 package service
 
 import (
-	"maps"
 	"slices"
-	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/translate"
 	corev1 "k8s.io/api/core/v1"
@@ -42,7 +41,8 @@ func (w *Desired) applyTo(have *corev1.Service) *corev1.Service {
 	s, class := have.DeepCopy(), w.Class.Spec.Service
 	s.Namespace, s.Name = w.LoadBalancer.Namespace, NameOf(w.LoadBalancer.Name)
 	s.OwnerReferences = append(slices.DeleteFunc(s.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Controller != nil && *o.Controller }), controllerRef(w.LoadBalancer))
-	w.setMetadata(s)
+	kube.SetOwnedMetadata(&s.ObjectMeta, class.Labels, class.Annotations)
+	s.Labels[v1alpha1.LabelLoadBalancerName] = w.LoadBalancer.Name
 
 	s.Spec.Type = corev1.ServiceType(class.Type)
 	s.Spec.LoadBalancerClass, s.Spec.LoadBalancerSourceRanges = nil, nil
@@ -70,41 +70,6 @@ func (w *Desired) applyTo(have *corev1.Service) *corev1.Service {
 		s.Spec.TrafficDistribution = &zone
 	}
 	return s
-}
-
-// setMetadata copies the class's labels and annotations to s, and removes those that the class no
-// longer has. The class cannot override Fairlead's own keys.
-func (w *Desired) setMetadata(s *corev1.Service) {
-	if s.Labels == nil {
-		s.Labels = map[string]string{}
-	}
-	if s.Annotations == nil {
-		s.Annotations = map[string]string{}
-	}
-	class := w.Class.Spec.Service
-	for _, key := range strings.Split(s.Annotations[annotationKeys], ",") {
-		kind, key, _ := strings.Cut(key, ":")
-		switch kind {
-		case "label":
-			delete(s.Labels, key)
-		case "annotation":
-			delete(s.Annotations, key)
-		}
-	}
-	var keys []string
-	for _, key := range slices.Sorted(maps.Keys(class.Labels)) {
-		keys = append(keys, "label:"+key)
-	}
-	for _, key := range slices.Sorted(maps.Keys(class.Annotations)) {
-		keys = append(keys, "annotation:"+key)
-	}
-	maps.Copy(s.Labels, class.Labels)
-	maps.Copy(s.Annotations, class.Annotations)
-	s.Labels[v1alpha1.LabelLoadBalancerName] = w.LoadBalancer.Name
-	delete(s.Annotations, annotationKeys)
-	if len(keys) > 0 {
-		s.Annotations[annotationKeys] = strings.Join(keys, ",")
-	}
 }
 
 func (w *Desired) setSessionAffinity(s *corev1.Service) {

@@ -19,10 +19,6 @@ import (
 // controller ignore these slices.
 const managedBy = "fairlead"
 
-// annotationKeys is an annotation on a backing Service. It lists the label and annotation keys that
-// were copied from the LoadBalancerClass, so that they can be removed when the class changes.
-const annotationKeys = "fairlead.dev/class-keys"
-
 // NameOf returns the name of a LoadBalancer's Service. It is the LoadBalancer's name, or a hash if
 // that is not a valid Service name.
 func NameOf(loadBalancer string) string {

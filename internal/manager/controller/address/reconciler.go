@@ -20,6 +20,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
+// externalInterval is how often an Address checks whether its external load balancer is gone.
+const externalInterval = 2 * time.Second
+
 // Options configures a Reconciler.
 type Options struct {
 	Logger *slog.Logger
@@ -34,6 +37,8 @@ type Options struct {
 	Now     func() time.Time
 	// Reservation is how long Tenants cannot get an address that the hub has released. 0 disables this.
 	Reservation time.Duration
+	// ReleaseExternal reports whether an Address with spec.external can be freed.
+	ReleaseExternal func(context.Context, *v1alpha1.Address) (bool, error)
 }
 
 // Reconciler reconciles Addresses.
@@ -122,6 +127,15 @@ func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcil
 	remaining, err := r.remainingQuarantine(ctx, a.Object)
 	if err != nil || remaining > 0 {
 		return reconcile.Result{RequeueAfter: remaining}, err
+	}
+	if a.Object.Spec.External != nil {
+		released, err := r.ReleaseExternal(ctx, a.Object)
+		if err != nil {
+			return reconcile.Result{}, err
+		}
+		if !released {
+			return reconcile.Result{RequeueAfter: externalInterval}, nil
+		}
 	}
 	if err := r.reserve(ctx, a.Object); err != nil {
 		return reconcile.Result{}, err

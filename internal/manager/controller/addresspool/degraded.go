@@ -26,6 +26,8 @@ type problems struct {
 	orphaned []allocator.Address
 	// claims is the most severe problem of the pool's IPAddressClaims.
 	claims diag.Problem
+	// external is a problem of one of the pool's external load balancers.
+	external diag.Problem
 }
 
 func (r *Reconciler) findProblems(ctx context.Context, p *v1alpha1.AddressPool) (problems, error) {
@@ -36,6 +38,9 @@ func (r *Reconciler) findProblems(ctx context.Context, p *v1alpha1.AddressPool) 
 	t := problems{conflicts: r.Allocator.Conflicts(p.Name), frozen: r.Allocator.FrozenBy(p.Name), orphaned: r.Allocator.OrphanedInPool(p.Name)}
 	for _, w := range blocked {
 		t.blocked = append(t.blocked, w.Proxy)
+	}
+	if p.Spec.ExternalLoadBalancer != nil {
+		t.external = r.External.ProblemOf(p.Name)
 	}
 	return t, nil
 }
@@ -60,6 +65,8 @@ func degraded(p *v1alpha1.AddressPool, t problems) metav1.Condition {
 		c.Message = "During a migration or hub restore, the pool allocates only explicitly requested addresses and releases none. Set spec.restoring to false once all proxies and agents have reconnected."
 	case len(t.orphaned) > 0:
 		c.Reason, c.Message = v1alpha1.ReasonHolderMissing, orphanedMessage(t.orphaned)
+	case t.external.Reason != "":
+		c.Reason, c.Message = t.external.Reason, t.external.Message
 	default:
 		c.Status, c.Reason = metav1.ConditionFalse, clusterv1.ReasonAsExpected
 	}

@@ -20,6 +20,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/controller/address"
+	"fairlead.dev/fairlead/internal/manager/controller/externallb"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -38,6 +39,7 @@ type Reconciler struct {
 	Tracker   *proxytracker.Tracker
 	Queue     *kube.Queue
 	Events    kube.Recorder[*v1alpha1.AddressPool]
+	External  *externallb.Reconciler
 
 	mu    sync.Mutex
 	known map[string]*v1alpha1.AddressPool
@@ -136,10 +138,14 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	counts := r.Allocator.CountsOf(p.Name)
 	blockedMessage := ""
 	if p.DeletionTimestamp != nil && counts.Allocated+counts.Releasing == 0 {
-		if p.Spec.IPAM == nil || supply.Returned {
+		message, err := r.leftoversMessage(ctx, p, supply)
+		if err != nil {
+			return reconcile.Result{}, err
+		}
+		if message == "" {
 			return reconcile.Result{}, kube.RemoveFinalizer(ctx, r.Client, p, v1alpha1.FinalizerInUse)
 		}
-		blockedMessage = claimsRemainMessage(supply)
+		blockedMessage = message
 	} else if p.DeletionTimestamp != nil {
 		blockedMessage = fmt.Sprintf("Deletion is blocked because addresses are in use (allocated: %d, releasing: %d). They keep working, but no new ones are allocated. To finish, delete the Services that use them (see kubectl get addresses).",
 			counts.Allocated, counts.Releasing)
@@ -171,6 +177,24 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		r.Events.Event(p, "Warning", c.Reason, c.Message)
 	}
 	return reconcile.Result{RequeueAfter: r.Allocator.ExpireReservations()}, nil
+}
+
+// leftoversMessage says what blocks the deletion of a pool that has no Addresses, or returns "".
+func (r *Reconciler) leftoversMessage(ctx context.Context, p *v1alpha1.AddressPool, supply ipam.SupplyStatus) (string, error) {
+	if p.Spec.IPAM != nil && !supply.Returned {
+		return claimsRemainMessage(supply), nil
+	}
+	if p.Spec.ExternalLoadBalancer == nil {
+		return "", nil
+	}
+
+	services, err := r.External.ServicesOf(ctx, p.Name)
+	if err != nil || len(services) == 0 {
+		return "", err
+	}
+	r.Changed(p.Name)
+	return fmt.Sprintf("Deletion is waiting for Services in %s: %s. If this persists, check their finalizers and events.",
+		v1alpha1.SystemNamespace, diag.List(services, 3)), nil
 }
 
 func ready(p *v1alpha1.AddressPool, counts ipam.Counts, supply ipam.SupplyStatus) metav1.Condition {

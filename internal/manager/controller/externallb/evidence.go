@@ -1,0 +1,166 @@
+package externallb
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/ipam"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+const (
+	// settleTime is the minimum duration of a trial on an existing Service. It also limits how often
+	// tenants can add ports to it.
+	settleTime = 3 * time.Second
+	// confirmationTimeout ends the wait for a cloud's event, because client-go drops frequent events.
+	confirmationTimeout = 5 * time.Minute
+
+	mixingMessage = "the load balancer lost its address when it had several protocols"
+)
+
+// syncEvent is the latest event of one kind. Resource versions order events, because clocks can differ.
+type syncEvent struct {
+	version ack.Version
+	message string
+}
+
+// evidence is what a load balancer implementation has reported about a Service.
+type evidence struct {
+	// service is nil if it does not exist.
+	service                                     *corev1.Service
+	started, synced, allocated, failed, onlyTCP syncEvent
+}
+
+// newEvidence knows the events of k8s.io/cloud-provider, of the AWS, GKE and Hetzner controllers, and of MetalLB.
+func newEvidence(service *corev1.Service, events []corev1.Event) *evidence {
+	e := &evidence{service: service}
+	byReason := map[string]*syncEvent{
+		"EnsuringLoadBalancer":           &e.started,
+		"EnsuredLoadBalancer":            &e.synced,
+		"SuccessfullyReconciled":         &e.synced,
+		"SyncLoadBalancerSuccessful":     &e.synced,
+		"IPAllocated":                    &e.allocated,
+		"SyncLoadBalancerFailed":         &e.failed,
+		"SyncExternalLoadBalancerFailed": &e.failed,
+		"FailedBuildModel":               &e.failed,
+		"FailedDeployModel":              &e.failed,
+		"AllocationFailed":               &e.failed,
+		"UnsupportedProtocolConfigured":  &e.onlyTCP,
+	}
+	for i := range events {
+		event := &events[i]
+		latest := byReason[event.Reason]
+		version, err := ack.ParseVersion(event.ResourceVersion)
+		if latest != nil && err == nil && version > latest.version {
+			*latest = syncEvent{version, cmp.Or(event.Message, event.Reason)}
+		}
+	}
+	return e
+}
+
+func (e *evidence) version() ack.Version {
+	return max(e.started.version, e.synced.version, e.allocated.version, e.failed.version, e.onlyTCP.version)
+}
+
+// failureAfter returns the message of a later failure that no success has followed, or "".
+func (e *evidence) failureAfter(version ack.Version) string {
+	if e.failed.version > max(version, e.synced.version, e.allocated.version) {
+		return e.failed.message
+	}
+	return ""
+}
+
+// confirmsChanges reports whether the implementation records an event after each change. MetalLB does not.
+func (e *evidence) confirmsChanges() bool {
+	return e.started.version > 0 || e.synced.version > 0 ||
+		slices.Contains(e.service.Finalizers, "service.kubernetes.io/load-balancer-cleanup") ||
+		slices.Contains(e.service.Finalizers, "service.k8s.aws/resources")
+}
+
+// portStatus reports whether the Service's status lists a port, and returns its error.
+func (e *evidence) portStatus(p ipam.Port) (listed bool, failure string) {
+	for _, in := range e.service.Status.LoadBalancer.Ingress {
+		for _, status := range in.Ports {
+			if status.Port != p.Number || string(status.Protocol) != p.Protocol {
+				continue
+			}
+			if status.Error != nil {
+				return true, *status.Error
+			}
+			listed = true
+		}
+	}
+	return listed, ""
+}
+
+// portsError returns the message of the condition LoadBalancerPortsError, if it applies to the ports.
+func (e *evidence) portsError(ports []ipam.Port) string {
+	c := meta.FindStatusCondition(e.service.Status.Conditions, corev1.LoadBalancerPortsError)
+	if c == nil || c.Status != metav1.ConditionTrue {
+		return ""
+	}
+	if c.Reason == corev1.LoadBalancerPortsErrorReason && !mixesProtocols(ports) {
+		return "" // The condition can outlast the second protocol.
+	}
+	return cmp.Or(c.Message, c.Reason)
+}
+
+// brokeByMixing reports whether the load balancer lost its addresses after a trial added a second protocol.
+func (e *evidence) brokeByMixing(record serviceRecord) bool {
+	before := record.Trial.Public
+	kept := slices.ContainsFunc(publicAddresses(e.service), func(a v1alpha1.PublicAddress) bool { return slices.Contains(before, a) })
+	return len(before) > 0 && !kept && mixesProtocols(record.ports()) && !mixesProtocols(record.Accepted)
+}
+
+// judge returns the outcome of the record's trial. Both results are zero while it is open.
+func (e *evidence) judge(record serviceRecord, elapsed time.Duration) (accepted bool, failure string) {
+	t := record.Trial
+	if e.brokeByMixing(record) {
+		return false, mixingMessage
+	}
+	onlyTCP := !slices.ContainsFunc(t.Ports, func(p ipam.Port) bool { return p.Protocol != string(corev1.ProtocolTCP) })
+	hasAddress := len(publicAddresses(e.service)) > 0
+	provisioned := t.Initial && hasAddress
+	if elapsed < settleTime && (!provisioned || !onlyTCP) {
+		return false, ""
+	}
+
+	allListed := true
+	for _, p := range t.Ports {
+		listed, portError := e.portStatus(p)
+		allListed = allListed && listed
+		failure = cmp.Or(failure, portError)
+	}
+	if !onlyTCP {
+		failure = cmp.Or(failure, e.onlyTCP.message)
+	}
+	failure = cmp.Or(failure, e.portsError(record.ports()))
+	if failure != "" {
+		return false, failure
+	}
+	if provisioned || hasAddress && allListed {
+		return true, ""
+	}
+
+	// An outcome that precedes the latest start may be about the ports from before the trial.
+	since := max(t.After, e.started.version)
+	timedOut := elapsed >= confirmationTimeout
+	if timedOut {
+		since = t.After
+	}
+	if message := e.failureAfter(since); message != "" {
+		return false, message
+	}
+	sawTrial := e.started.version == 0 || e.started.version > t.After
+	confirmed := sawTrial && e.synced.version > since
+	return hasAddress && (confirmed || timedOut || !e.confirmsChanges()), ""
+}
+
+func mixesProtocols(ports []ipam.Port) bool {
+	return slices.ContainsFunc(ports, func(p ipam.Port) bool { return p.Protocol != ports[0].Protocol })
+}

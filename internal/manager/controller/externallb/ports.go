@@ -1,0 +1,209 @@
+package externallb
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/ipam"
+)
+
+const (
+	// The delay before a refused port is tried again starts at firstRetry, and doubles up to 16 minutes.
+	firstRetry   = 15 * time.Second
+	maxDoublings = 6
+	// maxUnusedPorts limits the node ports that a tenant can tie up by changing ports while a proxy lags.
+	maxUnusedPorts = 16
+	// maxPortMessage is the maximum length of an ExternalPort's message.
+	maxPortMessage = 300
+)
+
+// refusal says why a port is not in the Service, and when to try again.
+type refusal struct {
+	diag.Problem
+	attempts int
+	retryAt  time.Time
+}
+
+// portPlanner chooses the ports of one Service. Its timers start over when the manager restarts.
+type portPlanner struct {
+	refused map[ipam.Port]refusal
+	// trialStart is when the latest trial began, and trialRefused whether its failure has been counted.
+	trialStart   time.Time
+	trialRefused bool
+	// lastNamespace had the latest trial.
+	lastNamespace string
+}
+
+// newPortPlanner recovers the refusals from the Addresses.
+func newPortPlanner(d *demand, now time.Time) *portPlanner {
+	p := &portPlanner{refused: map[ipam.Port]refusal{}, trialStart: now}
+	for port, state := range d.published {
+		wasRefused := state.Reason == v1alpha1.ReasonExternalPortRefused || state.Reason == clusterv1.ReasonServiceRejected
+		if wasRefused && state.NodePort == 0 {
+			p.refuse([]ipam.Port{port}, diag.Problem{Reason: state.Reason, Message: state.Message}, now)
+		}
+	}
+	return p
+}
+
+// refuse schedules a trial for each port alone. Ports that failed together need not wait for it.
+func (p *portPlanner) refuse(ports []ipam.Port, why diag.Problem, now time.Time) {
+	for _, port := range ports {
+		next := refusal{Problem: why, attempts: p.refused[port].attempts, retryAt: now}
+		if len(ports) == 1 {
+			next.retryAt = now.Add(firstRetry << min(next.attempts, maxDoublings))
+			next.attempts++
+		}
+		p.refused[port] = next
+	}
+}
+
+func refusedByCloud(cause string) diag.Problem {
+	return diag.Problem{
+		Reason:  v1alpha1.ReasonExternalPortRefused,
+		Message: "The external load balancer did not accept the port: " + cause + ". Use another class, or ask the hub administrator.",
+	}
+}
+
+// plan returns the Service's next record, which has a different Trial pointer if a trial starts or ends.
+func (p *portPlanner) plan(d *demand, record serviceRecord, e *evidence, now time.Time) serviceRecord {
+	maps.DeleteFunc(p.refused, func(port ipam.Port, _ refusal) bool { return d.wanted[port] == "" })
+
+	next := record
+	if record.Trial != nil {
+		next = p.conclude(d, record, e, now)
+	}
+
+	used := slices.DeleteFunc(slices.Clone(next.Accepted), func(port ipam.Port) bool { return !d.held.Has(port) })
+	if d.mayRemovePorts {
+		next.Accepted = used
+	}
+	if next.Trial == nil && len(next.Accepted)-len(used) <= maxUnusedPorts {
+		next.Trial = p.nextTrial(d, next, e, now)
+	}
+
+	if len(next.ports()) == 0 {
+		return record // A Service needs a port, and deleting it would give up its address.
+	}
+	return next
+}
+
+// conclude ends the record's trial if it has an outcome.
+func (p *portPlanner) conclude(d *demand, record serviceRecord, e *evidence, now time.Time) serviceRecord {
+	ports := record.Trial.Ports
+	elapsed := now.Sub(p.trialStart)
+	accepted, failure := e.judge(record, elapsed)
+	abandoned := elapsed >= settleTime && slices.ContainsFunc(ports, func(port ipam.Port) bool { return !d.held.Has(port) })
+
+	switch {
+	case accepted:
+		record.Accepted = record.ports()
+		for _, port := range ports {
+			delete(p.refused, port)
+		}
+	case failure != "":
+		if e.brokeByMixing(record) {
+			record.MixingFailedAt = d.pool.Generation
+		}
+		if !p.trialRefused {
+			p.refuse(ports, refusedByCloud(failure), now)
+		}
+		p.trialRefused = true
+	case !abandoned:
+		return record
+	}
+	record.Trial = nil
+	return record
+}
+
+// nextTrial returns nil if no port is due. Namespaces take turns, each with all of its new ports or
+// with one that was refused.
+func (p *portPlanner) nextTrial(d *demand, record serviceRecord, e *evidence, now time.Time) *trial {
+	mayMix := record.MixingFailedAt == 0 || record.MixingFailedAt != d.pool.Generation
+	due := map[string][]ipam.Port{}
+	for port, namespace := range d.wanted {
+		switch {
+		case slices.Contains(record.Accepted, port), now.Before(p.refused[port].retryAt):
+		case !mayMix && len(record.Accepted) > 0 && port.Protocol != record.Accepted[0].Protocol:
+			p.refuse([]ipam.Port{port}, refusedByCloud(mixingMessage), now)
+		default:
+			due[namespace] = append(due[namespace], port)
+		}
+	}
+	if len(due) == 0 {
+		return nil
+	}
+
+	namespaces := slices.Sorted(maps.Keys(due))
+	turn := max(0, slices.IndexFunc(namespaces, func(namespace string) bool { return namespace > p.lastNamespace }))
+	p.lastNamespace = namespaces[turn]
+	p.trialStart = now
+	p.trialRefused = false
+
+	candidates := ipam.SortPorts(due[p.lastNamespace])
+	ports := slices.DeleteFunc(slices.Clone(candidates), func(port ipam.Port) bool { return p.refused[port].Reason != "" })
+	if len(ports) == 0 {
+		byRetry := func(a, b ipam.Port) int { return p.refused[a].retryAt.Compare(p.refused[b].retryAt) }
+		ports = []ipam.Port{slices.MinFunc(candidates, byRetry)}
+	}
+	return &trial{Ports: ports, Initial: e.service == nil, After: e.version(), Public: publicAddresses(e.service)}
+}
+
+// problemOf returns why a port does not work, or a zero Problem.
+func (p *portPlanner) problemOf(port ipam.Port, record serviceRecord, e *evidence) diag.Problem {
+	accepted := slices.Contains(record.Accepted, port)
+	hasAddress := len(publicAddresses(e.service)) > 0
+	switch {
+	case e.service != nil && e.service.DeletionTimestamp != nil:
+		return waitingFor("is being deleted and will be replaced")
+	case !accepted && p.refused[port].Reason != "":
+		return p.refused[port].Problem
+	case !hasAddress && e.failureAfter(0) != "":
+		return waitingFor("has no address: " + e.failureAfter(0))
+	case !hasAddress:
+		return waitingFor("has no address yet")
+	case !accepted:
+		return waitingFor("has not confirmed the port yet")
+	}
+	if _, failure := e.portStatus(port); failure != "" {
+		return refusedByCloud(failure)
+	}
+	return diag.Problem{}
+}
+
+func waitingFor(state string) diag.Problem {
+	return diag.Problem{
+		Reason:  clusterv1.ReasonWaitingForService,
+		Message: "The external load balancer " + state + ". If this persists, ask the hub administrator.",
+	}
+}
+
+// portStates describes the held ports. A port on trial has no node port, so that it can be removed
+// without waiting for the proxies.
+func (p *portPlanner) portStates(d *demand, e *evidence, blocked diag.Problem) map[ipam.Port]v1alpha1.ExternalPort {
+	record := d.currentRecord(e.service)
+	existing := servicePorts(e.service)
+	states := map[ipam.Port]v1alpha1.ExternalPort{}
+	for port := range d.held {
+		state := v1alpha1.ExternalPort{Protocol: clusterv1.Protocol(port.Protocol), Port: port.Number}
+		problem := p.problemOf(port, record, e)
+		switch {
+		case d.layer4.Has(port):
+			problem.Reason = clusterv1.ReasonNotSupported
+			problem.Message = "The external load balancer sends the PROXY protocol, which only HTTP and HTTPS ports accept. " +
+				"Move the port to another Gateway or Service."
+		case slices.Contains(record.Accepted, port):
+			state.NodePort = existing[port].NodePort
+		case blocked.Reason != "":
+			problem = blocked
+		}
+		state.Reason = problem.Reason
+		state.Message = diag.Shorten(problem.Message, maxPortMessage)
+		states[port] = state
+	}
+	return states
+}

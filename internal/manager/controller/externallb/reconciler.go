@@ -1,0 +1,268 @@
+package externallb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/manager/allocator"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+const (
+	// The controller polls events, because reading them is an optional permission.
+	waitingInterval = 15 * time.Second
+	idleInterval    = 5 * time.Minute
+	// maxExternalPorts is the maximum length of an Address's spec.external.ports.
+	maxExternalPorts = 1000
+)
+
+// Options configures a Reconciler.
+type Options struct {
+	Logger *slog.Logger
+	// Client reads from the cache, and Reader from the API server.
+	Client    client.Client
+	Reader    client.Reader
+	Allocator *allocator.Allocator
+	Events    kube.Recorder[*v1alpha1.AddressPool]
+	// PoolChanged requests an update of an AddressPool's status.
+	PoolChanged func(pool string)
+	Now         func() time.Time
+}
+
+// Reconciler reconciles the Services. The name in a request is the ipam.AddressName of an internal address.
+type Reconciler struct {
+	Options
+	queue   *kube.Queue
+	clients *clientChecker
+
+	mu         sync.Mutex
+	planners   map[netip.Addr]*portPlanner
+	orphanedAt map[netip.Addr]time.Time
+	summaries  map[netip.Addr]summary
+}
+
+// New returns a Reconciler.
+func New(o Options) *Reconciler {
+	return &Reconciler{
+		Options:    o,
+		queue:      &kube.Queue{},
+		clients:    &clientChecker{cache: o.Client, api: o.Reader},
+		planners:   map[netip.Addr]*portPlanner{},
+		orphanedAt: map[netip.Addr]time.Time{},
+		summaries:  map[netip.Addr]summary{},
+	}
+}
+
+// Reconcile implements reconcile.Reconciler.
+func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
+	address, err := ipam.ParseAddressName(req.Name)
+	if err != nil {
+		return reconcile.Result{}, reconcile.TerminalError(err)
+	}
+	service, err := r.readService(ctx, address)
+	if err != nil {
+		return reconcile.Result{}, err
+	}
+	addresses := r.Allocator.AddressesAt(address)
+	if len(addresses) == 0 {
+		return r.collectOrphan(ctx, address, service)
+	}
+
+	pool := &v1alpha1.AddressPool{}
+	if err := r.Client.Get(ctx, client.ObjectKey{Name: addresses[0].Object.Spec.Pool}, pool); err != nil {
+		return reconcile.Result{RequeueAfter: waitingInterval}, client.IgnoreNotFound(err)
+	}
+	if pool.Spec.ExternalLoadBalancer == nil {
+		return r.collectOrphan(ctx, address, service)
+	}
+	d := r.demandOf(address, pool, addresses)
+	if len(d.allocated) == 0 {
+		r.summarize(address, summary{pool: pool.Name, state: stateReleasing})
+		return reconcile.Result{}, nil
+	}
+
+	after, err := r.syncService(ctx, d, service)
+	if err != nil {
+		return reconcile.Result{}, err
+	}
+	return reconcile.Result{RequeueAfter: after}, nil
+}
+
+// readService returns nil if there is no Service. It bypasses the cache, which could repeat a finished trial.
+func (r *Reconciler) readService(ctx context.Context, address netip.Addr) (*corev1.Service, error) {
+	service := &corev1.Service{}
+	err := r.Reader.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: ServiceName(address)}, service)
+	switch {
+	case apierrors.IsNotFound(err):
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("reading Service %s: %w", ServiceName(address), err)
+	}
+	return service, nil
+}
+
+// syncService updates the Service and the Addresses, and returns when to look again.
+func (r *Reconciler) syncService(ctx context.Context, d *demand, service *corev1.Service) (time.Duration, error) {
+	planner := r.plannerOf(d)
+	blocked, err := r.checkOwner(ctx, d, service)
+	if err != nil {
+		return 0, err
+	}
+	if blocked.Reason != "" {
+		return waitingInterval, r.publish(ctx, d, &evidence{}, blocked)
+	}
+	if err := r.chooseProxyProtocol(ctx, d, service); err != nil {
+		return 0, err
+	}
+
+	e, err := r.readEvidence(ctx, service)
+	if err == nil {
+		err = r.writeService(ctx, d, planner, e)
+	}
+	if isRejection(err) {
+		blocked = rejectedByAPI(err)
+		err = nil
+	}
+	// Publish even after a failed write, because the Service's node ports may be gone.
+	if err := errors.Join(err, r.publish(ctx, d, e, blocked)); err != nil {
+		return 0, err
+	}
+
+	record := d.currentRecord(e.service)
+	switch {
+	case record.Trial != nil, blocked.Reason != "":
+		return min(max(r.Now().Sub(planner.trialStart)/10, time.Second), waitingInterval), nil
+	case len(planner.refused) > 0, !d.held.HasAll(record.Accepted...), len(publicAddresses(e.service)) == 0, e.failureAfter(0) != "":
+		return waitingInterval, nil
+	case d.proxyProtocol != nil:
+		return clientRecheckInterval, nil
+	}
+	return idleInterval, nil
+}
+
+func (r *Reconciler) plannerOf(d *demand) *portPlanner {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.orphanedAt, d.address)
+	if r.planners[d.address] == nil {
+		r.planners[d.address] = newPortPlanner(d, r.Now())
+	}
+	return r.planners[d.address]
+}
+
+// readEvidence returns the Service's status even with an error.
+func (r *Reconciler) readEvidence(ctx context.Context, service *corev1.Service) (*evidence, error) {
+	if service == nil {
+		return &evidence{}, nil
+	}
+	events := &corev1.EventList{}
+	ofService := client.MatchingFields{"involvedObject.uid": string(service.UID)}
+	if err := r.Reader.List(ctx, events, client.InNamespace(service.Namespace), ofService); err != nil {
+		return &evidence{service: service}, fmt.Errorf("listing events: %w", err)
+	}
+	return newEvidence(service, events.Items), nil
+}
+
+// writeService creates or updates the Service, and stores the result in e.
+func (r *Reconciler) writeService(ctx context.Context, d *demand, planner *portPlanner, e *evidence) error {
+	have := e.service
+	if have != nil && have.DeletionTimestamp != nil {
+		return nil
+	}
+	record := d.currentRecord(have)
+	lastNamespace := planner.lastNamespace
+	next := planner.plan(d, record, e, r.Now())
+
+	err := r.applyRecord(ctx, d, next, e)
+	if err == nil || next.Trial == nil || next.Trial == record.Trial {
+		return err
+	}
+	if apierrors.IsConflict(err) {
+		planner.lastNamespace = lastNamespace // The trial has not started.
+	}
+	if !isRejection(err) {
+		return err
+	}
+
+	// The new ports may exceed a quota or the node port range, which must not hold up other changes.
+	planner.refuse(next.Trial.Ports, rejectedByAPI(err), r.Now())
+	r.queue.AddAfter("", ipam.AddressName(d.address), settleTime)
+	next.Trial = nil
+	return r.applyRecord(ctx, d, next, e)
+}
+
+func (r *Reconciler) applyRecord(ctx context.Context, d *demand, record serviceRecord, e *evidence) error {
+	next := desiredService(e.service, d, record)
+	switch {
+	case len(next.Spec.Ports) == 0:
+		return nil
+	case e.service == nil:
+		if err := r.Client.Create(ctx, next, client.FieldOwner(kube.FieldManager)); err != nil {
+			return fmt.Errorf("creating the Service: %w", err)
+		}
+		r.Events.Event(d.pool, corev1.EventTypeNormal, "ServiceCreated", "Created Service "+next.Name+" for an external load balancer.")
+	case !equality.Semantic.DeepEqual(e.service, next):
+		if err := r.Client.Update(ctx, next, client.FieldOwner(kube.FieldManager)); err != nil {
+			return fmt.Errorf("updating the Service: %w", err)
+		}
+	}
+	e.service = next
+	return nil
+}
+
+// isRejection includes internal errors, with which the API server reports that it has no free node port.
+func isRejection(err error) bool {
+	return apierrors.IsInvalid(err) || apierrors.IsForbidden(err) || apierrors.IsBadRequest(err) || apierrors.IsInternalError(err)
+}
+
+func rejectedByAPI(err error) diag.Problem {
+	message := fmt.Sprintf("The hub rejected the external load balancer: %v.", err)
+	if apierrors.IsForbidden(err) {
+		message += " Check quotas and config/rbac/external-load-balancer."
+	}
+	return diag.Problem{Reason: clusterv1.ReasonServiceRejected, Message: message}
+}
+
+// publish copies the Service's state to the Addresses. blocked says why the Service cannot be changed, or is zero.
+func (r *Reconciler) publish(ctx context.Context, d *demand, e *evidence, blocked diag.Problem) error {
+	common := v1alpha1.AddressExternal{ServiceName: ServiceName(d.address)}
+	if err := r.clients.describe(ctx, d.pool.Spec.ExternalLoadBalancer, e.service, &common); err != nil {
+		return err
+	}
+	states := r.plannerOf(d).portStates(d, e, blocked)
+	r.summarize(d.address, summaryOf(d, e, states, blocked))
+
+	public := publicAddresses(e.service)
+	before := d.allocated[0].Spec.Public
+	var errs []error
+	for _, a := range d.allocated {
+		external := common
+		ports := ipam.SortPorts(slices.Collect(maps.Keys(heldPorts(a))))
+		for _, port := range ports[:min(len(ports), maxExternalPorts)] {
+			external.Ports = append(external.Ports, states[port])
+		}
+		errs = append(errs, r.Allocator.SetPublic(ctx, a, public, &external))
+	}
+	if len(before) > 0 && !slices.Equal(before, public) {
+		r.Events.Event(d.pool, corev1.EventTypeWarning, "ExternalAddressChanged", fmt.Sprintf(
+			"The addresses of Service %s have changed. The first one was %s.", common.ServiceName, cmp.Or(before[0].IP, before[0].Hostname)))
+	}
+	return errors.Join(errs...)
+}

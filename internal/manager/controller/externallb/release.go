@@ -1,0 +1,140 @@
+package externallb
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// orphanGrace is how long a Service without an Address is kept in a verified hub.
+const orphanGrace = 10 * time.Minute
+
+// Release reports whether an Address that no proxy serves can be freed. The last Address of a Service
+// deletes it and waits, so that the tenant's quota counts the load balancer until the cloud has removed it.
+func (r *Reconciler) Release(ctx context.Context, a *v1alpha1.Address) (bool, error) {
+	address, err := netip.ParseAddr(a.Spec.Address)
+	if err != nil {
+		return false, fmt.Errorf("parsing Address %s: %w", a.Name, err)
+	}
+	addresses := r.Allocator.AddressesAt(address)
+	for _, other := range addresses {
+		if other.Object.Spec.Phase != v1alpha1.AddressReleasing || other.Object.Name < a.Name {
+			return true, nil
+		}
+	}
+	if len(addresses) != 1 {
+		return false, nil // Proxies may still serve the other ports.
+	}
+
+	service, err := r.readService(ctx, address)
+	if err != nil {
+		return false, err
+	}
+	if service == nil || !isManagedService(service) {
+		return true, nil
+	}
+	return false, r.deleteService(ctx, service)
+}
+
+func (r *Reconciler) deleteService(ctx context.Context, service *corev1.Service) error {
+	if service.DeletionTimestamp != nil {
+		return nil
+	}
+	unchanged := client.Preconditions{UID: &service.UID, ResourceVersion: &service.ResourceVersion}
+	if err := r.Client.Delete(ctx, service, unchanged); client.IgnoreNotFound(err) != nil {
+		return fmt.Errorf("deleting Service %s: %w", service.Name, err)
+	}
+	r.Logger.Info("deleted the Service of an external load balancer", "service", service.Name)
+	return nil
+}
+
+// isVerified reports whether the hub is known to have all Addresses of a pool that proxies serve.
+func (r *Reconciler) isVerified(pool *v1alpha1.AddressPool) bool {
+	if _, frozen := r.Allocator.Frozen(pool.Name); frozen || pool.Spec.Restoring {
+		return false
+	}
+	return pool.DeletionTimestamp != nil || !r.Allocator.OutOfSync().NoneReported
+}
+
+// checkOwner returns a problem if the Service is not the allocation's. It deletes that of an earlier
+// allocation, whose clients must not reach the new holder.
+func (r *Reconciler) checkOwner(ctx context.Context, d *demand, service *corev1.Service) (diag.Problem, error) {
+	if service != nil && !isManagedService(service) {
+		message := fmt.Sprintf("An unrelated Service %s exists in the hub. Ask the hub administrator to delete it.", service.Name)
+		return diag.Problem{Reason: clusterv1.ReasonNameConflict, Message: message}, nil
+	}
+	if record := recordOf(service); record.Pool == "" || record.belongsTo(d.owner) {
+		return diag.Problem{}, nil
+	}
+
+	problem := waitingFor("will be created once an earlier one is deleted")
+	if !r.isVerified(d.pool) {
+		return problem, nil
+	}
+	return problem, r.deleteService(ctx, service)
+}
+
+// collectOrphan deletes a Service that has no Address. A pool outlives its Services, so a missing pool
+// means that the hub is incomplete.
+func (r *Reconciler) collectOrphan(ctx context.Context, address netip.Addr, service *corev1.Service) (reconcile.Result, error) {
+	if service == nil || !isManagedService(service) {
+		r.forget(address)
+		return reconcile.Result{}, nil
+	}
+
+	name := recordOf(service).Pool
+	r.summarize(address, summary{pool: name, state: stateOrphaned})
+	pool := &v1alpha1.AddressPool{}
+	err := r.Client.Get(ctx, client.ObjectKey{Name: name}, pool)
+	if client.IgnoreNotFound(err) != nil {
+		return reconcile.Result{}, fmt.Errorf("reading AddressPool %s: %w", name, err)
+	}
+	verified := err == nil && r.isVerified(pool)
+
+	r.mu.Lock()
+	if !verified || r.orphanedAt[address].IsZero() {
+		r.orphanedAt[address] = r.Now()
+	}
+	expired := r.Now().Sub(r.orphanedAt[address]) >= orphanGrace
+	r.mu.Unlock()
+
+	if verified && (expired || pool.DeletionTimestamp != nil) {
+		return reconcile.Result{}, r.deleteService(ctx, service)
+	}
+	return reconcile.Result{RequeueAfter: waitingInterval}, nil
+}
+
+func (r *Reconciler) forget(address netip.Addr) {
+	r.mu.Lock()
+	pool := r.summaries[address].pool
+	delete(r.summaries, address)
+	delete(r.planners, address)
+	delete(r.orphanedAt, address)
+	r.mu.Unlock()
+	if pool != "" {
+		r.PoolChanged(pool)
+	}
+}
+
+// ServicesOf returns the names of a pool's Services, including those being deleted.
+func (r *Reconciler) ServicesOf(ctx context.Context, pool string) (names []string, err error) {
+	list := &corev1.ServiceList{}
+	labeled := client.HasLabels{v1alpha1.LabelExternalLoadBalancer}
+	if err := r.Reader.List(ctx, list, client.InNamespace(v1alpha1.SystemNamespace), labeled); err != nil {
+		return nil, fmt.Errorf("listing the Services of AddressPool %s: %w", pool, err)
+	}
+	for i := range list.Items {
+		if recordOf(&list.Items[i]).Pool == pool {
+			names = append(names, list.Items[i].Name)
+		}
+	}
+	return names, nil
+}
