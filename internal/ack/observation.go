@@ -70,6 +70,10 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 		Reports: map[string]*v1alpha1.ProxyReport{},
 	}
 	v.Addresses = parseAddresses(p.Spec.Addresses)
+	v.OnHubNode = p.Name != "" && p.Annotations[v1alpha1.AnnotationNode] == p.Name
+	v.NodeExcluded = p.IsNodeExcluded()
+	v.Draining = p.Spec.Draining
+	v.ExternalTraffic = p.ExternalTraffic()
 	if a := p.Status.Announcement; a != nil {
 		v.Yielded = parseAddresses(a.YieldedAddresses)
 		v.Gateways = parseAddresses(a.Gateways)

@@ -41,6 +41,12 @@ type Proxy struct {
 	NotReady string
 	// HasHostObject is true if the Proxy refers to the Machine or Node of its host.
 	HasHostObject bool
+	// OnHubNode is true if the proxy runs on the hub's Node of the same name. NodeExcluded is true if
+	// external load balancers skip that Node.
+	OnHubNode, NodeExcluded bool
+	// Draining and ExternalTraffic are copied from the Proxy.
+	Draining        bool
+	ExternalTraffic v1alpha1.ExternalTraffic
 	// Reported is true if the currently running proxy process has applied its first full
 	// configuration.
 	Reported bool

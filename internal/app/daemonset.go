@@ -35,6 +35,10 @@ const (
 	removalCheckTimeout = 80 * time.Second
 	// removalDrainTimeout is how long the connections of a removed proxy may drain.
 	removalDrainTimeout = 30 * time.Second
+	// departureTimeout limits the time from SIGTERM to the end of a drain that waits for external load balancers.
+	departureTimeout = 130 * time.Second
+	// stopCheckTimeout limits how long the hub can delay a restart that may need no drain.
+	stopCheckTimeout = 3 * time.Second
 	// removalTimeout ends the retries of the final status update. The rest of the DaemonSet's
 	// terminationGracePeriodSeconds is for the last requests and the cleanup of the host.
 	removalTimeout = 140 * time.Second
@@ -81,12 +85,20 @@ func runProxyPod(ctx context.Context, o ProxyOptions) error {
 	go func() {
 		nodeDeleted := p.waitForNodeDeletion(ctx)
 		deadline <- time.Now().Add(removalTimeout)
+		departing, cancel := context.WithTimeout(running, departureTimeout)
+		defer cancel()
+
 		if !nodeDeleted && !p.isRemoved(running) {
+			if p.mustDrainToStop(departing) {
+				p.Logger.Info("leaving the external load balancers before stopping")
+				p.drain(departing, drainForStop)
+			}
 			stop(nil)
 			return
 		}
 		removed.Store(true)
-		p.drain(running)
+		p.Logger.Info("this node no longer runs a proxy; draining and decommissioning it", "timeout", removalDrainTimeout.String())
+		p.drain(departing, drainForRemoval)
 		stop(proxycore.ErrRemoved)
 	}()
 	if err := runProxy(running, o, removed.Load); !errors.Is(context.Cause(running), proxycore.ErrRemoved) {
@@ -128,8 +140,8 @@ func (p *proxyPod) watchNode(ctx context.Context, changed chan struct{}) {
 	}
 }
 
-// updateProxy records the Node on the Proxy, and starts or ends the proxy's own drain.
-func (p *proxyPod) updateProxy(ctx context.Context, cause drainCause) error {
+// updateProxy records the Node on the Proxy, and starts or ends the proxy's own drain. node may be nil.
+func (p *proxyPod) updateProxy(ctx context.Context, node *corev1.Node, cause drainCause) error {
 	return retry.RetryOnConflict(retry.DefaultRetry, func() error {
 		proxy := &v1alpha1.Proxy{}
 		if err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy); err != nil {
@@ -138,6 +150,9 @@ func (p *proxyPod) updateProxy(ctx context.Context, cause drainCause) error {
 
 		old := proxy.DeepCopy()
 		metav1.SetMetaDataAnnotation(&proxy.ObjectMeta, v1alpha1.AnnotationNode, p.Name)
+		if node != nil {
+			recordExclusion(proxy, node)
+		}
 		setDrainCause(proxy, cause)
 		if equality.Semantic.DeepEqual(old, proxy) {
 			return nil
@@ -162,7 +177,7 @@ func (p *proxyPod) followNode(ctx context.Context, node *corev1.Node) error {
 	if state == placement.Standby {
 		return nil // A drain that starts now would make an outdated label look valid to mayEnterStandby.
 	}
-	return p.updateProxy(ctx, drainCauseOf(node, state))
+	return p.updateProxy(ctx, node, drainCauseOf(node, state))
 }
 
 // waitForNodeDeletion keeps the Proxy in step with the Node. It returns true when the Node is deleted,
@@ -268,14 +283,40 @@ func (p *proxyPod) isPodDeleted(ctx context.Context, set *appsv1.DaemonSet) (boo
 	return !slices.ContainsFunc(pods.Items, remains), nil
 }
 
-// drain records the drain in the hub, and waits for the open connections to close. Without the hub, it
-// waits for the whole timeout.
-func (p *proxyPod) drain(ctx context.Context) {
-	p.Logger.Info("this node no longer runs a proxy; draining and decommissioning it", "timeout", removalDrainTimeout.String())
-	ctx, cancel := context.WithTimeout(ctx, removalDrainTimeout)
+// mustDrainToStop reports whether external load balancers would send connections to a host that cannot serve
+// them. The next process ends the drain.
+func (p *proxyPod) mustDrainToStop(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, stopCheckTimeout)
 	defer cancel()
 
-	err := apiretry.Do(ctx, func() error { return p.updateProxy(ctx, drainForRemoval) })
+	proxy := &v1alpha1.Proxy{}
+	if err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy); err != nil || !awaitsDeregistration(proxy) {
+		return false
+	}
+	if p.Dataplane == "builtin" || p.HTTP.Dataplane == "builtin" {
+		return true // The sockets close with this process.
+	}
+
+	// In a graceful shutdown, the kubelet marks its Node as not ready.
+	node, err := p.node(ctx)
+	return err == nil && !placement.NewNode(node, placement.Proxy{}).Ready
+}
+
+// awaitsDeregistration reports whether a drain has to wait for external load balancers.
+func awaitsDeregistration(proxy *v1alpha1.Proxy) bool {
+	state := proxy.ExternalTraffic()
+	return state != v1alpha1.ExternalNone && state != v1alpha1.ExternalRequired
+}
+
+// drain records the drain in the hub, and waits for the open connections to close. Without the hub, it
+// waits for the whole timeout. The time in which external load balancers still send connections does not count.
+func (p *proxyPod) drain(ctx context.Context, cause drainCause) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timeout := time.AfterFunc(removalDrainTimeout, cancel)
+	defer timeout.Stop()
+
+	err := apiretry.Do(ctx, func() error { return p.updateProxy(ctx, nil, cause) })
 	if err != nil {
 		p.Logger.Warn("failed to record the drain in the hub", "err", err)
 	}
@@ -290,6 +331,8 @@ func (p *proxyPod) drain(ctx context.Context) {
 			return // The Pod no longer exists, so the kubelet is about to kill this process.
 		case err == nil && isDrainOver(proxy):
 			return
+		case err == nil && awaitsDeregistration(proxy):
+			timeout.Reset(removalDrainTimeout)
 		}
 	}
 }
@@ -298,12 +341,16 @@ func (p *proxyPod) drain(ctx context.Context) {
 func isDrainOver(proxy *v1alpha1.Proxy) bool {
 	a := proxy.Status.Announcement
 	switch {
+	case awaitsDeregistration(proxy):
+		return false
 	case a == nil:
 		return true
 	case a.OpenConnections != nil && *a.OpenConnections == 0:
 		return true
 	case proxy.Status.ObservedGeneration < proxy.Generation:
 		return false // A status from before the drain can lack a peer that has just joined.
+	case proxy.ExternalTraffic() == v1alpha1.ExternalRequired && a.Addresses == 0:
+		return true
 	default:
 		return isLastAnnouncer(a, proxy.Name)
 	}

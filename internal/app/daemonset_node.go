@@ -17,6 +17,7 @@ const (
 	noDrain         drainCause = ""
 	drainForCordon  drainCause = "NodeCordoned"
 	drainForRemoval drainCause = "PodRemoved"
+	drainForStop    drainCause = "Stopping"
 	drainForSurplus drainCause = "Surplus"
 )
 
@@ -28,6 +29,15 @@ func drainCauseOf(node *corev1.Node, state placement.State) drainCause {
 		return drainForSurplus
 	}
 	return noDrain
+}
+
+// recordExclusion tells the manager, which may not watch Nodes, whether external load balancers skip this one.
+func recordExclusion(proxy *v1alpha1.Proxy, node *corev1.Node) {
+	if placement.IsExcluded(node) {
+		metav1.SetMetaDataAnnotation(&proxy.ObjectMeta, v1alpha1.AnnotationNodeExcluded, "true")
+	} else {
+		delete(proxy.Annotations, v1alpha1.AnnotationNodeExcluded)
+	}
 }
 
 // isDispensable reports whether a running proxy was drained or serves nothing. If its Proxy is

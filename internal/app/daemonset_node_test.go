@@ -102,3 +102,22 @@ func TestLastAnnouncerEndsDrainOnlyWithCurrentStatus(t *testing.T) {
 		t.Error("the last announcer keeps waiting, although no proxy can take over")
 	}
 }
+
+func TestDrainWaitsForExternalLoadBalancers(t *testing.T) {
+	for state, want := range map[v1alpha1.ExternalTraffic]bool{
+		v1alpha1.ExternalReceiving: false,
+		v1alpha1.ExternalLeaving:   false,
+		v1alpha1.ExternalRequired:  true,
+		v1alpha1.ExternalNone:      true,
+	} {
+		proxy := &v1alpha1.Proxy{}
+		proxy.Annotations = map[string]string{v1alpha1.AnnotationExternalTraffic: string(state)}
+		proxy.Status.Announcement = &v1alpha1.ProxyAnnouncement{}
+		if state != v1alpha1.ExternalRequired {
+			proxy.Status.Announcement.OpenConnections = new(int64(0))
+		}
+		if got := isDrainOver(proxy); got != want {
+			t.Errorf("state %q: got %t, want %t", state, got, want)
+		}
+	}
+}

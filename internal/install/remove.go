@@ -481,6 +481,9 @@ func (h *Hub) PrepareUninstall(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := h.waitForExternalLoadBalancers(ctx); err != nil {
+		return err
+	}
 	if err := h.waitForDNSRecords(ctx); err != nil {
 		return err
 	}
@@ -501,6 +504,9 @@ func (h *Hub) PrepareUninstall(ctx context.Context) error {
 		if err := h.each(ctx, list, "", remove); err != nil {
 			return err
 		}
+	}
+	if err := h.deleteExternalLoadBalancers(ctx); err != nil {
+		return err
 	}
 	if err := h.removeProxies(ctx); err != nil {
 		return err

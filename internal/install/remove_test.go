@@ -319,3 +319,14 @@ func TestInUseErrorLimitsItsList(t *testing.T) {
 		t.Errorf("got %q, want the suffix %q", got, want)
 	}
 }
+
+func TestPrepareUninstallWaitsForExternalLoadBalancers(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		paid := &corev1.Service{ObjectMeta: named(v1alpha1.SystemNamespace, "paid")}
+		paid.Labels = map[string]string{v1alpha1.LabelExternalLoadBalancer: "true"}
+		paid.Finalizers = []string{"service.kubernetes.io/load-balancer-cleanup"}
+		f.hubAPI.add(paid)
+
+		f.expectError(f.hub.PrepareUninstall(f.ctx), "may be billed: paid")
+	})
+}

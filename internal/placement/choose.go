@@ -45,6 +45,9 @@ func choose(in Input) *choice {
 	}
 
 	reason := fmt.Sprintf("the pool needs %d nodes, spread over zones and subnets", in.Limit)
+	if in.External {
+		c.fill(filter(usable, func(n Node) bool { return !n.Excluded }), in.Limit, c.compareEmptyZonesFirst, reason)
+	}
 	c.fill(usable, in.Limit, c.compareEmptyZonesFirst, reason)
 	// An unusable Node keeps its proxy if no other can replace it.
 	c.fill(in.Nodes, in.Limit, c.compare, reason)

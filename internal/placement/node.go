@@ -62,6 +62,11 @@ func IsEligible(set *appsv1.DaemonSet, node *corev1.Node) bool {
 	return FitOf(set, &unlabeled) == PodReplaced
 }
 
+// IsExcluded reports whether external load balancers skip a Node. MetalLB ignores the label's value.
+func IsExcluded(node *corev1.Node) bool {
+	return metav1.HasLabel(node.ObjectMeta, corev1.LabelNodeExcludeBalancers)
+}
+
 // Node describes an eligible Node.
 type Node struct {
 	Name      string
@@ -70,6 +75,7 @@ type Node struct {
 	State     State
 	Ready     bool
 	Cordoned  bool
+	Excluded  bool
 	Proxy     Proxy
 }
 
@@ -80,6 +86,7 @@ func NewNode(node *corev1.Node, proxy Proxy) Node {
 		Zone:     node.Labels[corev1.LabelTopologyZone],
 		State:    StateOf(node),
 		Cordoned: node.Spec.Unschedulable,
+		Excluded: IsExcluded(node),
 		Proxy:    proxy,
 	}
 	for _, condition := range node.Status.Conditions {

@@ -21,6 +21,8 @@ type Input struct {
 	KeepProxies bool
 	// BGP is true if the proxies advertise addresses to routers, which may accept only some Nodes.
 	BGP bool
+	// External is true if external load balancers send traffic to the proxies.
+	External bool
 }
 
 // Change moves a Node to another state. Message explains it to the administrator.

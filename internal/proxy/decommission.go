@@ -7,6 +7,7 @@ import (
 	"maps"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
@@ -106,6 +107,10 @@ func (p *Proxy) validateDecommission(ctx context.Context, m control.Message) err
 		return fmt.Errorf("the running process is proxy %s, not %s", p.o.Name, m.Proxy)
 	case m.Force:
 		return nil
+	}
+
+	if self, _ := p.self.Latest(); self != nil && self.ExternalTraffic() != v1alpha1.ExternalNone {
+		return fmt.Errorf("external load balancers still use this proxy; run kubectl fairlead drain proxy %s first, or use --force", p.o.Name)
 	}
 
 	retrying, cancel := context.WithTimeout(ctx, apiretry.RequestTimeout)

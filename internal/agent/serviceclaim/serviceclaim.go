@@ -40,8 +40,19 @@ type Filter struct {
 	ExposeLoadBalancers bool
 }
 
+// LeadsToProxies reports whether s requests an external load balancer for the hub's proxies. Serving it would
+// create a loop.
+func LeadsToProxies(s *v1.Service) bool {
+	_, labeled := s.Labels[v1alpha1.LabelExternalLoadBalancer]
+	return labeled
+}
+
 // Class returns the LoadBalancerClass of s, or "" for the default, and whether the agent manages s.
 func (f Filter) Class(s *v1.Service) (class string, ours bool) {
+	if LeadsToProxies(s) {
+		return "", false
+	}
+
 	switch s.Spec.Type {
 	case v1.ServiceTypeLoadBalancer:
 		class, ours = f.primaryClass(s)
@@ -255,7 +266,7 @@ func CreatedFrom(l *clusterv1.LoadBalancer, s *v1.Service) bool {
 // TakesOver reports whether Fairlead serves addresses that another controller assigns to s. That
 // controller keeps status.loadBalancer and its allocation, so it can resume at any time.
 func (f Filter) TakesOver(s *v1.Service) bool {
-	if s.Spec.Type != v1.ServiceTypeLoadBalancer || s.Labels[v1alpha1.LabelTakeOver] != "true" {
+	if s.Spec.Type != v1.ServiceTypeLoadBalancer || s.Labels[v1alpha1.LabelTakeOver] != "true" || LeadsToProxies(s) {
 		return false
 	}
 	_, primary := f.primaryClass(s)

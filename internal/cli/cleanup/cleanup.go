@@ -52,6 +52,36 @@ type cleanupItem struct {
 // onProgress after each. A failure to patch one object is recorded in the result and does not stop
 // the cleanup.
 func Run(ctx context.Context, h *inspect.Hub, o Options, onProgress func(Line)) (Result, error) {
+	out, err := cleanMetadata(ctx, h, o, onProgress)
+	if err != nil || o.Agent || out.State != Done {
+		return out, err
+	}
+	err = reportExternalLoadBalancers(ctx, h, &out)
+	return out, err
+}
+
+// reportExternalLoadBalancers names the Services that a cloud may still bill. It does not delete them, because
+// the proxies behind them serve without a manager.
+func reportExternalLoadBalancers(ctx context.Context, h *inspect.Hub, out *Result) error {
+	services := &corev1.ServiceList{}
+	err := h.Client.List(ctx, services, client.InNamespace(v1alpha1.SystemNamespace), client.HasLabels{v1alpha1.LabelExternalLoadBalancer})
+	if err != nil && !apierrors.IsForbidden(err) {
+		return fmt.Errorf("listing the Services of external load balancers: %w", err)
+	}
+
+	var names []string
+	for _, s := range services.Items {
+		names = append(names, s.Name)
+	}
+	if len(names) > 0 {
+		out.State = Incomplete
+		out.Message = "external load balancers remain, and may be billed: " + diag.List(names, output.MaxListedNames)
+		out.Fix = fmt.Sprintf("Delete them: kubectl -n %s delete services -l %s", v1alpha1.SystemNamespace, v1alpha1.LabelExternalLoadBalancer)
+	}
+	return nil
+}
+
+func cleanMetadata(ctx context.Context, h *inspect.Hub, o Options, onProgress func(Line)) (Result, error) {
 	out := Result{Machines: []Line{}}
 	if !o.Force {
 		leader, err := h.DescribeLeader(ctx, v1alpha1.ManagerLease)

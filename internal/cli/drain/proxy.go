@@ -55,6 +55,12 @@ func PlanProxy(o *inspect.Objects, name string, force bool) (*ProxyResult, error
 		d.State, d.Message = Rejected, fmt.Sprintf("no other proxy in pool %s is ready to take over; check them with fairlead status, or use --force", p.Spec.Pool)
 	case !inspect.ProxyView(o, p).Live:
 		d.Message = "the proxy is unreachable, so its progress is unknown"
+	case p.ExternalTraffic() == v1alpha1.ExternalRequired:
+		d.Message = "the external load balancers keep this proxy, because no other can replace it"
+	case p.ExternalTraffic() == v1alpha1.ExternalLeaving:
+		d.Message = "waiting for the external load balancers to stop sending new connections (deregistrationSeconds)"
+	case p.ExternalTraffic() != v1alpha1.ExternalNone:
+		d.Message = "waiting for the manager to move the external load balancers to the other proxies"
 	case a.OpenConnections == nil && a.Addresses == 0:
 		d.Message = "counting the open connections"
 	case a.OpenConnections == nil:
@@ -107,7 +113,8 @@ func WaitForTakeover(ctx context.Context, read ProxyReader, name string, onWait 
 // rejectWithoutRelay rejects a new drain unless both the proxy and those that take over can relay.
 func (d *ProxyResult) rejectWithoutRelay(o *inspect.Objects) {
 	p := o.Proxy(d.Proxy)
-	if p.Spec.Draining {
+	onlyExternal := p.ExternalTraffic() != v1alpha1.ExternalNone && d.Addresses == 0
+	if p.Spec.Draining || onlyExternal {
 		return
 	}
 
@@ -138,6 +145,10 @@ func canTakeOver(o *inspect.Objects, p, other *v1alpha1.Proxy) bool {
 	state, _, _ := inspect.ProxyState(o, inspect.ProxyView(o, other))
 	a := other.Status.Announcement
 	if !isPeerInService(o, p, other) || state != output.OK || a == nil {
+		return false
+	}
+	receivesExternal := other.ExternalTraffic().IsReady() && (!other.IsNodeExcluded() || p.IsNodeExcluded())
+	if p.ExternalTraffic().IsReady() && !receivesExternal {
 		return false
 	}
 	established := func(s v1alpha1.BGPSession) bool { return s.Established }

@@ -8,6 +8,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	corev1 "k8s.io/api/core/v1"
@@ -37,7 +38,9 @@ func checkServices(o *Objects) []Result {
 		if svc.Spec.Type != corev1.ServiceTypeLoadBalancer || (hasForeignClass(svc) && !usesMetalLBOrKubeVIP(svc)) {
 			continue
 		}
-		all = append(all, newExposed(svc))
+		if !serviceclaim.LeadsToProxies(svc) {
+			all = append(all, newExposed(svc))
+		}
 	}
 
 	results := []Result{}

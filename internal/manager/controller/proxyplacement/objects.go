@@ -81,6 +81,12 @@ func (o *objects) relays(proxyPool string) bool {
 	return true
 }
 
+func (o *objects) isExternal(addressPool string) bool {
+	return slices.ContainsFunc(o.addressPools.Items, func(pool v1alpha1.AddressPool) bool {
+		return pool.Name == addressPool && pool.Spec.ExternalLoadBalancer != nil
+	})
+}
+
 // addNetwork records how traffic reaches a proxy pool.
 func (o *objects) addNetwork(in *placement.Input, proxyPool string) {
 	var layer2Pools []string
@@ -88,6 +94,14 @@ func (o *objects) addNetwork(in *placement.Input, proxyPool string) {
 		proxy := class.Spec.Proxy
 		if proxy == nil || proxy.Pool != proxyPool {
 			continue
+		}
+
+		routed := slices.DeleteFunc(slices.Clone(class.Spec.AddressPools), o.isExternal)
+		if len(routed) < len(class.Spec.AddressPools) {
+			in.External = true
+			if len(routed) == 0 {
+				continue // External load balancers follow the proxies.
+			}
 		}
 		switch proxy.Announce {
 		case v1alpha1.AnnounceBGP:
@@ -97,7 +111,7 @@ func (o *objects) addNetwork(in *placement.Input, proxyPool string) {
 		case v1alpha1.AnnounceNone:
 			in.KeepProxies = true
 		default:
-			layer2Pools = append(layer2Pools, class.Spec.AddressPools...)
+			layer2Pools = append(layer2Pools, routed...)
 		}
 	}
 

@@ -481,12 +481,36 @@ func (c *Controller) watchStatus(ctx context.Context) {
 			if s := c.coordinator.Status(); s == nil || !s.Drained {
 				continue
 			}
+			if state := c.externalTraffic(); state != v1alpha1.ExternalNone {
+				drainedTicks = 0
+				c.awaitDeregistration(state)
+				continue
+			}
 			drainedTicks++
 			if drainedTicks >= drainSettleTicks {
 				c.o.HTTP.SetDraining(true) // Clients that reconnect now reach the new owners.
 				c.countConnections()
 			}
 		}
+	}
+}
+
+func (c *Controller) externalTraffic() v1alpha1.ExternalTraffic {
+	proxies, _ := c.proxies.List()
+	for _, o := range proxies {
+		if p := o.(*v1alpha1.Proxy); p.Name == c.o.Name {
+			return p.ExternalTraffic()
+		}
+	}
+	return v1alpha1.ExternalNone
+}
+
+// awaitDeregistration keeps a drain from ending while external load balancers send new connections. Keep-alive
+// ends early, because some load balancers reset the connections to a Node whose health check fails.
+func (c *Controller) awaitDeregistration(state v1alpha1.ExternalTraffic) {
+	c.o.HTTP.SetDraining(state == v1alpha1.ExternalLeaving)
+	if c.open.Swap(nil) != nil {
+		wake.Signal(c.changed)
 	}
 }
 

@@ -1,0 +1,48 @@
+package install
+
+import (
+	"context"
+	"fmt"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+func (h *Hub) externalLoadBalancers(ctx context.Context) ([]corev1.Service, error) {
+	services := &corev1.ServiceList{}
+	err := h.List(ctx, services, client.InNamespace(v1alpha1.SystemNamespace), client.HasLabels{v1alpha1.LabelExternalLoadBalancer})
+	return services.Items, err
+}
+
+// deleteExternalLoadBalancers deletes the Services that the manager has left, and waits for them.
+func (h *Hub) deleteExternalLoadBalancers(ctx context.Context) error {
+	services, err := h.externalLoadBalancers(ctx)
+	if err != nil {
+		return fmt.Errorf("listing the Services of external load balancers: %w", err)
+	}
+	for i := range services {
+		if err := h.Delete(ctx, &services[i]); client.IgnoreNotFound(err) != nil {
+			return fmt.Errorf("deleting Service %s: %w", services[i].Name, err)
+		}
+	}
+	return h.waitForExternalLoadBalancers(ctx)
+}
+
+// waitForExternalLoadBalancers waits until the cloud has removed its finalizers from the deleted Services.
+func (h *Hub) waitForExternalLoadBalancers(ctx context.Context) error {
+	return h.wait(ctx, "external load balancers to be deleted", func() error {
+		services, err := h.externalLoadBalancers(ctx)
+		var names []string
+		for _, s := range services {
+			if s.DeletionTimestamp != nil {
+				names = append(names, s.Name)
+			}
+		}
+		if len(names) == 0 {
+			return err
+		}
+		return fmt.Errorf("these Services in the hub's namespace %s remain, and may be billed: %s; "+
+			"check their Events, and do not remove their finalizers", v1alpha1.SystemNamespace, listNames(names))
+	})
+}

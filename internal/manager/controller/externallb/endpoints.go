@@ -1,0 +1,307 @@
+package externallb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+const (
+	// endpointsName names the controller and its only request, because a drain spans all Services.
+	endpointsName = "externallb-endpoints"
+	// endpointsIndex indexes Addresses by the name of their Service.
+	endpointsIndex = "endpoints.serviceName"
+
+	defaultDeregistration  = 30 * time.Second
+	transitionPollInterval = 500 * time.Millisecond
+)
+
+// endpointsReconciler lists the proxies in the Services' EndpointSlices, and records on each Proxy whether it
+// gets traffic. It must run with one worker.
+type endpointsReconciler struct {
+	client  client.Client
+	proxies func() []*ack.Proxy
+	now     func() time.Time
+	// members is keyed by name. A new leader reads the states from the Proxies, and restarts their timers.
+	members map[string]*member
+}
+
+// SetupEndpoints adds the controller for the EndpointSlices to m.
+func SetupEndpoints(ctx context.Context, m *setup.Manager, tracker *proxytracker.Tracker) error {
+	if err := m.GetFieldIndexer().IndexField(ctx, &v1alpha1.Address{}, endpointsIndex, endpointsIndexKeys); err != nil {
+		return fmt.Errorf("indexing addresses by Service: %w", err)
+	}
+
+	queue := &kube.Queue{}
+	var last map[string]string
+	tracker.Subscribe(func(proxytracker.Change) {
+		if next := summarizeProxies(tracker.All()); !maps.Equal(last, next) {
+			last = next
+			queue.Add("", endpointsName)
+		}
+	})
+	start := func(context.Context) error {
+		queue.Add("", endpointsName)
+		return nil
+	}
+	ifExternal := func(_ context.Context, o client.Object) []reconcile.Request {
+		_, labeled := o.GetLabels()[v1alpha1.LabelExternalLoadBalancer]
+		if !labeled && len(endpointsIndexKeys(o)) == 0 {
+			return nil
+		}
+		return []reconcile.Request{setup.Request("", endpointsName)}
+	}
+
+	r := &endpointsReconciler{client: m.Client, proxies: tracker.All, now: time.Now}
+	return m.AddController(endpointsName, r, 1,
+		m.Kind(&corev1.Service{}, ifExternal),
+		m.Kind(&discoveryv1.EndpointSlice{}, ifExternal),
+		m.Kind(&v1alpha1.Address{}, ifExternal),
+		m.Barrier(queue, start),
+	)
+}
+
+func endpointsIndexKeys(o client.Object) []string {
+	if address, ok := o.(*v1alpha1.Address); ok && address.Spec.External != nil {
+		return []string{address.Spec.External.ServiceName}
+	}
+	return nil
+}
+
+// summarizeProxies returns a value that acknowledgements do not change.
+func summarizeProxies(proxies []*ack.Proxy) map[string]string {
+	summary := map[string]string{}
+	for _, p := range proxies {
+		summary[p.Name] = fmt.Sprint(p.Pool, p.Addresses, healthOf(p), p.OutOfService, p.Draining,
+			p.OnHubNode, p.NodeExcluded, p.ExternalTraffic)
+	}
+	return summary
+}
+
+// servedPool holds the Services in front of one proxy pool, and their longest deregistration time.
+type servedPool struct {
+	services []*corev1.Service
+	delay    time.Duration
+}
+
+// Reconcile updates all EndpointSlices and Proxies.
+func (r *endpointsReconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
+	pools, err := r.readPools(ctx)
+	if err != nil {
+		return reconcile.Result{}, err
+	}
+	members := r.refreshMembers()
+
+	var errs []error
+	for name, pool := range pools {
+		errs = append(errs, r.syncPool(ctx, pool, members[name]))
+	}
+
+	var result reconcile.Result
+	for _, m := range r.members {
+		if _, served := pools[m.Pool]; !served {
+			m.enter(v1alpha1.ExternalNone)
+		}
+		if m.state == v1alpha1.ExternalJoining || m.state == v1alpha1.ExternalLeaving {
+			result.RequeueAfter = transitionPollInterval
+		}
+		errs = append(errs, r.annotate(ctx, m))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return reconcile.Result{}, err
+	}
+	return result, nil
+}
+
+// readPools omits Services without an Address. They keep their endpoints, which a restored hub may need.
+func (r *endpointsReconciler) readPools(ctx context.Context) (map[string]servedPool, error) {
+	services := &corev1.ServiceList{}
+	err := r.client.List(ctx, services, client.InNamespace(v1alpha1.SystemNamespace), client.HasLabels{v1alpha1.LabelExternalLoadBalancer})
+	if err != nil {
+		return nil, fmt.Errorf("listing Services: %w", err)
+	}
+
+	pools := map[string]servedPool{}
+	for i := range services.Items {
+		service := &services.Items[i]
+		addresses := &v1alpha1.AddressList{}
+		if err := r.client.List(ctx, addresses, client.MatchingFields{endpointsIndex: service.Name}, client.Limit(1)); err != nil {
+			return nil, fmt.Errorf("listing the Addresses of Service %s: %w", service.Name, err)
+		}
+		if len(addresses.Items) == 0 || service.DeletionTimestamp != nil {
+			continue
+		}
+
+		address := addresses.Items[0].Spec
+		delay, err := r.deregistrationTime(ctx, address.Pool)
+		if err != nil {
+			return nil, err
+		}
+		pool := pools[address.ProxyPool]
+		pool.services = append(pool.services, service)
+		pool.delay = max(pool.delay, delay)
+		pools[address.ProxyPool] = pool
+	}
+	return pools, nil
+}
+
+func (r *endpointsReconciler) deregistrationTime(ctx context.Context, addressPool string) (time.Duration, error) {
+	pool := &v1alpha1.AddressPool{}
+	if err := r.client.Get(ctx, client.ObjectKey{Name: addressPool}, pool); client.IgnoreNotFound(err) != nil {
+		return 0, fmt.Errorf("reading AddressPool %s: %w", addressPool, err)
+	}
+	if external := pool.Spec.ExternalLoadBalancer; external != nil && external.DeregistrationSeconds != nil {
+		return time.Duration(*external.DeregistrationSeconds) * time.Second, nil
+	}
+	return defaultDeregistration, nil
+}
+
+// refreshMembers returns the members of each proxy pool, sorted by name.
+func (r *endpointsReconciler) refreshMembers() map[string][]*member {
+	previous := r.members
+	r.members = map[string]*member{}
+	byPool := map[string][]*member{}
+	for _, p := range r.proxies() {
+		m := previous[p.Name]
+		if m == nil {
+			m = &member{state: p.ExternalTraffic}
+		}
+		m.Proxy = p
+		r.members[p.Name] = m
+		byPool[p.Pool] = append(byPool[p.Pool], m)
+	}
+	return byPool
+}
+
+func (r *endpointsReconciler) syncPool(ctx context.Context, pool servedPool, members []*member) error {
+	families := sets.New[corev1.IPFamily]()
+	for _, service := range pool.services {
+		families.Insert(service.Spec.IPFamilies...)
+	}
+	for _, m := range members {
+		m.expire(r.now(), pool.delay)
+	}
+	demands := map[*member]memberDemand{}
+	for family := range families {
+		addDemands(demands, members, family == corev1.IPv6Protocol)
+	}
+	for _, m := range members {
+		m.follow(demands[m])
+	}
+
+	var errs []error
+	for _, service := range pool.services {
+		for _, family := range service.Spec.IPFamilies {
+			if err := r.writeSlice(ctx, newEndpointSlice(service, family, members)); err != nil {
+				errs = append(errs, fmt.Errorf("writing the %s EndpointSlice of Service %s: %w", family, service.Name, err))
+			}
+		}
+	}
+	if len(errs) > 0 {
+		return errors.Join(errs...)
+	}
+
+	for _, m := range members {
+		if m.published.IsZero() {
+			m.published = r.now()
+		}
+	}
+	return nil
+}
+
+func newEndpointSlice(service *corev1.Service, family corev1.IPFamily, members []*member) *discoveryv1.EndpointSlice {
+	slice := &discoveryv1.EndpointSlice{
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: service.Namespace,
+			Name:      service.Name + "-" + strings.ToLower(string(family)),
+			Labels:    maps.Clone(service.Labels),
+			OwnerReferences: []metav1.OwnerReference{
+				{APIVersion: "v1", Kind: "Service", Name: service.Name, UID: service.UID, Controller: new(true)},
+			},
+		},
+		AddressType: discoveryv1.AddressType(family),
+	}
+	slice.Labels[discoveryv1.LabelServiceName] = service.Name
+	slice.Labels[discoveryv1.LabelManagedBy] = "external-load-balancer.fairlead.dev"
+
+	for _, port := range service.Spec.Ports {
+		if port.NodePort != 0 {
+			slice.Ports = append(slice.Ports, discoveryv1.EndpointPort{Name: &port.Name, Protocol: &port.Protocol, Port: &port.NodePort})
+		}
+	}
+	for _, m := range members {
+		address, ok := m.EndpointAddress(family == corev1.IPv6Protocol)
+		if !ok {
+			continue
+		}
+		slice.Endpoints = append(slice.Endpoints, discoveryv1.Endpoint{
+			Addresses: []string{address.String()},
+			NodeName:  new(m.Name),
+			Conditions: discoveryv1.EndpointConditions{
+				Ready:       new(m.state.IsReady()),
+				Serving:     new(m.state.IsReady() || m.terminating),
+				Terminating: new(m.terminating),
+			},
+		})
+	}
+	return slice
+}
+
+func (r *endpointsReconciler) writeSlice(ctx context.Context, want *discoveryv1.EndpointSlice) error {
+	current := &discoveryv1.EndpointSlice{}
+	err := r.client.Get(ctx, client.ObjectKeyFromObject(want), current)
+	if apierrors.IsNotFound(err) {
+		return r.client.Create(ctx, want, client.FieldOwner(kube.FieldManager))
+	}
+	if err != nil {
+		return err
+	}
+
+	next := current.DeepCopy()
+	for key, value := range want.Labels {
+		metav1.SetMetaDataLabel(&next.ObjectMeta, key, value)
+	}
+	next.OwnerReferences = want.OwnerReferences
+	next.Ports = want.Ports
+	next.Endpoints = want.Endpoints
+	if equality.Semantic.DeepEqual(current, next) {
+		return nil
+	}
+	return r.client.Update(ctx, next, client.FieldOwner(kube.FieldManager))
+}
+
+func (r *endpointsReconciler) annotate(ctx context.Context, m *member) error {
+	if m.state == m.ExternalTraffic {
+		return nil
+	}
+
+	value := "null"
+	if m.state != v1alpha1.ExternalNone {
+		value = fmt.Sprintf("%q", m.state)
+	}
+	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%s}}}`, v1alpha1.AnnotationExternalTraffic, value)
+	proxy := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: m.Name}}
+	err := r.client.Patch(ctx, proxy, client.RawPatch(types.MergePatchType, patch), client.FieldOwner(kube.FieldManager))
+	if client.IgnoreNotFound(err) != nil {
+		return fmt.Errorf("annotating Proxy %s: %w", m.Name, err)
+	}
+	return nil
+}
