@@ -21,7 +21,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-//go:embed hub/*.yaml auto-join/*.yaml cluster-api/*.yaml contour/*.yaml dns/*.yaml ingress/*.yaml management/*.yaml nodes/*.yaml proxy-placement/*.yaml service-backend/*.yaml tenant/*.yaml
+//go:embed hub/*.yaml auto-join/*.yaml cluster-api/*.yaml contour/*.yaml dns/*.yaml external-load-balancer/*.yaml ingress/*.yaml management/*.yaml nodes/*.yaml proxy-placement/*.yaml service-backend/*.yaml tenant/*.yaml
 var files embed.FS
 
 // FieldManager is the name under which manifests are applied.
@@ -115,6 +115,11 @@ func InstallProxyPlacement(ctx context.Context, cfg *rest.Config) error {
 // InstallServiceBackend grants the manager the permissions for classes with spec.service.
 func InstallServiceBackend(ctx context.Context, cfg *rest.Config) error {
 	return install(ctx, cfg, "service-backend")
+}
+
+// InstallExternalLoadBalancer grants the manager the permissions for AddressPools with spec.externalLoadBalancer.
+func InstallExternalLoadBalancer(ctx context.Context, cfg *rest.Config) error {
+	return install(ctx, cfg, "external-load-balancer")
 }
 
 // InstallAutoJoin grants the manager the permissions to add labeled Clusters as Tenants.

@@ -24,6 +24,7 @@ import (
 	capicontroller "fairlead.dev/fairlead/internal/manager/controller/capi"
 	"fairlead.dev/fairlead/internal/manager/controller/class"
 	"fairlead.dev/fairlead/internal/manager/controller/dns"
+	"fairlead.dev/fairlead/internal/manager/controller/externallb"
 	"fairlead.dev/fairlead/internal/manager/controller/keyaccess"
 	"fairlead.dev/fairlead/internal/manager/controller/loadbalancer"
 	"fairlead.dev/fairlead/internal/manager/controller/multicluster"
@@ -134,6 +135,11 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 			if err := c.SetupWithManager(m); err != nil {
 				return fmt.Errorf("setting up controller %s: %w", name, err)
 			}
+		}
+	}
+	if slices.Contains(o.Controllers, loadbalancer.Name) {
+		if err := externallb.SetupEndpoints(ctx, m, s.tracker); err != nil {
+			return err
 		}
 	}
 	if err := autojoin.Setup(m, autojoin.Options{Server: o.AutoJoinServer, AllowLocal: o.AllowLocalControlPlanes}); err != nil {

@@ -116,6 +116,7 @@ func TestScenarios(t *testing.T) {
 		"service-conflict":   testServiceNameConflict,
 		"backend-switch":     testBackendSwitch,
 		"service-quota":      testServiceQuota,
+		"external-service":   testExternalService,
 		"host-ports":         testHostPorts,
 		"dual-stack":         testDualStack,
 		"sharing":            testAddressSharing,

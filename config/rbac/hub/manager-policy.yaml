@@ -86,6 +86,7 @@ spec:
     reason: Forbidden
   - expression: >-
       !(variables.resource in ['services', 'endpointslices']) || 'fairlead.dev/loadbalancer-name' in variables.labels ||
+      ('fairlead.dev/external-load-balancer' in variables.labels && request.namespace == 'fairlead-system') ||
       (has(variables.target.metadata.ownerReferences) && variables.target.metadata.ownerReferences.exists(o, o.kind == 'LoadBalancer'))
     message: >-
       the manager can write only the Services and EndpointSlices of LoadBalancers
@@ -95,7 +96,7 @@ spec:
       variables.resource != 'services' || request.operation != 'CREATE' ||
       authorizer.group('').resource('services').namespace(request.namespace).check('delete').allowed()
     message: >-
-      the manager can create Services only with the permissions service-backend or contour
+      the manager can create Services only with the permissions service-backend, contour or external-load-balancer
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

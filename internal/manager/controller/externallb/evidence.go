@@ -18,7 +18,7 @@ const (
 	// tenants can add ports to it.
 	settleTime = 3 * time.Second
 	// confirmationTimeout ends the wait for a cloud's event, because client-go drops frequent events.
-	confirmationTimeout = 5 * time.Minute
+	confirmationTimeout = 2 * time.Minute
 
 	mixingMessage = "the load balancer lost its address when it had several protocols"
 )

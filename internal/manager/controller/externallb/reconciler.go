@@ -187,7 +187,7 @@ func (r *Reconciler) writeService(ctx context.Context, d *demand, planner *portP
 		return nil
 	}
 	record := d.currentRecord(have)
-	lastNamespace := planner.lastNamespace
+	before := *planner
 	next := planner.plan(d, record, e, r.Now())
 
 	err := r.applyRecord(ctx, d, next, e)
@@ -195,7 +195,7 @@ func (r *Reconciler) writeService(ctx context.Context, d *demand, planner *portP
 		return err
 	}
 	if apierrors.IsConflict(err) {
-		planner.lastNamespace = lastNamespace // The trial has not started.
+		*planner = before // The trial has not started.
 	}
 	if !isRejection(err) {
 		return err

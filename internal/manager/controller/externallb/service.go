@@ -96,6 +96,8 @@ func desiredService(have *corev1.Service, d *demand, record serviceRecord) *core
 	encoded, _ := json.Marshal(record) // It has only strings, numbers and booleans.
 	service.Annotations[recordAnnotation] = string(encoded)
 	service.Labels[v1alpha1.LabelExternalLoadBalancer] = ipam.AddressName(d.address)
+	// The manager's cache and admission policy require this key. No single LoadBalancer owns the Service.
+	service.Labels[v1alpha1.LabelLoadBalancerName] = ""
 
 	service.Spec.Type = corev1.ServiceTypeLoadBalancer
 	service.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
