@@ -117,7 +117,7 @@ agent:
   tolerations: []
   extraArgs: []
 
-# Optional permissions of the manager: cluster-api, contour, dns, nodes and service-backend.
+# Optional permissions of the manager: cluster-api, contour, dns, external-load-balancer, nodes and service-backend.
 permissions: []
 
 autoJoin:

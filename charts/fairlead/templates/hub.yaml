@@ -4,6 +4,9 @@
 {{- $permissions = concat $permissions (list "cluster-api" "auto-join") | uniq -}}
 {{- $args = list (print "--auto-join-server=" .) -}}
 {{- end -}}
+{{- if (.Values.externalLoadBalancer).enabled -}}
+{{- $permissions = append $permissions "external-load-balancer" | uniq -}}
+{{- end -}}
 {{- if .Values.proxy.enabled -}}
 {{- $permissions = append $permissions "proxy-placement" -}}
 {{- $args = append $args "--proxy-daemonset=fairlead-proxy" -}}
