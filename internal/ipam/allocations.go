@@ -29,6 +29,8 @@ type Allocations struct {
 	inactiveHosts map[string][]netip.Addr  // addresses of proxy hosts that are out of service, by proxy pool
 	reserved      map[netip.Addr]time.Time // when each reservation ends
 	supplies      map[string]*supply       // by pool, for the pools that use IPAM
+	// translated holds the names of the entries with public addresses, by their own and by each public IP address.
+	translated map[netip.Addr]map[string]struct{}
 	// occupants holds the arguments of SetOccupied.
 	occupants map[string]Hosts
 	// suspects holds the addresses that any entry has replaced. It outlives those entries, so that a
@@ -100,6 +102,7 @@ func New() *Allocations {
 		entries: map[string]Entry{}, byAddress: map[netip.Addr]string{}, byPort: map[Key]string{}, portEntries: map[netip.Addr]int{}, byHolder: map[Ref]map[string]struct{}{},
 		byKey: map[sharingGroup]map[string]struct{}{}, usage: map[string]*Usage{}, pools: map[string]*poolState{},
 		reserved: map[netip.Addr]time.Time{}, occupants: map[string]Hosts{}, suspects: sets.New[netip.Addr](),
+		translated: map[netip.Addr]map[string]struct{}{},
 	}
 }
 
@@ -259,6 +262,7 @@ func updateIndex[K comparable](index map[K]map[string]struct{}, key K, name stri
 
 // count adds e to the pool and namespace counters if sign is 1, and removes it if sign is -1.
 func (l *Allocations) count(e Entry, sign int) {
+	l.indexPublic(e, sign)
 	if p := l.pools[e.Pool]; p != nil {
 		p.tally(e, int64(sign))
 	}

@@ -24,6 +24,9 @@ func (c *chooser) checkPool(pool *poolState) *diag.Problem {
 		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s uses the host addresses of proxy pool %s, but the load balancer class uses proxy pool %s. Ask the hub administrator to remove the address pool from the class.", pool.Name, pool.Hosts, c.ProxyPool)
 	case slices.Contains(c.ForeignPools, pool.Name):
 		return diag.Problemf(clusterv1.ReasonPoolNotAllowed, "Address pool %s belongs to another load balancer class. Select that class, or ask the hub administrator to add the pool to this one.", pool.Name)
+	case c.External && len(pool.NAT.Mappings) > 0:
+		return diag.Problemf(clusterv1.ReasonNotSupported,
+			"Address pool %s has spec.nat, which a provider cannot use. Ask the hub administrator to give the class another pool.", pool.Name)
 	case !pool.Allows(c.Owner):
 		return diag.Problemf(clusterv1.ReasonPoolNotAllowed, "Address pool %s is not available to hub namespace %s. Ask the hub administrator to allow the namespace in the pool's spec.allowedConsumers.", pool.Name, c.Namespace)
 	}

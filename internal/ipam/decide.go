@@ -65,10 +65,12 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 	c := l.newChooser(n, applied)
 	d := c.decide()
 	d.Wants = c.wants
+	d.Message = l.publicMessage(n, d.Message)
 	return d
 }
 
 func (l *Allocations) newChooser(n Request, applied func(Entry) bool) *chooser {
+	n = l.Resolve(n)
 	n.Ports = SortPorts(n.Ports)
 	c := &chooser{Allocations: l, Request: n, applied: applied, newEntries: map[string]int{}, releasedPorts: map[string]int{}}
 	var allocated []Entry
@@ -183,6 +185,7 @@ func (c *chooser) keepExisting(d Decision, missing *diag.Problem) Decision {
 
 func (c *chooser) finish(d Decision) Decision {
 	c.storeSettings(d.Steps)
+	c.storeNAT(d.Steps)
 	if c.problem != nil {
 		d.Reason, d.Message = c.problem.Reason, c.problem.Message
 	}

@@ -118,6 +118,7 @@ func (c *chooser) checkConsent(pool *poolState, e Entry) *diag.Problem {
 // take over the address of a Service that is being recreated. The result also has the reserved addresses
 // that the request waits for.
 func (l *Allocations) Denied(n Request) (out []netip.Addr) {
+	n = l.Resolve(n)
 	c := chooser{Allocations: l, Request: n}
 	for _, a := range n.Addresses {
 		denied := slices.Contains(n.Denied, a)

@@ -58,6 +58,7 @@ func (l *Allocations) SetPools(pools []Pool) {
 		}
 		return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.Name, b.Name))
 	})
+	rejectNATConflicts(pools)
 	l.pools = make(map[string]*poolState, len(pools))
 	var taken []ownedRange
 	for _, p := range pools {
@@ -162,6 +163,8 @@ type Counts struct {
 	Occupants []string
 	// OverLimit lists the occupants that claim more addresses than the pool skips for them.
 	OverLimit []string
+	// NATProblem says why the pool's NAT is invalid, or is empty.
+	NATProblem string
 }
 
 // CountsOf returns the counts of a pool, or zero counts if the pool does not exist.
@@ -173,6 +176,9 @@ func (l *Allocations) CountsOf(pool string) Counts {
 	c := Counts{
 		Allocated: p.allocated, Releasing: p.releasing, OutOfRange: p.outOfRange, Overlaps: slices.Clone(p.overlaps),
 		NoHosts: p.Hosts != "" && len(l.hosts[p.Hosts]) == 0,
+	}
+	if p.NAT.Invalid {
+		c.NATProblem = p.Unusable
 	}
 	if p.UsesIPAM() {
 		c.Free = int64(len(l.supplies[pool].spare))

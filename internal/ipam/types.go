@@ -124,6 +124,8 @@ type Pool struct {
 	Restoring bool
 	// IgnoreUnreachable assumes that proxies with an expired Lease have stopped serving.
 	IgnoreUnreachable bool
+	// NAT maps the addresses to public ones.
+	NAT NAT
 	// Reserved holds the end of each reservation. See [Allocations.Reserve].
 	Reserved map[netip.Addr]time.Time
 	// Unusable describes the configuration error that prevents allocation, or is empty.
@@ -177,7 +179,7 @@ type Entry struct {
 	// Created is the creation time of the Address object, or zero if the object does not exist yet. A
 	// LoadBalancer that has more Addresses than it needs keeps the oldest.
 	Created time.Time
-	// Public and External are read from the Address object. Allocation never changes them.
+	// Public and External are read from the Address object. Allocation only applies the pool's NAT to Public.
 	Public   []v1alpha1.PublicAddress
 	External *v1alpha1.AddressExternal
 }

@@ -158,7 +158,7 @@ func (k *Allocator) decide(n ipam.Request) ipam.Decision {
 		k.changedPools[w.Pool] = struct{}{}
 	}
 	if d.IsPending() {
-		for _, a := range n.Published {
+		for _, a := range k.allocations.Resolve(n).Published {
 			k.published[a] = true
 		}
 	}

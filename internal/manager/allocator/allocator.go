@@ -220,7 +220,9 @@ func (k *Allocator) reserve(d ipam.Decision, r ipam.Ref) {
 // SetPools replaces the pools.
 func (k *Allocator) SetPools(pools []ipam.Pool) {
 	k.mu.Lock()
+	before := k.allocations.NATs()
 	k.allocations.SetPools(pools)
+	k.toEnqueue = append(k.toEnqueue, k.allocations.HoldersWithChangedNAT(before)...)
 	k.allocations.ExpireReservations(now())
 	for _, p := range pools {
 		k.changedPools[p.Name] = struct{}{}
@@ -228,6 +230,13 @@ func (k *Allocator) SetPools(pools []ipam.Pool) {
 	k.toEnqueue = append(k.toEnqueue, k.allocations.LeaseHolders()...)
 	k.dirty = true
 	k.unlockAndNotify()
+}
+
+// NATOf returns the NAT of a pool.
+func (k *Allocator) NATOf(pool string) ipam.NAT {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.allocations.NATOf(pool)
 }
 
 // IsLeased reports whether a pool's addresses come from DHCP.

@@ -24,11 +24,11 @@ func (k *Allocator) SetPublic(
 
 // publicOf returns spec.public and spec.external for a write of e. The caller must hold k.mu.
 func (k *Allocator) publicOf(e ipam.Entry) ([]v1alpha1.PublicAddress, *v1alpha1.AddressExternal) {
-	if r := k.objects[e.Name]; r != nil {
+	if r := k.objects[e.Name]; r != nil && r.object.Spec.External != nil {
 		return slices.Clone(r.object.Spec.Public), r.object.Spec.External.DeepCopy()
 	}
 	if k.allocations.HasExternalLoadBalancer(e.Pool) {
 		return nil, &v1alpha1.AddressExternal{}
 	}
-	return nil, nil
+	return slices.Clone(k.allocations.DesiredPublic(e)), nil
 }

@@ -50,6 +50,11 @@ func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 			out.Subnets = append(out.Subnets, r)
 		}
 	}
+	nat, natErr := ipam.ParseNAT(p.Spec.NAT, out.Ranges)
+	if natErr != nil {
+		out.Unusable = fmt.Sprintf("invalid spec.nat: %v.", natErr)
+	}
+	out.NAT = nat
 	out.IPAMFamilies = ipamFamilies(p.Spec.IPAM)
 	out.ExternalLoadBalancer = p.Spec.ExternalLoadBalancer != nil
 	out.Deleting = p.DeletionTimestamp != nil

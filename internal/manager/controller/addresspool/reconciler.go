@@ -199,7 +199,7 @@ func (r *Reconciler) leftoversMessage(ctx context.Context, p *v1alpha1.AddressPo
 
 func ready(p *v1alpha1.AddressPool, counts ipam.Counts, supply ipam.SupplyStatus) metav1.Condition {
 	c := metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, ObservedGeneration: p.Generation}
-	switch why := Convert(p).Unusable; {
+	switch why := cmp.Or(Convert(p).Unusable, counts.NATProblem); {
 	case p.DeletionTimestamp != nil:
 		c.Reason, c.Message = clusterv1.ReasonDeleting, "The pool is being deleted and allocates no new addresses."
 	case why != "" && why == unusable(p):

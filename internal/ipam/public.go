@@ -1,0 +1,149 @@
+package ipam
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// PublicIPs returns the IP addresses in e.Public.
+func (e *Entry) PublicIPs() (out []netip.Addr) {
+	for _, public := range e.Public {
+		if a, err := netip.ParseAddr(public.IP); err == nil {
+			out = append(out, a.Unmap())
+		}
+	}
+	return out
+}
+
+// indexPublic adds e to l.translated if sign is 1, and removes it if sign is -1.
+func (l *Allocations) indexPublic(e Entry, sign int) {
+	if len(e.Public) == 0 {
+		return
+	}
+	for a := range sets.New(e.PublicIPs()...).Insert(e.Address) {
+		updateIndex(l.translated, a, e.Name, sign)
+	}
+}
+
+// DesiredPublic returns e.Public, updated to the NAT of its pool.
+func (l *Allocations) DesiredPublic(e Entry) []v1alpha1.PublicAddress {
+	p := l.pools[e.Pool]
+	if p == nil || p.NAT.Invalid || p.ExternalLoadBalancer || e.External != nil {
+		return e.Public
+	}
+	if public, ok := p.NAT.Public(e.Address); ok && !e.IsExternal() {
+		return []v1alpha1.PublicAddress{{IP: public.String()}}
+	}
+	return nil
+}
+
+// storeNAT updates the steps to record the NAT of their pools.
+func (c *chooser) storeNAT(steps []Step) {
+	for i := range steps {
+		s := &steps[i]
+		want := c.DesiredPublic(s.Entry)
+		if slices.Equal(want, s.Entry.Public) {
+			continue
+		}
+		s.Entry.Public = want
+		if s.Action == Keep {
+			s.Action = Update
+		}
+	}
+}
+
+// Resolve replaces the public addresses in a request with the addresses that the pools allocate for them.
+func (l *Allocations) Resolve(n Request) Request {
+	resolved := n
+	resolved.Addresses, resolved.Published = nil, nil
+	for _, a := range n.Addresses {
+		resolved.Addresses = append(resolved.Addresses, l.privateOf(n, a))
+	}
+
+	// An external load balancer chooses its own address, so waiting would never bring back a previous one.
+	choosesAddresses := func(pool string) bool { return !l.HasExternalLoadBalancer(pool) }
+	canWait := len(n.Pools) == 0 || slices.ContainsFunc(n.Pools, choosesAddresses)
+	for _, a := range n.Published {
+		if private := l.privateOf(n, a); canWait || private != a {
+			resolved.Published = append(resolved.Published, private)
+		}
+	}
+
+	if len(n.Excluded) > 0 {
+		resolved.Excluded = sets.New[netip.Addr]()
+		for a := range n.Excluded {
+			// Excluding an external load balancer that exists would only make the hub pay for another.
+			resolved.Excluded.Insert(l.behindNAT(n.Pools, a))
+		}
+	}
+	return resolved
+}
+
+// privateOf returns the address behind a in the request's pools and allocations, or else a.
+func (l *Allocations) privateOf(n Request, a netip.Addr) netip.Addr {
+	if private := l.behindNAT(n.Pools, a); private != a {
+		return private
+	}
+
+	names := l.translated[a]
+	for name := range l.byHolder[n.Ref] {
+		if _, ok := names[name]; ok {
+			return l.entries[name].Address
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		if e := l.entries[name]; slices.Contains(n.Pools, e.Pool) {
+			return e.Address
+		}
+	}
+	return a
+}
+
+func (l *Allocations) behindNAT(pools []string, a netip.Addr) netip.Addr {
+	for _, pool := range pools {
+		if private, ok := l.NATOf(pool).Private(a); ok {
+			return private
+		}
+	}
+	return a
+}
+
+// publicMessage replaces the pools' addresses in a message for the owner of n with the public ones. It keeps
+// those that n names, and the name of an Address that the administrator should delete.
+func (l *Allocations) publicMessage(n Request, message string) string {
+	parts := strings.Split(message, " ")
+	for i, word := range parts {
+		text := strings.TrimRight(word, ".,;")
+		a, err := netip.ParseAddr(text)
+		isObjectName := i >= 2 && parts[i-2] == "delete"
+		if err == nil && !isObjectName && !slices.Contains(n.Addresses, a) && !slices.Contains(n.Published, a) {
+			parts[i] = l.publicName(a) + word[len(text):]
+		}
+	}
+	return strings.Join(parts, " ")
+}
+
+func (l *Allocations) publicName(a netip.Addr) string {
+	if names := slices.Sorted(maps.Keys(l.translated[a])); len(names) > 0 {
+		public := l.entries[names[0]].Public[0]
+		return cmp.Or(public.IP, public.Hostname)
+	}
+
+	p, _, _ := l.poolAt(a)
+	if p == nil {
+		return a.String()
+	}
+	if p.ExternalLoadBalancer {
+		return "<pending>"
+	}
+	if public, ok := p.NAT.Public(a); ok {
+		return public.String()
+	}
+	return a.String()
+}
