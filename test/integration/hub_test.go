@@ -85,6 +85,7 @@ func TestScenarios(t *testing.T) {
 		"pending-order":      testPendingOrder,
 		"host-addresses":     testHostAddressesInPool,
 		"foreign-address":    testForeignAddress,
+		"nat":                testNAT,
 		"range-removal":      testRangeRemoval,
 		"quota":              testAddressQuota,
 		"in-use":             testDeletionBlocked,

@@ -99,6 +99,8 @@ const (
 	// ReasonAddressLost: the address that the Service showed is allocated to another load balancer;
 	// update DNS records and clients once the Service has a new address.
 	ReasonAddressLost = "AddressLost"
+	// ReasonNoPublicAddress: the AddressPool's spec.nat does not map the allocated address; add a mapping.
+	ReasonNoPublicAddress = "NoPublicAddress"
 	// ReasonAddressNotShared: load balancers with the same sharing key have different addresses; use
 	// different ports and the same pool, then request the address or recreate one of them.
 	ReasonAddressNotShared = "AddressNotShared"

@@ -428,6 +428,8 @@ type AddressSpec struct {
 // +kubebuilder:printcolumn:name="Namespace",type=string,JSONPath=`.spec.holders[0].namespace`
 // +kubebuilder:printcolumn:name="Holder",type=string,JSONPath=`.spec.holders[0].name`
 // +kubebuilder:printcolumn:name="Shared-With",type=string,JSONPath=`.spec.holders[1].name`
+// +kubebuilder:printcolumn:name="Public-IP",type=string,JSONPath=`.spec.public[0].ip`,priority=1
+// +kubebuilder:printcolumn:name="Hostname",type=string,JSONPath=`.spec.public[0].hostname`,priority=1
 // +kubebuilder:printcolumn:name="Holders",type=string,JSONPath=`.spec.holders`,priority=1
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 type Address struct {

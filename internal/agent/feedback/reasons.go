@@ -43,7 +43,7 @@ const (
 	// ReasonSourceNAT: Pods or Nodes see the proxy's address, although the Service's traffic policy or
 	// session affinity relies on the client's; fix the cause in the message, or use the PROXY protocol.
 	ReasonSourceNAT = "SourceNAT"
-	// ReasonAddressChanged: the Service no longer has an address that it had before; update DNS
+	// ReasonAddressChanged: the object no longer has an address that it had before; update DNS
 	// records and clients.
 	ReasonAddressChanged = "AddressChanged"
 	// ReasonNoBackend: the Service has no address in status.loadBalancer for Fairlead to forward to;

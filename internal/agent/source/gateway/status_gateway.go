@@ -3,7 +3,9 @@ package gateway
 import (
 	"net/netip"
 	"slices"
+	"strings"
 
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/diag"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -37,6 +39,8 @@ func (p *pass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
 		}
 	}
 
+	p.emitNewWarning(kindGateway, g, nil, addressChange(g.status.Addresses, addresses))
+
 	conditions := newConditionList(g, g.status.Conditions)
 	conditions.addParentAccepted(g.parent)
 	conditions.addProgrammed(conditionProgrammed, notProgrammed, warning)
@@ -57,6 +61,21 @@ func (p *pass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
 	return status
 }
 
+// addressChange returns a warning if one of a Gateway's addresses was replaced, or else nil.
+func addressChange(before, after []gwv1.GatewayStatusAddress) *diag.Problem {
+	var current []string
+	for _, a := range after {
+		current = append(current, a.Value)
+	}
+	for _, a := range before {
+		if len(current) > 0 && !slices.Contains(current, a.Value) {
+			return diag.Problemf(feedback.ReasonAddressChanged,
+				"the Gateway's address changed from %s to %s; update DNS records and clients", a.Value, strings.Join(current, ", "))
+		}
+	}
+	return nil
+}
+
 // isLosingLoadBalancer reports whether the LoadBalancer is being deleted, or must be for a new class.
 func (g *gateway) isLosingLoadBalancer() bool {
 	if g.current == nil {
@@ -66,15 +85,17 @@ func (g *gateway) isLosingLoadBalancer() bool {
 	return changesClass || g.current.DeletionTimestamp != nil
 }
 
-// assignedAddresses returns the IP addresses of the Gateway's LoadBalancer.
+// assignedAddresses returns the IP addresses and hostnames of the Gateway's LoadBalancer.
 func (g *gateway) assignedAddresses() (addresses []gwv1.GatewayStatusAddress) {
 	if g.current == nil || g.isLosingLoadBalancer() {
 		return nil
 	}
 	for _, address := range g.current.Status.Addresses {
-		if _, err := netip.ParseAddr(address.Value); err == nil {
-			addresses = append(addresses, gwv1.GatewayStatusAddress{Type: new(gwv1.IPAddressType), Value: address.Value})
+		addressType := gwv1.IPAddressType
+		if _, err := netip.ParseAddr(address.Value); err != nil {
+			addressType = gwv1.HostnameAddressType
 		}
+		addresses = append(addresses, gwv1.GatewayStatusAddress{Type: &addressType, Value: address.Value})
 	}
 	return addresses
 }

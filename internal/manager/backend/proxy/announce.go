@@ -61,7 +61,7 @@ func (b *Backend) announcedBy(f *evaluation) string {
 	for _, e := range f.allocation.Entries {
 		announcers := ack.Announcers(b.announcements.byPool[f.pool], e.Address)
 		name := lb.Owner(e.Address, b.announcements.yields[f.pool].Candidates(e.Address, announcers))
-		if name != "" && !e.IsHostPort() && !slices.Contains(names, name) {
+		if name != "" && !e.IsHostPort() && e.External == nil && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}

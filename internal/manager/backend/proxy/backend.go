@@ -137,6 +137,10 @@ func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	if err := b.allocate(ctx, &f); err != nil {
 		return backend.Status{}, err
 	}
+	f.nat = map[string]ipam.NAT{}
+	for _, e := range f.allocation.Entries {
+		f.nat[e.Pool] = b.Allocator.NATOf(e.Pool)
+	}
 	b.evaluate(&f)
 	var requeue time.Duration
 	if isWaitingForProxies(f) {
@@ -176,15 +180,15 @@ func (b *Backend) evaluate(f *evaluation) {
 		return
 	}
 	f.pool = f.allocation.Entries[0].ProxyPool
-	if isAlreadyProgrammed(l, f.allocation) && b.keepProgrammed(l, f) {
+	if f.isAlreadyProgrammed() && b.keepProgrammed(l, f) {
 		return
 	}
 	b.joining.forget(ref)
 	need := b.requiredVersions(f)
 	q := b.pending.expect(ref, expectation{l.UID, l.Generation, strings.Join(f.allocation.Addresses(), ","), f.pool, need, b.Now()})
-	proxies := b.Tracker.Pool(f.pool)
+	proxies := f.withPublicHosts(b.Tracker.Pool(f.pool))
 	f.programmed = ack.EvaluateProgrammed(ref.Namespace, ref.Name, q.need, proxies)
-	f.hosts, _ = hostAddresses(l, f.allocation.Entries, q.need, proxies)
+	f.hosts, _ = f.publicHosts(q.need, proxies)
 	b.pending.setResult(ref, f.programmed)
 	f.splitUnpublishedProblems(q.need, proxies)
 }

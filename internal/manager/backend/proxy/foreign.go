@@ -82,7 +82,8 @@ func (b *Backend) holdersCanMove(ctx context.Context, e ipam.Entry) bool {
 	for _, h := range e.Holders {
 		l := &clusterv1.LoadBalancer{}
 		err := b.Client.Get(ctx, client.ObjectKey{Namespace: h.Namespace, Name: h.Name}, l)
-		if err != nil || !canMove(l, e.Address) {
+		isFixed := func(a netip.Addr) bool { return !canMove(l, a) }
+		if err != nil || isFixed(e.Address) || slices.ContainsFunc(e.PublicIPs(), isFixed) {
 			return false
 		}
 	}

@@ -47,6 +47,13 @@ func (f *evaluation) directOutcome(proxies []*ack.Proxy) *backend.Outcome {
 			Message: "direct forwarding cannot use the addresses of the proxy hosts; use another address pool or class",
 		}
 	}
+	if slices.ContainsFunc(f.allocation.Entries, f.isTranslated) {
+		// Nodes accept only the address in the Service's status, which the packets no longer have.
+		return &backend.Outcome{
+			Reason:  clusterv1.ReasonNotSupported,
+			Message: "direct forwarding does not work behind one-to-one NAT or an external load balancer; use another address pool or class",
+		}
+	}
 
 	// The LoadBalancer is programmed, so the reports are about its current generation.
 	l := f.LoadBalancer

@@ -188,8 +188,8 @@ func (b *Backend) keepProgrammed(l *clusterv1.LoadBalancer, f *evaluation) bool 
 	if onHosts { // Subscribe to proxy changes before reading their state, so that none is missed.
 		need = b.joining.expect(ref, expectation{l.UID, l.Generation, strings.Join(f.allocation.Addresses(), ","), f.pool, need, b.Now()}).need
 	}
-	proxies := b.Tracker.Pool(f.pool)
-	hosts, awaited := hostAddresses(l, f.allocation.Entries, need, proxies)
+	proxies := f.withPublicHosts(b.Tracker.Pool(f.pool))
+	hosts, awaited := f.publicHosts(need, proxies)
 	if awaited {
 		b.joining.setResult(ref, ack.EvaluateProgrammed(ref.Namespace, ref.Name, need, proxies))
 	} else {
@@ -260,6 +260,12 @@ func (f *evaluation) missingFamily() (missing ipam.Family, served bool) {
 }
 
 func (f *evaluation) missingFamilyMessage(family ipam.Family) string {
+	for _, e := range f.allocation.Entries {
+		if family.Has(e.Address) && f.isTranslated(e) {
+			return fmt.Sprintf("no proxy host with a public %s address serves this load balancer; "+
+				"ask the hub administrator to check the proxies and spec.nat of address pool %s", family, e.Pool)
+		}
+	}
 	return fmt.Sprintf("no proxy in pool %s serves this load balancer on an %s host address; ask the hub administrator to start a proxy with an --address of that family", f.pool, family)
 }
 

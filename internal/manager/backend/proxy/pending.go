@@ -9,7 +9,6 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/manager/allocator"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -132,17 +131,20 @@ func (p *pending) count() int {
 	return len(p.pools)
 }
 
-// isAlreadyProgrammed reports whether the current generation of l is Programmed and its status
-// lists the allocated addresses. If l uses the proxy hosts' own addresses, the status may omit an
-// IP family that l does not require.
-func isAlreadyProgrammed(l *clusterv1.LoadBalancer, g allocator.Result) bool {
+// isAlreadyProgrammed reports whether the current generation is Programmed and the status lists the
+// addresses that clients use. The status may omit an IP family that the LoadBalancer does not require,
+// if that family uses the proxy hosts' own addresses or has no public address.
+func (f *evaluation) isAlreadyProgrammed() bool {
+	l, g := f.LoadBalancer, f.allocation
 	published := func(e ipam.Entry) bool {
+		addresses := f.addressesOf(e)
 		return slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool {
-			return a.Value == e.Address.String() || e.IsHostPort() && a.Pool == e.Pool && string(a.Family) == string(ipam.FamilyOf(e.Address))
+			return len(addresses) > 0 && a.Value == addresses[0].Value ||
+				e.IsHostPort() && a.Pool == e.Pool && string(a.Family) == string(ipam.FamilyOf(e.Address))
 		})
 	}
 	_, required := families(l)
 	return conditions.IsTrue(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation) &&
 		slices.ContainsFunc(g.Entries, published) &&
-		!slices.ContainsFunc(g.Entries, func(e ipam.Entry) bool { return !published(e) && (required || !e.IsHostPort()) })
+		!slices.ContainsFunc(g.Entries, func(e ipam.Entry) bool { return !published(e) && (required || len(f.addressesOf(e)) > 0) })
 }

@@ -23,6 +23,7 @@ type evaluation struct {
 	allocation allocator.Result
 	pool       string                          // The proxy pool.
 	hosts      []clusterv1.LoadBalancerAddress // The proxy host addresses that serve the LoadBalancer.
+	nat        map[string]ipam.NAT             // By address pool.
 	// alreadyProgrammed is true if the proxies have already served this generation of the
 	// LoadBalancer on the same addresses.
 	alreadyProgrammed   bool
@@ -37,16 +38,12 @@ func (f evaluation) status() backend.Status {
 		Allocated: backend.Unmet(f.allocation.Reason, f.allocation.Message), Ports: portStatuses(f),
 		AddressProblem: f.addressProblem(), Ignored: f.programmed.Degraded, AlreadyProgrammed: f.alreadyProgrammed,
 	}
-	for _, e := range f.allocation.Entries {
-		if a := statusAddress(e.Address, e.Pool); !e.IsHostPort() && !slices.Contains(s.Addresses, a) {
-			s.Addresses = append(s.Addresses, a)
-		}
-	}
-	s.Addresses = append(s.Addresses, f.hosts...)
+	s.Addresses = append(f.addresses(), f.hosts...)
 	if len(f.allocation.Entries) > 0 && !f.allocation.MissingFamily {
-		s.Allocated = backend.Met(clusterv1.ReasonAddressAllocated, allocatedMessage(f.allocation))
+		s.Allocated = backend.Met(clusterv1.ReasonAddressAllocated, f.allocatedMessage())
 	}
 	s.Programmed = programmedOutcome(f, s.Ports)
+	f.requirePublic(&s)
 	return s
 }
 
@@ -87,12 +84,14 @@ func portStatuses(f evaluation) []clusterv1.PortStatus {
 		}
 		return false
 	}
+	refused, _ := f.externalProblems()
+	problems := slices.Concat(refused, f.programmed.Problems)
 	return f.PortStatuses(func(s clusterv1.PortStatus) clusterv1.PortStatus {
 		if f.allocation.Reason != "" && isUnallocated(ipam.Port{Protocol: string(s.Protocol), Number: s.Port}) {
 			s.Error, s.Message = f.allocation.Reason, f.allocation.Message
 			return s
 		}
-		return f.withPortError(f.programmed.Problems, s)
+		return f.withPortError(problems, s)
 	})
 }
 
@@ -139,10 +138,14 @@ func (f evaluation) withPortError(problems []ack.Problem, port clusterv1.PortSta
 	return port
 }
 
-func allocatedMessage(g allocator.Result) string {
+func (f evaluation) allocatedMessage() string {
 	var out []string
-	for _, e := range g.Entries {
-		text := fmt.Sprintf("%s from pool %s", e.Address, e.Pool)
+	for _, e := range f.allocation.Entries {
+		addresses := f.addressesOf(e)
+		if len(addresses) == 0 && !e.IsHostPort() {
+			continue
+		}
+		text := fmt.Sprintf("%s from pool %s", backend.JoinAddresses(addresses), e.Pool)
 		if e.IsHostPort() {
 			text = fmt.Sprintf("the %s addresses of the proxy hosts, from pool %s", ipam.FamilyOf(e.Address), e.Pool)
 		}

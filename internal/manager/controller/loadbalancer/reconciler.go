@@ -1,10 +1,12 @@
 package loadbalancer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -150,6 +152,9 @@ func (r *Reconciler) writeStatus(ctx context.Context, in *backend.Request, statu
 	}
 	reason := readyReason(&next.Status)
 	r.Metrics.state(in.Ref(), reason)
+	if wrote {
+		r.warnIfRenumbered(l, next)
+	}
 	if !wrote || reason == readyReason(&l.Status) {
 		return nil
 	}
@@ -201,6 +206,20 @@ func (r *Reconciler) recordEvent(l *clusterv1.LoadBalancer, reason string) {
 		}
 	}
 	r.Events.Event(l, kind, reason, message)
+}
+
+// warnIfRenumbered emits an event if an address was replaced or withdrawn. Like recordEvent, it leaves
+// the LoadBalancers of agents to them.
+func (r *Reconciler) warnIfRenumbered(before, after *clusterv1.LoadBalancer) {
+	was, is := before.Status.Addresses, after.Status.Addresses
+	isGone := func(a clusterv1.LoadBalancerAddress) bool {
+		return !slices.ContainsFunc(is, func(b clusterv1.LoadBalancerAddress) bool { return a.Value == b.Value })
+	}
+	if after.Annotations[v1alpha1.AnnotationOrigin] != "" || r.Events == nil || !slices.ContainsFunc(was, isGone) {
+		return
+	}
+	r.Events.Event(after, "Warning", "AddressChanged", fmt.Sprintf("The address changed from %s to %s. Update DNS records and clients.",
+		backend.JoinAddresses(was), cmp.Or(backend.JoinAddresses(is), "none")))
 }
 
 // specVersion returns a key that changes whenever the spec of l changes or l is recreated.

@@ -4,6 +4,13 @@ metadata: {name: full-ranges}
 spec:
   ranges: [192.0.2.0/26, 192.0.2.128-192.0.2.140, "fd00::/120"]
   granularity: Address
+  externalLoadBalancer:
+    loadBalancerClass: example.com/cloud
+    annotations: {a: b}
+    labels: {a: b}
+    clientAddress: Hidden
+    proxyProtocol: {annotations: {c: d}, trustedProxies: [10.0.0.0/24]}
+    deregistrationSeconds: 20
   allowedConsumers:
     tenants: {matchLabels: {a: b}, matchExpressions: [{key: c, operator: NotIn, values: [d]}]}
     namespaceSelector: {matchLabels: {a: b}, matchExpressions: [{key: c, operator: In, values: [d]}]}
@@ -29,6 +36,7 @@ metadata: {name: full-hosts}
 spec:
   proxyHosts: {pool: edge, ports: 20000-29999}
   granularity: Port
+  nat: [{private: 10.0.0.0/28, public: 203.0.113.0/28}]
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: AddressPool

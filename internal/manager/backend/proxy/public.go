@@ -1,0 +1,196 @@
+package proxy
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/manager/backend"
+)
+
+// maxAddresses is the maximum length of a LoadBalancer's status.addresses.
+const maxAddresses = 8
+
+// isTranslated reports whether clients connect to another address than that of e.
+func (f *evaluation) isTranslated(e ipam.Entry) bool {
+	return e.External != nil || len(e.Public) > 0 || f.nat[e.Pool].Translates(e.Address)
+}
+
+// addressesOf returns the addresses at which clients reach e, except those of proxy hosts.
+func (f *evaluation) addressesOf(e ipam.Entry) (out []clusterv1.LoadBalancerAddress) {
+	if e.IsHostPort() {
+		return nil
+	}
+	if !f.isTranslated(e) {
+		return []clusterv1.LoadBalancerAddress{statusAddress(e.Address, e.Pool)}
+	}
+	if public, ok := f.nat[e.Pool].Public(e.Address); ok { // e.Public can lag behind an edit of the pool.
+		return []clusterv1.LoadBalancerAddress{statusAddress(public, e.Pool)}
+	}
+	if e.External != nil && len(e.External.Ports)+len(e.Public) == 0 {
+		return f.shownFrom(e) // The Address was just created or rebuilt. A gap would remove DNS records.
+	}
+
+	for _, public := range e.Public[:min(len(e.Public), maxAddresses/2)] { // Leave room for the other family.
+		a := backend.AddressOf(cmp.Or(public.IP, public.Hostname))
+		a.Pool = e.Pool
+		out = append(out, a)
+	}
+	return out
+}
+
+// shownFrom returns the addresses from the pool of e that the status has now.
+func (f *evaluation) shownFrom(e ipam.Entry) []clusterv1.LoadBalancerAddress {
+	return slices.DeleteFunc(slices.Clone(f.LoadBalancer.Status.Addresses), func(a clusterv1.LoadBalancerAddress) bool {
+		return a.Pool != e.Pool
+	})
+}
+
+// addresses returns the addresses at which clients reach the LoadBalancer, except those of proxy hosts.
+func (f *evaluation) addresses() (out []clusterv1.LoadBalancerAddress) {
+	for _, e := range f.allocation.Entries {
+		for _, a := range f.addressesOf(e) {
+			if len(out) < maxAddresses && !slices.Contains(out, a) {
+				out = append(out, a)
+			}
+		}
+	}
+	return out
+}
+
+// missingPublic returns why an allocated address has no public one, or nil. blocking is true if the
+// LoadBalancer cannot do without it.
+func (f *evaluation) missingPublic() (problem *diag.Problem, blocking bool) {
+	reachable := map[netip.Addr]bool{}
+	for _, e := range f.allocation.Entries {
+		if e.IsHostPort() || len(f.addressesOf(e)) > 0 {
+			reachable[e.Address] = true
+		}
+	}
+	i := slices.IndexFunc(f.allocation.Entries, func(e ipam.Entry) bool { return !reachable[e.Address] })
+	if i < 0 {
+		return nil, false
+	}
+
+	_, required := families(f.LoadBalancer)
+	return f.whyNotPublic(f.allocation.Entries[i]), required || len(reachable) == 0
+}
+
+func (f *evaluation) whyNotPublic(e ipam.Entry) *diag.Problem {
+	if e.External == nil {
+		return diag.Problemf(clusterv1.ReasonNoPublicAddress,
+			"address pool %s has no public address for %s; ask the hub administrator to add it to the pool's spec.nat", e.Pool, e.Address)
+	}
+	for _, p := range f.externalPortsOf(e) {
+		if p.Reason != "" {
+			return &diag.Problem{Reason: p.Reason, Message: p.Message}
+		}
+	}
+	return diag.Problemf(clusterv1.ReasonPending, "waiting for the external load balancer to get an address")
+}
+
+// externalPortsOf returns the state of the LoadBalancer's ports on the external load balancer of e.
+func (f *evaluation) externalPortsOf(e ipam.Entry) (out []v1alpha1.ExternalPort) {
+	holder, _ := e.Holder(f.Ref())
+	for _, port := range holder.Ports {
+		state := v1alpha1.ExternalPort{Protocol: clusterv1.Protocol(port.Protocol), Port: port.Number}
+		isPort := func(p v1alpha1.ExternalPort) bool { return p.Port == state.Port && p.Protocol == state.Protocol }
+		if i := slices.IndexFunc(e.External.Ports, isPort); i >= 0 {
+			state = e.External.Ports[i]
+		}
+		if state.Reason == "" && state.NodePort == 0 {
+			state.Reason = clusterv1.ReasonPending
+			state.Message = fmt.Sprintf("waiting for the external load balancer to forward port %s", port)
+		}
+		out = append(out, state)
+	}
+	return out
+}
+
+// externalProblems returns the ports that a published external load balancer does not forward.
+func (f *evaluation) externalProblems() (failed, waiting []ack.Problem) {
+	published := map[netip.Addr]bool{}
+	for _, e := range f.allocation.Entries {
+		if e.External != nil && len(f.addressesOf(e)) > 0 {
+			published[e.Address] = true
+		}
+	}
+
+	for _, e := range f.allocation.Entries {
+		if e.External == nil || !published[e.Address] {
+			continue
+		}
+		for _, p := range f.externalPortsOf(e) {
+			problem := ack.Problem{Port: p.Port, Protocol: string(p.Protocol), Reason: p.Reason, Message: p.Message}
+			switch {
+			case clusterv1.IsTransient(p.Reason):
+				waiting = append(waiting, problem)
+			case p.Reason != "":
+				failed = append(failed, problem)
+			}
+		}
+	}
+	return failed, waiting
+}
+
+// requirePublic withdraws the successes in s if clients cannot reach the proxies.
+func (f *evaluation) requirePublic(s *backend.Status) {
+	missing, blocking := f.missingPublic()
+	failed, waiting := f.externalProblems()
+	switch {
+	case blocking:
+		s.Allocated = backend.Unmet(missing.Reason, missing.Message)
+		s.Programmed = s.Allocated
+	case len(failed) > 0 && len(backend.FailedPorts(s.Ports)) == len(s.Ports):
+		s.Programmed = backend.Unmet(failed[0].Reason, failed[0].Message)
+	case len(waiting) > 0 && s.Programmed.OK:
+		s.Programmed = backend.Unmet(waiting[0].Reason, waiting[0].Message)
+	}
+	s.AddressProblem = cmp.Or(s.AddressProblem, missing)
+}
+
+// withPublicHosts returns the proxies with the host addresses that the LoadBalancer's clients use. It omits
+// the addresses that lack a NAT mapping.
+func (f *evaluation) withPublicHosts(proxies []*ack.Proxy) []*ack.Proxy {
+	byFamily := map[ipam.Family]ipam.NAT{}
+	for _, e := range f.allocation.Entries {
+		if e.IsHostPort() && f.isTranslated(e) {
+			byFamily[ipam.FamilyOf(e.Address)] = f.nat[e.Pool]
+		}
+	}
+	if len(byFamily) == 0 {
+		return proxies
+	}
+
+	out := make([]*ack.Proxy, 0, len(proxies))
+	for _, p := range proxies {
+		next := *p
+		next.Addresses = nil
+		for _, a := range p.Addresses {
+			nat, translated := byFamily[ipam.FamilyOf(a)]
+			if public, ok := nat.Public(a); ok {
+				next.Addresses = append(next.Addresses, public)
+			} else if !translated {
+				next.Addresses = append(next.Addresses, a)
+			}
+		}
+		out = append(out, &next)
+	}
+	return out
+}
+
+// publicHosts is like hostAddresses, but changes nothing while the pool's NAT is invalid.
+func (f *evaluation) publicHosts(need ack.Vector, proxies []*ack.Proxy) (out []clusterv1.LoadBalancerAddress, awaited bool) {
+	for _, e := range f.allocation.Entries {
+		if e.IsHostPort() && f.nat[e.Pool].Invalid {
+			return f.shownFrom(e), false
+		}
+	}
+	return hostAddresses(f.LoadBalancer, f.allocation.Entries, need, proxies)
+}
