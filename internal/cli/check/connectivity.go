@@ -35,6 +35,8 @@ const ConnectivityPort = 8080
 const (
 	// requestTimeout is how long a programmed address may take to answer.
 	requestTimeout = 30 * time.Second
+	// hostnameTimeout replaces it for a hostname, which a cloud can publish minutes before it resolves.
+	hostnameTimeout = 4 * time.Minute
 	// cleanupTimeout starts when the check ends, so that cleanup also follows a timeout.
 	cleanupTimeout = 3 * time.Minute
 	// createGracePeriod is how long the creation of the namespace can continue after the check ends.
@@ -149,7 +151,11 @@ func (c *connectivityCheck) run(ctx context.Context, pod *corev1.Pod) {
 	c.add(output.OK, "Service", "has address "+host, "")
 
 	url := "http://" + net.JoinHostPort(host, strconv.Itoa(int(c.Port)))
-	if err := c.awaitNonce(ctx, url); err != nil {
+	timeout := requestTimeout
+	if svc.Status.LoadBalancer.Ingress[0].IP == "" {
+		timeout = hostnameTimeout
+	}
+	if err := c.awaitNonce(ctx, url, timeout); err != nil {
 		fail(url, fmt.Errorf("the request from this machine failed: %w", err),
 			"Check that this machine has a route to the address, that no other host uses it, and that firewalls and NetworkPolicies allow the traffic. To test the route, run the check from the proxies' subnet.")
 	} else {
@@ -161,8 +167,8 @@ func (c *connectivityCheck) run(ctx context.Context, pod *corev1.Pod) {
 	}
 }
 
-func (c *connectivityCheck) awaitNonce(ctx context.Context, url string) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+func (c *connectivityCheck) awaitNonce(ctx context.Context, url string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return c.wait(ctx, "a response from "+url, func() error { return requestNonce(ctx, url, c.nonce) })
 }

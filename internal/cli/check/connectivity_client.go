@@ -29,7 +29,7 @@ const (
 // RequestNonce is the work of the client Pod. It requests url until the response contains the nonce.
 func RequestNonce(ctx context.Context, url, nonce string) error {
 	c := &connectivityCheck{ConnectivityOptions: ConnectivityOptions{Progress: func(string) {}}, nonce: nonce}
-	return c.awaitNonce(ctx, url)
+	return c.awaitNonce(ctx, url, requestTimeout)
 }
 
 // requestFromHub requests url from a Pod on the Node that announces the address. A network plugin can route
@@ -116,6 +116,14 @@ func (c *connectivityCheck) announcers(ctx context.Context, l *clusterv1.LoadBal
 	o, err := c.hub.ReadNamespace(ctx, l.Namespace)
 	if err != nil {
 		return nil, err
+	}
+
+	for _, pool := range o.Pools {
+		isFromPool := func(a clusterv1.LoadBalancerAddress) bool { return a.Pool == pool.Name }
+		isTranslated := pool.Spec.ExternalLoadBalancer != nil || len(pool.Spec.NAT) > 0
+		if isTranslated && slices.ContainsFunc(l.Status.Addresses, isFromPool) {
+			return nil, nil // No proxy announces a public address.
+		}
 	}
 
 	_, class := o.ClassOf(l)

@@ -179,20 +179,24 @@ func newExplainAddressCommand() *cobra.Command {
 		Aliases: []string{"addr"},
 		Short:   "Show the allocation and status of an IP address",
 		Long: `Show the AddressPool of an address, the LoadBalancers that hold or request it, and the proxies that
-serve it. ADDRESS is an IP address or the name of an Address object. With tenant credentials, set
---hub-namespace; the output then covers only that tenant's LoadBalancers.
+serve it. ADDRESS is a public or private IP address, a load balancer's hostname, or the name of an
+Address object. With tenant credentials, set --hub-namespace; the output then covers only that
+tenant's LoadBalancers.
 ` + symbolLegend + exitCodes,
 		Example: `  fairlead explain address 192.0.2.7
   fairlead explain address fd00::7 --hub-namespace prod-eu`,
 		Args: cobra.ExactArgs(1),
 		RunE: runExplain(&o, func(ctx context.Context, hub *inspect.Hub, arg string) (explain.Explanation, error) {
 			a, err := explain.ParseAddress(arg)
-			if err != nil {
+			if err != nil && !explain.IsHostname(arg) {
 				return explain.Explanation{}, err
 			}
 			objects, err := readScope(ctx, hub, namespace)
 			if err != nil {
 				return explain.Explanation{}, err
+			}
+			if !a.IsValid() {
+				return explain.PublicHostname(objects, arg), nil
 			}
 			return explain.Address(objects, a), nil
 		}),

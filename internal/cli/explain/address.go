@@ -33,7 +33,12 @@ func ParseAddress(s string) (netip.Addr, error) {
 // Address reports the allocation of an address, the proxies that serve it and pending
 // requests for it. If the user cannot list Addresses, it reports only on the LoadBalancers in o.
 func Address(o *inspect.Objects, a netip.Addr) Explanation {
-	e := Explanation{Kind: kindAddress, Subject: "Address " + a.String(), Now: o.Now}
+	return explainAddress(o, a.String(), privateAddress(o, a))
+}
+
+// explainAddress explains the address a of a pool, which the user knows by the given name.
+func explainAddress(o *inspect.Objects, name string, a netip.Addr) Explanation {
+	e := Explanation{Kind: kindAddress, Subject: "Address " + name, Now: o.Now}
 	if o.IsForbidden("addresses") {
 		e.Stages = append(e.Stages, ownerStage(o, a))
 		e.conclude()
@@ -213,6 +218,7 @@ func allocationStage(o *inspect.Objects, a netip.Addr, entry *v1alpha1.Address) 
 		r.Fix = "When the other hub no longer serves the address, run: kubectl delete address " + entry.Name
 	default:
 		r.State, r.Message = output.OK, "the address is allocated to "+holderNames(entry)
+		r.Evidence = publicEvidence(entry)
 		if until, ok := retainedUntil(entry); ok {
 			r.State, r.Reason = output.Warning, v1alpha1.ReasonHolderMissing
 			r.Message += fmt.Sprintf(", which no longer exists; the address is retained until %s. Recreate the LoadBalancer, or release the address sooner by editing the annotation %s on Address %s", until, v1alpha1.AnnotationRetainUntil, entry.Name)
@@ -341,7 +347,11 @@ func claimEvidence(v *ack.Proxy, a netip.Addr) []output.Evidence {
 func requestsStage(o *inspect.Objects, a netip.Addr) (output.Stage, bool) {
 	r := output.Stage{Name: "requests", State: output.Warning}
 	for _, l := range o.LoadBalancers {
-		if !requestsAddress(l, a) || allocatedAddresses(o, l)[a.String()] || l.DeletionTimestamp != nil {
+		requests := slices.ContainsFunc(l.Spec.Addresses, func(text string) bool {
+			requested, err := netip.ParseAddr(text)
+			return err == nil && privateAddress(o, requested.Unmap()) == a
+		})
+		if !requests || allocatedAddresses(o, l)[a.String()] || l.DeletionTimestamp != nil {
 			continue
 		}
 		text, since := fmt.Sprintf("%s/%s requests this address", l.Namespace, l.Name), &l.CreationTimestamp

@@ -311,8 +311,9 @@ func addressStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 		bad = output.Waiting
 	}
 	r.FromCondition(c, bad)
+	r.Evidence = publicEvidenceOf(o, l)
 	if r.State != output.OK {
-		r.Evidence = poolEvidence(o, l)
+		r.Evidence = append(r.Evidence, poolEvidence(o, l)...)
 		return r
 	}
 	if len(l.Status.Addresses) == 0 {
@@ -345,10 +346,14 @@ func allocatedAddresses(o *inspect.Objects, l *clusterv1.LoadBalancer) map[strin
 	for _, a := range o.Addresses {
 		if a.Spec.Phase == v1alpha1.AddressAllocated && slices.ContainsFunc(a.Spec.Holders, isHolder) {
 			allocated[a.Spec.Address] = true
+			for _, public := range a.Spec.Public {
+				allocated[cmp.Or(public.IP, public.Hostname)] = true
+			}
 			for _, shown := range l.Status.Addresses {
 				// If the pool uses the proxy hosts' own IPs, one Address object allocates a port on all hosts,
 				// so it covers several addresses in the status.
-				if at, err := netip.ParseAddr(shown.Value); err == nil && shown.Pool == a.Spec.Pool && coversHostAddress(o, a, at) {
+				at, err := netip.ParseAddr(shown.Value)
+				if err == nil && shown.Pool == a.Spec.Pool && coversHostAddress(o, a, privateAddress(o, at)) {
 					allocated[shown.Value] = true
 				}
 			}

@@ -179,7 +179,7 @@ func localSubnets() (subnets []netip.Prefix) {
 // repliesBypassRouter reports whether one of the subnets contains a proxy of l, but no address of l.
 func repliesBypassRouter(o *inspect.Objects, l *clusterv1.LoadBalancer, subnets []netip.Prefix) bool {
 	_, class := o.ClassOf(l)
-	if class == nil || class.Spec.Proxy == nil || translate.AnnounceMode(class) == lb.AnnounceLayer2 {
+	if class == nil || class.Spec.Proxy == nil || translate.AnnounceMode(class) == lb.AnnounceLayer2 || len(publicEvidenceOf(o, l)) > 0 {
 		return false
 	}
 	onLink := func(text string) bool {

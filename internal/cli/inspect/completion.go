@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -36,7 +37,12 @@ func (h *Hub) Names(ctx context.Context, resource, namespace string) ([]string, 
 	case NamesOfAddresses:
 		o.Addresses, err = List(ctx, h, o, resource, &v1alpha1.AddressList{}, func(l *v1alpha1.AddressList) []v1alpha1.Address { return l.Items })
 		for _, a := range o.Addresses {
-			out = append(out, a.Spec.Address)
+			if a.Spec.External == nil {
+				out = append(out, a.Spec.Address)
+			}
+			for _, public := range a.Spec.Public {
+				out = append(out, cmp.Or(public.IP, public.Hostname))
+			}
 		}
 	case NamesOfProxies:
 		o.Proxies, err = List(ctx, h, o, resource, &v1alpha1.ProxyList{}, func(l *v1alpha1.ProxyList) []v1alpha1.Proxy { return l.Items })
@@ -66,7 +72,7 @@ func (h *Hub) Names(ctx context.Context, resource, namespace string) ([]string, 
 		}
 	}
 	slices.Sort(out)
-	return out, err
+	return slices.Compact(out), err
 }
 
 func namesOf[T any, P interface {

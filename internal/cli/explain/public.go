@@ -1,0 +1,106 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"unicode"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/ipam"
+	"k8s.io/apimachinery/pkg/util/validation"
+)
+
+// IsHostname reports whether s is a qualified DNS name, as opposed to a mistyped IP address.
+func IsHostname(s string) bool {
+	dot := strings.LastIndex(s, ".")
+	return dot > 0 && len(validation.IsDNS1123Subdomain(s)) == 0 && unicode.IsLetter(rune(s[dot+1]))
+}
+
+// PublicHostname is like Address for the hostname of a load balancer.
+func PublicHostname(o *inspect.Objects, name string) Explanation {
+	if a, ok := allocatedBehind(o, name); ok {
+		return explainAddress(o, name, a)
+	}
+
+	e := Explanation{Kind: kindAddress, Subject: "Address " + name, Now: o.Now}
+	e.Stages = []output.Stage{{
+		Name: "owner", State: output.Broken,
+		Message: "no LoadBalancer that you can read has this hostname", Fix: "List your LoadBalancers with: kubectl get lb",
+	}}
+	for _, l := range o.LoadBalancers {
+		if slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool { return a.Value == name }) {
+			message := fmt.Sprintf("LoadBalancer %s/%s has this hostname", l.Namespace, l.Name)
+			e.Stages = []output.Stage{{Name: "owner", State: output.OK, Message: message}, programmedStage(o, l)}
+			break
+		}
+	}
+	e.conclude()
+	return e
+}
+
+// allocatedBehind returns the allocated address that has a public IP address or hostname.
+func allocatedBehind(o *inspect.Objects, public string) (netip.Addr, bool) {
+	matches := func(p v1alpha1.PublicAddress) bool { return p.IP == public || p.Hostname == public }
+	for _, x := range o.Addresses {
+		if slices.ContainsFunc(x.Spec.Public, matches) {
+			a, err := netip.ParseAddr(x.Spec.Address)
+			return a, err == nil
+		}
+	}
+	return netip.Addr{}, false
+}
+
+// privateAddress returns the pool's address behind a, or else a.
+func privateAddress(o *inspect.Objects, a netip.Addr) netip.Addr {
+	if o.IsForbidden("addresses") {
+		return a
+	}
+	if private, ok := allocatedBehind(o, a.String()); ok {
+		return private
+	}
+	for _, p := range o.Pools {
+		nat, _ := ipam.ParseNAT(p.Spec.NAT, nil) // The pool's status reports invalid mappings.
+		if private, ok := nat.Private(a); ok {
+			return private
+		}
+	}
+	return a
+}
+
+// publicEvidence describes what forwards the traffic of clients to an Address.
+func publicEvidence(a *v1alpha1.Address) []output.Evidence {
+	var names []string
+	for _, p := range a.Spec.Public {
+		names = append(names, cmp.Or(p.IP, p.Hostname))
+	}
+	public := strings.Join(names, ", ")
+
+	switch external := a.Spec.External; {
+	case external != nil && external.ServiceName != "":
+		text := fmt.Sprintf("the external load balancer is Service %s/%s in the hub, at %s",
+			v1alpha1.SystemNamespace, external.ServiceName, cmp.Or(public, "<pending>"))
+		return []output.Evidence{{State: output.StateIf(public == "", output.Waiting), Text: text}}
+	case external == nil && public != "":
+		return []output.Evidence{{State: output.OK, Text: fmt.Sprintf("the network must translate %s to %s", public, a.Spec.Address)}}
+	}
+	return nil
+}
+
+// publicEvidenceOf returns the publicEvidence of each address of l.
+func publicEvidenceOf(o *inspect.Objects, l *clusterv1.LoadBalancer) (out []output.Evidence) {
+	isHolder := func(h v1alpha1.Holder) bool { return h.Namespace == l.Namespace && h.Name == l.Name }
+	seen := map[string]bool{}
+	for _, a := range o.Addresses {
+		if a.Spec.Phase == v1alpha1.AddressAllocated && !seen[a.Spec.Address] && slices.ContainsFunc(a.Spec.Holders, isHolder) {
+			seen[a.Spec.Address] = true
+			out = append(out, publicEvidence(a)...)
+		}
+	}
+	return out
+}
