@@ -359,6 +359,8 @@ func localAddressReader(log *slog.Logger) func() (lb.LocalAddresses, error) {
 	return func() (lb.LocalAddresses, error) {
 		local, err := hostaddr.Local()
 		local.EBPFServices = detector.HandlesServices()
-		return local, err
+		nodeIPs, nodeErr := hostaddr.NodeIPs()
+		local.NodeIPs = nodeIPs
+		return local, errors.Join(err, nodeErr)
 	}
 }

@@ -274,7 +274,13 @@ type Frontend struct {
 	AssignAddress bool
 	// Announce is how the proxy attracts traffic for the address. Data planes ignore it.
 	Announce AnnounceMode
+	// External lists the sorted sockets at which an external load balancer delivers the frontend's traffic. No
+	// other frontend has them. Data planes neither add their addresses to the host nor close their other ports.
+	External []Socket
 }
+
+// Sockets returns all sockets at which the frontend's clients arrive.
+func (f *Frontend) Sockets() []Socket { return append([]Socket{f.ID.Socket()}, f.External...) }
 
 // NeedsUserSpace reports whether the kernel cannot serve f by forwarding packets.
 func (f *Frontend) NeedsUserSpace() bool { return f.ProxyProtocol != 0 || f.NeedsSockets }

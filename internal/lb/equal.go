@@ -12,7 +12,8 @@ func (f *Frontend) Equal(o *Frontend) bool {
 		f.ClientUnknown == o.ClientUnknown &&
 		f.ProxyProtocol == o.ProxyProtocol && f.Forwarding == o.Forwarding && f.TrustedProxies.Equal(o.TrustedProxies) &&
 		f.AllowUnderscoresInHeaders == o.AllowUnderscoresInHeaders && f.NeedsSockets == o.NeedsSockets &&
-		f.AssignAddress == o.AssignAddress && f.Announce == o.Announce && slices.Equal(f.Sources, o.Sources)
+		f.AssignAddress == o.AssignAddress && f.Announce == o.Announce && slices.Equal(f.Sources, o.Sources) &&
+		slices.Equal(f.External, o.External)
 }
 
 // Equal reports whether two Pools have the same configuration.

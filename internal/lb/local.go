@@ -11,6 +11,8 @@ type LocalAddresses struct {
 	// IPs holds single addresses. The value is false for those on the loopback interface.
 	IPs    map[netip.Addr]bool
 	Ranges []netip.Prefix
+	// NodeIPs lists the addresses that receive the node ports of external load balancers.
+	NodeIPs []netip.Addr
 	// EBPFServices is true if the network plugin takes the packets for Service addresses before netfilter
 	// sees them, and serves node ports without netfilter.
 	EBPFServices bool
@@ -24,5 +26,6 @@ func (l LocalAddresses) Contains(a netip.Addr) bool {
 
 // Equal reports whether l and o have the same contents.
 func (l LocalAddresses) Equal(o LocalAddresses) bool {
-	return maps.Equal(l.IPs, o.IPs) && slices.Equal(l.Ranges, o.Ranges) && l.EBPFServices == o.EBPFServices
+	return maps.Equal(l.IPs, o.IPs) && slices.Equal(l.Ranges, o.Ranges) && l.EBPFServices == o.EBPFServices &&
+		slices.Equal(l.NodeIPs, o.NodeIPs)
 }

@@ -47,11 +47,19 @@ type allocationIndex struct {
 	byHolder map[holder][]string
 	// claims maps each socket to the LoadBalancers that it is assigned to. If there are several, the
 	// proxy serves only the first.
-	claims map[lb.Socket][]claim
+	claims   map[lb.Socket][]claim
+	external externalIndex
 }
 
 func newAllocationIndex(pool string, hostAddrs []netip.Addr) *allocationIndex {
-	return &allocationIndex{pool: pool, hostAddrs: hostAddrs, byName: map[string]*allocation{}, byHolder: map[holder][]string{}, claims: map[lb.Socket][]claim{}}
+	return &allocationIndex{
+		pool:      pool,
+		hostAddrs: hostAddrs,
+		byName:    map[string]*allocation{},
+		byHolder:  map[holder][]string{},
+		claims:    map[lb.Socket][]claim{},
+		external:  newExternalIndex(hostAddrs),
+	}
 }
 
 // parseAllocation converts an Address to an allocation. It returns nil if the Address is invalid,
@@ -166,10 +174,11 @@ func (l *allocation) equal(o *allocation) bool {
 // set updates an Address, or removes it if a is nil. It returns the affected LoadBalancers.
 func (g *allocationIndex) set(name string, a *v1alpha1.Address) map[holder]bool {
 	old, next := g.byName[name], parseAllocation(a, g.pool, g.hostAddrs)
-	if old.equal(next) {
-		return nil
-	}
 	touched := map[holder]bool{}
+	g.external.set(name, a, next, touched)
+	if old.equal(next) {
+		return touched
+	}
 	g.remove(old, touched)
 	g.add(next, touched)
 	return touched
@@ -189,6 +198,7 @@ func (g *allocationIndex) remove(l *allocation, touched map[holder]bool) {
 			g.byHolder[h.holder] = names
 		}
 		for _, s := range h.sockets {
+			g.external.touch(s, touched)
 			left := slices.DeleteFunc(g.claims[s], func(c claim) bool { return c.allocation == l })
 			if len(left) == 0 {
 				delete(g.claims, s)
@@ -213,6 +223,7 @@ func (g *allocationIndex) add(l *allocation, touched map[holder]bool) {
 			g.byHolder[h.holder] = slices.Insert(g.byHolder[h.holder], at, l.name)
 		}
 		for _, s := range h.sockets {
+			g.external.touch(s, touched)
 			c := claim{l, i, h.holder}
 			for _, x := range g.claims[s] {
 				touched[x.holder] = true
@@ -243,7 +254,7 @@ func (g *allocationIndex) socketsOf(h holder) []allocatedSocket {
 				continue
 			}
 			for _, s := range x.sockets {
-				out = append(out, allocatedSocket{s, g.claims[s][0].holder == h, x.onHost})
+				out = append(out, allocatedSocket{s, g.claims[s][0].holder == h, x.onHost, g.externalSocketsOf(name, s)})
 			}
 		}
 	}
@@ -256,4 +267,6 @@ type allocatedSocket struct {
 	won    bool
 	// onHost is true if the address belongs to the proxy's host.
 	onHost bool
+	// arrivals is nil unless the address is behind an external load balancer.
+	arrivals *externalSockets
 }

@@ -36,7 +36,7 @@ func (n *namespace) usesNodePort(p *lb.Pool) bool {
 // for that, because the host would answer ARP requests for an address that another program manages.
 func (b *Builder) canUseSockets(f *lb.Frontend) bool {
 	a := f.ID.Address
-	hasAddress := f.AssignAddress || f.Announce != "" || b.isOwnAddress(a) || b.targetRules.local.Contains(a)
+	hasAddress := f.AssignAddress || f.Announce != "" || len(f.External) > 0 || b.isOwnAddress(a) || b.targetRules.local.Contains(a)
 	return hasAddress && f.ID.Protocol != lb.SCTP
 }
 
@@ -110,7 +110,7 @@ func (a *ebpfAdapter) adapt(f lb.Frontend) *lb.Frontend {
 		}
 	}
 
-	f.AssignAddress = f.AssignAddress || f.Announce != ""
+	f.AssignAddress = f.AssignAddress || f.Announce != "" || f.NeedsSockets && len(f.External) > 0
 	return &f
 }
 

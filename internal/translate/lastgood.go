@@ -70,6 +70,7 @@ func (n *namespace) applyDataplaneCheck(opts Options) {
 func (n *namespace) withRestrictions(f, update *lb.Frontend) *lb.Frontend {
 	next := *f
 	next.Sources = update.Sources
+	next.External = update.External // The old ones may belong to another frontend now.
 	if update.Forwarding == lb.ForwardNAT {
 		next.Forwarding = lb.ForwardNAT
 	}

@@ -75,6 +75,7 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 			"a proxy has no zone configured, so it sends traffic to all zones; ask the hub administrator to start the proxy with --zone")
 		out.rejected = own.problems
 	}
+	out.rejected = append(out.rejected, in.externalProblems(f.object)...)
 
 	sources, _ := parseSources(l.Spec.SourceRanges)
 	for i, p := range Ports(l) {
@@ -97,6 +98,9 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 				continue
 			}
 			frontend := in.frontend(p, g, sources.forAddress(g.socket.Address))
+			if g.arrivals != nil {
+				in.receiveExternal(frontend, g.arrivals, x)
+			}
 			if httpMode(p) != "" {
 				frontend.Shared = frontend.ID.Tenant == v1alpha1.SystemNamespace
 				frontend.AllowUnderscoresInHeaders = allowsUnderscoresInHeaders(in.class)
@@ -198,7 +202,7 @@ func (in *inputs) pool(p clusterv1.Port, f family, c *targetSelection, targetPor
 		ID:    lb.PoolID(fmt.Sprintf("%s/%s/%d/%s", l.Name, protocol(p), p.Port, f.name())),
 		Group: groupID(f, c.key), Port: portNumber(cmp.Or(targetPort, p.Port)), Hash: lb.HashFlow,
 		FailOpen:         l.Spec.FailOpen == nil || *l.Spec.FailOpen,
-		PreserveSourceIP: in.class.Spec.Proxy.SourceIP == v1alpha1.SourceIPPreserve,
+		PreserveSourceIP: in.class.Spec.Proxy.SourceIP == v1alpha1.SourceIPPreserve && !in.isExternal(),
 		DrainTimeout:     capDrain(DrainTimeout(l, in.class), in.maxDrain),
 	}
 	if l.Spec.SessionAffinity == clusterv1.SessionAffinityClientIP {

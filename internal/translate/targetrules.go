@@ -81,6 +81,7 @@ func (b *Builder) SetLocalAddresses(local lb.LocalAddresses) {
 		}
 	}
 	b.targetRules.local = local
+	b.setNodeIPs(local.NodeIPs)
 }
 
 // setAddress updates an Address, or removes it if o is nil.

@@ -44,6 +44,9 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 	for _, c := range changes.Frontends {
 		if c.New != nil {
 			d.setFrontend(c.New)
+			if l := d.listeners[c.ID.Socket()]; l != nil && l.isOpen() {
+				d.opts.Ports.SetExternal(d.publicSocket(l), c.New.External)
+			}
 		}
 	}
 	opened := d.applyListeners(changes.Listeners)
@@ -286,6 +289,7 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) int {
 		}
 		if err == nil {
 			delete(d.unbound, l)
+			d.opts.Ports.SetExternal(d.publicSocket(l), f.External)
 			opened = append(opened, l)
 			continue
 		}

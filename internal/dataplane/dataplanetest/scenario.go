@@ -36,6 +36,7 @@ func scenarios() []scenario {
 		proxyProtocolScenarios(),
 		udpScenarios(),
 		staleFlowScenarios(),
+		externalScenarios(),
 		sctpScenarios(),
 		balancingScenarios(),
 		splitScenarios(),

@@ -37,6 +37,7 @@ func (d *Dataplane) prepareListeners(in *lb.Config) []lb.Problem {
 		}
 
 		if at, ok := d.socketOf(f.ID); ok {
+			d.o.Ports.SetExternal(d.publicSocket(f.ID), f.External)
 			d.listeners = append(d.listeners, at)
 			d.opened[f.ID] = at
 		}

@@ -10,6 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -34,13 +35,17 @@ func (d *Dataplane) Recover(_ context.Context, checkpoint *lb.Config) (dataplane
 	if checkpoint != nil {
 		for _, t := range checkpoint.Tenants {
 			for _, f := range t.Frontends {
-				if s := d.sockets[f.ID.Socket()]; s != nil && s.have != nil && s.have.id == f.ID {
-					s.have.class = f.Class // The table does not record the class.
+				for _, at := range f.Sockets() {
+					wanted[at] = true
+					// The table records neither the class nor the frontend of an external socket.
+					if s := d.sockets[at]; s != nil && s.have != nil && s.have.comment == portcount.Owner(f.ID) {
+						s.have.id = f.ID
+						s.have.class = f.Class
+					}
 				}
 			}
 		}
 		for _, l := range checkpoint.Listeners {
-			wanted[l.Socket] = true
 			if s := d.sockets[l.Socket]; s == nil || s.have == nil || !s.have.isActive() {
 				drift.Missing += len(l.Frontends)
 			}
@@ -126,7 +131,7 @@ func (d *Dataplane) reload() error {
 		s.have = &route{
 			mark: have.mark, inFrontends: have.inFrontends, inRestrictedFrontends: have.inRestrictedFrontends, port: have.port, hasPort: have.hasPort, idle: have.idle,
 			sources: d.sources.byKey[have.sources], comment: have.comment, id: idOf(have.comment, at), drainTimeout: d.o.OrphanTimeout, buckets: have.buckets,
-			counters: have.counters, localNode: have.localNode,
+			counters: have.counters, localNode: have.localNode, external: !r.vips[at.Address],
 		}
 		d.recoverBackends(s.have)
 		d.dirty.sockets[s] = struct{}{}
@@ -208,7 +213,7 @@ func (d *Dataplane) retryRejected() {
 				}
 			}
 		}
-		d.planSocket(id.Socket())
+		d.planSockets(id)
 	}
 }
 
@@ -333,8 +338,10 @@ func (d *Dataplane) revertRejected(o owner, message string) (lb.TenantID, bool) 
 		g.want = g.have
 		for o := range g.pools {
 			for id, f := range o.frontends {
-				if s := d.sockets[id.Socket()]; s.want != nil && s.want.id == f.f.ID {
-					d.revertSocket(s)
+				for _, at := range f.f.Sockets() {
+					if s := d.sockets[at]; s.want != nil && s.want.id == id {
+						d.revertSocket(s)
+					}
 				}
 				d.reject(id, reasonPending, message)
 			}

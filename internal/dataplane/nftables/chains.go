@@ -229,6 +229,10 @@ func (l *layout) addFrontendRules(c *nft.Chain) {
 	for _, f := range l.families() {
 		c.Add(f.DestinationIn(f.vips), nft.Goto(f.vip))
 	}
+	// The addresses of external sockets are not in vips, because their other ports belong to others.
+	for _, f := range l.families() {
+		c.Add(f.markFrom(f.restricted), nft.Goto(f.vip))
+	}
 }
 
 func (l *layout) postroutingChain() nft.Chain {

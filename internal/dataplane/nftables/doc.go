@@ -40,6 +40,9 @@
 // SCTP. So do the unallocated ports of a load balancer address, unless the address is the host's
 // own. Packets from outside a frontend's source ranges are dropped.
 //
+// Each external socket of a frontend has the same elements as the frontend's own socket, but the other
+// ports of its address are left alone.
+//
 // # Targets on this host
 //
 // Netfilter applies only one DNAT to a connection, so DNAT to a local node port would bypass

@@ -52,6 +52,7 @@ type drainingRoute struct {
 	// drainTimeout limits how long the connections stay open. Zero means no limit.
 	drainTimeout time.Duration
 	assign       bool
+	external     bool
 	// successor is the frontend's configuration if another data plane serves it now. It may be nil.
 	successor *lb.Frontend
 	connCount
@@ -160,7 +161,7 @@ func (d *Dataplane) updateDrains(changes *lb.Changes, replaced replacedState) {
 	for _, s := range replaced.sockets {
 		d.cancelRouteDrain(s)
 		d.updateSocketRefs(s)
-		if s.have == nil && s.owner.Port == 0 {
+		if s.have == nil && s.frontend().Port == 0 {
 			delete(d.sockets, s.key)
 		}
 	}
@@ -211,8 +212,24 @@ func (d *Dataplane) startRouteDrain(now time.Time, s *socket, old *route) {
 		if _, stays := s.have.backend(b.tag, b.port); stays || d.drains.drainingRoutes[k] != nil {
 			continue
 		}
-		d.drains.drainingRoutes[k] = &drainingRoute{drainingRouteKey: k, id: old.id, class: old.class, since: now, drainTimeout: old.drainTimeout, assign: old.assign}
-		d.refVIP(s.key.Address, 1, boolToInt(old.assign))
+		c := &drainingRoute{
+			drainingRouteKey: k,
+			id:               old.id,
+			class:            old.class,
+			since:            now,
+			drainTimeout:     old.drainTimeout,
+			assign:           old.assign,
+			external:         old.external,
+		}
+		d.drains.drainingRoutes[k] = c
+		d.refDrainingVIP(c, 1)
+	}
+}
+
+// refDrainingVIP adds n to the reference counts of the address of c.
+func (d *Dataplane) refDrainingVIP(c *drainingRoute, n int) {
+	if !c.external {
+		d.refVIP(c.socket.Address, n, n*boolToInt(c.assign))
 	}
 }
 
@@ -241,7 +258,7 @@ func (d *Dataplane) cancelRouteDrain(s *socket) {
 		k := drainingRouteKey{s.key, b.tag, b.port}
 		if c := d.drains.drainingRoutes[k]; c != nil {
 			delete(d.drains.drainingRoutes, k)
-			d.refVIP(s.key.Address, -1, -boolToInt(c.assign))
+			d.refDrainingVIP(c, -1)
 		}
 	}
 }

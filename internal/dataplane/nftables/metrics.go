@@ -96,9 +96,13 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	defer m.mu.Unlock()
 	m.d.mu.Lock()
 	served := make(map[lb.Socket]lb.FrontendID, len(m.d.sockets))
+	frontends := 0
 	for at, s := range m.d.sockets {
 		if s.have != nil && s.want != nil {
-			served[at] = s.want.id
+			id := s.want.id
+			id.Address, id.Port = at.Address, at.Port // Each external socket has its own series.
+			served[at] = id
+			frontends += boolToInt(!s.want.external)
 		}
 	}
 	numTargets, numRoutes, ready := len(m.d.drains.drainingTargets), len(m.d.drains.drainingRoutes), m.d.started && !m.d.createTable && !m.d.closed
@@ -107,7 +111,7 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
-	gauge(m.frontends, float64(len(served)))
+	gauge(m.frontends, float64(frontends))
 	gauge(m.draining, float64(numTargets), "target")
 	gauge(m.draining, float64(numRoutes), "frontend")
 	if v, err := m.d.ns.sysctls(conntrackCount, conntrackMax); err == nil {

@@ -73,7 +73,7 @@ func (d *Dataplane) resetDesired() {
 		d.dirty.vips[a] = struct{}{}
 	}
 	for _, c := range d.drains.drainingRoutes {
-		d.refVIP(c.socket.Address, 1, boolToInt(c.assign))
+		d.refDrainingVIP(c, 1)
 	}
 	for a := range d.directDrains {
 		d.refVIP(a, 1, 0)
@@ -86,6 +86,7 @@ func (d *Dataplane) resetDesired() {
 	}
 	for _, s := range d.sockets {
 		s.owner, s.want, s.refs, s.hostRefs = lb.FrontendID{}, nil, 0, 0
+		s.externalOwner = lb.FrontendID{}
 		d.updateSocketRefs(s)
 		d.dirty.sockets[s] = struct{}{}
 	}
@@ -196,8 +197,8 @@ func boolToInt(yes bool) int {
 // counts as long as it is configured or still active in the kernel, so that the address of a
 // removed port is not deleted before the port's connections start draining.
 func (d *Dataplane) updateSocketRefs(s *socket) {
-	served := s.have != nil && s.have.isActive()
-	refs := boolToInt(s.want != nil || served)
+	served := s.have != nil && s.have.isActive() && !s.have.external
+	refs := boolToInt(s.want != nil && !s.want.external || served)
 	hostRefs := boolToInt(s.want != nil && s.want.assign || served && s.have.assign)
 	if refs != s.refs || hostRefs != s.hostRefs {
 		d.refVIP(s.key.Address, refs-s.refs, hostRefs-s.hostRefs)
@@ -235,7 +236,7 @@ func (d *Dataplane) planPool(key poolKey, p *lb.Pool) {
 		d.releaseSlotTable(old, o)
 	}
 	for _, f := range o.frontends {
-		d.planSocket(f.f.ID.Socket())
+		d.planSockets(f.f.ID)
 	}
 }
 
@@ -346,7 +347,7 @@ func (d *Dataplane) planSlots(s *slotTable) {
 	for p := range s.pools {
 		for id, f := range p.frontends {
 			if len(f.f.Split) > 0 { // The port may have to fail over.
-				d.planSocket(id.Socket())
+				d.planSockets(id)
 			}
 		}
 	}
@@ -357,6 +358,8 @@ func (d *Dataplane) planFrontend(f *lb.Frontend) {
 	if o == nil {
 		o = &frontend{}
 		d.frontends[f.ID] = o
+	} else {
+		d.releaseExternal(o.f)
 	}
 	for _, p := range o.pools {
 		delete(p.frontends, f.ID)
@@ -367,7 +370,10 @@ func (d *Dataplane) planFrontend(f *lb.Frontend) {
 			o.pools, p.frontends[f.ID] = append(o.pools, p), o
 		}
 	}
-	d.planSocket(f.ID.Socket())
+	for _, at := range f.External {
+		d.socket(at).externalOwner = f.ID
+	}
+	d.planSockets(f.ID)
 }
 
 func (d *Dataplane) dropFrontend(id lb.FrontendID) {
@@ -377,10 +383,31 @@ func (d *Dataplane) dropFrontend(id lb.FrontendID) {
 	}
 	delete(d.frontends, id)
 	delete(d.rejected, id)
+	d.releaseExternal(o.f)
 	for _, p := range o.pools {
 		delete(p.frontends, id)
 	}
 	d.planSocket(id.Socket())
+}
+
+// releaseExternal gives up the external sockets of f that no other frontend has taken.
+func (d *Dataplane) releaseExternal(f *lb.Frontend) {
+	for _, at := range f.External {
+		if s := d.sockets[at]; s != nil && s.externalOwner == f.ID {
+			s.externalOwner = lb.FrontendID{}
+			d.planSocket(at)
+		}
+	}
+}
+
+// planSockets plans all sockets of a frontend.
+func (d *Dataplane) planSockets(id lb.FrontendID) {
+	d.planSocket(id.Socket())
+	if f := d.frontends[id]; f != nil {
+		for _, at := range f.f.External {
+			d.planSocket(at)
+		}
+	}
 }
 
 func (d *Dataplane) planListener(c lb.ListenerChange) {
@@ -411,7 +438,7 @@ func (d *Dataplane) planSocket(at lb.Socket) {
 }
 
 func (d *Dataplane) route(s *socket) *route {
-	f := d.frontends[s.owner]
+	f := d.frontends[s.frontend()]
 	if f == nil {
 		return nil
 	}
@@ -432,6 +459,10 @@ func (d *Dataplane) route(s *socket) *route {
 	r := &route{
 		id: f.f.ID, class: f.f.Class, mark: f.pools[0].slotTable.mark, port: p.Port, hasPort: true,
 		comment: portcount.Owner(f.f.ID), drainTimeout: p.DrainTimeout, assign: f.f.AssignAddress, idle: d.idleTimeoutOf(f.f),
+	}
+	if s.key != r.id.Socket() {
+		r.external = true
+		r.assign = false
 	}
 	for _, o := range f.pools {
 		r.backends = append(r.backends, backend{bucket{o.slotTable.mark, o.p.Port}, o.slotTable.tag})

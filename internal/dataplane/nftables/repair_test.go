@@ -21,7 +21,7 @@ func TestDamagedRulesAreRepaired(t *testing.T) {
 			open := w.mustDial("", vip)
 			isIntact := func() bool {
 				listed := w.run(w.host, "nft", "list", "ruleset")
-				return strings.Count(listed, "goto vip4") == 2 && !strings.Contains(listed, "dormant")
+				return strings.Count(listed, "@vips4 goto vip4") == 2 && !strings.Contains(listed, "dormant")
 			}
 
 			w.run(w.host, "nft", damage)

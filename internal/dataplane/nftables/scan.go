@@ -336,7 +336,8 @@ func (s *scan) drainingRouteOf(at lb.Socket, sp *slotTable, f *flow) *drainingRo
 	assigned := s.d.assigned.owned[at.Address]
 	c = &drainingRoute{drainingRouteKey: k, id: idOf("", at), since: s.now, drainTimeout: s.d.o.OrphanTimeout, assign: assigned}
 	s.d.drains.drainingRoutes[k] = c
-	s.d.refVIP(at.Address, 1, boolToInt(assigned))
+	c.external = s.d.vips[at.Address] == nil
+	s.d.refDrainingVIP(c, 1)
 	return c
 }
 
@@ -493,7 +494,7 @@ func (s *scan) updateDrainCounts() {
 		s.record(&c.connCount, s.drainingRoutes[k])
 		if c.isDrained() {
 			delete(l.drainingRoutes, k)
-			s.d.refVIP(k.socket.Address, -1, -boolToInt(c.assign))
+			s.d.refDrainingVIP(c, -1)
 			continue
 		}
 		s.result.active = true

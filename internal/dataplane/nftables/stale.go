@@ -77,7 +77,7 @@ func (d *Dataplane) isForbidden(f *flow, sp *slotTable, c *drainingRoute, l *dra
 	if c != nil {
 		front = d.frontends[c.id]
 	} else if s := d.sockets[f.socket()]; s != nil {
-		front = d.frontends[s.owner]
+		front = d.frontends[s.frontend()]
 	}
 	if front != nil && !front.f.AllowsClient(f.client.Addr()) {
 		return true

@@ -1,6 +1,7 @@
 package nftables
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -148,6 +149,8 @@ type route struct {
 	counters                           counterElements
 	drainTimeout                       time.Duration
 	assign                             bool
+	// external is true for a socket in lb.Frontend.External. It does not put its address in the set vips.
+	external bool
 }
 
 // isActive reports whether the route accepts new connections.
@@ -158,12 +161,16 @@ type socket struct {
 	key lb.Socket
 	// owner identifies the LoadBalancer port that uses this socket. It is the zero value if the
 	// socket is unused.
-	owner      lb.FrontendID
-	want, have *route
+	owner lb.FrontendID
+	// externalOwner replaces owner for a socket in lb.Frontend.External.
+	externalOwner lb.FrontendID
+	want, have    *route
 	// refs and hostRefs are 1 if this socket is counted in address.refs and address.hostRefs
 	// respectively, and 0 otherwise.
 	refs, hostRefs int
 }
+
+func (s *socket) frontend() lb.FrontendID { return cmp.Or(s.owner, s.externalOwner) }
 
 // address is a reference-counted load balancer address (VIP) or target address.
 type address struct {

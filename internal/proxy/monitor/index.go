@@ -207,6 +207,11 @@ func (m *Monitor) setIndexes(indexes map[lb.TenantID]*index) {
 		t.index = x
 		t.findings = nil
 		maps.Copy(m.ports, x.ports)
+		for _, p := range x.ports {
+			for _, socket := range p.External {
+				m.externalPorts[socket] = p
+			}
+		}
 		maps.DeleteFunc(t.unproven, func(id lb.PoolID, _ bool) bool { return t.pools[id] == nil })
 		for a := range t.backends {
 			m.users[a] = append(m.users[a], t)
@@ -218,6 +223,11 @@ func (m *Monitor) removeUser(t *tenant) {
 	for socket, p := range t.ports {
 		if m.ports[socket] == p {
 			delete(m.ports, socket)
+		}
+		for _, external := range p.External {
+			if m.externalPorts[external] == p {
+				delete(m.externalPorts, external)
+			}
 		}
 	}
 	for a := range t.backends {

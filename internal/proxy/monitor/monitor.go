@@ -89,6 +89,8 @@ type Monitor struct {
 	// users holds the tenants that have backends behind each address.
 	users map[netip.Addr][]*tenant
 	ports map[lb.Socket]*port
+	// externalPorts indexes the ports by their external sockets.
+	externalPorts map[lb.Socket]*port
 
 	// traffic is the last evaluation of the clients' connections.
 	traffic traffic
@@ -120,6 +122,7 @@ func New(o Options) *Monitor {
 		kernel:         kernel,
 		diagnosis:      diagnosis{pools: map[dataplane.PoolRef]*poolState{}},
 		ports:          map[lb.Socket]*port{},
+		externalPorts:  map[lb.Socket]*port{},
 		paths:          map[lb.Socket]*pathState{},
 		tenants:        map[lb.TenantID]*tenant{},
 		users:          map[netip.Addr][]*tenant{},

@@ -206,7 +206,7 @@ func (m *Monitor) readTraffic(c counters) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for socket, v := range next.ports {
-		p := m.ports[socket]
+		p := cmp.Or(m.ports[socket], m.externalPorts[socket])
 		previous, known := m.traffic.ports[socket]
 		if p == nil || (known && previous.tenant != p.tenant) {
 			c.forget(socket)

@@ -205,8 +205,10 @@ func (d *diagnosis) routeFailure(tenant lb.TenantID, r *lb.Route) failure {
 }
 
 func (d *diagnosis) frontendWarning(tenant lb.TenantID, f *lb.Frontend) failure {
-	if v := d.traffic.ports[f.ID.Socket()]; v.failing && v.tenant == tenant {
-		return v.warning(fmt.Sprintf("the connections to port %d", f.ID.Port))
+	for _, socket := range f.Sockets() {
+		if v := d.traffic.ports[socket]; v.failing && v.tenant == tenant {
+			return v.warning(fmt.Sprintf("the connections to port %d", f.ID.Port))
+		}
 	}
 	for _, s := range f.Shares() {
 		if v := d.traffic.pools[dataplane.PoolRef{Tenant: tenant, Pool: s.Backend.Pool}]; v.failing {

@@ -18,6 +18,8 @@
 // The last chain makes a redirect safe while no listener holds its private port, for example while
 // Envoy restarts. On a kernel without nft_socket, two more tables do that (see xtablesLayout).
 //
+// A listener behind an external load balancer has further sockets with the same redirect (see Table.SetExternal).
+//
 // The table stays in the kernel when the process exits. The next process reads its private ports from
 // there, so the listeners of an Envoy that keeps running do not change. A process that stops can also
 // hold a public port, so that its clients wait for the next process (see Table.Hold).

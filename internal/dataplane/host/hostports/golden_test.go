@@ -27,7 +27,8 @@ func TestTableMatchesGolden(t *testing.T) {
 	nftgolden.Check(t, host, "inet fairlead_ports_edge-1", "ports")
 }
 
-// serveAndExit leaves a closed address with a TCP redirect, a UDP redirect and a held port.
+// serveAndExit leaves a closed address with a TCP redirect, a UDP redirect and a held port. Each has
+// an external socket.
 func serveAndExit(address netip.Addr) error {
 	table := hostports.New(hostports.Options{Proxy: "edge-1"})
 	table.Close() // This stops the repairs, which would run in another network namespace.
@@ -43,6 +44,7 @@ func serveAndExit(address netip.Addr) error {
 		if _, err := table.Reserve(public, 0); err != nil {
 			return err
 		}
+		table.SetExternal(public, []lb.Socket{{Address: address.Next(), Protocol: public.Protocol, Port: 30000 + public.Port}})
 	}
 	table.Hold(held)
 	return table.Sync()

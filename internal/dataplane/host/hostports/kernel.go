@@ -25,7 +25,8 @@ type contents struct {
 	ports     map[lb.Socket]uint16
 	addresses []netip.Addr
 	// held lists the public sockets without a private port.
-	held []lb.Socket
+	held     []lb.Socket
+	external externalRedirects
 }
 
 // layout is the fixed part of a table.
@@ -76,14 +77,30 @@ func (k *kernel) read() (c contents, exists bool, err error) {
 	}
 
 	c.ports = map[lb.Socket]uint16{}
+	c.external = externalRedirects{}
 	for _, f := range k.families() {
+		external, err := k.readSet(f.external)
+		if err != nil {
+			return c, true, err
+		}
+		for _, e := range external {
+			s, _ := nft.DecodeSocket(e.Key)
+			c.external[s] = netip.AddrPort{}
+		}
+
 		redirects, err := k.readSet(f.redirects)
 		if err != nil {
 			return c, true, err
 		}
 		for _, e := range redirects {
 			s, _ := nft.DecodeSocket(e.Key)
-			c.ports[s] = binary.BigEndian.Uint16(e.Value[f.AddressLen:])
+			address, _ := netip.AddrFromSlice(e.Value[:f.AddressLen])
+			port := binary.BigEndian.Uint16(e.Value[f.AddressLen:])
+			if address == s.Address {
+				c.ports[s] = port
+			} else {
+				c.external[s] = netip.AddrPortFrom(address, port)
+			}
 		}
 
 		public, err := k.readSet(f.public)
@@ -199,6 +216,13 @@ func (k *kernel) elements(c contents) map[*nft.Set][]nft.Element {
 		add(f.redirects, nft.SocketKey(public), nft.AppendPort(public.Address.AsSlice(), port))
 		add(f.public, nft.SocketKey(public), nil)
 		add(f.private, nft.SocketKey(withPort(public, port)), nil)
+	}
+	for s, to := range c.external {
+		f := k.familyOf(s.Address)
+		add(f.external, nft.SocketKey(s), nil)
+		if to.IsValid() {
+			add(f.redirects, nft.SocketKey(s), nft.AppendPort(to.Addr().AsSlice(), to.Port()))
+		}
 	}
 	for _, public := range c.held {
 		add(k.familyOf(public.Address).public, nft.SocketKey(public), nil)

@@ -23,6 +23,8 @@ type family struct {
 	// redirects maps public sockets to private ones. public and private hold its keys and values, because
 	// a rule cannot test whether a map has a key before Linux 6.5. public also has the held sockets.
 	redirects, public, private *nft.Set
+	// external holds the keys of redirects that belong to external load balancers, and their held sockets.
+	external *nft.Set
 	// addresses holds the closed addresses.
 	addresses *nft.Set
 }
@@ -36,6 +38,7 @@ func newFamily(ip nft.IP) *family {
 		redirects: sockets("redirects"),
 		public:    sockets("public"),
 		private:   sockets("private"),
+		external:  sockets("external"),
 		addresses: ip.AddressSet("addresses" + ip.Suffix),
 	}
 	f.redirects.DataType = nft.Concat(ip.AddressType, nft.TypePort)
@@ -45,7 +48,7 @@ func newFamily(ip nft.IP) *family {
 
 func (k *kernel) sets() (sets []*nft.Set) {
 	for _, f := range k.families() {
-		sets = append(sets, f.redirects, f.public, f.private, f.addresses)
+		sets = append(sets, f.redirects, f.public, f.private, f.external, f.addresses)
 	}
 	return sets
 }
@@ -90,6 +93,7 @@ func (k *kernel) redirectChain() nft.Chain {
 	c := nft.Chain{Name: chainRedirect}
 	for _, f := range k.families() {
 		c.Add(f.SocketIn(f.public), nft.DestinationIsLocal(), nft.Goto(chainTranslate+f.Suffix))
+		c.Add(f.SocketIn(f.external), nft.Goto(chainTranslate+f.Suffix))
 	}
 	return c
 }

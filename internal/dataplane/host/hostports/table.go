@@ -64,6 +64,7 @@ type Table struct {
 	// with the value that it had then.
 	changedPorts     map[lb.Socket]uint16
 	changedAddresses map[netip.Addr]bool
+	external         externalState
 	repairErr        error
 }
 
@@ -103,6 +104,7 @@ func New(o Options) *Table {
 		reserved:         map[lb.Socket]bool{},
 		closed:           map[netip.Addr]bool{},
 		held:             map[lb.Socket]bool{},
+		external:         externalState{byPublic: map[lb.Socket][]lb.Socket{}},
 		owners:           map[netip.Addr]hostaddr.Owner{},
 		changedPorts:     map[lb.Socket]uint16{},
 		changedAddresses: map[netip.Addr]bool{},
@@ -171,14 +173,15 @@ func (t *Table) Hold(public lb.Socket) {
 		return
 	}
 
-	t.setRedirect(public, 0)
 	t.held[public] = true
+	t.setRedirect(public, 0)
 	t.state = outdated // Holds change only when a process stops or starts, so they are not tracked one by one.
 }
 
 func (t *Table) endHold(public lb.Socket) {
 	if t.held[public] {
 		delete(t.held, public)
+		delete(t.external.byPublic, public)
 		t.state = outdated
 	}
 }
@@ -235,6 +238,10 @@ func (t *Table) ReleaseInherited() {
 	}
 	for public := range t.held {
 		t.endHold(public)
+	}
+	if len(t.external.inheritedHolds) > 0 {
+		t.external.inheritedHolds = nil
+		t.external.changed = true
 	}
 }
 
@@ -349,6 +356,8 @@ func (t *Table) setRedirect(public lb.Socket, port uint16) {
 	if port != 0 {
 		t.reserved[withPort(public, port)] = true
 		t.redirects[public] = redirect{port: port}
+	} else if !t.held[public] {
+		delete(t.external.byPublic, public)
 	}
 }
 
@@ -403,6 +412,7 @@ func (t *Table) load() error {
 	for _, public := range previous.held {
 		t.held[public] = true
 	}
+	t.external.inherit(previous)
 
 	t.state = absent
 	if exists || len(t.closed) > 0 {
@@ -413,17 +423,22 @@ func (t *Table) load() error {
 
 // commit updates the kernel. It keeps an empty table, because open connections still need its NAT hooks.
 func (t *Table) commit() error {
-	unchanged := len(t.changedPorts)+len(t.changedAddresses) == 0
+	unchanged := len(t.changedPorts)+len(t.changedAddresses) == 0 && !t.external.changed
 	if unchanged && t.state != outdated {
 		return nil
 	}
 
+	external := t.externalRedirects()
+	removed, added := t.difference()
+	removed.external = t.external.committed.without(external)
+	added.external = external.without(t.external.committed)
+
 	var err error
 	if t.state == installed {
-		err = t.kernel.update(t.difference())
+		err = t.kernel.update(removed, added)
 	}
 	if t.state != installed || err != nil { // An update fails if another program has just changed the table.
-		err = t.kernel.replace(t.everything())
+		err = t.kernel.replace(t.everything(external))
 	}
 	if err != nil {
 		t.state = outdated
@@ -431,8 +446,13 @@ func (t *Table) commit() error {
 		return fmt.Errorf("writing nftables table %s: %w", t.kernel.table.Name, err)
 	}
 	t.state = installed
+	t.external.committed = external
+	t.external.changed = false
 
-	if err := deleteStaleFlows(t.changedUDPPorts()); err != nil {
+	stale := t.changedUDPPorts()
+	stale.addExternal(removed.external)
+	stale.addExternal(added.external)
+	if err := deleteStaleFlows(stale); err != nil {
 		t.o.Logger.Warn("failed to delete the conntrack entries of changed UDP ports", "err", err)
 	}
 	clear(t.changedPorts)
@@ -440,8 +460,8 @@ func (t *Table) commit() error {
 	return nil
 }
 
-func (t *Table) everything() contents {
-	all := contents{ports: map[lb.Socket]uint16{}}
+func (t *Table) everything(external externalRedirects) contents {
+	all := contents{ports: map[lb.Socket]uint16{}, external: external}
 	for public, r := range t.redirects {
 		all.ports[public] = r.port
 	}
@@ -456,7 +476,7 @@ func (t *Table) everything() contents {
 
 // committed returns the contents of an installed table. Only changes to ports wait for Sync.
 func (t *Table) committed() contents {
-	c := t.everything()
+	c := t.everything(t.external.committed)
 	for public, old := range t.changedPorts {
 		if old == 0 {
 			delete(c.ports, public)
@@ -491,8 +511,8 @@ func (t *Table) difference() (removed, added contents) {
 }
 
 // changedUDPPorts returns the port that now receives the datagrams of each changed UDP socket.
-func (t *Table) changedUDPPorts() map[netip.AddrPort]uint16 {
-	ports := map[netip.AddrPort]uint16{}
+func (t *Table) changedUDPPorts() staleFlows {
+	ports := staleFlows{}
 	for public := range t.changedPorts {
 		if public.Protocol == lb.UDP {
 			ports[netip.AddrPortFrom(public.Address, public.Port)] = cmp.Or(t.redirects[public].port, public.Port)
