@@ -293,7 +293,7 @@ func (p *proxyPod) mustDrainToStop(ctx context.Context) bool {
 	if err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy); err != nil || !awaitsDeregistration(proxy) {
 		return false
 	}
-	if p.Dataplane == "builtin" || p.HTTP.Dataplane == "builtin" {
+	if p.Dataplane == "builtin" || p.HTTP.Dataplane != "envoy" {
 		return true // The sockets close with this process.
 	}
 

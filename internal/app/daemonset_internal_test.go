@@ -56,7 +56,7 @@ func TestFailedRequestDoesNotEndDrain(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 
-			podDuringOutage(t, outage).drain(t.Context())
+			podDuringOutage(t, outage).drain(t.Context(), drainForRemoval)
 
 			want := min(outage, removalDrainTimeout)
 			if got := time.Since(start); got < want || got > want+2*time.Second {

@@ -6,6 +6,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -33,6 +34,10 @@ func (h *Hub) deleteExternalLoadBalancers(ctx context.Context) error {
 func (h *Hub) waitForExternalLoadBalancers(ctx context.Context) error {
 	return h.wait(ctx, "external load balancers to be deleted", func() error {
 		services, err := h.externalLoadBalancers(ctx)
+		if apierrors.IsForbidden(err) {
+			return nil // Removing a Tenant requires no access to Services.
+		}
+
 		var names []string
 		for _, s := range services {
 			if s.DeletionTimestamp != nil {

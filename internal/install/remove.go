@@ -336,10 +336,12 @@ func (h *Hub) Leave(ctx context.Context, name string, cluster *Cluster, force bo
 			h.progress("TLS keys may remain in namespace %s (%v); delete its Routes and RouteCertificates", t.NamespaceName(), err)
 		}
 	}
-	if cluster == nil {
-		return nil
+	if cluster != nil {
+		if err := h.removeAgent(ctx, cluster); err != nil {
+			return err
+		}
 	}
-	return h.removeAgent(ctx, cluster)
+	return h.waitForExternalLoadBalancers(ctx)
 }
 
 // removeRoutesAndKeys deletes the agent's Routes and RouteCertificates from a namespace that outlives

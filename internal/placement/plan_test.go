@@ -215,3 +215,11 @@ func TestSurplusIsReportedOnlyIfSessionsDiffer(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanAvoidsNodesThatExternalLoadBalancersSkip(t *testing.T) {
+	nodes := []Node{{Name: "a", Ready: true, Excluded: true}, {Name: "b", Ready: true}}
+	changes := Plan(Input{Nodes: nodes, Limit: 1, External: true})
+	if len(changes) != 1 || changes[0].Node != "a" || changes[0].State != Standby {
+		t.Errorf("got %+v, want only a on standby", changes)
+	}
+}

@@ -218,3 +218,17 @@ func hubLoadBalancer(change ...func(*clusterv1.LoadBalancer)) *clusterv1.LoadBal
 func fronted(text string) func(*v1.Service) {
 	return annotated(v1alpha1.AnnotationExposeLoadBalancer, text)
 }
+
+func TestFilterIgnoresServicesThatLeadToProxies(t *testing.T) {
+	filter := serviceclaim.Filter{ClassPrefix: "fairlead.dev", Unclassed: true, ExposeLoadBalancers: true}
+	for name, class := range map[string]*string{"no": nil, "own": new("fairlead.dev/edge"), "other": new("example.com/cloud")} {
+		s := &v1.Service{Spec: v1.ServiceSpec{Type: v1.ServiceTypeLoadBalancer, LoadBalancerClass: class}}
+		s.Labels = map[string]string{v1alpha1.LabelExternalLoadBalancer: "", v1alpha1.LabelTakeOver: "true"}
+		s.Finalizers = []string{serviceclaim.Finalizer}
+		s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.1"}}
+
+		if serviceclaim.Decide(filter, s, nil) != serviceclaim.Ignore || filter.TakesOver(s) || filter.OwnedFinalizer(s) != "" {
+			t.Errorf("the agent claims the Service with %s class", name)
+		}
+	}
+}

@@ -96,3 +96,25 @@ func TestProxyDrainNeedsForceWithoutRelay(t *testing.T) {
 		}
 	}
 }
+
+func TestProxyDrainFollowsExternalLoadBalancers(t *testing.T) {
+	for _, c := range []struct {
+		own, peer string
+		want      State
+	}{
+		{"Receiving", "", Rejected},
+		{"Receiving", "Receiving", Draining},
+		{"Leaving", "Receiving", Draining},
+		{"", "Receiving", Drained},
+	} {
+		o := twoProxies()
+		o.Proxies[0].Annotations = map[string]string{v1alpha1.AnnotationExternalTraffic: c.own}
+		o.Proxies[1].Annotations = map[string]string{v1alpha1.AnnotationExternalTraffic: c.peer}
+		o.Proxies[0].Status.Announcement.OpenConnections = new(int64(0))
+		o.Proxies[0].Status.Announcement.IncomingTraffic = v1alpha1.TrafficStopped
+
+		if got, err := PlanProxy(o, "edge-1", false); err != nil || got.State != c.want {
+			t.Errorf("%+v: got %+v and error %v", c, got, err)
+		}
+	}
+}
