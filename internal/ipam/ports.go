@@ -256,6 +256,11 @@ func (c *chooser) deltaFor(pool *poolState, at netip.Addr, steps []Step) (m usag
 // portStep returns the step that gives the LoadBalancer one port on an address, or the problem that
 // prevents it.
 func (c *chooser) portStep(pool *poolState, at netip.Addr, p Port) (Step, *diag.Problem) {
+	if c.Owner.Tenant != "" && p.Protocol == "TCP" && slices.Contains(pool.ReservedPorts, p.Number) {
+		return Step{}, diag.Problemf(clusterv1.ReasonPortNotPermitted,
+			"Port %s is reserved in address pool %s. Use another port, or another class or pool.", p, pool.Name)
+	}
+
 	w := Key{at, pool.Hosts, p}
 	e, held := c.entries[c.byPort[w]]
 	switch ok := c.available(pool, at, p); {

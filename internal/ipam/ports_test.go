@@ -85,6 +85,31 @@ func TestKeyNameRoundTrip(t *testing.T) {
 	}
 }
 
+func TestReservedAndUsedPortsFallBackToNextPool(t *testing.T) {
+	shared, dedicated := byPort(t, "192.0.2.1/32"), pool(t, "dedicated", 2, "192.0.2.10-192.0.2.20")
+	shared.ReservedPorts, dedicated.MaxPerTenant = []int32{80}, 1
+	l := New()
+	l.SetPools([]Pool{shared, dedicated})
+
+	system := newRequest("fairlead-system", "ingress", 80)
+	system.Owner.Tenant, system.Owner.System = "", true
+	for _, step := range []struct {
+		request Request
+		want    string
+	}{
+		{newRequest("a", "early", 80), "192.0.2.10"},
+		{system, "192.0.2.1.tcp.80"},
+		{newRequest("a", "second", 80), clusterv1.ReasonQuotaExceeded},
+		{newRequest("a", "database", 5432), "192.0.2.1.tcp.5432"},
+		{newRequest("b", "database", 5432), "192.0.2.11"},
+	} {
+		step.request.Pools = []string{shared.Name, dedicated.Name}
+		if d := allocateAll(l, step.request); cmp.Or(d.Reason, names(d)) != step.want {
+			t.Errorf("%s: got %+v, want %s", step.request.Ref, d, step.want)
+		}
+	}
+}
+
 func TestPerPortAllocation(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{byPort(t, "192.0.2.0/31")})

@@ -108,6 +108,8 @@ type Pool struct {
 	Hosts string
 	// HostPorts is the range of ports to allocate from if Hosts is set.
 	HostPorts PortRange
+	// ReservedPorts lists the TCP ports that Tenants cannot get if ByPort is set.
+	ReservedPorts []int32
 	// Tenants and Namespaces select who may allocate from the pool. If both are nil, all Tenants and
 	// the system namespace may.
 	Tenants, Namespaces labels.Selector

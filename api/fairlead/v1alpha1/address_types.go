@@ -165,6 +165,7 @@ type AllowedConsumers struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.proxyHosts) || !has(self.granularity) || self.granularity == 'Port'",message="granularity must be Port or unset when proxyHosts is set"
 // +kubebuilder:validation:XValidation:rule="!has(self.sharingPolicy) || self.sharingPolicy == 'Any' || !has(self.proxyHosts) && (!has(self.granularity) || self.granularity == 'Address')",message="with Port granularity or proxyHosts, sharingPolicy must be Any or unset"
 // +kubebuilder:validation:XValidation:rule="has(self.proxyHosts) || (has(self.granularity) ? self.granularity : 'Address') == (has(oldSelf.granularity) ? oldSelf.granularity : 'Address')",message="granularity is immutable: create another pool"
+// +kubebuilder:validation:XValidation:rule="!has(self.reservedPorts) || has(self.proxyHosts) || has(self.granularity) && self.granularity == 'Port'",message="reservedPorts requires Port granularity"
 // +kubebuilder:validation:XValidation:rule="has(self.ranges) || !has(self.takeOverOnly) || !self.takeOverOnly",message="takeOverOnly requires ranges"
 // +kubebuilder:validation:XValidation:rule="!has(self.externalLoadBalancer) || has(self.ranges) && !has(self.nat)",message="externalLoadBalancer requires ranges, and excludes nat"
 // +kubebuilder:validation:XValidation:rule="has(self.externalLoadBalancer) == has(oldSelf.externalLoadBalancer)",message="cannot add or remove externalLoadBalancer: create another pool"
@@ -208,6 +209,13 @@ type AddressPoolSpec struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	MaxPerTenant *int32 `json:"maxPerTenant,omitempty"`
+	// reservedPorts lists TCP ports that Tenants cannot get, such as those of a shared Ingress address.
+	// +optional
+	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:items:Minimum=1
+	// +kubebuilder:validation:items:Maximum=65535
+	// +listType=set
+	ReservedPorts []int32 `json:"reservedPorts,omitempty"`
 	// requestable allows tenants to request specific addresses. Defaults to false.
 	// +optional
 	Requestable bool `json:"requestable,omitempty"`

@@ -65,6 +65,7 @@ func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 		}
 	}
 	out.Reserved = reservations(p)
+	out.ReservedPorts = p.Spec.ReservedPorts
 	if u := p.Spec.AllowedConsumers; u != nil {
 		var err error
 		if u.Tenants != nil {

@@ -37,6 +37,7 @@ spec:
   proxyHosts: {pool: edge, ports: 20000-29999}
   granularity: Port
   nat: [{private: 10.0.0.0/28, public: 203.0.113.0/28}]
+  reservedPorts: [20080]
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: AddressPool
