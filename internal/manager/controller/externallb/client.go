@@ -178,6 +178,9 @@ func (c *clientChecker) untrustedNetworks(ctx context.Context) ([]untrustedNetwo
 	}
 	for tenant := range policy.Items(tenants.Items) {
 		for _, p := range policy.TargetRanges(tenant) {
+			if p.Bits() == 0 {
+				continue // This default of the hub's own Tenant does not say where its hosts are.
+			}
 			networks = append(networks, untrustedNetwork{p, "hosts in a Tenant's targetCIDRs"})
 		}
 	}
