@@ -230,8 +230,14 @@ the setting of an installed or previous agent stays, and a first one leaves them
 */}}
 {{- define "fairlead.defaultController" -}}
 {{- $installed := lookup "apps/v1" "Deployment" "fairlead-system" "fairlead-agent" -}}
+{{- $external := .Values.externalLoadBalancer | default dict -}}
 {{- if kindIs "bool" .Values.agent.defaultController -}}
+{{- if and .Values.agent.defaultController $external.enabled (not $external.loadBalancerClass) -}}
+{{- fail "another load balancer serves the Services without a class; unset agent.defaultController, or set externalLoadBalancer.loadBalancerClass" -}}
+{{- end -}}
 {{ .Values.agent.defaultController }}
+{{- else if $external.enabled -}}
+false
 {{- else if $installed -}}
 {{ not (has "--default-controller=false" (first $installed.spec.template.spec.containers).args) }}
 {{- else -}}

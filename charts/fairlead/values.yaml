@@ -9,6 +9,30 @@ imagePullSecrets: []
 # AddressPool "public" of the default class "edge". Without them, create your own pools and classes.
 addresses: []
 
+# Instead of addresses, put the proxies behind this cluster's own load balancers, such as a cloud's or
+# MetalLB's. See docs/guides/cloud-hub.md.
+externalLoadBalancer:
+  enabled: false
+  # For the Services of type LoadBalancer that the manager creates in fairlead-system.
+  loadBalancerClass: ""
+  annotations: {}
+  labels: {}
+  # Whether the load balancer keeps the clients' source addresses: Preserved or Hidden. By default, it is
+  # Preserved if the Service's status has only IP addresses with ipMode VIP.
+  clientAddress: ""
+  # For Ingresses and Gateways: the annotations that make the load balancer send a PROXY protocol header,
+  # and the CIDRs from which it connects, as {annotations: {...}, trustedProxies: [...]}.
+  proxyProtocol: {}
+  # How long the load balancer needs to stop using a node whose health check fails.
+  deregistrationSeconds: 30
+  # The load balancer that all tenants share by port.
+  shared:
+    portsPerTenant: 10
+  # The load balancers for one Service or Gateway each. These limits bound your costs.
+  dedicated:
+    max: 20
+    maxPerTenant: 2
+
 ingress:
   # Serve the Ingresses and Gateways of this cluster. This lets its agent read all Secrets and ConfigMaps
   # of the hub. Other tenants do not need it. Most features also need envoy.enabled.
@@ -85,6 +109,7 @@ agent:
   enabled: true
   # Serve Services without spec.loadBalancerClass: true, false or auto. With auto, the first installation
   # chooses false if the cluster has another load balancer. Tools that use "helm template" need true or false.
+  # With externalLoadBalancer.enabled, auto means false.
   defaultController: auto
   # Pod, or NodePort. Node port targets exclude the nodes that have the label
   # node.kubernetes.io/exclude-from-external-load-balancers, except schedulable control plane nodes. With Pod,

@@ -86,6 +86,8 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) (refused sets.S
 				switch {
 				case o.GetDeletionTimestamp() != nil:
 					deleting = append(deleting, name)
+				case isChartLoadBalancer(o):
+					// Only its Routes count.
 				case origin.Kind == v1alpha1.OriginIngresses:
 					// The agent deletes this LoadBalancer after the last Ingress, which a refused Route prevents.
 					if !refused.Has(o.GetNamespace()) {
@@ -107,6 +109,20 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) (refused sets.S
 		return nil
 	})
 	return refused, cmp.Or(err, used.orNil())
+}
+
+// isChartLoadBalancer reports whether o is the shared LoadBalancer that the hub's chart creates for Ingresses.
+func isChartLoadBalancer(o client.Object) bool {
+	return o.GetNamespace() == v1alpha1.SystemNamespace && o.GetAnnotations()["fairlead.dev/created-by"] == "helm"
+}
+
+func (h *Hub) removeChartLoadBalancer(ctx context.Context) error {
+	return h.each(ctx, &clusterv1.LoadBalancerList{}, v1alpha1.SystemNamespace, func(o client.Object) error {
+		if !isChartLoadBalancer(o) {
+			return nil
+		}
+		return h.remove(ctx, h.Cluster, o)
+	})
 }
 
 // describeRetained names a LoadBalancer or Route whose origin vanished while no agent watched, and the command
@@ -481,6 +497,9 @@ func (c *Cluster) agentManifests(ctx context.Context) ([]*unstructured.Unstructu
 func (h *Hub) PrepareUninstall(ctx context.Context) error {
 	refused, err := h.checkUnused(ctx, "")
 	if err != nil {
+		return err
+	}
+	if err := h.removeChartLoadBalancer(ctx); err != nil {
 		return err
 	}
 	if err := h.waitForExternalLoadBalancers(ctx); err != nil {

@@ -255,6 +255,7 @@ func TestPrepareUninstallDeletesProxiesAfterTenantsAndPools(t *testing.T) {
 		admission := &admissionv1.ValidatingAdmissionPolicy{ObjectMeta: named("", "fairlead-deletion")}
 		admission.Finalizers = []string{"fairlead.dev/uninstall"}
 		f.hubAPI.add(
+			&clusterv1.LoadBalancer{ObjectMeta: annotated(v1alpha1.SystemNamespace, "ingress", "fairlead.dev/created-by", "helm")},
 			&v1alpha1.LoadBalancerClass{ObjectMeta: named("", "default")},
 			&v1alpha1.AddressPool{ObjectMeta: named("", "public")},
 			&appsv1.DaemonSet{ObjectMeta: named(v1alpha1.ProxyPodNamespace, "fairlead-proxy")},
@@ -266,6 +267,7 @@ func TestPrepareUninstallDeletesProxiesAfterTenantsAndPools(t *testing.T) {
 		f.must(f.hub.PrepareUninstall(f.ctx))
 
 		want := []string{
+			"delete LoadBalancer ingress",
 			"delete Tenant prod",
 			"delete LoadBalancerClass default",
 			"delete AddressPool public",

@@ -56,6 +56,8 @@ func TestCharts(t *testing.T) {
 		applyTemplate(t, c, "fairlead-agent")
 	})
 
+	t.Run("the values for clouds give valid objects", func(t *testing.T) { testCloudValues(t, c) })
+
 	t.Run("the hub's CRDs exclude that of RoutePolicies", func(t *testing.T) {
 		if strings.Contains(helm(t, c, "show", "crds", "../../charts/fairlead"), "name: routepolicies.") {
 			t.Error("the chart installs the CRD regardless of ingress.enabled")

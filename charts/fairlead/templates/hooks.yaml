@@ -14,6 +14,7 @@ rules:
 - {apiGroups: [apiextensions.k8s.io], resources: [customresourcedefinitions], verbs: [get, create, patch]}
 - {apiGroups: [fairlead.dev], resources: ["*"], verbs: [get, list, delete]}
 - {apiGroups: [cluster.x-k8s.io], resources: [loadbalancers, clusterendpoints], verbs: [list]}
+- {apiGroups: [cluster.x-k8s.io], resources: [loadbalancers], resourceNames: [ingress], verbs: [get, delete]}
 - {apiGroups: [controlplane.cluster.x-k8s.io], resources: [externalcontrolplanes], verbs: [list]}
 - {apiGroups: [infrastructure.cluster.x-k8s.io], resources: [unmanagedclusters, unmanagedclustertemplates], verbs: [list]}
 - {apiGroups: [apps], resources: [daemonsets], resourceNames: [fairlead-proxy], verbs: [get, delete]}

@@ -1,0 +1,4 @@
+# Chart values for a hub that runs MetalLB. To select an IPAddressPool, add the annotation metallb.io/address-pool.
+externalLoadBalancer:
+  enabled: true
+  deregistrationSeconds: 10
