@@ -1,0 +1,7 @@
+# Chart values for the cloud of cloud_balancers_test.go.
+externalLoadBalancer:
+  enabled: true
+  deregistrationSeconds: 10
+  proxyProtocol:
+    annotations: {cloud.test/proxy-protocol: "true"}
+    trustedProxies: [10.79.0.3/32]
