@@ -34,6 +34,14 @@ spec:
     - jsonPath: .spec.holders[1].name
       name: Shared-With
       type: string
+    - jsonPath: .spec.public[0].ip
+      name: Public-IP
+      priority: 1
+      type: string
+    - jsonPath: .spec.public[0].hostname
+      name: Hostname
+      priority: 1
+      type: string
     - jsonPath: .spec.holders
       name: Holders
       priority: 1
@@ -100,8 +108,8 @@ spec:
                           type: string
                         nodePort:
                           description: |-
-                            nodePort is the port of the proxy hosts that receives the traffic. It is unset while the hub's
-                            Service does not have the port.
+                            nodePort is the port of the proxy hosts that receives the traffic. It is unset until the load
+                            balancer has accepted the port.
                           format: int32
                           maximum: 65535
                           minimum: 1

@@ -511,6 +511,17 @@ spec:
                 description: requestable allows tenants to request specific addresses.
                   Defaults to false.
                 type: boolean
+              reservedPorts:
+                description: reservedPorts lists TCP ports that Tenants cannot get,
+                  such as those of a shared Ingress address.
+                items:
+                  format: int32
+                  maximum: 65535
+                  minimum: 1
+                  type: integer
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: set
               restoring:
                 description: |-
                   restoring stops the manager from picking free addresses. Set it while you rebuild the hub or
@@ -565,6 +576,9 @@ spec:
               rule: 'has(self.proxyHosts) || (has(self.granularity) ? self.granularity
                 : ''Address'') == (has(oldSelf.granularity) ? oldSelf.granularity
                 : ''Address'')'
+            - message: reservedPorts requires Port granularity
+              rule: '!has(self.reservedPorts) || has(self.proxyHosts) || has(self.granularity)
+                && self.granularity == ''Port'''
             - message: takeOverOnly requires ranges
               rule: has(self.ranges) || !has(self.takeOverOnly) || !self.takeOverOnly
             - message: externalLoadBalancer requires ranges, and excludes nat
@@ -572,6 +586,9 @@ spec:
             - message: 'cannot add or remove externalLoadBalancer: create another
                 pool'
               rule: has(self.externalLoadBalancer) == has(oldSelf.externalLoadBalancer)
+            - message: externalLoadBalancer excludes takeOverOnly
+              rule: '!has(self.externalLoadBalancer) || !has(self.takeOverOnly) ||
+                !self.takeOverOnly'
           status:
             default:
               observedGeneration: -1

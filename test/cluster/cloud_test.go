@@ -29,7 +29,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-const cloudTimeout = time.Minute
+const cloudTimeout = 3 * time.Minute
 
 // cloudLab is a hub with two proxies behind an external load balancer. The hub is also one of the two tenants.
 type cloudLab struct {

@@ -215,6 +215,11 @@ func (in *AddressPoolSpec) DeepCopyInto(out *AddressPoolSpec) {
 		*out = new(int32)
 		**out = **in
 	}
+	if in.ReservedPorts != nil {
+		in, out := &in.ReservedPorts, &out.ReservedPorts
+		*out = make([]int32, len(*in))
+		copy(*out, *in)
+	}
 	if in.Quarantine != nil {
 		in, out := &in.Quarantine, &out.Quarantine
 		*out = new(v1.Duration)

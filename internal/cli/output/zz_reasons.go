@@ -6,7 +6,7 @@ package output
 func reasonText(reason string) string {
 	switch reason {
 	case "AddressChanged":
-		return "The Service no longer has an address that it had before; update DNS records and clients."
+		return "The object no longer has an address that it had before; update DNS records and clients."
 	case "AddressClaimConflict":
 		return "After a hub restore or replacement, proxies serve the same address for different LoadBalancers; take the outdated proxy out of service by setting spec.fenced on its Proxy."
 	case "AddressInUse":
@@ -30,7 +30,7 @@ func reasonText(reason string) string {
 	case "AgentLeaseExpired":
 		return "The agent has stopped renewing its Lease; check the agent's logs. Existing load balancers keep working."
 	case "AllClientsBlocked":
-		return "No source range is in the load balancer's IP family, so all clients are blocked; add a range in that family."
+		return "No source range is in the load balancer's IP family, or an external load balancer hides the clients from a restriction by address; add a range in that family, or see the message."
 	case "AnnouncementFailed":
 		return "The proxy cannot set up announcement on its host; see the message, and check that the proxy has CAP_NET_ADMIN and CAP_NET_RAW."
 	case "ApplyFailed":
@@ -81,6 +81,8 @@ func reasonText(reason string) string {
 		return "The provider's load balancer has an endpoint other than spec.endpoint; update spec.endpoint, or recreate the provider's load balancer."
 	case "EndpointNotAllowed":
 		return "An EndpointSlice or a named host has an address that is not a Pod of the Service's namespace; remove it, or add the namespace to the Tenant's spec.externalEndpointNamespaces or spec.externalHostNamespaces, as the message says."
+	case "ExternalPortRefused":
+		return "The external load balancer in front of the proxies did not accept a port; fix the cause in the message, or use another class. The manager retries."
 	case "ExternallyManaged":
 		return "An external controller manages the load balancer; check that controller for its address and status."
 	case "FamilyNotInPool":
@@ -181,6 +183,8 @@ func reasonText(reason string) string {
 		return "The LoadBalancer has no ports; add one."
 	case "NoProxies":
 		return "The class's proxy pool has no running proxy; start one."
+	case "NoPublicAddress":
+		return "The AddressPool's spec.nat does not map the allocated address; add a mapping."
 	case "NoReadyPods":
 		return "The Service has no ready Pods; check its selector and the readiness of its Pods."
 	case "NoReturnPath":
