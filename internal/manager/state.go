@@ -63,6 +63,7 @@ func newState(m *setup.Manager, o Options) *state {
 	})
 	s.external = externallb.New(externallb.Options{
 		Logger:      s.logger("externallb"),
+		Tracker:     s.tracker,
 		Client:      m.Client,
 		Reader:      m.GetAPIReader(),
 		Allocator:   s.allocator,

@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -25,7 +26,8 @@ func testExternalService(h *hub) {
 	h.Create(h.t, pool, h.newClass())
 	h.createTenant()
 	h.Create(h.t, h.newTargetGroup("10.0.0.1"))
-	h.startFakeProxy("1").run()
+	proxy := h.startFakeProxy("1")
+	proxy.run()
 
 	web := h.createLoadBalancer("web", 8080)
 	h.waitForExternalPort("198.19.7.1.tcp.8080", clusterv1.ReasonWaitingForService)
@@ -34,7 +36,19 @@ func testExternalService(h *hub) {
 	status := `{"status": {"loadBalancer": {"ingress": [{"hostname": "lb.example.com",
 		"ports": [{"protocol": "TCP", "port": 9090, "error": "example.com/TooManyPorts"}]}]}}}`
 	kubetest.Must(h.t, h.API.Status().Patch(h.t.Context(), service, client.RawPatch(types.MergePatchType, []byte(status))))
+	h.waitForExternalPort("198.19.7.1.tcp.8080", clusterv1.ReasonNoProxies)
+	kubetest.Update(h.t, h.API, &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: proxy.name}}, func(p *v1alpha1.Proxy) {
+		metav1.SetMetaDataAnnotation(&p.ObjectMeta, v1alpha1.AnnotationNode, p.Name)
+		p.Spec.Addresses = []string{"192.0.2.1"}
+	})
 	h.waitForExternalPort("198.19.7.1.tcp.8080", "")
+	slice := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Namespace: service.Namespace, Name: service.Name + "-ipv4"}}
+	kubetest.Wait(h.t, h.API, slice, "a ready endpoint", func(s *discoveryv1.EndpointSlice) error {
+		if len(s.Endpoints) != 1 || !*s.Endpoints[0].Conditions.Ready {
+			return fmt.Errorf("endpoints = %v", s.Endpoints)
+		}
+		return nil
+	})
 
 	extra := h.createLoadBalancer("extra", 9090)
 	h.waitForExternalPort("198.19.7.1.tcp.9090", v1alpha1.ReasonExternalPortRefused)

@@ -14,10 +14,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
+	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -40,6 +42,7 @@ type Options struct {
 	Client    client.Client
 	Reader    client.Reader
 	Allocator *allocator.Allocator
+	Tracker   *proxytracker.Tracker
 	Events    kube.Recorder[*v1alpha1.AddressPool]
 	// PoolChanged requests an update of an AddressPool's status.
 	PoolChanged func(pool string)
@@ -240,6 +243,21 @@ func rejectedByAPI(err error) diag.Problem {
 	return diag.Problem{Reason: clusterv1.ReasonServiceRejected, Message: message}
 }
 
+// requireEndpoint marks the working ports as failed if the load balancer can use no proxy.
+func (r *Reconciler) requireEndpoint(d *demand, states map[ipam.Port]v1alpha1.ExternalPort) {
+	cause := ack.WhyNoEndpoint(r.Tracker.Pool(d.allocated[0].Spec.ProxyPool), d.address.Is6())
+	if cause == "" {
+		return
+	}
+	for port, state := range states {
+		if state.Reason == "" {
+			state.Reason = clusterv1.ReasonNoProxies
+			state.Message = cause
+			states[port] = state
+		}
+	}
+}
+
 // publish copies the Service's state to the Addresses. blocked says why the Service cannot be changed, or is zero.
 func (r *Reconciler) publish(ctx context.Context, d *demand, e *evidence, blocked diag.Problem) error {
 	common := v1alpha1.AddressExternal{ServiceName: ServiceName(d.address)}
@@ -247,6 +265,7 @@ func (r *Reconciler) publish(ctx context.Context, d *demand, e *evidence, blocke
 		return err
 	}
 	states := r.plannerOf(d).portStates(d, e, blocked)
+	r.requireEndpoint(d, states)
 	r.summarize(d.address, summaryOf(d, e, states, blocked))
 
 	public := publicAddresses(e.service)

@@ -6,8 +6,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -17,19 +19,39 @@ const serviceWorkers = 4
 
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	r.watchProxies()
 	return m.AddController("externallb", r, serviceWorkers,
 		m.Kind(&corev1.Service{}, requestsForService),
 		m.Kind(&v1alpha1.AddressPool{}, r.requestsForPool, setup.ContentChanged),
 		m.Kind(&clusterv1.LoadBalancer{}, r.requestsForHolder, setup.ContentChanged, setup.AfterInitialList),
 		m.Barrier(r.queue, func(context.Context) error {
-			for _, name := range r.Allocator.Names() {
-				if a, ok := r.Allocator.Get(name); ok {
-					r.AddressChanged(a.Object)
-				}
-			}
+			r.enqueueAll()
 			return nil
 		}),
 	)
+}
+
+func (r *Reconciler) enqueueAll() {
+	for _, name := range r.Allocator.Names() {
+		if a, ok := r.Allocator.Get(name); ok {
+			r.AddressChanged(a.Object)
+		}
+	}
+}
+
+// watchProxies reconciles all Services when a proxy pool gains its first usable proxy or loses its last.
+func (r *Reconciler) watchProxies() {
+	causes := map[string][2]string{}
+	r.Tracker.Subscribe(func(change proxytracker.Change) {
+		for pool := range change.Pools {
+			proxies := r.Tracker.Pool(pool)
+			byFamily := [2]string{ack.WhyNoEndpoint(proxies, false), ack.WhyNoEndpoint(proxies, true)}
+			if previous, known := causes[pool]; !known || previous != byFamily {
+				causes[pool] = byFamily
+				r.enqueueAll()
+			}
+		}
+	})
 }
 
 // AddressChanged must be called after the allocator has observed a change or the deletion of an Address.
