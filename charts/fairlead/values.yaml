@@ -25,6 +25,8 @@ externalLoadBalancer:
   proxyProtocol: {}
   # How long the load balancer needs to stop using a node whose health check fails.
   deregistrationSeconds: 30
+  # Allows UDP on the shared load balancer. Some clouds then recreate it with another address.
+  mixedProtocols: false
   # The load balancer that all tenants share by port.
   shared:
     portsPerTenant: 10

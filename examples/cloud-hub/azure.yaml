@@ -5,3 +5,4 @@ externalLoadBalancer:
     # In minutes. The default is 4.
     service.beta.kubernetes.io/azure-load-balancer-tcp-idle-timeout: "30"
   clientAddress: Preserved
+  mixedProtocols: true

@@ -2,3 +2,4 @@
 externalLoadBalancer:
   enabled: true
   deregistrationSeconds: 10
+  mixedProtocols: true

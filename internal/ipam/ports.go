@@ -256,6 +256,11 @@ func (c *chooser) deltaFor(pool *poolState, at netip.Addr, steps []Step) (m usag
 // portStep returns the step that gives the LoadBalancer one port on an address, or the problem that
 // prevents it.
 func (c *chooser) portStep(pool *poolState, at netip.Addr, p Port) (Step, *diag.Problem) {
+	if pool.OnlyTCP && p.Protocol != "TCP" {
+		return Step{}, diag.Problemf(clusterv1.ReasonPortNotPermitted,
+			"Port %s is not allowed by address pool %s, which offers only TCP. "+
+				"Use another class or pool, or ask the hub administrator to set mixedProtocols.", p, pool.Name)
+	}
 	if c.Owner.Tenant != "" && p.Protocol == "TCP" && slices.Contains(pool.ReservedPorts, p.Number) {
 		return Step{}, diag.Problemf(clusterv1.ReasonPortNotPermitted,
 			"Port %s is reserved in address pool %s. Use another port, or another class or pool.", p, pool.Name)

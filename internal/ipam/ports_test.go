@@ -437,3 +437,19 @@ func TestFrozenPoolKeepsPorts(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 }
+
+func TestUDPSkipsPoolThatOffersOnlyTCP(t *testing.T) {
+	shared := byPort(t, "198.19.0.1/32")
+	shared.OnlyTCP = true
+	l := New()
+	l.SetPools([]Pool{shared, pool(t, "dedicated", 2, "198.19.1.1/32")})
+
+	for protocol, want := range map[string]string{"TCP": "198.19.0.1.tcp.53", "UDP": "198.19.1.1"} {
+		n := newRequest("a", protocol, 53)
+		n.Pools = []string{"public", "dedicated"}
+		n.Ports[0].Protocol = protocol
+		if got := names(allocateAll(l, n)); got != want {
+			t.Errorf("%s got %q, want %q", protocol, got, want)
+		}
+	}
+}

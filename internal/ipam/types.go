@@ -98,6 +98,8 @@ type Pool struct {
 	IPAMFamilies []Family
 	// ExternalLoadBalancer is true if the addresses are internal, and clients reach them through Services of the hub.
 	ExternalLoadBalancer bool
+	// OnlyTCP refuses new ports of other protocols if ByPort is set.
+	OnlyTCP bool
 	// Deleting is true if the AddressPool is being deleted.
 	Deleting bool
 	// ByPort is true if the pool allocates individual ports, so that LoadBalancers share its

@@ -8,6 +8,9 @@ import (
 // AddressPool with spec.externalLoadBalancer. Fairlead never serves such a Service itself.
 const LabelExternalLoadBalancer = "fairlead.dev/external-load-balancer"
 
+// MaxExternalPorts is the maximum length of an Address's spec.external.ports.
+const MaxExternalPorts = 1000
+
 // NATMapping describes the one-to-one NAT of a router or a cloud. Both sides have the same size and IP
 // family, and their addresses correspond in order.
 type NATMapping struct {
@@ -56,6 +59,10 @@ type ExternalLoadBalancer struct {
 	ClientAddress ClientAddressMode `json:"clientAddress,omitempty"`
 	// +optional
 	ProxyProtocol *ExternalProxyProtocol `json:"proxyProtocol,omitempty"`
+	// mixedProtocols allows several protocols on a load balancer that tenants share. Some clouds recreate
+	// a load balancer that gets a second protocol. If false, a pool with granularity Port offers only TCP.
+	// +optional
+	MixedProtocols bool `json:"mixedProtocols,omitempty"`
 	// deregistrationSeconds is how long the load balancer needs to stop sending new connections to a Node
 	// whose health check fails. A draining proxy accepts connections for this long. Defaults to 30.
 	// +optional

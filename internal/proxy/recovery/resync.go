@@ -204,8 +204,9 @@ func (p *Store) compare(k watch.Key, touched map[string]bool) {
 			p.extraCount[h.Namespace]++
 		}
 	}
+	described := describesExternalPorts(p.observed[watch.Addresses][k])
 	for _, h := range effective {
-		if p.effective[watch.LoadBalancers][watch.Key{Namespace: h.Namespace, Name: h.Name}] == nil || isAllocated(observed, h) {
+		if p.effective[watch.LoadBalancers][watch.Key{Namespace: h.Namespace, Name: h.Name}] == nil || described && isAllocated(observed, h) {
 			continue
 		}
 		touched[h.Namespace] = true
@@ -215,6 +216,22 @@ func (p *Store) compare(k watch.Key, touched map[string]bool) {
 		p.claimsByNamespace[h.Namespace][k] = append(p.claimsByNamespace[h.Namespace][k], v1alpha1.AddressClaim{Address: k.Name, LoadBalancer: h.Name, Ports: h.Ports})
 		p.claimsByAddress[k] = append(p.claimsByAddress[k], h.Namespace)
 	}
+}
+
+// describesExternalPorts is false for a rebuilt Address until the manager has copied its Service's state.
+// Switching to it earlier would drop the node ports.
+func describesExternalPorts(o watch.Object) bool {
+	a, _ := o.(*v1alpha1.Address)
+	if a == nil || a.Spec.External == nil || a.Spec.Phase != v1alpha1.AddressAllocated {
+		return true
+	}
+	held := map[string]bool{}
+	for _, h := range a.Spec.Holders {
+		for _, port := range h.Ports {
+			held[port] = true
+		}
+	}
+	return len(a.Spec.External.Ports) >= min(len(held), v1alpha1.MaxExternalPorts)
 }
 
 // isAllocated reports whether holders lists the same LoadBalancer as h, with all of h's ports.

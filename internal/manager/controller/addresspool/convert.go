@@ -57,6 +57,7 @@ func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 	out.NAT = nat
 	out.IPAMFamilies = ipamFamilies(p.Spec.IPAM)
 	out.ExternalLoadBalancer = p.Spec.ExternalLoadBalancer != nil
+	out.OnlyTCP = out.ExternalLoadBalancer && !p.Spec.ExternalLoadBalancer.MixedProtocols
 	out.Deleting = p.DeletionTimestamp != nil
 	out.Leased = p.Spec.DHCP != nil
 	for _, l := range p.Status.Leases {

@@ -22,6 +22,8 @@ const (
 	// clientRecheckInterval is how often a Service with the PROXY protocol must be reconciled. The manager
 	// polls, because watching Nodes is an optional permission.
 	clientRecheckInterval = 15 * time.Second
+	// nodeHosts marks an untrustedNetwork that is a Node's address.
+	nodeHosts = "the hub's Nodes"
 )
 
 // These are the values of spec.external.clientUnknown. Tenants read them, so they name no Node or Tenant.
@@ -169,7 +171,7 @@ func (c *clientChecker) untrustedNetworks(ctx context.Context) ([]untrustedNetwo
 	for node := range policy.Items(nodes.Items) {
 		for _, address := range node.Status.Addresses {
 			if a, err := netip.ParseAddr(address.Address); err == nil {
-				networks = append(networks, untrustedNetwork{netip.PrefixFrom(a, a.BitLen()), "the hub's Nodes"})
+				networks = append(networks, untrustedNetwork{netip.PrefixFrom(a, a.BitLen()), nodeHosts})
 			}
 		}
 		for _, p := range validPrefixes(node.Spec.PodCIDRs) {

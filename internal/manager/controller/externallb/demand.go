@@ -27,6 +27,9 @@ type demand struct {
 	// wanted maps the ports to forward to their holders' namespaces. held includes those being released.
 	wanted map[ipam.Port]string
 	held   sets.Set[ipam.Port]
+	// reserved has the held ports that would capture a Node's own traffic.
+	reserved sets.Set[ipam.Port]
+	onNodes  bool
 	// layer4 has the ports that cannot be served because of proxyProtocol.
 	layer4        sets.Set[ipam.Port]
 	proxyProtocol *v1alpha1.ExternalProxyProtocol
@@ -105,6 +108,7 @@ func (d *demand) currentRecord(service *corev1.Service) serviceRecord {
 		}
 	}
 	record.Pool, record.AddressUID, record.Holders = d.owner.Pool, d.owner.AddressUID, d.owner.Holders
+	record.OnNodes = d.onNodes
 
 	existing := servicePorts(service)
 	isMissing := func(port ipam.Port) bool { return existing[port].NodePort == 0 }

@@ -49,6 +49,7 @@ func newEvidence(service *corev1.Service, events []corev1.Event) *evidence {
 		"SyncExternalLoadBalancerFailed": &e.failed,
 		"FailedBuildModel":               &e.failed,
 		"FailedDeployModel":              &e.failed,
+		"LoadBalancerFailed":             &e.failed,
 		"AllocationFailed":               &e.failed,
 		"UnsupportedProtocolConfigured":  &e.onlyTCP,
 	}

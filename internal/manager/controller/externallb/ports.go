@@ -73,6 +73,7 @@ func refusedByCloud(cause string) diag.Problem {
 func (p *portPlanner) plan(d *demand, record serviceRecord, e *evidence, now time.Time) serviceRecord {
 	maps.DeleteFunc(p.refused, func(port ipam.Port, _ refusal) bool { return d.wanted[port] == "" })
 
+	record = d.withoutReserved(record)
 	next := record
 	if record.Trial != nil {
 		next = p.conclude(d, record, e, now)
@@ -124,11 +125,16 @@ func (p *portPlanner) conclude(d *demand, record serviceRecord, e *evidence, now
 // with one that was refused.
 func (p *portPlanner) nextTrial(d *demand, record serviceRecord, e *evidence, now time.Time) *trial {
 	mayMix := record.MixingFailedAt == 0 || record.MixingFailedAt != d.pool.Generation
+	isShared := len(slices.Compact(slices.Sorted(maps.Values(d.wanted)))) > 1
+	needsOptIn := isShared && !d.pool.Spec.ExternalLoadBalancer.MixedProtocols && !mixesProtocols(record.Accepted)
 	due := map[string][]ipam.Port{}
 	for port, namespace := range d.wanted {
+		differs := len(record.Accepted) > 0 && port.Protocol != record.Accepted[0].Protocol
 		switch {
 		case slices.Contains(record.Accepted, port), now.Before(p.refused[port].retryAt):
-		case !mayMix && len(record.Accepted) > 0 && port.Protocol != record.Accepted[0].Protocol:
+		case differs && needsOptIn:
+			p.refuse([]ipam.Port{port}, refusedByCloud("a second protocol needs mixedProtocols in the address pool"), now)
+		case differs && !mayMix:
 			p.refuse([]ipam.Port{port}, refusedByCloud(mixingMessage), now)
 		default:
 			due[namespace] = append(due[namespace], port)
@@ -192,6 +198,9 @@ func (p *portPlanner) portStates(d *demand, e *evidence, blocked diag.Problem) m
 		state := v1alpha1.ExternalPort{Protocol: clusterv1.Protocol(port.Protocol), Port: port.Number}
 		problem := p.problemOf(port, record, e)
 		switch {
+		case d.reserved.Has(port):
+			problem.Reason = v1alpha1.ReasonExternalPortRefused
+			problem.Message = "The hub's Nodes need this port for health checks or their own services. Use another port."
 		case d.layer4.Has(port):
 			problem.Reason = clusterv1.ReasonNotSupported
 			problem.Message = "The external load balancer sends the PROXY protocol, which only HTTP and HTTPS ports accept. " +

@@ -27,7 +27,7 @@ type trialFixture struct {
 
 func newTrialFixture(t *testing.T) *trialFixture {
 	pool := &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "shared", Generation: 1}}
-	pool.Spec.ExternalLoadBalancer = &v1alpha1.ExternalLoadBalancer{}
+	pool.Spec.ExternalLoadBalancer = &v1alpha1.ExternalLoadBalancer{MixedProtocols: true}
 	f := &trialFixture{t: t, now: time.Now()}
 	f.demand = &demand{
 		address: netip.MustParseAddr("198.19.0.1"),
@@ -172,4 +172,30 @@ func TestServiceIsNotInheritedByAnotherHolder(t *testing.T) {
 	if record.belongsTo(serviceRecord{Pool: "dedicated", AddressUID: "2", Holders: []string{"b/web"}}) {
 		t.Error("another tenant got the Service")
 	}
+}
+
+func TestSecondProtocolOnSharedAddressNeedsOptIn(t *testing.T) {
+	f := newTrialFixture(t)
+	f.demand.pool.Spec.ExternalLoadBalancer.MixedProtocols = false
+	f.hold("b", "UDP", 90)
+	f.expect(0, "tcp-80")
+}
+
+func TestPortsOfNodesStayOutOfTheService(t *testing.T) {
+	f := newTrialFixture(t)
+	f.service.Spec.HealthCheckNodePort = 31000
+	f.hold("b", "TCP", 31000)
+	f.hold("b", "TCP", 22)
+	f.demand.reservePorts(f.service, false)
+	f.expect(0, "tcp-22? tcp-80")
+	f.demand.reservePorts(f.service, true)
+	f.expect(0, "tcp-80")
+
+	f.hold("b", "TCP", 6443)
+	f.demand.reservePorts(f.service, false) // The status is briefly empty.
+	f.expect(time.Hour, "tcp-80")
+
+	f.service.Spec.HealthCheckNodePort = 80
+	f.demand.reservePorts(f.service, true)
+	f.expect(0, "tcp-9")
 }

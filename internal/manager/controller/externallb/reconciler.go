@@ -31,8 +31,6 @@ const (
 	// The controller polls events, because reading them is an optional permission.
 	waitingInterval = 15 * time.Second
 	idleInterval    = 5 * time.Minute
-	// maxExternalPorts is the maximum length of an Address's spec.external.ports.
-	maxExternalPorts = 1000
 )
 
 // Options configures a Reconciler.
@@ -131,9 +129,19 @@ func (r *Reconciler) syncService(ctx context.Context, d *demand, service *corev1
 	if blocked.Reason != "" {
 		return waitingInterval, r.publish(ctx, d, &evidence{}, blocked)
 	}
-	if err := r.chooseProxyProtocol(ctx, d, service); err != nil {
+	err = r.chooseProxyProtocol(ctx, d, service)
+	if apierrors.IsNotFound(err) {
+		// After a hub restore, proxies wait for the ports' state, and the LoadBalancer may never return.
+		return settleTime, r.publish(ctx, d, &evidence{}, waitingFor("has not been created yet"))
+	}
+	if err != nil {
 		return 0, err
 	}
+	hasNodeAddress, err := r.clients.hasNodeAddress(ctx, service)
+	if err != nil {
+		return 0, err
+	}
+	d.reservePorts(service, hasNodeAddress)
 
 	e, err := r.readEvidence(ctx, service)
 	if err == nil {
@@ -274,7 +282,7 @@ func (r *Reconciler) publish(ctx context.Context, d *demand, e *evidence, blocke
 	for _, a := range d.allocated {
 		external := common
 		ports := ipam.SortPorts(slices.Collect(maps.Keys(heldPorts(a))))
-		for _, port := range ports[:min(len(ports), maxExternalPorts)] {
+		for _, port := range ports[:min(len(ports), v1alpha1.MaxExternalPorts)] {
 			external.Ports = append(external.Ports, states[port])
 		}
 		errs = append(errs, r.Allocator.SetPublic(ctx, a, public, &external))

@@ -33,6 +33,8 @@ type serviceRecord struct {
 	// Accepted lists the ports that passed a trial.
 	Accepted []ipam.Port `json:"accepted,omitempty"`
 	Trial    *trial      `json:"trial,omitempty"`
+	// OnNodes is true once the load balancer has had a Node's address. Its status can be empty during a change.
+	OnNodes bool `json:"onNodes,omitempty"`
 	// MixingFailedAt is the generation of the pool at which a second protocol cost the load balancer its address.
 	MixingFailedAt int64 `json:"mixingFailedAt,omitempty"`
 }

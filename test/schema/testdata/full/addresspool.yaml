@@ -10,6 +10,7 @@ spec:
     labels: {a: b}
     clientAddress: Hidden
     proxyProtocol: {annotations: {c: d}, trustedProxies: [10.0.0.0/24]}
+    mixedProtocols: true
     deregistrationSeconds: 20
   allowedConsumers:
     tenants: {matchLabels: {a: b}, matchExpressions: [{key: c, operator: NotIn, values: [d]}]}

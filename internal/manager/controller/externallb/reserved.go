@@ -1,0 +1,72 @@
+package externallb
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+
+	"fairlead.dev/fairlead/internal/ipam"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// discardPort stands in for a reserved port that was a Service's last one.
+const discardPort = 9
+
+// isHostPort reports whether Nodes commonly use a port number.
+func isHostPort(number int32) bool {
+	switch number {
+	case 22, 2379, 2380, 6443, 7980, 9345: // SSH, etcd, the API server, the proxies and RKE2
+		return true
+	case 179, 4789, 6081, 8472, 51820, 51821: // BGP and the tunnels of network plugins
+		return true
+	}
+	isComponent := number >= 10248 && number <= 10259
+	isNodePort := number >= 30000 && number <= 32767
+	return isComponent || isNodePort
+}
+
+// hasNodeAddress reports whether a public address of the Service, which may be nil, is a Node's.
+func (c *clientChecker) hasNodeAddress(ctx context.Context, service *corev1.Service) (bool, error) {
+	for _, public := range publicAddresses(service) {
+		ip, err := netip.ParseAddr(public.IP)
+		if err != nil {
+			continue
+		}
+		networks, err := c.untrustedNetworks(ctx)
+		if err != nil {
+			return false, err
+		}
+		if slices.ContainsFunc(networks, func(n untrustedNetwork) bool { return n.hosts == nodeHosts && n.prefix.Contains(ip) }) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// reservePorts keeps the ports that Nodes need out of the Service, which may be nil. Proxies cannot
+// enforce this, because kube-proxy and ServiceLB also capture a Service's ports.
+func (d *demand) reservePorts(service *corev1.Service, hasNodeAddress bool) {
+	d.onNodes = hasNodeAddress || recordOf(service).OnNodes
+	d.reserved = sets.New[ipam.Port]()
+	for port := range d.held {
+		isHealthCheck := service != nil && port.Protocol == "TCP" && port.Number == service.Spec.HealthCheckNodePort
+		if isHealthCheck || d.onNodes && isHostPort(port.Number) {
+			d.reserved.Insert(port)
+			delete(d.wanted, port)
+		}
+	}
+}
+
+// withoutReserved removes the ports that a Service got before they were known to be reserved.
+func (d *demand) withoutReserved(record serviceRecord) serviceRecord {
+	if !d.reserved.HasAny(record.ports()...) {
+		return record
+	}
+	record.Accepted = slices.DeleteFunc(slices.Clone(record.Accepted), d.reserved.Has)
+	record.Trial = nil
+	if len(record.Accepted) == 0 {
+		record.Accepted = []ipam.Port{{Protocol: "TCP", Number: discardPort}}
+	}
+	return record
+}
