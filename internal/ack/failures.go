@@ -53,7 +53,12 @@ func (f Failure) isProxyFault(pool []*Proxy) bool {
 	if f.MayBeOfTargets() {
 		return slices.ContainsFunc(pool, f.isAbsentOn)
 	}
-	return f.Reason == clusterv1.ReasonForwardingBlocked || f.Reason == clusterv1.ReasonNotAnnounced
+	return f.StopsForwarding() || f.Reason == clusterv1.ReasonNotAnnounced
+}
+
+// StopsForwarding reports whether the host's firewall or sysctls keep it from forwarding connections.
+func (f Failure) StopsForwarding() bool {
+	return f.Reason == clusterv1.ReasonForwardingBlocked || f.Reason == clusterv1.ReasonForwardingDisabled
 }
 
 // MayBeOfTargets reports whether only a comparison with other proxies shows where the fault is.

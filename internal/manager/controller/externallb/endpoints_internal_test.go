@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	corev1 "k8s.io/api/core/v1"
@@ -145,4 +146,26 @@ func TestEndpointsSurviveManagerRestart(t *testing.T) {
 	f.b.Live = true // A new manager presumes that.
 	f.a.Renewed, f.b.Renewed = false, false
 	f.expectAfter(0, "a", v1alpha1.ExternalReceiving)
+}
+
+func TestEndpointsDropProxyOnlyForFaultsOfItsHost(t *testing.T) {
+	for reason, leaves := range map[string]bool{
+		clusterv1.ReasonForwardingBlocked:  true,
+		clusterv1.ReasonForwardingDisabled: true,
+		clusterv1.ReasonConnectionsBlocked: false,
+		clusterv1.ReasonNoHealthyTargets:   false,
+	} {
+		t.Run(reason, func(t *testing.T) {
+			f := newEndpointsFixture(t)
+			failure := v1alpha1.FrontendProblem{}
+			failure.Problem.Reason = reason
+			f.a.Reports = map[string]*v1alpha1.ProxyReport{"shop": {Degraded: []v1alpha1.FrontendProblem{failure}}}
+
+			if leaves {
+				f.expectAfter(0, "b", v1alpha1.ExternalLeaving)
+			} else {
+				f.expectAfter(0, "ab", v1alpha1.ExternalReceiving)
+			}
+		})
+	}
 }

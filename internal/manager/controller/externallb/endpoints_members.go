@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 )
@@ -21,7 +20,6 @@ const (
 
 // healthOf ignores failing targets, with which one tenant could remove a proxy for all others.
 func healthOf(p *ack.Proxy) proxyHealth {
-	isBlocked := func(f ack.Failure) bool { return f.Reason == clusterv1.ReasonForwardingBlocked }
 	switch {
 	case !p.Live || p.OutOfService || p.NotReady == "Decommissioning":
 		return proxyDown
@@ -29,7 +27,7 @@ func healthOf(p *ack.Proxy) proxyHealth {
 		return proxyFailing
 	case !p.Renewed || !p.Reported:
 		return proxyUnconfirmed
-	case slices.ContainsFunc(p.OwnFailures(nil), isBlocked):
+	case slices.ContainsFunc(p.OwnFailures(nil), ack.Failure.StopsForwarding):
 		return proxyFailing
 	default:
 		return proxyHealthy
