@@ -3,10 +3,12 @@ package install
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -27,11 +29,34 @@ func (h *Hub) deleteExternalLoadBalancers(ctx context.Context) error {
 			return fmt.Errorf("deleting Service %s: %w", services[i].Name, err)
 		}
 	}
-	return h.waitForExternalLoadBalancers(ctx)
+	return h.waitForExternalLoadBalancers(ctx, anyService)
 }
 
-// waitForExternalLoadBalancers waits until the cloud has removed its finalizers from the deleted Services.
-func (h *Hub) waitForExternalLoadBalancers(ctx context.Context) error {
+// externalLoadBalancersOf returns the names of the Services in front of a Tenant's addresses. t may be nil.
+func (h *Hub) externalLoadBalancersOf(ctx context.Context, t *v1alpha1.Tenant) (sets.Set[string], error) {
+	names := sets.New[string]()
+	if t == nil {
+		return names, nil
+	}
+
+	// Removing a Tenant requires no access to Addresses.
+	addresses := &v1alpha1.AddressList{}
+	if err := h.List(ctx, addresses); err != nil && !apierrors.IsForbidden(err) {
+		return nil, fmt.Errorf("listing Addresses: %w", err)
+	}
+	isOfTenant := func(holder v1alpha1.Holder) bool { return holder.Namespace == t.NamespaceName() }
+	for _, a := range addresses.Items {
+		if a.Spec.External != nil && slices.ContainsFunc(a.Spec.Holders, isOfTenant) {
+			names.Insert(a.Spec.External.ServiceName)
+		}
+	}
+	return names, nil
+}
+
+func anyService(string) bool { return true }
+
+// waitForExternalLoadBalancers waits until the cloud has removed its finalizers from the deleted Services that match.
+func (h *Hub) waitForExternalLoadBalancers(ctx context.Context, matches func(name string) bool) error {
 	return h.wait(ctx, "external load balancers to be deleted", func() error {
 		services, err := h.externalLoadBalancers(ctx)
 		if apierrors.IsForbidden(err) {
@@ -40,7 +65,7 @@ func (h *Hub) waitForExternalLoadBalancers(ctx context.Context) error {
 
 		var names []string
 		for _, s := range services {
-			if s.DeletionTimestamp != nil {
+			if s.DeletionTimestamp != nil && matches(s.Name) {
 				names = append(names, s.Name)
 			}
 		}

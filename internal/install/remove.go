@@ -330,6 +330,11 @@ func (h *Hub) Leave(ctx context.Context, name string, cluster *Cluster, force bo
 		}
 	}
 
+	services, err := h.externalLoadBalancersOf(ctx, t)
+	if err != nil {
+		return err
+	}
+
 	var refused sets.Set[string]
 	switch {
 	case t == nil:
@@ -357,7 +362,7 @@ func (h *Hub) Leave(ctx context.Context, name string, cluster *Cluster, force bo
 			return err
 		}
 	}
-	return h.waitForExternalLoadBalancers(ctx)
+	return h.waitForExternalLoadBalancers(ctx, services.Has)
 }
 
 // removeRoutesAndKeys deletes the agent's Routes and RouteCertificates from a namespace that outlives
@@ -502,7 +507,7 @@ func (h *Hub) PrepareUninstall(ctx context.Context) error {
 	if err := h.removeChartLoadBalancer(ctx); err != nil {
 		return err
 	}
-	if err := h.waitForExternalLoadBalancers(ctx); err != nil {
+	if err := h.waitForExternalLoadBalancers(ctx, anyService); err != nil {
 		return err
 	}
 	if err := h.waitForDNSRecords(ctx); err != nil {

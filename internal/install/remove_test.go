@@ -332,3 +332,21 @@ func TestPrepareUninstallWaitsForExternalLoadBalancers(t *testing.T) {
 		f.expectError(f.hub.PrepareUninstall(f.ctx), "may be billed: paid")
 	})
 }
+
+func TestLeaveWaitsOnlyForExternalLoadBalancersOfItsTenant(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.addTenant("prod", testUID)
+		for _, tenant := range []string{"other", "prod"} {
+			service := &corev1.Service{ObjectMeta: named(v1alpha1.SystemNamespace, "for-"+tenant)}
+			service.Labels = map[string]string{v1alpha1.LabelExternalLoadBalancer: "true"}
+			service.Finalizers = []string{"service.kubernetes.io/load-balancer-cleanup"}
+			address := &v1alpha1.Address{ObjectMeta: named("", tenant)}
+			address.Spec.Holders = []v1alpha1.Holder{{Namespace: tenant, Name: "web"}}
+			address.Spec.External = &v1alpha1.AddressExternal{ServiceName: service.Name}
+			f.hubAPI.add(service, address)
+			f.must(f.hubAPI.store.Delete(f.ctx, service))
+		}
+
+		f.expectError(f.hub.Leave(f.ctx, "prod", nil, withForce), "may be billed: for-prod;")
+	})
+}
