@@ -374,3 +374,23 @@ func TestDecommissionAfterHubReplacement(t *testing.T) {
 	s.expectPhase(v1alpha1.ProxyDecommissioned, report.ReasonDecommissioned)
 	s.expectNoCheckpoint()
 }
+
+func TestDecommissionNeedsDrainBehindExternalLoadBalancer(t *testing.T) {
+	s, p := startServing(t)
+	s.hub.mu.Lock()
+	used := s.hub.proxies["edge-1"].DeepCopy()
+	metav1.SetMetaDataAnnotation(&used.ObjectMeta, v1alpha1.AnnotationExternalTraffic, string(v1alpha1.ExternalReceiving))
+	s.hub.put(used)
+	s.hub.mu.Unlock()
+	s.waitFor("the proxy sees the annotation", func() bool {
+		self, _ := p.self.Latest()
+		return self != nil && self.ExternalTraffic() == v1alpha1.ExternalReceiving
+	})
+
+	if err := s.decommission(0, nil); !strings.Contains(errorText(err), "drain proxy edge-1") {
+		t.Fatalf("got %v, want an error that suggests a drain", err)
+	}
+	if err := s.decommission(0, forced); err != nil {
+		t.Errorf("forced: %v", err)
+	}
+}

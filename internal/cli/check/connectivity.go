@@ -151,11 +151,7 @@ func (c *connectivityCheck) run(ctx context.Context, pod *corev1.Pod) {
 	c.add(output.OK, "Service", "has address "+host, "")
 
 	url := "http://" + net.JoinHostPort(host, strconv.Itoa(int(c.Port)))
-	timeout := requestTimeout
-	if svc.Status.LoadBalancer.Ingress[0].IP == "" {
-		timeout = hostnameTimeout
-	}
-	if err := c.awaitNonce(ctx, url, timeout); err != nil {
+	if err := c.awaitNonce(ctx, url, responseTimeout(host)); err != nil {
 		fail(url, fmt.Errorf("the request from this machine failed: %w", err),
 			"Check that this machine has a route to the address, that no other host uses it, and that firewalls and NetworkPolicies allow the traffic. To test the route, run the check from the proxies' subnet.")
 	} else {
@@ -165,6 +161,13 @@ func (c *connectivityCheck) run(ctx context.Context, pod *corev1.Pod) {
 	if ctx.Err() == nil {
 		c.requestFromHub(ctx, host, url)
 	}
+}
+
+func responseTimeout(host string) time.Duration {
+	if net.ParseIP(host) == nil {
+		return hostnameTimeout
+	}
+	return requestTimeout
 }
 
 func (c *connectivityCheck) awaitNonce(ctx context.Context, url string, timeout time.Duration) error {

@@ -111,6 +111,12 @@ func (c *connectivityCheck) findLoadBalancer(ctx context.Context, address string
 	return nil, fmt.Errorf("the hub has no LoadBalancer for the Service at %s", address)
 }
 
+func hasPublicAddressFrom(l *clusterv1.LoadBalancer, pool *v1alpha1.AddressPool) bool {
+	isFromPool := func(a clusterv1.LoadBalancerAddress) bool { return a.Pool == pool.Name }
+	isTranslated := pool.Spec.ExternalLoadBalancer != nil || len(pool.Spec.NAT) > 0
+	return isTranslated && slices.ContainsFunc(l.Status.Addresses, isFromPool)
+}
+
 // announcers returns the names of the proxies that announce the address of l.
 func (c *connectivityCheck) announcers(ctx context.Context, l *clusterv1.LoadBalancer) (names []string, err error) {
 	o, err := c.hub.ReadNamespace(ctx, l.Namespace)
@@ -119,9 +125,7 @@ func (c *connectivityCheck) announcers(ctx context.Context, l *clusterv1.LoadBal
 	}
 
 	for _, pool := range o.Pools {
-		isFromPool := func(a clusterv1.LoadBalancerAddress) bool { return a.Pool == pool.Name }
-		isTranslated := pool.Spec.ExternalLoadBalancer != nil || len(pool.Spec.NAT) > 0
-		if isTranslated && slices.ContainsFunc(l.Status.Addresses, isFromPool) {
+		if hasPublicAddressFrom(l, pool) {
 			return nil, nil // No proxy announces a public address.
 		}
 	}
