@@ -20,7 +20,9 @@ type allocation struct {
 	name string
 	// created is the creation time in Unix nanoseconds. The older Address wins a conflict.
 	created int64
-	holders []holderSockets
+	// translated is true if clients connect to another address.
+	translated bool
+	holders    []holderSockets
 }
 
 type holderSockets struct {
@@ -74,7 +76,7 @@ func parseAllocation(a *v1alpha1.Address, pool string, hostAddrs []netip.Addr) *
 		return nil
 	}
 	addr = addr.Unmap()
-	l := &allocation{name: a.Name, created: a.CreationTimestamp.UnixNano()}
+	l := &allocation{name: a.Name, created: a.CreationTimestamp.UnixNano(), translated: len(a.Spec.Public) > 0}
 	for _, h := range a.Spec.Holders {
 		x := holderSockets{holder: holder{h.Namespace, h.Name}, onHost: addr.IsUnspecified()}
 		for _, s := range h.Ports {
@@ -166,7 +168,10 @@ func (l *allocation) equal(o *allocation) bool {
 	if l == nil || o == nil {
 		return l == o
 	}
-	return l.created == o.created && slices.EqualFunc(l.holders, o.holders, func(a, b holderSockets) bool {
+	if l.created != o.created || l.translated != o.translated {
+		return false
+	}
+	return slices.EqualFunc(l.holders, o.holders, func(a, b holderSockets) bool {
 		return a.holder == b.holder && a.onHost == b.onHost && slices.Equal(a.sockets, b.sockets)
 	})
 }
@@ -254,7 +259,13 @@ func (g *allocationIndex) socketsOf(h holder) []allocatedSocket {
 				continue
 			}
 			for _, s := range x.sockets {
-				out = append(out, allocatedSocket{s, g.claims[s][0].holder == h, x.onHost, g.externalSocketsOf(name, s)})
+				out = append(out, allocatedSocket{
+					socket:     s,
+					won:        g.claims[s][0].holder == h,
+					onHost:     x.onHost,
+					translated: g.byName[name].translated,
+					arrivals:   g.externalSocketsOf(name, s),
+				})
 			}
 		}
 	}
@@ -267,6 +278,8 @@ type allocatedSocket struct {
 	won    bool
 	// onHost is true if the address belongs to the proxy's host.
 	onHost bool
+	// translated is true if clients connect to another address.
+	translated bool
 	// arrivals is nil unless the address is behind an external load balancer.
 	arrivals *externalSockets
 }

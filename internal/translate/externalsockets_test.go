@@ -55,3 +55,20 @@ func TestExternalSocketsFollowAddressesAndHost(t *testing.T) {
 	b.SetLocalAddresses(lb.LocalAddresses{NodeIPs: []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.9.0.1")}})
 	expect("[10.0.0.1:31000/TCP 10.9.0.1:31000/TCP 203.0.113.1:22/TCP]", notDirect)
 }
+
+func TestAddressBehindNATIsNotForwardedDirectly(t *testing.T) {
+	b := New(Options{ProxyPool: "edge"})
+	b.setAll(directObjects())
+	usesNAT := func() bool { return b.Config().Tenants["shop"].Frontends[0].Forwarding == lb.ForwardNAT }
+	if usesNAT() {
+		t.Fatal("got NAT without a public address")
+	}
+
+	a := directObjects().Addresses[0]
+	a.Spec.Public = []v1alpha1.PublicAddress{{IP: "203.0.113.7"}}
+	b.Set(a)
+
+	if !usesNAT() {
+		t.Error("got direct forwarding, want NAT")
+	}
+}

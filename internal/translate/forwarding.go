@@ -61,7 +61,7 @@ func (f *validator) validateForwarding(l *clusterv1.LoadBalancer, class *v1alpha
 func (in *inputs) forwarding(p clusterv1.Port, g allocatedSocket) lb.Forwarding {
 	l := in.object
 	switch {
-	case !RequestsDirect(l) || !allowsDirect(in.class) || !isDirectPort(l, p) || g.onHost:
+	case !RequestsDirect(l) || !allowsDirect(in.class) || !isDirectPort(l, p) || g.onHost || g.translated:
 		return lb.ForwardNAT
 	case l.Spec.Forwarding == clusterv1.ForwardingDirect:
 		return lb.ForwardDirect
