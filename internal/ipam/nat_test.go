@@ -100,3 +100,19 @@ func TestRequestsUsePublicAddressOfExternalLoadBalancer(t *testing.T) {
 		t.Errorf("got %+v, want a port of %s", d, first.Entry.Address)
 	}
 }
+
+func TestHostPortRecordsPublicAddressesOfHosts(t *testing.T) {
+	p := natPool(t, "public", 0, "10.0.0.0/24", "192.0.2.0/24")
+	p.Ranges, p.Subnets = nil, nil
+	p.Hosts, p.ByPort = "edge", true
+	l := New()
+	l.SetPools([]Pool{p})
+	mapped, unmapped := netip.MustParseAddr("10.0.0.7"), netip.MustParseAddr("10.9.0.1")
+	l.SetHosts(map[string][]netip.Addr{"edge": {mapped, unmapped}}, nil)
+
+	got := l.DesiredPublic(Entry{Address: netip.IPv4Unspecified(), Pool: "public", ProxyPool: "edge"})
+
+	if len(got) != 1 || got[0].IP != "192.0.2.7" {
+		t.Errorf("got %v, want only 192.0.2.7", got)
+	}
+}

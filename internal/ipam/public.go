@@ -11,6 +11,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
+// maxPublicAddresses is the maximum length of an Address's spec.public.
+const maxPublicAddresses = 16
+
 // PublicIPs returns the IP addresses in e.Public.
 func (e *Entry) PublicIPs() (out []netip.Addr) {
 	for _, public := range e.Public {
@@ -23,7 +26,7 @@ func (e *Entry) PublicIPs() (out []netip.Addr) {
 
 // indexPublic adds e to l.translated if sign is 1, and removes it if sign is -1.
 func (l *Allocations) indexPublic(e Entry, sign int) {
-	if len(e.Public) == 0 {
+	if len(e.Public) == 0 || e.IsHostPort() {
 		return
 	}
 	for a := range sets.New(e.PublicIPs()...).Insert(e.Address) {
@@ -37,10 +40,32 @@ func (l *Allocations) DesiredPublic(e Entry) []v1alpha1.PublicAddress {
 	if p == nil || p.NAT.Invalid || p.ExternalLoadBalancer || e.External != nil {
 		return e.Public
 	}
+	if e.IsHostPort() {
+		return l.publicHosts(e, p.NAT)
+	}
 	if public, ok := p.NAT.Public(e.Address); ok && !e.IsExternal() {
 		return []v1alpha1.PublicAddress{{IP: public.String()}}
 	}
 	return nil
+}
+
+// publicHosts returns the public addresses of the proxy hosts that serve e, which proxies refuse as targets.
+func (l *Allocations) publicHosts(e Entry, nat NAT) (out []v1alpha1.PublicAddress) {
+	if !nat.Translates(e.Address) {
+		return nil
+	}
+	hosts := slices.Concat(l.hosts[e.ProxyPool], l.inactiveHosts[e.ProxyPool])
+	if len(hosts) == 0 {
+		return e.Public // The hosts may not be known yet.
+	}
+
+	slices.SortFunc(hosts, netip.Addr.Compare)
+	for _, host := range slices.Compact(hosts) {
+		if public, ok := nat.Public(host); ok && public != host && host.Is4() == e.Address.Is4() {
+			out = append(out, v1alpha1.PublicAddress{IP: public.String()})
+		}
+	}
+	return out[:min(len(out), maxPublicAddresses)]
 }
 
 // storeNAT updates the steps to record the NAT of their pools.

@@ -160,7 +160,7 @@ func (f *evaluation) requirePublic(s *backend.Status) {
 func (f *evaluation) withPublicHosts(proxies []*ack.Proxy) []*ack.Proxy {
 	byFamily := map[ipam.Family]ipam.NAT{}
 	for _, e := range f.allocation.Entries {
-		if e.IsHostPort() && f.isTranslated(e) {
+		if e.IsHostPort() && f.nat[e.Pool].Translates(e.Address) {
 			byFamily[ipam.FamilyOf(e.Address)] = f.nat[e.Pool]
 		}
 	}
