@@ -297,6 +297,11 @@ spec:
                       new Services.
                     maxLength: 253
                     type: string
+                  mixedProtocols:
+                    description: |-
+                      mixedProtocols allows several protocols on a load balancer that tenants share. Some clouds recreate
+                      a load balancer that gets a second protocol. If false, a pool with granularity Port offers only TCP.
+                    type: boolean
                   proxyProtocol:
                     description: |-
                       ExternalProxyProtocol reads the client's address from a PROXY protocol header. It applies to the
