@@ -213,7 +213,7 @@ func degraded(req *Request, b Status) (reason, message string) {
 func trafficFailure(req *Request, b Status) *diag.Problem {
 	switch forService := translate.ForService(req.LoadBalancer); {
 	case !translate.NeedsTargets(req.LoadBalancer):
-		if problem := backendFailure(req, b.Addresses); problem != nil {
+		if problem := backendFailure(req, b.addressesByTargetFamily()); problem != nil {
 			return problem
 		}
 	case req.Resolved != "":
@@ -230,7 +230,7 @@ func trafficFailure(req *Request, b Status) *diag.Problem {
 	case len(req.Groups) == 0, req.Empty && (forService || !b.ReportsNoTargets):
 		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: translate.NoTargets(req.LoadBalancer)}
 	case forService && req.Class != nil && req.Class.Spec.Proxy != nil: // Proxies do not translate between IP families.
-		for _, a := range b.Addresses {
+		for _, a := range b.addressesByTargetFamily() {
 			if !slices.ContainsFunc(req.Groups, func(g v1alpha1.TargetGroup) bool { return translate.ServesFamily(&g, a.Family) }) {
 				return diag.Problemf(clusterv1.ReasonNoTargets, "none of the Service's Nodes or Pods has an %[1]s address, so connections to %[2]s are refused. "+
 					"Give them %[1]s addresses (for Nodes, with the kubelet's --node-ip), or remove %[1]s from spec.ipFamilies", a.Family, a.Value)

@@ -16,7 +16,10 @@ import (
 
 // Status is the result of Backend.Ensure.
 type Status struct {
-	Addresses             []clusterv1.LoadBalancerAddress
+	Addresses []clusterv1.LoadBalancerAddress
+	// TargetFamilies has the IP family of the targets behind each address of an external load balancer.
+	// That address can be a hostname, or of another family.
+	TargetFamilies        map[string]clusterv1.IPFamily
 	Allocated, Programmed Outcome
 	// AnnouncedBy is the value of status.announcedBy.
 	AnnouncedBy string
@@ -138,6 +141,15 @@ func (s *ResourceState) Status(req *Request) Status {
 		out.Programmed = NoPortServed(out.Ports)
 	default:
 		out.Programmed = Met(clusterv1.ReasonProgrammed, "")
+	}
+	return out
+}
+
+// addressesByTargetFamily returns the addresses, each with the IP family that its targets need.
+func (s Status) addressesByTargetFamily() []clusterv1.LoadBalancerAddress {
+	out := slices.Clone(s.Addresses)
+	for i, a := range out {
+		out[i].Family = cmp.Or(s.TargetFamilies[a.Value], a.Family)
 	}
 	return out
 }

@@ -64,6 +64,20 @@ func (f *evaluation) addresses() (out []clusterv1.LoadBalancerAddress) {
 	return out
 }
 
+// targetFamilies returns the IP family of the internal address behind each public one.
+func (f *evaluation) targetFamilies() map[string]clusterv1.IPFamily {
+	families := map[string]clusterv1.IPFamily{}
+	for _, e := range f.allocation.Entries {
+		if e.External == nil {
+			continue
+		}
+		for _, a := range f.addressesOf(e) {
+			families[a.Value] = clusterv1.IPFamily(ipam.FamilyOf(e.Address))
+		}
+	}
+	return families
+}
+
 // missingPublic returns why an allocated address has no public one, or nil. blocking is true if the
 // LoadBalancer cannot do without it.
 func (f *evaluation) missingPublic() (problem *diag.Problem, blocking bool) {

@@ -39,6 +39,7 @@ func (f evaluation) status() backend.Status {
 		AddressProblem: f.addressProblem(), Ignored: f.programmed.Degraded, AlreadyProgrammed: f.alreadyProgrammed,
 	}
 	s.Addresses = append(f.addresses(), f.hosts...)
+	s.TargetFamilies = f.targetFamilies()
 	if len(f.allocation.Entries) > 0 && !f.allocation.MissingFamily {
 		s.Allocated = backend.Met(clusterv1.ReasonAddressAllocated, f.allocatedMessage())
 	}
