@@ -18,11 +18,16 @@ import (
 // ownClassOnlyFlag makes the agent ignore Services without a class.
 const ownClassOnlyFlag = "--default-controller=false"
 
+// IsDefaultController reports whether an agent serves Services without a class.
+func IsDefaultController(agent *appsv1.Deployment) bool {
+	return !slices.Contains(agent.Spec.Template.Spec.Containers[0].Args, ownClassOnlyFlag)
+}
+
 // chooseDefaultController decides whether the agent serves Services without a class. An installed agent
 // keeps its setting. The template fairlead.defaultController makes the same decision for the charts.
 func (h *Hub) chooseDefaultController(ctx context.Context, cluster *Cluster, installed *appsv1.Deployment) (bool, error) {
 	if installed != nil {
-		return !slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, ownClassOnlyFlag), nil
+		return IsDefaultController(installed), nil
 	}
 
 	other, err := FindOtherLoadBalancer(ctx, cluster)

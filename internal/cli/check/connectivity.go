@@ -18,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/install"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -89,6 +90,12 @@ func Connectivity(ctx context.Context, hub *inspect.Hub, t *inspect.Tenant, o Co
 	if !found && o.Image == "" {
 		c.add(output.Broken, "Deployment "+key.String(), "not found, so the cluster has no agent",
 			"Select a tenant cluster with --tenant-context, or install the agent with fairlead join. If the agent runs elsewhere, set --image to the Fairlead image.")
+		return nil
+	}
+	if found && o.Class == "" && !install.IsDefaultController(agent) {
+		// Another controller would create a load balancer, which may be public and cost money.
+		c.add(output.Broken, "Service", "not created, because the agent serves only Services with a class",
+			"Set --class to a LoadBalancerClass of the hub, such as edge.")
 		return nil
 	}
 
