@@ -67,13 +67,16 @@ func (v *Overview) addPools(o *inspect.Objects) {
 		v.Pools = append(v.Pools, PoolLine{p.Name, p.Status.Free, p.Status.Allocated, p.Status.Releasing})
 		c := inspect.CurrentCondition(p.Status.Conditions, v1alpha1.ConditionReady, p.Generation)
 		v.addCondition("AddressPool "+p.Name, c, metav1.ConditionTrue, output.Broken)
+		degraded := inspect.CurrentCondition(p.Status.Conditions, clusterv1.ConditionDegraded, p.Generation)
 		// A pool stays Ready until its DHCP leases expire.
-		if d := inspect.CurrentCondition(p.Status.Conditions, clusterv1.ConditionDegraded, p.Generation); d != nil && d.Reason == v1alpha1.ReasonDHCPFailed && (c == nil || c.Reason != d.Reason) {
-			v.addCondition("AddressPool "+p.Name, d, metav1.ConditionFalse, output.Warning)
+		if degraded != nil && degraded.Reason == v1alpha1.ReasonDHCPFailed && (c == nil || c.Reason != degraded.Reason) {
+			v.addCondition("AddressPool "+p.Name, degraded, metav1.ConditionFalse, output.Warning)
+		}
+		if p.Spec.ExternalLoadBalancer != nil {
+			v.addCondition("AddressPool "+p.Name, degraded, metav1.ConditionFalse, output.Warning)
 		}
 		if p.Spec.IPAM != nil {
 			// The pool claims addresses on demand, so only Degraded tells whether it can get more.
-			degraded := inspect.CurrentCondition(p.Status.Conditions, clusterv1.ConditionDegraded, p.Generation)
 			if degraded != nil && isIPAMReason(degraded.Reason) {
 				v.addCondition("AddressPool "+p.Name, degraded, metav1.ConditionFalse, output.Warning)
 			}

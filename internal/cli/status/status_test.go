@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/clitest"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -43,5 +44,18 @@ func TestDNSRecordsThatAreNotReadyAreListed(t *testing.T) {
 	want := []string{"DNSRecord new", "DNSRecord refused", "DNSRecord no-certificate"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got problems for %q, want %q", got, want)
+	}
+}
+
+func TestFailingExternalLoadBalancerIsListed(t *testing.T) {
+	o := clitest.BaseObjects(t)
+	pool := o.Pools[0]
+	pool.Spec.ExternalLoadBalancer = &v1alpha1.ExternalLoadBalancer{}
+	pool.Status.Conditions = []metav1.Condition{{
+		Type: clusterv1.ConditionDegraded, Status: metav1.ConditionTrue, ObservedGeneration: pool.Generation,
+		Reason: clusterv1.ReasonWaitingForService, Message: "access denied",
+	}}
+	if got := Summarize(o).Problems; len(got) != 1 || got[0].Message != "access denied" {
+		t.Errorf("got %+v, want the cloud's error", got)
 	}
 }
