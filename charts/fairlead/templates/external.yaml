@@ -32,7 +32,8 @@ apiVersion: fairlead.dev/v1alpha1
 kind: AddressPool
 metadata: {name: ingress}
 spec:
-  ranges: [198.19.0.2/32]
+  # Only one address is used. Without the other, status and alerts would report a full pool.
+  ranges: [198.19.0.2-198.19.0.3]
   allowedConsumers:
     namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: fairlead-system}}
   externalLoadBalancer: {{ toJson $settings }}
