@@ -286,7 +286,8 @@ func (l *cloudLab) exposePort(name, protocol string, port uint16, sourceRanges s
 	site := l.site("prod-eu service")
 	site.address = netip.AddrPortFrom(site.address.Addr(), port)
 	l.tenant.kubectl(`expose deployment shop --type=LoadBalancer --target-port=8080 --name=%s --protocol=%s --port=%d \
-		--overrides='{"spec": {"loadBalancerSourceRanges": [%s]}}'`, name, protocol, port, sourceRanges)
+		--overrides='{"spec": {"loadBalancerClass": "fairlead.dev/edge", "loadBalancerSourceRanges": [%s]}}'`,
+		name, protocol, port, sourceRanges)
 	l.t.Cleanup(func() { l.tenant.kubectl("delete service %s --timeout=1m", name) })
 	return site
 }
