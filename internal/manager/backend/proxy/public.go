@@ -143,7 +143,8 @@ func (f *evaluation) externalProblems() (failed, waiting []ack.Problem) {
 		for _, p := range f.externalPortsOf(e) {
 			problem := ack.Problem{Port: p.Port, Protocol: string(p.Protocol), Reason: p.Reason, Message: p.Message}
 			switch {
-			case clusterv1.IsTransient(p.Reason):
+			case clusterv1.IsTransient(p.Reason), p.Reason == clusterv1.ReasonWaitingForService:
+				problem.Reason = clusterv1.ReasonPending
 				waiting = append(waiting, problem)
 			case p.Reason != "":
 				failed = append(failed, problem)

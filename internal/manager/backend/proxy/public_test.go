@@ -26,6 +26,7 @@ func TestStatusFollowsExternalLoadBalancer(t *testing.T) {
 		"no address":   {"", map[int32]string{80: "Refused", 443: "Refused"}, "Refused", "AsExpected"},
 		"working":      {host, map[int32]string{80: "", 443: ""}, "Ready", "AsExpected"},
 		"new port":     {host, map[int32]string{80: ""}, "Pending", "AsExpected"},
+		"on trial":     {host, map[int32]string{80: "", 443: "WaitingForService"}, "Pending", "AsExpected"},
 		"one refused":  {host, map[int32]string{80: "", 443: "Refused"}, "Ready", "PartiallyServed"},
 		"all refused":  {host, map[int32]string{80: "Refused", 443: "Refused"}, "Refused", "AsExpected"},
 		"other holder": {host, map[int32]string{80: "", 443: "", 53: "Refused"}, "Ready", "AsExpected"},
