@@ -261,7 +261,7 @@ func (c *chooser) portStep(pool *poolState, at netip.Addr, p Port) (Step, *diag.
 			"Port %s is not allowed by address pool %s, which offers only TCP. "+
 				"Use another class or pool, or ask the hub administrator to set mixedProtocols.", p, pool.Name)
 	}
-	if c.Owner.Tenant != "" && p.Protocol == "TCP" && slices.Contains(pool.ReservedPorts, p.Number) {
+	if c.Owner.Tenant != "" && (p.Protocol == "TCP" || pool.ExternalLoadBalancer) && slices.Contains(pool.ReservedPorts, p.Number) {
 		return Step{}, diag.Problemf(clusterv1.ReasonPortNotPermitted,
 			"Port %s is reserved in address pool %s. Use another port, or another class or pool.", p, pool.Name)
 	}
@@ -302,11 +302,19 @@ func (c *chooser) available(pool *poolState, at netip.Addr, p Port) bool {
 	}
 	name, held := c.byPort[Key{at, pool.Hosts, p}]
 	if !held {
-		return true
+		return !pool.ExternalLoadBalancer || !c.isForeignNumber(at, p.Number)
 	}
 	e := c.entries[name]
 	_, mine := e.Holder(c.Ref)
 	return mine && e.ProxyPool == c.ProxyPool && (e.Phase == Allocated || e.Phase == Releasing && e.Pool == pool.Name)
+}
+
+// isForeignNumber reports whether another namespace has a port number with any protocol. Some clouds
+// identify a listener by its number alone, so a second protocol could replace it.
+func (c *chooser) isForeignNumber(at netip.Addr, number int32) bool {
+	return slices.ContainsFunc([]string{"TCP", "UDP", "SCTP"}, func(protocol string) bool {
+		return c.isForeign(c.entries[c.byPort[Key{at, "", Port{Protocol: protocol, Number: number}}]])
+	})
 }
 
 // describeHolder describes the owner of allocation e for a message. It does not reveal the names of

@@ -110,6 +110,29 @@ func TestReservedAndUsedPortsFallBackToNextPool(t *testing.T) {
 	}
 }
 
+func TestPortNumberOfExternalLoadBalancerHasOneTenant(t *testing.T) {
+	shared := byPort(t, "192.0.2.1/32")
+	shared.ReservedPorts, shared.ExternalLoadBalancer = []int32{443}, true
+	l := New()
+	l.SetPools([]Pool{shared})
+
+	for _, step := range []struct {
+		request        Request
+		protocol, want string
+	}{
+		{newRequest("a", "udp", 53), "UDP", "192.0.2.1.udp.53"},
+		{newRequest("b", "tcp", 53), "TCP", clusterv1.ReasonPortInUse},
+		{newRequest("a", "tcp", 53), "TCP", "192.0.2.1.tcp.53"},
+		{newRequest("b", "quic", 443), "UDP", clusterv1.ReasonPortNotPermitted},
+	} {
+		step.request.Pools = []string{shared.Name}
+		step.request.Ports[0].Protocol = step.protocol
+		if d := allocateAll(l, step.request); cmp.Or(d.Reason, names(d)) != step.want {
+			t.Errorf("%s: got %+v, want %s", step.request.Ref, d, step.want)
+		}
+	}
+}
+
 func TestPerPortAllocation(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{byPort(t, "192.0.2.0/31")})
