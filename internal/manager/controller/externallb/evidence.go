@@ -119,7 +119,7 @@ func (e *evidence) brokeByMixing(record serviceRecord) bool {
 }
 
 // judge returns the outcome of the record's trial. Both results are zero while it is open.
-func (e *evidence) judge(record serviceRecord, elapsed time.Duration) (accepted bool, failure string) {
+func (e *evidence) judge(record serviceRecord, elapsed time.Duration, isRetry bool) (accepted bool, failure string) {
 	t := record.Trial
 	if e.brokeByMixing(record) {
 		return false, mixingMessage
@@ -159,6 +159,12 @@ func (e *evidence) judge(record serviceRecord, elapsed time.Duration) (accepted 
 	}
 	sawTrial := e.started.version == 0 || e.started.version > t.After
 	confirmed := sawTrial && e.synced.version > since
+
+	// Frequent failures are dropped too, and a port that is accepted by mistake blocks all later changes.
+	isDoubtful := isRetry || mixesProtocols(record.ports()) && !mixesProtocols(record.Accepted)
+	if timedOut && !confirmed && isDoubtful && e.failed.version > 0 && e.confirmsChanges() {
+		return false, "it confirmed nothing, and its last error was: " + e.failed.message
+	}
 	return hasAddress && (confirmed || timedOut || !e.confirmsChanges()), ""
 }
 

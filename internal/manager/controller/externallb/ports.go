@@ -31,6 +31,9 @@ type refusal struct {
 // portPlanner chooses the ports of one Service. Its timers start over when the manager restarts.
 type portPlanner struct {
 	refused map[ipam.Port]refusal
+	// withheld says why ports that are due get no trial.
+	withheld map[ipam.Port]diag.Problem
+	trials   hourlyCounter
 	// trialStart is when the latest trial began, and trialRefused whether its failure has been counted.
 	trialStart   time.Time
 	trialRefused bool
@@ -40,7 +43,7 @@ type portPlanner struct {
 
 // newPortPlanner recovers the refusals from the Addresses.
 func newPortPlanner(d *demand, now time.Time) *portPlanner {
-	p := &portPlanner{refused: map[ipam.Port]refusal{}, trialStart: now}
+	p := &portPlanner{refused: map[ipam.Port]refusal{}, trials: hourlyCounter{}, trialStart: now}
 	for port, state := range d.published {
 		wasRefused := state.Reason == v1alpha1.ReasonExternalPortRefused || state.Reason == clusterv1.ReasonServiceRejected
 		if wasRefused && state.NodePort == 0 {
@@ -97,7 +100,8 @@ func (p *portPlanner) plan(d *demand, record serviceRecord, e *evidence, now tim
 func (p *portPlanner) conclude(d *demand, record serviceRecord, e *evidence, now time.Time) serviceRecord {
 	ports := record.Trial.Ports
 	elapsed := now.Sub(p.trialStart)
-	accepted, failure := e.judge(record, elapsed)
+	isRetry := p.refused[ports[0]].Reason == v1alpha1.ReasonExternalPortRefused
+	accepted, failure := e.judge(record, elapsed, isRetry)
 	abandoned := elapsed >= settleTime && slices.ContainsFunc(ports, func(port ipam.Port) bool { return !d.held.Has(port) })
 
 	switch {
@@ -128,10 +132,13 @@ func (p *portPlanner) nextTrial(d *demand, record serviceRecord, e *evidence, no
 	isShared := len(slices.Compact(slices.Sorted(maps.Values(d.wanted)))) > 1
 	needsOptIn := isShared && !d.pool.Spec.ExternalLoadBalancer.MixedProtocols && !mixesProtocols(record.Accepted)
 	due := map[string][]ipam.Port{}
+	accepted := map[string]int{}
 	for port, namespace := range d.wanted {
 		differs := len(record.Accepted) > 0 && port.Protocol != record.Accepted[0].Protocol
 		switch {
-		case slices.Contains(record.Accepted, port), now.Before(p.refused[port].retryAt):
+		case slices.Contains(record.Accepted, port):
+			accepted[namespace]++
+		case now.Before(p.refused[port].retryAt):
 		case differs && needsOptIn:
 			p.refuse([]ipam.Port{port}, refusedByCloud("a second protocol needs mixedProtocols in the address pool"), now)
 		case differs && !mayMix:
@@ -140,6 +147,12 @@ func (p *portPlanner) nextTrial(d *demand, record serviceRecord, e *evidence, no
 			due[namespace] = append(due[namespace], port)
 		}
 	}
+
+	p.withheld = map[ipam.Port]diag.Problem{}
+	for namespace, ports := range due {
+		due[namespace] = p.admit(namespace, ports, accepted[namespace], now)
+	}
+	maps.DeleteFunc(due, func(_ string, ports []ipam.Port) bool { return len(ports) == 0 })
 	if len(due) == 0 {
 		return nil
 	}
@@ -149,8 +162,11 @@ func (p *portPlanner) nextTrial(d *demand, record serviceRecord, e *evidence, no
 	p.lastNamespace = namespaces[turn]
 	p.trialStart = now
 	p.trialRefused = false
+	if len(record.Accepted) > 0 {
+		p.trials.add(p.lastNamespace, now)
+	}
 
-	candidates := ipam.SortPorts(due[p.lastNamespace])
+	candidates := due[p.lastNamespace]
 	ports := slices.DeleteFunc(slices.Clone(candidates), func(port ipam.Port) bool { return p.refused[port].Reason != "" })
 	if len(ports) == 0 {
 		byRetry := func(a, b ipam.Port) int { return p.refused[a].retryAt.Compare(p.refused[b].retryAt) }
@@ -166,6 +182,8 @@ func (p *portPlanner) problemOf(port ipam.Port, record serviceRecord, e *evidenc
 	switch {
 	case e.service != nil && e.service.DeletionTimestamp != nil:
 		return waitingFor("is being deleted and will be replaced")
+	case !accepted && p.withheld[port].Reason != "":
+		return p.withheld[port]
 	case !accepted && p.refused[port].Reason != "":
 		return p.refused[port].Problem
 	case !hasAddress && e.failureAfter(0) != "":

@@ -57,6 +57,7 @@ type Reconciler struct {
 	planners   map[netip.Addr]*portPlanner
 	orphanedAt map[netip.Addr]time.Time
 	summaries  map[netip.Addr]summary
+	shortLived hourlyCounter
 }
 
 // New returns a Reconciler.
@@ -68,6 +69,7 @@ func New(o Options) *Reconciler {
 		planners:   map[netip.Addr]*portPlanner{},
 		orphanedAt: map[netip.Addr]time.Time{},
 		summaries:  map[netip.Addr]summary{},
+		shortLived: hourlyCounter{},
 	}
 }
 
@@ -126,6 +128,9 @@ func (r *Reconciler) syncService(ctx context.Context, d *demand, service *corev1
 	if err != nil {
 		return 0, err
 	}
+	if service == nil {
+		blocked = r.checkCreation(d)
+	}
 	if blocked.Reason != "" {
 		return waitingInterval, r.publish(ctx, d, &evidence{}, blocked)
 	}
@@ -160,7 +165,8 @@ func (r *Reconciler) syncService(ctx context.Context, d *demand, service *corev1
 	switch {
 	case record.Trial != nil, blocked.Reason != "":
 		return min(max(r.Now().Sub(planner.trialStart)/10, time.Second), waitingInterval), nil
-	case len(planner.refused) > 0, !d.held.HasAll(record.Accepted...), len(publicAddresses(e.service)) == 0, e.failureAfter(0) != "":
+	case len(planner.refused)+len(planner.withheld) > 0, !d.held.HasAll(record.Accepted...),
+		len(publicAddresses(e.service)) == 0, e.failureAfter(0) != "":
 		return waitingInterval, nil
 	case d.proxyProtocol != nil:
 		return clientRecheckInterval, nil

@@ -41,7 +41,14 @@ func (r *Reconciler) Release(ctx context.Context, a *v1alpha1.Address) (bool, er
 	if service == nil || !isManagedService(service) {
 		return true, nil
 	}
-	return false, r.deleteService(ctx, service)
+	if service.DeletionTimestamp != nil {
+		return false, nil
+	}
+	if err := r.deleteService(ctx, service); err != nil {
+		return false, err
+	}
+	r.countDeletion(a, service)
+	return false, nil
 }
 
 func (r *Reconciler) deleteService(ctx context.Context, service *corev1.Service) error {
