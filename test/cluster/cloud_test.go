@@ -97,7 +97,7 @@ func newCloudLab(t *testing.T) *cloudLab {
 	text, err := os.ReadFile("docs/guides/cloud-hub.md")
 	kubetest.Must(t, err)
 	// The guide's timeouts suit a real cloud.
-	l.text = strings.NewReplacer("=10m", "=1m", "--retry 150", "--retry 20 --retry-max-time 40",
+	l.text = strings.NewReplacer("--wait --timeout=10m", "--wait --timeout=3m", "=10m", "=1m", "--retry 150", "--retry 20 --retry-max-time 40",
 		" --wait", " --wait --timeout=170s", "drain proxy", "drain proxy --timeout=1m").Replace(string(text))
 	// The client has no DNS server.
 	l.variables += fmt.Sprintf("CLIENT=%s/32\ncurl() { command curl \"${@/%s/}\"; }\n", client.IP(), cloudDomain)
