@@ -1,7 +1,6 @@
 package layer7
 
 import (
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -43,7 +42,7 @@ func (c *routeCloser) closeRoute(a lb.Attachment, cause string) *lb.Route {
 	}
 	c.current[a.Route] = closed
 
-	problem := lb.Problem{Object: RouteRef(a.Tenant, a.Route.Name), Effect: lb.Degraded, Reason: clusterv1.ReasonNotSupported}
+	problem := lb.Problem{Object: RouteRef(a.Tenant, a.Route.Name), Effect: lb.Degraded, Reason: "NotSupported"}
 	switch closed.effect {
 	case lb.NoEffect:
 		return closed.route
@@ -52,7 +51,7 @@ func (c *routeCloser) closeRoute(a lb.Attachment, cause string) *lb.Route {
 	case lb.AuthenticationRequired:
 		problem.Message = "allowed clients must authenticate too"
 	case lb.RequestsRefused:
-		problem.Reason = clusterv1.ReasonAllClientsBlocked
+		problem.Reason = "AllClientsBlocked"
 		problem.Message = "restrictions by address refuse all requests"
 	}
 	problem.Message += " because the client's address is unknown: " + cause
