@@ -40,6 +40,7 @@ func changes() []change {
 		{"granularity removed", "fairlead.dev/v1alpha1 AddressPool", `{ranges: [192.0.2.0/26], granularity: Port}`, `{ranges: [192.0.2.0/26]}`, "granularity is immutable"},
 		{"granularity set to its default", "fairlead.dev/v1alpha1 AddressPool", `{ranges: [192.0.2.0/26]}`, `{ranges: [192.0.2.0/26], granularity: Address}`, ""},
 		{"ranges exchanged for hosts", "fairlead.dev/v1alpha1 AddressPool", `{ranges: [192.0.2.0/26]}`, `{proxyHosts: {pool: edge, ports: 1-2}}`, "cannot switch between ranges, proxyHosts, dhcp and ipam: create another pool"},
+		{"external load balancer added", "fairlead.dev/v1alpha1 AddressPool", `{ranges: [192.0.2.0/26]}`, `{ranges: [192.0.2.0/26], externalLoadBalancer: {}}`, "cannot add or remove externalLoadBalancer: create another pool"},
 		{"pool of hosts changed", "fairlead.dev/v1alpha1 AddressPool", `{proxyHosts: {pool: edge, ports: 1-2}}`, `{proxyHosts: {pool: core, ports: 1-2}}`, "pool is immutable: create another AddressPool"},
 		{"IPAM namespace changed", "fairlead.dev/v1alpha1 AddressPool", `{ipam: {namespace: a, ipv4PoolRef: {apiGroup: a, kind: A, name: a}}}`, `{ipam: {namespace: b, ipv4PoolRef: {apiGroup: a, kind: A, name: a}}}`, "namespace is immutable"},
 		{"leases reduced", "fairlead.dev/v1alpha1 AddressPool", `{dhcp: {proxyPool: a, clientID: a, leases: 2}}`, `{dhcp: {proxyPool: a, clientID: a, leases: 1}}`, "leases cannot be reduced"},

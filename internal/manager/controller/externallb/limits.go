@@ -59,7 +59,8 @@ func (p *portPlanner) admit(namespace string, ports []ipam.Port, accepted int, n
 
 // countDeletion records that the holders of an Address have given up its Service.
 func (r *Reconciler) countDeletion(a *v1alpha1.Address, service *corev1.Service) {
-	if len(a.Spec.Holders) == 0 || r.Now().Sub(service.CreationTimestamp.Time) >= time.Hour {
+	age := r.Now().Sub(service.CreationTimestamp.Time) //wallclock: skew only shifts a rate limit
+	if len(a.Spec.Holders) == 0 || age >= time.Hour {
 		return
 	}
 	r.mu.Lock()

@@ -4,14 +4,6 @@ metadata: {name: full-ranges}
 spec:
   ranges: [192.0.2.0/26, 192.0.2.128-192.0.2.140, "fd00::/120"]
   granularity: Address
-  externalLoadBalancer:
-    loadBalancerClass: example.com/cloud
-    annotations: {a: b}
-    labels: {a: b}
-    clientAddress: Hidden
-    proxyProtocol: {annotations: {c: d}, trustedProxies: [10.0.0.0/24]}
-    mixedProtocols: true
-    deregistrationSeconds: 20
   allowedConsumers:
     tenants: {matchLabels: {a: b}, matchExpressions: [{key: c, operator: NotIn, values: [d]}]}
     namespaceSelector: {matchLabels: {a: b}, matchExpressions: [{key: c, operator: In, values: [d]}]}
@@ -59,3 +51,17 @@ spec:
     namespace: fairlead-system
     ipv4PoolRef: {apiGroup: ipam.cluster.x-k8s.io, kind: InClusterIPPool, name: v4}
     ipv6PoolRef: {apiGroup: ipam.cluster.x-k8s.io, kind: InClusterIPPool, name: v6}
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: AddressPool
+metadata: {name: full-external}
+spec:
+  ranges: [198.19.0.0/28]
+  externalLoadBalancer:
+    loadBalancerClass: example.com/cloud
+    annotations: {a: b}
+    labels: {a: b}
+    clientAddress: Hidden
+    proxyProtocol: {annotations: {c: d}, trustedProxies: [10.0.0.0/24]}
+    mixedProtocols: true
+    deregistrationSeconds: 20
