@@ -171,6 +171,9 @@ type LoadBalancerClassStatus struct {
 	// +kubebuilder:validation:items:MaxLength=100
 	// +listType=atomic
 	AddressRanges []string `json:"addressRanges,omitempty"`
+	// tunnel is set while a Tenant with a tunnel can use the class.
+	// +optional
+	Tunnel *ClassTunnel `json:"tunnel,omitempty"`
 	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32

@@ -147,6 +147,9 @@ type ProxyStatus struct {
 	// +kubebuilder:validation:MaxItems=1024
 	// +listType=atomic
 	DHCPLeases []DHCPLease `json:"dhcpLeases,omitempty"`
+	// tunnel is set while a class of the proxy's pool has status.tunnel.
+	// +optional
+	Tunnel *ProxyTunnel `json:"tunnel,omitempty"`
 	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
@@ -404,6 +407,12 @@ type ProxyReport struct {
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
 	OrphanedAddressClaims []OrphanedAddressClaim `json:"orphanedAddressClaims,omitempty"`
+	// unreachableConnectors lists the ordinals of the Tenant's connectors that do not answer this proxy,
+	// or have not answered yet.
+	// +optional
+	// +kubebuilder:validation:MaxItems=2
+	// +listType=atomic
+	UnreachableConnectors []int32 `json:"unreachableConnectors,omitempty"`
 	// truncated is true if entries were omitted from this report because of size limits. An omitted
 	// entry could describe a failure, so the manager does not treat changes in this namespace as
 	// applied.

@@ -39,6 +39,12 @@ type Target struct {
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=atomic
 	Addresses []string `json:"addresses,omitempty"`
+	// tunneledAddress is set if addresses holds aliases. It is the target's IP address in its own cluster,
+	// which status and logs show. Proxies never connect to it.
+	// +optional
+	// +kubebuilder:validation:MaxLength=45
+	// +kubebuilder:validation:Pattern=`^[0-9a-f.:]+$`
+	TunneledAddress string `json:"tunneledAddress,omitempty"`
 	// zone is the topology zone, used for PreferSameZone traffic distribution.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63

@@ -168,6 +168,10 @@ type TenantSpec struct {
 	// to NodePort.
 	// +optional
 	TargetType TargetType `json:"targetType,omitempty"`
+	// tunnel makes proxies reach the cluster's Pods through a WireGuard tunnel that the cluster opens. The
+	// cluster then needs neither a route from the proxies nor unique addresses, and targetType does not apply.
+	// +optional
+	Tunnel bool `json:"tunnel,omitempty"`
 	// classes lists the LoadBalancerClasses that the Tenant can use. If it is empty, all are allowed,
 	// except classes with spec.infrastructureTemplate.
 	// +optional
@@ -288,6 +292,9 @@ type TenantStatus struct {
 	// +kubebuilder:validation:items:MaxLength=45
 	// +listType=atomic
 	HubControlPlaneAddresses []string `json:"hubControlPlaneAddresses,omitempty"`
+	// tunnel is set while spec.tunnel is true, and afterwards until no target uses the tunnel.
+	// +optional
+	Tunnel *TenantTunnel `json:"tunnel,omitempty"`
 	// hubEpoch is a counter that increases when proxies detect that the hub was restored or replaced.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
