@@ -561,6 +561,63 @@ spec:
                 maximum: 9007199254740991
                 minimum: -1
                 type: integer
+              tunnel:
+                description: tunnel is set while a Tenant with a tunnel can use the
+                  class.
+                properties:
+                  aliasRange:
+                    description: aliasRange is the IPv4 CIDR that contains all aliases.
+                      Its first /16 holds the proxies' addresses.
+                    maxLength: 18
+                    type: string
+                  proxies:
+                    description: proxies lists the proxies of the class's pool.
+                    items:
+                      description: TunnelPeer is a proxy as connectors see it.
+                      properties:
+                        address:
+                          description: address is the proxy's IPv4 address inside
+                            the tunnels. It is unique in the hub, and does not change.
+                          maxLength: 15
+                          type: string
+                        endpoint:
+                          description: endpoint is the HOST:PORT to which connectors
+                            send UDP. It is empty while the entry address is pending.
+                          maxLength: 260
+                          type: string
+                        keys:
+                          description: keys are the proxy's public keys. They are
+                            unset until the proxy reports them.
+                          properties:
+                            current:
+                              description: current is the key in use.
+                              maxLength: 44
+                              pattern: ^[A-Za-z0-9+/]{43}=$
+                              type: string
+                            next:
+                              description: next replaces current at the next rotation.
+                              maxLength: 44
+                              pattern: ^[A-Za-z0-9+/]{43}=$
+                              type: string
+                          required:
+                          - current
+                          type: object
+                        name:
+                          description: name is the name of the Proxy.
+                          maxLength: 253
+                          type: string
+                      required:
+                      - address
+                      - name
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                required:
+                - aliasRange
+                type: object
             type: object
         required:
         - spec

@@ -516,6 +516,37 @@ spec:
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
+              tunnel:
+                description: tunnel is set while a class of the proxy's pool has status.tunnel.
+                properties:
+                  endpoint:
+                    description: |-
+                      endpoint is the HOST:PORT at which connectors reach this proxy directly. If it is empty, they use the
+                      pool's entry address.
+                    maxLength: 260
+                    type: string
+                  error:
+                    description: error says why the proxy cannot serve tunnels, and
+                      how to fix that.
+                    maxLength: 300
+                    type: string
+                  keys:
+                    description: keys are the proxy's public keys.
+                    properties:
+                      current:
+                        description: current is the key in use.
+                        maxLength: 44
+                        pattern: ^[A-Za-z0-9+/]{43}=$
+                        type: string
+                      next:
+                        description: next replaces current at the next rotation.
+                        maxLength: 44
+                        pattern: ^[A-Za-z0-9+/]{43}=$
+                        type: string
+                    required:
+                    - current
+                    type: object
+                type: object
               unconfirmedNamespaces:
                 description: |-
                   unconfirmedNamespaces lists the namespaces in which the proxy failed to write its ProxyReport.

@@ -355,6 +355,18 @@ spec:
               entry could describe a failure, so the manager does not treat changes in this namespace as
               applied.
             type: boolean
+          unreachableConnectors:
+            description: |-
+              unreachableConnectors lists the ordinals of the Tenant's connectors that do not answer this proxy,
+              or have not answered yet.
+            items:
+              format: int32
+              maximum: 2147483647
+              minimum: 0
+              type: integer
+            maxItems: 2
+            type: array
+            x-kubernetes-list-type: atomic
         required:
         - instanceID
         type: object

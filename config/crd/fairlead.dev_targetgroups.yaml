@@ -184,6 +184,13 @@ spec:
                       - Serving
                       - Draining
                       type: string
+                    tunneledAddress:
+                      description: |-
+                        tunneledAddress is set if addresses holds aliases. It is the target's IP address in its own cluster,
+                        which status and logs show. Proxies never connect to it.
+                      maxLength: 45
+                      pattern: ^[0-9a-f.:]+$
+                      type: string
                     uid:
                       description: |-
                         uid is the UID of the object that the target represents. It distinguishes a recreated object

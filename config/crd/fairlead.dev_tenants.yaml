@@ -324,6 +324,11 @@ spec:
                 - NodePort
                 - Pod
                 type: string
+              tunnel:
+                description: |-
+                  tunnel makes proxies reach the cluster's Pods through a WireGuard tunnel that the cluster opens. The
+                  cluster then needs neither a route from the proxies nor unique addresses, and targetType does not apply.
+                type: boolean
             type: object
           status:
             default:
@@ -477,6 +482,56 @@ spec:
                 maximum: 9007199254740991
                 minimum: -1
                 type: integer
+              tunnel:
+                description: tunnel is set while spec.tunnel is true, and afterwards
+                  until no target uses the tunnel.
+                properties:
+                  aliasCIDR:
+                    description: aliasCIDR is the Tenant's block of aliases, an IPv4
+                      /16. Aliases stand for Pods inside the proxy hosts.
+                    maxLength: 18
+                    type: string
+                  connectors:
+                    description: connectors lists the connectors whose keys the manager
+                      has accepted.
+                    items:
+                      description: TunnelConnector is one of the two Pods in which
+                        a tenant's tunnel ends.
+                      properties:
+                        keys:
+                          description: keys are the connector's public keys.
+                          properties:
+                            current:
+                              description: current is the key in use.
+                              maxLength: 44
+                              pattern: ^[A-Za-z0-9+/]{43}=$
+                              type: string
+                            next:
+                              description: next replaces current at the next rotation.
+                              maxLength: 44
+                              pattern: ^[A-Za-z0-9+/]{43}=$
+                              type: string
+                          required:
+                          - current
+                          type: object
+                        ordinal:
+                          description: ordinal is the Pod's index in its StatefulSet.
+                          format: int32
+                          maximum: 1
+                          minimum: 0
+                          type: integer
+                      required:
+                      - keys
+                      - ordinal
+                      type: object
+                    maxItems: 2
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - ordinal
+                    x-kubernetes-list-type: map
+                required:
+                - aliasCIDR
+                type: object
               usage:
                 description: TenantUsage counts the resources that a Tenant uses.
                 properties:
