@@ -82,16 +82,30 @@ linters:
             - pkg: fairlead.dev/fairlead/internal/agent/routing
             - pkg: fairlead.dev/fairlead/internal/agent/syncer
             - pkg: fairlead.dev/fairlead/internal/dataplane
-        # Data planes, health checks, DNS and test clients do not know Kubernetes.
+        # Data planes, tunnels, health checks, DNS and test clients do not know Kubernetes.
         dataplane:
           files:
             - "${base-path}/internal/dataplane/**"
+            - "${base-path}/internal/tunnel/*.go"
+            - "${base-path}/internal/tunnel/connector/**"
+            - "${base-path}/internal/tunnel/ping/**"
+            - "${base-path}/internal/tunnel/server/**"
+            - "${base-path}/internal/tunnel/userspace/**"
             - "${base-path}/test/framework/traffic/**"
           deny:
             - pkg: k8s.io
             - pkg: sigs.k8s.io
             - pkg: fairlead.dev/fairlead/api
             - pkg: fairlead.dev/fairlead/internal/translate
+        # gVisor is large, and the plugin must not link it.
+        netstack:
+          files:
+            - "${base-path}/cmd/**"
+            - "${base-path}/internal/**"
+            - "!${base-path}/internal/tunnel/connector/**"
+          deny:
+            - pkg: gvisor.dev
+            - pkg: golang.zx2c4.com/wireguard/tun/netstack
         # Only package nft encodes nftables messages, and it needs only the library's expressions.
         nftables-encoder:
           files:

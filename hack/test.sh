@@ -35,7 +35,7 @@ unit() {
 e2e() {
   part cluster "cluster-images conformance-suite metallb pebble dehydrated oauth2-proxy chromium prometheus curl jq" test/cluster
   part dataplane "nft conntrack ethtool ip" internal/dataplane/{dataplanetest,nftables,direct,builtin,host/{ebpf,feature,hostaddr,hostports,returnpath},netfilter/nl} \
-    internal/proxy/announce/relay internal/app test/framework/{netns,traffic}
+    internal/proxy/announce/relay internal/tunnel/server internal/app test/framework/{netns,traffic}
   part http "envoy nginx nft ip openssl" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird envoy" test/announce
   part demo "build kube nft envoy" test/demo

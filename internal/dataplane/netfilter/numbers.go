@@ -15,10 +15,14 @@ const (
 	PriorityForwardFirst = math.MinInt16
 	// PriorityReturnUnmark clears a return path's mark before other programs see it.
 	PriorityReturnUnmark = -400
+	// PriorityTunnelArrive removes the lane from an alias after defragmentation, and before conntrack.
+	PriorityTunnelArrive = -350
 	// PriorityProbe reads and clears the mark of a probe before the raw chains of other programs.
 	PriorityProbe = -301
 	// PriorityRaw is before conntrack, which has -200.
 	PriorityRaw = -300
+	// PriorityTunnelReplies drops what a tenant initiates before another table acts on it.
+	PriorityTunnelReplies = -190
 	// PriorityRelay passes on an unknown connection before another table can reset it.
 	PriorityRelay = -150
 	// PriorityReturnLabel is before the chains that reject or translate a connection.
@@ -29,12 +33,18 @@ const (
 	PriorityMainFilter = -110
 	// PriorityReturnMark is after DNAT, and before the reverse path filter of firewalld.
 	PriorityReturnMark = -90
+	// PriorityTunnelFragment is after DNAT, so requests have an alias.
+	PriorityTunnelFragment = -80
+	// PriorityTunnelForward is before the host's firewall.
+	PriorityTunnelForward = -10
 	// PriorityDirect applies to the ingress hook, which comes before all others.
 	PriorityDirect = 0
 	// PriorityPortsDeliver is after IPVS, which has 99 and takes the connections of kube-proxy's IPVS mode.
 	PriorityPortsDeliver = 110
 	// PriorityPortsWildcard is after PriorityPortsDeliver, which drops the invalid packets.
 	PriorityPortsWildcard = 111
+	// PriorityTunnelLeave adds the lane to an alias after source NAT.
+	PriorityTunnelLeave = 290
 	// PriorityRelayResets is after source NAT, so replies have the load balancer's address again.
 	PriorityRelayResets = 300
 	PriorityForwardLast = math.MaxInt16
@@ -53,6 +63,8 @@ const (
 	PriorityPortsClose = -101
 	// PriorityMainLocalDNAT translates to a target on this host if kube-proxy has not.
 	PriorityMainLocalDNAT = -99
+	// PriorityTunnelSNAT chooses a lane before another chain can masquerade the connection.
+	PriorityTunnelSNAT = 90
 	// PriorityMainSNAT lets kube-proxy clear its own packet mark first.
 	PriorityMainSNAT = 101
 )

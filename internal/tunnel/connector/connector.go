@@ -1,13 +1,41 @@
-// Package connector is a tenant's end of the tunnel.
+// Package connector is a tenant's end of the tunnel. It needs no privileges: gVisor's network stack
+// terminates the proxies' connections, and ordinary sockets continue them to the targets.
+//
+//	proxy ═▶ wireguard-go ─▶ link ─▶ netstack ─▶ relay or flow ─▶ target
 package connector
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
+	"net"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
 	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/tunnel/ping"
+	"fairlead.dev/fairlead/internal/tunnel/userspace"
+	"fairlead.dev/fairlead/internal/wake"
+)
+
+const (
+	defaultMaxConnections = 12_000
+	defaultMaxUDPFlows    = 8192
+
+	tickInterval = 250 * time.Millisecond
+	// handoverTimeout limits the wait for proxies that have no other connector.
+	handoverTimeout = 3 * time.Second
+	// keyChangePause lets the proxies follow a new key. They drop its other packets until then.
+	keyChangePause = 400 * time.Millisecond
+	// flushTime lets the last packets pass the queues.
+	flushTime = 100 * time.Millisecond
 )
 
 // Options configures a Connector.
@@ -25,22 +53,160 @@ type ProxyStatus struct {
 }
 
 // Connector is safe for concurrent use.
-type Connector struct{}
+type Connector struct {
+	logger  *slog.Logger
+	metrics *metrics
+	targets *targets
+	link    *link
+	stack   *stack.Stack
+	tcp     *tcpForwarder
+	udp     *udpForwarder
+	wakeup  chan struct{}
+
+	// deviceMu serializes changes to the device, and is locked before mu. Those changes wait for the
+	// goroutines that deliver pings, so mu must be free during them.
+	deviceMu sync.Mutex
+	device   *userspace.Device
+
+	mu      sync.Mutex
+	config  tunnel.ConnectorConfig
+	proxies []*proxy
+	state   ping.State
+	// portUsable is when the UDP socket was opened or last received a ping.
+	portUsable time.Time
+}
 
 // New returns a Connector. The caller must call Run.
-func New(Options) (*Connector, error) { return &Connector{}, nil }
+func New(options Options) (*Connector, error) {
+	c := &Connector{
+		logger:     cmp.Or(options.Logger, slog.Default()),
+		metrics:    newMetrics(options.Registerer),
+		targets:    newTargets(),
+		wakeup:     make(chan struct{}, 1),
+		state:      ping.Serving,
+		portUsable: time.Now(),
+	}
+	c.link = newLink(c.answerPing)
+	var err error
+	c.stack, err = newStack(c.link)
+	if err != nil {
+		return nil, err
+	}
+	c.tcp = newTCPForwarder(c.stack, c.targets, c.metrics, cmp.Or(options.MaxConnections, defaultMaxConnections))
+	c.udp = newUDPForwarder(c.stack, c.targets, c.metrics, cmp.Or(options.MaxUDPFlows, defaultMaxUDPFlows))
+
+	c.device = userspace.New(c.link, c.logger)
+	if err := c.device.Up(); err != nil {
+		c.device.Close()
+		c.stack.Close()
+		return nil, fmt.Errorf("opening the WireGuard socket: %w", err)
+	}
+	return c, nil
+}
 
 // Configure applies a configuration. Call SetTargets first, because proxies use a connector once it answers.
-func (c *Connector) Configure(tunnel.ConnectorConfig) error { return nil }
+func (c *Connector) Configure(config tunnel.ConnectorConfig) error {
+	if !config.Block.Addr().Is4() || config.Block != tunnel.BlockOf(config.Block.Addr()) {
+		return fmt.Errorf("%s is not a block of aliases", config.Block)
+	}
+	if config.Lane < 0 || config.Lane >= tunnel.Lanes {
+		return fmt.Errorf("lane %d does not exist; a tenant has %d connectors", config.Lane, tunnel.Lanes)
+	}
+	if config.PrivateKey == (tunnel.Key{}) {
+		return errors.New("the connector has no private key")
+	}
+
+	c.deviceMu.Lock()
+	defer c.deviceMu.Unlock()
+	c.mu.Lock()
+	if c.state == ping.Stopped {
+		c.mu.Unlock()
+		return net.ErrClosed
+	}
+	keyChanged := c.config.Block.IsValid() && config.PrivateKey != c.config.PrivateKey
+	c.config = config
+	peers := c.setProxies(config.Proxies)
+	c.mu.Unlock()
+
+	c.targets.setBlock(config.Block)
+	if keyChanged {
+		c.link.pause(keyChangePause)
+	}
+	if err := c.device.Configure(wgtypes.Config{PrivateKey: &config.PrivateKey, Peers: peers}); err != nil {
+		return fmt.Errorf("configuring WireGuard: %w", err)
+	}
+	if keyChanged {
+		c.announce(ping.Serving)
+	}
+	wake.Signal(c.wakeup)
+	return nil
+}
 
 // SetTargets replaces the targets. The caller must not modify them afterward.
-func (c *Connector) SetTargets(tunnel.Targets) {}
+func (c *Connector) SetTargets(targets tunnel.Targets) { c.targets.set(targets) }
 
 // Run serves until ctx ends, and then resets the remaining connections.
-func (c *Connector) Run(ctx context.Context) error { <-ctx.Done(); return nil }
+func (c *Connector) Run(ctx context.Context) error {
+	defer c.stop()
+	ticker := time.NewTicker(tickInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-c.wakeup:
+		case <-c.device.Handshakes:
+		case now := <-ticker.C:
+			c.udp.expire(now)
+		}
+		if err := c.maintain(ctx); err != nil {
+			return fmt.Errorf("configuring WireGuard: %w", err)
+		}
+	}
+}
 
-// Drain asks the proxies to use the other lane, and waits for the open connections or ctx. Run must still be running.
-func (c *Connector) Drain(ctx context.Context) {}
+func (c *Connector) stop() {
+	c.tcp.cancel()
+	c.udp.close()
+	time.Sleep(flushTime)
+	c.announce(ping.Stopped)
+	time.Sleep(flushTime)
+
+	c.deviceMu.Lock()
+	defer c.deviceMu.Unlock()
+	c.device.Close()
+	c.stack.Close()
+}
+
+// Drain asks the proxies to use the other lane, and waits for the open TCP connections or ctx.
+// Run must still be running. UDP flows move to the other connector when Run ends.
+func (c *Connector) Drain(ctx context.Context) {
+	c.announce(ping.Draining)
+	start := time.Now()
+	for {
+		c.mu.Lock()
+		selected := slices.ContainsFunc(c.proxies, func(p *proxy) bool { return p.request.Selected })
+		c.mu.Unlock()
+
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(tickInterval):
+		}
+		if c.tcp.open.Load() == 0 && (!selected || time.Since(start) > handoverTimeout) {
+			return
+		}
+	}
+}
 
 // Status returns the state of each proxy, sorted by name.
-func (c *Connector) Status() []ProxyStatus { return nil }
+func (c *Connector) Status() []ProxyStatus {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var status []ProxyStatus
+	for _, p := range c.proxies {
+		status = append(status, ProxyStatus{Name: p.Name, Endpoint: p.Endpoint, Connected: p.connected})
+	}
+	slices.SortFunc(status, func(a, b ProxyStatus) int { return cmp.Compare(a.Name, b.Name) })
+	return status
+}

@@ -1,13 +1,37 @@
-// Package server is a proxy's end of the tunnels.
+// Package server is a proxy's end of the tunnels. It keeps one WireGuard interface and one nftables
+// table, which both outlive the process, and pings the connectors to choose a lane for each tenant.
 package server
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
 	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/tunnel/ping"
+)
+
+const (
+	// repairInterval is in ticks. The table is checked in every tick.
+	repairInterval = 10
+
+	// All connectors can share one source address, which WireGuard throttles once handshakes queue up.
+	// They retry every 5 seconds, so a wider spread would gain nothing.
+	spreadPerTenant = 20 * time.Millisecond
+	maxSpread       = 5 * time.Second
 )
 
 // Options configures a Server.
@@ -23,22 +47,399 @@ type Options struct {
 }
 
 // Server is safe for concurrent use.
-type Server struct{}
+type Server struct {
+	options            Options
+	failovers, repairs prometheus.Counter
+
+	mu sync.Mutex
+	// config is nil before Configure and after Remove.
+	config  *tunnel.ServerConfig
+	specs   map[netip.Prefix]tunnel.Tenant
+	refused []string
+	err     error
+	stopped bool
+	// changed makes unlock call Options.Changed.
+	changed bool
+
+	rules  *rules
+	socket *net.UDPConn
+	// link and tenants describe the device, and are nil while it is.
+	device  device
+	link    netlink.Link
+	tenants map[netip.Prefix]*tenant
+}
 
 // New returns a Server, which touches nothing until it is configured.
-func New(Options) *Server { return &Server{} }
+func New(options Options) *Server {
+	options.Name = cmp.Or(options.Name, "fairlead-tunnel")
+	options.Logger = cmp.Or(options.Logger, slog.Default())
+	metrics := promauto.With(options.Registerer)
+	return &Server{
+		options: options,
+		rules:   newRules(options.Name),
+		failovers: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "fairlead_proxy_tunnel_failovers_total",
+			Help: "Times that a tenant's new connections left a connector that had stopped answering.",
+		}),
+		repairs: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "fairlead_proxy_tunnel_repairs_total",
+			Help: "Repairs of the tunnel's interface, routes or nftables table after another program changed them.",
+		}),
+	}
+}
 
-// Configure applies a configuration. If it fails, Run retries.
-func (s *Server) Configure(tunnel.ServerConfig) error { return nil }
+func (s *Server) unlock() {
+	changed := s.changed
+	s.changed = false
+	s.mu.Unlock()
+	if changed && s.options.Changed != nil {
+		s.options.Changed()
+	}
+}
 
-// Err returns the reason why the latest configuration is not in effect, or nil.
-func (s *Server) Err() error { return nil }
+// Configure applies a configuration, and writes only what has changed. If the host fails, Run retries.
+func (s *Server) Configure(config tunnel.ServerConfig) error {
+	config.AliasRange = config.AliasRange.Masked()
+	if !config.Address.Is4() || !config.AliasRange.Contains(config.Address) || tunnel.LaneOf(config.Address) != 0 {
+		return fmt.Errorf("the tunnel address %s is not on lane 0 of the alias range %s", config.Address, config.AliasRange)
+	}
+	if config.PrivateKey == (tunnel.Key{}) {
+		return errors.New("the tunnel has no private key")
+	}
+	specs, refused := admit(config)
+
+	s.mu.Lock()
+	defer s.unlock()
+	if s.stopped {
+		return net.ErrClosed
+	}
+	previous := s.config
+	s.changed = len(specs) != len(s.specs) || !slices.Equal(refused, s.refused)
+	s.config, s.specs, s.refused = &config, specs, refused
+
+	// This comes first, so that no other failure delays the removal of a peer.
+	if s.device != nil {
+		if config.PrivateKey != previous.PrivateKey {
+			for _, t := range s.tenants {
+				t.expectReconnection()
+			}
+		}
+		err := s.syncPeers()
+		sameAddresses := config.Address == previous.Address && config.AliasRange == previous.AliasRange
+		if err == nil && s.err == nil && sameAddresses && s.rules.update(s.lanes()) == nil {
+			return nil
+		}
+	}
+	s.setErr(s.setUp())
+	return s.err
+}
+
+func (s *Server) setErr(err error) {
+	if fmt.Sprint(err) != fmt.Sprint(s.err) {
+		s.changed = true
+		if err != nil {
+			s.options.Logger.Error("failed to configure the tunnel", "error", err)
+		}
+	}
+	s.err = err
+}
+
+// setUp brings the host from any state to the configured one, without disturbing what is correct.
+func (s *Server) setUp() error {
+	link, err := findLink(s.options.Name)
+	if err != nil {
+		return err
+	}
+	if s.device != nil && (link == nil || link.Attrs().Index != s.link.Attrs().Index) {
+		s.closeDevice()
+	}
+	if err := checkRange(link, s.config.AliasRange); err != nil {
+		return err
+	}
+
+	lanes := s.lanes()
+	if s.device == nil {
+		lanes, err = s.rules.readLanes()
+		if err != nil {
+			return err
+		}
+	}
+	if err := s.rules.ensure(*s.config, lanes); err != nil {
+		return err
+	}
+	if s.device == nil {
+		if err := s.openDevice(lanes); err != nil {
+			return err
+		}
+	}
+	if err := configureLink(s.link, *s.config); err != nil {
+		return fmt.Errorf("configuring interface %s on UDP port %d: %w", s.options.Name, tunnel.Port, err)
+	}
+	return cmp.Or(s.rules.update(s.lanes()), s.listen(), checkRoutes(s.link, *s.config))
+}
+
+func (s *Server) openDevice(lanes map[netip.Prefix]int) (err error) {
+	var peers []wgtypes.Peer
+	if s.options.Userspace {
+		s.device, err = openUserspace(s.options.Name, s.options.Logger)
+	} else {
+		s.device, peers, err = openKernel(s.options.Name)
+	}
+	if err != nil {
+		return err
+	}
+	s.link, err = netlink.LinkByName(s.options.Name)
+	if err != nil {
+		s.closeDevice()
+		return fmt.Errorf("reading interface %s: %w", s.options.Name, err)
+	}
+
+	s.tenants = map[netip.Prefix]*tenant{}
+	for block, spec := range s.specs {
+		s.tenants[block] = newTenant(spec)
+		s.tenants[block].selected = lanes[block]
+	}
+	var unknown []wgtypes.PeerConfig
+	for _, peer := range peers {
+		if !s.adopt(peer) {
+			unknown = append(unknown, wgtypes.PeerConfig{PublicKey: peer.PublicKey, Remove: true})
+		}
+	}
+	if err := s.write(wgtypes.Config{Peers: unknown}); err != nil {
+		return err
+	}
+	return s.syncPeers()
+}
+
+// adopt finds a peer's tenant by its ping address.
+func (s *Server) adopt(peer wgtypes.Peer) bool {
+	for _, allowed := range peer.AllowedIPs {
+		prefix := prefixOf(&allowed)
+		if t := s.tenants[tunnel.BlockOf(prefix.Addr())]; t != nil && prefix.IsSingleIP() {
+			return t.adopt(peer, prefix.Addr())
+		}
+	}
+	return false
+}
+
+func (s *Server) syncPeers() error {
+	var removals, additions []wgtypes.PeerConfig
+	for block, t := range s.tenants {
+		if spec, ok := s.specs[block]; !ok || spec.Namespace != t.namespace {
+			removed, _ := t.setKeys([tunnel.Lanes][]tunnel.Key{})
+			removals = append(removals, removed...)
+			delete(s.tenants, block)
+			s.changed = true
+		}
+	}
+	for block, spec := range s.specs {
+		if s.tenants[block] == nil {
+			s.tenants[block] = newTenant(spec)
+		}
+		removed, added := s.tenants[block].setKeys(spec.Keys)
+		removals = append(removals, removed...)
+		additions = append(additions, added...)
+	}
+	return s.write(wgtypes.Config{PrivateKey: &s.config.PrivateKey, Peers: append(removals, additions...)})
+}
+
+// write closes the device after a failure, because its state is then unknown.
+func (s *Server) write(config wgtypes.Config) error {
+	if err := s.device.Configure(config); err != nil {
+		s.closeDevice()
+		return fmt.Errorf("configuring WireGuard: %w", err)
+	}
+	return nil
+}
+
+func (s *Server) closeDevice() {
+	if s.device != nil {
+		s.device.Close()
+		s.changed = true
+	}
+	s.device, s.link, s.tenants = nil, nil, nil
+	s.closeSocket()
+}
+
+func (s *Server) closeSocket() {
+	if s.socket != nil {
+		_ = s.socket.Close()
+		s.socket = nil
+	}
+}
+
+func (s *Server) lanes() map[netip.Prefix]int {
+	lanes := make(map[netip.Prefix]int, len(s.tenants))
+	for block, t := range s.tenants {
+		lanes[block] = t.selected
+	}
+	return lanes
+}
+
+func (s *Server) listen() error {
+	const bufferSize = 8 << 20
+	address := net.UDPAddrFromAddrPort(netip.AddrPortFrom(s.config.Address, ping.Port))
+	if s.socket != nil && s.socket.LocalAddr().String() == address.String() {
+		return nil
+	}
+	s.closeSocket()
+	socket, err := net.ListenUDP("udp4", address)
+	if err != nil {
+		return fmt.Errorf("opening the socket for pings: %w", err)
+	}
+	if raw, err := socket.SyscallConn(); err == nil {
+		// This fails in a user namespace, where the defaults must do.
+		_ = raw.Control(func(fd uintptr) {
+			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, bufferSize)
+			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, bufferSize)
+		})
+	}
+	s.socket = socket
+	go s.readReplies(socket)
+	return nil
+}
+
+func (s *Server) readReplies(socket *net.UDPConn) {
+	buffer := make([]byte, 64)
+	for {
+		n, from, err := socket.ReadFromUDPAddrPort(buffer)
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil {
+			continue
+		}
+		if reply, ok := ping.DecodeReply(buffer[:n]); ok {
+			s.mu.Lock()
+			if t := s.tenants[tunnel.BlockOf(from.Addr())]; t != nil {
+				t.receive(from.Addr(), reply)
+			}
+			s.mu.Unlock()
+		}
+	}
+}
 
 // Run pings connectors and repairs the host's state until ctx ends. It leaves that state in place.
-func (s *Server) Run(ctx context.Context) error { <-ctx.Done(); return nil }
+// Only Remove has an effect afterward.
+func (s *Server) Run(ctx context.Context) error {
+	ticker := time.NewTicker(tickInterval)
+	defer ticker.Stop()
+	for count := 0; ; count++ {
+		select {
+		case <-ticker.C:
+			s.mu.Lock()
+			s.repair(count)
+			s.tick()
+			s.unlock()
+		case <-ctx.Done():
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			tenants := s.tenants // A final status report must not show an outage.
+			s.closeDevice()
+			s.rules.conn.Close()
+			s.tenants, s.stopped = tenants, true
+			return nil
+		}
+	}
+}
+
+func (s *Server) repair(count int) {
+	due := count%repairInterval == 0
+	switch {
+	case s.config == nil:
+	case s.rules.modified(), s.err == nil && due && checkRoutes(s.link, *s.config) != nil:
+		s.options.Logger.Warn("repairing the tunnel's interface or nftables table, which another program changed")
+		s.repairs.Inc()
+		s.setErr(s.setUp())
+	case s.err != nil && due:
+		s.setErr(s.setUp())
+	}
+}
+
+func (s *Server) tick() {
+	if s.socket == nil {
+		return
+	}
+	// Steering comes first, because a ping tells a draining connector that it is no longer selected.
+	if err := s.steer(); err != nil {
+		s.setErr(err)
+		return
+	}
+
+	_ = s.socket.SetWriteDeadline(time.Now().Add(time.Second))
+	send := func(to netip.Addr, request ping.Request) {
+		request.Spread = min(time.Duration(len(s.tenants))*spreadPerTenant, maxSpread)
+		_, _ = s.socket.WriteToUDPAddrPort(request.Encode(), netip.AddrPortFrom(to, ping.Port)) // A failure counts as loss.
+	}
+	for _, t := range s.tenants {
+		t.tick(send)
+	}
+}
+
+func (s *Server) steer() error {
+	var routes []wgtypes.PeerConfig
+	moved := false
+	for _, t := range s.tenants {
+		previous := t.selected
+		routes = append(routes, t.steer()...)
+		if t.selected != previous {
+			moved = true
+			s.options.Logger.Info("new connections use the other connector", "namespace", t.namespace, "lane", t.selected)
+			if t.lanes[previous].state == ping.Serving {
+				s.failovers.Inc()
+			}
+		}
+		if reachable := [...]bool{t.lanes[0].reachable(), t.lanes[1].reachable()}; reachable != t.reported {
+			t.reported = reachable
+			s.changed = true
+		}
+	}
+	if len(routes) > 0 {
+		if err := s.write(wgtypes.Config{Peers: routes}); err != nil {
+			return err
+		}
+	}
+	if moved {
+		return s.rules.update(s.lanes())
+	}
+	return nil
+}
+
+// Err returns the reason why the latest configuration is not in effect, or nil.
+func (s *Server) Err() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.err
+}
 
 // Unreachable returns the lanes that do not answer, or have not answered yet, by namespace.
-func (s *Server) Unreachable() map[string][]int { return nil }
+func (s *Server) Unreachable() map[string][]int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	unreachable := map[string][]int{}
+	for lane := range tunnel.Lanes {
+		for _, namespace := range s.refused {
+			unreachable[namespace] = append(unreachable[namespace], lane)
+		}
+		for block, spec := range s.specs {
+			if t := s.tenants[block]; t == nil || !t.reported[lane] {
+				unreachable[spec.Namespace] = append(unreachable[spec.Namespace], lane)
+			}
+		}
+	}
+	return unreachable
+}
 
 // Remove deletes what this or an earlier process has added to the host. Configure may follow.
-func (s *Server) Remove() error { return nil }
+// It succeeds without privileges if there is no interface.
+func (s *Server) Remove() error {
+	s.mu.Lock()
+	defer s.unlock()
+	s.changed = s.config != nil
+	s.closeDevice()
+	s.config, s.specs, s.refused, s.err = nil, nil, nil, nil
+	if err := deleteLink(s.options.Name, "wireguard", "tuntap"); err != nil {
+		return err
+	}
+	return s.rules.remove()
+}

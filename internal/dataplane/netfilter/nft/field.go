@@ -112,6 +112,12 @@ func TransportProtocol() Field { return metadata(expr.MetaKeyL4PROTO, 1) }
 // InputInterface is `iif`. It is 0 for the packets that this host sends.
 func InputInterface() Field { return metadata(expr.MetaKeyIIF, 4) }
 
+// InputName is `iifname`, padded with zeros.
+func InputName() Field { return metadata(expr.MetaKeyIIFNAME, unix.IFNAMSIZ) }
+
+// OutputName is `oifname`, padded with zeros.
+func OutputName() Field { return metadata(expr.MetaKeyOIFNAME, unix.IFNAMSIZ) }
+
 // OutputInterface is `oif`.
 func OutputInterface() Field { return metadata(expr.MetaKeyOIF, 4) }
 

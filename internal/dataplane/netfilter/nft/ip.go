@@ -106,13 +106,30 @@ func SetHopLimit(value Field) Rule {
 }
 
 // SetDestination rewrites one packet, unlike DNAT.
-func (ip IP) SetDestination(address Field) Rule {
-	write := writeEndpoint(unix.NFT_PAYLOAD_NETWORK_HEADER, ip.DestinationOffset, ip.AddressLen)
+func (ip IP) SetDestination(address Field) Rule { return ip.setAddress(ip.DestinationOffset, address) }
+
+// SetSource rewrites one packet, unlike SNAT.
+func (ip IP) SetSource(address Field) Rule { return ip.setAddress(ip.SourceOffset, address) }
+
+func (ip IP) setAddress(offset uint32, address Field) Rule {
+	write := writeEndpoint(unix.NFT_PAYLOAD_NETWORK_HEADER, offset, ip.AddressLen)
 	if ip.Is4() {
 		write.attrs.U32(unix.NFTA_PAYLOAD_CSUM_TYPE, unix.NFT_PAYLOAD_CSUM_INET)
 		write.attrs.U32(unix.NFTA_PAYLOAD_CSUM_OFFSET, ipv4ChecksumOffset)
 	}
 	return address.then(write)
+}
+
+// ClearDontFragment lets routers fragment an IPv4 packet.
+func ClearDontFragment() Rule {
+	const flagsOffset = 6
+	word := NetworkHeader(flagsOffset, 2).Masked(0xbf, 0xff)
+	return word.then(writeWord(expr.PayloadBaseNetworkHeader, flagsOffset, ipv4ChecksumOffset))
+}
+
+// SNAT translates the connection's source address.
+func (ip IP) SNAT(to Field) Rule {
+	return to.then(&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(ip.Family), RegAddrMin: firstRegister})
 }
 
 // DNAT translates the connection's destination. to is an address, or an address followed by a port.

@@ -1,0 +1,75 @@
+package connector
+
+import (
+	"net/netip"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/tunnel"
+)
+
+func publish(table *targets, address string) {
+	table.setBlock(netip.MustParsePrefix("240.1.0.0/16"))
+	table.set(tunnel.Targets{2: {Address: netip.MustParseAddr(address), TCP: []uint16{80}, UDP: []uint16{53}}})
+}
+
+func TestOnlyPublishedTargetsAreFound(t *testing.T) {
+	table := newTargets()
+	publish(table, "10.0.0.1")
+	for alias, want := range map[string]bool{
+		"240.1.0.2:80": true, "240.1.128.2:80": true,
+		"240.1.0.2:53": false, "240.1.0.3:80": false, "240.2.0.2:80": false, "10.0.0.1:80": false,
+	} {
+		if _, got := table.find(lb.TCP, netip.MustParseAddrPort(alias)); got != want {
+			t.Errorf("find(%s) = %t", alias, got)
+		}
+	}
+	for _, address := range []string{"127.0.0.1", "::", "169.254.169.254", "::ffff:168.63.129.16", "fd00:ec2::254", "224.0.0.1"} {
+		publish(table, address)
+		if _, found := table.find(lb.TCP, netip.MustParseAddrPort("240.1.0.2:80")); found {
+			t.Errorf("%s would be dialed", address)
+		}
+	}
+}
+
+func TestLateTargetIsAwaited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := newTargets()
+		time.AfterFunc(publishTimeout*3/2, func() { publish(table, "10.0.0.1") })
+		for _, want := range []bool{false, true} {
+			if _, got := table.await(t.Context(), lb.TCP, netip.MustParseAddrPort("240.1.0.2:80")); got != want {
+				t.Errorf("await = %t", got)
+			}
+		}
+	})
+}
+
+func TestFullGateAnswersOnlyForListeningTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := &gate{slots: make(chan struct{}, 1)}
+		first, second := g.enter(), g.enter()
+		g.accepted.Add(1)
+		if third := g.enter(); first != dialFirst || second != ignore || third != answerFirst {
+			t.Errorf("orders: %d, %d, %d", first, second, third)
+		}
+	})
+}
+
+func TestLoansStayWithinBudget(t *testing.T) {
+	var free atomic.Int64
+	free.Store(sendBudget)
+	for range defaultMaxConnections {
+		(&loan{free: &free}).grow(maxBuffer)
+	}
+	if free.Load() < 0 {
+		t.Errorf("%d bytes are free", free.Load())
+	}
+}
+
+func FuzzLinkSurvivesAnyTCPHeader(f *testing.F) {
+	f.Add([]byte{12: 0xf0, 13: 2, 20: 9, 21: 0, 22: 2, 23: 4})
+	f.Fuzz(func(_ *testing.T, segment []byte) { clampMSS(segment, 20) })
+}

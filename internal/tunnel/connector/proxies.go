@@ -1,0 +1,285 @@
+package connector
+
+import (
+	"context"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"golang.zx2c4.com/wireguard/device"
+	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+
+	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/tunnel/ping"
+	"fairlead.dev/fairlead/internal/wake"
+)
+
+const (
+	// These durations start when a ping is due.
+	repairAfter       = 750 * time.Millisecond
+	disconnectedAfter = 5 * time.Second
+
+	greetInterval = 400 * time.Millisecond
+	// resolveInterval gives each address of a name the time for one handshake.
+	resolveInterval = 6 * time.Second
+	resolveTimeout  = 15 * time.Second
+	// newPortAfter ends a broken NAT mapping, which the retries would keep alive.
+	newPortAfter = 30 * time.Second
+)
+
+// proxy is the state of one tunnel. Each of the proxy's keys is a WireGuard peer.
+type proxy struct {
+	tunnel.Proxy
+	// active is the key in use, which gets the proxy's addresses.
+	active   tunnel.Key
+	received map[tunnel.Key]uint64
+
+	request                   ping.Request
+	pinged, greeted, lookedUp time.Time
+	connected                 bool
+	// phase is this connector's place in Request.Spread, from 0 to 1.
+	phase float64
+
+	resolving bool
+	lookups   int
+	// resolved is the result of the last lookup, and applied is what the peers have.
+	resolved, applied *net.UDPAddr
+}
+
+func (p *proxy) overdue(now time.Time) time.Duration {
+	return now.Sub(p.pinged.Add(p.request.Interval))
+}
+
+func (p *proxy) route() wgtypes.PeerConfig {
+	var ranges []netip.Prefix
+	for lane := range tunnel.Lanes {
+		ranges = append(ranges, tunnel.BothForms(netip.PrefixFrom(tunnel.OnLane(p.Address, lane), 32))...)
+	}
+	return tunnel.RouteTo(p.active, ranges...)
+}
+
+// follow activates another key if that has authenticated something, and reports whether it did.
+func (p *proxy) follow(received map[tunnel.Key]uint64) bool {
+	previous := p.active
+	for _, key := range p.Keys {
+		if key != previous && received[key] > p.received[key] {
+			p.active = key
+		}
+	}
+	p.received = received
+	return p.active != previous
+}
+
+// setProxies returns the changes to the peers. An invalid proxy affects only itself.
+func (c *Connector) setProxies(specs []tunnel.Proxy) (peers []wgtypes.PeerConfig) {
+	previous := c.proxies
+	obsolete := map[tunnel.Key]bool{}
+	for _, p := range previous {
+		for _, key := range p.Keys {
+			obsolete[key] = true
+		}
+	}
+
+	c.proxies = nil
+	for _, spec := range specs {
+		if !spec.Address.Is4() || len(spec.Keys) == 0 {
+			c.logger.Warn("ignoring a proxy without a tunnel address or key", "proxy", spec.Name)
+			continue
+		}
+		p := &proxy{phase: rand.Float64()}
+		if i := slices.IndexFunc(previous, func(p *proxy) bool { return p.Name == spec.Name }); i >= 0 {
+			p = previous[i]
+			previous = slices.Delete(previous, i, i+1)
+		} else {
+			c.metrics.connected.WithLabelValues(spec.Name).Set(0)
+		}
+		if spec.Endpoint != p.Endpoint {
+			p.lookedUp, p.lookups = time.Time{}, 0
+		}
+		if !slices.Equal(spec.Keys, p.Keys) {
+			p.applied = nil
+		}
+		if !slices.Contains(spec.Keys, p.active) {
+			p.active = spec.Keys[0]
+		}
+		p.Proxy = spec
+		p.Keys = slices.Clone(spec.Keys)
+		c.proxies = append(c.proxies, p)
+
+		for _, key := range p.Keys {
+			delete(obsolete, key)
+			peers = append(peers, wgtypes.PeerConfig{PublicKey: key})
+		}
+		peers = append(peers, p.route())
+	}
+
+	for _, p := range previous {
+		c.metrics.connected.DeleteLabelValues(p.Name)
+	}
+	for key := range obsolete {
+		peers = append(peers, wgtypes.PeerConfig{PublicKey: key, Remove: true})
+	}
+	return peers
+}
+
+// maintain follows the proxies' keys, and repairs the tunnels whose pings have stopped.
+func (c *Connector) maintain(ctx context.Context) error {
+	c.deviceMu.Lock()
+	defer c.deviceMu.Unlock()
+	received, err := c.device.Received()
+	if err != nil {
+		return err
+	}
+	plan := c.plan(ctx, received, time.Now())
+	if plan.config.ListenPort != nil || len(plan.config.Peers) > 0 {
+		if err := c.device.Configure(plan.config); err != nil {
+			return err
+		}
+	}
+
+	for _, key := range plan.handshakes {
+		if peer := c.device.LookupPeer(device.NoisePublicKey(key)); peer != nil {
+			peer.FlushStagedPackets()
+			_ = peer.SendHandshakeInitiation(false) // The device logs errors, and sends one every 5 seconds at most.
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range plan.greetings {
+		c.greet(p)
+	}
+	return nil
+}
+
+type repairPlan struct {
+	config wgtypes.Config
+	// A greeting is enough if a NAT mapping has changed. A proxy that has lost its sessions needs a handshake.
+	greetings  []*proxy
+	handshakes []tunnel.Key
+}
+
+func (c *Connector) plan(ctx context.Context, received map[tunnel.Key]uint64, now time.Time) (plan repairPlan) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now.Sub(c.portUsable) > newPortAfter {
+		c.portUsable = now
+		plan.config.ListenPort = new(0)
+	}
+
+	for _, p := range c.proxies {
+		overdue := p.overdue(now)
+		silent := overdue > repairAfter
+		c.setConnected(p, overdue < disconnectedAfter)
+		if !p.resolving && (p.lookedUp.IsZero() || silent && now.Sub(p.lookedUp) > resolveInterval) {
+			p.resolving, p.lookedUp = true, now
+			go c.resolve(ctx, p, p.Endpoint)
+		}
+
+		changed := p.follow(received)
+		if changed {
+			plan.config.Peers = append(plan.config.Peers, p.route())
+		}
+		if p.applied != p.resolved {
+			p.applied, changed = p.resolved, true
+			for _, key := range p.Keys {
+				plan.config.Peers = append(plan.config.Peers, wgtypes.PeerConfig{PublicKey: key, Endpoint: p.resolved})
+			}
+		}
+
+		if p.applied != nil && (changed || silent && now.Sub(p.greeted) > greetInterval) {
+			p.greeted = now
+			plan.greetings = append(plan.greetings, p)
+			if overdue > repairAfter+time.Duration(p.phase*float64(p.request.Spread)) {
+				plan.handshakes = append(plan.handshakes, p.Keys...)
+			}
+		}
+	}
+	return plan
+}
+
+func (c *Connector) setConnected(p *proxy, connected bool) {
+	if connected == p.connected {
+		return
+	}
+	p.connected = connected
+	if connected {
+		c.logger.Info("connected to a proxy", "proxy", p.Name, "endpoint", p.Endpoint)
+		c.metrics.connected.WithLabelValues(p.Name).Set(1)
+	} else {
+		c.logger.Warn("a proxy's pings have stopped", "proxy", p.Name, "endpoint", p.Endpoint)
+		c.metrics.connected.WithLabelValues(p.Name).Set(0)
+	}
+}
+
+// resolve keeps the previous address if the lookup fails.
+func (c *Connector) resolve(ctx context.Context, p *proxy, endpoint string) {
+	addresses, err := lookUp(ctx, endpoint)
+	if err != nil && ctx.Err() == nil {
+		c.logger.Warn("failed to resolve a proxy's endpoint", "endpoint", endpoint, "error", err)
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p.resolving = false
+	if len(addresses) > 0 && endpoint == p.Endpoint {
+		p.resolved = net.UDPAddrFromAddrPort(addresses[p.lookups%len(addresses)])
+		p.lookups++
+	}
+	wake.Signal(c.wakeup)
+}
+
+func lookUp(ctx context.Context, endpoint string) (addresses []netip.AddrPort, err error) {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	host, service, err := net.SplitHostPort(endpoint)
+	if err != nil {
+		return nil, err
+	}
+	port, err := net.DefaultResolver.LookupPort(ctx, "udp", service)
+	if err != nil {
+		return nil, err
+	}
+	hosts, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	for _, a := range hosts {
+		// A zone is arbitrary text, which must not reach the device's configuration.
+		addresses = append(addresses, netip.AddrPortFrom(a.Unmap().WithZone(""), uint16(port)))
+	}
+	slices.SortFunc(addresses, netip.AddrPort.Compare)
+	return addresses, err
+}
+
+// announce advances the state, which never goes back, and tells the proxies.
+func (c *Connector) announce(state ping.State) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.state = max(c.state, state)
+	for _, p := range c.proxies {
+		if p.resolved != nil {
+			c.greet(p)
+		}
+	}
+}
+
+func (c *Connector) greet(p *proxy) {
+	reply := ping.Reply{State: c.state, Unsolicited: true}
+	for slot := range ping.Slots {
+		c.link.sendPing(ping.Address(c.config.Block, c.config.Lane, slot), netip.AddrPortFrom(p.Address, ping.Port), reply)
+	}
+}
+
+func (c *Connector) answerPing(from netip.AddrPort, to netip.Addr, request ping.Request) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.config.Block.Contains(to) || tunnel.LaneOf(to) != c.config.Lane {
+		return
+	}
+	for _, p := range c.proxies {
+		if p.Address == from.Addr() {
+			p.request, p.pinged, p.lookups = request, time.Now(), 0
+			c.portUsable = p.pinged
+			c.link.sendPing(to, from, ping.Reply{State: c.state})
+		}
+	}
+}

@@ -1,0 +1,276 @@
+package connector
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"gvisor.dev/gvisor/pkg/tcpip"
+	"gvisor.dev/gvisor/pkg/tcpip/stack"
+	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
+	"gvisor.dev/gvisor/pkg/waiter"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const (
+	// maxHalfOpen limits the connections to one target whose clients have sent only a SYN.
+	maxHalfOpen = 32
+	// maxWaiting limits the SYNs that wait for one target, and those that wait for any unpublished one.
+	maxWaiting = 512
+	// maxHandshakes limits the unacknowledged SYN-ACKs. The oldest makes room for a new one.
+	maxHandshakes = 2048
+	maxRequests   = 2 * maxHandshakes
+
+	dialTimeout      = 5 * time.Second
+	handshakeTimeout = 5 * time.Second
+	keepaliveCount   = 4
+	keepaliveRetry   = 15 * time.Second
+	targetKeepalive  = time.Minute
+	clientKeepalive  = 5 * time.Minute
+)
+
+// gate counts the unfinished handshakes of one target.
+type gate struct {
+	// slots has an element for each connection to the target that precedes its client's ACK.
+	slots chan struct{}
+	// accepted is the number of those that the target has accepted.
+	accepted, waiting atomic.Int32
+	// users is guarded by tcpForwarder.mu.
+	users int
+}
+
+type order int
+
+const (
+	// dialFirst answers a SYN only after the target has, so that health checks test the target.
+	dialFirst order = iota
+	// answerFirst lets real clients pass a SYN flood, once the target has shown that it listens.
+	answerFirst
+	ignore
+)
+
+// enter takes a slot if it returns dialFirst.
+func (g *gate) enter() order {
+	const poll = 50 * time.Millisecond
+	defer g.waiting.Add(-1)
+	if g.waiting.Add(1) > maxWaiting {
+		return ignore
+	}
+	for range dialTimeout / poll {
+		if len(g.slots) == cap(g.slots) && g.accepted.Load() > 0 {
+			return answerFirst
+		}
+		select {
+		case g.slots <- struct{}{}:
+			return dialFirst
+		case <-time.After(poll):
+		}
+	}
+	return ignore
+}
+
+type tcpForwarder struct {
+	stack   *stack.Stack
+	targets *targets
+	metrics *metrics
+	limit   int64
+	// cancel resets all connections.
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	// open counts the sockets to targets, and early the SYNs for unpublished ones.
+	open, early           atomic.Int64
+	sendFree, receiveFree atomic.Int64
+	scratch               scratchPool
+
+	mu    sync.Mutex
+	gates map[netip.AddrPort]*gate
+	// handshakes has the timer that aborts each handshake, oldest first.
+	handshakes list.List
+}
+
+func newTCPForwarder(s *stack.Stack, targets *targets, metrics *metrics, limit int) *tcpForwarder {
+	f := &tcpForwarder{stack: s, targets: targets, metrics: metrics, limit: int64(limit), gates: map[netip.AddrPort]*gate{}}
+	f.ctx, f.cancel = context.WithCancel(context.Background())
+	f.sendFree.Store(sendBudget)
+	f.receiveFree.Store(receiveBudget)
+	s.SetTransportProtocolHandler(tcp.ProtocolNumber, tcp.NewForwarder(s, baseReceiveBuffer, maxRequests, f.handle).HandlePacket)
+	return f
+}
+
+func (f *tcpForwarder) handle(request *tcp.ForwarderRequest) {
+	target, ok := f.find(flowOf(request.ID()).alias)
+	if !ok {
+		f.metrics.unpublished.Inc()
+		request.Complete(true)
+		return
+	}
+	g := f.useGate(target)
+	defer f.releaseGate(target, g)
+
+	r := &relay{forwarder: f}
+	var err error
+	switch g.enter() {
+	case ignore:
+		f.metrics.overLimit.Inc()
+		request.Complete(false)
+		return
+	case dialFirst:
+		defer func() { <-g.slots }()
+		r.target, err = f.dial(target)
+		if err != nil {
+			request.Complete(true)
+			return
+		}
+		g.accepted.Add(1)
+		defer g.accepted.Add(-1)
+		r.client = f.answer(request, &r.events)
+		if r.client == nil {
+			reset(r.target)
+			f.open.Add(-1)
+			return
+		}
+	case answerFirst:
+		r.client = f.answer(request, &r.events)
+		if r.client == nil {
+			return
+		}
+		r.target, err = f.dial(target)
+		if err != nil {
+			r.client.Abort()
+			r.client.Close()
+			return
+		}
+	}
+
+	// A new goroutine has a smaller stack.
+	go func() {
+		f.metrics.connections.Inc()
+		r.run()
+		f.metrics.connections.Dec()
+		f.open.Add(-1)
+	}()
+}
+
+func (f *tcpForwarder) find(alias netip.AddrPort) (netip.AddrPort, bool) {
+	defer f.early.Add(-1)
+	if f.early.Add(1) > maxWaiting {
+		return f.targets.find(lb.TCP, alias)
+	}
+	return f.targets.await(f.ctx, lb.TCP, alias)
+}
+
+func (f *tcpForwarder) useGate(target netip.AddrPort) *gate {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.gates[target] == nil {
+		f.gates[target] = &gate{slots: make(chan struct{}, maxHalfOpen)}
+	}
+	f.gates[target].users++
+	return f.gates[target]
+}
+
+func (f *tcpForwarder) releaseGate(target netip.AddrPort, g *gate) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	g.users--
+	if g.users == 0 {
+		delete(f.gates, target)
+	}
+}
+
+// answer completes a request, and returns nil if the client does not finish its handshake.
+func (f *tcpForwarder) answer(request *tcp.ForwarderRequest, events *waiter.Queue) tcpip.Endpoint {
+	defer request.Complete(false)
+	id := request.ID()
+	timer := time.AfterFunc(handshakeTimeout, func() {
+		found := f.stack.FindTransportEndpoint(networkOf(addressOf(id.LocalAddress)), tcp.ProtocolNumber, id, nic)
+		if endpoint, ok := found.(*tcp.Endpoint); ok && endpoint.EndpointState() == tcp.StateSynRecv {
+			endpoint.Abort()
+		}
+	})
+	defer timer.Stop()
+
+	f.mu.Lock()
+	element := f.handshakes.PushBack(timer)
+	if f.handshakes.Len() > maxHandshakes {
+		f.handshakes.Remove(f.handshakes.Front()).(*time.Timer).Reset(0)
+	}
+	f.mu.Unlock()
+	client, err := request.CreateEndpoint(events)
+	f.mu.Lock()
+	f.handshakes.Remove(element)
+	f.mu.Unlock()
+	if err != nil {
+		f.metrics.unacknowledged.Inc()
+		return nil
+	}
+
+	// Nothing else ends the connections that a proxy has forgotten. These options cannot fail.
+	_ = client.SetSockOpt(new(tcpip.KeepaliveIdleOption(clientKeepalive)))
+	_ = client.SetSockOpt(new(tcpip.KeepaliveIntervalOption(keepaliveRetry)))
+	_ = client.SetSockOptInt(tcpip.KeepaliveCountOption, keepaliveCount)
+	client.SocketOptions().SetKeepAlive(true)
+	client.SocketOptions().SetSendBufferSize(baseSendBuffer, true)
+	return client
+}
+
+// dial counts the connection in f.open if it succeeds.
+func (f *tcpForwarder) dial(target netip.AddrPort) (*net.TCPConn, error) {
+	if f.open.Add(1) > f.limit {
+		f.open.Add(-1)
+		f.metrics.overLimit.Inc()
+		return nil, errors.New("too many connections")
+	}
+	conn, err := dialTCP(f.ctx, target)
+	if err != nil {
+		f.open.Add(-1)
+		f.metrics.dialFailed.Inc()
+	}
+	return conn, err
+}
+
+// dialTCP chooses the source port itself, because Linux then reuses ports in TIME_WAIT. Otherwise a
+// target could get only 470 connections per second, and a restricted Pod cannot set tcp_tw_reuse.
+func dialTCP(ctx context.Context, target netip.AddrPort) (*net.TCPConn, error) {
+	const attempts, firstPort = 16, 1024
+	dialer := net.Dialer{
+		Timeout:         dialTimeout,
+		Control:         setSocketOptions,
+		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: targetKeepalive, Interval: keepaliveRetry, Count: keepaliveCount},
+	}
+	for attempt := 1; ; attempt++ {
+		dialer.LocalAddr = &net.TCPAddr{Port: firstPort + rand.N(1<<16-firstPort)}
+		conn, err := dialer.DialContext(ctx, "tcp", target.String())
+		if err == nil {
+			return conn.(*net.TCPConn), nil
+		}
+		if taken := errors.Is(err, unix.EADDRNOTAVAIL) || errors.Is(err, unix.EADDRINUSE); !taken || attempt == attempts {
+			return nil, err
+		}
+	}
+}
+
+// setSocketOptions also limits the kernel's buffers, which count toward the Pod's memory. Targets are near.
+func setSocketOptions(_, _ string, socket syscall.RawConn) error {
+	const receiveBuffer, unsentBytes = 128 << 10, 32 << 10
+	return socket.Control(func(fd uintptr) {
+		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
+		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, receiveBuffer)
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, unsentBytes)
+	})
+}
+
+func reset(conn *net.TCPConn) {
+	_ = conn.SetLinger(0)
+	_ = conn.Close()
+}

@@ -1,0 +1,244 @@
+package connector
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"gvisor.dev/gvisor/pkg/buffer"
+	"gvisor.dev/gvisor/pkg/tcpip"
+	"gvisor.dev/gvisor/pkg/tcpip/checksum"
+	"gvisor.dev/gvisor/pkg/tcpip/header"
+	"gvisor.dev/gvisor/pkg/tcpip/stack"
+
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/tunnel"
+)
+
+const (
+	flowTimeout = 5 * time.Minute
+	// maxEarlyDatagrams limits the datagrams that wait for their target to be published.
+	maxEarlyDatagrams = 64
+)
+
+type flowID struct{ proxy, alias netip.AddrPort }
+
+func flowOf(id stack.TransportEndpointID) flowID {
+	return flowID{
+		proxy: netip.AddrPortFrom(addressOf(id.RemoteAddress), id.RemotePort),
+		alias: netip.AddrPortFrom(addressOf(id.LocalAddress), id.LocalPort),
+	}
+}
+
+type flow struct {
+	flowID
+	target  netip.AddrPort
+	conn    *net.UDPConn
+	used    time.Time
+	element *list.Element
+}
+
+// udpForwarder gives each flow a socket. The stack only fragments and reassembles, and buffers nothing.
+type udpForwarder struct {
+	stack   *stack.Stack
+	targets *targets
+	metrics *metrics
+	limit   int
+	early   chan struct{}
+	scratch scratchPool
+
+	mu sync.Mutex
+	// flows is nil after close.
+	flows map[flowID]*flow
+	// byUse starts with the flow that has been idle for longest.
+	byUse list.List
+}
+
+func newUDPForwarder(s *stack.Stack, targets *targets, metrics *metrics, limit int) *udpForwarder {
+	u := &udpForwarder{
+		stack: s, targets: targets, metrics: metrics, limit: limit,
+		early: make(chan struct{}, maxEarlyDatagrams),
+		flows: map[flowID]*flow{},
+	}
+	s.SetTransportProtocolHandler(header.UDPProtocolNumber, u.handle)
+	return u
+}
+
+func (u *udpForwarder) handle(endpoints stack.TransportEndpointID, packet *stack.PacketBuffer) bool {
+	payload := packet.Data().AsRange().ToSlice()
+	// Clients share the proxy's address, so reassembly can mix up their fragments.
+	udp := header.UDP(packet.TransportHeader().Slice())
+	mayBeReassembled := packet.Size() > maxTCPPacket && udp.Checksum() != 0
+	if mayBeReassembled && !udp.IsChecksumValid(endpoints.RemoteAddress, endpoints.LocalAddress, checksum.Checksum(payload, 0)) {
+		return true
+	}
+
+	id := flowOf(endpoints)
+	if target, ok := u.targets.find(lb.UDP, id.alias); ok {
+		u.forward(id, target, payload)
+		return true
+	}
+	select {
+	case u.early <- struct{}{}:
+		go u.forwardLater(id, payload)
+	default:
+		u.metrics.unpublished.Inc()
+	}
+	return true
+}
+
+func (u *udpForwarder) forwardLater(id flowID, payload []byte) {
+	defer func() { <-u.early }()
+	target, ok := u.targets.await(context.Background(), lb.UDP, id.alias)
+	if !ok {
+		u.metrics.unpublished.Inc()
+		u.refuse(id)
+		return
+	}
+	u.forward(id, target, payload)
+}
+
+// forward does not wait for room in the socket, which would stall the whole tunnel.
+func (u *udpForwarder) forward(id flowID, target netip.AddrPort, payload []byte) {
+	f, err := u.open(id, target)
+	if err != nil {
+		u.metrics.dialFailed.Inc()
+		return
+	}
+	raw, err := f.conn.SyscallConn()
+	if err != nil {
+		return
+	}
+	_ = raw.Control(func(fd uintptr) { _, err = unix.Write(int(fd), payload) })
+	if err == nil {
+		u.metrics.uploaded.Add(float64(len(payload)))
+	} else if errors.Is(err, unix.ECONNREFUSED) {
+		u.refuse(id)
+	}
+}
+
+func (u *udpForwarder) open(id flowID, target netip.AddrPort) (*flow, error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	switch f := u.flows[id]; {
+	case u.flows == nil:
+		return nil, net.ErrClosed
+	case f != nil && f.target == target:
+		u.touch(f)
+		return f, nil
+	case f != nil:
+		u.remove(f)
+	case len(u.flows) >= u.limit:
+		u.remove(u.oldest())
+		u.metrics.evicted.Inc()
+	}
+
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(target))
+	if err != nil {
+		return nil, err
+	}
+	f := &flow{flowID: id, target: target, conn: conn, used: time.Now()}
+	f.element = u.byUse.PushBack(f)
+	u.flows[id] = f
+	u.metrics.flows.Inc()
+	go u.relayReplies(f)
+	return f, nil
+}
+
+func (u *udpForwarder) oldest() *flow { return u.byUse.Front().Value.(*flow) }
+
+func (u *udpForwarder) touch(f *flow) {
+	f.used = time.Now()
+	u.byUse.MoveToBack(f.element)
+}
+
+func (u *udpForwarder) remove(f *flow) {
+	delete(u.flows, f.flowID)
+	u.byUse.Remove(f.element)
+	u.metrics.flows.Dec()
+	_ = f.conn.Close()
+}
+
+func (u *udpForwarder) expire(now time.Time) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for len(u.flows) > 0 && now.Sub(u.oldest().used) > flowTimeout {
+		u.remove(u.oldest())
+	}
+}
+
+func (u *udpForwarder) close() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, f := range u.flows {
+		u.remove(f)
+	}
+	u.flows = nil
+}
+
+func (u *udpForwarder) relayReplies(f *flow) {
+	raw, err := f.conn.SyscallConn()
+	if err != nil {
+		return
+	}
+	relayOne := func(fd uintptr) bool {
+		scratch := u.scratch.get()
+		defer u.scratch.put(scratch)
+		n, err := unix.Read(int(fd), scratch[header.UDPMinimumSize:])
+		if err == nil {
+			datagram := scratch[:header.UDPMinimumSize+n]
+			encodeUDP(datagram, f.alias, f.proxy)
+			u.send(f.flowID, header.UDPProtocolNumber, datagram)
+			u.metrics.downloaded.Add(float64(n))
+		} else if errors.Is(err, unix.ECONNREFUSED) {
+			u.refuse(f.flowID)
+		}
+		return !errors.Is(err, unix.EAGAIN)
+	}
+	for !errors.Is(raw.Read(relayOne), net.ErrClosed) {
+		u.mu.Lock()
+		u.touch(f)
+		u.mu.Unlock()
+	}
+}
+
+// refuse sends "port unreachable". It quotes the alias on lane 0, as the proxy's conntrack knows it.
+func (u *udpForwarder) refuse(id flowID) {
+	quoted := udpPacket(id.proxy, netip.AddrPortFrom(tunnel.OnLane(id.alias.Addr(), 0), id.alias.Port()), nil)
+	message := append(make([]byte, header.ICMPv4MinimumSize), quoted...)
+	if id.alias.Addr().Is4() {
+		icmp := header.ICMPv4(message)
+		icmp.SetType(header.ICMPv4DstUnreachable)
+		icmp.SetCode(header.ICMPv4PortUnreachable)
+		icmp.SetChecksum(^checksum.Checksum(icmp, 0))
+		u.send(id, header.ICMPv4ProtocolNumber, icmp)
+		return
+	}
+	icmp := header.ICMPv6(message)
+	icmp.SetType(header.ICMPv6DstUnreachable)
+	icmp.SetCode(header.ICMPv6PortUnreachable)
+	icmp.SetChecksum(transportChecksum(header.ICMPv6ProtocolNumber, stackAddress(id.alias), stackAddress(id.proxy), icmp))
+	u.send(id, header.ICMPv6ProtocolNumber, icmp)
+}
+
+// send sends a UDP or ICMP message to the proxy. Their headers have the same length.
+func (u *udpForwarder) send(id flowID, protocol tcpip.TransportProtocolNumber, message []byte) {
+	route, err := u.stack.FindRoute(nic, stackAddress(id.alias), stackAddress(id.proxy), networkOf(id.alias.Addr()), false)
+	if err != nil {
+		return
+	}
+	defer route.Release()
+	packet := stack.NewPacketBuffer(stack.PacketBufferOptions{
+		ReserveHeaderBytes: int(route.MaxHeaderLength()) + header.UDPMinimumSize,
+		Payload:            buffer.MakeWithData(message[header.UDPMinimumSize:]),
+	})
+	defer packet.DecRef()
+	copy(packet.TransportHeader().Push(header.UDPMinimumSize), message)
+	packet.TransportProtocolNumber = protocol
+	_ = route.WritePacket(stack.NetworkHeaderParams{Protocol: protocol, TTL: ttl}, packet)
+}

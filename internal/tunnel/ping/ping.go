@@ -1,0 +1,88 @@
+// Package ping defines the UDP messages with which proxies monitor connectors inside the tunnel.
+//
+// A proxy routes one address to each of a connector's two keys, and sends Requests to both. WireGuard
+// checks the source of a Reply, so that address proves which key is in use. A connector that has news,
+// or misses the Requests, sends an unsolicited Reply from both addresses, of which one arrives.
+//
+// Receivers ignore trailing bytes, so later versions can add fields.
+package ping
+
+import (
+	"net/netip"
+	"time"
+
+	"fairlead.dev/fairlead/internal/tunnel"
+)
+
+const (
+	// Port is the port at both ends, so that conntrack takes an unsolicited Reply for a reply.
+	Port = 7980
+	// Slots is the number of a connector's keys. Their addresses have the first indexes of its lane.
+	Slots = tunnel.PingIndex + 1
+
+	unit = 100 * time.Millisecond
+)
+
+// Address returns the address of one of a connector's keys.
+func Address(block netip.Prefix, lane, slot int) netip.Addr {
+	return tunnel.OnLane(tunnel.Alias(block, slot), lane)
+}
+
+// Request is a proxy's message. Its durations are at most 25 seconds.
+type Request struct {
+	// Selected means that the proxy sends new connections to this connector.
+	Selected bool
+	// Interval is the time until the next Request.
+	Interval time.Duration
+	// Spread is the period over which connectors distribute their handshakes if the Requests stop.
+	Spread time.Duration
+}
+
+// Encode returns the UDP payload.
+func (r Request) Encode() []byte {
+	return []byte{flag(r.Selected), byte(r.Interval / unit), byte(r.Spread / unit)}
+}
+
+// DecodeRequest is the inverse of Request.Encode.
+func DecodeRequest(b []byte) (Request, bool) {
+	if len(b) < 3 {
+		return Request{}, false
+	}
+	return Request{Selected: b[0] != 0, Interval: time.Duration(b[1]) * unit, Spread: time.Duration(b[2]) * unit}, true
+}
+
+// State is the state of a connector.
+type State byte
+
+// No Reply has the state Unknown.
+const (
+	Unknown State = iota
+	Serving
+	Draining
+	Stopped
+)
+
+// Reply is a connector's message.
+type Reply struct {
+	State State
+	// Unsolicited asks for a Request.
+	Unsolicited bool
+}
+
+// Encode returns the UDP payload.
+func (r Reply) Encode() []byte { return []byte{byte(r.State), flag(r.Unsolicited)} }
+
+// DecodeReply is the inverse of Reply.Encode.
+func DecodeReply(b []byte) (Reply, bool) {
+	if len(b) < 2 || State(b[0]) == Unknown || State(b[0]) > Stopped {
+		return Reply{}, false
+	}
+	return Reply{State: State(b[0]), Unsolicited: b[1] != 0}, true
+}
+
+func flag(set bool) byte {
+	if set {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,276 @@
+package server
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"fairlead.dev/fairlead/internal/dataplane/netfilter"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/tunnel/ping"
+)
+
+// repliesPerSecond limits each connector, because all share the socket for pings.
+const repliesPerSecond = 30
+
+type family struct {
+	nft.IP
+	form            func(netip.Addr) netip.Addr
+	portUnreachable []byte
+	// secondLane has the blocks whose new connections use lane 1.
+	secondLane *nft.Set
+	// sameBlock pairs each block with itself, because a rule cannot compare two fields.
+	sameBlock *nft.Set
+}
+
+func newFamily(ip nft.IP, form func(netip.Addr) netip.Addr, portUnreachable ...byte) family {
+	return family{
+		IP:              ip,
+		form:            form,
+		portUnreachable: portUnreachable,
+		secondLane:      ip.AddressSet("second_lane" + ip.Suffix),
+		sameBlock: &nft.Set{
+			Name:    "same_block" + ip.Suffix,
+			KeyType: nft.Concat(ip.AddressType, ip.AddressType),
+			KeyLen:  2 * ip.AddressLen,
+		},
+	}
+}
+
+// mask returns an address that consists of fill, except for its last 16 bits.
+func (f family) mask(fill byte, last uint16) []byte {
+	return append(bytes.Repeat([]byte{fill}, int(f.AddressLen)-2), nft.Network16(last)...)
+}
+
+func (f family) blockOf(address nft.Field) nft.Field { return address.Masked(f.mask(0xff, 0)...) }
+
+func within(address nft.Field, p netip.Prefix) nft.Rule {
+	return address.Masked(net.CIDRMask(p.Bits(), p.Addr().BitLen())...).Is(p.Addr().AsSlice()...)
+}
+
+// rules is the nftables table.
+type rules struct {
+	conn     nft.Conn
+	table    nft.Table
+	families []family
+
+	// verifier is nil unless the table is intact, and was written for address and aliases.
+	verifier *nft.Verifier
+	address  netip.Addr
+	aliases  netip.Prefix
+	// lanes has the selected lane of each block in the table.
+	lanes map[netip.Prefix]int
+}
+
+func newRules(name string) *rules {
+	return &rules{
+		table:    nft.Table{Family: unix.NFPROTO_INET, Name: name},
+		families: []family{newFamily(nft.IPv4(), tunnel.IPv4, 3, 3), newFamily(nft.IPv6(), tunnel.IPv6, 1, 4)},
+	}
+}
+
+// chains refers to the device by name, so that the rules can precede it.
+func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
+	const laneBit, loopbackIndex, icmpHeaderLen = 0x8000, 1, 8
+	name := make([]byte, unix.IFNAMSIZ)
+	copy(name, r.table.Name)
+	entering, leaving := nft.InputName().Is(name...), nft.OutputName().Is(name...)
+	drop := nft.Join(nft.CountInRule(), nft.Drop())
+
+	arrive := nft.FilterChain("arrive", unix.NF_INET_PRE_ROUTING, netfilter.PriorityTunnelArrive)
+	arrive.Add(entering, nft.Goto("remove_lane"))
+	arrive.Add(nft.InputInterface().Is(nft.Host32(loopbackIndex)...), nft.Accept())
+	removeLane := nft.Chain{Name: "remove_lane"}
+
+	replies := nft.FilterChain("only_replies", unix.NF_INET_PRE_ROUTING, netfilter.PriorityTunnelReplies)
+	replies.Add(nft.InputName().IsNot(name...), nft.Accept())
+	v4 := r.families[0]
+	isPing := func(address nft.Field) nft.Rule {
+		return nft.Join(v4.Match(), address.HasNone(v4.mask(0, laneBit-ping.Slots)...))
+	}
+	isReply := nft.Join(nft.HasState(nft.StateEstablished), nft.IsReply())
+	replies.Add(isPing(v4.Source()), isReply, rates.WithinRate(v4.Source(), repliesPerSecond), nft.Accept())
+	replies.Add(isPing(v4.Source()), drop)
+	replies.Add(isReply, nft.Accept())
+
+	// Otherwise a client would lose its first large datagram, or all of them if it gets no ICMP.
+	fragment := nft.FilterChain("allow_fragments", unix.NF_INET_PRE_ROUTING, netfilter.PriorityTunnelFragment)
+	fragment.Add(v4.Match(), within(v4.Destination(), config.AliasRange), nft.ClearDontFragment())
+
+	// Neighbors and Pods must not route into the tunnel, and no Service of the hub must lead there.
+	mark := nft.ConntrackMark().Masked(nft.Host32(netfilter.ConntrackMarkMask)...)
+	foreign := mark.IsNot(nft.Host32(netfilter.ConntrackMarkMain)...)
+	forward := nft.FilterChain("only_load_balancers", unix.NF_INET_FORWARD, netfilter.PriorityTunnelForward)
+	forward.Add(leaving, foreign, drop)
+
+	// Conntrack remembers the source address, and with it the connection's lane.
+	choose := nft.NATChain("choose_lane", unix.NF_INET_POST_ROUTING, netfilter.PriorityTunnelSNAT)
+	choose.Add(nft.OutputName().IsNot(name...), nft.Accept())
+	choose.Add(nft.HasStatus(nft.StatusDNAT), foreign, drop)
+	choose.Add(isPing(v4.Destination()), v4.SNAT(nft.Constant(config.Address.AsSlice()...)))
+
+	// WireGuard selects a peer by destination. Conntrack never sees the lane there.
+	leave := nft.FilterChain("leave", unix.NF_INET_POST_ROUTING, netfilter.PriorityTunnelLeave)
+	leave.Add(leaving, nft.Goto("add_lane"))
+	leave.Add(nft.OutputInterface().Is(nft.Host32(loopbackIndex)...), nft.Accept())
+	addLane := nft.Chain{Name: "add_lane"}
+
+	for i, f := range r.families {
+		aliases := tunnel.BothForms(config.AliasRange)[i]
+		first, second := f.form(config.Address).AsSlice(), f.form(tunnel.OnLane(config.Address, 1)).AsSlice()
+		withoutLane := f.mask(0xff, laneBit-1)
+
+		arrive.Add(f.Match(), within(f.Destination(), aliases), notBroadcast(f), drop)
+		removeLane.Add(f.Match(), f.Destination().Is(first...), nft.Accept())
+		removeLane.Add(f.Match(), f.Destination().Is(second...), f.SetSource(f.Source().Masked(withoutLane...)), nft.Accept())
+
+		// An ICMP error must not refer to another tenant's connection.
+		quoted := nft.TransportHeader(icmpHeaderLen+f.DestinationOffset, f.AddressLen)
+		replies.Add(f.Match(), nft.IsProtocol(f.ICMP), nft.TransportHeader(0, 2).Is(f.portUnreachable...),
+			nft.HasState(nft.StateRelated), nft.IsReply(),
+			nft.Key(f.blockOf(f.Source()), f.blockOf(quoted)).In(f.sameBlock), nft.Accept())
+
+		choose.Add(f.Match(), f.blockOf(f.Destination()).In(f.secondLane), f.SNAT(nft.Constant(second...)))
+		choose.Add(f.Match(), f.SNAT(nft.Constant(first...)))
+
+		leave.Add(f.Match(), within(f.Destination(), aliases), notBroadcast(f), drop)
+		addLane.Add(f.Match(), f.Source().Is(first...), nft.Accept())
+		onSecondLane := f.Destination().Bitwise(withoutLane, f.mask(0, laneBit))
+		addLane.Add(f.Match(), f.Source().Is(second...), f.SetDestination(onSecondLane), nft.Accept())
+	}
+	removeLane.Add(drop)
+	replies.Add(drop)
+	addLane.Add(drop)
+	return []nft.Chain{arrive, removeLane, replies, fragment, forward, choose, leave, addLane}
+}
+
+// notBroadcast spares 255.255.255.255, which is in the default range, and which DHCP needs.
+func notBroadcast(f family) nft.Rule {
+	if !f.Is4() {
+		return nil
+	}
+	return f.Destination().IsNot(255, 255, 255, 255)
+}
+
+// readLanes returns the blocks for which the kernel selects lane 1.
+func (r *rules) readLanes() (map[netip.Prefix]int, error) {
+	elements, err := r.conn.Elements(r.table, r.families[0].secondLane)
+	if err != nil && !errors.Is(err, unix.ENOENT) {
+		return nil, fmt.Errorf("reading nftables table %s: %w", r.table, err)
+	}
+	lanes := map[netip.Prefix]int{}
+	for _, e := range elements {
+		address, _ := netip.AddrFromSlice(e.Key)
+		lanes[tunnel.BlockOf(address)] = 1
+	}
+	return lanes, nil
+}
+
+// replace writes the whole table atomically.
+func (r *rules) replace(config tunnel.ServerConfig, lanes map[netip.Prefix]int) error {
+	rates := nft.IPv4().AddressSet("ping_rates")
+	rates.Timeout = time.Minute
+	var sets []*nft.Set
+	for _, f := range r.families {
+		sets = append(sets, f.secondLane, f.sameBlock)
+	}
+	chains := r.chains(config, rates)
+
+	var b nl.Batch
+	r.table.Replace(&b, append(sets, rates), chains)
+	for set, elements := range r.elements(lanes) {
+		r.table.AddElements(&b, set, elements)
+	}
+	if err := r.conn.Commit(&b); err != nil {
+		return fmt.Errorf("writing nftables table %s: %w", r.table, err)
+	}
+	r.address, r.aliases, r.lanes = config.Address, config.AliasRange, lanes
+	r.verifier = nft.NewVerifier(&r.conn, r.table, sets, chains)
+	return nil
+}
+
+func (r *rules) elements(lanes map[netip.Prefix]int) map[*nft.Set][]nft.Element {
+	elements := map[*nft.Set][]nft.Element{}
+	for block, lane := range lanes {
+		for _, f := range r.families {
+			key := f.form(block.Addr()).AsSlice()
+			elements[f.sameBlock] = append(elements[f.sameBlock], nft.Element{Key: slices.Concat(key, key)})
+			if lane == 1 {
+				elements[f.secondLane] = append(elements[f.secondLane], nft.Element{Key: key})
+			}
+		}
+	}
+	return elements
+}
+
+// update writes the blocks that have changed.
+func (r *rules) update(lanes map[netip.Prefix]int) error {
+	removed, added := difference(r.lanes, lanes), difference(lanes, r.lanes)
+	if len(removed)+len(added) == 0 {
+		return nil
+	}
+	var b nl.Batch
+	for set, elements := range r.elements(removed) {
+		r.table.DeleteElements(&b, set, elements)
+	}
+	for set, elements := range r.elements(added) {
+		r.table.AddElements(&b, set, elements)
+	}
+	if err := r.conn.Commit(&b); err != nil {
+		return fmt.Errorf("updating nftables table %s: %w", r.table, err)
+	}
+	r.lanes = lanes
+	return nil
+}
+
+func difference(a, b map[netip.Prefix]int) map[netip.Prefix]int {
+	only := map[netip.Prefix]int{}
+	for block, lane := range a {
+		if other, ok := b[block]; !ok || other != lane {
+			only[block] = lane
+		}
+	}
+	return only
+}
+
+// modified reports, once, that another program has changed the table.
+func (r *rules) modified() bool {
+	if r.verifier == nil {
+		return false
+	}
+	err := r.verifier.Verify(func() map[*nft.Set][]nft.Element { return r.elements(r.lanes) })
+	if errors.Is(err, nft.ErrModified) {
+		r.verifier = nil
+	}
+	return r.verifier == nil
+}
+
+// ensure replaces the table unless it is intact and has the right addresses.
+func (r *rules) ensure(config tunnel.ServerConfig, lanes map[netip.Prefix]int) error {
+	current := r.verifier != nil && r.address == config.Address && r.aliases == config.AliasRange
+	if current && !r.modified() && r.update(lanes) == nil {
+		return nil
+	}
+	return r.replace(config, lanes)
+}
+
+func (r *rules) remove() error {
+	defer r.conn.Close()
+	r.verifier = nil
+	exists, err := r.conn.Exists(r.table)
+	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EPROTONOSUPPORT) {
+		return nil // Such a proxy cannot have created the table.
+	}
+	if !exists {
+		return err
+	}
+	return r.table.Purge(&r.conn)
+}

@@ -1,0 +1,300 @@
+//go:build e2e
+
+package server_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+
+	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/tunnel/connector"
+	"fairlead.dev/fairlead/internal/tunnel/server"
+)
+
+const echoPort, resetPort, closedPort, timeout = 80, 81, 82, time.Minute
+
+// lab has a server, two connectors and a target in one network namespace.
+type lab struct {
+	*testing.T
+	config        tunnel.ServerConfig
+	server        *server.Server
+	stopServer    func()
+	configs       [tunnel.Lanes]tunnel.ConnectorConfig
+	connectors    [tunnel.Lanes]*connector.Connector
+	stopConnector [tunnel.Lanes]func()
+	nextServerKey tunnel.Key
+	nextKeys      [tunnel.Lanes]tunnel.Key
+	aliases       []netip.Addr
+	// open counts the target's connections.
+	open atomic.Int32
+}
+
+// inLab runs a test in a child process, so that all goroutines are in its namespace.
+func inLab(t *testing.T, test func(*lab)) {
+	const variable = "FAIRLEAD_TEST_IN_NAMESPACE"
+	if os.Getenv(variable) == "" {
+		t.Parallel()
+		child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=5m")
+		child.Env = append(os.Environ(), variable+"=1")
+		child.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
+		if output, err := child.CombinedOutput(); err != nil {
+			t.Errorf("%v:\n%s", err, output)
+		}
+		return
+	}
+
+	l := &lab{T: t}
+	l.shell("ip link set lo up && ip address add 10.0.0.1/32 dev lo && echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter")
+	l.serveTarget()
+	tenant := tunnel.Tenant{Namespace: "a", Block: netip.MustParsePrefix("240.1.0.0/16")}
+	l.aliases = []netip.Addr{tunnel.Alias(tenant.Block, 2), tunnel.IPv6(tunnel.Alias(tenant.Block, 2))}
+	l.config.AliasRange, l.config.Address = netip.MustParsePrefix(tunnel.DefaultAliasRange), netip.MustParseAddr("240.0.0.2")
+	l.config.PrivateKey, l.nextServerKey = l.newKey(), l.newKey()
+	proxy := tunnel.Proxy{Name: "p", Address: l.config.Address, Endpoint: "10.0.0.1:7981"}
+	proxy.Keys = []tunnel.Key{l.nextServerKey.PublicKey(), l.config.PrivateKey.PublicKey()}
+	for lane := range tunnel.Lanes {
+		l.configs[lane] = tunnel.ConnectorConfig{Block: tenant.Block, Lane: lane, PrivateKey: l.newKey(), Proxies: []tunnel.Proxy{proxy}}
+		l.nextKeys[lane] = l.newKey()
+		tenant.Keys[lane] = []tunnel.Key{l.configs[lane].PrivateKey.PublicKey(), l.nextKeys[lane].PublicKey()}
+	}
+	l.config.Tenants = []tunnel.Tenant{tenant}
+	l.startServer()
+
+	ports := []uint16{echoPort, resetPort, closedPort}
+	for lane := range tunnel.Lanes {
+		c, err := connector.New(connector.Options{MaxUDPFlows: 2})
+		l.must(err)
+		c.SetTargets(tunnel.Targets{2: {Address: netip.MustParseAddr("10.0.0.1"), TCP: ports, UDP: ports}})
+		l.must(c.Configure(l.configs[lane]))
+		l.connectors[lane], l.stopConnector[lane] = c, l.start(c.Run)
+		l.await("the connector", func() bool { return len(l.server.Unreachable()["a"]) == 1-lane })
+	}
+	test(l)
+}
+
+func (l *lab) must(err error) {
+	l.Helper()
+	if err != nil {
+		l.Fatal(err)
+	}
+}
+
+func (l *lab) newKey() tunnel.Key {
+	key, err := wgtypes.GeneratePrivateKey()
+	l.must(err)
+	return key
+}
+
+func (l *lab) shell(script string) string {
+	l.Helper()
+	output, err := exec.Command("sh", "-c", script).CombinedOutput()
+	if err != nil {
+		l.Fatalf("%s: %v: %s", script, err, output)
+	}
+	return string(output)
+}
+
+func (l *lab) await(what string, done func() bool) {
+	l.Helper()
+	for start := time.Now(); !done(); time.Sleep(50 * time.Millisecond) {
+		if time.Since(start) > timeout {
+			l.Fatalf("timed out waiting for %s\n%s", what, l.shell("nft list ruleset"))
+		}
+	}
+}
+
+func (l *lab) start(run func(context.Context) error) (stop func()) {
+	ctx, cancel := context.WithCancel(l.Context())
+	done := make(chan error)
+	go func() { done <- run(ctx) }()
+	stop = sync.OnceFunc(func() {
+		cancel()
+		l.must(<-done)
+	})
+	l.Cleanup(stop)
+	return stop
+}
+
+// startServer uses the kernel's WireGuard if there is one.
+func (l *lab) startServer() {
+	_, err := os.Stat("/sys/module/wireguard")
+	l.server = server.New(server.Options{Userspace: err != nil})
+	l.must(l.server.Configure(l.config))
+	l.stopServer = l.start(l.server.Run)
+}
+
+func (l *lab) serveTarget() {
+	l.serve(echoPort, func(c *net.TCPConn) { _, _ = io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) })
+	l.serve(resetPort, func(c *net.TCPConn) {
+		_, _ = io.CopyN(c, c, 1)
+		_ = c.SetLinger(0)
+	})
+	socket, err := net.ListenUDP("udp4", &net.UDPAddr{Port: echoPort})
+	l.must(err)
+	go func() {
+		for buffer := make([]byte, 1<<16); ; {
+			n, from, _ := socket.ReadFrom(buffer)
+			_, _ = socket.WriteTo(buffer[:n], from)
+		}
+	}()
+}
+
+func (l *lab) serve(port int, handle func(*net.TCPConn)) {
+	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{Port: port})
+	l.must(err)
+	go func() {
+		for {
+			c, err := listener.AcceptTCP()
+			if err != nil {
+				return
+			}
+			l.open.Add(1)
+			go func() {
+				defer l.open.Add(-1)
+				defer c.Close()
+				handle(c)
+			}()
+		}
+	}()
+}
+
+func (l *lab) dial(network string, alias netip.Addr, port uint16) net.Conn {
+	l.Helper()
+	c, err := net.DialTimeout(network, netip.AddrPortFrom(alias, port).String(), timeout)
+	l.must(err)
+	l.must(c.SetDeadline(time.Now().Add(timeout)))
+	l.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+func (l *lab) echo(c net.Conn, size int) {
+	l.Helper()
+	sent, received := make([]byte, size), make([]byte, size)
+	_, _ = rand.Read(sent)
+	go func() { _, _ = c.Write(sent) }()
+	_, err := io.ReadFull(c, received)
+	l.must(err)
+	if !bytes.Equal(sent, received) {
+		l.Fatal("the echo differs")
+	}
+}
+
+func (l *lab) expectReadError(c net.Conn, want error) {
+	l.Helper()
+	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, want) {
+		l.Fatalf("reading from %s: got %v, want %v", c.RemoteAddr(), err, want)
+	}
+}
+
+func TestBothLanesBehaveLikeSockets(t *testing.T) {
+	inLab(t, func(l *lab) {
+		for lane := range tunnel.Lanes {
+			for _, alias := range l.aliases {
+				c := l.dial("tcp", alias, echoPort)
+				l.echo(c, 4<<20)
+				l.must(c.(*net.TCPConn).CloseWrite())
+				l.expectReadError(c, io.EOF)
+
+				c = l.dial("tcp", alias, resetPort)
+				l.echo(c, 1)
+				l.expectReadError(c, syscall.ECONNRESET)
+
+				c = l.dial("tcp", alias, echoPort)
+				l.must(errors.Join(c.(*net.TCPConn).SetLinger(0), c.Close()))
+
+				if _, err := net.Dial("tcp", netip.AddrPortFrom(alias, closedPort).String()); !errors.Is(err, syscall.ECONNREFUSED) {
+					l.Errorf("dialing a closed port: %v", err)
+				}
+				l.echo(l.dial("udp", alias, echoPort), 30_000)
+				c = l.dial("udp", alias, closedPort)
+				_, _ = c.Write([]byte{0})
+				l.expectReadError(c, syscall.ECONNREFUSED)
+			}
+
+			ctx, cancel := context.WithTimeout(l.Context(), timeout)
+			l.connectors[lane].Drain(ctx)
+			l.must(ctx.Err()) // A leaked connection blocks the drain.
+			cancel()
+		}
+	})
+}
+
+func TestConnectionSurvivesKeyChangesAndRestart(t *testing.T) {
+	inLab(t, func(l *lab) {
+		c := l.dial("tcp", l.aliases[0], echoPort)
+		l.configs[0].PrivateKey = l.nextKeys[0]
+		l.must(l.connectors[0].Configure(l.configs[0]))
+		l.echo(c, 1)
+
+		l.config.PrivateKey = l.nextServerKey
+		l.must(l.server.Configure(l.config))
+		l.echo(c, 1)
+
+		l.stopServer()
+		l.startServer()
+		l.echo(c, 1)
+
+		l.stopConnector[0]()
+		l.stopConnector[1]()
+		l.await("the target's connection to end", func() bool { return l.open.Load() == 0 })
+	})
+}
+
+func TestServerRepairsAndRemovesHostState(t *testing.T) {
+	inLab(t, func(l *lab) {
+		for _, damage := range []string{
+			"nft flush ruleset",
+			"ip link set fairlead-tunnel down",
+			"echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6; ip link delete fairlead-tunnel",
+		} {
+			l.shell(damage)
+			l.await("the repair", func() bool { return l.shell("nft list ruleset") != "" && l.shell("ip route show 240.0.0.0/4") != "" })
+			l.echo(l.dial("tcp", l.aliases[0], echoPort), 1)
+			l.must(l.server.Err())
+		}
+
+		l.stopServer()
+		next := server.New(server.Options{})
+		l.must(next.Remove())
+		l.shell("ip route add 241.0.0.0/24 dev lo")
+		if err := next.Configure(l.config); err == nil || !strings.Contains(err.Error(), "241.0.0.0/24") {
+			l.Errorf("Configure with a conflicting route: %v", err)
+		}
+		if state := l.shell("nft list ruleset; ip link"); strings.Contains(state, "fairlead") {
+			l.Errorf("left on the host:\n%s", state)
+		}
+	})
+}
+
+func TestBareSYNsDoNotPileUp(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.shell(`nft 'table ip flood { chain input { type filter hook input priority 0; ip saddr 240.1.0.2 tcp dport < 1000 drop; }; }'`)
+		for port := 500; port < 800; port++ {
+			fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK, 0)
+			l.must(err)
+			l.must(syscall.Bind(fd, &syscall.SockaddrInet4{Port: port}))
+			_ = syscall.Connect(fd, &syscall.SockaddrInet4{Addr: l.aliases[0].As4(), Port: echoPort})
+			l.must(syscall.Close(fd))
+		}
+		l.echo(l.dial("tcp", l.aliases[0], echoPort), 1)
+		if open := l.open.Load(); open > 100 {
+			l.Errorf("the target has %d connections", open)
+		}
+		l.await("the handshakes to expire", func() bool { return l.open.Load() == 1 })
+	})
+}

@@ -1,0 +1,172 @@
+// Package userspace runs wireguard-go in this process, without a control socket.
+package userspace
+
+import (
+	"encoding/hex"
+	"fmt"
+	"log/slog"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.zx2c4.com/wireguard/conn"
+	"golang.zx2c4.com/wireguard/device"
+	"golang.zx2c4.com/wireguard/tun"
+	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+
+	"fairlead.dev/fairlead/internal/wake"
+)
+
+// Device is a WireGuard device.
+type Device struct {
+	*device.Device
+	// Handshakes is signaled when a peer may have authenticated itself.
+	Handshakes <-chan struct{}
+}
+
+// New returns a Device that is down. Closing it closes inner.
+func New(inner tun.Device, logger *slog.Logger) *Device {
+	b := &bind{
+		Bind:       conn.NewDefaultBind(),
+		inbound:    &backlog{progress: make(chan struct{}, 1)},
+		outbound:   &backlog{progress: make(chan struct{}, 1)},
+		handshakes: make(chan struct{}, 1),
+	}
+	log := &device.Logger{
+		Verbosef: device.DiscardLogf,
+		// Most errors concern single packets, and peers can provoke them.
+		Errorf: func(format string, args ...any) {
+			logger.Debug("WireGuard error", "error", fmt.Sprintf(format, args...))
+		},
+	}
+	paced := pacedTUN{Device: inner, inbound: b.inbound, outbound: b.outbound}
+	return &Device{Device: device.NewDevice(paced, b, log), Handshakes: b.handshakes}
+}
+
+// Configure applies the private key, the port, and the peers' removal, endpoints and allowed IPs.
+func (d *Device) Configure(config wgtypes.Config) error {
+	var b strings.Builder
+	if config.PrivateKey != nil {
+		fmt.Fprintf(&b, "private_key=%x\n", config.PrivateKey[:])
+	}
+	if config.ListenPort != nil {
+		fmt.Fprintf(&b, "listen_port=%d\n", *config.ListenPort)
+	}
+	for _, peer := range config.Peers {
+		fmt.Fprintf(&b, "public_key=%x\n", peer.PublicKey[:])
+		if peer.Remove {
+			b.WriteString("remove=true\n")
+		}
+		if peer.Endpoint != nil {
+			fmt.Fprintf(&b, "endpoint=%s\n", peer.Endpoint)
+		}
+		for _, allowed := range peer.AllowedIPs {
+			fmt.Fprintf(&b, "allowed_ip=%s\n", &allowed)
+		}
+	}
+	return d.IpcSet(b.String())
+}
+
+// Received returns the number of authenticated bytes from each peer.
+func (d *Device) Received() (map[wgtypes.Key]uint64, error) {
+	dump, err := d.IpcGet()
+	if err != nil {
+		return nil, err
+	}
+	received := map[wgtypes.Key]uint64{}
+	var key wgtypes.Key
+	for line := range strings.SplitSeq(dump, "\n") {
+		switch name, value, _ := strings.Cut(line, "="); name {
+		case "public_key":
+			_, err = hex.Decode(key[:], []byte(value))
+		case "rx_bytes":
+			received[key], err = strconv.ParseUint(value, 10, 64)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return received, nil
+}
+
+// backlog slows a reader down while wireguard-go holds many of its packets. Each takes 64 KiB there,
+// and the queues have room for gigabytes.
+type backlog struct {
+	packets  atomic.Int64
+	progress chan struct{}
+}
+
+func (b *backlog) wait() {
+	const limit, patience = 256, 2 * time.Millisecond
+	for b.packets.Load() > limit {
+		select {
+		case <-b.progress:
+		case <-time.After(patience):
+			b.packets.Store(0) // wireguard-go does not report the packets that it drops.
+		}
+	}
+}
+
+func (b *backlog) done(packets int) {
+	if b.packets.Add(-int64(packets)) < 0 {
+		b.packets.Store(0)
+	}
+	wake.Signal(b.progress)
+}
+
+type pacedTUN struct {
+	tun.Device
+	inbound, outbound *backlog
+}
+
+func (t pacedTUN) Read(packets [][]byte, sizes []int, offset int) (int, error) {
+	t.outbound.wait()
+	n, err := t.Device.Read(packets, sizes, offset)
+	t.outbound.packets.Add(int64(n))
+	return n, err
+}
+
+func (t pacedTUN) Write(packets [][]byte, offset int) (int, error) {
+	defer t.inbound.done(len(packets))
+	return t.Device.Write(packets, offset)
+}
+
+type bind struct {
+	conn.Bind
+	inbound, outbound *backlog
+	handshakes        chan struct{}
+}
+
+func (b *bind) Open(port uint16) ([]conn.ReceiveFunc, uint16, error) {
+	receivers, port, err := b.Bind.Open(port)
+	for i, receive := range receivers {
+		receivers[i] = func(packets [][]byte, sizes []int, from []conn.Endpoint) (int, error) {
+			b.inbound.wait()
+			n, err := receive(packets, sizes, from)
+			b.inbound.packets.Add(int64(n))
+			return n, err
+		}
+	}
+	return receivers, port, err
+}
+
+func (b *bind) Send(packets [][]byte, to conn.Endpoint) error {
+	defer b.outbound.done(len(packets))
+	if len(packets) == 1 {
+		// An initiator confirms a handshake with a keepalive.
+		if packets[0][0] == device.MessageResponseType || len(packets[0]) == device.MessageKeepaliveSize {
+			wake.Signal(b.handshakes)
+		}
+	} else if b.Bind.Send(packets, to) == nil {
+		return nil
+	}
+
+	// The kernel refuses a batch whose packets exceed the path's MTU, but fragments single packets.
+	for i := range packets {
+		if err := b.Bind.Send(packets[i:i+1], to); err != nil {
+			return err
+		}
+	}
+	return nil
+}
