@@ -22,6 +22,8 @@ import (
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/proxy/announce"
 	"fairlead.dev/fairlead/internal/proxy/certificates"
+	"fairlead.dev/fairlead/internal/tunnel/connector"
+	tunnelserver "fairlead.dev/fairlead/internal/tunnel/server"
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
@@ -121,6 +123,12 @@ func registeredMetrics(t *testing.T) map[string]metric {
 		t.Fatal(err)
 	}
 	registrar{"proxy", all}.MustRegister(dataplane.NewUsageCollector(nil))
+	tunnelserver.New(tunnelserver.Options{Logger: log, Registerer: registrar{"proxy", all}})
+	tenantEnd, err := connector.New(connector.Options{Logger: log, Registerer: registrar{"connector", all}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	go func() { _ = tenantEnd.Run(t.Context()) }()
 	checker := health.New(health.Options{Logger: log, Registerer: registrar{"proxy", all}})
 	checker.Close()
 	names := resolve.New(resolve.Options{Logger: log, Registerer: registrar{"proxy", all}})
