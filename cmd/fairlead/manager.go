@@ -8,6 +8,7 @@ import (
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/cli/command"
 	"fairlead.dev/fairlead/internal/manager"
+	"fairlead.dev/fairlead/internal/tunnel"
 	"github.com/spf13/cobra"
 )
 
@@ -40,6 +41,8 @@ manager, but new ones stay pending.`,
 	f.BoolVar(&o.LeaderElection.Enabled, "leader-elect", o.LeaderElection.Enabled, "enable leader election")
 	addLeaderElectionFlags(c, &o.LeaderElection)
 	f.StringSliceVar(&o.Controllers, "controllers", manager.ControllerNames(), "controllers to run: "+strings.Join(manager.ControllerNames(), ", "))
+	f.StringVar(&o.TunnelAliasRange, "tunnel-alias-range", tunnel.DefaultAliasRange,
+		"unused IPv4 CIDR that stands for tunneled Pods on the proxy hosts; it needs one /16 for each tunnel, and one more")
 	f.StringVar(&o.AutoJoinServer, "auto-join-server", "", "URL at which agents reach the hub; if set, Cluster API Clusters with the label fairlead.dev/join=true become tenants, which needs more permissions (Helm value autoJoin.server, or config/rbac/auto-join)")
 	f.StringVar(&o.DNSResolver, "dns-resolver", "", "host:port of the DNS server that the DNSResolvable condition asks (default: the system's resolver)")
 	f.BoolVar(&o.AllowLocalControlPlanes, "allow-local-control-planes", false, "allow the kubeconfigs of ExternalControlPlanes and joining Clusters to point to loopback and link-local addresses")

@@ -73,6 +73,7 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 	v.OnHubNode = p.Name != "" && p.Annotations[v1alpha1.AnnotationNode] == p.Name
 	v.NodeExcluded = p.IsNodeExcluded()
 	v.Draining = p.Spec.Draining
+	v.Tunnel = p.Status.Tunnel
 	v.ExternalTraffic = p.ExternalTraffic()
 	if a := p.Status.Announcement; a != nil {
 		v.Yielded = parseAddresses(a.YieldedAddresses)

@@ -47,6 +47,8 @@ type Proxy struct {
 	// Draining and ExternalTraffic are copied from the Proxy.
 	Draining        bool
 	ExternalTraffic v1alpha1.ExternalTraffic
+	// Tunnel is the Proxy's status.tunnel.
+	Tunnel *v1alpha1.ProxyTunnel
 	// Reported is true if the currently running proxy process has applied its first full
 	// configuration.
 	Reported bool
@@ -156,6 +158,15 @@ func (p *Proxy) Rejections(namespace, name string, need Vector) (rejected []Prob
 		rejected = appendProblems(nil, r.Rejected, name)
 	}
 	return rejected, true
+}
+
+// UnreachableConnectors returns the connectors of a namespace that do not answer the proxy. The others are
+// known to answer only if complete is true.
+func (p *Proxy) UnreachableConnectors(namespace string, need Vector) (ordinals []int32, complete bool) {
+	if r := p.Reports[namespace]; r != nil {
+		ordinals = r.UnreachableConnectors
+	}
+	return ordinals, p.Reported && p.Renewed && !p.Frozen() && p.staleReason(namespace) == "" && p.Applied.Reaches(need)
 }
 
 // addProblems adds the problems that a proxy reports for a LoadBalancer, if the proxy has applied

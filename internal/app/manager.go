@@ -19,6 +19,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	hubmanager "fairlead.dev/fairlead/internal/manager"
 	"fairlead.dev/fairlead/internal/manager/controller/proxyplacement"
+	"fairlead.dev/fairlead/internal/manager/controller/tunnel"
 	"fairlead.dev/fairlead/internal/manager/leader"
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
@@ -62,6 +63,8 @@ type ManagerOptions struct {
 	AutoJoinServer string
 	// DNSResolver is the host and port of the DNS server for DNSResolvable, or "" for the system's.
 	DNSResolver string
+	// TunnelAliasRange is the IPv4 CIDR for the aliases of tunneled targets, or "" for the default.
+	TunnelAliasRange string
 	// ProxyPlacement limits the number of the hub's Nodes that run a proxy.
 	ProxyPlacement proxyplacement.Options
 }
@@ -70,6 +73,9 @@ type ManagerOptions struct {
 func RunManager(ctx context.Context, o ManagerOptions) error {
 	if _, _, err := net.SplitHostPort(o.DNSResolver); err != nil && o.DNSResolver != "" {
 		return fmt.Errorf("--dns-resolver must be a host and a port, such as 192.0.2.53:53: %w", err)
+	}
+	if _, err := tunnel.ParseAliasRange(o.TunnelAliasRange); err != nil {
+		return err
 	}
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "manager")
 	if err != nil {
@@ -139,6 +145,10 @@ func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading
 	if err != nil {
 		return nil, fmt.Errorf("creating the hub client: %w", err)
 	}
+	aliasRange, err := tunnel.ParseAliasRange(o.TunnelAliasRange)
+	if err != nil {
+		return nil, err
+	}
 	registry := prometheus.NewRegistry()
 	controllers := hubmanager.Options{
 		Logger:                  o.Logger,
@@ -150,6 +160,7 @@ func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading
 		AllowLocalControlPlanes: o.AllowLocalControlPlanes,
 		AutoJoinServer:          o.AutoJoinServer,
 		DNSResolver:             o.DNSResolver,
+		TunnelAliasRange:        aliasRange,
 		ProxyPlacement:          o.ProxyPlacement,
 	}
 	if err := hubmanager.Setup(ctx, mgr, controllers); err != nil {

@@ -84,6 +84,8 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) (refused sets.S
 					name = describeRetained(kind, o)
 				}
 				switch {
+				case policy.IsTunnelEntry(o):
+					// The manager deletes it after the last Tenant with a tunnel.
 				case o.GetDeletionTimestamp() != nil:
 					deleting = append(deleting, name)
 				case isChartLoadBalancer(o):

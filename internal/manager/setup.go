@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -35,6 +36,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/controller/route"
 	"fairlead.dev/fairlead/internal/manager/controller/targetgroup"
 	"fairlead.dev/fairlead/internal/manager/controller/tenant"
+	"fairlead.dev/fairlead/internal/manager/controller/tunnel"
 	"fairlead.dev/fairlead/internal/manager/leader"
 	"fairlead.dev/fairlead/internal/manager/overlap"
 	"fairlead.dev/fairlead/internal/manager/recovery/adoption"
@@ -49,7 +51,7 @@ import (
 // ControllerNames returns the names of all controllers.
 func ControllerNames() []string {
 	return append([]string{tenant.Name, class.Name, addresspool.Name, loadbalancer.Name, route.Name,
-		targetgroup.Name, multicluster.Name, dns.Name}, capicontroller.Names()...)
+		targetgroup.Name, multicluster.Name, dns.Name, tunnel.Name}, capicontroller.Names()...)
 }
 
 // Intervals overrides production intervals, so that tests need not wait for them. A zero field
@@ -80,6 +82,8 @@ type Options struct {
 	AutoJoinServer string
 	// DNSResolver is the host and port of the DNS server for DNSResolvable, or "" for the system's.
 	DNSResolver string
+	// TunnelAliasRange is the result of tunnel.ParseAliasRange.
+	TunnelAliasRange netip.Prefix
 	// ProxyPlacement limits the number of the hub's Nodes that run a proxy.
 	ProxyPlacement proxyplacement.Options
 }
@@ -204,6 +208,12 @@ func (s *state) controllers(backends backend.Registry) map[string][]controller {
 		dns.Name:          {dns.Controllers{Resolver: s.DNSResolver, Metrics: s.Metrics}},
 		route.Name:        {route.New(m.Client, s.tracker, s.versions, backends), &keyaccess.Reconciler{Client: m.Client}},
 		multicluster.Name: {&multicluster.Reconciler{Client: m.Client}},
+		tunnel.Name: {tunnel.Controllers{
+			AliasRange: s.TunnelAliasRange,
+			Tracker:    s.tracker,
+			NATOf:      s.allocator.NATOf,
+			Metrics:    s.Metrics,
+		}},
 		tenant.Name: {
 			s.tenants,
 			epoch.New(epoch.Options{

@@ -75,5 +75,6 @@ func ExclusionsChanged(before, after metav1.Object) bool {
 	}
 	return !slices.Equal(a.Status.ExcludedTargetCIDRs, b.Status.ExcludedTargetCIDRs) ||
 		!slices.Equal(a.Status.AllowedHubNodeAddresses, b.Status.AllowedHubNodeAddresses) ||
-		!slices.Equal(a.Status.HubControlPlaneAddresses, b.Status.HubControlPlaneAddresses)
+		!slices.Equal(a.Status.HubControlPlaneAddresses, b.Status.HubControlPlaneAddresses) ||
+		AliasBlock(a) != AliasBlock(b)
 }

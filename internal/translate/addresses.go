@@ -73,6 +73,12 @@ func (f *validator) filterAllowed(i int, t *v1alpha1.Target, addrs []netip.Addr,
 			disallowed = append(disallowed, a)
 		}
 	}
+	if t.TunneledAddress != "" && len(disallowed) > 0 {
+		f.degrade(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed,
+			"address %s of %s is ignored because its alias does not belong to this cluster's tunnel; check the agent's logs",
+			t.TunneledAddress, f.target(t.Name))
+		return out
+	}
 	for _, a := range disallowed {
 		switch {
 		case r.contains(a) && !isSensitive(a):

@@ -131,6 +131,7 @@ func (b *Builder) setClass(name string, c *v1alpha1.LoadBalancerClass) {
 		b.classes[name] = c
 	}
 	b.updateOtherRanges()
+	b.updateAliasRanges()
 	if old == nil && c == nil || old != nil && c != nil && reflect.DeepEqual(old.Spec, c.Spec) {
 		return
 	}
@@ -191,7 +192,7 @@ func equalTenants(a, b *v1alpha1.Tenant) bool {
 // equalInputs reports whether a and b are equal in all fields that affect translation.
 func equalInputs(a, b *clusterv1.LoadBalancer) bool {
 	return (a.DeletionTimestamp == nil) == (b.DeletionTimestamp == nil) && reflect.DeepEqual(a.Spec, b.Spec) &&
-		unknownField(a) == unknownField(b)
+		unknownField(a) == unknownField(b) && policy.IsTunnelEntry(a) == policy.IsTunnelEntry(b)
 }
 
 // SetLastGood records the configuration in use. If the data plane rejects a change to a frontend,

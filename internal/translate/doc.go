@@ -40,6 +40,8 @@
 // Builder also removes load balancer addresses, the services of the proxy's host and the hub's
 // control plane, kubelets, and the addresses that another Tenant listed first.
 //
+// A Tenant with a tunnel may also use its own aliases. Nothing else allows an address in the alias range.
+//
 // A Frontend forwards to the first address of each target in its own IP family. A target that has
 // only a DNS name uses up to 64 of the addresses passed to SetNames.
 //

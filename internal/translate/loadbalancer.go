@@ -10,6 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/policy"
 	"k8s.io/apimachinery/pkg/labels"
 )
 
@@ -202,7 +203,7 @@ func (in *inputs) pool(p clusterv1.Port, f family, c *targetSelection, targetPor
 		ID:    lb.PoolID(fmt.Sprintf("%s/%s/%d/%s", l.Name, protocol(p), p.Port, f.name())),
 		Group: groupID(f, c.key), Port: portNumber(cmp.Or(targetPort, p.Port)), Hash: lb.HashFlow,
 		FailOpen:         l.Spec.FailOpen == nil || *l.Spec.FailOpen,
-		PreserveSourceIP: in.class.Spec.Proxy.SourceIP == v1alpha1.SourceIPPreserve && !in.isExternal(),
+		PreserveSourceIP: in.class.Spec.Proxy.SourceIP == v1alpha1.SourceIPPreserve && !in.isExternal() && !policy.IsTunnelEntry(l),
 		DrainTimeout:     capDrain(DrainTimeout(l, in.class), in.maxDrain),
 	}
 	if l.Spec.SessionAffinity == clusterv1.SessionAffinityClientIP {

@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/policy"
 )
 
 // targetRules holds the inputs of the target rules that depend on the proxy's host or on other
@@ -24,6 +25,8 @@ type targetRules struct {
 	allocated map[netip.Addr]int
 	// otherRanges holds the address ranges of other proxy pools, whose Addresses the proxy may not receive.
 	otherRanges []ipam.Range
+	// aliasRanges holds the addresses that lead into tunnels. It is empty in a hub without tunnels.
+	aliasRanges []netip.Prefix
 	// users lists the namespaces that want to send traffic to each address.
 	users map[netip.Addr][]*namespace
 	// stale holds the namespaces that the next call to Config must check again.
@@ -256,6 +259,8 @@ type groupUse struct {
 	remoteOnly bool
 	// publicPort is the result of publicSockets.reachedBy.
 	publicPort bool
+	// wireGuard is the result of reachesOnlyWireGuard.
+	wireGuard bool
 }
 
 // narrowedID returns the ID of the group without its forbidden targets.
@@ -269,6 +274,9 @@ func (u groupUse) narrowedID() lb.GroupID {
 	}
 	if u.publicPort {
 		id += "|public"
+	}
+	if u.wireGuard {
+		id += "|wireguard"
 	}
 	return lb.GroupID(id)
 }
@@ -287,6 +295,11 @@ func (b *Builder) checkGroup(n *namespace, g *lb.Group, use groupUse) checkedGro
 			out.hubNodes = append(out.hubNodes, a)
 		}
 		switch {
+		case b.targetRules.isAlias(a): // Neither an earlier claim nor an allowed range changes who owns an alias.
+			if !b.ownsAlias(user, a) {
+				why = "is reserved for tunnels; use another address, or ask the hub administrator to change --tunnel-alias-range"
+			}
+		case use.wireGuard && !forTenant && policy.IsTunnelEntry(n.targetGroups[m.TargetGroup].object):
 		case !forTenant && !ranges.allows(a):
 			why = "is outside the ranges allowed for this namespace; ask the hub administrator to add it to the class's spec.proxy.targetRanges"
 		case slices.ContainsFunc(b.targetRules.users[a], func(o *namespace) bool { return o.name != user && o.claims[a].excludes(claim) }):
@@ -369,6 +382,7 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 	// It returns the permitted targets that belong to the proxy's host or the hub's control plane.
 	narrow := func(p *lb.Pool, class string, protocol lb.Protocol, object, whole lb.ObjectRef, remoteOnly bool) (onHost []netip.Addr) {
 		use := groupUse{group: p.Group, class: class, allowHost: true, kubelet: reachesKubelet(p, protocol), remoteOnly: remoteOnly}
+		use.wireGuard = reachesOnlyWireGuard(p, protocol)
 		c := check(use)
 		if len(c.hubNodes) > 0 {
 			b.public.hubUsers[n.name] = n
@@ -414,6 +428,9 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 			if b.exposesHostPort(n, f, p, onHost) {
 				withNAT[i] = natFrontend(f, old.Frontends)
 				problems = append(problems, b.hostPortProblem(n, object, f))
+			} else if f.Forwarding != lb.ForwardNAT && b.targetRules.hasAliases(s.Groups[p.Group]) {
+				withNAT[i] = natFrontend(f, old.Frontends)
+				problems = append(problems, directThroughTunnel(object))
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/policy"
 )
 
 // allowlist holds the CIDRs that a namespace's targets may use.
@@ -16,6 +17,8 @@ type allowlist struct {
 	// unrestricted is true for a namespace without a Tenant.
 	unrestricted bool
 	prefixes     []netip.Prefix
+	// aliases is the Tenant's block, if it has a tunnel.
+	aliases netip.Prefix
 	// excluded holds ranges that a broader prefix does not allow.
 	excluded []netip.Prefix
 	// hubNodes holds the addresses that are exempt from excluded, so that joining a cluster in the
@@ -36,6 +39,7 @@ func allowlistFor(tenant *v1alpha1.Tenant) allowlist {
 	return allowlist{
 		prefixes:        parsePrefixes(tenant.Spec.TargetCIDRs),
 		excluded:        parsePrefixes(tenant.Status.ExcludedTargetCIDRs),
+		aliases:         policy.AliasBlock(tenant),
 		hubNodes:        parseAddrs(tenant.Status.AllowedHubNodeAddresses),
 		hubControlPlane: hubControlPlaneOf(tenant),
 		maxDrain:        maxDrainTimeout(tenant),
@@ -76,7 +80,7 @@ func ValidateTenant(tenant *v1alpha1.Tenant) []lb.Problem {
 }
 
 func (r allowlist) allows(a netip.Addr) bool {
-	if r.unrestricted {
+	if r.unrestricted || isTargetAlias(r.aliases, a) {
 		return true
 	}
 	return slices.ContainsFunc(r.prefixes, func(p netip.Prefix) bool {
@@ -104,7 +108,7 @@ func (r allowlist) hasFamily(f family) bool {
 func (r allowlist) equal(o allowlist) bool {
 	return r.unrestricted == o.unrestricted && r.maxDrain == o.maxDrain && slices.Equal(r.prefixes, o.prefixes) &&
 		slices.Equal(r.excluded, o.excluded) && slices.Equal(r.hubNodes, o.hubNodes) &&
-		slices.Equal(r.hubControlPlane, o.hubControlPlane)
+		slices.Equal(r.hubControlPlane, o.hubControlPlane) && r.aliases == o.aliases
 }
 
 // targetGroup is a parsed TargetGroup. It is immutable.

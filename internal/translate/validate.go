@@ -41,6 +41,7 @@ func Validate(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tena
 	f.validateTargetKind(l, class, tenant)
 	BackendOf(l, class).validate(f, l, class, tenant)
 	f.validatePorts(l, class)
+	f.validateTunnelPorts(l, class, tenant)
 	return f.sorted()
 }
 
@@ -73,6 +74,7 @@ func (f *validator) validateClassRef(l *clusterv1.LoadBalancer, class *v1alpha1.
 			f.reject("spec.className", p.Reason, "load balancer class %q cannot be used: %s: %s", name, p.Field, p.Message)
 		}
 	}
+	f.validateTunnelBackend(class, tenant)
 	// A provider's load balancers can cost money, so an empty spec.classes does not allow them.
 	if tenant != nil && len(tenant.Spec.Classes) == 0 && BackendOfClass(class).Type == BackendProvider {
 		f.reject("spec.className", clusterv1.ReasonClassNotAllowed, "load balancer class %q uses an infrastructure provider; use another class, or ask the hub administrator to list it in the Tenant's spec.classes", name)

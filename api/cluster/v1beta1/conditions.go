@@ -136,6 +136,9 @@ const (
 	// ReasonTargetsUnreachable: a target passes its health check but refuses or drops connections;
 	// check the Pods, and that NetworkPolicies and firewalls allow the port that the message names.
 	ReasonTargetsUnreachable = "TargetsUnreachable"
+	// ReasonTunnelDown: a proxy reaches no connector of the cluster's tunnel; check the
+	// fairlead-connector Pods, and allow outbound UDP to the address that the message names.
+	ReasonTunnelDown = "TunnelDown"
 	// ReasonBackendFailing: a ready Pod or one backend of a route is unreachable, while another works; check
 	// the Pods behind the target that the message names, and their NetworkPolicies.
 	ReasonBackendFailing = "BackendFailing"
@@ -296,7 +299,7 @@ func IsTrafficFailure(reason string) bool {
 	switch reason {
 	case ReasonNoTargets, ReasonNoHealthyTargets, ReasonTargetsUnreachable, ReasonForwardingBlocked, ReasonForwardingDisabled,
 		ReasonNoReturnPath, ReasonConnectionLimitReached, ReasonAllClientsBlocked, ReasonRequestsRefused,
-		ReasonNotAnnounced, ReasonDuplicateAddress, ReasonSourcePortsExhausted, ReasonConnectionsBlocked:
+		ReasonNotAnnounced, ReasonDuplicateAddress, ReasonSourcePortsExhausted, ReasonConnectionsBlocked, ReasonTunnelDown:
 		return true
 	}
 	return false

@@ -49,6 +49,20 @@ const (
 	ReasonLeaseExpired = "LeaseExpired"
 	// ReasonAgentConnected: the agent is renewing its Lease.
 	ReasonAgentConnected = "AgentConnected"
+	// ReasonTunnelConnected: the proxies reach both connectors of the Tenant.
+	ReasonTunnelConnected = "TunnelConnected"
+	// ReasonConnectorUnreachable: the tunnel works, but has only one connector; check the other
+	// fairlead-connector Pod in the tenant cluster.
+	ReasonConnectorUnreachable = "ConnectorUnreachable"
+	// ReasonWaitingForConnectors: the agent has published no tunnel keys; check its logs, and that the
+	// cluster was joined with --tunnel.
+	ReasonWaitingForConnectors = "WaitingForConnectors"
+	// ReasonTunnelKeysRejected: the agent's tunnel keys are invalid, in use, or change too often; check
+	// the agent's logs. The previous keys stay valid.
+	ReasonTunnelKeysRejected = "TunnelKeysRejected"
+	// ReasonTunnelUnavailable: the hub cannot provide its end of the tunnel; ask the hub administrator
+	// to correct what the message names.
+	ReasonTunnelUnavailable = "TunnelUnavailable"
 	// ReasonClusterUIDMismatch: an agent in another cluster uses this Tenant's credentials; create a
 	// separate Tenant for that cluster.
 	ReasonClusterUIDMismatch = "ClusterUIDMismatch"

@@ -5,6 +5,10 @@ const (
 	// list of TunnelConnector.
 	AnnotationTunnelConnectors = "fairlead.dev/tunnel-connectors"
 
+	// LabelTunnelEntry marks the LoadBalancers and TargetGroups in SystemNamespace through which connectors
+	// reach the proxies. The manager creates and deletes them. The value is the proxy pool.
+	LabelTunnelEntry = "fairlead.dev/tunnel-entry"
+
 	// ConditionTunnelConnected is true if every live proxy that serves a Tenant reaches one of its connectors.
 	// It exists only while the Tenant has a tunnel.
 	ConditionTunnelConnected = "TunnelConnected"

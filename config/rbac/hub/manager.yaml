@@ -91,7 +91,7 @@ metadata:
   name: fairlead-manager
   namespace: fairlead-system
 rules:
-# Write the objects that implement MultiClusterServices.
+# Write the objects that implement MultiClusterServices and the entry addresses of tunnels.
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers]
   verbs: [create]

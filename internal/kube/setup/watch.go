@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"reflect"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/policy"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -37,6 +39,14 @@ var DelegationsChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) b
 	before, _ := e.ObjectOld.(*v1alpha1.Tenant)
 	after, _ := e.ObjectNew.(*v1alpha1.Tenant)
 	return policy.DelegationsChanged(before, after)
+}}
+
+// ContentOrTunnelChanged is like ContentChanged for Tenants, and also accepts changes of TunnelConnected.
+var ContentOrTunnelChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
+	connected := func(o client.Object) *metav1.Condition {
+		return meta.FindStatusCondition(o.(*v1alpha1.Tenant).Status.Conditions, v1alpha1.ConditionTunnelConnected)
+	}
+	return ContentChanged.Update(e) || !reflect.DeepEqual(connected(e.ObjectOld), connected(e.ObjectNew))
 }}
 
 // LabelsChanged ignores updates unless the object's labels changed or the object was recreated.

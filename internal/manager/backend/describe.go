@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -104,6 +105,9 @@ func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
 		set(clusterv1.ConditionReady, no, cause.Reason, cause.Message)
 	}
 	if reason, message := degraded(req, b); b.Programmed.OK && !rejected && reason != "" {
+		for i := range req.Groups {
+			message = translate.WithoutAliases(message, req.Groups[i].Spec.Targets)
+		}
 		set(clusterv1.ConditionDegraded, yes, reason, message)
 	} else {
 		set(clusterv1.ConditionDegraded, no, clusterv1.ReasonAsExpected, "")
@@ -211,6 +215,10 @@ func degraded(req *Request, b Status) (reason, message string) {
 
 // trafficFailure returns why connections to a programmed LoadBalancer fail, or nil.
 func trafficFailure(req *Request, b Status) *diag.Problem {
+	if problem := translate.TunnelFailure(req.Tenant, policy.Items(req.Groups)); problem != nil && translate.HasTargets(req.LoadBalancer) {
+		return problem
+	}
+
 	switch forService := translate.ForService(req.LoadBalancer); {
 	case !translate.NeedsTargets(req.LoadBalancer):
 		if problem := backendFailure(req, b.addressesByTargetFamily()); problem != nil {

@@ -131,6 +131,9 @@ func (f *Tracker) replace(proxy, namespace string, next *v1alpha1.ProxyReport) {
 	if next == nil {
 		next = &v1alpha1.ProxyReport{}
 	}
+	if !slices.Equal(old.UnreachableConnectors, next.UnreachableConnectors) {
+		f.change.Tunnels = append(f.change.Tunnels, namespace)
+	}
 	about := v1alpha1.FrontendProblem.Subject
 	for _, name := range slices.Concat(differing(old.Rejected, next.Rejected, about), differing(old.Degraded, next.Degraded, about)) {
 		f.change.addSubject(namespace, name)

@@ -24,14 +24,16 @@ type Change struct {
 	LoadBalancers map[types.NamespacedName]struct{}
 	TargetGroups  map[types.NamespacedName]struct{}
 	Routes        map[types.NamespacedName]struct{}
+	// Tunnels lists the namespaces whose unreachable connectors changed.
+	Tunnels []string
 }
 
 func newChange() Change {
-	return Change{map[string]struct{}{}, map[types.NamespacedName]struct{}{}, map[types.NamespacedName]struct{}{}, map[types.NamespacedName]struct{}{}}
+	return Change{map[string]struct{}{}, map[types.NamespacedName]struct{}{}, map[types.NamespacedName]struct{}{}, map[types.NamespacedName]struct{}{}, nil}
 }
 
 func (c *Change) empty() bool {
-	return len(c.Pools)+len(c.LoadBalancers)+len(c.TargetGroups)+len(c.Routes) == 0
+	return len(c.Pools)+len(c.LoadBalancers)+len(c.TargetGroups)+len(c.Routes)+len(c.Tunnels) == 0
 }
 
 // addSubject adds a LoadBalancer or Route, given the result of FrontendProblem.Subject.

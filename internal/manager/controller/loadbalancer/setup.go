@@ -42,7 +42,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 				return m.LoadBalancers(ctx, t.NamespaceName(), func(*clusterv1.LoadBalancer) bool { return true })
 			}
 			return nil
-		}, setup.ContentChanged),
+		}, setup.ContentOrTunnelChanged),
 		m.Barrier(r.Queue, r.Prime),
 	)
 	if err != nil {
@@ -59,11 +59,15 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 }
 
 // groupUsabilityChanged accepts a TargetGroup update if any of these changed: the labels, whether
-// any target is serving in each IP family, or the set of rejected targets.
+// any target is serving in each IP family or is behind a tunnel, or the set of rejected targets.
 var groupUsabilityChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*v1alpha1.TargetGroup)
 	after, ok2 := e.ObjectNew.(*v1alpha1.TargetGroup)
 	if !ok || !ok2 || setup.LabelsChanged.Update(e) || before.HasServingTarget() != after.HasServingTarget() {
+		return true
+	}
+	isTunneled := func(t v1alpha1.Target) bool { return t.TunneledAddress != "" }
+	if slices.ContainsFunc(before.Spec.Targets, isTunneled) != slices.ContainsFunc(after.Spec.Targets, isTunneled) {
 		return true
 	}
 	for _, f := range []clusterv1.IPFamily{clusterv1.IPv4, clusterv1.IPv6} {

@@ -150,7 +150,7 @@ func planLoadBalancer(in inputs, members []*member) *clusterv1.LoadBalancer {
 	}
 	for _, m := range members {
 		if m.problem == nil {
-			m.problem = m.addService(out)
+			m.problem = m.addService(out, in.class)
 		}
 	}
 	for i := range out.Spec.Ports {
@@ -162,7 +162,7 @@ func planLoadBalancer(in inputs, members []*member) *clusterv1.LoadBalancer {
 }
 
 // addService adds m to each port of to, unless it returns a problem.
-func (m *member) addService(to *clusterv1.LoadBalancer) *diag.Problem {
+func (m *member) addService(to *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) *diag.Problem {
 	l, problem := find(m, m.from.balancers, func(l *clusterv1.LoadBalancer) string { return l.Spec.ClassName })
 	if problem != nil {
 		return problem
@@ -185,6 +185,9 @@ func (m *member) addService(to *clusterv1.LoadBalancer) *diag.Problem {
 		}
 		if translate.PortProxyProtocol(l, l.Spec.Ports[at]) != translate.PortProxyProtocol(to, to.Spec.Ports[i]) {
 			return m.mismatch("has another PROXY protocol setting on port %d; make %s and spec.layer4.proxyProtocol equal", number, v1alpha1.AnnotationProxyProtocol)
+		}
+		if obstacle := translate.TunnelObstacle(l.Spec.Ports[at], class, m.from.tenant); obstacle != "" {
+			return m.mismatch("cannot serve port %d: %s", number, obstacle)
 		}
 		ports = append(ports, l.Spec.Ports[at])
 	}

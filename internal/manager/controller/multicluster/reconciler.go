@@ -64,7 +64,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	}
 	return m.AddController(Name, r, 2,
 		m.Kind(&v1alpha1.MultiClusterService{}, nil),
-		m.Kind(&v1alpha1.Tenant{}, servicesOfTenant(m), setup.ContentChanged, setup.AfterInitialList),
+		m.Kind(&v1alpha1.Tenant{}, servicesOfTenant(m), setup.ContentOrTunnelChanged, setup.AfterInitialList),
 		m.Kind(&v1alpha1.LoadBalancerClass{}, affected, setup.ContentChanged),
 		m.Kind(&clusterv1.LoadBalancer{}, affected),
 		m.Kind(&v1alpha1.Route{}, affected),

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -42,6 +43,10 @@ func observe(all []metav1.Condition, served string, generation int64) (o observa
 // health returns why an accepted member cannot get traffic, or nil. current holds the TargetGroups in
 // the system namespace.
 func (m *member) health(current []*v1alpha1.TargetGroup) *diag.Problem {
+	if down := translate.TunnelFailure(m.from.tenant, slices.Values(m.groups)); down != nil {
+		return diag.Problemf(down.Reason, "Tenant %s: %s", m.Tenant, down.Message)
+	}
+
 	problem := diag.Problemf(clusterv1.ReasonNoTargets, "%s has no target with an allowed IP address; check its Nodes or Pods, and the Tenant's spec.targetCIDRs", m)
 	for _, want := range m.groups {
 		g := cmp.Or(named(current, want.Name), want)

@@ -80,6 +80,7 @@ func New(c client.Client, tracker *proxytracker.Tracker, versions *kube.Versions
 // inputs holds what the status of a Route depends on. Missing objects are nil.
 type inputs struct {
 	route    *v1alpha1.Route
+	tenant   *v1alpha1.Tenant
 	class    *v1alpha1.LoadBalancerClass
 	parent   *clusterv1.LoadBalancer
 	groups   []v1alpha1.TargetGroup
@@ -197,6 +198,7 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 	}
 	in.problems = slices.Concat(problems, budgetProblems(verdict))
 	in.groups = groups.Items
+	in.tenant = tenant
 	if model == nil || verdict.Rejection != "" {
 		return in, nil
 	}
@@ -324,7 +326,7 @@ func (in *inputs) inherited() []diag.Problem {
 	}
 
 	switch c.Reason {
-	case clusterv1.ReasonNoTargets, clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable:
+	case clusterv1.ReasonNoTargets, clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonTunnelDown:
 		return nil // These are the targets of its TCP and UDP ports.
 	case clusterv1.ReasonConnectionsFailing:
 		if in.parent.Namespace != in.route.Namespace { // The example may be a client of another tenant.
@@ -343,6 +345,9 @@ func (in *inputs) withAdvice(p ack.Problem) diag.Problem {
 	case clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonBackendFailing:
 		p.Message += ". " + translate.PodsFix
 	}
+	for i := range in.groups {
+		p.Message = translate.WithoutAliases(p.Message, in.groups[i].Spec.Targets)
+	}
 	return diag.Problem{Reason: p.Reason, Message: p.Message}
 }
 
@@ -357,8 +362,21 @@ func severity(p diag.Problem) int {
 	return 0
 }
 
+// selectedGroups iterates over the TargetGroups of the Route's backends.
+func (in *inputs) selectedGroups(yield func(*v1alpha1.TargetGroup) bool) {
+	for g := range policy.Items(in.groups) {
+		if translate.RouteSelects(in.route, g) && !yield(g) {
+			return
+		}
+	}
+}
+
 // degradation returns what does not work in a programmed Route, or nil.
 func (in *inputs) degradation() *diag.Problem {
+	if problem := translate.TunnelFailure(in.tenant, in.selectedGroups); problem != nil && len(in.route.Spec.Backends) > 0 {
+		return problem
+	}
+
 	var all []diag.Problem
 	if in.delegated != nil {
 		all = slices.Clone(in.delegated.Degraded)

@@ -49,7 +49,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		m.Kind(&v1alpha1.Route{}, nil, admissionChanged),
 		m.Kind(&v1alpha1.LoadBalancerClass{}, r.changesDelegations(r.queue.WithLowPriority(routes.all)), setup.ContentChanged, setup.AfterInitialList),
 		m.Kind(&v1alpha1.Tenant{}, r.changesDelegations(routes.withHostnamesOf), setup.DelegationsChanged, setup.AfterInitialList),
-		m.Kind(&v1alpha1.Tenant{}, routes.ofTenant, setup.ContentChanged),
+		m.Kind(&v1alpha1.Tenant{}, routes.ofTenant, setup.ContentOrTunnelChanged),
 		m.Kind(&v1alpha1.TargetGroup{}, routes.selecting),
 		m.Kind(&clusterv1.LoadBalancer{}, r.queue.WithLowPriority(routes.ofParent), parentChanged),
 		m.Barrier(&r.queue, nil),

@@ -62,6 +62,7 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 		if m.State == unhealthy {
 			m.Message = cmp.Or(whyForbidden(f, &f.group.Spec.Targets[i]), m.Message)
 		}
+		m.Message = diag.Message(translate.WithoutAliases(m.Message, f.group.Spec.Targets[i:i+1]))
 		since := f.now
 		if was, ok := old[m.UID]; ok && was.State == m.State && was.Since != nil {
 			since = *was.Since

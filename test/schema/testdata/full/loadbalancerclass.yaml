@@ -16,6 +16,13 @@ spec:
     drainTimeout: 5m0s
     healthCheck: {type: HTTP, port: 80, path: /, interval: 2s, timeout: 1s, healthyThreshold: 2, unhealthyThreshold: 2, additionalStatusCodes: [404]}
 status:
+  tunnel:
+    aliasRange: 240.0.0.0/4
+    proxies:
+    - name: edge-1
+      address: 240.0.0.2
+      endpoint: "192.0.2.7:7981"
+      keys: {current: "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=", next: "BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBA="}
   addressRanges: [192.0.2.0/24]
   observedGeneration: 1
   conditions: [{type: Accepted, status: "True", reason: Accepted, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]

@@ -25,6 +25,10 @@ status:
   unconfirmedNamespaces: [prod-eu]
   frontends: 312
   dhcpLeases: [{clientID: hub-0, address: 192.0.2.7, since: "2026-01-02T03:04:05Z", expired: true, error: e}]
+  tunnel:
+    endpoint: "edge-1.example.com:7981"
+    error: e
+    keys: {current: "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=", next: "BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBA="}
   announcement:
     addresses: 7
     publicKey: AAAA

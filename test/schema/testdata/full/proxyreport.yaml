@@ -8,4 +8,5 @@ targets: [{targetGroup: nodes-0, groupUID: u, target: node-2, targetUID: v, addr
 addresses: [{name: 192.0.2.7, uid: u, state: Gone, openConnections: 1}]
 addressClaims: [{address: 192.0.2.8, loadBalancer: x, ports: [TCP/80]}]
 orphanedAddressClaims: [{namespace: lab, address: 192.0.2.9, loadBalancer: web, ports: [TCP/443]}]
+unreachableConnectors: [1]
 truncated: true

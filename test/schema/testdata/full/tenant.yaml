@@ -9,6 +9,7 @@ spec:
   hostnameExceptions: [eu.shop.example.com]
   defaultCertificateForAllHosts: true
   targetType: Pod
+  tunnel: true
   targetCIDRs: [10.1.0.0/16]
   classes: [edge, internal]
   defaultClass: edge
@@ -31,6 +32,11 @@ status:
   excludedTargetCIDRs: [10.1.2.0/24]
   allowedHubNodeAddresses: [10.1.2.3]
   hubControlPlaneAddresses: [10.1.0.2]
+  tunnel:
+    aliasCIDR: 240.1.0.0/16
+    connectors:
+    - ordinal: 1
+      keys: {current: "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=", next: "BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBA="}
   hubEpoch: 3
   agentEpoch: 2
   usage: {loadBalancers: 1, addresses: 1, ports: 1, targets: 3}

@@ -1,0 +1,151 @@
+package tunnel
+
+import (
+	"fmt"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/tunnel"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// notWritten is a resource version that no proxy has applied.
+const notWritten = ^ack.Version(0)
+
+// poolView is the hub's end of a tunnel for one class.
+type poolView struct {
+	class   *v1alpha1.LoadBalancerClass
+	proxies []*ack.Proxy
+	// entry is empty if the pool has no entry LoadBalancer.
+	entry *clusterv1.LoadBalancer
+}
+
+// evaluate returns the worst state of a Tenant's tunnel on any proxy. A proxy that reports nothing counts as
+// connected only if it has applied the given version of the Tenant.
+func evaluate(t *v1alpha1.Tenant, version ack.Version, pools []poolView) metav1.Condition {
+	if t.Spec.Suspend {
+		return down(clusterv1.ReasonSuspended, "the Tenant is suspended. Ask the hub administrator to set spec.suspend to false.")
+	}
+	if len(connectorsOf(t)) == 0 {
+		return down(v1alpha1.ReasonWaitingForConnectors,
+			"the agent has published no keys. Check its logs, and that the cluster was joined with --tunnel.")
+	}
+
+	var results []metav1.Condition
+	for _, pool := range pools {
+		for _, p := range pool.proxies {
+			if isActive(p) {
+				results = append(results, pool.evaluate(t, version, p))
+			}
+		}
+	}
+	if len(results) == 0 {
+		return unknown("No proxy of this cluster's classes reports on the tunnel. Ask the hub administrator to check the proxies.")
+	}
+	return slices.MaxFunc(results, func(a, b metav1.Condition) int { return severity(a) - severity(b) })
+}
+
+func isActive(p *ack.Proxy) bool {
+	return p.Live && !p.OutOfService && (p.Reported || p.Restarting || p.Frozen())
+}
+
+func (v poolView) evaluate(t *v1alpha1.Tenant, version ack.Version, p *ack.Proxy) metav1.Condition {
+	const unavailable = v1alpha1.ReasonTunnelUnavailable
+	waiting := unknown(fmt.Sprintf("Waiting for proxy %s to report on the tunnel.", p.Name))
+	if v.class.Status.Tunnel == nil {
+		return waiting
+	}
+
+	need := ack.Vector{ack.Tenants: version, ack.Classes: versionOf(v.class)}
+	unreachable, complete := p.UnreachableConnectors(t.NamespaceName(), need)
+	var reachable []int32
+	for _, c := range connectorsOf(t) {
+		if !slices.Contains(unreachable, c.Ordinal) {
+			reachable = append(reachable, c.Ordinal)
+		}
+	}
+	peers := v.class.Status.Tunnel.Proxies
+	at := slices.IndexFunc(peers, func(peer v1alpha1.TunnelPeer) bool { return peer.Name == p.Name })
+
+	switch {
+	case p.Tunnel == nil && complete:
+		return down(unavailable, "proxy %s reports no support for tunnels. Ask the hub administrator to upgrade it.", p.Name)
+	case p.Tunnel != nil && p.Tunnel.Error != "":
+		return down(unavailable, "on proxy %s, %s", p.Name, p.Tunnel.Error)
+	case at < 0 && len(peers) == maxPeers:
+		return down(unavailable, "pool %s has more than %d proxies. Ask the hub administrator to split it.", p.Pool, maxPeers)
+	case at < 0 || peers[at].Keys == nil:
+		return waiting
+	case peers[at].Endpoint == "":
+		return down(unavailable, "%s", v.whyNoEndpoint(p))
+	case len(reachable) == 0:
+		return down(clusterv1.ReasonTunnelDown, "no connector answers proxy %s. "+
+			"Check the fairlead-connector Pods, and allow outbound UDP from the cluster to %s.", p.Name, peers[at].Endpoint)
+	case !complete:
+		return waiting
+	case len(reachable) < tunnel.Lanes:
+		message := fmt.Sprintf("Only one connector answers proxy %s. Check the Pod fairlead-connector-%d.", p.Name, 1-reachable[0])
+		return metav1.Condition{Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonConnectorUnreachable, Message: message}
+	}
+	return metav1.Condition{
+		Status:  metav1.ConditionTrue,
+		Reason:  v1alpha1.ReasonTunnelConnected,
+		Message: "The proxies reach both connectors.",
+	}
+}
+
+func (v poolView) whyNoEndpoint(p *ack.Proxy) string {
+	if len(p.Addresses)+len(p.Links) == 0 {
+		return fmt.Sprintf("proxy %s has no host address. Ask the hub administrator to set its --address or --tunnel-endpoint.", p.Name)
+	}
+	if c := meta.FindStatusCondition(v.entry.Status.Conditions, clusterv1.ConditionReady); c != nil && c.Status != metav1.ConditionTrue {
+		return fmt.Sprintf("its entry, LoadBalancer %s in the hub, is not ready. %s", v.entry.Name, c.Message)
+	}
+	return fmt.Sprintf("proxy %s has no entry address. "+
+		"If this lasts, ask the hub administrator to check the class's AddressPools, or to set --tunnel-endpoint.", p.Name)
+}
+
+func severity(c metav1.Condition) int {
+	switch {
+	case c.Status == metav1.ConditionFalse:
+		return 3
+	case c.Status == metav1.ConditionUnknown:
+		return 2
+	case c.Reason != v1alpha1.ReasonTunnelConnected:
+		return 1
+	}
+	return 0
+}
+
+// down names the tunnel in its message, because LoadBalancers and Routes repeat it.
+func down(reason, format string, args ...any) metav1.Condition {
+	message := diag.Sentence("The tunnel is down: " + fmt.Sprintf(format, args...))
+	return metav1.Condition{Status: metav1.ConditionFalse, Reason: reason, Message: message}
+}
+
+func unknown(message string) metav1.Condition {
+	return metav1.Condition{Status: metav1.ConditionUnknown, Reason: clusterv1.ReasonWaitingForProxies, Message: message}
+}
+
+func connectedCondition(t *v1alpha1.Tenant) *metav1.Condition {
+	return meta.FindStatusCondition(t.Status.Conditions, v1alpha1.ConditionTunnelConnected)
+}
+
+func connectorsOf(t *v1alpha1.Tenant) []v1alpha1.TunnelConnector {
+	if t.Status.Tunnel == nil {
+		return nil
+	}
+	return t.Status.Tunnel.Connectors
+}
+
+func versionOf(o metav1.Object) ack.Version {
+	version, err := ack.ParseVersion(o.GetResourceVersion())
+	if err != nil {
+		return notWritten
+	}
+	return version
+}
