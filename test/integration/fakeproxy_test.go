@@ -37,6 +37,9 @@ type fakeProxy struct {
 	// announcement is reported in the status. Replace it instead of modifying it.
 	announcement *v1alpha1.ProxyAnnouncement
 
+	tunnel                *v1alpha1.ProxyTunnel
+	unreachableConnectors []int32
+
 	// hubChangedReason, if set, makes the proxy report that the hub was restored or replaced, and
 	// that it has stopped applying changes.
 	hubChangedReason string
@@ -254,6 +257,9 @@ func (s *fakeProxy) desiredReports() map[string]*v1alpha1.ProxyReport {
 	for namespace, refused := range s.rejected {
 		in(namespace).Rejected = slices.Clone(refused)
 	}
+	if len(s.unreachableConnectors) > 0 {
+		in(s.hub.name).UnreachableConnectors = s.unreachableConnectors
+	}
 	if len(s.unhealthy) > 0 {
 		in(s.hub.name).Targets = append(in(s.hub.name).Targets, s.unhealthy...)
 	}
@@ -296,6 +302,7 @@ func (s *fakeProxy) desiredReports() map[string]*v1alpha1.ProxyReport {
 func (s *fakeProxy) desiredStatus() v1alpha1.ProxyStatus {
 	status := v1alpha1.ProxyStatus{InstanceID: s.instanceID, Phase: v1alpha1.ProxyServing, Epoch: s.epoch, ResyncedEpoch: s.epoch}
 	status.Announcement = s.announcement
+	status.Tunnel = s.tunnel
 	if s.hubChangedReason != "" {
 		meta.SetStatusCondition(&status.Conditions, metav1.Condition{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: s.hubChangedReason})
 		return status

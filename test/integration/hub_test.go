@@ -123,6 +123,7 @@ func TestScenarios(t *testing.T) {
 		"sharing":            testAddressSharing,
 		"shards":             testShards,
 		"route":              testRouteStatus,
+		"tunnel":             testTunnelStatus,
 		"proxy-pool":         testProxyPoolStatus,
 		"dns-zone":           testDNSZoneStatus,
 		"multi-cluster":      testMultiClusterAddresses,

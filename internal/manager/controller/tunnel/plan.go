@@ -222,7 +222,11 @@ func hostEndpoints(hosts []host, nat ipam.NAT) map[string]string {
 	endpoints := map[string]string{}
 	for _, h := range hosts {
 		for _, a := range h.addresses {
-			if public, ok := nat.Public(a); ok {
+			public, ok := nat.Public(a)
+			if len(nat.Mappings) == 0 {
+				public, ok = a, true
+			}
+			if ok {
 				endpoints[h.name] = netip.AddrPortFrom(public, tunnel.Port).String()
 				break
 			}

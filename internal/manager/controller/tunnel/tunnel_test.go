@@ -1,0 +1,179 @@
+package tunnel
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/tunnel"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+func testKey(n byte) string { return tunnel.Key{n, 1}.String() }
+
+func testConnectors(n byte) []v1alpha1.TunnelConnector {
+	return []v1alpha1.TunnelConnector{
+		{Ordinal: 0, Keys: v1alpha1.TunnelKeys{Current: testKey(n), Next: testKey(n + 1)}},
+		{Ordinal: 1, Keys: v1alpha1.TunnelKeys{Current: testKey(n + 2)}},
+	}
+}
+
+func testTenant(name, block string, connectors ...v1alpha1.TunnelConnector) *v1alpha1.Tenant {
+	t := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)}}
+	t.Status.Tunnel = &v1alpha1.TenantTunnel{AliasCIDR: block, Connectors: connectors}
+	return t
+}
+
+func TestBlocksAreUniqueAndQuarantined(t *testing.T) {
+	a, restored, c := testTenant("a", "240.1.0.0/16"), testTenant("b", "240.1.0.0/16"), testTenant("c", "")
+	r, now := newRegistry(netip.MustParsePrefix("240.0.0.0/14"), []*v1alpha1.Tenant{restored, a}), time.Now()
+	got := sets.New[string]()
+	for _, stale := range []*v1alpha1.Tenant{restored, c, a, c, restored} {
+		block, _ := r.allocate(stale, now)
+		got.Insert(block.String())
+	}
+	if !got.Equal(sets.New("240.1.0.0/16", "240.2.0.0/16", "240.3.0.0/16")) {
+		t.Fatalf("got blocks %v", got)
+	}
+
+	r.release(a.UID, now)
+	if block, ok := r.allocate(testTenant("d", ""), now); ok {
+		t.Errorf("%s was reused at once", block)
+	}
+	if block, _ := r.allocate(testTenant("d", ""), now.Add(quarantine)); block.String() != "240.1.0.0/16" {
+		t.Errorf("got %s after the quarantine, want the block of a", block)
+	}
+}
+
+func TestTenantCannotCopyOrChurnKeys(t *testing.T) {
+	victim, attacker := testTenant("z", "", testConnectors(10)...), testTenant("a", "", testConnectors(20)...)
+	r := newRegistry(netip.Prefix{}, []*v1alpha1.Tenant{victim, attacker})
+	proxies := []*ack.Proxy{{Tunnel: &v1alpha1.ProxyTunnel{Keys: &testConnectors(30)[0].Keys}}}
+	state, now := newTenantState(attacker), time.Now()
+	accepts := func(key string) bool {
+		value := fmt.Sprintf(`[{"ordinal":0,"keys":{"current":%q,"next":%q}}]`, testKey(20), key)
+		got, rejection := state.acceptKeys(r, attacker, map[string]string{v1alpha1.AnnotationTunnelConnectors: value}, proxies, now)
+		if rejection != "" && !slices.Equal(got, testConnectors(20)) {
+			t.Errorf("rejecting %s changed the keys to %v", key, got)
+		}
+		return rejection == ""
+	}
+
+	respelled := testKey(10)[:42] + "B="
+	for _, key := range []string{testKey(10), testKey(11), testKey(20), testKey(30), testKey(31), respelled, "x"} {
+		if accepts(key) {
+			t.Errorf("%s was accepted", key)
+		}
+	}
+	for i := range byte(keyBurst + 1) {
+		if got := accepts(testKey(100 + i)); got != (i < keyBurst) {
+			t.Errorf("change %d: accepted is %t", i, got)
+		}
+	}
+	if got, _ := state.acceptKeys(r, attacker, nil, proxies, now); got != nil {
+		t.Errorf("a throttled Tenant keeps the revoked keys %v", got)
+	}
+}
+
+func TestConditionNamesTheCause(t *testing.T) {
+	class := proxytest.Class()
+	class.ResourceVersion = "5"
+	class.Status.Tunnel = &v1alpha1.ClassTunnel{
+		Proxies: []v1alpha1.TunnelPeer{{Name: "p", Keys: &v1alpha1.TunnelKeys{}, Endpoint: "192.0.2.1:7981"}},
+	}
+	misses := func(ordinals ...int32) func(*ack.Proxy) {
+		return func(p *ack.Proxy) {
+			p.Reports = map[string]*v1alpha1.ProxyReport{"a": {UnreachableConnectors: ordinals}}
+		}
+	}
+	for name, tc := range map[string]struct {
+		change func(*ack.Proxy)
+		status metav1.ConditionStatus
+		text   string
+	}{
+		"connected":        {misses(), "True", "both"},
+		"one connector":    {misses(1), "True", "fairlead-connector-1"},
+		"blocked":          {misses(0, 1), "False", "192.0.2.1:7981"},
+		"error":            {func(p *ack.Proxy) { p.Tunnel.Error = "no module" }, "False", "no module"},
+		"old proxy":        {func(p *ack.Proxy) { p.Tunnel = nil }, "False", "upgrade"},
+		"late report":      {func(p *ack.Proxy) { p.ReportsCurrent = false }, "Unknown", "Waiting"},
+		"failed report":    {func(p *ack.Proxy) { p.UnconfirmedNamespaces = []string{"a"} }, "Unknown", "Waiting"},
+		"keys not applied": {func(p *ack.Proxy) { p.Applied[ack.Tenants] = 4 }, "Unknown", "Waiting"},
+		"no proxy":         {func(p *ack.Proxy) { p.Live = false }, "Unknown", "No proxy"},
+	} {
+		p := &ack.Proxy{
+			Name: "p", Live: true, Renewed: true, Reported: true, ReportsCurrent: true,
+			Tunnel: &v1alpha1.ProxyTunnel{}, Applied: ack.Vector{ack.Tenants: 5, ack.Classes: 5},
+		}
+		tc.change(p)
+		got := evaluate(testTenant("a", "", testConnectors(1)...), 5, []poolView{{class: class, proxies: []*ack.Proxy{p}}})
+		if got.Status != tc.status || !strings.Contains(got.Message, tc.text) {
+			t.Errorf("%s: got %s %q, want %s with %q", name, got.Status, got.Message, tc.status, tc.text)
+		}
+	}
+}
+
+func testInputs() *inputs {
+	in := &inputs{
+		aliasRange:   netip.MustParsePrefix(tunnel.DefaultAliasRange),
+		natOf:        func(string) ipam.NAT { return ipam.NAT{} },
+		tenants:      []v1alpha1.Tenant{*testTenant("a", "240.1.0.0/16")},
+		classes:      []*v1alpha1.LoadBalancerClass{proxytest.Class()},
+		addressPools: map[string]*v1alpha1.AddressPool{"public": {ObjectMeta: metav1.ObjectMeta{Name: "public"}}},
+	}
+	in.classes[0].Spec.AddressPools = []string{"public"}
+	for _, a := range []string{"10.0.0.1", "10.0.0.2"} {
+		addresses := []netip.Addr{netip.MustParseAddr(a)}
+		in.hosts = append(in.hosts, host{name: a, pool: "edge", inService: true, addresses: addresses, status: &v1alpha1.ProxyTunnel{}})
+	}
+	return in
+}
+
+func TestProxyKeepsAddressAndPortWhenAnotherLeaves(t *testing.T) {
+	in := testInputs()
+	first := newPlan(in)
+	in.entries, in.classes[0].Status.Tunnel = first.entries, first.classes["edge"]
+	in.entries[entryName("edge")].Status.Addresses = []clusterv1.LoadBalancerAddress{{Value: "lb.example.com"}}
+	in.hosts = in.hosts[1:]
+
+	want := first.classes["edge"].Proxies[1]
+	want.Endpoint = "lb.example.com:7982"
+	if got := newPlan(in).classes["edge"].Proxies; len(got) != 1 || got[0] != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestUnneededEntryIsRemoved(t *testing.T) {
+	for name, change := range map[string]func(*inputs){
+		"no tunnel":     func(in *inputs) { in.tenants = nil },
+		"deleted pool":  func(in *inputs) { in.retiredPools = sets.New("public") },
+		"deleted class": func(in *inputs) { in.retiredClasses = sets.New("edge") },
+		"own endpoints": func(in *inputs) { in.hosts[0].status.Endpoint, in.hosts[1].status.Endpoint = "a:1", "b:1" },
+	} {
+		in := testInputs()
+		in.entries = newPlan(in).entries
+		change(in)
+		if p := newPlan(in); len(p.entries)+len(p.groups) > 0 {
+			t.Errorf("%s: got %+v", name, p)
+		}
+	}
+}
+
+func TestConnectorsDialProxyHostsDirectly(t *testing.T) {
+	in := testInputs()
+	in.addressPools["public"].Spec.ProxyHosts = &v1alpha1.ProxyHosts{Pool: "edge"}
+	p := newPlan(in)
+	if got := p.classes["edge"].Proxies[1].Endpoint; got != "10.0.0.2:7981" || len(p.entries) > 0 {
+		t.Errorf("got endpoint %q and %d entries", got, len(p.entries))
+	}
+}
