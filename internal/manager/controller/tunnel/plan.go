@@ -24,6 +24,8 @@ import (
 const (
 	// maxPeers is the API's limit on status.tunnel.proxies.
 	maxPeers = 64
+	// maxAddressPools is the API's limit on a LoadBalancer's spec.addressPools.
+	maxAddressPools = 8
 	// labelEntryPort connects a port of an entry LoadBalancer with the TargetGroup of its proxy.
 	labelEntryPort = "fairlead.dev/tunnel-entry-port"
 )
@@ -183,7 +185,7 @@ func (p plan) addEntry(in *inputs, pool string, classes []*v1alpha1.LoadBalancer
 	}
 	addressPools := in.addressPoolsOf(class)
 	if first := addressPools[0]; first.Spec.ProxyHosts != nil {
-		return hostEndpoints(hosts, in.natOf(first.Name))
+		return hostEndpoints(hosts, in.natOf(first.Name), in.previousPeers())
 	}
 
 	entry := newEntry(pool, class, addressPools, current)
@@ -218,9 +220,13 @@ func (p plan) addEntry(in *inputs, pool string, classes []*v1alpha1.LoadBalancer
 }
 
 // hostEndpoints is for a class whose clients connect to the proxy hosts, so that connectors can too.
-func hostEndpoints(hosts []host, nat ipam.NAT) map[string]string {
+func hostEndpoints(hosts []host, nat ipam.NAT, previous map[string]v1alpha1.TunnelPeer) map[string]string {
 	endpoints := map[string]string{}
 	for _, h := range hosts {
+		if nat.Invalid {
+			endpoints[h.name] = previous[h.name].Endpoint
+			continue
+		}
 		for _, a := range h.addresses {
 			public, ok := nat.Public(a)
 			if len(nat.Mappings) == 0 {
@@ -262,7 +268,7 @@ func newEntry(
 	entry.Spec.DrainTimeout = &metav1.Duration{Duration: time.Second} // The flows of WireGuard never end.
 	entry.Spec.Ports, entry.Spec.AddressPools = nil, nil
 	for _, p := range addressPools {
-		if p.Spec.ProxyHosts == nil {
+		if p.Spec.ProxyHosts == nil && len(entry.Spec.AddressPools) < maxAddressPools {
 			entry.Spec.AddressPools = append(entry.Spec.AddressPools, p.Name)
 		}
 	}

@@ -171,7 +171,7 @@ func TestUnneededEntryIsRemoved(t *testing.T) {
 
 func TestConnectorsDialProxyHostsDirectly(t *testing.T) {
 	in := testInputs()
-	in.addressPools["public"].Spec.ProxyHosts = &v1alpha1.ProxyHosts{Pool: "edge"}
+	in.addressPools["public"].Spec.ProxyHosts = &v1alpha1.ProxyHostsSource{Pool: "edge"}
 	p := newPlan(in)
 	if got := p.classes["edge"].Proxies[1].Endpoint; got != "10.0.0.2:7981" || len(p.entries) > 0 {
 		t.Errorf("got endpoint %q and %d entries", got, len(p.entries))
