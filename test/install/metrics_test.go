@@ -19,6 +19,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/resolve"
 	"fairlead.dev/fairlead/internal/manager/controller/loadbalancer"
 	"fairlead.dev/fairlead/internal/manager/controller/proxyhealth"
+	"fairlead.dev/fairlead/internal/manager/controller/tunnel"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/proxy/announce"
 	"fairlead.dev/fairlead/internal/proxy/certificates"
@@ -115,7 +116,7 @@ func registeredMetrics(t *testing.T) map[string]metric {
 	t.Helper()
 	log, all := slog.New(slog.DiscardHandler), map[string]metric{}
 	loadbalancer.NewMetrics(registrar{"manager", all})
-	registrar{"manager", all}.MustRegister(proxyhealth.NewCollector(nil))
+	registrar{"manager", all}.MustRegister(proxyhealth.NewCollector(nil), tunnel.NewMetric())
 	proxy.NewMetrics(registrar{"proxy", all})
 	announce.NewMetrics(registrar{"proxy", all})
 	certificates.NewExpiryMetric(registrar{"proxy", all})

@@ -63,6 +63,14 @@ func (c Controllers) SetupWithManager(m *setup.Manager) error {
 	return errors.Join(c.setupTenants(m), c.setupPools(m))
 }
 
+// NewMetric returns the gauge that mirrors TunnelConnected.
+func NewMetric() *prometheus.GaugeVec {
+	return prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		Name: "fairlead_tenant_tunnel_connected",
+		Help: "1 if the Tenant's condition TunnelConnected is true, and otherwise 0. Only Tenants with a tunnel have it.",
+	}, []string{"tenant"})
+}
+
 func hasTunnel(o client.Object) bool {
 	t := o.(*v1alpha1.Tenant)
 	return t.Spec.Tunnel || t.Status.Tunnel != nil || connectedCondition(t) != nil
@@ -75,10 +83,7 @@ func (c Controllers) setupTenants(m *setup.Manager) error {
 		reader:      m.GetAPIReader(),
 		events:      setup.Recorder[*v1alpha1.Tenant](m, "Connect"),
 		states:      map[string]*tenantState{},
-		connected: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "fairlead_tenant_tunnel_connected",
-			Help: "1 if the Tenant's condition TunnelConnected is true, and otherwise 0. Only Tenants with a tunnel have it.",
-		}, []string{"tenant"}),
+		connected:   NewMetric(),
 	}
 	c.Metrics.MustRegister(r.connected)
 	c.Tracker.Subscribe(r.proxiesChanged)
