@@ -9,6 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/aliases"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
@@ -30,6 +32,7 @@ type defaults struct {
 	changed func()
 	// lastTargetType holds the Tenant's v1alpha1.TargetType once it is known.
 	lastTargetType atomic.Value
+	aliases        *aliases.Table
 
 	mu          sync.Mutex
 	subscribers []chan event.GenericEvent
@@ -87,6 +90,9 @@ func (d *defaults) Masquerades(class string) bool {
 
 // TargetType returns the Tenant's target type, or "" if it is not known yet.
 func (d *defaults) TargetType() v1alpha1.TargetType {
+	if d.aliases != nil && d.aliases.Active() {
+		return syncer.TargetTypeTunnel
+	}
 	t, _ := d.lastTargetType.Load().(v1alpha1.TargetType)
 	return t
 }

@@ -9,6 +9,7 @@ import (
 	"math"
 	"time"
 
+	"fairlead.dev/fairlead/internal/agent/aliases"
 	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
@@ -136,10 +137,13 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 	}
 	env.Conflicts = syncer.NewConflictClient(env)
 	env.Tenant = env.Conflicts
+	d.aliases = aliases.NewTable(env, mgr.GetClient(), o.TenantName, d.notify)
+	env.Aliases = d.aliases
 	sources, err := newSources(managerWithClient{mgr, env.Tenant}, o, env)
 	if err != nil {
 		return nil, err
 	}
+	sources = d.aliases.Before(sources)
 	for _, s := range sources {
 		for _, spec := range s.Controllers() {
 			if err := addController(mgr, hub, spec, o.Logger); err != nil {

@@ -1,6 +1,7 @@
 package podtargets
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"strconv"
@@ -12,9 +13,13 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
+
+// tunnelCheckInterval is longer than the default, because each check through a tunnel costs several times as much.
+const tunnelCheckInterval = 10 * time.Second
 
 // SetOf returns the label value by which spec selects TargetGroups of Pods, or "" if its targets
 // are not Pods.
@@ -47,15 +52,46 @@ func InSet(groups []v1alpha1.TargetGroup, set string) map[int]*v1alpha1.TargetGr
 // Groups returns the desired Pod TargetGroups, and how long to wait for the cache to show
 // earlier writes. Pods never move between TargetGroups, so a change to one Pod updates only one
 // TargetGroup.
+//
+// With a tunnel, Groups first stores an alias for each target. The problem gives the cause and fix if that fails.
+// It is not an error, which would hold back changes that restrict access.
 func Groups(
-	w *syncer.Writer, origin, set string, pods []v1alpha1.Target, have map[int]*v1alpha1.TargetGroup,
+	ctx context.Context, env *syncer.Env, w *syncer.Writer, set syncer.TargetSet, have map[int]*v1alpha1.TargetGroup,
+) (changes []syncer.Change, wait time.Duration, problem *diag.Problem) {
+	check := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
+	if env.Tunneled() {
+		if set.FromHub {
+			return nil, 0, nil
+		}
+		var err error
+		set.Targets, problem, err = env.Aliases.Publish(ctx, set)
+		if err != nil {
+			return nil, syncer.ErrorRetry, diag.Problemf(clusterv1.ReasonPending,
+				"the agent cannot update the tunnel's targets; if this lasts, repeat the join with --tunnel (%v)", err)
+		}
+		check.Interval = &metav1.Duration{Duration: tunnelCheckInterval}
+	}
+	changes, wait = groupChanges(w, set.Origin, set.Name, set.Targets, check, have)
+	return changes, wait, problem
+}
+
+// RejectionRemedy returns the advice for Pods that the hub has rejected. The hub's message follows it.
+func RejectionRemedy(g *v1alpha1.TargetGroup) string {
+	if len(g.Spec.Targets) > 0 && g.Spec.Targets[0].TunneledAddress != "" {
+		return "fix the cause"
+	}
+	return "set the annotation " + v1alpha1.AnnotationTargetType + " to NodePort, or fix the cause"
+}
+
+func groupChanges(
+	w *syncer.Writer, origin, set string, pods []v1alpha1.Target, check *clusterv1.HealthCheck, have map[int]*v1alpha1.TargetGroup,
 ) (changes []syncer.Change, wait time.Duration) {
 	name := func(index int) string { return hubname.PodGroup(set, index) }
 	placed := map[int][]v1alpha1.Target{}
 	for index, g := range have {
 		placed[index] = g.Spec.Targets
 	}
-	specs := nodetargets.AssignGroups(placed, pods, &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP})
+	specs := nodetargets.AssignGroups(placed, pods, check)
 	for _, index := range slices.Sorted(maps.Keys(specs)) {
 		groupLabels := map[string]string{v1alpha1.LabelPods: set}
 		annotations := map[string]string{v1alpha1.AnnotationOrigin: origin}

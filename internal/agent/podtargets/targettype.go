@@ -7,6 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
@@ -25,6 +27,13 @@ func TargetType(s *v1.Service, tenant v1alpha1.TargetType, existing *clusterv1.L
 	}
 	var problems []diag.Problem
 	chosen := v1alpha1.TargetType(strings.TrimSpace(s.Annotations[v1alpha1.AnnotationTargetType]))
+	if tenant == syncer.TargetTypeTunnel {
+		if chosen != "" && chosen != v1alpha1.TargetTypePod {
+			problems = append(problems, *diag.Problemf(feedback.ReasonSettingIgnored,
+				"ignoring target type %q because the cluster's tunnel leads only to Pods; remove the annotation", chosen))
+		}
+		return v1alpha1.TargetTypePod, problems
+	}
 	switch chosen {
 	case v1alpha1.TargetTypeNodePort, v1alpha1.TargetTypePod:
 	case "":

@@ -57,11 +57,11 @@ func VerifyEndpoints(ctx context.Context, env *syncer.Env, s *v1.Service, from [
 			if len(e.Addresses) == 0 {
 				continue
 			}
-			found, err := isPodAddress(ctx, env.Pods, s.Namespace, e.Addresses[0])
+			pods, err := WithAddress(ctx, env.Pods, s.Namespace, e.Addresses[0])
 			switch {
 			case err != nil:
 				return verified, err
-			case found:
+			case len(pods) > 0:
 				allowed = append(allowed, e)
 			case IsCustom(s, &slice) && receivesTraffic(e):
 				verified.Refused = append(verified.Refused, e.Addresses[0])
@@ -80,12 +80,13 @@ func VerifyEndpoints(ctx context.Context, env *syncer.Env, s *v1.Service, from [
 	return verified, nil
 }
 
-func isPodAddress(ctx context.Context, pods client.Reader, namespace, address string) (bool, error) {
+// WithAddress returns the Pods of a namespace that have an address. It needs Indexes.
+func WithAddress(ctx context.Context, pods client.Reader, namespace, address string) ([]v1.Pod, error) {
 	list := &v1.PodList{}
 	if err := pods.List(ctx, list, client.MatchingFields{addressIndex: addressKey(namespace, address)}); err != nil {
-		return false, fmt.Errorf("listing the Pods of namespace %s: %w", namespace, err)
+		return nil, fmt.Errorf("listing the Pods of namespace %s: %w", namespace, err)
 	}
-	return len(list.Items) > 0, nil
+	return list.Items, nil
 }
 
 // receivesTraffic reports whether kube-proxy may forward new connections to an endpoint.

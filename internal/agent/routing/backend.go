@@ -115,7 +115,7 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 
 	if targetType == v1alpha1.TargetTypePod {
 		targets.Pods = podState(s, verified.Slices)
-		r.usePods(&targets, request, verified.Slices)
+		r.usePods(ctx, &targets, request, verified.Slices)
 		return targets, nil
 	}
 
@@ -217,7 +217,7 @@ func (r *Resolver) verifyCompanion(ctx context.Context, targets *Targets, reques
 }
 
 // usePods points targets at the Pods behind the port, and adds their TargetGroups.
-func (r *Resolver) usePods(targets *Targets, request Request, endpoints []discoveryv1.EndpointSlice) {
+func (r *Resolver) usePods(ctx context.Context, targets *Targets, request Request, endpoints []discoveryv1.EndpointSlice) {
 	s := *request.Service
 	s.Spec.Ports = []v1.ServicePort{request.Port}
 	pods := podtargets.Resolve(&s, endpoints)
@@ -241,7 +241,16 @@ func (r *Resolver) usePods(targets *Targets, request Request, endpoints []discov
 	targets.Backend.Selector = map[string]string{v1alpha1.LabelPods: podSet}
 
 	groups := podtargets.InSet(request.Groups, podSet)
-	changes, wait := podtargets.Groups(r.writer, request.Origin, podSet, pods.Targets, groups)
+	changes, wait, problem := podtargets.Groups(ctx, r.Env, r.writer, syncer.TargetSet{
+		Origin:    request.Origin,
+		Name:      podSet,
+		Namespace: s.Namespace,
+		Targets:   pods.Targets,
+		Ports:     []syncer.TargetPort{{Protocol: request.Port.Protocol, Number: podPort}},
+	}, groups)
+	if problem != nil {
+		targets.problemf(problem.Reason, "Some endpoints of Service %s get no requests because %s", s.Name, problem.Message)
+	}
 	if wait > 0 {
 		targets.RequeueAfter = wait
 	} else {
@@ -257,8 +266,8 @@ func (t *Targets) reportRejectedGroups(request Request) {
 		if group.Labels[v1alpha1.LabelPods] != t.PodSet || accepted == nil || accepted.Status != metav1.ConditionFalse {
 			continue
 		}
-		t.problemf(accepted.Reason, "Some Pods of Service %s were rejected; set the annotation %s to NodePort, or fix the cause: %s",
-			request.Service.Name, v1alpha1.AnnotationTargetType, accepted.Message)
+		t.problemf(accepted.Reason, "Some Pods of Service %s were rejected; %s: %s",
+			request.Service.Name, podtargets.RejectionRemedy(&group), accepted.Message)
 	}
 }
 

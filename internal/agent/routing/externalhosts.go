@@ -36,6 +36,7 @@ const (
 type HostRequest struct {
 	// Host is a DNS name or an IP address. Namespace is that of the object that names it.
 	Host, Namespace string
+	Port            syncer.TargetPort
 	// Origin, Groups and Purpose are as in Request.
 	Origin  string
 	Groups  []v1alpha1.TargetGroup
@@ -52,7 +53,8 @@ func (r *Resolver) ResolveHost(ctx context.Context, request HostRequest) (Target
 	groups := podtargets.InSet(request.Groups, set)
 
 	addresses := answer.Addresses
-	if !answer.Known && groups[0] != nil {
+	fromHub := !answer.Known && groups[0] != nil
+	if fromHub {
 		addresses = targetAddresses(groups[0]) // A restart of the agent must not depend on DNS.
 	}
 	addresses, err := r.usableAddresses(ctx, addresses)
@@ -68,7 +70,18 @@ func (r *Resolver) ResolveHost(ctx context.Context, request HostRequest) (Target
 	}
 
 	if len(addresses) > 0 || len(groups) > 0 {
-		changes, wait := podtargets.Groups(r.writer, request.Origin, set, addressTargets(addresses), groups)
+		changes, wait, refusal := podtargets.Groups(ctx, r.Env, r.writer, syncer.TargetSet{
+			Origin:    request.Origin,
+			Name:      set,
+			Namespace: request.Namespace,
+			Targets:   addressTargets(addresses),
+			FromHub:   fromHub && len(addresses) > 0,
+			Ports:     []syncer.TargetPort{request.Port},
+		}, groups)
+		// The existing targets keep working while new ones cannot be stored.
+		if refusal != nil && (refusal.Reason != clusterv1.ReasonPending || len(groups) == 0) {
+			problem = cmp.Or(problem, refusal)
+		}
 		if wait == 0 {
 			targets.Changes = changes
 		}
@@ -95,9 +108,11 @@ func (r *Resolver) ResolveHost(ctx context.Context, request HostRequest) (Target
 // ResolveExternalName is like Resolve, for a Service of type ExternalName.
 func (r *Resolver) ResolveExternalName(ctx context.Context, request Request) (Targets, error) {
 	s := request.Service
+	port := cmp.Or(request.Port.TargetPort.IntVal, request.Port.Port)
 	targets, problem, err := r.ResolveHost(ctx, HostRequest{
 		Host:      strings.TrimSuffix(s.Spec.ExternalName, "."),
 		Namespace: s.Namespace,
+		Port:      syncer.TargetPort{Protocol: request.Port.Protocol, Number: port},
 		Origin:    request.Origin,
 		Groups:    request.Groups,
 		Purpose:   fmt.Sprintf("%d/%s", request.Port.Port, request.Port.Protocol),
@@ -106,7 +121,7 @@ func (r *Resolver) ResolveExternalName(ctx context.Context, request Request) (Ta
 		targets.problemf(problem.Reason, "Requests for Service %s get status 503 because %s", s.Name, problem.Message)
 	}
 	if targets.Backend.Selector != nil {
-		targets.Backend.Port = cmp.Or(request.Port.TargetPort.IntVal, request.Port.Port)
+		targets.Backend.Port = port
 		targets.Backend.Protocol = protocolOf(request.Port)
 	}
 	return targets, err
@@ -146,9 +161,16 @@ func addressTargets(addresses []netip.Addr) (targets []v1alpha1.Target) {
 
 func targetAddresses(group *v1alpha1.TargetGroup) (addresses []netip.Addr) {
 	for _, target := range group.Spec.Targets {
-		addresses = append(addresses, parseAddresses(target.Addresses)...)
+		addresses = append(addresses, parseAddresses(realAddresses(target))...)
 	}
 	return addresses
+}
+
+func realAddresses(target v1alpha1.Target) []string {
+	if target.TunneledAddress != "" {
+		return []string{target.TunneledAddress}
+	}
+	return target.Addresses
 }
 
 func parseAddresses(texts []string) (addresses []netip.Addr) {
@@ -211,7 +233,7 @@ func addressesOf(object client.Object) (keys []string) {
 	case *v1alpha1.TargetGroup:
 		if strings.HasPrefix(o.Labels[v1alpha1.LabelPods], v1alpha1.ExternalHostSetPrefix) {
 			for _, target := range o.Spec.Targets {
-				texts = append(texts, target.Addresses...)
+				texts = append(texts, realAddresses(target)...)
 			}
 		}
 	}

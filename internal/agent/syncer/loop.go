@@ -133,7 +133,9 @@ func (l *Loop[T, H]) reconcile(ctx context.Context, key Key) (time.Duration, err
 	if err != nil {
 		return 0, err
 	}
+	origin := v1alpha1.NewOrigin(l.adapter.OriginKind(), key).String()
 	if !exists(obj) {
+		l.env.withdraw(origin, "")
 		l.retries.Forget(key)
 		l.adapter.Forget(key)
 		if !exists(current) {
@@ -147,6 +149,7 @@ func (l *Loop[T, H]) reconcile(ctx context.Context, key Key) (time.Duration, err
 	}
 	action := l.adapter.Decide(obj, current)
 	if action != Sync {
+		l.env.withdraw(origin, "")
 		l.retries.Forget(key)
 	}
 	switch action {

@@ -145,6 +145,13 @@ func (w *Writer) withoutForeignPods(
 	return allowed, conflict, nil
 }
 
+// SelectsNodes reports whether a LoadBalancer or Route has the tenant's Nodes as targets.
+func SelectsNodes(obj client.Object) bool {
+	return slices.ContainsFunc(selectorsOf(obj), func(selector *map[string]string) bool {
+		return (*selector)[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes
+	})
+}
+
 // selectorsOf returns the fields with which obj selects TargetGroups. obj may be nil.
 func selectorsOf(obj client.Object) (selectors []*map[string]string) {
 	if !exists(obj) {

@@ -72,6 +72,8 @@ type Env struct {
 	LookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error)
 	// NodePorts is nil if nothing waits for node ports.
 	NodePorts NodePorts
+	// Aliases is nil if tunnels are not supported.
+	Aliases Aliases
 	// DirectProbe is nil if nothing maintains the probe Service.
 	DirectProbe DirectProbe
 	// Namespace is the tenant's namespace in the hub.

@@ -13,6 +13,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/diag"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -278,6 +279,9 @@ func (w *Writer) delete(ctx context.Context, origins []string, objects ...client
 		if !slices.Contains(origins, OriginOf(obj)) {
 			errs = append(errs, nameConflictError(idOf(obj)))
 			continue
+		}
+		if set := obj.GetLabels()[v1alpha1.LabelPods]; set != "" && obj.GetName() == hubname.PodGroup(set, 0) {
+			w.env.withdraw(OriginOf(obj), set)
 		}
 		uid := obj.GetUID()
 		err := client.IgnoreNotFound(w.record("deleting", idOf(obj), w.hub().Delete(ctx, clone(obj), client.Preconditions{UID: &uid})))

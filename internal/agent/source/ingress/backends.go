@@ -149,6 +149,9 @@ func (b *builder) targetType() v1alpha1.TargetType {
 	for _, p := range invalid {
 		b.problems.Add(p.Reason, "The annotation %s of Ingress %s is invalid: %s", v1alpha1.AnnotationTargetType, b.key.Name, p.Message)
 	}
+	if b.Tunneled() {
+		return syncer.TargetTypeTunnel // It also overrides the annotations of Services.
+	}
 	return targetType
 }
 

@@ -127,6 +127,7 @@ func (b *builder) resolveHost(ctx context.Context, name, host string, port int32
 
 	targets, unusable, err := b.resolver.ResolveHost(ctx, routing.HostRequest{
 		Host:      host,
+		Port:      syncer.TargetPort{Number: port},
 		Namespace: b.key.Namespace,
 		Origin:    routing.OriginOf(kindIngress, b.key),
 		Groups:    b.groups,

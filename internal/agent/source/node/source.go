@@ -29,6 +29,7 @@ type nodes struct {
 	writer  *syncer.Writer
 	trigger syncer.Trigger
 	deleted syncer.Deletions[string] // UIDs of the Nodes whose deletion the agent observed
+	unused  syncer.Timers            // time since a tunnel replaced the last node port
 
 	mu sync.Mutex // guards the fields below, and serializes writes to the TargetGroups
 	// scalingDown holds the Nodes that the cluster autoscaler is about to delete, by UID.
@@ -117,6 +118,16 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 			have[index], requeueAfter = last.Spec.Targets, wait
 		}
 	}
+	hidden, recheck, err := r.hiddenByTunnel(ctx, groupsOf(list))
+	if err != nil {
+		return syncer.Result{}, err
+	}
+	if hidden {
+		all.Items = nil
+		clear(have)
+	}
+	requeueAfter = syncer.Soonest(requeueAfter, recheck)
+
 	targets, lasts := r.targets(all, have)
 	retained, annotations, until := r.retainTargets(have, groups[0], all)
 	set := syncer.Objects{Origins: []string{""}, RequeueAfter: syncer.Soonest(syncer.Soonest(requeueAfter, lasts), until)}

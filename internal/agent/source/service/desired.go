@@ -53,7 +53,8 @@ type Desired struct {
 	// Pods are the targets if Spec selects Pods; see BuildForPods.
 	Pods []v1alpha1.Target
 
-	forwarding forwarding
+	forwarding    forwarding
+	tunneledPorts []syncer.TargetPort
 }
 
 // maxTimeout is the longest drain or idle timeout that the hub accepts.

@@ -34,6 +34,9 @@ func (r *adapter) planForwarding(
 	}
 	in.forced = forcesDirect(class)
 	in.request, obstacle = directRequest(r.filter, s, class, needsNodePorts(s, r.Defaults.Tenant(), in))
+	if in.request != "" && r.Tunneled() {
+		in.request, obstacle = requestImpossible, obstacleTunnel
+	}
 	_, observed := r.becameLocal.Load(key)
 	in.edited = observed || podtargets.IsLocal(s) && in.recorded.request == "" && hasClusterPolicy(l)
 

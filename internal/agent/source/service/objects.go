@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -113,7 +114,14 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 		set = r.backendGroup(s, l, backend, want)
 	case podSet != "":
 		accepted = podsAccepted(pods, want)
-		set.Dependencies, podWait = podtargets.Groups(r.writer, hubname.ServiceOrigin(key), podSet, want.Pods, have)
+		var problem *diag.Problem
+		set.Dependencies, podWait, problem = podtargets.Groups(ctx, r.Env, r.writer, want.targetSet(s), have)
+		if problem != nil {
+			want.Problems = append(want.Problems, Problem{
+				Reason:  problem.Reason,
+				Message: "Some endpoints of the Service get no traffic because " + problem.Message,
+			})
+		}
 	}
 	set.Primary = r.loadBalancer(key, *want, l)
 	if snapshot != nil {
@@ -222,7 +230,7 @@ func podsAccepted(groups []v1alpha1.TargetGroup, want *Desired) bool {
 		accepted = accepted && c != nil && c.Status == metav1.ConditionTrue
 		if c != nil && c.Status == metav1.ConditionFalse {
 			want.Problems = append(want.Problems, Problem{Reason: c.Reason,
-				Message: "Some of the Service's Pods were rejected; set the annotation " + v1alpha1.AnnotationTargetType + " to NodePort, or fix the cause: " + c.Message})
+				Message: "Some of the Service's Pods were rejected; " + podtargets.RejectionRemedy(&g) + ": " + c.Message})
 		}
 	}
 	return accepted

@@ -171,7 +171,8 @@ func TestPodGroupsWaitUntilCacheShowsDeletion(t *testing.T) {
 		pods := []v1alpha1.Target{{Name: "web", UID: "web", Addresses: []string{"10.244.0.1"}}}
 		cached := syncer.TargetGroup("web-pods-0", nil, nil, v1alpha1.TargetGroupSpec{Targets: pods})
 		wait := func() time.Duration {
-			_, wait := podtargets.Groups(r.writer, hubname.ServiceOrigin(key), "web-pods", pods, map[int]*v1alpha1.TargetGroup{0: cached})
+			set := syncer.TargetSet{Origin: hubname.ServiceOrigin(key), Name: "web-pods", Targets: pods}
+			_, wait, _ := podtargets.Groups(t.Context(), r.Env, r.writer, set, map[int]*v1alpha1.TargetGroup{0: cached})
 			return wait
 		}
 		if got := wait(); got != 0 {

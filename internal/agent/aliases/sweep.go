@@ -1,0 +1,126 @@
+package aliases
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+const (
+	// minDrain is how long a port stays open after it was last published. It stands in for the class's drain
+	// timeout, which the hub controls.
+	minDrain = time.Hour
+	// reuseDelay is the minimum time for which a released alias leads nowhere.
+	reuseDelay = time.Hour
+	// creationTimeout is how long a published set may be missing from the hub.
+	creationTimeout = 10 * time.Minute
+)
+
+// sweep closes the ports whose drain has ended and the aliases whose target is gone, and frees unused aliases.
+func (t *Table) sweep(ctx context.Context, hub hubState, now time.Time) error {
+	for origin, byName := range t.published {
+		maps.DeleteFunc(byName, func(name string, p publication) bool {
+			return hub.origins[name] != origin && now.Sub(p.at) > creationTimeout
+		})
+		if len(byName) == 0 {
+			delete(t.published, origin)
+		}
+	}
+
+	published := t.publishedPorts()
+	for index, e := range t.entries {
+		if !e.Address.IsValid() {
+			if now.After(e.ReuseAfter) && !hub.indexes.Has(index) {
+				delete(t.entries, index)
+				t.touch(index)
+			}
+			continue
+		}
+
+		valid, err := t.isValid(ctx, e.identity())
+		if err != nil {
+			return err
+		}
+		ports, inUse := published[e.identity()]
+		if e.drain(ports, now) {
+			t.touch(index)
+		}
+		if !valid || (!inUse && len(e.Draining) == 0) {
+			delete(t.indexes, e.identity())
+			t.reserve(index, now)
+		}
+	}
+	return t.flush(ctx)
+}
+
+func (t *Table) reserve(index int, now time.Time) {
+	t.entries[index] = &entry{ReuseAfter: now.Add(reuseDelay)}
+	t.touch(index)
+}
+
+// publishedPorts returns the portKeys of each published target.
+func (t *Table) publishedPorts() map[identity]sets.Set[string] {
+	ports := map[identity]sets.Set[string]{}
+	for _, byName := range t.published {
+		for _, p := range byName {
+			var keys []string
+			for _, port := range p.ports {
+				keys = append(keys, portKey(port))
+			}
+			for _, id := range p.targets {
+				if ports[id] == nil {
+					ports[id] = sets.New[string]()
+				}
+				ports[id].Insert(keys...)
+			}
+		}
+	}
+	return ports
+}
+
+// isValid reports whether a target is still allowed and, if it is a Pod, still has its address.
+func (t *Table) isValid(ctx context.Context, id identity) (bool, error) {
+	if id.owner.Pod == "" {
+		return t.check(id) == nil, nil
+	}
+	pod, err := syncer.Get[*v1.Pod](ctx, t.env.Pods, syncer.Key{Namespace: id.owner.Namespace, Name: id.owner.Pod})
+	if pod == nil || pod.UID != id.owner.UID {
+		return false, err
+	}
+	return slices.ContainsFunc(pod.Status.PodIPs, func(ip v1.PodIP) bool {
+		address, err := netip.ParseAddr(ip.IP)
+		return err == nil && address == id.address
+	}), nil
+}
+
+// drain gives each port that is not published a deadline, and removes it after that.
+func (e *entry) drain(published sets.Set[string], now time.Time) (changed bool) {
+	draining := map[string]time.Time{}
+	for protocol, numbers := range e.ports() {
+		var kept []uint16
+		for _, number := range *numbers {
+			key := portKey(syncer.TargetPort{Protocol: protocol, Number: int32(number)})
+			deadline, started := e.Draining[key]
+			switch {
+			case published.Has(key):
+			case !started:
+				draining[key] = now.Add(max(e.DrainTimeout, minDrain))
+			case now.Before(deadline):
+				draining[key] = deadline
+			default:
+				continue
+			}
+			kept = append(kept, number)
+		}
+		*numbers = kept
+	}
+	changed = !maps.EqualFunc(e.Draining, draining, time.Time.Equal)
+	e.Draining = draining
+	return changed
+}

@@ -1,0 +1,246 @@
+// Package aliases decides when a tenant uses its tunnel, and what the hub can reach through it.
+//
+// Sources publish their targets in a Table, which writes the ConfigMaps that the connectors watch. Only
+// objects of the tenant cluster open a port. Objects in the hub can close one, or keep an alias from being reused.
+package aliases
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/tunnel/aliastable"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// NetworksConfigMap lists, for each namespace, the CIDRs that it may publish besides its own Pods.
+const NetworksConfigMap = "fairlead-tunnel-networks"
+
+// owner tells the users of an address apart, so that a Pod never inherits the alias or the ports of another.
+type owner struct {
+	Namespace string    `json:"namespace,omitempty"`
+	Pod       string    `json:"pod,omitempty"`
+	UID       types.UID `json:"uid,omitempty"`
+}
+
+type identity struct {
+	address netip.Addr
+	owner   owner
+}
+
+// entry is the stored state of an alias. One that is only reserved has nothing but ReuseAfter.
+type entry struct {
+	tunnel.Target
+	Owner        owner         `json:"owner,omitzero"`
+	DrainTimeout time.Duration `json:"drainTimeout,omitempty"`
+	// Draining holds the deadlines of the ports that are no longer published, by portKey.
+	Draining   map[string]time.Time `json:"draining,omitempty"`
+	ReuseAfter time.Time            `json:"reuseAfter,omitzero"`
+}
+
+func (e *entry) identity() identity { return identity{e.Address, e.Owner} }
+
+func (e *entry) ports() map[v1.Protocol]*[]uint16 {
+	return map[v1.Protocol]*[]uint16{v1.ProtocolTCP: &e.TCP, v1.ProtocolUDP: &e.UDP}
+}
+
+func portKey(port syncer.TargetPort) string {
+	return fmt.Sprintf("%d/%s", port.Number, cmp.Or(port.Protocol, v1.ProtocolTCP))
+}
+
+// publication is the last version of a set. It is not stored, because sources publish everything at startup.
+type publication struct {
+	targets []identity
+	ports   []syncer.TargetPort
+	at      time.Time
+}
+
+// Table implements syncer.Aliases and syncer.Source. It is safe for concurrent use.
+type Table struct {
+	env        *syncer.Env
+	writer     client.Writer
+	tenantName string
+	changed    func()
+
+	// decided is closed once active is valid.
+	decided chan struct{}
+	active  atomic.Bool
+
+	mu           sync.Mutex // guards the fields below, and serializes writes to the ConfigMaps
+	block        netip.Prefix
+	leavingSince time.Time
+	networks     map[string]string
+	// entries is nil until the ConfigMaps have been read.
+	entries   map[int]*entry
+	indexes   map[identity]int
+	lastIndex int
+	published map[string]map[string]publication // by origin and set
+	dirty     sets.Set[string]                  // names of the ConfigMaps to write
+	readAt    time.Time
+}
+
+// NewTable returns a Table that writes to the tenant cluster with writer. It calls changed when all sources
+// must publish their targets again.
+func NewTable(env *syncer.Env, writer client.Writer, tenantName string, changed func()) *Table {
+	return &Table{
+		env:        env,
+		writer:     writer,
+		tenantName: tenantName,
+		changed:    changed,
+		decided:    make(chan struct{}),
+		indexes:    map[identity]int{},
+		published:  map[string]map[string]publication{},
+		dirty:      sets.New[string](),
+	}
+}
+
+// Publish implements syncer.Aliases.
+func (t *Table) Publish(ctx context.Context, set syncer.TargetSet) ([]v1alpha1.Target, *diag.Problem, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.block.IsValid() {
+		return nil, nil, errors.New("the hub has not assigned aliases to the Tenant")
+	}
+	if t.entries == nil {
+		if err := t.read(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+
+	var targets []v1alpha1.Target
+	var problem *diag.Problem
+	next := publication{ports: set.Ports, at: time.Now()}
+	for _, target := range set.Targets {
+		id, err := t.identify(ctx, set.Namespace, target)
+		if err != nil {
+			return nil, nil, err
+		}
+		if refusal := t.check(id); refusal != nil {
+			if target.State != v1alpha1.TargetDraining { // An EndpointSlice briefly outlives its Pods.
+				problem = cmp.Or(problem, refusal)
+			}
+			continue
+		}
+		index, found := t.allocate(id)
+		if !found {
+			problem = diag.Problemf(feedback.ReasonEndpointNotAllowed, "the tunnel has no free alias for %s; publish fewer Pods", id.address)
+			continue
+		}
+		t.open(index, set)
+		next.targets = append(next.targets, id)
+
+		alias := tunnel.Alias(t.block, index)
+		target.Addresses = []string{alias.String(), tunnel.IPv6(alias).String()}
+		target.TunneledAddress = id.address.String()
+		targets = append(targets, target)
+	}
+
+	if set.Exclusive || t.published[set.Origin] == nil {
+		t.published[set.Origin] = map[string]publication{}
+	}
+	t.published[set.Origin][set.Name] = next
+	if err := t.flush(ctx); err != nil {
+		return nil, nil, err
+	}
+	return targets, problem, nil
+}
+
+// Withdraw implements syncer.Aliases.
+func (t *Table) Withdraw(origin, name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.published[origin], name)
+	if name == "" {
+		delete(t.published, origin)
+	}
+}
+
+func (t *Table) identify(ctx context.Context, namespace string, target v1alpha1.Target) (identity, error) {
+	id := identity{address: cmp.Or(target.IPs()), owner: owner{Namespace: namespace}}
+	pods, err := podtargets.WithAddress(ctx, t.env.Pods, namespace, id.address.String())
+	if err != nil || len(pods) == 0 {
+		return id, err
+	}
+
+	// Pods in the host's network share their address.
+	slices.SortFunc(pods, func(a, b v1.Pod) int { return cmp.Compare(a.Name, b.Name) })
+	named := slices.IndexFunc(pods, func(pod v1.Pod) bool { return string(pod.UID) == target.UID })
+	pod := &pods[max(named, 0)]
+	id.owner.Pod = pod.Name
+	id.owner.UID = pod.UID
+	return id, nil
+}
+
+// check returns why the tunnel must not lead to a target, or nil. It ignores the Tenant, which the hub controls.
+func (t *Table) check(id identity) *diag.Problem {
+	if !translate.IsOrdinaryAddress(id.address) {
+		return diag.Problemf(feedback.ReasonEndpointNotAllowed,
+			"the tunnel never leads to a loopback, link-local, multicast or metadata address such as %s; use another one", id.address)
+	}
+	if id.owner.Pod != "" {
+		return nil
+	}
+	for _, text := range commalist.Split(t.networks[id.owner.Namespace]) {
+		if network, err := netip.ParsePrefix(text); err == nil && network.Contains(id.address) {
+			return nil
+		}
+	}
+	return diag.Problemf(feedback.ReasonEndpointNotAllowed,
+		"%s is not a Pod of the namespace; to reach it through the tunnel, add its CIDR to the key %s of ConfigMap %s/%s",
+		id.address, id.owner.Namespace, v1alpha1.SystemNamespace, NetworksConfigMap)
+}
+
+// allocate returns the index of a target. It cycles through the block, so that reuse comes as late as possible.
+func (t *Table) allocate(id identity) (index int, found bool) {
+	if index, found := t.indexes[id]; found {
+		return index, true
+	}
+	if len(t.entries) > tunnel.LastTargetIndex-tunnel.FirstTargetIndex {
+		return 0, false
+	}
+	for {
+		t.lastIndex = max(t.lastIndex%tunnel.LastTargetIndex+1, tunnel.FirstTargetIndex)
+		if t.entries[t.lastIndex] == nil {
+			break
+		}
+	}
+	t.entries[t.lastIndex] = &entry{Target: tunnel.Target{Address: id.address}, Owner: id.owner}
+	t.indexes[id] = t.lastIndex
+	t.touch(t.lastIndex)
+	return t.lastIndex, true
+}
+
+// open adds the ports of a set to an alias.
+func (t *Table) open(index int, set syncer.TargetSet) {
+	e := t.entries[index]
+	if set.DrainTimeout > e.DrainTimeout {
+		e.DrainTimeout = set.DrainTimeout
+		t.touch(index)
+	}
+	for _, port := range set.Ports {
+		numbers := e.ports()[cmp.Or(port.Protocol, v1.ProtocolTCP)]
+		if numbers != nil && port.Number != 0 && !slices.Contains(*numbers, uint16(port.Number)) {
+			*numbers = append(*numbers, uint16(port.Number))
+			t.touch(index)
+		}
+	}
+}
+
+func (t *Table) touch(index int) { t.dirty.Insert(aliastable.ShardName(index)) }
