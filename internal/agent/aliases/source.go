@@ -63,7 +63,7 @@ func (t *Table) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.R
 	if tenant == nil && !t.isDecided() {
 		tenant = &v1alpha1.Tenant{}
 		err := t.env.HubLive.Get(ctx, syncer.Key{Name: t.tenantName}, tenant)
-		if t.tenantName != "" && client.IgnoreNotFound(err) != nil && !apierrors.IsForbidden(err) {
+		if err != nil {
 			return reconcile.Result{}, fmt.Errorf("reading the Tenant: %w", err)
 		}
 	}

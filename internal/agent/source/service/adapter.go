@@ -325,9 +325,7 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 		}
 		want = BuildForPods(s, asked, l, verified.Slices)
 		want.reportRefused(s, verified)
-		if r.Tunneled() {
-			want.useTunnel(s, verified.Slices)
-		}
+		want.setTunneledPorts(s, verified.Slices, r.Tunneled())
 	default:
 		verified, err := r.verifyNodePortEndpoints(ctx, s)
 		if err != nil {

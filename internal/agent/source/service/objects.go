@@ -116,12 +116,7 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 		accepted = podsAccepted(pods, want)
 		var problem *diag.Problem
 		set.Dependencies, podWait, problem = podtargets.Groups(ctx, r.Env, r.writer, want.targetSet(s), have)
-		if problem != nil {
-			want.Problems = append(want.Problems, Problem{
-				Reason:  problem.Reason,
-				Message: "Some endpoints of the Service get no traffic because " + problem.Message,
-			})
-		}
+		want.reportTunnelProblem(problem, have)
 	}
 	set.Primary = r.loadBalancer(key, *want, l)
 	if snapshot != nil {

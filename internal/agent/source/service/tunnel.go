@@ -2,21 +2,24 @@ package service
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 )
 
 const obstacleTunnel = "the cluster is behind a tunnel; use the PROXY protocol, or an Ingress with X-Forwarded-For"
 
-// useTunnel removes the ports that a tunnel cannot carry, and records the target ports of the others. It
-// resolves them again, because the hub's LoadBalancer has influenced those in w.Spec.
-func (w *Desired) useTunnel(s *v1.Service, from []discoveryv1.EndpointSlice) {
+// setTunneledPorts records the target ports for a tunnel, which can come into use during a reconcile. It resolves
+// them again, because the hub has influenced those in w.Spec. If tunneled is true, it removes the SCTP ports.
+func (w *Desired) setTunneledPorts(s *v1.Service, from []discoveryv1.EndpointSlice, tunneled bool) {
 	numbers := podtargets.Resolve(s, from).Ports
 	for i, p := range s.Spec.Ports {
 		protocol := cmp.Or(p.Protocol, v1.ProtocolTCP)
@@ -24,7 +27,7 @@ func (w *Desired) useTunnel(s *v1.Service, from []discoveryv1.EndpointSlice) {
 			return port.Port == p.Port && port.Protocol == clusterv1.Protocol(protocol)
 		}
 		switch {
-		case protocol == v1.ProtocolSCTP:
+		case tunneled && protocol == v1.ProtocolSCTP:
 			w.Spec.Ports = slices.DeleteFunc(w.Spec.Ports, same)
 			w.Problems = append(w.Problems, Problem{Port: p.Port, Protocol: protocol, Reason: clusterv1.ReasonNotSupported,
 				Message: "the cluster's tunnel carries only TCP and UDP; remove the port, or join the cluster without a tunnel"})
@@ -32,6 +35,20 @@ func (w *Desired) useTunnel(s *v1.Service, from []discoveryv1.EndpointSlice) {
 			w.tunneledPorts = append(w.tunneledPorts, syncer.TargetPort{Protocol: protocol, Number: numbers[i]})
 		}
 	}
+}
+
+// reportTunnelProblem records a problem from podtargets.Groups, or nothing if it is nil. Without any targets
+// in the hub, it is the Service's main problem.
+func (w *Desired) reportTunnelProblem(problem *diag.Problem, have map[int]*v1alpha1.TargetGroup) {
+	if problem == nil {
+		return
+	}
+	w.Problems = append(w.Problems, Problem{
+		Reason:   problem.Reason,
+		Message:  "Endpoints of the Service get no traffic because " + problem.Message,
+		Fatal:    !slices.ContainsFunc(slices.Collect(maps.Values(have)), (*v1alpha1.TargetGroup).HasServingTarget),
+		External: true,
+	})
 }
 
 // targetSet returns the Pod targets of s.
