@@ -22,23 +22,27 @@ import (
 func (t *Table) read(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, apiretry.RequestTimeout)
 	defer cancel()
-	networks := &v1.ConfigMap{}
-	err := t.env.TenantLive.Get(ctx, syncer.Key{Namespace: v1alpha1.SystemNamespace, Name: NetworksConfigMap}, networks)
-	if client.IgnoreNotFound(err) != nil {
-		return fmt.Errorf("reading ConfigMap %s: %w", NetworksConfigMap, err)
+	list := &v1.ConfigMapList{}
+	if err := t.env.TenantLive.List(ctx, list, client.InNamespace(v1alpha1.SystemNamespace)); err != nil {
+		return fmt.Errorf("listing ConfigMaps: %w", err)
 	}
-	if !maps.Equal(t.networks, networks.Data) {
-		t.networks = networks.Data
-		t.changed()
+	var networks map[string]string
+	var shards []v1.ConfigMap
+	for _, item := range list.Items {
+		switch {
+		case item.Name == NetworksConfigMap:
+			networks = item.Data
+		case item.Labels[aliastable.Label] == "true":
+			shards = append(shards, item)
+		}
 	}
 
-	list := &v1.ConfigMapList{}
-	err = t.env.TenantLive.List(ctx, list, client.InNamespace(v1alpha1.SystemNamespace), client.MatchingLabels{aliastable.Label: "true"})
-	if err != nil {
-		return fmt.Errorf("listing the ConfigMaps of aliases: %w", err)
+	if !maps.Equal(t.networks, networks) {
+		t.networks = networks
+		t.changed()
 	}
 	if t.entries == nil {
-		if err := t.restore(ctx, list.Items); err != nil {
+		if err := t.restore(ctx, shards); err != nil {
 			return err
 		}
 	}
@@ -47,7 +51,7 @@ func (t *Table) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, shard := range list.Items {
+	for _, shard := range shards {
 		if !maps.Equal(shard.Data, want[shard.Name]) {
 			t.dirty.Insert(shard.Name)
 		}
