@@ -92,7 +92,7 @@ it would break "helm template": without a cluster, Helm knows no kinds and assum
 {{- define "fairlead.workload" -}}
 {{- range .root.Files.Get .file | splitList "\n---\n" -}}
 {{- $object := fromYaml . -}}
-{{- if has $object.kind (list "Deployment" "DaemonSet") -}}
+{{- if has $object.kind (list "Deployment" "DaemonSet" "StatefulSet") -}}
 {{- $pod := $object.spec.template.spec -}}
 {{- $container := first $pod.containers -}}
 {{- $_ := set $container "image" ($.image | default (include "fairlead.image" $.root)) -}}
@@ -286,7 +286,7 @@ Fairlead leaves Services without a class to the other load balancer. To use Fair
 {{- end -}}
 
 {{/*
-fairlead.serviceMonitor lets the Prometheus Operator scrape the agents. Prometheus cannot verify their self-signed
+fairlead.serviceMonitor lets the Prometheus Operator scrape agents and connectors. Prometheus cannot verify their self-signed
 certificates, so it sends a token that can only read metrics, instead of its own.
 */}}
 {{- define "fairlead.serviceMonitor" -}}
@@ -308,33 +308,34 @@ kind: ClusterRoleBinding
 metadata: {name: fairlead-agent-metrics}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: fairlead-metrics-reader}
 subjects: [{kind: ServiceAccount, name: fairlead-agent-metrics, namespace: fairlead-system}]
+{{- range $component := (.Values.tunnel).enabled | default false | ternary (list "agent" "connector") (list "agent") }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: fairlead-agent-metrics
+  name: fairlead-{{ $component }}-metrics
   namespace: fairlead-system
-  labels: {app.kubernetes.io/name: fairlead, app.kubernetes.io/component: agent-metrics}
+  labels: {app.kubernetes.io/name: fairlead, app.kubernetes.io/component: {{ $component }}-metrics}
 spec:
   clusterIP: None
-  selector: {app.kubernetes.io/name: fairlead, app.kubernetes.io/component: agent}
+  selector: {app.kubernetes.io/name: fairlead, app.kubernetes.io/component: {{ quote $component }}}
   ports: [{name: metrics, port: 8443, targetPort: metrics}]
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: fairlead-agent
+  name: fairlead-{{ $component }}
   namespace: fairlead-system
-  {{- with .Values.serviceMonitor.labels }}
+  {{- with $.Values.serviceMonitor.labels }}
   labels: {{ toJson . }}
   {{- end }}
 spec:
   selector:
-    matchLabels: {app.kubernetes.io/name: fairlead, app.kubernetes.io/component: agent-metrics}
+    matchLabels: {app.kubernetes.io/name: fairlead, app.kubernetes.io/component: {{ $component }}-metrics}
   endpoints:
   - port: metrics
     scheme: https
-    {{- with .Values.serviceMonitor.interval }}
+    {{- with $.Values.serviceMonitor.interval }}
     interval: {{ quote . }}
     {{- end }}
     # Traffic metrics have the namespace of their Service, Ingress or route.
@@ -344,6 +345,7 @@ spec:
       credentials: {name: fairlead-agent-metrics, key: token}
     # The alerts and dashboards use these labels.
     relabelings:
-    - {action: replace, targetLabel: job, replacement: fairlead-agent}
+    - {action: replace, targetLabel: job, replacement: "fairlead-{{ $component }}"}
     - {action: replace, targetLabel: node, sourceLabels: [__meta_kubernetes_pod_node_name]}
+{{- end }}
 {{- end -}}

@@ -31,6 +31,24 @@ agent:
   tolerations: []
   extraArgs: []
 
+tunnel:
+  # Run two connectors, through which proxies reach the Pods without a route. The Tenant also needs spec.tunnel,
+  # which "kubectl fairlead token create tenant --tunnel" sets.
+  enabled: false
+
+# The connectors' Pods.
+connector:
+  resources: {}
+  podSecurityContext: {}
+  securityContext: {}
+  podAnnotations: {}
+  podLabels: {}
+  priorityClassName: ""
+  env: []
+  nodeSelector: {}
+  tolerations: []
+  extraArgs: []
+
 # The Jobs that Helm runs for the release. They have the agent's nodeSelector and tolerations.
 hooks:
   resources: {}

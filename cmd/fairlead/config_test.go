@@ -16,6 +16,9 @@ func TestManifestsUseValidFlags(t *testing.T) {
 	for file, container := range map[string]string{"manager/manager.yaml": "manager", "agent/agent.yaml": "agent", "proxy/proxy.yaml": "proxy"} {
 		commands[file] = containerArgs(t, file, container)
 	}
+	for _, argument := range containerArgs(t, "connector/connector.yaml", "connector") {
+		commands["connector"] = append(commands["connector"], strings.ReplaceAll(argument, "$(MEMORY_LIMIT)", "536870912"))
+	}
 	units, err := filepath.Glob("../../config/systemd/fairlead-proxy*.service")
 	if err != nil || len(units) != 2 {
 		t.Fatalf("%q %v", units, err)

@@ -68,7 +68,10 @@ func newHookCommand() *cobra.Command {
 		if err := h.WaitUntilAgentUnused(ctx, h.Cluster); err != nil {
 			return err
 		}
-		return h.StopAgent(ctx, h.Cluster)
+		if err := h.StopAgent(ctx, h.Cluster); err != nil {
+			return err
+		}
+		return h.RemoveTunnelState(ctx)
 	})
 	return c
 }

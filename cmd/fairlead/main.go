@@ -1,4 +1,4 @@
-// Command fairlead runs the manager, the agent or the proxy. It also includes most commands of the
+// Command fairlead runs the manager, the agent, a connector or the proxy. It also includes most commands of the
 // kubectl plugin, for use on proxy hosts. It parses flags and leaves the work to package app.
 package main
 
@@ -30,6 +30,6 @@ func newRootCommand() *cobra.Command {
 	}
 	root.PersistentFlags().StringVar(&log.Level, "log-level", "info", "log level: debug, info, warn or error")
 	root.AddCommand(newAgentCommand(log), newAPIProxyCommand(log), newHookCommand(), newManagerCommand(log), newProxyCommand(log))
-	root.AddCommand(newEnvoyCommand(log), newServeNonceCommand(), newRequestNonceCommand())
+	root.AddCommand(newConnectorCommand(log), newEnvoyCommand(log), newServeNonceCommand(), newRequestNonceCommand())
 	return root
 }

@@ -54,7 +54,8 @@ func writesOf(rule rbacv1.PolicyRule) (writes []string) {
 func TestPoliciesCoverEveryWriteOfAgent(t *testing.T) {
 	tenant, tenantErr := rbac.Tenant()
 	ingress, ingressErr := rbac.Ingress()
-	if err := errors.Join(tenantErr, ingressErr); err != nil {
+	tunnel, tunnelErr := rbac.Tunnel()
+	if err := errors.Join(tenantErr, ingressErr, tunnelErr); err != nil {
 		t.Fatal(err)
 	}
 
@@ -70,7 +71,7 @@ func TestPoliciesCoverEveryWriteOfAgent(t *testing.T) {
 		}
 	}
 
-	for _, role := range objectsOfKind[rbacv1.Role](t, slices.Concat(tenant, ingress), "Role", "ClusterRole") {
+	for _, role := range objectsOfKind[rbacv1.Role](t, slices.Concat(tenant, ingress, tunnel), "Role", "ClusterRole") {
 		for _, rule := range role.Rules {
 			for _, write := range writesOf(rule) {
 				if !covered.Has(write) {

@@ -21,7 +21,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-//go:embed hub/*.yaml auto-join/*.yaml cluster-api/*.yaml contour/*.yaml dns/*.yaml external-load-balancer/*.yaml ingress/*.yaml management/*.yaml nodes/*.yaml proxy-placement/*.yaml service-backend/*.yaml tenant/*.yaml
+//go:embed hub/*.yaml auto-join/*.yaml cluster-api/*.yaml contour/*.yaml dns/*.yaml external-load-balancer/*.yaml ingress/*.yaml management/*.yaml nodes/*.yaml proxy-placement/*.yaml service-backend/*.yaml tenant/*.yaml tunnel/*.yaml
 var files embed.FS
 
 // FieldManager is the name under which manifests are applied.
@@ -48,6 +48,9 @@ func Management() ([]*unstructured.Unstructured, error) { return read("managemen
 
 // Tenant returns the RBAC manifests for a tenant cluster.
 func Tenant() ([]*unstructured.Unstructured, error) { return read("tenant") }
+
+// Tunnel returns the objects that a tenant cluster with a tunnel needs in addition to [Tenant].
+func Tunnel() ([]*unstructured.Unstructured, error) { return read("tunnel") }
 
 // Ingress returns the objects that a tenant cluster with Ingresses needs in addition to [Tenant].
 // Like the kustomization, it includes the CRDs of [crd.Tenant].
@@ -150,6 +153,9 @@ func InstallIngress(ctx context.Context, cfg *rest.Config) error {
 
 // InstallTenant applies the objects from [Tenant].
 func InstallTenant(ctx context.Context, cfg *rest.Config) error { return install(ctx, cfg, "tenant") }
+
+// InstallTunnel applies the objects from [Tunnel].
+func InstallTunnel(ctx context.Context, cfg *rest.Config) error { return install(ctx, cfg, "tunnel") }
 
 func install(ctx context.Context, cfg *rest.Config, dir string) error {
 	objects, err := read(dir)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/agent/aliases"
+	"fairlead.dev/fairlead/internal/agent/connectors"
 	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
@@ -62,6 +63,10 @@ type Options struct {
 	SetupMachines machine.SetupFunc
 	// Ingress enables the sources for Ingresses and Gateway API.
 	Ingress bool
+	// Tunnel lets the hub use this cluster's connectors. It needs the permissions in config/rbac/tunnel.
+	Tunnel bool
+	// TunnelKeyLifetime is how long a connector uses a key. It defaults to 30 days.
+	TunnelKeyLifetime time.Duration
 	// NodePorts replaces the probes of node ports in tests.
 	NodePorts syncer.NodePorts
 	// Metrics is the registry for the agent's metrics.
@@ -151,6 +156,9 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 			}
 		}
 	}
+	if err := addConnectorKeeper(mgr, hub.GetClient(), defaultsHub, o); err != nil {
+		return nil, fmt.Errorf("setting up the connectors: %w", err)
+	}
 	if err := addTrafficMetrics(mgr, c.hubProber.WithReconnect(o.Hub), hub.GetCache(), o); err != nil {
 		return nil, fmt.Errorf("setting up traffic metrics: %w", err)
 	}
@@ -161,6 +169,20 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 		}
 	}
 	return func(ctx context.Context) error { return waitForCaches(ctx, mgr.GetCache(), hub.GetCache(), sources) }, nil
+}
+
+func addConnectorKeeper(mgr manager.Manager, hub client.Writer, settings cache.Cache, o Options) error {
+	keeper := &connectors.Keeper{
+		Enabled:     o.Tunnel,
+		KeyLifetime: o.TunnelKeyLifetime,
+		TenantName:  o.TenantName,
+		Settings:    settings,
+		ClusterLive: mgr.GetAPIReader(),
+		Cluster:     mgr.GetClient(),
+		Hub:         hub,
+		Logger:      o.Logger,
+	}
+	return mgr.Add(manager.RunnableFunc(func(ctx context.Context) error { return keeper.Run(ctx, settings) }))
 }
 
 func addTrafficMetrics(mgr manager.Manager, hubConfig *rest.Config, hub client.Reader, o Options) error {

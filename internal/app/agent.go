@@ -58,6 +58,10 @@ type AgentOptions struct {
 	Management bool
 	// Ingress also serves Ingresses, which needs the permissions in config/rbac/ingress.
 	Ingress bool
+	// Tunnel lets the hub use this cluster's connectors. It needs the permissions in config/rbac/tunnel.
+	Tunnel bool
+	// TunnelKeyLifetime is how long a connector uses a key. It defaults to 30 days.
+	TunnelKeyLifetime time.Duration
 	// NodePorts replaces the probes of node ports in tests.
 	NodePorts syncer.NodePorts
 	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
@@ -84,6 +88,9 @@ var errNoHubNamespace = errors.New("cannot determine this cluster's namespace in
 func RunAgent(ctx context.Context, o AgentOptions) error {
 	if t := o.NodeAddressType; t != "" && t != v1.NodeInternalIP && t != v1.NodeExternalIP {
 		return fmt.Errorf("invalid --node-address-type %q; use InternalIP or ExternalIP", t)
+	}
+	if o.TunnelKeyLifetime < 0 {
+		return fmt.Errorf("invalid --tunnel-key-lifetime %s; use a positive duration", o.TunnelKeyLifetime)
 	}
 	tenant, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "agent")
 	if err != nil {
@@ -142,6 +149,8 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 		Ingress: o.Ingress, NodePorts: o.NodePorts, Scheme: scheme, Logger: o.Logger,
 		TrafficMetricsObjects: o.TrafficMetricsObjects,
 		KubeProxyPort:         o.KubeProxyPort,
+		Tunnel:                o.Tunnel,
+		TunnelKeyLifetime:     o.TunnelKeyLifetime,
 	}
 	lock, err := leaderLock(tenant, v1alpha1.AgentLease, o.LeaderElection)
 	if err != nil {

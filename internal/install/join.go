@@ -47,6 +47,9 @@ type JoinOptions struct {
 	// DefaultController makes the agent serve Services without a class. If it is nil, an installed agent
 	// keeps its setting, and a new one serves them unless the cluster has another load balancer.
 	DefaultController *bool
+
+	// connectors is true if the cluster must run connectors.
+	connectors bool
 }
 
 // Joined describes a joined cluster.
@@ -58,10 +61,14 @@ type Joined struct {
 	PreviousImage string `json:"previousImage,omitempty"`
 	// DefaultController is true if the agent serves Services without a class.
 	DefaultController bool `json:"defaultController"`
+	// Tunnel is true if the Tenant has spec.tunnel and the cluster has connectors.
+	Tunnel bool `json:"tunnel,omitempty"`
+
+	hasConnectors bool
 }
 
 // Join creates a Tenant for a cluster, and installs or upgrades its agent. It does not wait for the
-// agent. A new Tenant without target CIDRs gets the subnets of the cluster's nodes.
+// agent. A new Tenant without target CIDRs or a tunnel gets the subnets of the cluster's nodes.
 func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joined, error) {
 	hub, err := h.withAgentConnection(ctx, cluster)
 	if err != nil {
@@ -99,7 +106,14 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 			return nil, err
 		}
 	}
-	if len(o.TargetCIDRs) == 0 && existing == nil {
+	hadConnectors := installed != nil && slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, tunnelFlag)
+	if o.Tunnel == nil && existing == nil {
+		o.Tunnel = &hadConnectors
+	}
+	if o.needsCIDRs(existing) {
+		if existing != nil {
+			o.TargetType = cmp.Or(o.TargetType, existing.Spec.TargetType)
+		}
 		o.TargetCIDRs, err = cluster.proposeCIDRs(ctx, o.TargetType)
 		if err != nil {
 			return nil, err
@@ -122,6 +136,19 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	if err != nil {
 		return nil, err
 	}
+
+	// The hub's setting alone installs no connectors, and removes none that are in use.
+	o.connectors = o.enablesTunnel() || (hadConnectors && hasTunnel(t))
+	if t.Spec.Tunnel && !o.connectors {
+		h.progress("Warning: the Tenant has spec.tunnel, but the cluster has no connectors; join again with --tunnel or --tunnel=false")
+	}
+	if hadConnectors && !o.connectors {
+		h.progress("Removing the connectors")
+		if err := h.removeConnectors(ctx, cluster); err != nil {
+			return nil, err
+		}
+	}
+
 	token, err := h.issue(ctx, t.NamespaceName(), v1alpha1.AgentServiceAccount, JoinTokenTTL)
 	if err != nil {
 		return nil, err
@@ -133,6 +160,8 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	h.progress("Installed the agent with the image %s", o.Image)
 
 	joined := &Joined{Tenant: t.Name, TargetCIDRs: t.Spec.TargetCIDRs, Image: o.Image, DefaultController: *o.DefaultController}
+	joined.Tunnel = t.Spec.Tunnel && o.connectors
+	joined.hasConnectors = o.connectors
 	if installed != nil {
 		joined.PreviousImage = installed.Spec.Template.Spec.Containers[0].Image
 	}
@@ -263,6 +292,11 @@ func (h *Hub) installAgent(ctx context.Context, cluster *Cluster, o JoinOptions,
 			return err
 		}
 	}
+	if o.connectors {
+		if err := cluster.installConnectors(ctx, o.Image); err != nil {
+			return err
+		}
+	}
 
 	service, err := agent.Service()
 	if err != nil {
@@ -294,6 +328,9 @@ func (h *Hub) agentDeployment(ctx context.Context, cluster *Cluster, o JoinOptio
 	container.Args = append(container.Args, "--tenant="+o.Name)
 	if o.Ingress {
 		container.Args = append(container.Args, ingressFlag)
+	}
+	if o.connectors {
+		container.Args = append(container.Args, tunnelFlag)
 	}
 	if !*o.DefaultController {
 		container.Args = append(container.Args, ownClassOnlyFlag)

@@ -417,6 +417,9 @@ func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
 	if err := h.StopAgent(ctx, cluster); err != nil {
 		return err
 	}
+	if err := h.removeConnectors(ctx, cluster); err != nil {
+		return err
+	}
 	// This is not part of StopAgent, because Helm's hooks may not write to Gateway API objects.
 	cleanUpGateways := func() error { return gateway.Cleanup(ctx, cluster, slog.New(slog.DiscardHandler)) }
 	if err := retry.RetryOnConflict(retry.DefaultRetry, cleanUpGateways); err != nil {

@@ -39,6 +39,8 @@ type TenantOptions struct {
 	TargetType  v1alpha1.TargetType
 	// MergeIngressNamespaces sets the field of the Tenant. false leaves an existing Tenant unchanged.
 	MergeIngressNamespaces bool
+	// Tunnel sets the field of the Tenant, unless it is nil.
+	Tunnel *bool
 	// Annotations are set only on a new Tenant.
 	Annotations map[string]string
 	// allowHubNodes is set only on a new Tenant.
@@ -65,7 +67,8 @@ func (o *TenantOptions) changes(t *v1alpha1.Tenant) bool {
 	otherCIDRs := len(o.TargetCIDRs) > 0 && !slices.Equal(o.TargetCIDRs, t.Spec.TargetCIDRs)
 	otherType := o.TargetType != "" && o.TargetType != cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort)
 	startsMerging := o.MergeIngressNamespaces && !t.Spec.MergeIngressNamespaces
-	return otherCIDRs || otherType || startsMerging
+	otherPath := o.Tunnel != nil && *o.Tunnel != t.Spec.Tunnel
+	return otherCIDRs || otherType || startsMerging || otherPath
 }
 
 // tenant returns the named Tenant, or nil if it does not exist.
@@ -100,8 +103,8 @@ func (h *Hub) ensureTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tena
 }
 
 func (h *Hub) createTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tenant, error) {
-	if len(o.TargetCIDRs) == 0 {
-		return nil, fmt.Errorf("there is no Tenant %s; to create it, set --target-cidr to the subnets of its nodes", o.Name)
+	if o.needsCIDRs(nil) {
+		return nil, fmt.Errorf("there is no Tenant %s; to create it, set --target-cidr to the subnets of its nodes, or use --tunnel", o.Name)
 	}
 	namespace := &corev1.Namespace{}
 	err := h.Get(ctx, client.ObjectKey{Name: o.Name}, namespace)
@@ -119,10 +122,15 @@ func (h *Hub) createTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tena
 			TargetType:             o.TargetType,
 			MergeIngressNamespaces: o.MergeIngressNamespaces,
 			AllowHubNodes:          o.allowHubNodes,
+			Tunnel:                 o.enablesTunnel(),
 		},
 	}
 	if err := h.Create(ctx, t); err != nil {
 		return nil, err
+	}
+	if t.Spec.Tunnel {
+		h.progress("Created Tenant %s with a tunnel", o.Name)
+		return t, nil
 	}
 	h.progress("Created Tenant %s with the target CIDRs %s", o.Name, strings.Join(o.TargetCIDRs, ", "))
 	return t, nil
@@ -133,8 +141,11 @@ func (h *Hub) updateTenant(ctx context.Context, t *v1alpha1.Tenant, o TenantOpti
 	if t.DeletionTimestamp != nil {
 		return fmt.Errorf("the Tenant %s is being deleted; wait until it is gone, or choose another name", o.Name)
 	}
-	if len(o.TargetCIDRs) == 0 && o.TargetType == "" && !o.MergeIngressNamespaces {
+	if len(o.TargetCIDRs) == 0 && o.TargetType == "" && !o.MergeIngressNamespaces && o.Tunnel == nil {
 		return nil
+	}
+	if o.needsCIDRs(t) {
+		return fmt.Errorf("without a tunnel, Tenant %s needs target CIDRs; set --target-cidr to the subnets of its nodes", o.Name)
 	}
 
 	old := t.DeepCopy()
@@ -147,10 +158,15 @@ func (h *Hub) updateTenant(ctx context.Context, t *v1alpha1.Tenant, o TenantOpti
 	if o.MergeIngressNamespaces {
 		t.Spec.MergeIngressNamespaces = true
 	}
+	if o.Tunnel != nil {
+		t.Spec.Tunnel = *o.Tunnel
+	}
 	if err := h.Patch(ctx, t, client.MergeFrom(old)); err != nil {
 		return err
 	}
-	if o.changes(old) {
+	if t.Spec.Tunnel != old.Spec.Tunnel {
+		h.progress("Set spec.tunnel of Tenant %s to %t", o.Name, t.Spec.Tunnel)
+	} else if o.changes(old) {
 		h.progress("Updated Tenant %s, whose target CIDRs were %s", o.Name, strings.Join(old.Spec.TargetCIDRs, ", "))
 	}
 	return nil
@@ -229,7 +245,7 @@ func (h *Hub) TenantToken(ctx context.Context, o TenantOptions, ttl time.Duratio
 	if t != nil && t.BoundClusterUID() != "" {
 		if o.changes(t) {
 			return nil, fmt.Errorf("the name %s is in use by a cluster with other target settings; "+
-				"choose another name, or omit --target-cidr, --target-type and --merge-ingress-namespaces "+
+				"choose another name, or omit --target-cidr, --target-type, --tunnel and --merge-ingress-namespaces "+
 				"to get a token for that cluster", o.Name)
 		}
 		h.progress("Tenant %s has already joined, so the token gives access to its objects and TLS keys from anywhere", o.Name)
@@ -326,7 +342,7 @@ func (h *Hub) ensureProxyIdentity(ctx context.Context, name, pool string) error 
 	return nil
 }
 
-// RevokeTenant invalidates all tokens of a Tenant's agent. The manager recreates the ServiceAccount.
+// RevokeTenant invalidates all tokens of a Tenant's agent, and closes its tunnel. The manager recreates the ServiceAccount.
 func (h *Hub) RevokeTenant(ctx context.Context, name string) error {
 	t, err := h.tenant(ctx, name)
 	if err != nil {
@@ -341,10 +357,15 @@ func (h *Hub) RevokeTenant(ctx context.Context, name string) error {
 	}
 
 	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: t.NamespaceName(), Name: v1alpha1.AgentServiceAccount}}
-	if err := h.Get(ctx, client.ObjectKeyFromObject(account), account); err != nil {
-		return client.IgnoreNotFound(err)
+	err = h.Get(ctx, client.ObjectKeyFromObject(account), account)
+	if apierrors.IsNotFound(err) {
+		return h.revokeConnectors(ctx, t)
 	}
-	return h.revokeAccount(ctx, account)
+	if err != nil {
+		return err
+	}
+	accountErr := h.revokeAccount(ctx, account)
+	return errors.Join(accountErr, h.revokeConnectors(ctx, t))
 }
 
 // RevokeProxy invalidates all tokens of a proxy that joined with a token.

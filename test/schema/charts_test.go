@@ -26,7 +26,7 @@ func TestCharts(t *testing.T) {
 	t.Run("containers have only the listed privileges", func(t *testing.T) {
 		for chart, values := range map[string]string{
 			"fairlead":       chartValues + ",envoy.enabled=true",
-			"fairlead-agent": chartValues,
+			"fairlead-agent": chartValues + ",tunnel.enabled=true",
 			"fairlead-aws":   "--set=image=test.invalid/fairlead-aws",
 		} {
 			checkPrivileges(t, helm(t, c, "template", chart, "../../charts/"+chart, values))
@@ -53,8 +53,10 @@ func TestCharts(t *testing.T) {
 
 	t.Run("template output installs without hooks", func(t *testing.T) {
 		applyTemplate(t, c, "fairlead", "--set=addresses={192.0.2.0/28}", "--set=envoy.enabled=true", "--namespace=fairlead-system")
-		applyTemplate(t, c, "fairlead-agent")
+		applyTemplate(t, c, "fairlead-agent", "--set=tunnel.enabled=true")
 	})
+
+	t.Run("the tunnel's permissions cover only its objects", func(t *testing.T) { testTunnelPermissions(t, c) })
 
 	t.Run("the values for clouds give valid objects", func(t *testing.T) { testCloudValues(t, c) })
 

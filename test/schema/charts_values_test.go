@@ -35,13 +35,16 @@ func podValues(section string) (flags []string) {
 func testPodValues(t *testing.T, c *kubetest.Cluster) {
 	for chart, sections := range map[string][]string{
 		"fairlead":       {"agent", "envoy", "hooks", "manager", "proxy"},
-		"fairlead-agent": {"agent", "hooks"},
+		"fairlead-agent": {"agent", "connector", "hooks"},
 		"fairlead-aws":   {"provider"},
 	} {
 		// The charts have hooks only if they can read the cluster.
 		args := []string{"template", chart, "../../charts/" + chart, "--dry-run=server", "--set=image=test.invalid/fairlead"}
 		if chart == "fairlead" {
 			args = append(args, "--set=envoy.enabled=true", "--values=../../examples/openshift/values.yaml")
+		}
+		if chart == "fairlead-agent" {
+			args = append(args, "--set=tunnel.enabled=true")
 		}
 		for _, section := range sections {
 			args = append(args, podValues(section)...)

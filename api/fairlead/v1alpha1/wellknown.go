@@ -38,6 +38,8 @@ const (
 	LabelJoin = "fairlead.dev/join"
 	// LabelJoinIngress, if "true" on such a Cluster, makes its agent serve Ingresses.
 	LabelJoinIngress = "fairlead.dev/join-ingress"
+	// LabelJoinTunnel, if "true" on such a Cluster, gives it a tunnel. "false" removes the tunnel.
+	LabelJoinTunnel = "fairlead.dev/join-tunnel"
 	// LabelTakeOver, if "true" on a Service of another load balancer, makes Fairlead serve the addresses in
 	// its status. It is a label, so that the other load balancer can use it to stop announcing them.
 	LabelTakeOver = "fairlead.dev/take-over"

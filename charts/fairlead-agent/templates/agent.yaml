@@ -17,6 +17,7 @@ metadata: {name: fairlead-hub, namespace: fairlead-system}
 data: {kubeconfig: {{ quote . }}}
 {{- end }}
 {{- $args := ternary (list "--ingress") list .Values.ingress.enabled }}
+{{- if (.Values.tunnel).enabled }}{{ $args = append $args "--tunnel" }}{{ end }}
 {{- if eq (include "fairlead.defaultController" .) "false" }}{{ $args = append $args "--default-controller=false" }}{{ end }}
 {{ include "fairlead.files" (dict "root" . "glob" "config/agent/service.yaml" "skip" list) }}
 {{ include "fairlead.workload" (dict "root" . "file" "config/agent/agent.yaml" "values" .Values.agent "args" $args "annotations" $annotations) }}

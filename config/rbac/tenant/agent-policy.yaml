@@ -1,5 +1,5 @@
 # RBAC cannot restrict a permission to labeled objects or to single fields, so these policies do. They
-# also cover the permissions in ../ingress, and must work on Kubernetes 1.30.
+# also cover the permissions in ../ingress and ../tunnel, and must work on Kubernetes 1.30.
 #
 # The agent can create and delete only its own objects. They cannot give it another identity, or the
 # traffic for another address.
@@ -14,7 +14,7 @@ spec:
     - apiGroups: [""]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE, DELETE]
-      resources: [services, services/status]
+      resources: [services, services/status, configmaps]
     - apiGroups: [discovery.k8s.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE, DELETE]
@@ -23,7 +23,7 @@ spec:
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [secrets]
-      resourceNames: [fairlead-hub-token]
+      resourceNames: [fairlead-hub-token, fairlead-connector]
     - apiGroups: [""]
       apiVersions: ["*"]
       operations: [CREATE]
@@ -71,6 +71,11 @@ spec:
       variables.resource != 'secrets' || !has(object.type) || object.type == 'Opaque'
     message: >-
       the agent can write only a Secret of the type Opaque
+    reason: Forbidden
+  - expression: >-
+      variables.resource != 'configmaps' || variables.target.metadata.name.matches('^fairlead-aliases-[0-9]{1,3}$')
+    message: >-
+      the agent can write only the ConfigMaps of its alias table
     reason: Forbidden
   # In a hub, the role for the Tenant's namespace would give this agent a token that outlives its Pod.
   - expression: >-
@@ -157,7 +162,7 @@ spec:
     - apiGroups: [""]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
-      resources: [services, services/status]
+      resources: [services, services/status, configmaps]
     - apiGroups: [discovery.k8s.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
@@ -170,7 +175,7 @@ spec:
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [secrets]
-      resourceNames: [fairlead-hub-token]
+      resourceNames: [fairlead-hub-token, fairlead-connector]
   matchConditions:
   - name: by-the-agent
     expression: >-
@@ -185,13 +190,14 @@ spec:
   - name: oldLabels
     expression: >-
       has(variables.old.labels) ? variables.old.labels : dyn({})
-  # The policy above decides which EndpointSlices the agent can write, and which Services it can create.
+  # The policy above decides which EndpointSlices and ConfigMaps the agent can write, and which Services it can create.
   - name: isOwn
     expression: >-
-      request.resource.resource == 'endpointslices' || (request.resource.resource == 'services' &&
+      request.resource.resource in ['endpointslices', 'configmaps'] || (request.resource.resource == 'services' &&
       (request.operation == 'CREATE' || 'fairlead.dev/ingress-backend' in variables.oldLabels))
   - name: ownLabels
     expression: >-
+      request.resource.resource == 'configmaps' ? ['fairlead.dev/tunnel-aliases'] :
       ['fairlead.dev/ingress-backend', 'kubernetes.io/service-name', 'endpointslice.kubernetes.io/managed-by']
   - name: annotations
     expression: >-

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"time"
 
 	"fairlead.dev/fairlead/internal/credential"
@@ -35,6 +36,13 @@ func addTenantOptions(c *cobra.Command, o *install.TenantOptions, defaultCIDRs s
 	c.Flags().StringVar((*string)(&o.TargetType), "target-type", "", "where proxies send traffic, NodePort or Pod (default: NodePort)")
 	c.Flags().BoolVar(&o.MergeIngressNamespaces, "merge-ingress-namespaces", false,
 		"let the Ingresses of all namespaces use the same hosts, as in ingress-nginx")
+
+	const tunnelUsage = "reach the cluster's Pods through a tunnel that it opens; --tunnel=false switches back (default: as before)"
+	c.Flags().BoolFunc("tunnel", tunnelUsage, func(value string) error {
+		enabled, err := strconv.ParseBool(value)
+		o.Tunnel = &enabled
+		return err
+	})
 }
 
 func (o *installFlags) connect(ctx context.Context, kubeconfig, name string) (*install.Cluster, error) {
@@ -87,6 +95,9 @@ hub's version, or after a failure. It needs administrator access to both cluster
 
 The command first runs "fairlead check --pre" for the tenant cluster, and changes nothing if that finds a failure.
 
+Use --tunnel if the proxies have no route to the cluster's nodes, or another cluster has the same addresses.
+The command then also installs two connectors, and waits until the proxies reach them.
+
 A Tenant is bound to one cluster. For a rebuilt cluster, the command prints how to rebind the Tenant.`,
 		Example: "  fairlead join prod-eu --context hub --tenant-context prod-eu",
 		Args:    cobra.ExactArgs(1),
@@ -102,7 +113,7 @@ A Tenant is bound to one cluster. For a rebuilt cluster, the command prints how 
 			if err != nil {
 				return nil, "", err
 			}
-			return joined, describeJoin(joined), hub.WaitForAgent(ctx, cluster, name)
+			return joined, describeJoin(joined), hub.FinishJoin(ctx, cluster, join, joined)
 		}),
 	}
 	o.add(c)
@@ -164,7 +175,7 @@ func newTokenCommand() *cobra.Command {
 			tenant.Name = name
 			return hub.TenantToken(ctx, tenant, ttl)
 		})
-	addTenantOptions(forTenant, &tenant, "; required for a new Tenant")
+	addTenantOptions(forTenant, &tenant, "; required for a new Tenant without --tunnel")
 
 	var pool string
 	forProxy := newTokenCreateCommand("proxy", `Print a token for "fairlead proxy join" on the host NAME`,
@@ -205,7 +216,7 @@ func newTokenCreateCommand(kind, short string, issue func(context.Context, *inst
 func newTokenRevokeCommand(kind string, revoke func(*install.Hub, context.Context, string) error) *cobra.Command {
 	o := &installFlags{}
 	c := &cobra.Command{
-		Use: kind + " NAME", Short: "Invalidate all tokens of a " + kind + "; its load balancers keep working, but do not change until it joins again", Args: cobra.ExactArgs(1),
+		Use: kind + " NAME", Short: "Invalidate all tokens of a " + kind + "; load balancers without a tunnel keep working, but do not change until it joins again", Args: cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, hub *install.Hub, _ *install.Cluster, name string) (any, string, error) {
 			return map[string]string{kind: name}, fmt.Sprintf("✓ Revoked all tokens of %s %s.", kind, name), revoke(hub, ctx, name)
 		}),

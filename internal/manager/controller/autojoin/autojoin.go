@@ -63,6 +63,10 @@ type reconciler struct {
 type installation struct {
 	tenant  string
 	ingress bool
+	// tunnel is the value of the Cluster's label.
+	tunnel string
+	// drainsTunnel is true until the connectors of a disabled tunnel can be removed.
+	drainsTunnel bool
 }
 
 // Setup adds the controller to m. It starts when Cluster API is installed.
@@ -167,6 +171,7 @@ func (r *reconciler) sync(ctx context.Context, cluster *unstructured.Unstructure
 	agent := installation{
 		tenant:  tenantName(client.ObjectKeyFromObject(cluster)),
 		ingress: cluster.GetLabels()[v1alpha1.LabelJoinIngress] == "true",
+		tunnel:  cluster.GetLabels()[v1alpha1.LabelJoinTunnel],
 	}
 	tenant, err := r.ownTenant(ctx, cluster, agent.tenant)
 	if err != nil {
@@ -174,22 +179,33 @@ func (r *reconciler) sync(ctx context.Context, cluster *unstructured.Unstructure
 	}
 
 	if cluster.GetDeletionTimestamp() != nil {
-		r.installedAt.Delete(agent)
+		r.forget(agent.tenant)
 		if tenant == nil {
 			return nil
 		}
 		return r.hub.Abandon(ctx, tenant)
 	}
 
+	agent.drainsTunnel = agent.tunnel == "false" && tenant != nil && tenant.Status.Tunnel != nil
 	if !r.needsInstall(agent, tenant) {
 		return nil
 	}
 	if err := r.join(ctx, cluster, agent); err != nil {
 		return err
 	}
+	r.forget(agent.tenant)
 	r.installedAt.Store(agent, time.Now())
 	r.events.Event(cluster, corev1.EventTypeNormal, "Joined", "Installed the Fairlead agent for Tenant "+agent.tenant)
 	return nil
+}
+
+// forget drops a Tenant's installations, so that a return to earlier settings installs the agent again.
+func (r *reconciler) forget(tenant string) {
+	for agent := range r.installedAt.Range {
+		if agent.(installation).tenant == tenant {
+			r.installedAt.Delete(agent)
+		}
+	}
 }
 
 // ownTenant returns the named Tenant, or nil if it does not exist. It fails if the Tenant was not
@@ -233,9 +249,14 @@ func (r *reconciler) join(ctx context.Context, cluster client.Object, agent inst
 		return err
 	}
 
+	var tunnel *bool
+	if agent.tunnel == "true" || agent.tunnel == "false" {
+		tunnel = new(agent.tunnel == "true")
+	}
 	_, err = r.hub.Join(ctx, workload, install.JoinOptions{
 		TenantOptions: install.TenantOptions{
 			Name:        agent.tenant,
+			Tunnel:      tunnel,
 			Annotations: map[string]string{v1alpha1.AnnotationOrigin: originOf(cluster)},
 		},
 		Ingress: agent.ingress,
