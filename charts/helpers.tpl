@@ -315,7 +315,7 @@ kind: Service
 metadata:
   name: fairlead-{{ $component }}-metrics
   namespace: fairlead-system
-  labels: {app.kubernetes.io/name: fairlead, app.kubernetes.io/component: {{ $component }}-metrics}
+  labels: {app.kubernetes.io/name: fairlead, app.kubernetes.io/component: "{{ $component }}-metrics"}
 spec:
   clusterIP: None
   selector: {app.kubernetes.io/name: fairlead, app.kubernetes.io/component: {{ quote $component }}}
@@ -331,7 +331,7 @@ metadata:
   {{- end }}
 spec:
   selector:
-    matchLabels: {app.kubernetes.io/name: fairlead, app.kubernetes.io/component: {{ $component }}-metrics}
+    matchLabels: {app.kubernetes.io/name: fairlead, app.kubernetes.io/component: "{{ $component }}-metrics"}
   endpoints:
   - port: metrics
     scheme: https

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/connector"
 	"fairlead.dev/fairlead/config/rbac"
@@ -179,11 +181,11 @@ func (h *Hub) checkTunnel(ctx context.Context, cluster *Cluster, tenant string) 
 func (h *Hub) suggestTunnel(ctx context.Context, name string) {
 	tenants := &v1alpha1.TenantList{}
 	t, _ := h.tenant(ctx, name)
-	if t == nil || h.List(ctx, tenants) != nil {
+	if t == nil || t.Spec.Tunnel || t.Spec.AllowHubNodes || h.List(ctx, tenants) != nil {
 		return
 	}
 
-	for _, other := range policy.Items(tenants.Items) {
+	for other := range policy.Items(tenants.Items) {
 		if other.Name == name || policy.ShareTargets(t, other) {
 			continue
 		}
@@ -195,7 +197,24 @@ func (h *Hub) suggestTunnel(ctx context.Context, name string) {
 			}
 		}
 	}
-	//UNREACHABLE
+
+	// Proxies check only the nodes that a load balancer uses.
+	balancers := &clusterv1.LoadBalancerList{}
+	if h.List(ctx, balancers, client.InNamespace(t.NamespaceName())) != nil {
+		return
+	}
+	isUnreachable := func(c metav1.Condition) bool {
+		return c.Reason == clusterv1.ReasonNoHealthyTargets || c.Reason == clusterv1.ReasonTargetsUnreachable
+	}
+	for _, balancer := range balancers.Items {
+		if !slices.ContainsFunc(balancer.Status.Conditions, isUnreachable) {
+			return
+		}
+	}
+	if len(balancers.Items) > 0 {
+		h.progress("Warning: all of the tenant's load balancers have unreachable targets")
+	}
+	h.progress("If the proxies have no route to %s, join again with --tunnel", strings.Join(t.Spec.TargetCIDRs, ", "))
 }
 
 // revokeConnectors makes the proxies drop a revoked Tenant's connectors. It does so twice, because the

@@ -12,7 +12,7 @@ rules:
   resourceNames: [fairlead-connector]
 - apiGroups: [""]
   resources: [configmaps]
-  verbs: [list, create, update, delete]
+  verbs: [get, list, create, update, delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -22,29 +22,6 @@ metadata:
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: fairlead-agent-tunnel
-subjects:
-- kind: ServiceAccount
-  name: fairlead-agent
-  namespace: fairlead-system
----
-# Read the annotation fairlead.dev/tunnel-allowed-cidrs.
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata:
-  name: fairlead-agent-tunnel
-rules:
-- apiGroups: [""]
-  resources: [namespaces]
-  verbs: [get]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata:
-  name: fairlead-agent-tunnel
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: ClusterRole
   name: fairlead-agent-tunnel
 subjects:
 - kind: ServiceAccount
