@@ -1,4 +1,5 @@
 # Adds the tunnel. List it under "components" in an overlay of config/agent or config/agent-ingress.
+# Set the image in that overlay, so that it also applies to the connectors.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [../rbac/tunnel, connector.yaml, budget.yaml]

@@ -45,9 +45,10 @@ scrape_configs:
   - role: pod
     namespaces: {names: [fairlead-system]}
     selectors:
-    - {role: pod, label: "app.kubernetes.io/name=fairlead,app.kubernetes.io/component=agent"}
+    - {role: pod, label: "app.kubernetes.io/name=fairlead,app.kubernetes.io/component in (agent,connector)"}
   relabel_configs:
   - {source_labels: [__meta_kubernetes_pod_container_port_name], regex: metrics, action: keep}
+  - {source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_component], target_label: job, replacement: fairlead-$1}
   - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
   - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
   - {source_labels: [__meta_kubernetes_pod_node_name], target_label: node}

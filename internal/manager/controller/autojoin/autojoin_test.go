@@ -88,6 +88,9 @@ func newFixture(t *testing.T) *fixture {
 
 func (f *fixture) Join(ctx context.Context, cluster *install.Cluster, o install.JoinOptions) (*install.Joined, error) {
 	call := fmt.Sprintf("join %s at %s", o.Name, cluster.Config.Host)
+	if o.Tunnel != nil {
+		call += fmt.Sprintf(" with tunnel=%t", *o.Tunnel)
+	}
 	if o.Ingress {
 		call += " with Ingresses"
 	}
@@ -165,6 +168,16 @@ func TestAgentIsReinstalledUntilItConnects(t *testing.T) {
 		time.Sleep(delay)
 		f.reconcile()
 	})
+}
+
+func TestLabelSwitchesTunnelOnAndOff(t *testing.T) {
+	f := newFixture(t)
+	for _, value := range []string{"true", "false", "true"} {
+		f.cluster.SetLabels(map[string]string{v1alpha1.LabelJoin: "true", v1alpha1.LabelJoinTunnel: value})
+		f.update(f.cluster)
+		f.reconcile(joinCall + " with tunnel=" + value)
+		f.reconcile()
+	}
 }
 
 func TestChangeAfterJoinUpdatesAgentOrTenant(t *testing.T) {
