@@ -87,6 +87,9 @@ proxy:
   # The layer 4 data plane: nftables, or builtin. Restarting a builtin proxy closes its connections.
   # So does changing this value: each proxy then removes the rules of its previous data plane.
   dataplane: nftables
+  # WireGuard for tunnels to tenants: kernel, or userspace for nodes without that module. userspace mounts
+  # /dev/net/tun, and drains each proxy before it restarts.
+  wireguard: kernel
   # Run no proxy on nodes with the label node.kubernetes.io/exclude-from-external-load-balancers, such as
   # control plane nodes: true, false or auto. With auto and no nodeSelector, the first installation chooses
   # true if at least two other nodes can run a proxy.
@@ -105,6 +108,10 @@ proxy:
   env: []
   tolerations: []
   extraArgs: []
+
+tunnel:
+  # An IPv4 range that the proxies' nodes do not use. Each tenant with a tunnel takes a /16. Empty means 240.0.0.0/4.
+  aliasRange: ""
 
 agent:
   # Serve the Services of this cluster, as the Tenant "local".

@@ -56,6 +56,12 @@ with both.`,
 	f.BoolVar(&o.HTTP.PublishSupervisor, "publish-envoy-supervisor", false, "copy this program to --state-dir, from where Envoy's Pod runs it")
 	f.StringVar(&o.HTTP.RuntimeDir, "runtime-dir", app.DefaultRuntimeDir, "directory for private keys and the files shared with Envoy or nginx; it should be on tmpfs")
 	f.BoolVar(&o.Announce, "announce", true, "announce addresses by ARP, NDP or BGP, as their class specifies; turn it off if the network routes all addresses to this host")
+	f.StringVar(&o.Tunnel.WireGuard, "wireguard", "kernel",
+		"WireGuard implementation for tunnels to tenants: kernel, or userspace, which needs /dev/net/tun")
+	f.StringVar(&o.Tunnel.Endpoint, "tunnel-endpoint", "",
+		"HOST:PORT at which tenants reach UDP port 7981 of this host (default: a port of the pool's entry address)")
+	f.DurationVar(&o.Tunnel.KeyLifetime, "tunnel-key-lifetime", 30*24*time.Hour,
+		"time after which the proxy replaces its WireGuard key; 0 disables rotation")
 	f.BoolVar(&o.RouteReplies, "route-replies", true,
 		"on a host with several NICs, send replies through the interface that received the connection")
 	f.StringSliceVar(&o.BindAs, "bind-as", nil, "FROM=TO pairs of CIDRs for hosts behind NAT: serve each address in FROM on the matching address in TO (only with --dataplane=builtin)")

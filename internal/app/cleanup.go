@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/host/returnpath"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/proxy/announce/relay"
+	tunnelserver "fairlead.dev/fairlead/internal/tunnel/server"
 )
 
 // purger is a data plane that can remove the state that it leaves on the host after the process
@@ -49,6 +50,9 @@ func cleanupHost(log *slog.Logger) {
 	}
 	if err := returnpath.Purge(); err != nil {
 		log.Warn("failed to remove the routes for replies", "err", err)
+	}
+	if err := tunnelserver.New(tunnelserver.Options{Name: tunnelDevice, Logger: log}).Remove(); err != nil {
+		log.Warn("failed to remove the tunnels", "err", err)
 	}
 	if err := layer7.Purge(); err != nil {
 		log.Warn("failed to remove the addresses of HTTP listeners", "err", err)

@@ -44,12 +44,16 @@ const (
 	removalTimeout = 140 * time.Second
 )
 
+var errTunnelsConnecting = errors.New("the tunnels have not connected yet")
+
 // proxyPod is a proxy that a DaemonSet runs on a node of the hub.
 type proxyPod struct {
 	ProxyOptions
 	hub client.Client
 	// watcher has no request timeout.
 	watcher client.WithWatch
+	// awaitsTunnels keeps the drain of the previous process from ending.
+	awaitsTunnels atomic.Bool
 }
 
 // runProxyPod runs a proxy, and decommissions it when its Pod is deleted for good. A Pod that is
@@ -64,6 +68,8 @@ func runProxyPod(ctx context.Context, o ProxyOptions) error {
 		return err
 	}
 	p := &proxyPod{ProxyOptions: o}
+	p.awaitsTunnels.Store(true)
+	o.Tunnel.settled = func() { p.awaitsTunnels.Store(false) }
 	if p.watcher, err = client.NewWithWatch(cfg, client.Options{Scheme: scheme}); err != nil {
 		return err
 	}
@@ -90,7 +96,7 @@ func runProxyPod(ctx context.Context, o ProxyOptions) error {
 
 		if !nodeDeleted && !p.isRemoved(running) {
 			if p.mustDrainToStop(departing) {
-				p.Logger.Info("leaving the external load balancers before stopping")
+				p.Logger.Info("draining before stopping")
 				p.drain(departing, drainForStop)
 			}
 			stop(nil)
@@ -146,6 +152,10 @@ func (p *proxyPod) updateProxy(ctx context.Context, node *corev1.Node, cause dra
 		proxy := &v1alpha1.Proxy{}
 		if err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy); err != nil {
 			return err
+		}
+
+		if cause == noDrain && proxy.Spec.Draining && proxy.Status.Tunnel != nil && p.awaitsTunnels.Load() {
+			return errTunnelsConnecting
 		}
 
 		old := proxy.DeepCopy()
@@ -284,13 +294,19 @@ func (p *proxyPod) isPodDeleted(ctx context.Context, set *appsv1.DaemonSet) (boo
 }
 
 // mustDrainToStop reports whether external load balancers would send connections to a host that cannot serve
-// them. The next process ends the drain.
+// them, or tunnels end with this process. The next process ends the drain.
 func (p *proxyPod) mustDrainToStop(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, stopCheckTimeout)
 	defer cancel()
 
 	proxy := &v1alpha1.Proxy{}
-	if err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy); err != nil || !awaitsDeregistration(proxy) {
+	if err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy); err != nil {
+		return false
+	}
+	if p.Tunnel.isUserspace() && proxy.Status.Tunnel != nil {
+		return true
+	}
+	if !awaitsDeregistration(proxy) {
 		return false
 	}
 	if p.Dataplane == "builtin" || p.HTTP.Dataplane != "envoy" {

@@ -18,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy"
 	announcecontroller "fairlead.dev/fairlead/internal/proxy/announce/controller"
 	"fairlead.dev/fairlead/internal/proxy/certificates"
+	"fairlead.dev/fairlead/internal/proxy/tunnels"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
 )
@@ -96,6 +97,7 @@ func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 	}
 	return errors.Join(
 		os.RemoveAll(announcecontroller.StateFile(o.StateDir, o.Name)),
+		os.RemoveAll(tunnels.KeyFile(o.StateDir, o.Name)),
 		envoy.UnpublishSupervisor(o.StateDir),
 		os.RemoveAll(proxy.DataplaneFile(o.StateDir, o.Name)),
 	)

@@ -29,6 +29,7 @@ import (
 	announcecontroller "fairlead.dev/fairlead/internal/proxy/announce/controller"
 	"fairlead.dev/fairlead/internal/proxy/certificates"
 	"fairlead.dev/fairlead/internal/proxy/monitor"
+	"fairlead.dev/fairlead/internal/proxy/tunnels"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/internal/version"
@@ -47,6 +48,7 @@ type ProxyOptions struct {
 	HostTargetPorts     []string
 	Dataplane           string
 	HTTP                HTTPOptions
+	Tunnel              ProxyTunnelOptions
 	BindAs              []string
 	ConnectAttempts     int
 	Announce            bool
@@ -147,6 +149,8 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 		Logger:    log,
 		Registry:  registry,
 	})
+	tenantTunnels := o.newTunnels(checker, trafficMonitor, registry)
+	logs := &tunnels.Logs{Source: routes}
 	var announcements proxy.Announcer
 	if o.Announce {
 		flows, _ := dp.(dataplane.FlowSharer)
@@ -163,6 +167,8 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 			Monitor:   trafficMonitor,
 			Logger:    log,
 			Metrics:   announce.NewMetrics(registry),
+
+			TunnelsNeedProxy: func() bool { return o.Tunnel.isUserspace() && tenantTunnels.Status() != nil },
 		})
 	}
 	repairers := []dataplane.Repairer{ports}
@@ -187,7 +193,11 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 		Names:     names,
 		Announcer: announcements,
 		Repairers: repairers,
-		Applied:   replies.SetConfig,
+		Tunnels:   tenantTunnels,
+		Applied: func(config *lb.Config) {
+			replies.SetConfig(config)
+			logs.SetConfig(config)
+		},
 		Explain: func(probe lb.Probe) string {
 			d, ok := checker.Detail(probe)
 			switch {
@@ -204,12 +214,14 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 		Logger: log, Metrics: proxy.NewMetrics(registry),
 	})
 
+	// A rollout must not stop the next proxy before the tunnels of this one work.
+	ready := func() bool { return p.Ready() && tenantTunnels.Settled() }
 	stopMetrics := serveWithRetry(func() (func(), error) {
-		return serveMetrics(o.Metrics, cfg, healthMux(p.Ready, "no configuration has been applied yet"), registry, log)
+		return serveMetrics(o.Metrics, cfg, healthMux(ready, "no configuration has been applied yet"), registry, log)
 	}, log)
 	defer stopMetrics()
 
-	stopTraffic, err := o.reportTraffic(cfg, dp, routes)
+	stopTraffic, err := o.reportTraffic(cfg, dp, routes, logs)
 	if err != nil {
 		return err
 	}
@@ -293,7 +305,7 @@ func (o *ProxyOptions) validate() error {
 	if o.Announce && len(o.BindAs) > 0 {
 		return errors.New("--bind-as: a host behind NAT cannot announce addresses; add --announce=false")
 	}
-	return o.Metrics.validate()
+	return errors.Join(o.Tunnel.validate(), o.Metrics.validate())
 }
 
 // maxHostAddresses is the maximum length of a Proxy's spec.addresses.

@@ -16,7 +16,9 @@ import (
 )
 
 // reportTraffic sends the proxy's traffic data to the manager until stop is called.
-func (o *ProxyOptions) reportTraffic(hub *rest.Config, layer4 dataplane.Dataplane, routes *layer7.Dataplane) (stop func(), err error) {
+func (o *ProxyOptions) reportTraffic(
+	hub *rest.Config, layer4 dataplane.Dataplane, routes *layer7.Dataplane, logs telemetry.LogSource,
+) (stop func(), err error) {
 	client, err := stream.NewClient(hub, stream.Manager)
 	if err != nil {
 		return nil, err
@@ -25,7 +27,7 @@ func (o *ProxyOptions) reportTraffic(hub *rest.Config, layer4 dataplane.Dataplan
 	if reader, ok := layer4.(telemetry.CounterReader); ok {
 		counters[stream.Layer4] = reader
 	}
-	return proxytraffic.Start(proxytraffic.Options{Proxy: o.Name, Manager: client, Counters: counters, Logs: routes, Logger: o.Logger}), nil
+	return proxytraffic.Start(proxytraffic.Options{Proxy: o.Name, Manager: client, Counters: counters, Logs: logs, Logger: o.Logger}), nil
 }
 
 // addTrafficServer makes the leading manager collect and serve traffic data.

@@ -200,6 +200,9 @@ func (p *Proxy) finishDecommission(ctx context.Context, g *decommissionRequest) 
 	defer g.conn.Close()
 	ctx = context.WithoutCancel(ctx)
 	errs := []error{purge(p.o.Dataplane), p.close(ctx, 0)}
+	if p.o.Tunnels != nil {
+		errs = append(errs, p.o.Tunnels.Remove())
+	}
 	if !g.message.Force {
 		errs = append(errs, g.httpErr)
 	}

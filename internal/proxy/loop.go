@@ -296,7 +296,11 @@ func (l *loop) reconcile(ctx context.Context) {
 	l.processInbox(self)
 	self.Fence = l.effectiveFence(self, !l.store.InSync())
 	base := l.desiredConfig(self)
-	if base == nil || !l.mayApply(base) {
+	if base == nil {
+		return
+	}
+	l.applyTunnels(self)
+	if !l.mayApply(base) {
 		return
 	}
 
@@ -466,6 +470,9 @@ func (l *loop) recordChange(c watch.Change) {
 	l.index.Apply(c)
 	l.trackAllocation(c)
 	l.invalidateFallbacks(c)
+	if l.o.Tunnels != nil {
+		l.o.Tunnels.Record(c)
+	}
 	if l.checkpointBuilder != nil {
 		return // See leaveCheckpoint.
 	}

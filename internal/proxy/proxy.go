@@ -112,6 +112,8 @@ type Options struct {
 	Names Resolver
 	// Announcer is nil if the network routes the addresses to this host.
 	Announcer Announcer
+	// Tunnels may be nil.
+	Tunnels Tunnels
 	// Repairers are the components whose failed repairs make the proxy not ready.
 	Repairers []dataplane.Repairer
 	// Applied is called with each Config that the layer 4 data plane has applied. It must not block, and may be nil.
@@ -202,6 +204,7 @@ func (p *Proxy) load() *loop {
 		Explain:   o.Explain,
 		Names:     o.Names,
 		Announcer: o.Announcer,
+		Tunnels:   o.Tunnels,
 		Logger:    o.Logger,
 		Metrics:   o.Metrics.reporter,
 		Jitter:    o.env.Jitter,

@@ -9,6 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/proxy/control"
 	"fairlead.dev/fairlead/internal/proxy/report"
+	"fairlead.dev/fairlead/internal/wake"
 )
 
 // ErrRemoved, as the cause of the cancellation of Run's context, says that the caller will remove the
@@ -38,6 +39,11 @@ func (p *Proxy) Run(ctx context.Context) error {
 
 	if err := p.o.purgePreviousDataplane(ctx); err != nil {
 		return errors.Join(err, p.close(ctx, 0))
+	}
+
+	if p.o.Tunnels != nil {
+		stopTunnels := p.o.Tunnels.Start(func() { wake.Signal(p.self.WakeReporter) })
+		defer stopTunnels() // They outlast the connections.
 	}
 
 	request, err := p.serve(ctx)

@@ -27,7 +27,18 @@ rules:
 {{- /* The last --dataplane overrides the one in the manifest. */}}
 {{- $dataplane := .Values.proxy.dataplane | default "nftables" }}
 {{- if ne $dataplane "nftables" }}{{ $args = append $args (printf "--dataplane=%s" $dataplane) }}{{ end }}
-{{ include "fairlead.workload" (dict "root" . "file" "config/proxy/proxy.yaml" "values" .Values.proxy "args" $args "affinity" $affinity) }}
+{{- $userspace := eq (.Values.proxy.wireguard | default "kernel") "userspace" }}
+{{- if $userspace }}{{ $args = append $args "--wireguard=userspace" }}{{ end }}
+{{- $proxy := include "fairlead.workload" (dict "root" . "file" "config/proxy/proxy.yaml" "values" .Values.proxy "args" $args "affinity" $affinity) | fromYaml }}
+{{- if $userspace }}
+{{- /* The default device rules of runc allow this device, so the container needs no further privilege. */}}
+{{- $pod := $proxy.spec.template.spec }}
+{{- $container := first $pod.containers }}
+{{- $_ := set $pod "volumes" (append $pod.volumes (dict "name" "tun" "hostPath" (dict "path" "/dev/net/tun" "type" "CharDevice"))) }}
+{{- $_ = set $container "volumeMounts" (append $container.volumeMounts (dict "name" "tun" "mountPath" "/dev/net/tun")) }}
+{{- end }}
+---
+{{ toYaml $proxy }}
 {{- if .Values.envoy.enabled }}
 {{- $file := "config/proxy-envoy/envoy.yaml" }}
 {{- $envoy := first (.Files.Get $file | fromYaml).spec.template.spec.containers }}

@@ -51,3 +51,21 @@ func (c *Checker) Hint(check lb.Check, ready, others []netip.Addr) {
 	}
 	c.dispatch(now, 0)
 }
+
+// Recheck tells the Checker that the matching addresses have become reachable. It acts like a Hint that
+// all of their checks are about to pass.
+func (c *Checker) Recheck(matches func(netip.Addr) bool) {
+	now := time.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, s := range c.probes {
+		if (s.Status == lb.Healthy && s.Err == nil) || !matches(s.Address) {
+			continue
+		}
+		if s.Status != lb.Healthy {
+			s.hint = hint{until: now.Add(s.Check.Timeout + hintWindow)} // A running check may still time out.
+		}
+		c.expedite(s, now, now)
+	}
+	c.dispatch(now, 0)
+}

@@ -149,6 +149,9 @@ type Certificate struct {
 // NodePortReuse is how long a connection to a backend with NodePort may start new requests.
 const NodePortReuse = 2 * time.Second
 
+// tunnelReuse is the same for a backend behind a tunnel. Pooled connections must leave a connector that drains.
+const tunnelReuse = 30 * time.Second
+
 // Backend is a set of equivalent endpoints. If connecting to one fails, a Server tries up to two
 // others. Without endpoints, requests get status 503.
 type Backend struct {
@@ -159,6 +162,10 @@ type Backend struct {
 	ClientCertificate *Certificate
 	// Endpoints is sorted. Idle connections to a removed endpoint must close within a few seconds.
 	Endpoints []netip.AddrPort
+	// Aliases holds the address that logs show for each endpoint behind a tunnel. Tunneled is true even while
+	// no such target is eligible.
+	Aliases  map[netip.Addr]netip.Addr
+	Tunneled bool
 	// MaxRequests limits the concurrent requests to all of the tenant's backends together. Further ones
 	// get status 503. A TenantLimiter may apply it to each backend, and leave the sum to Refuse.
 	MaxRequests int
@@ -167,4 +174,15 @@ type Backend struct {
 	// ExtraRequests is the highest budget.ExtraRequests among the rules that use the backend. Each request
 	// counts that many more times toward both limits, and in TenantLoad.Requests.
 	ExtraRequests int
+}
+
+// MaxReuse returns how long a connection may start new requests, or 0 for no limit. Running requests continue.
+func (b *Backend) MaxReuse() time.Duration {
+	switch {
+	case b.NodePort:
+		return NodePortReuse
+	case b.Tunneled:
+		return tunnelReuse
+	}
+	return 0
 }

@@ -200,8 +200,15 @@ func (c *compiler) backend(id lb.BackendID, r *lb.Route, poolID lb.PoolID, maxEn
 		subsetKey = string(id.Pool)
 	}
 	targets = lb.Subset(targets, subsetKey, maxEndpoints)
+	if snapshot.Groups[pool.Group].IsTunneled() {
+		b.Tunneled = true
+		b.Aliases = make(map[netip.Addr]netip.Addr, len(targets))
+	}
 	for _, target := range targets {
 		b.Endpoints = append(b.Endpoints, netip.AddrPortFrom(target.Address, pool.Port))
+		if target.TunneledAddress.IsValid() {
+			b.Aliases[target.Address] = target.TunneledAddress
+		}
 	}
 	slices.SortFunc(b.Endpoints, netip.AddrPort.Compare)
 	b.Endpoints = slices.Compact(b.Endpoints)
@@ -214,6 +221,8 @@ func (b *Backend) equal(other *Backend) bool {
 		b.MaxRequests == other.MaxRequests &&
 		b.MaxMirrored == other.MaxMirrored &&
 		b.ExtraRequests == other.ExtraRequests &&
+		b.Tunneled == other.Tunneled &&
+		maps.Equal(b.Aliases, other.Aliases) &&
 		slices.Equal(b.Endpoints, other.Endpoints)
 }
 

@@ -3,7 +3,9 @@ package nftables
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
+	"slices"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
@@ -14,6 +16,8 @@ const (
 	// floodHandshakes is the number of incomplete TCP handshakes at which a tenant counts as flooded.
 	// Real clients reach it at about 40,000 new connections per second and a round trip of 100 ms.
 	floodHandshakes = 4096
+	// tunnelFloodHandshakes replaces it for a tenant with a tunnel, where each SYN opens a connection to a Pod.
+	tunnelFloodHandshakes = 512
 	// floodedPortHandshakes selects the ports of a flooded tenant that get the SYN proxy.
 	floodedPortHandshakes = 64
 	// The pause after a count of handshakes is a multiple of its CPU time.
@@ -32,6 +36,9 @@ type floodProtection struct {
 	next time.Time
 	// suspects holds the handshakes of the tenants that had evictionHandshakes at the last count.
 	suspects map[handshakeID]bool
+	// tunneled holds the tenants that have targets behind a tunnel in config.
+	tunneled map[lb.TenantID]bool
+	config   *lb.Config
 }
 
 type handshakeID struct{ client, vip netip.AddrPort }
@@ -44,13 +51,42 @@ func newFloodProtection(d *Dataplane) *floodProtection {
 }
 
 // step does the work that is due, given the current size of the conntrack table.
-func (p *floodProtection) step(entries int) error {
+func (p *floodProtection) step(config *lb.Config, entries int) error {
 	var flooded []lb.Socket
 	var countErr error
-	if entries >= floodHandshakes && time.Now().After(p.next) {
-		flooded, countErr = p.findFloodedPorts()
+	if entries >= tunnelFloodHandshakes && time.Now().After(p.next) {
+		p.setConfig(config)
+		if entries >= floodHandshakes || len(p.tunneled) > 0 {
+			flooded, countErr = p.findFloodedPorts()
+		}
 	}
 	return errors.Join(countErr, p.proxy.sync(flooded))
+}
+
+// setConfig reads only the tenants that have changed.
+func (p *floodProtection) setConfig(config *lb.Config) {
+	if config == p.config {
+		return
+	}
+
+	tunneled := map[lb.TenantID]bool{}
+	for id, t := range config.Tenants {
+		isTunneled := p.tunneled[id]
+		if p.config == nil || p.config.Tenants[id] != t {
+			isTunneled = slices.ContainsFunc(slices.Collect(maps.Values(t.Groups)), (*lb.Group).IsTunneled)
+		}
+		if isTunneled {
+			tunneled[id] = true
+		}
+	}
+	p.config, p.tunneled = config, tunneled
+}
+
+func (p *floodProtection) threshold(tenant lb.TenantID) int {
+	if p.tunneled[tenant] {
+		return tunnelFloodHandshakes
+	}
+	return floodHandshakes
 }
 
 func (p *floodProtection) findFloodedPorts() ([]lb.Socket, error) {
@@ -69,8 +105,8 @@ func (p *floodProtection) findFloodedPorts() ([]lb.Socket, error) {
 
 	var flooded []lb.Socket
 	p.suspects = map[handshakeID]bool{}
-	for _, all := range byTenant {
-		flooded = append(flooded, all.floodedPorts()...)
+	for tenant, all := range byTenant {
+		flooded = append(flooded, all.floodedPorts(p.threshold(tenant))...)
 		if len(all) >= p.evictionHandshakes() {
 			for _, id := range all {
 				p.suspects[id] = true
@@ -107,8 +143,8 @@ func (p *floodProtection) countHandshakes() (byTenant map[lb.TenantID]handshakes
 }
 
 // floodedPorts returns the ports that need the SYN proxy.
-func (h handshakes) floodedPorts() []lb.Socket {
-	if len(h) < floodHandshakes {
+func (h handshakes) floodedPorts(threshold int) []lb.Socket {
+	if len(h) < threshold {
 		return nil
 	}
 

@@ -108,7 +108,7 @@ func (l *limiter) step() error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(l.flood.step(entries), l.limitTenants(config, entries, capacity))
+	return errors.Join(l.flood.step(config, entries), l.limitTenants(config, entries, capacity))
 }
 
 // limitTenants updates the tenants' usage, and blocks those that are at their limit. entries and capacity

@@ -351,7 +351,7 @@ func (x *index) ensurePool(id lb.PoolID, kind, name string) *pool {
 		user:    fmt.Sprintf("%s %s/%s", kind, x.id, name),
 	}
 	p.whenUnhealthy = fault("every target of %s fails the health check %s on this host, for example %s; "+
-		"check NetworkPolicies, and the host's routes and firewall", p.user, p.Check, p.example.Address)
+		"check NetworkPolicies, and the host's routes and firewall", p.user, p.Check, p.example.DisplayAddress())
 	x.pools[id] = p
 	return p
 }

@@ -108,6 +108,9 @@ type Monitor struct {
 	// confirmations holds the calls to Confirm that wait for their tests.
 	confirmations map[netip.Addr]*confirmation
 
+	// connecting is the argument of SetConnecting.
+	connecting []lb.TenantID
+
 	findings map[netip.Addr]Finding
 	// outdated is true if findings must be recomputed.
 	outdated bool
@@ -152,6 +155,15 @@ func (m *Monitor) Update(config *lb.Config, rejected []lb.Problem) {
 		m.readPathFaults()
 		m.confirmAllDrops()
 	}
+}
+
+// SetConnecting names the tenants whose tunnels have not connected since the proxy started. Their addresses
+// count as unchecked, so the proxy leaves them with its peers. That moves no address of a running proxy.
+func (m *Monitor) SetConnecting(tenants []lb.TenantID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.outdated = m.outdated || !slices.Equal(tenants, m.connecting)
+	m.connecting = tenants
 }
 
 // Run watches the clients' connections and runs the path tests until ctx is done.
@@ -258,6 +270,14 @@ func (m *Monitor) assessAddresses() map[netip.Addr]Finding {
 		hasWorkingBackend := func(t *tenant) bool { return t.findings[a].Faults < len(t.backends[a]) }
 		f.Unusable = !slices.ContainsFunc(m.users[a], hasWorkingBackend)
 		findings[a] = f
+	}
+
+	for _, id := range m.connecting {
+		if t := m.tenants[id]; t != nil {
+			for a := range t.backends {
+				add(a, Finding{Impairment: membership.Impairment{Unchecked: sharedMargin}})
+			}
+		}
 	}
 
 	addPortFault := func(owner lb.TenantID, a netip.Addr, f Finding) {

@@ -131,7 +131,7 @@ func (d *diagnosis) checkHealth(now time.Time) {
 		case !d.indexes[ref.Tenant].hasUsableTarget(s.pool):
 			f := failuref(clusterv1.ReasonNoHealthyTargets,
 				"has no healthy target: every target fails the health check %s, for example %s (%s)",
-				s.Check, s.example.Name, s.example.Address)
+				s.Check, s.example.Name, s.example.DisplayAddress())
 			s.fail(now, f)
 		case !s.hasUncheckedPort():
 			s.pass()

@@ -193,7 +193,7 @@ func (m *Monitor) testPool(p *pool, statuses lb.Health) error {
 
 	results := make(chan error, len(targets))
 	for _, target := range targets {
-		go func() { results <- m.testTarget(p, target.Address) }()
+		go func() { results <- m.testTarget(p, target) }()
 	}
 
 	var err error
@@ -207,18 +207,18 @@ func (m *Monitor) testPool(p *pool, statuses lb.Health) error {
 }
 
 // testTarget runs the pool's health check, and connects to the port that gets the traffic.
-func (m *Monitor) testTarget(p *pool, target netip.Addr) error {
+func (m *Monitor) testTarget(p *pool, target lb.Target) error {
 	check := p.Check
 	check.Timeout = min(check.Timeout, retestInterval)
-	if err := m.options.Probe(lb.Probe{Check: check, Address: target}); err != nil {
-		return fmt.Errorf("%s: %w", netip.AddrPortFrom(target, check.Port), err)
+	if err := m.options.Probe(lb.Probe{Check: check, Address: target.Address}); err != nil {
+		return fmt.Errorf("%s: %w", netip.AddrPortFrom(target.DisplayAddress(), check.Port), err)
 	}
 	if !p.hasUncheckedPort() {
 		return nil
 	}
 
-	if err := m.connect(p, target, connectTimeout); p.isFailure(err) {
-		return fmt.Errorf("%s: %w", netip.AddrPortFrom(target, p.Port), err)
+	if err := m.connect(p, target.Address, connectTimeout); p.isFailure(err) {
+		return fmt.Errorf("%s: %w", netip.AddrPortFrom(target.DisplayAddress(), p.Port), err)
 	}
 	return nil
 }
@@ -267,7 +267,7 @@ func (s *poolState) trackFailingPod(now time.Time, pod *lb.Target) {
 		s.podFailedAt = now
 	case now.Sub(s.podFailedAt) >= failureGrace:
 		s.podWarning = failuref(clusterv1.ReasonBackendFailing, "cannot reach some ready Pods, for example %s at %s",
-			pod.Name, netip.AddrPortFrom(pod.Address, s.Check.Port))
+			pod.Name, netip.AddrPortFrom(pod.DisplayAddress(), s.Check.Port))
 	}
 }
 
@@ -338,7 +338,7 @@ func (m *Monitor) surveyPool(s *poolState, statuses lb.Health, now time.Time) {
 	}
 
 	f := failuref(clusterv1.ReasonTargetsUnreachable, "cannot connect to %s at %s (%v), although that target passes its health check",
-		target.Name, netip.AddrPortFrom(target.Address, s.Port), err)
+		target.Name, netip.AddrPortFrom(target.DisplayAddress(), s.Port), err)
 	if s.suspect == target.Address && s.failure.reason == f.reason {
 		f = s.failure // Varying errors must not cause API writes.
 	}

@@ -29,12 +29,14 @@ type content struct {
 	Claims    []v1alpha1.AddressClaim
 	// OrphanedClaims are addresses that the proxy still serves although their namespace is missing
 	// from the restored hub.
-	OrphanedClaims []v1alpha1.OrphanedAddressClaim
-	Truncated      bool
+	OrphanedClaims        []v1alpha1.OrphanedAddressClaim
+	UnreachableConnectors []int32
+	Truncated             bool
 }
 
 func (c *content) empty() bool {
-	return len(c.Rejected)+len(c.Degraded)+len(c.Targets)+len(c.Addresses)+len(c.Claims)+len(c.OrphanedClaims) == 0 && !c.Truncated
+	return len(c.Rejected)+len(c.Degraded)+len(c.Targets)+len(c.Addresses)+len(c.Claims)+len(c.OrphanedClaims) == 0 && !c.Truncated &&
+		len(c.UnreachableConnectors) == 0
 }
 
 // hasGone reports whether any target or address is reported as fully drained.
@@ -58,6 +60,7 @@ const (
 
 func (c *content) diff(o *content) difference {
 	if !slices.Equal(c.Rejected, o.Rejected) || !slices.Equal(c.Degraded, o.Degraded) || c.Truncated != o.Truncated ||
+		!slices.Equal(c.UnreachableConnectors, o.UnreachableConnectors) ||
 		!slices.EqualFunc(c.Addresses, o.Addresses, sameAddress) || !slices.EqualFunc(c.Claims, o.Claims, sameClaim) ||
 		!slices.EqualFunc(c.OrphanedClaims, o.OrphanedClaims, sameOrphanedClaim) ||
 		!slices.EqualFunc(drainEntries(c.Targets), drainEntries(o.Targets), sameTarget) {

@@ -57,12 +57,24 @@ type Options struct {
 	Names NameErrors
 	// Announcer adds the state of address announcement to a status. It may be nil.
 	Announcer interface{ Describe(*v1alpha1.ProxyStatus) }
-	Logger    *slog.Logger
-	Metrics   *Metrics
+	// Tunnels may be nil.
+	Tunnels Tunnels
+	Logger  *slog.Logger
+	Metrics *Metrics
 	// Jitter randomizes delays, like backoff.Jitter.
 	Jitter func(d time.Duration, low, high float64) time.Duration
 	// Go starts the write of one ProxyReport, normally in a new goroutine.
 	Go func(func())
+}
+
+// Tunnels describes the tunnels to tenants. Its results are at least as new as the last submitted State.
+type Tunnels interface {
+	// Status returns nil if the pool has no tunnels.
+	Status() *v1alpha1.ProxyTunnel
+	// Unreachable returns the ordinals of the connectors that have not answered, by namespace.
+	Unreachable() map[string][]int32
+	// AwaitsFirstPings is true for a few seconds after a restart, unless all connectors answer earlier.
+	AwaitsFirstPings() bool
 }
 
 // NameErrors returns the error from the last lookup of a DNS name, if any.
@@ -315,6 +327,9 @@ func (r *Reporter) syncHub(ctx context.Context, now time.Time, generation int) (
 	}
 	if r.checkpointErr != nil && !r.acknowledgesNothing() {
 		return nextRun, nil
+	}
+	if r.o.Tunnels != nil && r.o.Tunnels.AwaitsFirstPings() {
+		return wake.Earlier(nextRun, now.Add(lazyStatusDelay)), nil
 	}
 	if now.Before(r.firstCheckDue) {
 		return wake.Earlier(nextRun, r.firstCheckDue), nil

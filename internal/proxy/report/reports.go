@@ -82,7 +82,16 @@ type report struct {
 }
 
 func contentOf(o *v1alpha1.ProxyReport) content {
-	return content{Rejected: o.Rejected, Degraded: o.Degraded, Targets: o.Targets, Addresses: o.Addresses, Claims: o.AddressClaims, OrphanedClaims: o.OrphanedAddressClaims, Truncated: o.Truncated}
+	return content{
+		Rejected:              o.Rejected,
+		Degraded:              o.Degraded,
+		Targets:               o.Targets,
+		Addresses:             o.Addresses,
+		Claims:                o.AddressClaims,
+		OrphanedClaims:        o.OrphanedAddressClaims,
+		Truncated:             o.Truncated,
+		UnreachableConnectors: o.UnreachableConnectors,
+	}
 }
 
 // retryState is the backoff of a namespace whose report cannot be written. next is zero during an
@@ -108,7 +117,7 @@ func (s *reports) unconfirmedNamespaces(recovering []string) []string {
 	for ns, r := range s.current {
 		// The ProxyReport could not be created, and the manager would take its absence to mean that all
 		// ports work.
-		if r.object == nil && len(r.content.Rejected)+len(r.content.Degraded) > 0 {
+		if r.object == nil && len(r.content.Rejected)+len(r.content.Degraded)+len(r.content.UnreachableConnectors) > 0 {
 			all = append(all, ns)
 		}
 	}
@@ -135,6 +144,7 @@ func (r *Reporter) writeReports(ctx context.Context, now time.Time) (nextRun tim
 	want, wantAgain := s.builder.build(state, now, r.healthDirty)
 	r.healthDirty = false
 	addOrphanedClaims(want, s.isNamespaceAbsent)
+	r.addUnreachableConnectors(want)
 	nextRun = wantAgain
 	var tasks []*task
 	for _, ns := range s.namespaces(want) {
@@ -154,6 +164,18 @@ func (r *Reporter) writeReports(ctx context.Context, now time.Time) (nextRun tim
 		}
 	}
 	return nextRun, err
+}
+
+func (r *Reporter) addUnreachableConnectors(want map[string]*content) {
+	if r.o.Tunnels == nil {
+		return
+	}
+	for ns, ordinals := range r.o.Tunnels.Unreachable() {
+		if want[ns] == nil {
+			want[ns] = &content{}
+		}
+		want[ns].UnreachableConnectors = ordinals
+	}
 }
 
 // isNamespaceAbsent reports whether the namespace has no report because it is missing or

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -140,6 +141,7 @@ func (r *Reporter) register(ctx context.Context) error {
 	px.Status = v1alpha1.ProxyStatus{
 		InstanceID: r.instanceID, Sequence: r.status.seq, HubUID: uid, Version: truncate(r.o.Version, 63), Dataplane: r.o.Dataplane, Phase: v1alpha1.ProxyStarting,
 		Announcement:       r.lastAnnouncement(px),
+		Tunnel:             cmp.Or(r.tunnelStatus(), px.Status.Tunnel), // Connectors must not forget a restarting proxy.
 		ObservedGeneration: px.Generation,
 	}
 	px.Status.MissingKernelFeatures = slices.Clone(r.o.MissingKernelFeatures)
@@ -170,6 +172,13 @@ func (r *Reporter) lastAnnouncement(px *v1alpha1.Proxy) *v1alpha1.ProxyAnnouncem
 		return nil
 	}
 	return px.Status.Announcement
+}
+
+func (r *Reporter) tunnelStatus() *v1alpha1.ProxyTunnel {
+	if r.o.Tunnels == nil {
+		return nil
+	}
+	return r.o.Tunnels.Status()
 }
 
 func (o *Options) matchesSpec(px *v1alpha1.Proxy) bool {
@@ -240,6 +249,9 @@ func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (nextRun time
 	}
 	next := r.desiredStatus()
 	if old := &s.object.Status; old.Frontends != next.Frontends || old.Phase != next.Phase || r.reports.statusStale || !sameConditions(old.Conditions, next.Conditions) {
+		s.lazy(now)
+	}
+	if !equality.Semantic.DeepEqual(s.object.Status.Tunnel, next.Tunnel) {
 		s.lazy(now)
 	}
 	if r.reports.statusUrgent || !slices.Equal(s.object.Status.UnconfirmedNamespaces, next.UnconfirmedNamespaces) {
@@ -345,6 +357,7 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		UnconfirmedNamespaces:   r.reports.unconfirmedNamespaces(r.frozenNamespaces()),
 		Frontends:               int32(r.state.frontends()),
 		Announcement:            r.lastAnnouncement(r.status.object),
+		Tunnel:                  r.tunnelStatus(),
 		Conditions:              slices.Clone(r.status.object.Status.Conditions),
 	}
 	if r.o.Announcer != nil {

@@ -175,6 +175,7 @@ func (s *reports) newObject(t *task, old *v1alpha1.ProxyReport) *v1alpha1.ProxyR
 	}
 	out.InstanceID = s.instanceID
 	out.Degraded = t.want.Degraded
+	out.UnreachableConnectors = t.want.UnreachableConnectors
 	out.AddressClaims, out.OrphanedAddressClaims = t.want.Claims, t.want.OrphanedClaims
 	out.Rejected, out.Targets, out.Addresses, out.Truncated = t.want.Rejected, t.want.Targets, t.want.Addresses, t.want.Truncated
 	return out

@@ -205,7 +205,7 @@ func trimTargetGroup(o Object) {
 
 func trimClass(o Object) {
 	c := o.(*v1alpha1.LoadBalancerClass)
-	c.Status = v1alpha1.LoadBalancerClassStatus{AddressRanges: c.Status.AddressRanges}
+	c.Status = v1alpha1.LoadBalancerClassStatus{AddressRanges: c.Status.AddressRanges, Tunnel: c.Status.Tunnel}
 }
 
 func trimRoute(o Object) {
@@ -223,5 +223,6 @@ func trimTenant(o Object) {
 		HubControlPlaneAddresses: t.Status.HubControlPlaneAddresses,
 		HubEpoch:                 t.Status.HubEpoch,
 		AgentEpoch:               t.Status.AgentEpoch,
+		Tunnel:                   t.Status.Tunnel,
 	}
 }

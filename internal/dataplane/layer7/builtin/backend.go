@@ -47,7 +47,7 @@ func (b *backend) retire() {
 
 func (b *backend) transport() *http.Transport {
 	old := b.pool.Load()
-	if old != nil && (!b.NodePort || time.Since(old.created) < layer7.NodePortReuse) {
+	if old != nil && (b.MaxReuse() == 0 || time.Since(old.created) < b.MaxReuse()) {
 		return old.Transport
 	}
 	protocols := new(http.Protocols)

@@ -220,7 +220,7 @@ func accessLog() *accesslogv3.AccessLog {
 		"flags":       structpb.NewStringValue("%RESPONSE_FLAGS%"),
 		"duration_ms": structpb.NewStringValue("%DURATION%"),
 		"route":       structpb.NewStringValue("%ROUTE_NAME%"),
-		"endpoint":    structpb.NewStringValue("%UPSTREAM_HOST%"),
+		"endpoint":    structpb.NewStringValue(loggedTarget),
 	}}
 	format := &corev3.SubstitutionFormatString{Format: &corev3.SubstitutionFormatString_JsonFormat{JsonFormat: fields}}
 	stdout := &streamv3.StdoutAccessLog{AccessLogFormat: &streamv3.StdoutAccessLog_LogFormat{LogFormat: format}}

@@ -3,6 +3,7 @@ package envoy
 import (
 	"cmp"
 	"math"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -25,6 +26,9 @@ import (
 
 // maxAttempts is the number of endpoints that a request tries to connect to.
 const maxAttempts = 3
+
+// loggedTarget prints the Hostname of an endpoint, which only aliases have, or else its address.
+const loggedTarget = "%UPSTREAM_HOST_NAME%"
 
 // notReceived lists the retry conditions in which the server has not processed the request.
 const notReceived = "connect-failure,refused-stream,reset-before-request"
@@ -112,8 +116,12 @@ func newBackend(use backendUse, b *layer7.Backend) *backend {
 	name := use.clusterName()
 	locality := &endpointv3.LocalityLbEndpoints{}
 	for _, e := range b.Endpoints {
+		endpoint := &endpointv3.Endpoint{Address: socketAddress(e)}
+		if address, ok := b.Aliases[e.Addr()]; ok {
+			endpoint.Hostname = netip.AddrPortFrom(address, e.Port()).String()
+		}
 		locality.LbEndpoints = append(locality.LbEndpoints, &endpointv3.LbEndpoint{
-			HostIdentifier: &endpointv3.LbEndpoint_Endpoint{Endpoint: &endpointv3.Endpoint{Address: socketAddress(e)}},
+			HostIdentifier: &endpointv3.LbEndpoint_Endpoint{Endpoint: endpoint},
 		})
 	}
 	assignment := &endpointv3.ClusterLoadAssignment{ClusterName: name, Endpoints: []*endpointv3.LocalityLbEndpoints{locality}}
@@ -206,8 +214,8 @@ func protocolOptions(b *layer7.Backend) *httpv3.HttpProtocolOptions {
 		IdleTimeout:     durationpb.New(time.Minute),
 		MaxHeadersCount: wrapperspb.UInt32(lb.MaxHeaderCount),
 	}
-	if b.NodePort {
-		connections.MaxConnectionDuration = durationpb.New(layer7.NodePortReuse)
+	if b.MaxReuse() > 0 {
+		connections.MaxConnectionDuration = durationpb.New(b.MaxReuse())
 	}
 	return &httpv3.HttpProtocolOptions{
 		CommonHttpProtocolOptions: connections,

@@ -202,7 +202,7 @@ func (c *collector) accessLog() *accesslogv3.AccessLog {
 			{Key: "url.path", Value: text(pathWithoutQuery)},
 			{Key: "http.response.status_code", Value: text("%RESPONSE_CODE%")},
 			{Key: "fairlead.route", Value: text("%ROUTE_NAME%")},
-			{Key: "fairlead.target", Value: text("%UPSTREAM_HOST%")},
+			{Key: "fairlead.target", Value: text(loggedTarget)},
 			{Key: "fairlead.duration_ms", Value: text("%DURATION%")},
 			{Key: "fairlead.details", Value: text("%RESPONSE_CODE_DETAILS%")},
 		}},

@@ -346,9 +346,9 @@ func upstream(name string, b *layer7.Backend) string {
 		// The proxy's health checks decide which endpoints are listed.
 		text = fmt.Appendf(text, "server %s max_fails=0;\n", e)
 	}
-	if b.NodePort {
+	if b.MaxReuse() > 0 {
 		// nginx checks the age only after a request, and the connection can then be idle.
-		text = fmt.Appendf(text, "keepalive_time %dms;\nkeepalive_timeout %[1]dms;\n", (layer7.NodePortReuse / 2).Milliseconds())
+		text = fmt.Appendf(text, "keepalive_time %dms;\nkeepalive_timeout %[1]dms;\n", (b.MaxReuse() / 2).Milliseconds())
 	}
 	return string(text) + "keepalive 64;\n}\n"
 }

@@ -74,10 +74,12 @@ type Options struct {
 	// StateDir may be empty. The proxy then has a new key after every start.
 	StateDir string
 	// Removed, if not nil, reports whether the proxy must drain regardless of spec.draining.
-	Removed   func() bool
-	Hub       *watch.Client
-	Dataplane dataplane.Dataplane
-	HTTP      HTTPDataplane
+	Removed func() bool
+	// TunnelsNeedProxy, if not nil, reports whether there are tunnels that end with this process.
+	TunnelsNeedProxy func() bool
+	Hub              *watch.Client
+	Dataplane        dataplane.Dataplane
+	HTTP             HTTPDataplane
 	// Flows is nil if the data plane does not forward directly.
 	Flows   dataplane.FlowSharer
 	Monitor *monitor.Monitor
@@ -191,11 +193,12 @@ func (c *Controller) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 
 // moveHTTPClients sends the clients to the peers if their requests would otherwise wait for the restart.
 func (c *Controller) moveHTTPClients() {
-	if !c.o.HTTP.NeedsProxy() || !c.coordinator.DrainForRestart() {
+	needsProxy := c.o.HTTP.NeedsProxy() || c.o.TunnelsNeedProxy != nil && c.o.TunnelsNeedProxy()
+	if !needsProxy || !c.coordinator.DrainForRestart() {
 		return
 	}
 
-	c.o.Logger.Info("moving HTTP clients to the peers, because authentication needs a running proxy")
+	c.o.Logger.Info("moving HTTP clients to the peers, because authentication or a tunnel needs a running proxy")
 	time.Sleep(restartSettleTime)
 	c.o.HTTP.SetDraining(true)
 	time.Sleep(restartDrainTime)

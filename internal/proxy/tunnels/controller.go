@@ -1,0 +1,395 @@
+// Package tunnels connects tunnel/server to the proxy.
+//
+//	Tenants, classes ─▶ plan ─▶ server ─▶ reachability ─▶ ProxyReports, health checks, failover
+//
+// The server is configured in the background, so a fault of the tunnels delays no other change. A tenant
+// counts as unreachable from the moment that it is planned, so no acknowledgement implies too much.
+package tunnels
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/watch"
+	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/wake"
+	"golang.org/x/time/rate"
+)
+
+const (
+	// The time between two steps is within these limits.
+	minStepInterval, maxStepInterval = 100 * time.Millisecond, time.Second
+	// connectTimeout is how long a starting proxy waits for interrupted tunnels.
+	connectTimeout = 20 * time.Second
+	// reportDelay is how long its reports wait, so that a restart does not rewrite those of all tenants.
+	reportDelay = 3 * time.Second
+	// A lost connector is reported at once. After recoveryBurst recoveries, a tenant gets one per recoveryInterval.
+	recoveryBurst    = 10
+	recoveryInterval = 20 * time.Second
+
+	// maxErrorLength leaves room for an ellipsis in status.tunnel.error.
+	maxErrorLength = 297
+)
+
+// Server has the methods of server.Server.
+type Server interface {
+	Configure(tunnel.ServerConfig) error
+	Err() error
+	Run(context.Context) error
+	Unreachable() map[string][]int
+	Remove() error
+}
+
+// Options configures a Controller. Its functions must not block or call the Controller.
+type Options struct {
+	Name, Pool string
+	// StateDir and Endpoint may be empty. A KeyLifetime of zero disables rotation.
+	StateDir, Endpoint string
+	KeyLifetime        time.Duration
+	// Interrupted is false if the tunnels have kept working since the previous process.
+	Interrupted bool
+	NewServer   func(changed func()) Server
+	// Recheck is called for the aliases of the tenants whose tunnels have just connected.
+	Recheck func(matches func(netip.Addr) bool)
+	// SetConnecting receives the tenants for which a starting proxy waits. The last call has none.
+	SetConnecting func([]lb.TenantID)
+	Logger        *slog.Logger
+}
+
+// Controller implements proxy.Tunnels.
+type Controller struct {
+	o       Options
+	server  Server
+	changed chan struct{}
+
+	// These fields belong to the caller of Record and Apply.
+	classes          map[string]*v1alpha1.LoadBalancerClass
+	tenants          map[string]*v1alpha1.Tenant
+	planned, stopped bool
+
+	// serverMu guards the next fields. It is locked before mu.
+	serverMu sync.Mutex
+	keys     keyStore
+	// configured is nil if this process serves no tunnels. onHost is true if there may be something to remove.
+	configured      *tunnel.ServerConfig
+	onHost, removed bool
+
+	mu sync.Mutex
+	// plan is nil before the first Apply, which sets started.
+	plan    *plan
+	started time.Time
+	states  map[string]*tenantState
+	status  v1alpha1.ProxyTunnel
+	// settled is true once the proxy has stopped waiting for tunnels, and reporting once its reports have.
+	settled, reporting bool
+}
+
+// tenantState is the reachability of one tenant.
+type tenantState struct {
+	// actual and reported are true for the lanes that answer.
+	actual, reported [tunnel.Lanes]bool
+	recoveries       *rate.Limiter
+}
+
+// observe records the server's result, and returns true if the tenant's report changes.
+func (s *tenantState) observe(unreachable []int) bool {
+	before := s.reported
+	for lane := range tunnel.Lanes {
+		s.actual[lane] = !slices.Contains(unreachable, lane)
+		s.reported[lane] = s.reported[lane] && s.actual[lane]
+	}
+	if s.reported != s.actual && s.recoveries.Allow() {
+		s.reported = s.actual
+	}
+	return s.reported != before
+}
+
+func (s *tenantState) isConnected() bool { return slices.Contains(s.actual[:], true) }
+
+// New returns a Controller that has not touched the host yet.
+func New(o Options) *Controller {
+	c := &Controller{
+		o:       o,
+		changed: make(chan struct{}, 1),
+		classes: map[string]*v1alpha1.LoadBalancerClass{},
+		tenants: map[string]*v1alpha1.Tenant{},
+		keys:    keyStore{lifetime: o.KeyLifetime},
+	}
+	if o.StateDir != "" {
+		c.keys.file = KeyFile(o.StateDir, o.Name)
+	}
+	c.server = o.NewServer(func() { wake.Signal(c.changed) })
+	return c
+}
+
+// Start implements proxy.Tunnels.
+func (c *Controller) Start(report func()) (stop func()) {
+	err := c.keys.load()
+	if err != nil {
+		c.o.Logger.Error("replacing unreadable tunnel keys", "err", err)
+	}
+	c.onHost = c.keys.public != nil || err != nil
+	c.status = v1alpha1.ProxyTunnel{Keys: c.keys.public, Endpoint: c.o.Endpoint}
+
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() {
+		if err := c.server.Run(ctx); err != nil && ctx.Err() == nil {
+			c.o.Logger.Error("stopped watching the tunnels", "err", err)
+		}
+	})
+	running.Go(func() { c.run(ctx, report) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// Record implements proxy.Tunnels.
+func (c *Controller) Record(change watch.Change) {
+	switch change.Resource {
+	case watch.Classes:
+		store(c.classes, change)
+		c.planned = false
+	case watch.Tenants:
+		store(c.tenants, change)
+		c.planned = false
+	}
+}
+
+func store[T watch.Object](objects map[string]T, change watch.Change) {
+	if object, ok := change.Object.(T); ok {
+		objects[change.Key.Name] = object
+	} else {
+		delete(objects, change.Key.Name)
+	}
+}
+
+// Apply implements proxy.Tunnels.
+func (c *Controller) Apply(stopped bool) {
+	if c.planned && c.stopped == stopped {
+		return
+	}
+	c.planned, c.stopped = true, stopped
+	next := &plan{}
+	if !stopped {
+		next = newPlan(c.o.Name, c.o.Pool, c.classes, c.tenants)
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.plan == nil {
+		c.started = time.Now()
+	} else if next.enabled && !next.address.IsValid() {
+		// The classes omit a Proxy that was deleted by mistake until it has registered again.
+		next.aliasRange, next.address = c.plan.aliasRange, c.plan.address
+	}
+
+	states := make(map[string]*tenantState, len(next.tenants))
+	for _, t := range next.tenants {
+		states[t.Namespace] = c.states[t.Namespace]
+		if states[t.Namespace] == nil {
+			states[t.Namespace] = &tenantState{recoveries: rate.NewLimiter(rate.Every(recoveryInterval), recoveryBurst)}
+		}
+	}
+	for _, namespace := range next.refused {
+		states[namespace] = &tenantState{recoveries: rate.NewLimiter(rate.Every(recoveryInterval), recoveryBurst)}
+	}
+	c.plan, c.states = next, states
+	c.trackStartup()
+	wake.Signal(c.changed)
+}
+
+func (c *Controller) run(ctx context.Context, report func()) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.changed:
+		case <-time.After(maxStepInterval):
+		}
+		if c.step() {
+			report()
+		}
+		backoff.Sleep(ctx, minStepInterval)
+	}
+}
+
+// step configures the server and reads its state. It returns true if there is something to report.
+func (c *Controller) step() bool {
+	c.serverMu.Lock()
+	defer c.serverMu.Unlock()
+	c.mu.Lock()
+	p := c.plan
+	c.mu.Unlock()
+	if p == nil || c.removed {
+		return false
+	}
+
+	err := c.configure(p)
+	status := v1alpha1.ProxyTunnel{Keys: c.keys.public, Endpoint: c.o.Endpoint}
+	if err != nil {
+		status.Error = diag.Truncate(err.Error(), maxErrorLength)
+	}
+	unreachable := c.server.Unreachable()
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil && status.Error != c.status.Error {
+		c.o.Logger.Error("failed to configure the tunnels", "err", err)
+	}
+	statusChanged := status != c.status
+	c.status = status
+	reportsChanged := c.observe(unreachable)
+	wasReporting := c.reporting
+	c.trackStartup()
+	return statusChanged || reportsChanged || c.reporting != wasReporting
+}
+
+func (c *Controller) configure(p *plan) error {
+	if p.enabled {
+		err := c.keys.update(p.publishedNext)
+		if c.keys.public == nil {
+			return err
+		}
+		if err != nil {
+			c.o.Logger.Debug("postponing the rotation of the tunnel keys", "err", err) // The checkpoint fails too, and is reported.
+		}
+	}
+	if !p.address.IsValid() {
+		return c.removeFromHost()
+	}
+
+	config := &tunnel.ServerConfig{
+		AliasRange: p.aliasRange,
+		Address:    p.address,
+		PrivateKey: c.keys.private.Current,
+		Tenants:    p.tenants,
+	}
+	if reflect.DeepEqual(config, c.configured) {
+		return c.server.Err() // The server retries by itself.
+	}
+	c.configured, c.onHost = config, true
+	return c.server.Configure(*config)
+}
+
+func (c *Controller) removeFromHost() error {
+	if !c.onHost {
+		return nil
+	}
+	err := c.server.Remove()
+	c.configured, c.onHost = nil, err != nil
+	return err
+}
+
+// Remove implements proxy.Tunnels.
+func (c *Controller) Remove() error {
+	c.serverMu.Lock()
+	defer c.serverMu.Unlock()
+	c.removed = true
+	return c.removeFromHost()
+}
+
+// observe updates the tenants that the server knows, and returns true if a report changes.
+func (c *Controller) observe(unreachable map[string][]int) (changed bool) {
+	if c.configured == nil {
+		return false
+	}
+
+	connected := map[netip.Prefix]bool{}
+	for _, t := range c.configured.Tenants {
+		s := c.states[t.Namespace]
+		if s == nil || slices.Contains(c.plan.refused, t.Namespace) {
+			continue // The plan has changed during this step.
+		}
+		wasConnected := s.isConnected()
+		if s.observe(unreachable[t.Namespace]) {
+			changed = true
+		}
+		if s.isConnected() && !wasConnected {
+			connected[t.Block] = true
+		}
+	}
+
+	if len(connected) > 0 {
+		c.o.Recheck(func(a netip.Addr) bool { return connected[tunnel.BlockOf(a)] })
+	}
+	return changed
+}
+
+// trackStartup ends the waits of a starting proxy. They are bounded, because a tenant may never connect.
+func (c *Controller) trackStartup() {
+	if c.settled && c.reporting {
+		return
+	}
+
+	var connecting []lb.TenantID
+	allAnswer := true
+	for _, t := range c.plan.tenants {
+		s := c.states[t.Namespace]
+		hasKeys := len(slices.Concat(t.Keys[:]...)) > 0
+		if hasKeys && !s.isConnected() {
+			connecting = append(connecting, lb.TenantID(t.Namespace))
+		}
+		if hasKeys && slices.Contains(s.actual[:], false) {
+			allAnswer = false
+		}
+	}
+
+	// A new proxy must publish its keys before anyone can connect.
+	isNew := c.plan.publishedNext == ""
+	c.reporting = c.reporting || allAnswer || isNew || time.Since(c.started) >= reportDelay
+	if c.settled || !c.o.Interrupted || time.Since(c.started) >= connectTimeout {
+		connecting = nil
+	}
+	c.settled = len(connecting) == 0
+	c.o.SetConnecting(connecting)
+}
+
+// Settled reports whether the tunnels have connected since the start, or have had enough time.
+func (c *Controller) Settled() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.settled
+}
+
+// AwaitsFirstPings implements report.Tunnels.
+func (c *Controller) AwaitsFirstPings() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.reporting && time.Since(c.started) < reportDelay
+}
+
+// Status implements report.Tunnels.
+func (c *Controller) Status() *v1alpha1.ProxyTunnel {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.plan == nil || !c.plan.enabled {
+		return nil
+	}
+	return c.status.DeepCopy()
+}
+
+// Unreachable implements report.Tunnels.
+func (c *Controller) Unreachable() map[string][]int32 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	out := map[string][]int32{}
+	for namespace, s := range c.states {
+		for lane, answers := range s.reported {
+			if !answers {
+				out[namespace] = append(out[namespace], int32(lane))
+			}
+		}
+	}
+	return out
+}
