@@ -391,3 +391,19 @@ func TestHintSpeedsUpChecksWithoutOverridingThem(t *testing.T) {
 		expect(5*time.Second, lb.Unhealthy, lb.Unhealthy)
 	})
 }
+
+func TestRecheckRecoversMatchingTargetsAtOnce(t *testing.T) {
+	withChecker(t, Options{}, func(t *testing.T, c *Checker, w *fakeNetwork) {
+		w.set(a1, true)
+		w.set(a2, true)
+		c.SetProbes(singleTenant(p1, p2))
+		advance(time.Minute)
+
+		w.set(a1, false)
+		w.set(a2, false)
+		c.Recheck(func(a netip.Addr) bool { return a == a1 })
+		synctest.Wait()
+		expectStatus(t, c, p1, lb.Healthy)
+		expectStatus(t, c, p2, lb.Unhealthy)
+	})
+}

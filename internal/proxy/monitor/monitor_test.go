@@ -422,3 +422,16 @@ func largeTenant(targets int, status lb.HealthStatus) (*lb.Snapshot, lb.Health) 
 	snapshot.HTTPFrontends = []*lb.Frontend{frontend("ingress", netip.MustParseAddr("2001:db8::1"))}
 	return snapshot, health
 }
+
+func TestConnectingTunnelIsNoFault(t *testing.T) {
+	run(t, func(e *env) {
+		e.SetConnecting([]lb.TenantID{"blog"})
+		e.Assess()
+		e.expect(ingressAddress, membership.Impairment{Unchecked: 2, Margin: 2}, "")
+		e.expect(serviceAddress, membership.Impairment{}, "")
+
+		e.SetConnecting(nil)
+		e.Assess()
+		e.expect(ingressAddress, membership.Impairment{}, "")
+	})
+}

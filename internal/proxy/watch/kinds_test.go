@@ -80,3 +80,15 @@ func TestTrimKeepsOnlyQuotaStatus(t *testing.T) {
 		}
 	}
 }
+
+func TestTunnelChangesAreDetected(t *testing.T) {
+	for r, o := range map[Resource]Object{
+		Tenants: &v1alpha1.Tenant{Status: v1alpha1.TenantStatus{Tunnel: &v1alpha1.TenantTunnel{}}},
+		Classes: &v1alpha1.LoadBalancerClass{Status: v1alpha1.LoadBalancerClassStatus{Tunnel: &v1alpha1.ClassTunnel{}}},
+	} {
+		strip(r, o)
+		if isEquivalent(o, r.New()) {
+			t.Errorf("%s: status.tunnel is ignored", r)
+		}
+	}
+}
