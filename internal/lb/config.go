@@ -161,6 +161,8 @@ type Target struct {
 	Ready bool
 	// IsPod is true for a Pod of a Service. It affects only diagnostics.
 	IsPod bool
+	// TunneledAddress is valid if Address is an alias. It is for display, and nothing may connect to it.
+	TunneledAddress netip.Addr
 	// Draining targets get no new connections. Open connections are closed after DrainTimeout, where
 	// 0 means no limit and DrainUnset means the Pool's DrainTimeout.
 	Draining     bool

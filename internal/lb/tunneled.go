@@ -1,10 +1,14 @@
 package lb
 
 import (
+	"cmp"
 	"iter"
 	"net/netip"
 	"slices"
 )
+
+// DisplayAddress returns the address by which the tenant knows the target.
+func (m *Target) DisplayAddress() netip.Addr { return cmp.Or(m.TunneledAddress, m.Address) }
 
 // IsTunneled reports whether a target of the group is behind a tunnel. g may be nil.
 func (g *Group) IsTunneled() bool {

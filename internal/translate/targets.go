@@ -111,6 +111,17 @@ func (r allowlist) equal(o allowlist) bool {
 		slices.Equal(r.hubControlPlane, o.hubControlPlane) && r.aliases == o.aliases
 }
 
+// tunneledAddress is valid exactly if a is an alias, so a tenant cannot disguise a routed target in logs.
+func (r allowlist) tunneledAddress(t *v1alpha1.Target, a netip.Addr) netip.Addr {
+	if !isTargetAlias(r.aliases, a) {
+		return netip.Addr{}
+	}
+	if address, err := netip.ParseAddr(t.TunneledAddress); err == nil {
+		return address
+	}
+	return a
+}
+
 // targetGroup is a parsed TargetGroup. It is immutable.
 type targetGroup struct {
 	object *v1alpha1.TargetGroup
@@ -200,6 +211,7 @@ func parseTargetGroup(g *v1alpha1.TargetGroup, r allowlist, quota Admission, nam
 		}
 		for _, a := range addresses {
 			m.Address = a
+			m.TunneledAddress = r.tunneledAddress(t, a)
 			if seen[m.Key()] {
 				f.degrade(targetField(i, "uid"), clusterv1.ReasonInvalid, "%s is ignored because an earlier target has the same UID and address; remove the duplicate", f.target(m.Name))
 				continue

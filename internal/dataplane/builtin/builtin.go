@@ -30,6 +30,8 @@ type Dataplane struct {
 	pipes           *pipes
 	limiter         *limiter
 	datagramBuffers sync.Pool
+	// tunnelFlows counts the flows to the proxies' WireGuard port.
+	tunnelFlows atomic.Int64
 	// flows counts all UDP flows. tenantFlows maps each lb.TenantID to its *tenantFlows.
 	flows       atomic.Int64
 	tenantFlows sync.Map

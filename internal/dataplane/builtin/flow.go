@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/tunnel"
 	"golang.org/x/sys/unix"
 )
 
@@ -185,6 +186,10 @@ func (d *Dataplane) failFlow(f *flow, err error) {
 // relayReplies forwards datagrams from the target to the client until the flow is idle or aborted.
 func (d *Dataplane) relayReplies(f *flow) {
 	defer d.running.Done()
+	if f.front.config.Load().pool.config.Load().Port == tunnel.Port {
+		d.tunnelFlows.Add(1)
+		defer d.tunnelFlows.Add(-1)
+	}
 	defer func() {
 		f.abort()
 		f.socket.flowEnded()

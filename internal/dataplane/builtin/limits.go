@@ -121,12 +121,13 @@ func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
 	return out
 }
 
-// CountConnections implements dataplane.ConnectionCounter. It includes UDP flows until they expire.
+// CountConnections implements dataplane.ConnectionCounter. It includes UDP flows until they expire, except
+// those of tunnels, which never do and which continue on another proxy.
 func (d *Dataplane) CountConnections() (n int64, err error) {
 	for _, u := range d.Usage() {
 		n += int64(u.Open)
 	}
-	return n, nil
+	return max(n-d.tunnelFlows.Load(), 0), nil
 }
 
 // openWithinLimit opens a listener and charges it to a tenant until it is closed.

@@ -8,6 +8,7 @@ package tunnels
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/netip"
 	"reflect"
@@ -279,7 +280,12 @@ func (c *Controller) configure(p *plan) error {
 		return c.server.Err() // The server retries by itself.
 	}
 	c.configured, c.onHost = config, true
-	return c.server.Configure(*config)
+	err := c.server.Configure(*config)
+	if err != nil && c.server.Err() == nil {
+		// The server has rejected the configuration, and its previous one may admit revoked tenants.
+		return errors.Join(err, c.removeFromHost())
+	}
+	return err
 }
 
 func (c *Controller) removeFromHost() error {
@@ -302,7 +308,12 @@ func (c *Controller) Remove() error {
 // observe updates the tenants that the server knows, and returns true if a report changes.
 func (c *Controller) observe(unreachable map[string][]int) (changed bool) {
 	if c.configured == nil {
-		return false
+		for _, s := range c.states {
+			if s.observe([]int{0, 1}) {
+				changed = true
+			}
+		}
+		return changed
 	}
 
 	connected := map[netip.Prefix]bool{}
