@@ -74,6 +74,7 @@ func TestAlertExpressions(t *testing.T) {
 		"FairleadLoadBalancerNotReady": `{reason=~"` + strings.Join(reasons, "|") + `"}`,
 		"FairleadAgentDisconnected":    `(up{job="fairlead-agent"}) unless`,
 		"FairleadManagerNoLeader":      `absent(`,
+		"FairleadTunnelDisconnected":   `(fairlead_tenant_tunnel_connected) == 0`,
 	} {
 		if !strings.Contains(expressions[alert], part) {
 			t.Errorf("expression of alert %s does not contain %s: %s", alert, part, expressions[alert])

@@ -61,6 +61,13 @@ groups:
     annotations:
       summary: The agent of tenant {{ $labels.tenant }} has sent no heartbeat for {{ $value | humanizeDuration }}
       description: Existing load balancers keep working, but changes in the cluster do not reach the hub. Check the agent's logs and its connection to the hub. If the cluster no longer exists, delete the Tenant.
+  - alert: FairleadTunnelDisconnected
+    # A Tenant without a tunnel has no series.
+    expr: max by (tenant) (fairlead_tenant_tunnel_connected) == 0
+    for: 2m
+    annotations:
+      summary: A proxy cannot reach tenant {{ $labels.tenant }} through its tunnel
+      description: Connections through that proxy fail. Run "fairlead status" for the cause. Check the fairlead-connector Pods in the tenant cluster, and that they can send UDP to the proxies. See "A tunnel is not connected" in docs/troubleshooting.md.
 - name: fairlead-agent
   rules:
   - alert: FairleadAgentDisconnected

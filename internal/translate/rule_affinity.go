@@ -12,7 +12,8 @@ import (
 )
 
 var errAffinityThroughNodePort = fmt.Errorf(
-	"session affinity needs Pod targets, because a node chooses a Pod for each connection; set the annotation %s to Pod",
+	"session affinity needs Pod targets, because a node chooses a Pod for each connection; "+
+		"set the annotation %s to Pod, or join with --tunnel",
 	v1alpha1.AnnotationTargetType)
 
 func (c *ruleConverter) convertAffinity() error {

@@ -28,7 +28,7 @@ const (
 	// spec.externalHostNamespaces, as the message says.
 	ReasonEndpointNotAllowed = "EndpointNotAllowed"
 	// ReasonNodePortBypass: a backend of a restricted Ingress or route has a node port, which checks
-	// neither authentication nor source ranges; use a ClusterIP Service with Pod targets, or admit only
+	// neither authentication nor source ranges; use a ClusterIP Service with Pod targets or a tunnel, or admit only
 	// the proxies with a firewall rule.
 	ReasonNodePortBypass = "NodePortBypass"
 	// ReasonNoInternalClass: the Service requests an internal load balancer, but the tenant has no

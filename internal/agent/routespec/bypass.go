@@ -32,6 +32,6 @@ func NodePortBypass(services sets.Set[string]) *diag.Problem {
 	}
 	return diag.Problemf(feedback.ReasonNodePortBypass,
 		"Hosts that reach the Nodes can bypass authentication and source ranges through a node port of Service %s; "+
-			"use a ClusterIP Service with the annotation %s set to Pod, or admit only the proxies with a firewall rule",
+			"use a ClusterIP Service with %s=Pod or with join --tunnel, or admit only the proxies with a firewall rule",
 		diag.List(sets.List(services), 3), v1alpha1.AnnotationTargetType)
 }

@@ -340,6 +340,10 @@ func (r *Report) checkAgents(f *Facts) {
 			c.Message += fmt.Sprintf(" (Lease renewed %s ago)", output.FormatDuration(max(f.Now.Sub(renewal.RenewTime), 0)))
 		}
 		r.add(c)
+
+		if s, found := inspect.TunnelStage(f.Objects, t); found {
+			r.add(Result{Area: areaAgents, Object: c.Object, State: s.State, Message: s.Message, Since: s.Since, Fix: s.Fix})
+		}
 	}
 }
 

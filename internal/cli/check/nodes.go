@@ -39,6 +39,10 @@ func (r *Report) checkNodes(f *Facts) {
 		}
 	}
 	for _, by := range slices.SortedFunc(maps.Keys(all), checkScope.compare) {
+		if s, found := inspect.TunnelStage(f.Objects, f.TenantOf(by.namespace)); found && s.State == output.Broken {
+			continue // checkAgents has reported why health checks fail.
+		}
+
 		object := "namespace " + by.namespace
 		if t := f.TenantOf(by.namespace); t != nil {
 			object = "Tenant " + t.Name
@@ -85,7 +89,7 @@ func (r *Report) checkReachability(f *Facts, object string, by checkScope, targe
 		c.Fix = explainCommand(f, by.namespace, names[0])
 		if len(names) == total {
 			c.State = output.Broken
-			c.Fix = "Check the routes from the proxy hosts to the targets, and that NetworkPolicies and firewalls allow their ports and health checks. For details, run: " + c.Fix
+			c.Fix = unreachableFix(f, by.namespace) + " For details, run: " + c.Fix
 		}
 		r.add(c)
 		return
@@ -103,6 +107,14 @@ func (r *Report) checkReachability(f *Facts, object string, by checkScope, targe
 			explainCommand(f, by.namespace, unhealthy[v.Name][0])
 		r.add(c)
 	}
+}
+
+func unreachableFix(f *Facts, namespace string) string {
+	if f.UsesTunnel(namespace) {
+		return inspect.TunnelPolicyFix
+	}
+	return "Check the routes from the proxy hosts to the targets, " +
+		"and that NetworkPolicies and firewalls allow their ports and health checks."
 }
 
 // explainCommand returns the command that shows the health checks of an existing target.

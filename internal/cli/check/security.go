@@ -153,7 +153,7 @@ func (r *Report) checkTargetRanges(t *v1alpha1.Tenant, owners map[netip.Prefix][
 	if len(common) > 0 {
 		r.warnLoosened("Tenant "+t.Name,
 			"spec.targetCIDRs overlaps, so either tenant can reach the other's hosts: "+diag.List(common, output.MaxListedNames),
-			"Give each Tenant its own ranges, or list the addresses of its nodes.")
+			"Give each Tenant its own ranges, or list the addresses of its nodes. With fairlead join --tunnel, it needs neither.")
 	}
 }
 

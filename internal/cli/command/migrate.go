@@ -15,6 +15,7 @@ type migrateFlags struct {
 	hubFlags
 	filenames   []string
 	classesFile string
+	tunnel      bool
 }
 
 func newMigrateCommand() *cobra.Command {
@@ -62,6 +63,7 @@ Exit codes:
 				return ExitError{2, err}
 			}
 
+			objects.Tunnel = o.tunnel
 			r := migrate.Check(objects)
 			if err := o.writeClasses(r); err != nil {
 				return ExitError{2, fmt.Errorf("--write-classes: %w", err)}
@@ -71,6 +73,7 @@ Exit codes:
 	}
 	c.Flags().StringVar(&o.classesFile, "write-classes", "",
 		"file for the IngressClasses and IngressClassParameters that replace ingress-nginx, which the verdicts assume")
+	c.Flags().BoolVar(&o.tunnel, "tunnel", false, "assume that the cluster joins with --tunnel, so that proxies reach its Pods")
 	o.add(c, "json", "yaml")
 	c.Flags().StringArrayVarP(&o.filenames, "filename", "f", nil, "file or directory to check instead of a cluster, or - for standard input; can be repeated")
 	return withUsageExitCode(c)

@@ -66,6 +66,10 @@ func (m trackedTarget) find(o *inspect.Objects) (targetRef, bool) {
 func (t Targets) find(o *inspect.Objects) ([]targetRef, error) {
 	if t.Node != "" {
 		g, i := inspect.FindTarget(o, t.Namespace, t.Node)
+		if g == nil && inspect.HasTunnel(o.TenantOf(t.Namespace)) {
+			return nil, fmt.Errorf("%w Node %s: the tunnel leads directly to Pods, which drain when they terminate; run kubectl drain %s",
+				ErrCannotDrain, t.Node, t.Node)
+		}
 		if g == nil || !inspect.IsAgentNodeGroup(g) {
 			return nil, fmt.Errorf("%w Node %s: not found in the agent's TargetGroups in hub namespace %s; run fairlead explain node %s", ErrCannotDrain, t.Node, t.Namespace, t.Node)
 		}
@@ -116,7 +120,7 @@ func (d *Result) recordTargets(refs []targetRef) {
 			d.Groups = append(d.Groups, name)
 		}
 		t := &p.group.Spec.Targets[p.index]
-		x := TargetLine{Name: t.Name, Address: t.PrimaryAddress(), State: inspect.TargetActive}
+		x := TargetLine{Name: t.Name, Address: t.DisplayAddress(), State: inspect.TargetActive}
 		if m := inspect.TargetStatus(p.group, p.index); m != nil {
 			x.State, x.OpenConnections, x.Message, x.Since = m.State, m.OpenConnections, m.Message, m.Since
 		}

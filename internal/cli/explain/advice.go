@@ -7,14 +7,22 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 )
+
+const backendTLSAdvice = "If a route uses TLS to its backend, a failed handshake counts too. " +
+	"Check the certificate's names, CA and expiry."
 
 // collectAdvice returns the advice for all reasons that stages show, without duplicates.
 func collectAdvice(stages []output.Stage) []string {
 	var all []string
+	advise := adviceFor
+	if slices.ContainsFunc(stages, func(s output.Stage) bool { return s.Name == inspect.StageTunnel }) {
+		advise = tunnelAdviceFor
+	}
 	add := func(reason string) {
-		for _, step := range adviceFor(reason) {
+		for _, step := range advise(reason) {
 			if !slices.Contains(all, step) {
 				all = append(all, step)
 			}
@@ -31,14 +39,27 @@ func collectAdvice(stages []output.Stage) []string {
 	return all
 }
 
+// tunnelAdviceFor replaces the advice about routes, Nodes and direct forwarding, which a tunnel does not use.
+func tunnelAdviceFor(reason string) []string {
+	switch reason {
+	case clusterv1.ReasonConnectionsFailing:
+		return []string{backendTLSAdvice, inspect.TunnelPolicyFix}
+	case clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonBackendFailing, clusterv1.ReasonNoHealthyTargets:
+		return []string{inspect.TunnelPolicyFix}
+	}
+	return adviceFor(reason)
+}
+
 // adviceFor returns the steps for a reason that do not fit in a condition.
 func adviceFor(reason string) []string {
 	const (
-		policies = "NetworkPolicies must allow the source that Pods see: a proxy or Node with NAT, and otherwise the client."
-		cilium   = "With Cilium, no ipBlock matches a Node. If proxies run on the cluster's Nodes, " +
+		policies = "NetworkPolicies must allow the source that Pods see: a connector with a tunnel, " +
+			"a proxy or Node with NAT, and otherwise the client."
+		cilium = "With Cilium, no ipBlock matches a Node. If proxies run on the cluster's Nodes, " +
 			"add a CiliumNetworkPolicy with fromEntities: [host, remote-node]."
-		network = "Proxies need a route to the targets, and firewalls must allow the target and health check ports."
-		direct  = "With direct forwarding, targets must be on a subnet of the proxies, accept the load balancer's address " +
+		network = "Proxies need a route to the targets or a tunnel (join --tunnel), " +
+			"and firewalls must allow the target and health check ports."
+		direct = "With direct forwarding, targets must be on a subnet of the proxies, accept the load balancer's address " +
 			"(on Nodes, through kube-proxy or a replacement), and be allowed to send from it."
 		returnRoute = "With direct forwarding, run `ip route get CLIENT_IP` on a target. " +
 			"If replies leave through another interface, set rp_filter to 2 and check the firewalls on that route."
@@ -52,7 +73,7 @@ func adviceFor(reason string) []string {
 	switch reason {
 	case clusterv1.ReasonConnectionsFailing:
 		return []string{
-			"If a route uses TLS to its backend, a failed handshake counts too. Check the certificate's names, CA and expiry.",
+			backendTLSAdvice,
 			policies, network, returnRoute, preserve, useNAT,
 			"A SYN flood can also cause this warning, so check that the example client is a real one.",
 		}

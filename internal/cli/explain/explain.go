@@ -42,7 +42,8 @@ func Service(o *inspect.Objects, namespace string, key types.NamespacedName) Exp
 	if o.HubUnread != "" {
 		return e.withoutHub(o, s, reportedServiceStage(findService(o, key)))
 	}
-	e.Stages = append(e.Stages, s, tenantStage(o, namespace))
+	e.Stages = append(e.Stages, s)
+	e.Stages = append(e.Stages, tenantStages(o, namespace)...)
 	l := findLoadBalancerFor(o, namespace, key)
 	if l == nil {
 		e.Stages = append(e.Stages, noLoadBalancerStage(o, namespace, key))
@@ -67,7 +68,7 @@ func LoadBalancer(o *inspect.Objects, key types.NamespacedName, hub *RemoteHub) 
 	})
 	mirrored := i >= 0 && isMirrored(o.LoadBalancers[i])
 	if !mirrored {
-		e.Stages = append(e.Stages, tenantStage(o, key.Namespace))
+		e.Stages = append(e.Stages, tenantStages(o, key.Namespace)...)
 	}
 	if i < 0 {
 		e.Stages = append(e.Stages, output.Stage{
@@ -161,6 +162,18 @@ func serviceStage(o *inspect.Objects, key types.NamespacedName) output.Stage {
 		}
 	}
 	return r
+}
+
+// tenantStages checks the Tenant and, if it has one, its tunnel.
+func tenantStages(o *inspect.Objects, namespace string) []output.Stage {
+	stages := []output.Stage{tenantStage(o, namespace)}
+	if s, found := inspect.TunnelStage(o, o.TenantOf(namespace)); found {
+		if !s.State.IsFailing() {
+			s.Fix = ""
+		}
+		stages = append(stages, s)
+	}
+	return stages
 }
 
 // tenantStage checks that the Tenant is ready and its agent is connected.

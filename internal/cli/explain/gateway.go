@@ -48,7 +48,7 @@ func gatewayStages(o *inspect.Objects, namespace string, key types.NamespacedNam
 	if o.HubUnread != "" {
 		return append(stages, unreadHubStage(o))
 	}
-	stages = append(stages, tenantStage(o, namespace))
+	stages = append(stages, tenantStages(o, namespace)...)
 	return append(stages, gatewayLoadBalancerStages(o, namespace, key)...)
 }
 
@@ -85,7 +85,7 @@ func Layer4Route(o *inspect.Objects, namespace, kind string, key types.Namespace
 	if o.HubUnread != "" {
 		return e.withoutHub(o)
 	}
-	e.Stages = append(e.Stages, tenantStage(o, namespace))
+	e.Stages = append(e.Stages, tenantStages(o, namespace)...)
 	for _, parent := range gateways {
 		e.Stages = append(e.Stages, gatewayLoadBalancerStages(o, namespace, parent)...)
 	}
@@ -119,7 +119,7 @@ func GatewayRoute(o *inspect.Objects, namespace, kind string, key types.Namespac
 	if o.HubUnread != "" {
 		return e.withoutHub(o)
 	}
-	e.Stages = append(e.Stages, tenantStage(o, namespace))
+	e.Stages = append(e.Stages, tenantStages(o, namespace)...)
 
 	origin := v1alpha1.NewOrigin(v1alpha1.OriginKind(kind), key)
 	found := false

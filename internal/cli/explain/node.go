@@ -31,7 +31,8 @@ func Node(o *inspect.Objects, namespace, name string) Explanation {
 	if o.HubUnread != "" {
 		return e.withoutHub(o, nodeStage(o, name, n))
 	}
-	e.Stages = append(e.Stages, nodeStage(o, name, n), tenantStage(o, namespace))
+	e.Stages = append(e.Stages, nodeStage(o, name, n))
+	e.Stages = append(e.Stages, tenantStages(o, namespace)...)
 	g, i := inspect.FindTarget(o, namespace, name)
 	e.Stages = append(e.Stages, targetStage(o, namespace, name, n, g, i))
 	if g == nil {
@@ -98,6 +99,11 @@ func nodeStage(o *inspect.Objects, name string, n *corev1.Node) output.Stage {
 // targetStage checks that the Node's target in the hub is valid and up to date.
 func targetStage(o *inspect.Objects, namespace, name string, n *corev1.Node, g *v1alpha1.TargetGroup, i int) output.Stage {
 	r := output.Stage{Name: "target", State: output.Broken}
+	if inspect.HasTunnel(o.TenantOf(namespace)) && (g == nil || g.Spec.Targets[i].TunneledAddress != "") {
+		r.Message = "Nodes are not targets, because the tunnel leads directly to Pods"
+		r.Fix = "No action is needed. To see the Pods that get traffic, run: fairlead explain service NAME"
+		return r
+	}
 	if g == nil {
 		r.Reason, r.Message = clusterv1.ReasonNoTargets, fmt.Sprintf("no TargetGroup in namespace %s has a target named %s", namespace, name)
 		r.Fix = "Run kubectl get nodes in the tenant cluster. If the Node is Ready and has an address, check the agent's logs."

@@ -170,7 +170,7 @@ func listedNames(r *v1alpha1.Route, hostname string) (names []string) {
 }
 
 func namedRouteStages(o *inspect.Objects, key types.NamespacedName, fixIfMissing string) []output.Stage {
-	stages := []output.Stage{tenantStage(o, key.Namespace)}
+	stages := tenantStages(o, key.Namespace)
 	for _, r := range o.Routes {
 		if r.Namespace == key.Namespace && r.Name == key.Name {
 			return append(stages, routeStages(newRouteModel(o, r.Namespace), r, "")...)

@@ -112,6 +112,7 @@ func EvaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []Ev
 	var out []EvaluatedTarget
 	for _, m := range SnapshotTargets(s) {
 		j := EvaluatedTarget{ID: TargetID{l.Namespace, m.GroupUID, m.UID}, Name: m.Name, Address: m.Address.String(), State: output.OK, Text: "active", Since: inactiveSince(o, l.Namespace, &m)}
+		j.Address = o.DisplayAddress(j.ID, j.Address)
 		if m.Draining {
 			j.State, j.Text, j.Draining = output.Waiting, "draining", true
 		}

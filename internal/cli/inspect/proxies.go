@@ -159,7 +159,7 @@ func ProxyHubStage(o *Objects, p *v1alpha1.Proxy) output.Stage {
 	return r
 }
 
-// ProxyKernelStages describes each feature that the kernel of a proxy in service lacks.
+// ProxyKernelStages describes each feature that the host of a proxy in service lacks.
 func ProxyKernelStages(p *v1alpha1.Proxy, v *ack.Proxy) []output.Stage {
 	if v.OutOfService {
 		return nil
@@ -178,6 +178,14 @@ func ProxyKernelStages(p *v1alpha1.Proxy, v *ack.Proxy) []output.Stage {
 			s.State = output.Broken
 		}
 		stages = append(stages, s)
+	}
+	if tunnel := p.Status.Tunnel; tunnel != nil && tunnel.Error != "" {
+		stages = append(stages, output.Stage{
+			Name:    StageTunnel,
+			State:   output.Broken,
+			Message: "cannot serve tunnels: " + tunnel.Error,
+			Fix:     "Check the proxy's logs, and the requirements in docs/reference/tunnel.md.",
+		})
 	}
 	return stages
 }

@@ -22,7 +22,13 @@ type GatewayResult struct {
 
 // addGateways adds the verdicts for Gateways, routes and policies to a report whose field OK is set.
 func (r *Report) addGateways(o *Objects) {
-	verdicts := gateway.Preview(gateway.PreviewInput{Objects: o.Others, Services: o.Services, Secrets: o.Secrets, Complete: o.FromCluster})
+	verdicts := gateway.Preview(gateway.PreviewInput{
+		Objects:  o.Others,
+		Services: o.Services,
+		Secrets:  o.Secrets,
+		Complete: o.FromCluster,
+		Tunnel:   o.Tunnel,
+	})
 	for _, object := range o.Others {
 		v := verdicts["Gateway "+nameOf(&object)]
 		if v != nil && object.GetKind() == "Gateway" && mayBecomePublic(tree{object.Object}) {

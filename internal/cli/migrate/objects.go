@@ -35,6 +35,8 @@ type Objects struct {
 	Secrets sets.Set[string]
 	// FromCluster is true if an object that is missing here does not exist.
 	FromCluster bool
+	// Tunnel assumes that the cluster joins through a tunnel, so that all targets are Pods.
+	Tunnel bool
 
 	IngressClassParameters []ingressv1.IngressClassParameters
 }

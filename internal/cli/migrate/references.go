@@ -65,7 +65,11 @@ func (h *hostCheck) referenceFindings(c *candidate) []Finding {
 }
 
 // usesPodTargets reports whether c reaches svc without a node port, even if that is not the agent's default.
-func (c *candidate) usesPodTargets(svc *corev1.Service) bool {
+func (h *hostCheck) usesPodTargets(c *candidate, svc *corev1.Service) bool {
+	if h.objects.Tunnel {
+		return true
+	}
+
 	inherited, _ := podtargets.TargetType(&corev1.Service{ObjectMeta: c.ing.ObjectMeta}, v1alpha1.TargetTypeNodePort, nil)
 	targetType, _ := podtargets.TargetType(svc, inherited, nil)
 	return targetType == v1alpha1.TargetTypePod
@@ -88,9 +92,10 @@ func (h *hostCheck) backendFindings(c *candidate, preview ingressnginx.Preview) 
 			findings = append(findings, h.namedServiceFindings(c, svc.Spec.ExternalName, "the externalName of Service "+name, Blocked)...)
 			continue
 		}
-		if preview.NeedsPodTargets && !c.usesPodTargets(svc) {
+		if preview.NeedsPodTargets && !h.usesPodTargets(c, svc) {
 			findings = append(findings, c.finding(Blocked,
-				"Affinity needs Pod targets; let the proxies reach the Pods, and set the annotation %s of Service %s to Pod",
+				"Affinity needs Pod targets; check and join with --tunnel, "+
+					"or let the proxies reach the Pods and set the annotation %s of Service %s to Pod",
 				v1alpha1.AnnotationTargetType, name))
 		}
 	}
@@ -117,7 +122,8 @@ func (h *hostCheck) inheritedFindings(c *candidate, preview ingressnginx.Preview
 	hasNodePort := slices.ContainsFunc(c.services.UnsortedList(), func(name string) bool { return h.hasNodePort(c, name) })
 	if hasNodePort && !c.selectsClients && (preview.SelectsClients || len(c.class.spec.SourceRanges) > 0) {
 		findings = append(findings, c.finding(Changes,
-			"Hosts that reach the Nodes can bypass its restrictions through the backends' node ports; use Pod targets or a firewall rule"))
+			"Hosts that reach the Nodes can bypass its restrictions through the backends' node ports; "+
+				"use Pod targets or a firewall rule, or check and join with --tunnel"))
 	}
 	if c.inherits("auth-url") && !c.isCanary() {
 		findings = append(findings, h.authenticatorFindings(c, preview.AuthHost)...)
@@ -144,7 +150,7 @@ func (h *hostCheck) hasNodePort(c *candidate, name string) bool {
 	}
 
 	isExposed := svc.Spec.Type == corev1.ServiceTypeNodePort || svc.Spec.Type == corev1.ServiceTypeLoadBalancer
-	return (isExposed && !podtargets.LacksNodePorts(svc)) || !c.usesPodTargets(svc)
+	return (isExposed && !podtargets.LacksNodePorts(svc)) || !h.usesPodTargets(c, svc)
 }
 
 // authenticatorFindings checks the host in auth-url, unless an Ingress serves it.

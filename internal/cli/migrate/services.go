@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
@@ -45,7 +46,7 @@ func checkServices(o *Objects) []Result {
 
 	results := []Result{}
 	for _, e := range all {
-		results = append(results, e.check(all))
+		results = append(results, e.check(o, all))
 	}
 	slices.SortFunc(results, func(a, b Result) int { return cmp.Compare(a.Name, b.Name) })
 	return results
@@ -63,7 +64,7 @@ func usesMetalLBOrKubeVIP(svc *corev1.Service) bool {
 	})
 }
 
-func (e *exposed) check(all []*exposed) Result {
+func (e *exposed) check(o *Objects, all []*exposed) Result {
 	r := Result{Name: nameOf(e.svc), State: Ready}
 	object := "Service " + r.Name
 
@@ -87,12 +88,22 @@ func (e *exposed) check(all []*exposed) Result {
 		r.add(newFinding(state, object, "%s", message))
 	}
 
-	if targetType, _ := podtargets.TargetType(e.svc, v1alpha1.TargetTypeNodePort, nil); targetType == v1alpha1.TargetTypePod {
-		r.add(newFinding(Changes, object, "It needs Pod targets; let the proxies reach the Pods, and allow the Pod CIDR in the Tenant"))
+	targetType, _ := podtargets.TargetType(e.svc, v1alpha1.TargetTypeNodePort, nil)
+	if o.Tunnel {
+		for _, obstacle := range tunnelObstacles(e.svc) {
+			r.add(newFinding(Blocked, object, "%s", obstacle))
+		}
+	} else if targetType == v1alpha1.TargetTypePod {
+		r.add(newFinding(Changes, object, "It needs Pod targets; check and join with --tunnel, "+
+			"or let the proxies reach the Pods and allow the Pod CIDR in the Tenant"))
 	}
 	if e.svc.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {
-		r.add(newFinding(Changes, object, "Its Pods see the client's address only with direct forwarding; "+
-			"if they or a NetworkPolicy restrict clients, set spec.loadBalancerSourceRanges first"))
+		means := "direct forwarding"
+		if o.Tunnel {
+			means = "the PROXY protocol"
+		}
+		r.add(newFinding(Changes, object, "Its Pods see the client's address only with %s; "+
+			"if they or a NetworkPolicy restrict clients, set spec.loadBalancerSourceRanges first", means))
 	}
 
 	for _, other := range all {
@@ -106,4 +117,14 @@ func (e *exposed) check(all []*exposed) Result {
 		}
 	}
 	return r
+}
+
+func tunnelObstacles(svc *corev1.Service) (obstacles []string) {
+	if slices.ContainsFunc(svc.Spec.Ports, func(p corev1.ServicePort) bool { return p.Protocol == corev1.ProtocolSCTP }) {
+		obstacles = append(obstacles, "The tunnel does not carry SCTP; remove those ports, or join without --tunnel")
+	}
+	if strings.TrimSpace(svc.Annotations[v1alpha1.AnnotationForwarding]) == string(clusterv1.ForwardingDirect) {
+		obstacles = append(obstacles, "The tunnel cannot forward directly; remove the annotation "+v1alpha1.AnnotationForwarding)
+	}
+	return obstacles
 }

@@ -71,6 +71,8 @@ type TenantLine struct {
 	LoadBalancers int    `json:"loadBalancers"`
 	Addresses     int    `json:"addresses"`
 	Targets       string `json:"targets"`
+	// Tunnel is the status of the condition TunnelConnected. It is omitted if the Tenant has no tunnel.
+	Tunnel string `json:"tunnel,omitempty"`
 }
 
 // LoadBalancerLine summarizes a LoadBalancer.

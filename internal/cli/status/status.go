@@ -223,6 +223,7 @@ func (v *Overview) addTenants(o *inspect.Objects) {
 			Name: t.Name, Namespace: t.NamespaceName(),
 			Ready:         statusOf(t.Status.Conditions, v1alpha1.ConditionReady),
 			Agent:         statusOf(t.Status.Conditions, v1alpha1.ConditionAgentConnected),
+			Tunnel:        tunnelStatus(t),
 			LoadBalancers: lbs[n], Addresses: addresses[n], Targets: fmt.Sprintf("%d/%d", active[n], targets[n]),
 		})
 		if t.Spec.Suspend && t.InEffect() {
@@ -232,8 +233,18 @@ func (v *Overview) addTenants(o *inspect.Objects) {
 		v.addCondition(object, inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation), metav1.ConditionTrue, output.Broken)
 		v.addCondition(object, inspect.CurrentCondition(t.Status.Conditions, clusterv1.ConditionDegraded, t.Generation), metav1.ConditionFalse, output.Warning)
 		v.addCondition(object, inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation), metav1.ConditionTrue, output.Warning)
+		if s, found := inspect.TunnelStage(o, t); found && s.State != output.OK {
+			v.add(Problem{State: s.State, Object: object, Reason: s.Reason, Message: s.Message, Since: s.Since, Fix: s.Fix})
+		}
 	}
 	slices.SortFunc(v.Tenants, func(a, b TenantLine) int { return cmp.Compare(a.Name, b.Name) })
+}
+
+func tunnelStatus(t *v1alpha1.Tenant) string {
+	if !inspect.HasTunnel(t) {
+		return ""
+	}
+	return statusOf(t.Status.Conditions, v1alpha1.ConditionTunnelConnected)
 }
 
 func statusOf(conditions []metav1.Condition, kind string) string {

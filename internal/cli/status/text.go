@@ -56,10 +56,7 @@ func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 	if r := v.Routes; r.Total > 0 {
 		p.Line("Routes: %d, %d ready (%d degraded), %d waiting, %d not ready", r.Total, r.Ready, r.Degraded, r.Waiting, r.NotReady)
 	}
-	var tenants, pools, proxies, lbs [][]string
-	for _, x := range v.Tenants {
-		tenants = append(tenants, []string{x.Name, x.Namespace, x.Ready, x.Agent, fmt.Sprint(x.LoadBalancers), fmt.Sprint(x.Addresses), x.Targets})
-	}
+	var pools, proxies, lbs [][]string
 	for _, x := range v.Pools {
 		pools = append(pools, []string{x.Name, fmt.Sprint(x.Free), fmt.Sprint(x.Allocated), fmt.Sprint(x.Releasing)})
 	}
@@ -67,7 +64,7 @@ func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 		state := x.State.Symbol() + " " + x.Text
 		proxies = append(proxies, []string{x.Name, x.Pool, state, x.Dataplane, formatCount(x.Frontends), formatCount(x.Announced)})
 	}
-	p.Table("TENANT NAMESPACE READY AGENT LOADBALANCERS ADDRESSES TARGETS", tenants)
+	v.writeTenants(p)
 	p.Table("POOL FREE ALLOCATED RELEASING", pools)
 	p.Table("PROXY POOL STATE DATAPLANE FRONTENDS ANNOUNCED", proxies)
 	if width == Wide {
@@ -83,6 +80,24 @@ func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 		p.Line("No permission to list: %s", strings.Join(v.Forbidden, ", "))
 	}
 	return p.Err()
+}
+
+func (v *Overview) writeTenants(p *output.Printer) {
+	header := "TENANT NAMESPACE READY AGENT LOADBALANCERS ADDRESSES TARGETS"
+	hasTunnels := slices.ContainsFunc(v.Tenants, func(x TenantLine) bool { return x.Tunnel != "" })
+	if hasTunnels {
+		header += " TUNNEL"
+	}
+
+	var rows [][]string
+	for _, x := range v.Tenants {
+		row := []string{x.Name, x.Namespace, x.Ready, x.Agent, fmt.Sprint(x.LoadBalancers), fmt.Sprint(x.Addresses), x.Targets}
+		if hasTunnels {
+			row = append(row, x.Tunnel)
+		}
+		rows = append(rows, row)
+	}
+	p.Table(header, rows)
 }
 
 // writeAddresses lists the first LoadBalancers, starting with those that have problems.

@@ -70,7 +70,7 @@ func (b *binding) checkAffinityBackend(rule *v1alpha1.RouteRule, field string) e
 	// The resolver reports an invalid annotation.
 	targetType, _ := podtargets.TargetType(used.port.service, b.model.defaults.TargetType(), nil)
 	if targetType != v1alpha1.TargetTypePod && !isExternalName(used.port.service) {
-		return fmt.Errorf("%s cannot work through a node port; set the annotation %s to Pod on Service %s",
+		return fmt.Errorf("%s cannot work through a node port; set the annotation %s to Pod on Service %s, or join with --tunnel",
 			field, v1alpha1.AnnotationTargetType, keyOf(used.port.service))
 	}
 	return nil

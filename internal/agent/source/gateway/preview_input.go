@@ -26,6 +26,8 @@ type PreviewInput struct {
 	Secrets sets.Set[string]
 	// Complete is true if a Service, Gateway or route that is missing here does not exist.
 	Complete bool
+	// Tunnel is true if all Services have Pod targets, whatever their annotations say.
+	Tunnel bool
 }
 
 // reader returns an input that assumes the best of the objects that it does not know.
@@ -35,6 +37,9 @@ func (in PreviewInput) reader() *input {
 		s := in.Services[i].DeepCopy()
 		for j := range s.Spec.Ports {
 			s.Spec.Ports[j].Protocol = cmp.Or(s.Spec.Ports[j].Protocol, v1.ProtocolTCP)
+		}
+		if in.Tunnel {
+			s.Annotations = labels.Merge(s.Annotations, labels.Set{v1alpha1.AnnotationTargetType: string(v1alpha1.TargetTypePod)})
 		}
 		services[keyOf(s)] = s
 	}

@@ -65,7 +65,7 @@ func (b *builder) prepareBackendTLS(ctx context.Context, p *ingressnginx.Prepare
 }
 
 const needsPodTargets = "a node port chooses another Pod for each connection; set the annotation " +
-	v1alpha1.AnnotationTargetType + " to Pod, or remove the affinity"
+	v1alpha1.AnnotationTargetType + " to Pod, join with --tunnel, or remove the affinity"
 
 // checkAffinity refuses affinity for Services that are reached through node ports.
 func (b *builder) checkAffinity(ctx context.Context, p *ingressnginx.Prepared, affinity *v1alpha1.Affinity) error {
