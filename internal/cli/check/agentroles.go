@@ -19,6 +19,8 @@ const (
 	tokenRole = "fairlead-agent-token"
 	// ingressBinding exists if the agent serves Ingresses.
 	ingressBinding = "fairlead-agent-ingress"
+	// tunnelBinding exists if the cluster has connectors.
+	tunnelBinding = "fairlead-connector-metrics-review"
 )
 
 // agentRoles returns the RBAC manifests that the agent of a cluster needs.
@@ -38,14 +40,31 @@ func agentRoles(ctx context.Context, cluster client.Reader) ([]*unstructured.Uns
 	return slices.DeleteFunc(roles, func(o *unstructured.Unstructured) bool { return o.GetName() == tokenRole }), nil
 }
 
-// ingressRoles returns the additional manifests of an agent that serves Ingresses, and nil for any other.
-func ingressRoles(ctx context.Context, cluster client.Reader) ([]*unstructured.Unstructured, error) {
-	err := cluster.Get(ctx, client.ObjectKey{Name: ingressBinding}, &rbacv1.ClusterRoleBinding{})
-	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		return nil, nil
+// optionalRoles returns the additional manifests of the features that an agent was installed with.
+func optionalRoles(ctx context.Context, cluster client.Reader) ([]*unstructured.Unstructured, error) {
+	features := []struct {
+		binding string
+		read    func() ([]*unstructured.Unstructured, error)
+	}{
+		{ingressBinding, rbac.Ingress},
+		{tunnelBinding, rbac.Tunnel},
 	}
-	if err != nil {
-		return nil, fmt.Errorf("reading ClusterRoleBinding %s: %w", ingressBinding, err)
+
+	var all []*unstructured.Unstructured
+	for _, feature := range features {
+		err := cluster.Get(ctx, client.ObjectKey{Name: feature.binding}, &rbacv1.ClusterRoleBinding{})
+		if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
+			continue
+		}
+		if err != nil {
+			return nil, fmt.Errorf("reading ClusterRoleBinding %s: %w", feature.binding, err)
+		}
+
+		roles, err := feature.read()
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, roles...)
 	}
-	return rbac.Ingress()
+	return all, nil
 }

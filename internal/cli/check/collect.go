@@ -174,7 +174,7 @@ func CollectTenant(ctx context.Context, t *inspect.Tenant, tenant string) (*Clus
 	if f.Installed, err = a.compareManifests(ctx, areaTenant, roles, rbac.FieldManager); err != nil {
 		return nil, err
 	}
-	optional, err := ingressRoles(ctx, t.Client)
+	optional, err := optionalRoles(ctx, t.Client)
 	if err != nil {
 		return nil, err
 	}

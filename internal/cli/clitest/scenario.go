@@ -69,6 +69,9 @@ func readScenario(t *testing.T, path string) *Scenario {
 // Check compares got with the "want" section, or rewrites that section with -update.
 func (s *Scenario) Check(t *testing.T, got string) {
 	t.Helper()
+	if strings.Contains(got, "240.1.0.") || strings.Contains(got, "fd1b:7a4c:") {
+		t.Errorf("the output shows an alias of tunnel.yaml:\n%s", got)
+	}
 	if s.Sections["want"] == got {
 		return
 	}

@@ -120,7 +120,7 @@ func (d *Result) recordTargets(refs []targetRef) {
 			d.Groups = append(d.Groups, name)
 		}
 		t := &p.group.Spec.Targets[p.index]
-		x := TargetLine{Name: t.Name, Address: t.DisplayAddress(), State: inspect.TargetActive}
+		x := TargetLine{Name: t.Name, Address: inspect.AddressOf(t), State: inspect.TargetActive}
 		if m := inspect.TargetStatus(p.group, p.index); m != nil {
 			x.State, x.OpenConnections, x.Message, x.Since = m.State, m.OpenConnections, m.Message, m.Since
 		}

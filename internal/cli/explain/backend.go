@@ -36,7 +36,7 @@ func readinessStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage 
 			if text := readinessProblem(o, g, i); text == "" {
 				good++
 			} else if len(r.Evidence) < maxEvidence {
-				r.Evidence = append(r.Evidence, output.Evidence{State: output.Warning, Text: strings.TrimSpace(t.Name + " " + t.DisplayAddress() + " " + text)})
+				r.Evidence = append(r.Evidence, output.Evidence{State: output.Warning, Text: strings.TrimSpace(t.Name + " " + t.PrimaryAddress() + " " + text)})
 			}
 		}
 	}

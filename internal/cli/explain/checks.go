@@ -64,8 +64,8 @@ func checksStage(o *inspect.Objects, g *v1alpha1.TargetGroup, i int) output.Stag
 		case !slices.Contains(pools, s.proxy.Pool):
 		case inspect.FailsGroupCheck(o, g.Namespace, s.entry):
 			unhealthy[s.proxy.Name] = true
-			address := o.ReportedAddress(g.Namespace, s.entry)
-			text := strings.TrimSpace(fmt.Sprintf("%s: %s %s %s", s.proxy.Name, s.entry.Check, address, s.entry.Message))
+			text := strings.TrimSpace(fmt.Sprintf("%s: %s %s %s", s.proxy.Name, s.entry.Check, s.entry.Address, s.entry.Message))
+			text = o.WithoutAliases(inspect.IDOf(g, i), text)
 			r.Evidence = append(r.Evidence, output.Evidence{State: output.Broken, Text: text, Since: since})
 		case s.entry.State == v1alpha1.ReportedUnhealthy && !slices.Contains(others, s.entry.Check):
 			others = append(others, s.entry.Check)

@@ -168,9 +168,6 @@ func serviceStage(o *inspect.Objects, key types.NamespacedName) output.Stage {
 func tenantStages(o *inspect.Objects, namespace string) []output.Stage {
 	stages := []output.Stage{tenantStage(o, namespace)}
 	if s, found := inspect.TunnelStage(o, o.TenantOf(namespace)); found {
-		if !s.State.IsFailing() {
-			s.Fix = ""
-		}
 		stages = append(stages, s)
 	}
 	return stages

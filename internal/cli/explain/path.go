@@ -162,7 +162,7 @@ func targetHops(o *inspect.Objects, l *clusterv1.LoadBalancer) (hops []Hop) {
 // groupHops returns the targets of g with the health that the TargetGroup itself records.
 func groupHops(o *inspect.Objects, g *v1alpha1.TargetGroup, health translate.HealthSource) (hops []Hop) {
 	for i := range g.Spec.Targets {
-		hop := Hop{Name: g.Spec.Targets[i].Name, Detail: g.Spec.Targets[i].DisplayAddress(), State: output.OK, Message: "active"}
+		hop := Hop{Name: g.Spec.Targets[i].Name, Detail: inspect.AddressOf(&g.Spec.Targets[i]), State: output.OK, Message: "active"}
 		switch s := inspect.TargetStatus(g, i); {
 		case health == translate.HealthFromReadiness:
 			if problem := readinessProblem(o, g, i); problem != "" {

@@ -166,8 +166,8 @@ func proxyTargetsStage(o *inspect.Objects, v *ack.Proxy) output.Stage {
 				continue
 			}
 			all[id] = true
-			address := o.ReportedAddress(namespace, m)
-			text := strings.TrimSpace(fmt.Sprintf("%s/%s %s: %s %s", namespace, m.Target, address, m.Check, m.Message))
+			text := strings.TrimSpace(fmt.Sprintf("%s/%s %s: %s %s", namespace, m.Target, m.Address, m.Check, m.Message))
+			text = o.WithoutAliases(id, text)
 			if len(others) > 0 && !slices.ContainsFunc(others, func(x *ack.Proxy) bool { return inspect.ReportsUnhealthy(o, x, id) }) {
 				alone[id] = true
 				text += "; only this proxy reports a failure, so check its network path to the target"

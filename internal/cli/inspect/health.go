@@ -112,7 +112,7 @@ func EvaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []Ev
 	var out []EvaluatedTarget
 	for _, m := range SnapshotTargets(s) {
 		j := EvaluatedTarget{ID: TargetID{l.Namespace, m.GroupUID, m.UID}, Name: m.Name, Address: m.Address.String(), State: output.OK, Text: "active", Since: inactiveSince(o, l.Namespace, &m)}
-		j.Address = o.DisplayAddress(j.ID, j.Address)
+		j.Address = o.WithoutAliases(j.ID, j.Address)
 		if m.Draining {
 			j.State, j.Text, j.Draining = output.Waiting, "draining", true
 		}
@@ -145,7 +145,7 @@ func EvaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []Ev
 			details = append(details, "the Node is NotReady")
 		}
 		if len(details) > 0 {
-			j.Text += ": " + strings.Join(details, "; ")
+			j.Text += ": " + o.WithoutAliases(j.ID, strings.Join(details, "; "))
 		}
 		if j.State == output.OK {
 			j.Since = nil

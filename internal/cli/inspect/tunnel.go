@@ -2,14 +2,13 @@ package inspect
 
 import (
 	"cmp"
-	"fmt"
-	"maps"
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/translate"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 const (
@@ -17,8 +16,6 @@ const (
 	StageTunnel = "tunnel"
 	// TunnelPolicyFix is the remedy for Pods that fail behind a connected tunnel.
 	TunnelPolicyFix = "Check that the Pods listen on their ports, and that NetworkPolicies admit the fairlead-connector Pods."
-
-	connectorFix = "Check the Pods and logs of the StatefulSet fairlead-connector in the tenant cluster."
 )
 
 // HasTunnel reports whether t, which may be nil, requests a tunnel or still uses one.
@@ -36,25 +33,27 @@ func TunnelStage(o *Objects, t *v1alpha1.Tenant) (output.Stage, bool) {
 		Name:    StageTunnel,
 		State:   output.Waiting,
 		Reason:  clusterv1.ReasonPending,
-		Message: "the manager has not reported the tunnel's state yet",
+		Message: "The manager has not reported the tunnel's state yet.",
 	}
 	if c := CurrentCondition(t.Status.Conditions, v1alpha1.ConditionTunnelConnected, t.Generation); c != nil {
-		s.FromCondition(c, output.Broken)
-	}
-	if s.State != output.OK {
-		s.Fix = cmp.Or(output.Fix(s.Reason), connectorFix)
-		if isStillRouted(o, t.NamespaceName()) {
-			s.State = output.Warning
-			s.Message = "no target uses the tunnel: " + s.Message
+		s.FromCondition(c, output.Waiting)
+		if c.Status == metav1.ConditionFalse {
+			s.State = output.Broken
 		}
-		return s, true
 	}
 
-	if silent := silentConnectors(o, t.NamespaceName()); len(silent) > 0 {
-		message := "the tunnel has no standby: " + diag.Clauses(silent, output.MaxListedNames)
-		return output.Stage{Name: StageTunnel, State: output.Warning, Message: message, Fix: connectorFix}, true
+	switch {
+	case s.State == output.OK && s.Reason == v1alpha1.ReasonTunnelConnected:
+		return output.Stage{Name: StageTunnel, State: output.OK, Message: "the tunnel is connected"}, true
+	case s.State == output.OK:
+		s.State = output.Warning
+	case isStillRouted(o, t.NamespaceName()):
+		s.State = output.Warning
+		s.Message += " No target uses the tunnel."
+	default:
+		s.Fix = cmp.Or(output.Fix(s.Reason), "Check the manager's logs.")
 	}
-	return output.Stage{Name: StageTunnel, State: output.OK, Message: "the tunnel is connected"}, true
+	return s, true
 }
 
 // isStillRouted reports whether a namespace has targets, and none of them depends on the tunnel.
@@ -71,41 +70,15 @@ func (o *Objects) UsesTunnel(namespace string) bool {
 	})
 }
 
-// silentConnectors describes each connector that a serving proxy does not reach.
-func silentConnectors(o *Objects, namespace string) []string {
-	proxies := map[int32][]string{} // Keyed by the connector's ordinal.
-	for _, v := range ProxyViews(o, "") {
-		if report := v.Reports[namespace]; report != nil && v.Serving() {
-			for _, ordinal := range report.UnreachableConnectors {
-				proxies[ordinal] = append(proxies[ordinal], v.Name)
-			}
-		}
-	}
+// AddressOf returns the address by which users know a target.
+func AddressOf(t *v1alpha1.Target) string { return cmp.Or(t.TunneledAddress, t.PrimaryAddress()) }
 
-	var out []string
-	for _, ordinal := range slices.Sorted(maps.Keys(proxies)) {
-		names := diag.List(proxies[ordinal], output.MaxListedNames)
-		out = append(out, fmt.Sprintf("fairlead-connector-%d does not answer %s", ordinal, names))
-	}
-	return out
-}
-
-// DisplayAddress returns the real address of a tunneled target, and address for any other.
-func (o *Objects) DisplayAddress(id TargetID, address string) string {
+// WithoutAliases replaces the aliases in a text about a target with real addresses.
+func (o *Objects) WithoutAliases(id TargetID, text string) string {
 	for _, g := range o.TargetGroups {
-		if g.Namespace != id.Namespace || string(g.UID) != id.GroupUID {
-			continue
-		}
-		for i := range g.Spec.Targets {
-			if t := &g.Spec.Targets[i]; t.UID == id.TargetUID {
-				return cmp.Or(t.TunneledAddress, address)
-			}
+		if g.Namespace == id.Namespace && string(g.UID) == id.GroupUID {
+			return translate.WithoutAliases(text, g.Spec.Targets)
 		}
 	}
-	return address
-}
-
-// ReportedAddress returns the address to show for a target in a ProxyReport.
-func (o *Objects) ReportedAddress(namespace string, t *v1alpha1.ReportedTarget) string {
-	return o.DisplayAddress(TargetID{namespace, t.GroupUID, t.TargetUID}, t.Address)
+	return text
 }

@@ -170,10 +170,14 @@ func (h *hostCheck) namedServiceFindings(c *candidate, host, place string, unusa
 	case host == "":
 		return nil
 	case svc == nil && !certain:
+		allowList := "its spec.targetCIDRs"
+		if h.objects.Tunnel {
+			allowList = "the ConfigMap fairlead-tunnel-networks"
+		}
 		// The check cannot see the Tenant, so nobody could resolve the state Blocked.
 		return []Finding{c.finding(Changes, "Fairlead refuses the host %s in %s by default; before you move this Ingress, "+
-			"add %s to the Tenant's spec.externalHostNamespaces, and the host's addresses to its spec.targetCIDRs",
-			host, place, c.ing.Namespace)}
+			"add %s to the Tenant's spec.externalHostNamespaces, and the host's addresses to %s",
+			host, place, c.ing.Namespace, allowList)}
 	case svc == nil && h.objects.FromCluster:
 		return []Finding{c.finding(unusable, "The Service %s in %s does not exist; create it, or correct the name", name, place)}
 	case name.Namespace == c.ing.Namespace:

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
@@ -89,11 +88,10 @@ func (e *exposed) check(o *Objects, all []*exposed) Result {
 	}
 
 	targetType, _ := podtargets.TargetType(e.svc, v1alpha1.TargetTypeNodePort, nil)
-	if o.Tunnel {
-		for _, obstacle := range tunnelObstacles(e.svc) {
-			r.add(newFinding(Blocked, object, "%s", obstacle))
-		}
-	} else if targetType == v1alpha1.TargetTypePod {
+	if o.Tunnel && slices.ContainsFunc(e.svc.Spec.Ports, isSCTP) {
+		r.add(newFinding(Blocked, object, "The tunnel does not carry SCTP; remove those ports, or join without --tunnel"))
+	}
+	if !o.Tunnel && targetType == v1alpha1.TargetTypePod {
 		r.add(newFinding(Changes, object, "It needs Pod targets; check and join with --tunnel, "+
 			"or let the proxies reach the Pods and allow the Pod CIDR in the Tenant"))
 	}
@@ -119,12 +117,4 @@ func (e *exposed) check(o *Objects, all []*exposed) Result {
 	return r
 }
 
-func tunnelObstacles(svc *corev1.Service) (obstacles []string) {
-	if slices.ContainsFunc(svc.Spec.Ports, func(p corev1.ServicePort) bool { return p.Protocol == corev1.ProtocolSCTP }) {
-		obstacles = append(obstacles, "The tunnel does not carry SCTP; remove those ports, or join without --tunnel")
-	}
-	if strings.TrimSpace(svc.Annotations[v1alpha1.AnnotationForwarding]) == string(clusterv1.ForwardingDirect) {
-		obstacles = append(obstacles, "The tunnel cannot forward directly; remove the annotation "+v1alpha1.AnnotationForwarding)
-	}
-	return obstacles
-}
+func isSCTP(p corev1.ServicePort) bool { return p.Protocol == corev1.ProtocolSCTP }
