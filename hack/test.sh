@@ -38,6 +38,7 @@ e2e() {
     internal/proxy/announce/relay internal/tunnel/server internal/app test/framework/{netns,traffic}
   part http "envoy nginx nft ip openssl" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird envoy" test/announce
+  part tunnel "build kube nft ip conntrack envoy" test/tunnel
   part demo "build kube nft envoy" test/demo
   part schema "kube helm" test/schema
   part dashboard "build kube chromium" test/dashboard
@@ -49,6 +50,7 @@ e2e() {
 long() {
   part faults "build kube nft envoy" test/faults
   part announce "build kube nft conntrack ip bird vtysh envoy pgrep" test/announce
+  part tunnel "build kube nft ip conntrack envoy" test/tunnel
   part limits "build kube" test/limits
   part gatewayapi kube internal/agent
   part http envoy internal/dataplane/layer7/layer7test

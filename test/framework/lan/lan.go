@@ -66,9 +66,11 @@ type Lab struct {
 	Target    *netns.Namespace
 	NodeHosts []*netns.Namespace
 
-	usesEnvoy bool
-	network   *netns.Network
-	stops     []func()
+	usesEnvoy  bool
+	proxyFlags []string
+	sites      int
+	network    *netns.Network
+	stops      []func()
 }
 
 // Proxy is a proxy process and its host.
@@ -104,11 +106,12 @@ type Options struct {
 	// Prepare, if set, is called before the manager starts.
 	Prepare      func(*Lab) error
 	ManagerFlags []string
+	ProxyFlags   []string
 }
 
 // StartWith starts a Lab with the given options.
 func StartWith(ctx context.Context, dir string, o Options) (_ *Lab, err error) {
-	l := &Lab{Dir: dir, usesEnvoy: o.Envoy, network: netns.New()}
+	l := &Lab{Dir: dir, usesEnvoy: o.Envoy, proxyFlags: o.ProxyFlags, network: netns.New()}
 	defer func() {
 		if err != nil {
 			l.Close()
@@ -230,8 +233,9 @@ func (l *Lab) StartProxy(ctx context.Context, i int, dataplane string) error {
 
 	args := []string{
 		"proxy", "--name=" + name, "--pool=edge", "--dataplane=" + dataplane,
-		"--kubeconfig=" + kubeconfig, "--state-dir=" + filepath.Join(l.Dir, name), "--metrics-address=127.0.0.1:9443",
+		"--kubeconfig=" + kubeconfig, "--state-dir=" + filepath.Join(l.Dir, name), "--metrics-address=" + metricsAddress,
 	}
+	args = append(args, l.proxyFlags...)
 	if l.usesEnvoy {
 		runtimeDir := filepath.Join(l.Dir, name+"-run")
 		args = append(args, "--http-dataplane=envoy", "--runtime-dir="+runtimeDir)
@@ -286,13 +290,15 @@ func (l *Lab) Close() {
 }
 
 // Apply applies one YAML object per line. apiVersion defaults to Fairlead's.
-func (l *Lab) Apply(ctx context.Context, lines string) error {
+func (l *Lab) Apply(ctx context.Context, lines string) error { return apply(ctx, l.API, lines) }
+
+func apply(ctx context.Context, api client.Client, lines string) error {
 	for line := range strings.Lines(strings.TrimSpace(lines)) {
 		o := &unstructured.Unstructured{Object: map[string]any{"apiVersion": v1alpha1.GroupVersion.String()}}
 		if err := yaml.Unmarshal([]byte(line), &o.Object); err != nil {
 			return err
 		}
-		if err := l.API.Apply(ctx, client.ApplyConfigurationFromUnstructured(o), client.FieldOwner("test"), client.ForceOwnership); err != nil {
+		if err := api.Apply(ctx, client.ApplyConfigurationFromUnstructured(o), client.FieldOwner("test"), client.ForceOwnership); err != nil {
 			return fmt.Errorf("applying %s: %w", line, err)
 		}
 	}

@@ -1,0 +1,169 @@
+package lan
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
+
+	"fairlead.dev/fairlead/test/framework/traffic"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// The ports of a Site's Pods.
+const (
+	// HTTPPort answers HTTP and UDP in the format of package traffic.
+	HTTPPort = 8080
+	// EchoPort returns what it receives over TCP and UDP.
+	EchoPort = 8081
+	// FirstPodPort answers HTTP, but only on the first Pod.
+	FirstPodPort = 8082
+	// CountedPort answers HTTP, and counts its connections.
+	CountedPort = 8083
+	// PrivatePort answers HTTP. Tests do not publish it.
+	PrivatePort = 9090
+)
+
+// Pod is a Pod of a Site. Its servers run in this process.
+type Pod struct {
+	traffic.Identity
+	Address string
+	// Connections counts those to the CountedPort.
+	Connections atomic.Int64
+}
+
+func (s *Site) startPods(ctx context.Context) error {
+	node := &corev1.Node{
+		ObjectMeta: metav1.ObjectMeta{Name: "node"},
+		Spec:       corev1.NodeSpec{PodCIDR: "10.244.0.0/16"},
+		Status: corev1.NodeStatus{
+			Addresses:  []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: "192.168.0.2"}},
+			Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
+		},
+	}
+	if err := s.API.Create(ctx, node); err != nil {
+		return err
+	}
+
+	for i := range 2 {
+		p := &Pod{
+			Identity: traffic.Identity{Cluster: s.Name, Namespace: "default", Pod: fmt.Sprint("web-", i), Node: node.Name},
+			Address:  fmt.Sprint("10.244.1.", 2+i),
+		}
+		s.Pods = append(s.Pods, p)
+		s.PodHost.Address("eth0", p.Address+"/24")
+		err := errors.Join(
+			s.serveTCP(p, HTTPPort, p.answerHTTP),
+			s.serveTCP(p, PrivatePort, p.answerHTTP),
+			s.serveTCP(p, CountedPort, p.countAndAnswer),
+			s.serveTCP(p, EchoPort, func(conn net.Conn) { io.Copy(conn, conn) }),
+			s.serveUDP(p, HTTPPort, func(data []byte) []byte { return p.response("", string(data)) }),
+			s.serveUDP(p, EchoPort, func(data []byte) []byte { return data }),
+			s.createPod(ctx, p),
+		)
+		if err != nil {
+			return err
+		}
+	}
+	return s.serveTCP(s.Pods[0], FirstPodPort, s.Pods[0].answerHTTP)
+}
+
+func (s *Site) createPod(ctx context.Context, p *Pod) error {
+	pod := &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: p.Namespace, Name: p.Pod, Labels: map[string]string{"app": "web"}},
+		Spec:       corev1.PodSpec{NodeName: p.Node, Containers: []corev1.Container{{Name: "web", Image: "web"}}},
+	}
+	if err := s.API.Create(ctx, pod); err != nil {
+		return err
+	}
+
+	pod.Status.Phase = corev1.PodRunning
+	pod.Status.PodIP = p.Address
+	pod.Status.PodIPs = []corev1.PodIP{{IP: p.Address}}
+	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
+	return s.API.Status().Update(ctx, pod)
+}
+
+func (s *Site) serveTCP(p *Pod, port int, handle func(net.Conn)) error {
+	listener, err := s.PodHost.Listen("tcp4", fmt.Sprint(p.Address, ":", port))
+	if err != nil {
+		return err
+	}
+	s.lab.stops = append(s.lab.stops, func() { listener.Close() })
+
+	go func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			go func() {
+				defer conn.Close()
+				handle(conn)
+			}()
+		}
+	}()
+	return nil
+}
+
+func (s *Site) serveUDP(p *Pod, port int, answer func([]byte) []byte) error {
+	conn, err := s.PodHost.ListenPacket("udp4", fmt.Sprint(p.Address, ":", port))
+	if err != nil {
+		return err
+	}
+	s.lab.stops = append(s.lab.stops, func() { conn.Close() })
+
+	go func() {
+		buffer := make([]byte, 1<<16)
+		for {
+			n, from, err := conn.ReadFrom(buffer)
+			if err != nil {
+				return
+			}
+			conn.WriteTo(answer(buffer[:n]), from)
+		}
+	}()
+	return nil
+}
+
+func (p *Pod) countAndAnswer(conn net.Conn) {
+	p.Connections.Add(1)
+	p.answerHTTP(conn)
+}
+
+// answerHTTP reports the client of a PROXY protocol version 1 header, or else that of X-Forwarded-For.
+func (p *Pod) answerHTTP(conn net.Conn) {
+	reader := bufio.NewReader(conn)
+	var client string
+	if start, _ := reader.Peek(len("PROXY")); string(start) == "PROXY" {
+		header, _ := reader.ReadString('\n')
+		if fields := strings.Fields(header); len(fields) > 2 {
+			client = fields[2]
+		}
+	}
+
+	for {
+		request, err := http.ReadRequest(reader)
+		if err != nil {
+			return
+		}
+		body := p.response(cmp.Or(client, request.Header.Get("X-Forwarded-For")), request.URL.Path)
+		fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+		if request.Close {
+			return
+		}
+	}
+}
+
+func (p *Pod) response(client, path string) []byte {
+	body, _ := json.Marshal(traffic.Response{Identity: p.Identity, Client: client, Path: path}) // It has only strings.
+	return body
+}
