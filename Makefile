@@ -108,6 +108,11 @@ bench-failover: build kube envoy ## Measure failover beside keepalived, and the 
 	@hack/deps.sh nft ip conntrack bird keepalived
 	go run ./test/bench/failover $(ARGS); one=$$?; go run ./test/bench/dataplane -only relay && exit $$one
 
+.PHONY: bench-tunnel
+bench-tunnel: build kube envoy ## Measure the tunnel beside the routed path and ssh -R (needs root); ARGS=-quick uses small sizes
+	@hack/deps.sh nft ip ssh sshd
+	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench/tunnel $(ARGS)
+
 bench-http: build kube envoy contour traefik ## Measure Ingresses and Gateways beside plain Envoy, Contour, Traefik and nginx (needs root); takes up to 35 minutes, or 5 with ARGS=-quick; ARGS=-isolation measures only a noisy tenant and the checks
 	@hack/deps.sh ip nginx wrk
 	@test/bench/http/baseline.sh
