@@ -31,15 +31,18 @@ func TestOldestKernel(t *testing.T) {
 	ctrllog.SetLogger(logr.Discard()) // controller-runtime prints a stack trace if no logger is set.
 
 	t.Run("conformance", func(t *testing.T) {
-		suite := filepath.Join(t.TempDir(), "dataplanetest")
-		const pkg = "fairlead.dev/fairlead/internal/dataplane/dataplanetest"
-		build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-tags=e2e", "-ldflags=-s", "-o", suite, pkg)
-		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("building the suite: %v\n%s", err, out)
-		}
+		suite := buildSuite(t, "internal/dataplane/dataplanetest")
 		// The guest's clock advances by 1 ns per instruction, so the suite's request rates and timeouts
-		// hold however slow the emulation is. The other guest must keep the same time as its hub.
+		// hold however slow the emulation is. The guest of "nodes" must keep the same time as its hub.
 		runInGuest(t, suite, "TestDataplanes/nftables", machine{qemuFlags: []string{"-icount", "shift=0"}})
+	})
+
+	t.Run("wireguard", func(t *testing.T) {
+		tests := []string{"TestBothLanesBehaveLikeSockets", "TestConnectionSurvivesKeyChangesAndRestart"}
+		command := "/modprobe wireguard\n" + buildSuite(t, "internal/tunnel/server")
+		// Without TUN devices, the tests cannot pass with wireguard-go.
+		m := machine{qemuFlags: []string{"-icount", "shift=0"}, removedModules: "tun"}
+		bootGuest(t, command, strings.Join(tests, "|"), m, tests...)
 	})
 
 	t.Run("nodes", func(t *testing.T) {
@@ -54,6 +57,18 @@ func TestOldestKernel(t *testing.T) {
 	})
 }
 
+// buildSuite builds the end-to-end tests of a package, and returns the path of their binary.
+func buildSuite(t *testing.T, dir string) string {
+	t.Helper()
+	suite := filepath.Join(t.TempDir(), filepath.Base(dir))
+	pkg := "fairlead.dev/fairlead/" + dir
+	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-tags=e2e", "-ldflags=-s", "-o", suite, pkg)
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("building the suite: %v\n%s", err, out)
+	}
+	return suite
+}
+
 // machine says how a guest differs from the default.
 type machine struct {
 	qemuFlags []string
@@ -64,13 +79,19 @@ type machine struct {
 // runInGuest boots a guest and runs the subtests of a test. command starts the test binary in a shell.
 func runInGuest(t *testing.T, command, test string, m machine) {
 	t.Helper()
-	root, err := testkit.ModuleRoot()
-	kubetest.Must(t, err)
-
 	pattern := test
 	if levels := strings.SplitN(flag.Lookup("test.run").Value.String(), "/", 3); len(levels) == 3 {
 		pattern += "/" + levels[2]
 	}
+	bootGuest(t, command, pattern, m, test+"/")
+}
+
+// bootGuest runs the tests that match pattern. For each of the prefixes, a test with such a name must pass.
+func bootGuest(t *testing.T, command, pattern string, m machine, prefixes ...string) {
+	t.Helper()
+	root, err := testkit.ModuleRoot()
+	kubetest.Must(t, err)
+
 	dir := t.TempDir()
 	script, console := filepath.Join(dir, "script"), filepath.Join(dir, "console.log")
 	kubetest.Must(t, os.WriteFile(script, fmt.Appendf(nil, "%s -test.v -test.run '%s'\n", command, pattern), 0o600))
@@ -98,7 +119,11 @@ func runInGuest(t *testing.T, command, test string, m machine) {
 	kubetest.Must(t, err)
 	out := strings.ReplaceAll(string(raw), "\r", "")
 	t.Logf("console:\n%s", out)
-	for _, want := range []string{"guest kernel: 6.1.", "--- PASS: " + test + "/", "guest exit status: 0"} {
+	wanted := []string{"guest kernel: 6.1.", "guest exit status: 0"}
+	for _, prefix := range prefixes {
+		wanted = append(wanted, "--- PASS: "+prefix)
+	}
+	for _, want := range wanted {
 		if !strings.Contains(out, want) {
 			t.Errorf("the console does not contain %q", want)
 		}
