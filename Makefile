@@ -163,7 +163,7 @@ cluster-images: build plugin image charts envoy helm
 	@test/cluster/build.sh
 
 CLUSTERS ?= hub=1 prod-eu=2
-clusters: cluster-images $(if $(findstring :cilium,$(CLUSTERS)),cilium) ## Start local kubeadm clusters and open a shell (needs root); accepts CLUSTERS="<name>=<nodes>[:cilium|:cilium-ebpf] ..."
+clusters: cluster-images $(if $(findstring :cilium,$(CLUSTERS)),cilium) ## Start local kubeadm clusters and open a shell (needs root); accepts CLUSTERS="<name>=<nodes>[:cilium|:cilium-ebpf|:nat] ..."
 	@go run ./test/cluster/shell $(CLUSTERS)
 
 kube: ## Build bin/kube, a Kubernetes control plane with simulated nodes for the demo and tests

@@ -63,7 +63,7 @@ long() {
   part bootstrap "cluster-images bootstrap named conntrack" test/bootstrap
   part clouds "kube moto" bootstrap/test
   part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns
-  except='Cilium|Conformance|UpstreamLoadBalancers|NodeLifecycle|SlowAPIServers|CertManager|ExternalDNS|OldestVersions|IPv6Only|EnvoyUpgrade|HubBehind' \
+  except='Cilium|Conformance|UpstreamLoadBalancers|NodeLifecycle|SlowAPIServers|CertManager|ExternalDNS|OldestVersions|IPv6Only|EnvoyUpgrade|HubBehind|Tunnel' \
     part cluster "cluster-images conntrack" test/cluster
   only=TestConformance part conformance "cluster-images conformance-suite" test/cluster
   only=ExperimentalConformance part experimental "cluster-images conformance-suite" test/cluster
@@ -71,6 +71,9 @@ long() {
   only=TestCilium part cilium "cluster-images cilium curl" test/cluster
   only=EnvoyUpgrade part envoy "cluster-images openssl pgrep" test/cluster
   only=HubBehind part cloud "cluster-images metallb haproxy curl openssl pgrep" test/cluster
+  # Clusters last as long as their process, so each of these tests gets its own.
+  only=TunnelClusters part tunnelclusters "cluster-images curl" test/cluster
+  only=TunnelConformance part tunnelclusters "cluster-images conformance-suite curl" test/cluster
   only=NodeLifecycle part lifecycle cluster-images test/cluster
   only=SlowAPIServers part slowapi "cluster-images curl" test/cluster
   only='CertManager|ExternalDNS' part neighbors "cluster-images neighbors pebble named openssl curl" test/cluster

@@ -39,14 +39,14 @@ func (l *cloudLab) exchange(from rawSender, to netip.AddrPort, request string) s
 }
 
 // forgedRequests returns requests that have the password and claim the client's address.
-func (s cloudSite) forgedRequests() (plain, withProxyHeader string) {
+func (s labSite) forgedRequests() (plain, withProxyHeader string) {
 	plain = fmt.Sprintf("GET / HTTP/1.1\r\nHost: %s\r\nAuthorization: Basic %s\r\nConnection: close\r\n"+
 		"X-Forwarded-For: %s\r\nX-Real-IP: %[3]s\r\n\r\n", s.host, base64.StdEncoding.EncodeToString([]byte("ann:secret")), client.IP())
 	return plain, fmt.Sprintf("PROXY TCP4 %s %s 40000 %d\r\n%s", client.IP(), s.address.Addr(), s.address.Port(), plain)
 }
 
 // externalPort returns the hub's Service for a site. The port is zero if the Service lacks it.
-func (l *cloudLab) externalPort(site cloudSite) (service corev1.Service, port corev1.ServicePort) {
+func (l *cloudLab) externalPort(site labSite) (service corev1.Service, port corev1.ServicePort) {
 	isSite := func(a corev1.LoadBalancerIngress) bool {
 		return a.IP+strings.TrimSuffix(a.Hostname, cloudDomain) == site.address.Addr().String()
 	}
@@ -83,9 +83,9 @@ func (l *cloudLab) checkForgery() {
 	plain, withProxyHeader := site.forgedRequests()
 	l.soon("control: the same request succeeds from a permitted host", func() error {
 		if l.isHAProxy {
-			return contains("the response", l.exchange(rawSender{host: l.cloud}, nodePort, withProxyHeader), site.pod)
+			return contains("the response", l.exchange(rawSender{host: l.cloud}, nodePort, withProxyHeader), site.pods[0])
 		}
-		return contains("the response", l.exchange(rawSender{host: client}, nodePort, plain), site.pod)
+		return contains("the response", l.exchange(rawSender{host: client}, nodePort, plain), site.pods[0])
 	})
 
 	var hostPorts []netip.AddrPort
@@ -98,7 +98,7 @@ func (l *cloudLab) checkForgery() {
 }
 
 // expectNoBypass attacks a site at its public and internal addresses, ClusterIP and node ports, and at more targets.
-func (l *cloudLab) expectNoBypass(site cloudSite, targets []netip.AddrPort) {
+func (l *cloudLab) expectNoBypass(site labSite, targets []netip.AddrPort) {
 	service, port := l.externalPort(site)
 	targets = append(targets, site.address)
 	for _, ip := range []string{service.Spec.ClusterIP, "198.19.0.1", "198.19.0.2"} {
@@ -121,7 +121,7 @@ func (l *cloudLab) expectNoBypass(site cloudSite, targets []netip.AddrPort) {
 		for _, to := range targets {
 			attacks.Go(func() {
 				for _, request := range []string{plain, withProxyHeader} {
-					if strings.Contains(l.exchange(from, to, request), site.pod) {
+					if strings.Contains(l.exchange(from, to, request), site.pods[0]) {
 						l.t.Errorf("%s bypassed the allow list at %s with %q", from.name, to, request)
 					}
 				}

@@ -3,11 +3,8 @@
 package cluster_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"net/netip"
 	"os"
 	"regexp"
@@ -19,35 +16,20 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/cluster"
 	"fairlead.dev/fairlead/test/framework/kubetest"
-	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
-	"fairlead.dev/fairlead/test/framework/traffic"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 )
-
-const cloudTimeout = 3 * time.Minute
 
 // cloudLab is a hub with two proxies behind an external load balancer. The hub is also one of the two tenants.
 type cloudLab struct {
-	guide
+	guideLab
 	tenant env
 	api    kubernetes.Interface
 	// cloud runs HAProxy. neighbor is in the nodes' subnet, and on no allow list.
 	cloud, neighbor cluster.Host
 	isHAProxy       bool
-	// sites holds those that have answered, by names such as "local ingress".
-	sites map[string]cloudSite
-}
-
-// cloudSite is a Service, an Ingress or a Gateway.
-type cloudSite struct {
-	address        netip.AddrPort
-	host, password string
-	pod            string
 }
 
 type cloudTenant struct {
@@ -88,12 +70,15 @@ func newCloudLab(t *testing.T) *cloudLab {
 	hub, tenant := env{c[0], t, c[0]}, env{c[1], t, c[0]}
 	hub.importEnvoy(hub.Nodes[1])
 	for _, e := range []env{hub, tenant} {
-		e.kubectl("taint node %s node-role.kubernetes.io/control-plane-", e.Nodes[0].Name())
-		e.kubectl("label node %s %s-", e.Nodes[0].Name(), excludeLabel)
+		e.useControlPlaneNode()
 		kubetest.Must(t, testkit.InstallGatewayAPI(t.Context(), e.restConfig()))
 	}
 
-	l := &cloudLab{guide: gettingStarted(hub, tenant), tenant: tenant, api: kubernetes.NewForConfigOrDie(hub.restConfig())}
+	l := &cloudLab{
+		guideLab: guideLab{guide: gettingStarted(hub, tenant), contexts: []string{"hub", "prod-eu"}, pollTimeout: timeout},
+		tenant:   tenant,
+		api:      kubernetes.NewForConfigOrDie(hub.restConfig()),
+	}
 	text, err := os.ReadFile("docs/guides/cloud-hub.md")
 	kubetest.Must(t, err)
 	// The guide's timeouts suit a real cloud.
@@ -108,13 +93,6 @@ func newCloudLab(t *testing.T) *cloudLab {
 	l.neighbor, err = network.AddHost("neighbor", 4)
 	kubetest.Must(t, err)
 	return l
-}
-
-func (e env) restConfig() *rest.Config {
-	config, err := clientcmd.BuildConfigFromFlags("", e.Kubeconfig)
-	kubetest.Must(e.t, err)
-	config.Dial, config.Proxy, config.QPS = client.Dial, http.ProxyURL(nil), -1
-	return config
 }
 
 // in returns a copy for a subtest.
@@ -132,13 +110,8 @@ func (l *cloudLab) step(name string, run func(*cloudLab)) bool {
 	})
 }
 
-func (l *cloudLab) soon(what string, check func() error) {
-	l.t.Helper()
-	poll.Every(l.t, time.Second, cloudTimeout, what, func(context.Context) error { return check() })
-}
-
 func (l *cloudLab) followGuide(values string) {
-	l.sites = map[string]cloudSite{}
+	l.sites = map[string]labSite{}
 	l.variables += "VALUES=" + values + ",test/cluster/testdata/cloud-hub.yaml\n"
 	defer l.step("removal leaves no load balancer", (*cloudLab).uninstall)
 	if !l.step("install", func(l *cloudLab) { l.run("Install") }) {
@@ -176,7 +149,7 @@ func (l *cloudLab) serve(tenant cloudTenant, heading, kind string, port uint16) 
 	get := func(object, path string) string {
 		return l.on(client, fmt.Sprintf("%skubectl --context %s get %s -o jsonpath='%s'", l.variables, tenant.context, object, path))
 	}
-	site := cloudSite{host: tenant.name + ".example.com", pod: get("pods -l app=shop", "{.items[0].metadata.name}")}
+	site := labSite{host: tenant.name + ".example.com", pods: []string{get("pods -l app=shop", "{.items[0].metadata.name}")}}
 
 	field, addressType := "ip", "IPAddress"
 	if l.isHAProxy {
@@ -198,49 +171,6 @@ func (l *cloudLab) serve(tenant cloudTenant, heading, kind string, port uint16) 
 
 	l.waitFor(site)
 	l.sites[tenant.name+" "+kind] = site
-}
-
-func (l *cloudLab) site(name string) cloudSite {
-	l.t.Helper()
-	site, ok := l.sites[name]
-	if !ok {
-		l.t.Fatalf("this step needs the step %q", name)
-	}
-	return site
-}
-
-// get sends a request on a new connection, and returns an error unless the site's own Pod answers.
-func (s cloudSite) get(ctx context.Context, from cluster.Host) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.address.String(), nil)
-	if err != nil {
-		return err
-	}
-	request.Host = s.host
-	if s.password != "" {
-		request.SetBasicAuth("ann", s.password)
-	}
-
-	c := http.Client{Transport: &http.Transport{DialContext: from.Dial, DisableKeepAlives: true}, Timeout: 15 * time.Second}
-	response, err := c.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	return errors.Join(err, contains("the response "+response.Status, string(body), s.pod))
-}
-
-// waitFor waits until enough requests succeed in a row to have passed both proxies.
-func (l *cloudLab) waitFor(site cloudSite) {
-	l.t.Helper()
-	l.soon(site.address.String()+" answers", func() error {
-		for range 10 {
-			if err := site.get(l.t.Context(), client); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
 }
 
 func (l *cloudLab) externalServices() []corev1.Service {
@@ -282,7 +212,7 @@ func (l *cloudLab) checkNoAnnouncement() {
 }
 
 // exposePort adds a Service to the shared load balancer until the step ends.
-func (l *cloudLab) exposePort(name, protocol string, port uint16, sourceRanges string) cloudSite {
+func (l *cloudLab) exposePort(name, protocol string, port uint16, sourceRanges string) labSite {
 	site := l.site("prod-eu service")
 	site.address = netip.AddrPortFrom(site.address.Addr(), port)
 	l.tenant.kubectl(`expose deployment shop --type=LoadBalancer --target-port=8080 --name=%s --protocol=%s --port=%d \
@@ -300,28 +230,18 @@ func (l *cloudLab) waitForRefusal(service, cause string) {
 
 func (l *cloudLab) checkUDP() {
 	l.expectNoFailures(0, func() {
-		route := traffic.Route{Address: l.exposePort("udp", "UDP", 7053, "").address, Dial: client.Dial}
+		site := l.exposePort("udp", "UDP", 7053, "")
 		if l.isHAProxy {
 			l.waitForRefusal("udp", "mixed protocol")
 		} else {
-			l.soon("the UDP port answers", func() error {
-				flow, err := route.OpenFlow(l.t.Context())
-				if err != nil {
-					return err
-				}
-				defer flow.Close()
-				_, err = flow.Request(l.t.Context(), "ping")
-				return err
-			})
+			l.soon("the UDP port answers", func() error { return site.getUDP(l.t.Context()) })
 		}
 		l.waitFor(l.exposePort("later", "TCP", 7054, ""))
 	})
 }
 
 func (l *cloudLab) upgrade() {
-	route := traffic.Route{Name: "service", Address: l.site("prod-eu service").address, Dial: client.Dial}
-	held, err := traffic.Hold(l.t.Context(), traffic.Service{Name: route.Name, Routes: []traffic.Route{route}, Held: 4})
-	kubetest.Must(l.t, err)
+	held := l.hold(l.site("prod-eu service"))
 	defer held.Close()
 
 	old := strings.Fields(l.kubectl("-n fairlead-hosts get pods -o name"))
@@ -379,52 +299,6 @@ func (l *cloudLab) filterWorker(rule string) (remove func()) {
 	return func() { l.on(l.Nodes[1], "nft delete table ip test") }
 }
 
-func (l *cloudLab) expectNoFailures(minRequests int, action func()) {
-	if failures := l.sendDuring(minRequests, action); len(failures) > 0 {
-		l.t.Errorf("%v\nthe last: %v", errors.Join(failures[:min(len(failures), 20)]...), failures[len(failures)-1])
-	}
-}
-
-// sendDuring sends up to 25 requests per second to each site while action runs. Unless one has failed, it
-// continues until it has sent minRequests.
-func (l *cloudLab) sendDuring(minRequests int, action func()) (failures []error) {
-	for _, site := range l.sites {
-		l.waitFor(site)
-	}
-
-	var mu sync.Mutex
-	var sent int
-	acting, done := context.WithCancel(l.t.Context())
-	send := func(name string) (more bool) {
-		started := time.Now()
-		err := l.sites[name].get(l.t.Context(), client)
-		mu.Lock()
-		defer mu.Unlock()
-		sent++
-		if err != nil {
-			failures = append(failures, fmt.Errorf("%s: %s: %w", started.Format(time.StampMilli), name, err))
-		}
-		return acting.Err() == nil || sent < minRequests && len(failures) == 0
-	}
-
-	var running sync.WaitGroup
-	defer done()
-	for name := range l.sites {
-		running.Go(func() {
-			ticks := time.Tick(40 * time.Millisecond)
-			for send(name) {
-				<-ticks
-			}
-		})
-	}
-	action()
-	done()
-	running.Wait()
-
-	l.t.Logf("%d of %d requests failed", len(failures), sent)
-	return failures
-}
-
 func (l *cloudLab) uninstall() {
 	for _, tenant := range cloudTenants() {
 		l.runFor(tenant, "Delete the example")
@@ -433,38 +307,4 @@ func (l *cloudLab) uninstall() {
 	l.kubectl("wait --for=delete --timeout=1m namespace/fairlead-{system,hosts,proxies,local} namespace/prod-eu")
 	l.kubectl("delete -k config/crd --ignore-not-found --timeout=1m")
 	l.soon("the node is clean", l.checkHostIsClean)
-}
-
-// logStateIfFailed logs a summary, and writes the details to a file that outlives the test.
-func (l *cloudLab) logStateIfFailed(since time.Time) {
-	if !l.t.Failed() {
-		return
-	}
-	collect := func(h cluster.Host, script string) string {
-		out, err := shellWithin(cloudTimeout, h, l.variables+"exec 2>&1; set +e -x\n"+script+"\ntrue")
-		return fmt.Sprintf("===== %s (error: %v)\n%s\n", h.Name(), err, out)
-	}
-	l.t.Log(collect(client, `kubectl get pods,services,endpointslices,loadbalancers,addresses,proxies -A -o wide | grep -v ^kube-system
-		kubectl get loadbalancers,routes,addresspools,loadbalancerclasses -A \
-			-o jsonpath='{range .items[*]}{.metadata.name} {.status.conditions[?(@.status!="True")].message}{"\n"}{end}'`))
-
-	details := collect(client, `kubectl get loadbalancers,routes,addresses,addresspools,proxies -A -o yaml
-		kubectl -n fairlead-system get services,endpointslices -o yaml
-		nft list ruleset
-		for c in hub prod-eu; do
-			kubectl --context $c get services,ingresses,gateways,httproutes -o yaml
-			kubectl --context $c events -A | tail -n 60
-			for n in fairlead-system fairlead-hosts; do
-				kubectl --context $c -n $n logs -l '!none' --prefix --ignore-errors --tail=300 --since-time=`+since.Format(time.RFC3339)+`
-			done
-		done`)
-	for _, node := range l.Nodes {
-		details += collect(node, "ip -brief address; ip rule; ip -4 route show table all; ss -ltnp; nft list ruleset; iptables-save -c")
-	}
-
-	file, err := os.CreateTemp("", "fairlead-cloud-*.log")
-	kubetest.Must(l.t, err)
-	_, err = file.WriteString(details)
-	kubetest.Must(l.t, errors.Join(err, file.Close()))
-	l.t.Logf("objects, logs and rules are in %s", file.Name())
 }

@@ -56,6 +56,8 @@ type Cluster struct {
 	PodCIDR netip.Prefix
 	// PodCIDR6 is like PodCIDR for IPv6. It is set only in dual-stack clusters.
 	PodCIDR6 netip.Prefix
+	// NAT is the router of a cluster behind NAT, whose nodes and Pods no other cluster can reach.
+	NAT Host
 }
 
 // Run runs a command on a host and returns its standard output without surrounding white space.

@@ -26,6 +26,7 @@ func (p *Namespaces) AddRoutedHost(name string) (_ Host, disconnect func(), _ er
 	defer p.mu.Unlock()
 
 	h := &host{name: name, ip: netip.MustParseAddr("10.78.0.2"), port: "routed", ns: p.network.Namespace(name), env: p.client.env}
+	h.router = p.router
 	p.router.Link(h.port, h.ns, "eth0")
 	p.router.Address(h.port, "10.78.0.1/24")
 	p.router.Sysctl("ipv4/ip_forward", "1")
@@ -46,7 +47,7 @@ func (p *Namespaces) Connect(ctx context.Context, octet int) (netip.Addr, error)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	address := netip.AddrFrom4([4]byte{10, 77, 0, byte(octet)})
+	address := sharedAddress(octet)
 	port := fmt.Sprint("port", octet)
 	const script = `ip link add nodes0 up type veth peer name "$0" netns "$1"; ip address add "$2/24" dev nodes0`
 	out, err := exec.CommandContext(ctx, "sh", "-ec", script, port, p.router.Path(), address.String()).CombinedOutput()

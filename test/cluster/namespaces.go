@@ -102,6 +102,9 @@ type Options struct {
 	Families IPFamilies
 	// Release selects the Kubernetes version. It is an output directory of build.sh, relative to the repository.
 	Release string
+	// BehindNAT puts the nodes behind their own router, and implies IPv4Only. All such clusters have nodes
+	// in 192.168.0.0/24 and Pods in 10.244.0.0/16. The only way in is from the client to the API server.
+	BehindNAT bool
 }
 
 func (p *Namespaces) boot(ctx context.Context, name string, size, controlPlanes int, o Options) (*Cluster, string, error) {
@@ -111,8 +114,11 @@ func (p *Namespaces) boot(ctx context.Context, name string, size, controlPlanes 
 		return nil, "", err
 	}
 
+	if o.BehindNAT {
+		o.Families = IPv4Only
+	}
 	c := &Cluster{Name: name, Kubeconfig: filepath.Join(p.dir, name+".kubeconfig")}
-	nodes, err := p.addNodes(ctx, c, size, o.Families)
+	nodes, err := p.addNodes(ctx, c, size, o)
 	if err != nil {
 		return nil, "", err
 	}
@@ -162,21 +168,21 @@ func (p *Namespaces) boot(ctx context.Context, name string, size, controlPlanes 
 // PowerOff kills all processes of a node and disconnects it. Its disk is kept.
 func (p *Namespaces) PowerOff(node Host) error {
 	h := node.(*host)
-	p.router.Down(h.port)
+	h.router.Down(h.port)
 	return errors.Join(p.network.Err(), h.togglePower())
 }
 
 // Disconnect takes down the link of a host, whose processes keep running.
 func (p *Namespaces) Disconnect(h Host) (reconnect func()) {
-	port := h.(*host).port
-	p.router.Down(port)
-	return func() { p.router.Up(port) }
+	router, port := h.(*host).router, h.(*host).port
+	router.Down(port)
+	return func() { router.Up(port) }
 }
 
 // PowerOn starts a node after PowerOff.
 func (p *Namespaces) PowerOn(node Host) error {
 	h := node.(*host)
-	p.router.Up(h.port)
+	h.router.Up(h.port)
 	return errors.Join(p.network.Err(), h.togglePower())
 }
 
@@ -200,6 +206,13 @@ func (p *Namespaces) CreateWith(ctx context.Context, name string, size int, o Op
 	if err != nil {
 		return nil, err
 	}
+	if o.BehindNAT {
+		_, err := Run(ctx, p.client, "", "kubectl", "--kubeconfig", c.Kubeconfig, "config", "set-cluster", name,
+			"--server=https://"+netip.AddrPortFrom(c.NAT.IP(), 6443).String(), "--tls-server-name=kubernetes")
+		if err != nil {
+			return nil, err
+		}
+	}
 	for _, h := range nodes[1:] {
 		if _, err := Run(ctx, h, "", append(strings.Fields(join), "--skip-phases=preflight")...); err != nil {
 			return nil, err
@@ -212,34 +225,46 @@ func (p *Namespaces) CreateWith(ctx context.Context, name string, size int, o Op
 	return c, err
 }
 
-// addNodes sets up the network of a cluster, with routes between the Pods of all nodes.
-func (p *Namespaces) addNodes(ctx context.Context, c *Cluster, size int, families IPFamilies) ([]*host, error) {
+// addNodes sets up the network of a cluster, with routes between the Pods of all nodes in its subnet.
+func (p *Namespaces) addNodes(ctx context.Context, c *Cluster, size int, o Options) ([]*host, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.clusters++
 	if p.clusters > 9 || size < 1 || size > 9 {
 		return nil, fmt.Errorf("cluster %s: the segment holds 9 clusters of 1 to 9 nodes", c.Name)
 	}
-	c.PodCIDR = netip.MustParsePrefix(fmt.Sprintf("10.20%d.0.0/16", p.clusters))
-	if families != IPv4Only {
+
+	router, ip, pods := p.router, sharedAddress(10*p.clusters), fmt.Sprintf("10.20%d", p.clusters)
+	if o.BehindNAT {
+		nat, err := p.addNAT(ctx, c.Name+"-nat", 10*p.clusters)
+		if err != nil {
+			return nil, err
+		}
+		c.NAT = nat
+		router, ip, pods = nat.ns, netip.MustParseAddr("192.168.0.10"), "10.244"
+	}
+
+	c.PodCIDR = netip.MustParsePrefix(pods + ".0.0/16")
+	if o.Families != IPv4Only {
 		c.PodCIDR6 = netip.MustParsePrefix(fmt.Sprintf("fd00:20%d::/48", p.clusters))
 	}
-	if families == IPv6Only {
+	if o.Families == IPv6Only {
 		c.PodCIDR, c.PodCIDR6 = c.PodCIDR6, netip.Prefix{}
 	}
 
 	for i := 1; i <= size; i++ {
-		h := p.addHost(fmt.Sprintf("%s-%d", c.Name, i), 10*p.clusters+i)
-		h.podCIDR = fmt.Sprintf("10.20%d.%d.0/24", p.clusters, i)
+		ip = ip.Next()
+		h := p.attachHost(router, fmt.Sprintf("%s-%d", c.Name, i), ip)
+		h.podCIDR = fmt.Sprintf("%s.%d.0/24", pods, i)
 		h.ns.Sysctl("ipv4/ip_forward", "1")
 		h.ns.Sysctl("bridge/bridge-nf-call-iptables", "1")
-		if families != IPv4Only {
+		if o.Families != IPv4Only {
 			h.addIPv6()
 			h.podCIDR6 = fmt.Sprintf("fd00:20%d:0:%d::/64", p.clusters, i)
 			h.ns.Sysctl("ipv6/conf/all/forwarding", "1")
 			h.ns.Sysctl("bridge/bridge-nf-call-ip6tables", "1")
 		}
-		if families == IPv6Only {
+		if o.Families == IPv6Only {
 			if err := h.removeIPv4(ctx); err != nil {
 				return nil, err
 			}
@@ -254,14 +279,56 @@ func (p *Namespaces) addNodes(ctx context.Context, c *Cluster, size int, familie
 	return p.nodes[len(p.nodes)-size:], p.network.Err()
 }
 
+// addNAT adds a host that routes for a private subnet, and masquerades with random source ports.
+func (p *Namespaces) addNAT(ctx context.Context, name string, octet int) (*host, error) {
+	h := p.addHost(name, octet)
+	h.ns.Bridge("br0")
+	h.ns.Address("br0", "192.168.0.1/24")
+	h.ns.Sysctl("bridge/bridge-nf-call-iptables", "0")
+	h.ns.Sysctl("ipv4/ip_forward", "1")
+	if err := p.network.Err(); err != nil {
+		return nil, err
+	}
+
+	_, err := Run(ctx, h, `table ip router {
+		chain prerouting {
+			type nat hook prerouting priority dstnat
+			ip saddr 10.77.0.2 tcp dport 6443 dnat to 192.168.0.11
+		}
+		chain forward {
+			type filter hook forward priority filter
+			iifname eth0 ct state new ct status & dnat == 0 drop
+		}
+		chain input {
+			type filter hook input priority filter
+			iifname eth0 ct state new,invalid drop
+		}
+		chain postrouting {
+			type nat hook postrouting priority srcnat
+			oifname eth0 masquerade random
+		}
+	}
+	`, "nft", "-f", "-")
+	return h, err
+}
+
+func sharedAddress(octet int) netip.Addr {
+	return netip.AddrFrom4([4]byte{10, 77, 0, byte(octet)})
+}
+
 func (p *Namespaces) addHost(name string, octet int) *host {
-	h := &host{name: name, ip: netip.AddrFrom4([4]byte{10, 77, 0, byte(octet)}), ns: p.network.Namespace(name)}
+	return p.attachHost(p.router, name, sharedAddress(octet))
+}
+
+// attachHost adds a host to the bridge of a router, which has the first address of the /24.
+func (p *Namespaces) attachHost(router *netns.Namespace, name string, ip netip.Addr) *host {
+	h := &host{name: name, ip: ip, router: router, ns: p.network.Namespace(name)}
 	h.env = p.environment(filepath.Join(p.root, defaultRelease))
-	h.port = fmt.Sprint("port", octet)
-	p.router.Link(h.port, h.ns, "eth0")
-	p.router.AddToBridge("br0", h.port)
+	h.port = fmt.Sprint("port", ip.As4()[3])
+	router.Link(h.port, h.ns, "eth0")
+	router.AddToBridge("br0", h.port)
 	h.ns.Address("eth0", h.ip.String()+"/24")
-	h.ns.Route("0.0.0.0/0", "10.77.0.1")
+	h.ns.Route("0.0.0.0/0", netip.PrefixFrom(ip, 24).Masked().Addr().Next().String())
 	return h
 }
 
@@ -276,11 +343,12 @@ type host struct {
 	name, podCIDR string
 	// ip6 and podCIDR6 are set only on a dual-stack host.
 	ip6, podCIDR6 string
-	// port is the host's port on the bridge.
-	port string
-	ip   netip.Addr
-	ns   *netns.Namespace
-	env  []string
+	// port is the host's port on its router.
+	port   string
+	router *netns.Namespace
+	ip     netip.Addr
+	ns     *netns.Namespace
+	env    []string
 	// pid is the PID of the node's init process. It and the functions are set when the node starts.
 	pid               string
 	stop, togglePower func() error
@@ -302,6 +370,9 @@ func (h *host) removeIPv4(ctx context.Context) error {
 }
 
 func (h *host) routeToPods(node *host) {
+	if h.router != node.router {
+		return
+	}
 	if h.ip.Is4() == node.ip.Is4() {
 		h.ns.Route(node.podCIDR, node.ip.String())
 	}

@@ -1,6 +1,6 @@
 // Command shell starts empty clusters and opens a shell on the client host, for trying Fairlead by
-// hand. The arguments are NAME=NODES or NAME=NODES:PLUGIN, where PLUGIN is a cluster.CiliumMode.
-// Leaving the shell removes the clusters.
+// hand. The arguments are NAME=NODES[:PLUGIN|:nat], where PLUGIN is a cluster.CiliumMode, and
+// "nat" puts the cluster behind a router named NAME-nat. Leaving the shell removes the clusters.
 //
 // While the clusters exist, `bin/hosts/NAME COMMAND...` runs a command on a node or on the client.
 package main
@@ -43,18 +43,23 @@ func run(ctx context.Context) (err error) {
 	var kubeconfigs []string
 	for _, arg := range os.Args[1:] {
 		name, count, _ := strings.Cut(arg, "=")
+		count, behindNAT := strings.CutSuffix(count, ":nat")
 		count, plugin, hasPlugin := strings.Cut(count, ":")
 		nodes, err := strconv.Atoi(count)
 		if err != nil {
-			return fmt.Errorf("invalid argument %q: want NAME=NODES[:PLUGIN]", arg)
+			return fmt.Errorf("invalid argument %q: want NAME=NODES[:PLUGIN|:nat]", arg)
 		}
 		fmt.Printf("Creating cluster %s; its kubectl context has the same name.\n", name)
-		c, err := p.Create(ctx, name, nodes)
+		c, err := p.CreateWith(ctx, name, nodes, cluster.Options{BehindNAT: behindNAT})
 		if err != nil {
 			return err
 		}
 		kubeconfigs = append(kubeconfigs, c.Kubeconfig)
-		for _, h := range c.Nodes {
+		hosts := slices.Clone(c.Nodes)
+		if behindNAT {
+			hosts = append(hosts, c.NAT)
+		}
+		for _, h := range hosts {
 			if err := writeLauncher(ctx, h); err != nil {
 				return err
 			}

@@ -20,6 +20,7 @@ import (
 	"net/netip"
 	"os"
 	"os/signal"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -37,7 +38,8 @@ func main() {
 	}
 
 	var held sync.WaitGroup
-	if os.Args[1] == "serve" {
+	// In place of agnhost, a Pod's second container for UDP stays idle, because the first serves both protocols.
+	if os.Args[1] == "serve" && !slices.Contains(os.Args, "--http=false") {
 		go func() { log.Fatal(serveUDP()) }()
 		go func() { log.Fatal(serveHTTP(&held)) }()
 	}
