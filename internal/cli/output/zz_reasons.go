@@ -55,6 +55,8 @@ func reasonText(reason string) string {
 		return "Health checks pass, but connections fail through two proxies; allow clients from outside the cluster in the targets' NetworkPolicies and in firewalls."
 	case "ConnectionsFailing":
 		return "A sustained share of the clients' connections fails; check the network path of the client or target that the message names. Clients can cause this, so it is only a warning."
+	case "ConnectorUnreachable":
+		return "The tunnel works, but has only one connector; check the other fairlead-connector Pod in the tenant cluster."
 	case "DHCPFailed":
 		return "The proxies cannot get or renew a DHCP lease, and keep trying; see the message and the AddressPool's status.leases."
 	case "DataplaneUnavailable":
@@ -192,7 +194,7 @@ func reasonText(reason string) string {
 	case "NoTargets":
 		return "There is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector."
 	case "NodePortBypass":
-		return "A backend of a restricted Ingress or route has a node port, which checks neither authentication nor source ranges; use a ClusterIP Service with Pod targets, or admit only the proxies with a firewall rule."
+		return "A backend of a restricted Ingress or route has a node port, which checks neither authentication nor source ranges; use a ClusterIP Service with Pod targets or a tunnel, or admit only the proxies with a firewall rule."
 	case "NodesMissing":
 		return "Most Nodes disappeared, but the agent did not see them being deleted; check whether the cluster was restored from a backup. The missing Nodes remain targets for 24 hours."
 	case "NotAnnounced":
@@ -291,8 +293,18 @@ func reasonText(reason string) string {
 		return "A target passes its health check but refuses or drops connections; check the Pods, and that NetworkPolicies and firewalls allow the port that the message names."
 	case "TemplateNotFound":
 		return "The class's template does not exist; ask the hub administrator to create it in the fairlead-system namespace."
+	case "TunnelConnected":
+		return "The proxies reach both connectors of the Tenant."
+	case "TunnelDown":
+		return "A proxy reaches no connector of the cluster's tunnel; check the fairlead-connector Pods, and allow outbound UDP to the address that the message names."
+	case "TunnelKeysRejected":
+		return "The agent's tunnel keys are invalid, in use, or change too often; check the agent's logs. The previous keys stay valid."
+	case "TunnelUnavailable":
+		return "The hub cannot provide its end of the tunnel; ask the hub administrator to correct what the message names."
 	case "WaitingForAgent":
 		return "No agent has connected yet; start one with the Tenant's kubeconfig."
+	case "WaitingForConnectors":
+		return "The agent has published no tunnel keys; check its logs, and that the cluster was joined with --tunnel."
 	case "WaitingForProvider":
 		return "The provider has not reported status for the current spec yet; wait, or check the provider's controller."
 	case "WaitingForProxies":

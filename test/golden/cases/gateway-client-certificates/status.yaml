@@ -73,7 +73,7 @@ status:
     - ResolvedRefs=True (ResolvedRefs)
     - fairlead.dev/Programmed=True (Programmed) Hosts that reach the Nodes can bypass
       authentication and source ranges through a node port of Service shop/web; use
-      a ClusterIP Service with the annotation fairlead.dev/target-type set to Pod,
+      a ClusterIP Service with fairlead.dev/target-type=Pod or with join --tunnel,
       or admit only the proxies with a firewall rule.
     controllerName: fairlead.dev/gateway
     parentRef:
@@ -86,9 +86,9 @@ event:
     name: web
     namespace: shop
     uid: uid-8
-  Name: web-shfzc3vzxk
+  Name: web-ufas2hwyji
   Note: Hosts that reach the Nodes can bypass authentication and source ranges through
-    a node port of Service shop/web; use a ClusterIP Service with the annotation fairlead.dev/target-type
-    set to Pod, or admit only the proxies with a firewall rule.
+    a node port of Service shop/web; use a ClusterIP Service with fairlead.dev/target-type=Pod
+    or with join --tunnel, or admit only the proxies with a firewall rule.
   Reason: NodePortBypass
   Warning: true

@@ -30,7 +30,7 @@ status:
     - ResolvedRefs=True (ResolvedRefs)
     - fairlead.dev/Programmed=True (Programmed) Hosts that reach the Nodes can bypass
       authentication and source ranges through a node port of Service shop/web; use
-      a ClusterIP Service with the annotation fairlead.dev/target-type set to Pod,
+      a ClusterIP Service with fairlead.dev/target-type=Pod or with join --tunnel,
       or admit only the proxies with a firewall rule.
     - 'PartiallyInvalid=True (UnsupportedValue) Dropped Rule spec.rules[1]: the RoutePolicy
       shop/admin is invalid: the Secret shop/missing does not exist; create it, or
@@ -106,9 +106,9 @@ event:
     name: web
     namespace: shop
     uid: uid-4
-  Name: web-fjdppg2nnq
+  Name: web-5v7jgwieki
   Note: Hosts that reach the Nodes can bypass authentication and source ranges through
-    a node port of Service shop/web; use a ClusterIP Service with the annotation fairlead.dev/target-type
-    set to Pod, or admit only the proxies with a firewall rule.
+    a node port of Service shop/web; use a ClusterIP Service with fairlead.dev/target-type=Pod
+    or with join --tunnel, or admit only the proxies with a firewall rule.
   Reason: NodePortBypass
   Warning: true

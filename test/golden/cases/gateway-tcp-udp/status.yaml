@@ -61,7 +61,7 @@ status:
       it, or correct the reference.
     - fairlead.dev/Programmed=True (Programmed) Hosts that reach the Nodes can bypass
       authentication and source ranges through a node port of Service shop/dns; use
-      a ClusterIP Service with the annotation fairlead.dev/target-type set to Pod,
+      a ClusterIP Service with fairlead.dev/target-type=Pod or with join --tunnel,
       or admit only the proxies with a firewall rule.
     controllerName: fairlead.dev/gateway
     parentRef:
@@ -89,7 +89,7 @@ status:
     - ResolvedRefs=True (ResolvedRefs)
     - fairlead.dev/Programmed=True (Programmed) Hosts that reach the Nodes can bypass
       authentication and source ranges through a node port of Service shop/dns; use
-      a ClusterIP Service with the annotation fairlead.dev/target-type set to Pod,
+      a ClusterIP Service with fairlead.dev/target-type=Pod or with join --tunnel,
       or admit only the proxies with a firewall rule.
     controllerName: fairlead.dev/gateway
     parentRef:
@@ -117,10 +117,10 @@ event:
     name: dns
     namespace: shop
     uid: uid-7
-  Name: dns-4cbvjrkqfz
+  Name: dns-m3p3w7hicm
   Note: Hosts that reach the Nodes can bypass authentication and source ranges through
-    a node port of Service shop/dns; use a ClusterIP Service with the annotation fairlead.dev/target-type
-    set to Pod, or admit only the proxies with a firewall rule.
+    a node port of Service shop/dns; use a ClusterIP Service with fairlead.dev/target-type=Pod
+    or with join --tunnel, or admit only the proxies with a firewall rule.
   Reason: NodePortBypass
   Warning: true
 ---
@@ -131,9 +131,9 @@ event:
     name: older
     namespace: shop
     uid: uid-5
-  Name: older-ydvap24t5w
+  Name: older-tl4outilyc
   Note: Hosts that reach the Nodes can bypass authentication and source ranges through
-    a node port of Service shop/dns; use a ClusterIP Service with the annotation fairlead.dev/target-type
-    set to Pod, or admit only the proxies with a firewall rule.
+    a node port of Service shop/dns; use a ClusterIP Service with fairlead.dev/target-type=Pod
+    or with join --tunnel, or admit only the proxies with a firewall rule.
   Reason: NodePortBypass
   Warning: true

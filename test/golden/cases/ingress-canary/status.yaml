@@ -1,7 +1,7 @@
 events:
 - Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
   source ranges through a node port of Service api, web; use a ClusterIP Service with
-  the annotation fairlead.dev/target-type set to Pod, or admit only the proxies with
+  fairlead.dev/target-type=Pod or with join --tunnel, or admit only the proxies with
   a firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for shop.example.com
 object: Ingress shop/all-splits
@@ -12,9 +12,8 @@ status:
 ---
 events:
 - Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
-  source ranges through a node port of Service api; use a ClusterIP Service with the
-  annotation fairlead.dev/target-type set to Pod, or admit only the proxies with a
-  firewall rule
+  source ranges through a node port of Service api; use a ClusterIP Service with fairlead.dev/target-type=Pod
+  or with join --tunnel, or admit only the proxies with a firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for shop.example.com
 object: Ingress shop/header-pattern
 status:
@@ -26,9 +25,8 @@ events:
 - Warning (NoMainIngress) The path shop.example.com/unknown is ignored because the
   main Ingress shop does not have it; add it there
 - Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
-  source ranges through a node port of Service api; use a ClusterIP Service with the
-  annotation fairlead.dev/target-type set to Pod, or admit only the proxies with a
-  firewall rule
+  source ranges through a node port of Service api; use a ClusterIP Service with fairlead.dev/target-type=Pod
+  or with join --tunnel, or admit only the proxies with a firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for shop.example.com
 object: Ingress shop/header-value
 status:
@@ -55,9 +53,8 @@ status:
 ---
 events:
 - Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
-  source ranges through a node port of Service web; use a ClusterIP Service with the
-  annotation fairlead.dev/target-type set to Pod, or admit only the proxies with a
-  firewall rule
+  source ranges through a node port of Service web; use a ClusterIP Service with fairlead.dev/target-type=Pod
+  or with join --tunnel, or admit only the proxies with a firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for shop.example.com
 object: Ingress shop/shop
 status:

@@ -12,9 +12,8 @@ events:
   to a valid TLS Secret, or ask the hub administrator to add the name to the Tenant's
   spec.hostnames
 - Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
-  source ranges through a node port of Service web; use a ClusterIP Service with the
-  annotation fairlead.dev/target-type set to Pod, or admit only the proxies with a
-  firewall rule
+  source ranges through a node port of Service web; use a ClusterIP Service with fairlead.dev/target-type=Pod
+  or with join --tunnel, or admit only the proxies with a firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for wiki.example.com
 object: Ingress shop/wiki
 status:

@@ -4,9 +4,8 @@ events:
   and its path "/admin(?!/health)" is not a valid regular expression; use RE2 syntax,
   which has no lookahead or backreferences
 - Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
-  source ranges through a node port of Service web; use a ClusterIP Service with the
-  annotation fairlead.dev/target-type set to Pod, or admit only the proxies with a
-  firewall rule
+  source ranges through a node port of Service web; use a ClusterIP Service with fairlead.dev/target-type=Pod
+  or with join --tunnel, or admit only the proxies with a firewall rule
 object: Ingress shop/allow-list
 status:
   loadBalancer: {}
