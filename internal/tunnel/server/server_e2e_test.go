@@ -24,6 +24,7 @@ import (
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/connector"
 	"fairlead.dev/fairlead/internal/tunnel/server"
+	"fairlead.dev/fairlead/test/framework/netns"
 )
 
 const echoPort, resetPort, closedPort, timeout = 80, 81, 82, time.Minute
@@ -296,5 +297,37 @@ func TestBareSYNsDoNotPileUp(t *testing.T) {
 			l.Errorf("the target has %d connections", open)
 		}
 		l.await("the handshakes to expire", func() bool { return l.open.Load() == 1 })
+	})
+}
+
+func TestOnlyLoadBalancersAreForwarded(t *testing.T) {
+	inLab(t, func(l *lab) {
+		network := netns.New()
+		defer network.Close()
+		client := network.Namespace("client")
+		l.shell("ip link add lan type veth peer eth0 netns " + client.Path())
+		l.shell("ip address add 10.1.0.1/24 dev lan && ip link set lan up && echo 1 >/proc/sys/net/ipv4/ip_forward")
+		client.Up("eth0")
+		client.Address("eth0", "10.1.0.2/24")
+		client.Route("0.0.0.0/0", "10.1.0.1")
+		l.must(network.Err())
+		l.shell(`nft 'table ip lb { chain prerouting { type nat hook prerouting priority -102;
+			ip daddr 10.2.0.1 ct mark set 0x1b000001; ip daddr 10.2.0.0/24 dnat to 240.1.0.2; }; }'`)
+
+		for _, address := range []string{"10.2.0.2:80", "240.1.0.2:80", "240.0.0.2:80"} {
+			if _, err := client.Dial(l.Context(), net.Dialer{Timeout: 300 * time.Millisecond}, "tcp", address); err == nil {
+				l.Errorf("a neighbor reached %s", address)
+			}
+		}
+		for lane := range tunnel.Lanes {
+			for protocol, size := range map[string]int{"tcp": 1 << 20, "udp": 1400} {
+				c, err := client.Dial(l.Context(), net.Dialer{Timeout: timeout}, protocol, "10.2.0.1:80")
+				l.must(err)
+				l.must(c.SetDeadline(time.Now().Add(timeout)))
+				l.echo(c, size)
+				l.must(c.Close())
+			}
+			l.connectors[lane].Drain(l.Context())
+		}
 	})
 }
