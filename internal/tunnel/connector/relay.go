@@ -76,8 +76,12 @@ func (r *relay) run() {
 	}
 
 	// The connection counts toward the limits, and delays a drain, until the client has all data.
-	for !r.finished() {
-		<-r.writable
+	// The stack does not signal every way in which it can end.
+	for delay := 100 * time.Millisecond; !r.finished(); delay = min(2*delay, repayAfter) {
+		select {
+		case <-r.writable:
+		case <-time.After(delay):
+		}
 	}
 }
 

@@ -79,7 +79,7 @@ func newRules(name string) *rules {
 
 // chains refers to the device by name, so that the rules can precede it.
 func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
-	const laneBit, loopbackIndex, icmpHeaderLen = 0x8000, 1, 8
+	const laneBit, loopbackIndex = 0x8000, 1
 	name := make([]byte, unix.IFNAMSIZ)
 	copy(name, r.table.Name)
 	entering, leaving := nft.InputName().Is(name...), nft.OutputName().Is(name...)
@@ -133,10 +133,9 @@ func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
 		removeLane.Add(f.Match(), f.Destination().Is(second...), f.SetSource(f.Source().Masked(withoutLane...)), nft.Accept())
 
 		// An ICMP error must not refer to another tenant's connection.
-		quoted := nft.TransportHeader(icmpHeaderLen+f.DestinationOffset, f.AddressLen)
 		replies.Add(f.Match(), nft.IsProtocol(f.ICMP), nft.TransportHeader(0, 2).Is(f.portUnreachable...),
 			nft.HasState(nft.StateRelated), nft.IsReply(),
-			nft.Key(f.blockOf(f.Source()), f.blockOf(quoted)).In(f.sameBlock), nft.Accept())
+			nft.Key(f.blockOf(f.Source()), f.blockOf(f.ReplySource())).In(f.sameBlock), nft.Accept())
 
 		choose.Add(f.Match(), f.blockOf(f.Destination()).In(f.secondLane), f.SNAT(nft.Constant(second...)))
 		choose.Add(f.Match(), f.SNAT(nft.Constant(first...)))

@@ -258,6 +258,7 @@ func TestConnectionSurvivesKeyChangesAndRestart(t *testing.T) {
 
 func TestServerRepairsAndRemovesHostState(t *testing.T) {
 	inLab(t, func(l *lab) {
+		l.shell("nft list ruleset | unshare -n nft -f -") // Administrators save and restore rulesets.
 		for _, damage := range []string{
 			"nft flush ruleset",
 			"ip link set fairlead-tunnel down",
@@ -324,6 +325,10 @@ func TestOnlyLoadBalancersAreForwarded(t *testing.T) {
 				c, err := client.Dial(l.Context(), net.Dialer{Timeout: timeout}, protocol, "10.2.0.1:80")
 				l.must(err)
 				l.must(c.SetDeadline(time.Now().Add(timeout)))
+				if protocol == "udp" { // The first datagram can be lost to path MTU discovery.
+					_, _ = c.Write(make([]byte, size))
+					_, _ = c.Read(make([]byte, size))
+				}
 				l.echo(c, size)
 				l.must(c.Close())
 			}

@@ -129,12 +129,14 @@ func conntrack(key expr.CtKey, length uint32) Field {
 func ConntrackMark() Field { return conntrack(expr.CtKeyMARK, 4) }
 
 // original is a field of the connection's original direction.
-func original(key, length uint32) Field {
+func original(key, length uint32) Field { return tupleField(directionOriginal, key, length) }
+
+func tupleField(direction uint8, key, length uint32) Field {
 	return Field{length, func(register uint32) Rule {
 		var a nl.Attrs
 		a.U32(unix.NFTA_CT_KEY, key)
 		a.U32(unix.NFTA_CT_DREG, register)
-		a.U8(unix.NFTA_CT_DIRECTION, directionOriginal)
+		a.U8(unix.NFTA_CT_DIRECTION, direction)
 		return Rule{rawExpr{name: "ct", attrs: a}}
 	}}
 }

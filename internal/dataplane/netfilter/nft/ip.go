@@ -63,12 +63,17 @@ func (ip IP) OriginalDestination() Field {
 }
 
 // OriginalSource is the address of the client.
-func (ip IP) OriginalSource() Field {
+func (ip IP) OriginalSource() Field { return ip.tupleSource(directionOriginal) }
+
+// ReplySource is the connection's destination after DNAT.
+func (ip IP) ReplySource() Field { return ip.tupleSource(directionReply) }
+
+func (ip IP) tupleSource(direction uint8) Field {
 	const keyIPv4, keyIPv6 = 19, 21 // NFT_CT_SRC_IP and NFT_CT_SRC_IP6
 	if ip.Is4() {
-		return original(keyIPv4, ip.AddressLen)
+		return tupleField(direction, keyIPv4, ip.AddressLen)
 	}
-	return original(keyIPv6, ip.AddressLen)
+	return tupleField(direction, keyIPv6, ip.AddressLen)
 }
 
 // SourceIn matches the packets of this IP family whose source is in a set of an inet table.
@@ -120,7 +125,7 @@ func (ip IP) setAddress(offset uint32, address Field) Rule {
 	return address.then(write)
 }
 
-// ClearDontFragment lets routers fragment an IPv4 packet.
+// ClearDontFragment lets routers fragment an IPv4 packet. Some kernels, such as 7.3, end the rule instead.
 func ClearDontFragment() Rule {
 	const flagsOffset = 6
 	word := NetworkHeader(flagsOffset, 2).Masked(0xbf, 0xff)
