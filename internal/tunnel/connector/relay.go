@@ -82,6 +82,10 @@ func (r *relay) run() {
 		case <-r.writable:
 		case <-time.After(delay):
 		}
+		// The stack can end up waiting for a FIN that it already has. All data is acknowledged by then.
+		if r.state() == tcp.StateFinWait2 {
+			r.client.Abort()
+		}
 	}
 }
 
