@@ -98,7 +98,7 @@ func Closed(rule *v1alpha1.RouteRule) v1alpha1.RouteRule {
 func IsOutage(reason string, backends []v1alpha1.RouteBackend) bool {
 	switch reason {
 	case clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonRequestsRefused,
-		clusterv1.ReasonNotAnnounced, clusterv1.ReasonAllClientsBlocked:
+		clusterv1.ReasonNotAnnounced, clusterv1.ReasonAllClientsBlocked, clusterv1.ReasonTunnelDown:
 		return true
 	case clusterv1.ReasonNoTargets: // One of several backends may be scaled to zero on purpose.
 		hasOtherTargets := func(b v1alpha1.RouteBackend) bool { return !maps.Equal(b.Selector, backends[0].Selector) }

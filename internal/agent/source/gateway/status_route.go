@@ -127,7 +127,7 @@ func (b *binding) isOutage(warning *diag.Problem) bool {
 	// The LoadBalancer of a TCPRoute or UDPRoute does not say which of its ports has failing targets.
 	sharesCondition := len(b.hosts) == 0 && len(b.gateway.current.Spec.Ports) > len(b.listeners())
 	if sharesCondition {
-		return warning.Reason == clusterv1.ReasonNotAnnounced
+		return warning.Reason == clusterv1.ReasonNotAnnounced || warning.Reason == clusterv1.ReasonTunnelDown
 	}
 	if len(b.hosts) == 0 && warning.Reason != clusterv1.ReasonNoTargets {
 		return clusterv1.IsTrafficFailure(warning.Reason)
