@@ -62,7 +62,7 @@ groups:
       summary: The agent of tenant {{ $labels.tenant }} has sent no heartbeat for {{ $value | humanizeDuration }}
       description: Existing load balancers keep working, but changes in the cluster do not reach the hub. Check the agent's logs and its connection to the hub. If the cluster no longer exists, delete the Tenant.
   - alert: FairleadTunnelDisconnected
-    # A Tenant without a tunnel has no series.
+    # A Tenant that is suspended or lacks a tunnel has no series.
     expr: max by (tenant) (fairlead_tenant_tunnel_connected) == 0
     for: 2m
     annotations:

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"regexp"
 	"slices"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -117,8 +118,8 @@ func UsesTunnel(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) bool {
 
 // TunnelFailure returns a problem if the targets of a LoadBalancer or Route depend on a tunnel that is not
 // known to work. A cluster that is switching to a tunnel does not depend on it yet. tenant may be nil.
-func TunnelFailure(tenant *v1alpha1.Tenant, groups iter.Seq[*v1alpha1.TargetGroup]) *diag.Problem {
-	if tenant == nil {
+func TunnelFailure(tenant *v1alpha1.Tenant, class string, groups iter.Seq[*v1alpha1.TargetGroup]) *diag.Problem {
+	if tenant == nil || slices.Contains(tenant.Status.TunnelConnectedClasses, class) {
 		return nil
 	}
 	c := meta.FindStatusCondition(tenant.Status.Conditions, v1alpha1.ConditionTunnelConnected)
@@ -134,10 +135,15 @@ func TunnelFailure(tenant *v1alpha1.Tenant, groups iter.Seq[*v1alpha1.TargetGrou
 		}
 		routed = routed || CountUsableTargets(g, tenant, Admission{}) > 0
 	}
-	if routed {
+	if routed || !tenant.Spec.Tunnel {
 		return nil
 	}
 	return problem
+}
+
+// TunnelDrainTimeout returns how long proxies keep the connections of l to an alias that was removed.
+func TunnelDrainTimeout(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) time.Duration {
+	return cmp.Or(capDrain(DrainTimeout(l, class), maxDrainTimeout(tenant)), maxDuration)
 }
 
 // aliasPattern matches the text that can be an alias in either form.

@@ -86,6 +86,7 @@ func TestTunnelConformance(t *testing.T) {
 		kubetest.Must(l.t, err)
 	})
 	l.step("switches back", func(l *tunnelLab) {
+		l.on(client, l.variables+`kubectl --context hub patch tenant $TENANT --type merge -p '{"spec": {"maxDrainTimeout": "10s"}}'`)
 		l.switchPath(func() { l.run("Switch between the paths") }, routedPath)
 	})
 }

@@ -64,6 +64,7 @@ func testTunnelStatus(h *hub) {
 
 	h.update(tenant, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Tunnel = false })
 	h.Delete(h.t, group)
+	h.Delete(h.t, lease) // A tunnel without connectors has nothing to drain.
 	poll.Eventually(h.t, waitTimeout, "the entry to be deleted", func(ctx context.Context) error {
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(entry), entry); err != nil {
 			return client.IgnoreNotFound(err)

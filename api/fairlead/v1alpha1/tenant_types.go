@@ -292,9 +292,15 @@ type TenantStatus struct {
 	// +kubebuilder:validation:items:MaxLength=45
 	// +listType=atomic
 	HubControlPlaneAddresses []string `json:"hubControlPlaneAddresses,omitempty"`
-	// tunnel is set while spec.tunnel is true, and afterwards until no target uses the tunnel.
+	// tunnel is set while spec.tunnel is true, and afterwards until its connections have drained.
 	// +optional
 	Tunnel *TenantTunnel `json:"tunnel,omitempty"`
+	// tunnelConnectedClasses lists the classes in use whose live proxies all reach a connector.
+	// +optional
+	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:items:MaxLength=253
+	// +listType=atomic
+	TunnelConnectedClasses []string `json:"tunnelConnectedClasses,omitempty"`
 	// hubEpoch is a counter that increases when proxies detect that the hub was restored or replaced.
 	// +optional
 	// +kubebuilder:validation:Minimum=0

@@ -41,12 +41,14 @@ var DelegationsChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) b
 	return policy.DelegationsChanged(before, after)
 }}
 
-// ContentOrTunnelChanged is like ContentChanged for Tenants, and also accepts changes of TunnelConnected.
+// ContentOrTunnelChanged is like ContentChanged for Tenants, and also accepts changes of the tunnel's state.
 var ContentOrTunnelChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	connected := func(o client.Object) *metav1.Condition {
 		return meta.FindStatusCondition(o.(*v1alpha1.Tenant).Status.Conditions, v1alpha1.ConditionTunnelConnected)
 	}
-	return ContentChanged.Update(e) || !reflect.DeepEqual(connected(e.ObjectOld), connected(e.ObjectNew))
+	classes := func(o client.Object) []string { return o.(*v1alpha1.Tenant).Status.TunnelConnectedClasses }
+	return ContentChanged.Update(e) || !reflect.DeepEqual(connected(e.ObjectOld), connected(e.ObjectNew)) ||
+		!reflect.DeepEqual(classes(e.ObjectOld), classes(e.ObjectNew))
 }}
 
 // LabelsChanged ignores updates unless the object's labels changed or the object was recreated.

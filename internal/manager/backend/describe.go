@@ -215,8 +215,9 @@ func degraded(req *Request, b Status) (reason, message string) {
 
 // trafficFailure returns why connections to a programmed LoadBalancer fail, or nil.
 func trafficFailure(req *Request, b Status) *diag.Problem {
-	if problem := translate.TunnelFailure(req.Tenant, policy.Items(req.Groups)); problem != nil && translate.HasTargets(req.LoadBalancer) {
-		return problem
+	down := translate.TunnelFailure(req.Tenant, req.LoadBalancer.Spec.ClassName, policy.Items(req.Groups))
+	if down != nil && translate.HasTargets(req.LoadBalancer) {
+		return down
 	}
 
 	switch forService := translate.ForService(req.LoadBalancer); {

@@ -43,7 +43,7 @@ func observe(all []metav1.Condition, served string, generation int64) (o observa
 // health returns why an accepted member cannot get traffic, or nil. current holds the TargetGroups in
 // the system namespace.
 func (m *member) health(current []*v1alpha1.TargetGroup) *diag.Problem {
-	if down := translate.TunnelFailure(m.from.tenant, slices.Values(m.groups)); down != nil {
+	if down := translate.TunnelFailure(m.from.tenant, m.service.Spec.ClassName, slices.Values(m.groups)); down != nil {
 		return diag.Problemf(down.Reason, "Tenant %s: %s", m.Tenant, down.Message)
 	}
 

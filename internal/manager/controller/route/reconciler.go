@@ -373,8 +373,12 @@ func (in *inputs) selectedGroups(yield func(*v1alpha1.TargetGroup) bool) {
 
 // degradation returns what does not work in a programmed Route, or nil.
 func (in *inputs) degradation() *diag.Problem {
-	if problem := translate.TunnelFailure(in.tenant, in.selectedGroups); problem != nil && len(in.route.Spec.Backends) > 0 {
-		return problem
+	class := in.route.Spec.ClassName
+	if in.class != nil {
+		class = in.class.Name
+	}
+	if down := translate.TunnelFailure(in.tenant, class, in.selectedGroups); down != nil && len(in.route.Spec.Backends) > 0 {
+		return down
 	}
 
 	var all []diag.Problem

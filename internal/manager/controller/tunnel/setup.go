@@ -67,7 +67,7 @@ func (c Controllers) SetupWithManager(m *setup.Manager) error {
 func NewMetric() *prometheus.GaugeVec {
 	return prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "fairlead_tenant_tunnel_connected",
-		Help: "1 if the Tenant's condition TunnelConnected is true, and otherwise 0. Only Tenants with a tunnel have it.",
+		Help: "1 if the Tenant's condition TunnelConnected is true, and otherwise 0. Absent if it is suspended or has no tunnel.",
 	}, []string{"tenant"})
 }
 

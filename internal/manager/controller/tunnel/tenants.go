@@ -40,6 +40,10 @@ const (
 	reportGrace = 30 * time.Second
 	// recheckInterval applies while a tunnel is in a transitional state. A check reads only the cache.
 	recheckInterval = 2 * time.Second
+	// drainMargin lets the proxies apply the removal of the last alias, which starts their drain timeouts.
+	drainMargin = 10 * time.Second
+	// maxClasses is the limit of status.tunnelConnectedClasses.
+	maxClasses = 64
 )
 
 // tenantReconciler writes status.tunnel and TunnelConnected. It must have only one worker.
@@ -70,6 +74,10 @@ type tenantState struct {
 	version ack.Version
 	// unknownSince is zero while the proxies' reports are complete.
 	unknownSince time.Time
+	// classUnknownSince is the same for each class.
+	classUnknownSince map[string]time.Time
+	// unusedSince is zero while the tunnel is wanted or has targets. A new leader starts again.
+	unusedSince time.Time
 }
 
 // proxyState holds the properties of a proxy that affect all tunnels.
@@ -121,7 +129,7 @@ func (r *tenantReconciler) Reconcile(ctx context.Context, req reconcile.Request)
 	}
 	state := r.stateOf(t)
 
-	needed, err := r.needsTunnel(ctx, t)
+	needed, err := r.needsTunnel(ctx, t, state)
 	if err != nil {
 		return reconcile.Result{}, err
 	}
@@ -200,20 +208,47 @@ func (r *tenantReconciler) forget(name string) {
 	}
 }
 
-func (r *tenantReconciler) needsTunnel(ctx context.Context, t *v1alpha1.Tenant) (bool, error) {
+func (r *tenantReconciler) needsTunnel(ctx context.Context, t *v1alpha1.Tenant, state *tenantState) (bool, error) {
 	if t.Spec.Tunnel || !t.InEffect() {
+		state.unusedSince = time.Time{}
 		return t.InEffect(), nil
 	}
-	groups := &v1alpha1.TargetGroupList{}
-	if err := r.client.List(ctx, groups, client.InNamespace(t.NamespaceName()), client.UnsafeDisableDeepCopy); err != nil {
-		return false, fmt.Errorf("listing TargetGroups: %w", err)
+	groups, balancers := &v1alpha1.TargetGroupList{}, &clusterv1.LoadBalancerList{}
+	pools, poolsErr := r.poolsOf(ctx, t)
+	if err := errors.Join(poolsErr,
+		r.client.List(ctx, groups, client.InNamespace(t.NamespaceName()), client.UnsafeDisableDeepCopy),
+		r.client.List(ctx, balancers, client.InNamespace(t.NamespaceName()), client.UnsafeDisableDeepCopy),
+	); err != nil {
+		return false, fmt.Errorf("finding the users of the tunnel: %w", err)
 	}
-	return slices.ContainsFunc(groups.Items, func(g v1alpha1.TargetGroup) bool { return translate.UsesTunnel(&g, t) }), nil
+
+	if slices.ContainsFunc(groups.Items, func(g v1alpha1.TargetGroup) bool { return translate.UsesTunnel(&g, t) }) {
+		state.unusedSince = time.Time{}
+		return true, nil
+	}
+	return state.isDraining(t, pools, balancers.Items, time.Now()), nil
+}
+
+// isDraining reports whether a tunnel without targets may still carry connections. Proxies do not report
+// those of removed targets, so it waits for the longest drain timeout.
+func (s *tenantState) isDraining(t *v1alpha1.Tenant, pools []poolView, balancers []clusterv1.LoadBalancer, now time.Time) bool {
+	if s.unusedSince.IsZero() {
+		s.unusedSince = now
+	}
+
+	var longest time.Duration
+	for _, pool := range pools {
+		longest = max(longest, translate.TunnelDrainTimeout(&clusterv1.LoadBalancer{}, pool.class, t)) // For Routes.
+		for l := range policy.Items(balancers) {
+			longest = max(longest, translate.TunnelDrainTimeout(l, pool.class, t))
+		}
+	}
+	return len(connectorsOf(t)) > 0 && now.Sub(s.unusedSince) < longest+drainMargin
 }
 
 func (r *tenantReconciler) remove(ctx context.Context, t *v1alpha1.Tenant) error {
 	next := t.DeepCopy()
-	next.Status.Tunnel = nil
+	next.Status.Tunnel, next.Status.TunnelConnectedClasses = nil, nil
 	meta.RemoveStatusCondition(&next.Status.Conditions, v1alpha1.ConditionTunnelConnected)
 	if _, err := kube.PatchStatusWithLock(ctx, r.client, t, next); err != nil {
 		return err
@@ -227,7 +262,7 @@ func (r *tenantReconciler) update(ctx context.Context, t *v1alpha1.Tenant, state
 	old := t.Status.Tunnel
 	block, ok := r.registry.allocate(t, time.Now())
 	if !ok {
-		t.Status.Tunnel = nil
+		t.Status.Tunnel, t.Status.TunnelConnectedClasses = nil, nil
 		return down(v1alpha1.ReasonTunnelUnavailable,
 			"%s has no free block of aliases. Ask the hub administrator to widen --tunnel-alias-range.", r.AliasRange), nil
 	}
@@ -248,6 +283,7 @@ func (r *tenantReconciler) update(ctx context.Context, t *v1alpha1.Tenant, state
 	if !equality.Semantic.DeepEqual(old, t.Status.Tunnel) {
 		version = notWritten
 	}
+	t.Status.TunnelConnectedClasses = state.connectedClasses(t, version, pools, time.Now())
 	condition := evaluate(t, version, pools)
 	if rejection != "" {
 		condition.Reason = v1alpha1.ReasonTunnelKeysRejected
@@ -301,13 +337,36 @@ func (s *tenantState) withGrace(old *metav1.Condition, observed metav1.Condition
 	return observed
 }
 
+// connectedClasses returns the classes for which the tunnel works. Each has its own reportGrace.
+func (s *tenantState) connectedClasses(t *v1alpha1.Tenant, version ack.Version, pools []poolView, now time.Time) []string {
+	var names []string
+	unknownSince := map[string]time.Time{}
+	for _, pool := range pools {
+		name, status := pool.class.Name, evaluate(t, version, []poolView{pool}).Status
+		connected := status == metav1.ConditionTrue
+		if status == metav1.ConditionUnknown {
+			unknownSince[name] = cmp.Or(s.classUnknownSince[name], now)
+			connected = slices.Contains(t.Status.TunnelConnectedClasses, name) && now.Sub(unknownSince[name]) < reportGrace
+		}
+		if connected && len(names) < maxClasses {
+			names = append(names, name)
+		}
+	}
+	s.classUnknownSince = unknownSince
+	return names
+}
+
 // report updates the metric, and emits an event if c differs from the condition of old.
 func (r *tenantReconciler) report(old *v1alpha1.Tenant, c metav1.Condition) {
 	value := 0.0
 	if c.Status == metav1.ConditionTrue {
 		value = 1
 	}
-	r.connected.WithLabelValues(old.Name).Set(value)
+	if old.Spec.Suspend {
+		r.connected.DeleteLabelValues(old.Name)
+	} else {
+		r.connected.WithLabelValues(old.Name).Set(value)
+	}
 
 	switch before := connectedCondition(old); {
 	case c.Status == metav1.ConditionUnknown, before != nil && before.Reason == c.Reason:

@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/internal/tunnel"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -175,5 +176,65 @@ func TestConnectorsDialProxyHostsDirectly(t *testing.T) {
 	p := newPlan(in)
 	if got := p.classes["edge"].Proxies[1].Endpoint; got != "10.0.0.2:7981" || len(p.entries) > 0 {
 		t.Errorf("got endpoint %q and %d entries", got, len(p.entries))
+	}
+}
+
+func TestUnusedTunnelStaysForLongestDrain(t *testing.T) {
+	tenant, pools := testTenant("a", "", testConnectors(1)...), []poolView{{class: &v1alpha1.LoadBalancerClass{}}}
+	for timeout, want := range map[time.Duration]time.Duration{
+		time.Second:      5 * time.Minute,
+		20 * time.Minute: 20 * time.Minute,
+		0:                time.Hour,
+	} {
+		balancers := []clusterv1.LoadBalancer{{Spec: clusterv1.LoadBalancerSpec{DrainTimeout: &metav1.Duration{Duration: timeout}}}}
+		state, start := newTenantState(tenant), time.Now()
+		for _, elapsed := range []time.Duration{0, want, want + drainMargin} {
+			if got := state.isDraining(tenant, pools, balancers, start.Add(elapsed)); got != (elapsed <= want) {
+				t.Errorf("drain timeout %s: draining is %t after %s", timeout, got, elapsed)
+			}
+		}
+	}
+}
+
+func TestFailureAffectsOnlyItsPool(t *testing.T) {
+	pool := func(name string, unreachable ...int32) poolView {
+		class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: name, ResourceVersion: "5"}}
+		class.Status.Tunnel = &v1alpha1.ClassTunnel{
+			Proxies: []v1alpha1.TunnelPeer{{Name: name, Keys: &v1alpha1.TunnelKeys{}, Endpoint: "192.0.2.1:7981"}},
+		}
+		return poolView{class: class, proxies: []*ack.Proxy{{
+			Name: name, Live: true, Renewed: true, Reported: true, ReportsCurrent: true,
+			Tunnel: &v1alpha1.ProxyTunnel{}, Applied: ack.Vector{ack.Tenants: 5, ack.Classes: 5},
+			Reports: map[string]*v1alpha1.ProxyReport{"a": {UnreachableConnectors: unreachable}},
+		}}}
+	}
+	tenant, pools := testTenant("a", "", testConnectors(1)...), []poolView{pool("open"), pool("blocked", 0, 1)}
+	tenant.Spec.Tunnel = true
+	tenant.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelConnected, Status: metav1.ConditionFalse}}
+	state, start := newTenantState(tenant), time.Now()
+	expectDown := func(elapsed time.Duration, want ...string) {
+		t.Helper()
+		tenant.Status.TunnelConnectedClasses = state.connectedClasses(tenant, 5, pools, start.Add(elapsed))
+		for _, class := range []string{"open", "blocked"} {
+			got := translate.TunnelFailure(tenant, class, slices.Values([]*v1alpha1.TargetGroup{}))
+			if (got != nil) != slices.Contains(want, class) {
+				t.Errorf("class %s: got %v, want failures in %q", class, got, want)
+			}
+		}
+	}
+
+	expectDown(0, "blocked")
+	pools[0].proxies[0].ReportsCurrent = false
+	expectDown(0, "blocked")
+	expectDown(reportGrace, "open", "blocked")
+}
+
+func TestSuspendedTenantHasNoMetric(t *testing.T) {
+	r, tenant := &tenantReconciler{connected: NewMetric()}, testTenant("a", "")
+	r.report(tenant, unknown(""))
+	tenant.Spec.Suspend = true
+	r.report(tenant, unknown(""))
+	if r.connected.DeleteLabelValues("a") {
+		t.Error("the series still exists, so the alert fires")
 	}
 }

@@ -37,6 +37,7 @@ status:
     connectors:
     - ordinal: 1
       keys: {current: "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=", next: "BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBA="}
+  tunnelConnectedClasses: [edge]
   hubEpoch: 3
   agentEpoch: 2
   usage: {loadBalancers: 1, addresses: 1, ports: 1, targets: 3}
