@@ -341,6 +341,7 @@ func (h *Hub) Leave(ctx context.Context, name string, cluster *Cluster, force bo
 	switch {
 	case t == nil:
 		h.progress("There is no Tenant %s", name)
+		err = h.removeOrphans(ctx, name, force)
 	case force:
 		err = h.Abandon(ctx, t)
 	default:

@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -117,20 +118,77 @@ func (h *Hub) FinishJoin(ctx context.Context, cluster *Cluster, o JoinOptions, j
 		return nil
 	}
 
+	var routedErr error
 	err := h.wait(ctx, "the tunnel to drain", func() error {
 		t, err := h.tenant(ctx, o.Name)
-		if t != nil && hasTunnel(t) {
-			return errors.New("targets still use it")
+		if t == nil {
+			return err
 		}
-		return err
+		routedErr = h.checkRoutedPath(ctx, t.NamespaceName())
+		if hasTunnel(t) {
+			return cmp.Or(routedErr, errors.New("open connections have until their drain timeout, 5 minutes by default"))
+		}
+		return nil
 	})
 	if err != nil {
 		return fmt.Errorf("%w; run the command again later to remove the connectors", err)
+	}
+	if routedErr != nil {
+		return fmt.Errorf("%w; to remove the connectors anyway, run the command again", routedErr)
 	}
 	if _, err := h.Join(ctx, cluster, o); err != nil {
 		return err
 	}
 	return h.WaitForAgent(ctx, cluster, o.Name)
+}
+
+// checkRoutedPath returns an error if the proxies cannot reach the targets of a LoadBalancer or Route.
+func (h *Hub) checkRoutedPath(ctx context.Context, namespace string) error {
+	check := func(o client.Object, conditions []metav1.Condition) error {
+		for _, c := range conditions {
+			switch c.Reason {
+			case clusterv1.ReasonNoTargets, clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable:
+				return fmt.Errorf("%s reports %s; check its Pods and the route to the cluster, or join again with --tunnel",
+					cmp.Or(o.GetAnnotations()[v1alpha1.AnnotationOrigin], o.GetName()), c.Reason)
+			}
+		}
+		return nil
+	}
+	balancersErr := h.each(ctx, &clusterv1.LoadBalancerList{}, namespace, func(o client.Object) error {
+		return check(o, o.(*clusterv1.LoadBalancer).Status.Conditions)
+	})
+	routesErr := h.each(ctx, &v1alpha1.RouteList{}, namespace, func(o client.Object) error {
+		return check(o, o.(*v1alpha1.Route).Status.Conditions)
+	})
+	return cmp.Or(balancersErr, routesErr)
+}
+
+// removeOrphans deletes the agent's LoadBalancers that have outlived their Tenant. Proxies retain the Tenant,
+// and its tunnel, while these have addresses.
+func (h *Hub) removeOrphans(ctx context.Context, tenant string, force bool) error {
+	namespaces, tenants := &corev1.NamespaceList{}, &v1alpha1.TenantList{}
+	if err := cmp.Or(h.List(ctx, namespaces, client.MatchingLabels{v1alpha1.LabelTenant: tenant}), h.List(ctx, tenants)); err != nil {
+		return err
+	}
+
+	remove := func(o client.Object) error {
+		switch {
+		case o.GetAnnotations()[v1alpha1.AnnotationOrigin] == "" || o.GetDeletionTimestamp() != nil:
+			return nil
+		case !force:
+			return fmt.Errorf("proxies may still serve LoadBalancer %s; use --force to delete it", client.ObjectKeyFromObject(o))
+		}
+		return client.IgnoreNotFound(h.Delete(ctx, o))
+	}
+	for namespace := range policy.Items(namespaces.Items) {
+		if policy.TenantOf(namespace.Name, policy.Items(tenants.Items)) != nil {
+			continue
+		}
+		if err := h.each(ctx, &clusterv1.LoadBalancerList{}, namespace.Name, remove); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkTunnel returns why the tunnel is not connected or the connectors are not rolled out, or nil.

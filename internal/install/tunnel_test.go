@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/tunnel/aliastable"
 	"fairlead.dev/fairlead/internal/tunnel/connectorstate"
@@ -124,6 +125,31 @@ func TestRevokeRemovesKeysThatRevokedTokenPublishes(t *testing.T) {
 		f.hubAPI.load(lease)
 		if got := lease.Annotations[v1alpha1.AnnotationTunnelConnectors]; got != "[]" {
 			f.Errorf("got the connectors %s, want none", got)
+		}
+	})
+}
+
+func TestRoutedPathNeedsReachableTargets(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.must(f.hub.checkRoutedPath(f.ctx, "prod"))
+		web := &clusterv1.LoadBalancer{ObjectMeta: named("prod", "web")}
+		web.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionDegraded, Reason: clusterv1.ReasonNoHealthyTargets}}
+		f.hubAPI.add(web)
+		f.expectError(f.hub.checkRoutedPath(f.ctx, "prod"), "web reports NoHealthyTargets")
+	})
+}
+
+func TestLeaveRemovesLoadBalancersOfDeletedTenant(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		namespace := &corev1.Namespace{ObjectMeta: named("", "prod")}
+		namespace.Labels = map[string]string{v1alpha1.LabelTenant: "prod"}
+		web := &clusterv1.LoadBalancer{ObjectMeta: annotated("prod", "web", v1alpha1.AnnotationOrigin, "Service/shop/web")}
+		f.hubAPI.add(namespace, web)
+
+		f.expectError(f.hub.Leave(f.ctx, "prod", nil, withoutForce), "--force")
+		f.must(f.hub.Leave(f.ctx, "prod", nil, true))
+		if f.hubAPI.load(web) {
+			f.Error("the LoadBalancer remains, so proxies keep the tunnel")
 		}
 	})
 }
