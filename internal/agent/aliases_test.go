@@ -3,6 +3,7 @@ package agent_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -13,14 +14,18 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-func TestServiceMovesToAliasesAndBack(t *testing.T) {
+func TestTargetsMoveToAliasesAndBack(t *testing.T) {
 	const own, apiServer = "10.244.9.1", "10.96.0.1"
-	w := newTestEnv(t)
+	w := newIngressEnv(t)
 	w.must(rbac.InstallTunnel(t.Context(), w.tenant.RESTConfig()))
+	w.stop()
+	w.tunnel = true
+	w.start()
 	waitForPort := func(port int32) {
 		t.Helper()
 		w.waitForLoadBalancer("web", fmt.Sprint("targets port ", port), func(l *clusterv1.LoadBalancer) error {
@@ -88,10 +93,42 @@ func TestServiceMovesToAliasesAndBack(t *testing.T) {
 	waitForPort(8080)
 	w.waitForCondition("web", "EndpointNotAllowed")
 
+	t.Log("An Ingress opens its backend's port on the same alias.")
+	w.create("shop", func(s *v1.Service) {
+		s.Spec.Type = v1.ServiceTypeClusterIP
+		s.Spec.Ports[0].TargetPort.IntVal = 9090
+		s.Annotations[v1alpha1.AnnotationTargetType] = string(v1alpha1.TargetTypeNodePort)
+	})
+	w.must(w.tenant.api.Create(t.Context(), &discoveryv1.EndpointSlice{
+		ObjectMeta:  metav1.ObjectMeta{Namespace: w.namespace, Name: "shop", Labels: map[string]string{discoveryv1.LabelServiceName: "shop"}},
+		AddressType: discoveryv1.AddressTypeIPv4,
+		Ports:       []discoveryv1.EndpointPort{{Name: ptr.To("http"), Port: ptr.To[int32](9090)}},
+		Endpoints:   []discoveryv1.Endpoint{{Addresses: []string{own}}},
+	}))
+	ingress, route := w.createIngress("shop", "shop")
+	waitForTable("map[2:{10.244.9.1 [8080 9090] []}]")
+	w.waitFor(w.hub, route, "a backend with Pods", func() bool {
+		return len(route.Spec.Backends) == 1 && strings.HasPrefix(route.Spec.Backends[0].Selector[v1alpha1.LabelPods], "shop-pods")
+	})
+	w.must(w.tenant.api.Delete(t.Context(), ingress))
+	w.waitForGone(w.tenant, ingress)
+
+	t.Log("An agent that starts without its hub closes the alias of a deleted Pod.")
+	w.stop()
+	hub := w.agentHub
+	w.agentHub = rest.CopyConfig(hub)
+	w.agentHub.Host = "https://127.0.0.1:1"
+	w.start()
+	w.must(w.tenant.api.Delete(t.Context(), pod, client.GracePeriodSeconds(0)))
+	waitForTable("map[]")
+	w.stop()
+	w.agentHub = hub
+	w.start()
+
 	w.updateTenant(func(tenant *v1alpha1.Tenant) {
 		tenant.Spec.Tunnel = false
 		tenant.Status.Tunnel = nil
 	})
 	waitForPort(nodePort)
-	waitForTable("map[]")
+	w.waitForGone(w.tenant, &v1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: aliastable.ShardName(2)}})
 }

@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/aliases"
 	"fairlead.dev/fairlead/internal/agent/connectors"
 	"fairlead.dev/fairlead/internal/agent/nodetargets"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
@@ -142,13 +143,17 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 	}
 	env.Conflicts = syncer.NewConflictClient(env)
 	env.Tenant = env.Conflicts
-	d.aliases = aliases.NewTable(env, mgr.GetClient(), o.TenantName, d.notify)
-	env.Aliases = d.aliases
+	if o.Tunnel {
+		d.aliases = aliases.NewTable(env, mgr.GetClient(), o.TenantName, d.notify)
+		env.Aliases = d.aliases
+	}
 	sources, err := newSources(managerWithClient{mgr, env.Tenant}, o, env)
 	if err != nil {
 		return nil, err
 	}
-	sources = d.aliases.Before(sources)
+	if o.Tunnel {
+		sources = d.aliases.Before(sources)
+	}
 	for _, s := range sources {
 		for _, spec := range s.Controllers() {
 			if err := addController(mgr, hub, spec, o.Logger); err != nil {
@@ -169,6 +174,24 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 		}
 	}
 	return func(ctx context.Context) error { return waitForCaches(ctx, mgr.GetCache(), hub.GetCache(), sources) }, nil
+}
+
+// GuardAliases runs aliases.Guard until ctx ends. It has its own cache, because the manager's waits for the hub.
+func GuardAliases(ctx context.Context, o Options) error {
+	config := apiretry.WithReconnect(o.Tenant)
+	mapper, err := newRESTMapper(config, nil)
+	if err != nil {
+		return err
+	}
+	pods, err := cache.New(config, cache.Options{Scheme: o.Scheme, Mapper: mapper, DefaultTransform: podtargets.TrimPod})
+	if err != nil {
+		return fmt.Errorf("creating the Pod cache: %w", err)
+	}
+	live, err := client.New(config, client.Options{Scheme: o.Scheme, Mapper: mapper})
+	if err != nil {
+		return fmt.Errorf("creating the cluster client: %w", err)
+	}
+	return aliases.Guard(ctx, pods, live, o.Logger)
 }
 
 func addConnectorKeeper(mgr manager.Manager, hub client.Writer, settings cache.Cache, o Options) error {

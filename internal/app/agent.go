@@ -139,6 +139,13 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	if o.Tunnel {
+		go func() {
+			if err := agent.GuardAliases(ctx, agent.Options{Tenant: tenant, Scheme: scheme, Logger: o.Logger}); err != nil {
+				o.Logger.Error("failed to watch for the aliases of deleted Pods", "err", err)
+			}
+		}()
+	}
 	registry := prometheus.NewRegistry()
 	if hub, err = o.renewToken(ctx, tenant, hub, registry); err != nil {
 		return err

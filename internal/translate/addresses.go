@@ -88,6 +88,11 @@ func (f *validator) filterAllowed(i int, t *v1alpha1.Target, addrs []netip.Addr,
 				a, f.target(t.Name))
 		case r.contains(a):
 			f.degrade(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "address %s of %s is ignored because loopback, link-local and cloud metadata addresses must be allowed explicitly; ask the hub administrator to add it to the Tenant's spec.targetCIDRs", a, f.target(t.Name))
+		case len(out) == 0 && r.aliases.IsValid():
+			f.degrade(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed,
+				"address %s of %s is ignored because the tunnel does not lead to it; "+
+					"ask the hub administrator for a route from the proxies, and to add its range to the Tenant's spec.targetCIDRs",
+				a, f.target(t.Name))
 		case len(out) == 0 || r.hasFamily(familyOf(a)):
 			f.degrade(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "address %s of %s is ignored because it is outside the allowed CIDRs; ask the hub administrator to add its range to the Tenant's spec.targetCIDRs", a, f.target(t.Name))
 		}

@@ -77,3 +77,18 @@ func TestMessagesShowTunneledAddress(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestTargetsOutsideTheTunnelNeedARoute(t *testing.T) {
+	tenant, f := tunneledTenant(t), &validator{}
+	machine := &v1alpha1.Target{Name: "machine"}
+	addresses := []netip.Addr{netip.MustParseAddr("10.1.0.1")}
+	f.filterAllowed(0, machine, addresses, allowlistFor(tenant))
+	if len(f.problems) != 1 || !strings.Contains(f.problems[0].Message, "a route") {
+		t.Errorf("got %v", f.problems)
+	}
+
+	tenant.Spec.TargetCIDRs = []string{"10.1.0.0/16"}
+	if len(f.filterAllowed(0, machine, addresses, allowlistFor(tenant))) != 1 {
+		t.Error("the tunnel disables the routed path")
+	}
+}

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/tunnel"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -43,8 +43,7 @@ func (t *Table) Controllers() []syncer.Controller {
 		new(syncer.Trigger).Watch(key),
 		syncer.WatchSource(source.Channel(t.env.Defaults.SettingsChanged(), handler.EnqueueRequestsFromMapFunc(enqueue))),
 		syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1.Pod]) []syncer.Key {
-			hadAddress := e.Old != nil && len(e.Old.Status.PodIPs) > 0
-			if e.Gone() || (hadAddress && !slices.Equal(e.Old.Status.PodIPs, e.Object.Status.PodIPs)) {
+			if e.Gone() || (e.Old != nil && lostAddress(e.Old, e.Object)) {
 				return []syncer.Key{key}
 			}
 			return nil
@@ -84,7 +83,7 @@ func (t *Table) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.R
 	}
 	result := reconcile.Result{RequeueAfter: refreshInterval}
 	if tenant != nil {
-		t.setMode(t.usesTunnel(tenant, hub, time.Now()), blockOf(tenant))
+		t.setMode(t.usesTunnel(tenant, hub, time.Now()), policy.AliasBlock(tenant))
 		if t.Active() != tenant.Spec.Tunnel || !t.block.IsValid() {
 			result.RequeueAfter = time.Second // A change of status causes no event.
 		}
@@ -136,6 +135,11 @@ func (t *Table) isDecided() bool {
 
 // remove deletes the table. Turning the tunnel off may have removed it already, along with the agent's permission.
 func (t *Table) remove(ctx context.Context) error {
+	if t.entries == nil {
+		if err := t.read(ctx); err != nil && !apierrors.IsForbidden(err) {
+			return err
+		}
+	}
 	for index := range t.entries {
 		t.touch(index)
 	}
@@ -147,17 +151,6 @@ func (t *Table) remove(ctx context.Context) error {
 		return nil
 	}
 	return err
-}
-
-func blockOf(tenant *v1alpha1.Tenant) netip.Prefix {
-	if tenant.Status.Tunnel == nil {
-		return netip.Prefix{}
-	}
-	block, err := netip.ParsePrefix(tenant.Status.Tunnel.AliasCIDR)
-	if err != nil {
-		return netip.Prefix{}
-	}
-	return block
 }
 
 // hubState summarizes the tenant's objects in the hub.

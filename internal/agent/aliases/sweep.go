@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 const (
@@ -89,14 +90,27 @@ func (t *Table) isValid(ctx context.Context, id identity) (bool, error) {
 	if id.owner.Pod == "" {
 		return t.check(id) == nil, nil
 	}
-	pod, err := syncer.Get[*v1.Pod](ctx, t.env.Pods, syncer.Key{Namespace: id.owner.Namespace, Name: id.owner.Pod})
-	if pod == nil || pod.UID != id.owner.UID {
-		return false, err
+	return podHasAddress(ctx, t.env.Pods, id)
+}
+
+func lostAddress(old, next *v1.Pod) bool {
+	return len(old.Status.PodIPs) > 0 && (old.UID != next.UID || !slices.Equal(old.Status.PodIPs, next.Status.PodIPs))
+}
+
+func podHasAddress(ctx context.Context, pods client.Reader, id identity) (bool, error) {
+	pod, err := syncer.Get[*v1.Pod](ctx, pods, syncer.Key{Namespace: id.owner.Namespace, Name: id.owner.Pod})
+	return id.matches(pod), err
+}
+
+// matches reports whether pod, which may be nil, is the owner and still has the address.
+func (id identity) matches(pod *v1.Pod) bool {
+	if pod == nil || pod.UID != id.owner.UID || pod.Status.Phase == v1.PodSucceeded || pod.Status.Phase == v1.PodFailed {
+		return false
 	}
 	return slices.ContainsFunc(pod.Status.PodIPs, func(ip v1.PodIP) bool {
 		address, err := netip.ParseAddr(ip.IP)
 		return err == nil && address == id.address
-	}), nil
+	})
 }
 
 // drain gives each port that is not published a deadline, and removes it after that.

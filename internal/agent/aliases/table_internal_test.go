@@ -48,6 +48,7 @@ func newFixture(t *testing.T) *fixture {
 		return c.Update(ctx, o, options...)
 	}
 	f.api = fake.NewClientBuilder().WithScheme(scheme).WithIndex(&v1.Pod{}, "address", byAddress).
+		WithIndex(&v1.Pod{}, "metadata.name", func(o client.Object) []string { return []string{o.GetName()} }).
 		WithInterceptorFuncs(interceptor.Funcs{Update: update}).Build()
 	f.createPod("first")
 	f.restart()
@@ -228,4 +229,29 @@ func TestSwitchWaitsForTheOtherPath(t *testing.T) {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}
+}
+
+func TestGuardClosesOnlyAliasesOfPodsThatAreGone(t *testing.T) {
+	f := newFixture(t)
+	f.publish(podIP, 80)
+	laggingCache := fake.NewClientBuilder().Build()
+	f.must(closeStale(t.Context(), laggingCache, f.api))
+	f.expect("2:{10.244.0.5 [80] []}")
+
+	f.must(f.api.Delete(t.Context(), f.pod))
+	f.createPod("second")
+	f.must(closeStale(t.Context(), f.api, f.api))
+	f.expect("")
+
+	f.restart()
+	f.publish(podIP, 81)
+	f.expect("3:{10.244.0.5 [81] []}")
+}
+
+func TestTableIsRemovedAfterRestart(t *testing.T) {
+	f := newFixture(t)
+	f.publish(podIP, 80)
+	f.restart()
+	f.must(f.table.remove(t.Context()))
+	f.expect("")
 }

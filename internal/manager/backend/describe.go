@@ -229,7 +229,8 @@ func trafficFailure(req *Request, b Status) *diag.Problem {
 		if targetSyncProblem(req.Resolved, &req.LoadBalancer.Status).Reason != "" {
 			return nil // The caller reports the target sync problem, which is more specific.
 		}
-	case req.Unusable != nil && forService && req.Unusable.Reason == clusterv1.ReasonTargetNotAllowed:
+	case req.Unusable != nil && forService && req.Unusable.Reason == clusterv1.ReasonTargetNotAllowed &&
+		!policy.AliasBlock(req.Tenant).IsValid():
 		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: "the addresses of the Service's Nodes or Pods are outside the ranges allowed for this cluster, so connections are refused. " +
 			"Ask the hub administrator to add their range to spec.targetCIDRs, or change the agent's --node-address-type"}
 	case req.Unusable != nil && forService:

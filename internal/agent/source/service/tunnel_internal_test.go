@@ -1,0 +1,38 @@
+package service
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+)
+
+func TestTunnelRefusesOnlySCTPPorts(t *testing.T) {
+	s := &v1.Service{}
+	for _, protocol := range []v1.Protocol{v1.ProtocolSCTP, v1.ProtocolUDP} {
+		s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Protocol: protocol, Port: 53, TargetPort: intstr.FromInt32(5353)})
+	}
+	w := BuildForPods(s, "", nil, nil)
+	w.setTunneledPorts(s, nil, true)
+
+	if len(w.Spec.Ports) != 1 || len(w.tunneledPorts) != 1 || w.tunneledPorts[0].Protocol != v1.ProtocolUDP {
+		t.Errorf("got ports %v, and %v in the tunnel", w.Spec.Ports, w.tunneledPorts)
+	}
+	if !slices.ContainsFunc(w.Problems, func(p Problem) bool { return strings.Contains(p.Message, "only TCP and UDP") }) {
+		t.Errorf("got problems %v", w.Problems)
+	}
+}
+
+func TestTunnelOverridesNodePortAnnotation(t *testing.T) {
+	s := &v1.Service{}
+	s.Annotations = map[string]string{v1alpha1.AnnotationTargetType: string(v1alpha1.TargetTypeNodePort)}
+	got, problems := podtargets.TargetType(s, syncer.TargetTypeTunnel, nil)
+	if got != v1alpha1.TargetTypePod || len(problems) != 1 || !strings.Contains(problems[0].Message, "remove the annotation") {
+		t.Errorf("got %s and %v", got, problems)
+	}
+}
