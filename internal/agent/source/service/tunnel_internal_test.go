@@ -36,3 +36,27 @@ func TestTunnelOverridesNodePortAnnotation(t *testing.T) {
 		t.Errorf("got %s and %v", got, problems)
 	}
 }
+
+type tunnelDefaults struct{ syncer.Defaults }
+
+func (tunnelDefaults) Class() string                   { return "edge" }
+func (tunnelDefaults) Tenant() *v1alpha1.Tenant        { return nil }
+func (tunnelDefaults) TargetType() v1alpha1.TargetType { return syncer.TargetTypeTunnel }
+
+func (tunnelDefaults) LoadBalancerClass(string) *v1alpha1.LoadBalancerClass {
+	return &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{}}}
+}
+
+func TestTunnelRulesOutDirectForwarding(t *testing.T) {
+	env := &syncer.Env{Defaults: tunnelDefaults{}, Aliases: struct{ syncer.Aliases }{}}
+	r := &adapter{Env: env, writer: syncer.NewWriter(env)}
+	s := &v1.Service{Spec: v1.ServiceSpec{
+		Type:                  v1.ServiceTypeLoadBalancer,
+		ExternalTrafficPolicy: v1.ServiceExternalTrafficPolicyLocal,
+		Ports:                 []v1.ServicePort{{Port: 80, NodePort: 30080}},
+	}}
+	f, obstacle, err := r.planForwarding(t.Context(), s, nil, "")
+	if err != nil || f.state != stateNAT || obstacle != obstacleTunnel {
+		t.Errorf("got %+v, %q, %v", f, obstacle, err)
+	}
+}
