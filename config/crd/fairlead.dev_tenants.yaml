@@ -484,7 +484,7 @@ spec:
                 type: integer
               tunnel:
                 description: tunnel is set while spec.tunnel is true, and afterwards
-                  until no target uses the tunnel.
+                  until its connections have drained.
                 properties:
                   aliasCIDR:
                     description: aliasCIDR is the Tenant's block of aliases, an IPv4
@@ -532,6 +532,15 @@ spec:
                 required:
                 - aliasCIDR
                 type: object
+              tunnelConnectedClasses:
+                description: tunnelConnectedClasses lists the classes in use whose
+                  live proxies all reach a connector.
+                items:
+                  maxLength: 253
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               usage:
                 description: TenantUsage counts the resources that a Tenant uses.
                 properties:

@@ -8,6 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
@@ -81,7 +82,7 @@ func (f *validator) filterAllowed(i int, t *v1alpha1.Target, addrs []netip.Addr,
 	}
 	for _, a := range disallowed {
 		switch {
-		case r.contains(a) && !isSensitive(a):
+		case r.contains(a) && !lb.IsSensitive(a):
 			f.degrade(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed,
 				"address %s of %s is ignored because it is in the hub's Service network or in another cluster's range; "+
 					"if the address is this cluster's, ask the hub administrator to give it its own entry in the Tenant's spec.targetCIDRs",

@@ -311,7 +311,7 @@ func (b *Builder) checkGroup(n *namespace, g *lb.Group, use groupUse) checkedGro
 			why = "belongs to a Node of the hub, where this target port or health check port leads to a load balancer; use another port"
 		case b.targetRules.isLoadBalancerAddress(a) && !b.isOwnAddress(a), b.public.hasAddress(a) && !onHub:
 			why = "belongs to a load balancer; use another address, or ask the hub administrator to allow it (--allow-targets)"
-		case isSensitive(a):
+		case lb.IsSensitive(a):
 			if !forTenant && ranges.unrestricted { // Otherwise, an allowed range names it explicitly.
 				why = "is a loopback, link-local or cloud metadata address; use another address, or ask the hub administrator to add it to the class's spec.proxy.targetRanges"
 			}

@@ -84,7 +84,7 @@ func (r allowlist) allows(a netip.Addr) bool {
 		return true
 	}
 	return slices.ContainsFunc(r.prefixes, func(p netip.Prefix) bool {
-		return p.Contains(a) && (!isSensitive(a) || isSensitive(p.Addr())) && !r.excludes(p, a)
+		return p.Contains(a) && (!lb.IsSensitive(a) || isSensitive(p.Addr())) && !r.excludes(p, a)
 	})
 }
 
@@ -93,8 +93,6 @@ func (r allowlist) excludes(allowed netip.Prefix, a netip.Addr) bool {
 	narrower := func(p netip.Prefix) bool { return p.Bits() > allowed.Bits() && p.Contains(a) }
 	return slices.ContainsFunc(r.excluded, narrower) && !slices.Contains(r.hubNodes, a)
 }
-
-func isSensitive(a netip.Addr) bool { return lb.IsSensitive(a) }
 
 // contains reports whether a is in one of the CIDRs. Unlike allows, it makes no exceptions.
 func (r allowlist) contains(a netip.Addr) bool {

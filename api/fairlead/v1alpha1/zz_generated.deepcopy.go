@@ -3566,6 +3566,11 @@ func (in *TenantStatus) DeepCopyInto(out *TenantStatus) {
 		*out = new(TenantTunnel)
 		(*in).DeepCopyInto(*out)
 	}
+	if in.TunnelConnectedClasses != nil {
+		in, out := &in.TunnelConnectedClasses, &out.TunnelConnectedClasses
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.Conditions != nil {
 		in, out := &in.Conditions, &out.Conditions
 		*out = make([]v1.Condition, len(*in))
