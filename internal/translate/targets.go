@@ -84,7 +84,7 @@ func (r allowlist) allows(a netip.Addr) bool {
 		return true
 	}
 	return slices.ContainsFunc(r.prefixes, func(p netip.Prefix) bool {
-		return p.Contains(a) && (!lb.IsSensitive(a) || isSensitive(p.Addr())) && !r.excludes(p, a)
+		return p.Contains(a) && (!lb.IsSensitive(a) || lb.IsSensitive(p.Addr())) && !r.excludes(p, a)
 	})
 }
 
