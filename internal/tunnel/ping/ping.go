@@ -16,7 +16,8 @@ import (
 
 const (
 	// Port is the port at both ends, so that conntrack takes an unsolicited Reply for a reply.
-	Port = 7980
+	// It must differ from the ports that a proxy opens on all addresses, such as that of its heartbeats.
+	Port = 7979
 	// Slots is the number of a connector's keys. Their addresses have the first indexes of its lane.
 	Slots = tunnel.PingIndex + 1
 
