@@ -16,7 +16,7 @@ const discardPort = 9
 // isHostPort reports whether Nodes commonly use a port number.
 func isHostPort(number int32) bool {
 	switch number {
-	case 22, 2379, 2380, 6443, 7980, 9345: // SSH, etcd, the API server, the proxies and RKE2
+	case 22, 2379, 2380, 6443, 7980, 7981, 9345: // SSH, etcd, the API server, the proxies and RKE2
 		return true
 	case 179, 4789, 6081, 8472, 51820, 51821: // BGP and the tunnels of network plugins
 		return true
