@@ -47,6 +47,7 @@ func TunnelStage(o *Objects, t *v1alpha1.Tenant) (output.Stage, bool) {
 		return output.Stage{Name: StageTunnel, State: output.OK, Message: "the tunnel is connected"}, true
 	case s.State == output.OK:
 		s.State = output.Warning
+		s.Since = nil // The condition has the time at which the tunnel connected.
 	case isStillRouted(o, t.NamespaceName()):
 		s.State = output.Warning
 		s.Message += " No target uses the tunnel."
