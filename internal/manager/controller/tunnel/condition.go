@@ -55,7 +55,7 @@ func isActive(p *ack.Proxy) bool {
 
 func (v poolView) evaluate(t *v1alpha1.Tenant, version ack.Version, p *ack.Proxy) metav1.Condition {
 	const unavailable = v1alpha1.ReasonTunnelUnavailable
-	waiting := unknown(fmt.Sprintf("Waiting for proxy %s to report on the tunnel.", p.Name))
+	waiting := unknown(fmt.Sprintf("Proxy %s has not reported on the tunnel yet.", p.Name))
 	if v.class.Status.Tunnel == nil {
 		return waiting
 	}
