@@ -57,6 +57,8 @@ func TestTunnelClusters(t *testing.T) {
 		l.expectNoFailures(5000, func() { l.run("Restart the connectors") })
 		l.checkUDP()
 	})
+	eu.step("learns which port is blocked and recovers", (*tunnelLab).checkBlockedUDP)
+	eu.step("is served after a restart of the proxy", (*tunnelLab).checkProxyRestart)
 	eu.step("is suspended alone and resumes", (*tunnelLab).checkSuspension)
 	eu.step("leaves alone", func(l *tunnelLab) { l.expectOthersUnaffected(l.leave) })
 	us.step("leaves and frees the entry address", func(l *tunnelLab) {
@@ -249,6 +251,38 @@ func (l *tunnelLab) expectOthersUnaffected(action func()) {
 	others.expectNoFailures(100, action)
 }
 
+func (l *tunnelLab) checkBlockedUDP() {
+	node := l.tenant.Nodes[0]
+	l.expectOthersUnaffected(func() {
+		l.on(node, `nft 'table inet test { chain out { type filter hook forward priority 0; udp dport 7981 drop; }; }'`)
+		defer l.on(node, "nft delete table inet test")
+		l.soon("the Service names the port", func() error {
+			return contains("the status", l.tenant.kubectl("-n shop get service shop -o jsonpath={.status}"), ":7981")
+		})
+		status := l.kubectl("get tenant %s -o jsonpath={.status.conditions}", l.name)
+		kubetest.Must(l.t, contains("the Tenant's status", status, ":7981"))
+		l.t.Log(l.on(client, l.variables+"! kubectl fairlead explain service shop -n shop --context $TENANT"))
+	})
+	l.waitUntilHealthy()
+}
+
+// checkProxyRestart allows an outage, because the only proxy runs WireGuard in user space.
+func (l *tunnelLab) checkProxyRestart() {
+	l.kubectl("-n fairlead-hosts rollout restart daemonset/fairlead-proxy")
+	l.kubectl("-n fairlead-hosts rollout status daemonset/fairlead-proxy --timeout=2m")
+	l.waitUntilHealthy()
+}
+
+func (l *tunnelLab) waitUntilHealthy() {
+	for _, site := range l.sites {
+		l.waitFor(site)
+	}
+	l.soon("check passes", func() error {
+		_, err := shell(client, l.variables+"kubectl fairlead check --context hub --tenant-context $TENANT")
+		return err
+	})
+}
+
 func (l *tunnelLab) checkSuspension() {
 	l.expectOthersUnaffected(func() {
 		l.run("Suspend the tenant")
@@ -259,9 +293,7 @@ func (l *tunnelLab) checkSuspension() {
 			}
 		}
 	})
-	for _, site := range l.sites {
-		l.waitFor(site)
-	}
+	l.waitUntilHealthy()
 }
 
 func (l *tunnelLab) waitUntilUnreachable(site labSite, from cluster.Host) {
