@@ -65,10 +65,10 @@ func targetsStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 			usable++
 		}
 	}
-	r.State, r.Message = output.OK, fmt.Sprintf("%d of %d targets receive connections; health check: %s", usable, len(evaluated), strings.Join(inspect.HealthCheckNames(s), ", "))
+	r.State, r.Message = output.OK, fmt.Sprintf("%d of %d targets receive connections; health check: %s", usable, len(evaluated), describeChecks(s))
 	backends := splitEvidence(s)
 	if len(backends) > 0 { // Weights and priorities decide which of the targets receive connections.
-		r.Message = fmt.Sprintf("%d of %d targets are available; health check: %s", usable, len(evaluated), strings.Join(inspect.HealthCheckNames(s), ", "))
+		r.Message = fmt.Sprintf("%d of %d targets are available; health check: %s", usable, len(evaluated), describeChecks(s))
 	}
 	excuseNodesWithoutPods(l, evaluated)
 	switch {
@@ -209,4 +209,13 @@ func targetEvidence(ms []inspect.EvaluatedTarget) []output.Evidence {
 		out = append(out, output.Evidence{State: output.OK, Text: fmt.Sprintf("%d more targets are active", active-maxListedTargets)})
 	}
 	return out
+}
+
+// describeChecks lists the health checks of s. UDP ports often have none.
+func describeChecks(s *lb.Snapshot) string {
+	names := inspect.HealthCheckNames(s)
+	if i := slices.Index(names, lb.Check{Kind: lb.CheckNone}.String()); i >= 0 && len(names) > 1 {
+		names = append(slices.Delete(names, i, i+1), "none on other ports")
+	}
+	return strings.Join(names, ", ")
 }
