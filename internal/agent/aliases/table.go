@@ -21,7 +21,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/aliastable"
 	v1 "k8s.io/api/core/v1"
@@ -190,7 +190,7 @@ func (t *Table) identify(ctx context.Context, namespace string, target v1alpha1.
 
 // check returns why the tunnel must not lead to a target, or nil. It ignores the Tenant, which the hub controls.
 func (t *Table) check(id identity) *diag.Problem {
-	if !translate.IsOrdinaryAddress(id.address) {
+	if !id.address.IsGlobalUnicast() || lb.IsSensitive(id.address.Unmap()) {
 		return diag.Problemf(feedback.ReasonEndpointNotAllowed,
 			"the tunnel never leads to a loopback, link-local, multicast or metadata address such as %s; use another one", id.address)
 	}
