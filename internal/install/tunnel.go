@@ -34,6 +34,8 @@ const (
 	tunnelFlag = "--tunnel"
 	// tokenCacheTime exceeds the 10 s for which an API server accepts a revoked token.
 	tokenCacheTime = 12 * time.Second
+	// usualConnectTime is how long a new tunnel can be down although nothing is wrong.
+	usualConnectTime = 20 * time.Second
 )
 
 func (o *TenantOptions) enablesTunnel() bool  { return ptr.Deref(o.Tunnel, false) }
@@ -112,7 +114,7 @@ func (h *Hub) FinishJoin(ctx context.Context, cluster *Cluster, o JoinOptions, j
 	}
 	switch {
 	case joined.Tunnel:
-		return h.wait(ctx, "the tunnel", func() error { return h.checkTunnel(ctx, cluster, o.Name) })
+		return h.waitForTunnel(ctx, cluster, o.Name)
 	case !joined.hasConnectors:
 		h.suggestTunnel(ctx, o.Name)
 		return nil
@@ -189,6 +191,21 @@ func (h *Hub) removeOrphans(ctx context.Context, tenant string, force bool) erro
 		}
 	}
 	return nil
+}
+
+// waitForTunnel withholds advice at first, because every new tunnel begins as one that is down.
+func (h *Hub) waitForTunnel(ctx context.Context, cluster *Cluster, tenant string) error {
+	started, grace := time.Now(), usualConnectTime
+	if deadline, ok := ctx.Deadline(); ok {
+		grace = min(grace, time.Until(deadline)/2-pollInterval) // A timeout must name the cause.
+	}
+	return h.wait(ctx, "the tunnel", func() error {
+		err := h.checkTunnel(ctx, cluster, tenant)
+		if err != nil && time.Since(started) < grace {
+			return errors.New("it is connecting")
+		}
+		return err
+	})
 }
 
 // checkTunnel returns why the tunnel is not connected or the connectors are not rolled out, or nil.
