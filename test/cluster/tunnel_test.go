@@ -37,8 +37,9 @@ func TestTunnelClusters(t *testing.T) {
 		t.Fatal("the tenants have different addresses")
 	}
 
+	eu.step("joins", func(l *tunnelLab) { l.join("Join the cluster") })
+	us.step("joins with Helm", func(l *tunnelLab) { l.join("Join with Helm instead") })
 	for _, l := range labs {
-		l.step("joins", (*tunnelLab).join)
 		if !l.step("serves TCP", func(l *tunnelLab) { l.serve("Expose a Service", "service", 8080) }) {
 			return
 		}
@@ -62,6 +63,8 @@ func TestTunnelClusters(t *testing.T) {
 	eu.step("is suspended alone and resumes", (*tunnelLab).checkSuspension)
 	eu.step("leaves alone", func(l *tunnelLab) { l.expectOthersUnaffected(l.leave) })
 	us.step("leaves and frees the entry address", func(l *tunnelLab) {
+		l.text = strings.Replace(l.text, "kubectl fairlead leave $TENANT --context hub --tenant-context $TENANT",
+			"helm uninstall fairlead-agent --kube-context $TENANT\nkubectl fairlead leave $TENANT --context hub", 1)
 		l.leave()
 		l.waitForNone(l.env, "loadbalancers -A -o name")
 	})
@@ -77,7 +80,7 @@ func TestTunnelConformance(t *testing.T) {
 	l.step("switches to the tunnel", func(l *tunnelLab) {
 		held := l.hold(l.ownSite("service"))
 		defer held.Close()
-		l.switchPath(l.join, tunneledPath)
+		l.switchPath(func() { l.join("Join the cluster") }, tunneledPath)
 		if lost := held.Lost(); len(lost) > 0 {
 			l.t.Errorf("open connections ended: %q", lost)
 		}
@@ -151,8 +154,8 @@ func (l *tunnelLab) step(name string, run func(*tunnelLab)) bool {
 	})
 }
 
-func (l *tunnelLab) join() {
-	l.run("Join the cluster")
+func (l *tunnelLab) join(heading string) {
+	l.run(heading)
 	l.tenant.kubectl("-n fairlead-system rollout status statefulset/fairlead-connector --timeout=1m")
 	restricted := l.tenant.kubectl("get namespaces -l pod-security.kubernetes.io/enforce=restricted -o name")
 	kubetest.Must(l.t, contains("the list of restricted namespaces", restricted, "fairlead-system"))
