@@ -110,7 +110,8 @@ bench-failover: build kube envoy ## Measure failover beside keepalived, and the 
 
 .PHONY: bench-tunnel
 bench-tunnel: build kube envoy ## Measure the tunnel beside the routed path and ssh -R (needs root); ARGS=-quick uses small sizes
-	@hack/deps.sh nft ip ssh sshd
+	@hack/deps.sh nft ip ssh
+	@test -x /usr/sbin/sshd || { echo "install openssh-server; this target does not, because the package starts a server" >&2; exit 1; }
 	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench/tunnel $(ARGS)
 
 bench-http: build kube envoy contour traefik ## Measure Ingresses and Gateways beside plain Envoy, Contour, Traefik and nginx (needs root); takes up to 35 minutes, or 5 with ARGS=-quick; ARGS=-isolation measures only a noisy tenant and the checks
