@@ -107,9 +107,9 @@ func TestConditionNamesTheCause(t *testing.T) {
 		"blocked":          {misses(0, 1), "False", "192.0.2.1:7981"},
 		"error":            {func(p *ack.Proxy) { p.Tunnel.Error = "no module" }, "False", "no module"},
 		"old proxy":        {func(p *ack.Proxy) { p.Tunnel = nil }, "False", "upgrade"},
-		"late report":      {func(p *ack.Proxy) { p.ReportsCurrent = false }, "Unknown", "Waiting"},
-		"failed report":    {func(p *ack.Proxy) { p.UnconfirmedNamespaces = []string{"a"} }, "Unknown", "Waiting"},
-		"keys not applied": {func(p *ack.Proxy) { p.Applied[ack.Tenants] = 4 }, "Unknown", "Waiting"},
+		"late report":      {func(p *ack.Proxy) { p.ReportsCurrent = false }, "Unknown", "has not reported"},
+		"failed report":    {func(p *ack.Proxy) { p.UnconfirmedNamespaces = []string{"a"} }, "Unknown", "has not reported"},
+		"keys not applied": {func(p *ack.Proxy) { p.Applied[ack.Tenants] = 4 }, "Unknown", "has not reported"},
 		"no proxy":         {func(p *ack.Proxy) { p.Live = false }, "Unknown", "No proxy"},
 	} {
 		p := &ack.Proxy{
