@@ -19,8 +19,10 @@ import (
 	"fairlead.dev/fairlead/test/framework/lan"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/poll"
+	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	"github.com/go-logr/logr"
+	"golang.org/x/sync/errgroup"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -133,6 +135,35 @@ func shell(t *testing.T, host *netns.Namespace, script string) string {
 	out, err := lan.Shell(host, script)
 	kubetest.Must(t, err)
 	return out
+}
+
+func checkUnreachable(ctx context.Context, routes []traffic.Route) error {
+	var all errgroup.Group
+	for _, r := range routes {
+		all.Go(func() error {
+			if response, err := r.Request(ctx, "/"); err == nil {
+				return fmt.Errorf("%s reaches %+v", r.Name, response.Identity)
+			}
+			return nil
+		})
+	}
+	return all.Wait()
+}
+
+func expectUnreachable(t *testing.T, routes ...traffic.Route) {
+	t.Helper()
+	kubetest.Must(t, checkUnreachable(t.Context(), routes))
+}
+
+// kill kills a process. It runs again when the test ends, at the latest.
+func kill(t *testing.T, p *testkit.Process) {
+	t.Helper()
+	kubetest.Must(t, p.Kill())
+	t.Cleanup(func() {
+		if !p.Running() {
+			kubetest.Must(t, p.Start())
+		}
+	})
 }
 
 // inject causes a fault until the test ends.

@@ -23,7 +23,6 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
-	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -117,24 +116,6 @@ func waitForPods(t *testing.T, s *lan.Site, want int, what string, request reque
 		}
 		return nil
 	})
-}
-
-func checkUnreachable(ctx context.Context, routes []traffic.Route) error {
-	var all errgroup.Group
-	for _, r := range routes {
-		all.Go(func() error {
-			if response, err := r.Request(ctx, "/"); err == nil {
-				return fmt.Errorf("%s reaches %+v", r.Name, response.Identity)
-			}
-			return nil
-		})
-	}
-	return all.Wait()
-}
-
-func expectUnreachable(t *testing.T, routes ...traffic.Route) {
-	t.Helper()
-	kubetest.Must(t, checkUnreachable(t.Context(), routes))
 }
 
 func (f twoSites) identicalAddresses(t *testing.T) {
@@ -307,17 +288,6 @@ func (f twoSites) lostNATMappings(t *testing.T) {
 func (f twoSites) connectorRollout(t *testing.T) {
 	routes := append(f.fromProxies(t, f.west, lan.HTTPPort), service(t, f.west, "web"))
 	expectNoFailures(t, routes, func(ctx context.Context) error { return f.west.RollOut(ctx, 5*time.Second) })
-}
-
-// kill kills a process. It runs again when the test ends, at the latest.
-func kill(t *testing.T, p *testkit.Process) {
-	t.Helper()
-	kubetest.Must(t, p.Kill())
-	t.Cleanup(func() {
-		if !p.Running() {
-			kubetest.Must(t, p.Start())
-		}
-	})
 }
 
 func (f twoSites) connectorCrash(t *testing.T) {
