@@ -392,7 +392,8 @@ func (h *Hub) removeRoutesAndKeys(ctx context.Context, t *v1alpha1.Tenant) error
 
 // removeTenant deletes a Tenant and waits until it is gone. refused is the result of checkUnused.
 func (h *Hub) removeTenant(ctx context.Context, t *v1alpha1.Tenant, refused sets.Set[string]) error {
-	if refused.Has(t.NamespaceName()) {
+	// Suspension cuts a tunnel at once, even if the deletion has to wait for a proxy.
+	if refused.Has(t.NamespaceName()) || t.Status.Tunnel != nil {
 		if err := h.Abandon(ctx, t); err != nil {
 			return err
 		}

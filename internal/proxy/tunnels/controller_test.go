@@ -136,7 +136,6 @@ func advance(d time.Duration) {
 func TestTenantLosesItsTunnel(t *testing.T) {
 	for name, change := range map[string]func(*fixture){
 		"suspended":   func(f *fixture) { f.tenant.Spec.Suspend = true },
-		"deleted":     func(f *fixture) { f.tenant.DeletionTimestamp = new(metav1.Now()) },
 		"other class": func(f *fixture) { f.tenant.Spec.Classes = []string{"internal"} },
 		"no tunnels":  func(f *fixture) { f.class.Status.Tunnel = nil },
 	} {
@@ -155,6 +154,16 @@ func TestTenantLosesItsTunnel(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTerminatingTenantKeepsItsTunnel(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.tenant.DeletionTimestamp = new(metav1.Now())
+		f.sync()
+		if len(f.config().Tenants) != 1 {
+			t.Error("the tunnel ended before the Tenant was gone")
+		}
+	})
 }
 
 func TestKeysSurviveRestartAndRotateOncePublished(t *testing.T) {

@@ -39,7 +39,8 @@ func newPlan(proxy, pool string, classes map[string]*v1alpha1.LoadBalancerClass,
 
 	owners := policy.TenantsByNamespace(maps.Values(tenants))
 	for _, t := range slices.SortedFunc(maps.Values(owners), policy.CompareAge[*v1alpha1.Tenant]) {
-		if t.Status.Tunnel != nil && t.DeletionTimestamp == nil && byPool.Allows(t, pool) {
+		// A terminating Tenant is served while its load balancers block the deletion.
+		if t.Status.Tunnel != nil && byPool.Allows(t, pool) {
 			p.addTenant(t)
 		}
 	}
