@@ -52,6 +52,23 @@ func (f family) mask(fill byte, last uint16) []byte {
 
 func (f family) blockOf(address nft.Field) nft.Field { return address.Masked(f.mask(0xff, 0)...) }
 
+func (f family) isPortUnreachable() nft.Rule {
+	return nft.Join(f.Match(), nft.IsProtocol(f.ICMP), nft.TransportHeader(0, 2).Is(f.portUnreachable...),
+		nft.HasState(nft.StateRelated), nft.IsReply())
+}
+
+// isForeign matches the connections that belong to no load balancer.
+func isForeign() nft.Rule {
+	mark := nft.ConntrackMark().Masked(nft.Host32(netfilter.ConntrackMarkMask)...)
+	return mark.IsNot(nft.Host32(netfilter.ConntrackMarkMain)...)
+}
+
+func interfaceName(name string) []byte {
+	padded := make([]byte, unix.IFNAMSIZ)
+	copy(padded, name)
+	return padded
+}
+
 func within(address nft.Field, p netip.Prefix) nft.Rule {
 	return address.Masked(net.CIDRMask(p.Bits(), p.Addr().BitLen())...).Is(p.Addr().AsSlice()...)
 }
@@ -61,6 +78,7 @@ type rules struct {
 	conn     nft.Conn
 	table    nft.Table
 	families []family
+	guard    guard
 
 	// verifier is nil unless the table is intact, and was written for address and aliases.
 	verifier *nft.Verifier
@@ -80,8 +98,7 @@ func newRules(name string) *rules {
 // chains refers to the device by name, so that the rules can precede it.
 func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
 	const laneBit, loopbackIndex = 0x8000, 1
-	name := make([]byte, unix.IFNAMSIZ)
-	copy(name, r.table.Name)
+	name := interfaceName(r.table.Name)
 	entering, leaving := nft.InputName().Is(name...), nft.OutputName().Is(name...)
 	drop := nft.Join(nft.CountInRule(), nft.Drop())
 
@@ -106,15 +123,13 @@ func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
 	fragment.Add(v4.Match(), within(v4.Destination(), config.AliasRange), nft.ClearDontFragment())
 
 	// Neighbors and Pods must not route into the tunnel, and no Service of the hub must lead there.
-	mark := nft.ConntrackMark().Masked(nft.Host32(netfilter.ConntrackMarkMask)...)
-	foreign := mark.IsNot(nft.Host32(netfilter.ConntrackMarkMain)...)
 	forward := nft.FilterChain("only_load_balancers", unix.NF_INET_FORWARD, netfilter.PriorityTunnelForward)
-	forward.Add(leaving, foreign, drop)
+	forward.Add(leaving, isForeign(), drop)
 
 	// Conntrack remembers the source address, and with it the connection's lane.
 	choose := nft.NATChain("choose_lane", unix.NF_INET_POST_ROUTING, netfilter.PriorityTunnelSNAT)
 	choose.Add(nft.OutputName().IsNot(name...), nft.Accept())
-	choose.Add(nft.HasStatus(nft.StatusDNAT), foreign, drop)
+	choose.Add(nft.HasStatus(nft.StatusDNAT), isForeign(), drop)
 	choose.Add(isPing(v4.Destination()), v4.SNAT(nft.Constant(config.Address.AsSlice()...)))
 
 	// WireGuard selects a peer by destination. Conntrack never sees the lane there.
@@ -133,9 +148,7 @@ func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
 		removeLane.Add(f.Match(), f.Destination().Is(second...), f.SetSource(f.Source().Masked(withoutLane...)), nft.Accept())
 
 		// An ICMP error must not refer to another tenant's connection.
-		replies.Add(f.Match(), nft.IsProtocol(f.ICMP), nft.TransportHeader(0, 2).Is(f.portUnreachable...),
-			nft.HasState(nft.StateRelated), nft.IsReply(),
-			nft.Key(f.blockOf(f.Source()), f.blockOf(f.ReplySource())).In(f.sameBlock), nft.Accept())
+		replies.Add(f.isPortUnreachable(), nft.Key(f.blockOf(f.Source()), f.blockOf(f.ReplySource())).In(f.sameBlock), nft.Accept())
 
 		choose.Add(f.Match(), f.blockOf(f.Destination()).In(f.secondLane), f.SNAT(nft.Constant(second...)))
 		choose.Add(f.Match(), f.SNAT(nft.Constant(first...)))
@@ -254,6 +267,9 @@ func (r *rules) modified() bool {
 
 // ensure replaces the table unless it is intact and has the right addresses.
 func (r *rules) ensure(config tunnel.ServerConfig, lanes map[netip.Prefix]int) error {
+	if err := r.guard.ensure(r.table.Name, r.families); err != nil {
+		return err
+	}
 	current := r.verifier != nil && r.address == config.Address && r.aliases == config.AliasRange
 	if current && !r.modified() && r.update(lanes) == nil {
 		return nil
@@ -261,8 +277,14 @@ func (r *rules) ensure(config tunnel.ServerConfig, lanes map[netip.Prefix]int) e
 	return r.replace(config, lanes)
 }
 
+// close leaves the main table in place.
+func (r *rules) close() {
+	r.conn.Close()
+	r.guard.close()
+}
+
 func (r *rules) remove() error {
-	defer r.conn.Close()
+	defer r.close()
 	r.verifier = nil
 	exists, err := r.conn.Exists(r.table)
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EPROTONOSUPPORT) {

@@ -336,7 +336,7 @@ func (s *Server) Run(ctx context.Context) error {
 			defer s.mu.Unlock()
 			tenants := s.tenants // A final status report must not show an outage.
 			s.closeDevice()
-			s.rules.conn.Close()
+			s.rules.close()
 			s.tenants, s.stopped = tenants, true
 			return nil
 		}

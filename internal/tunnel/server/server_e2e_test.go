@@ -265,7 +265,9 @@ func TestServerRepairsAndRemovesHostState(t *testing.T) {
 			"echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6; ip link delete fairlead-tunnel",
 		} {
 			l.shell(damage)
-			l.await("the repair", func() bool { return l.shell("nft list ruleset") != "" && l.shell("ip route show 240.0.0.0/4") != "" })
+			l.await("the repair", func() bool {
+				return strings.Contains(l.shell("nft list tables"), "fairlead-tunnel\n") && l.shell("ip route show 240.0.0.0/4") != ""
+			})
 			l.echo(l.dial("tcp", l.aliases[0], echoPort), 1)
 			l.must(l.server.Err())
 		}
