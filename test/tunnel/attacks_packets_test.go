@@ -12,7 +12,6 @@ import (
 	"net/netip"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -281,15 +280,9 @@ func (f attacks) rawPackets(t *testing.T) {
 	expect("SpoofedHubAddress", droppedByWireGuard, udp(parse("10.2.0.50:53"), daemon, "x"))
 	expect("SpoofedPing", droppedByWireGuard, udp(at(ping.Address(tunnel.BlockOf(victim.Addr()), 0, 0), ping.Port), pings, stopped))
 
-	t.Run("SourceRoutedReply", func(t *testing.T) {
-		shell(t, host, "echo 1 >/proc/sys/net/ipv4/conf/all/accept_source_route")
-		shell(t, host, "nft 'table ip routed { chain forward { type filter hook forward priority 100; ip ttl 98 counter; }; }'")
-		reply, looseRoute := udp(own, client, "x"), []byte{1, 131, 7, 4, 10, 2, 0, 50}
-		r.send(t, seal(slices.Concat([]byte{0x47}, reply[1:20], looseRoute, reply[20:])))
-		if rules := shell(t, host, "nft list table ip routed"); !strings.Contains(rules, "packets 0") {
-			t.Errorf("the host forwarded the packet to its network:\n%s", rules)
-		}
-	})
+	reply, looseRoute := udp(own, client, "x"), []byte{1, 131, 7, 4, 10, 2, 0, 50}
+	expect("SourceRoutedReply", droppedByRules, seal(slices.Concat([]byte{0x47}, reply[1:20], looseRoute, reply[20:])))
+
 	t.Run("FlushedRuleset", func(t *testing.T) { r.attackDuringFlush(t, own, daemon) })
 }
 

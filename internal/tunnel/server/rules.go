@@ -110,6 +110,9 @@ func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
 	replies := nft.FilterChain("only_replies", unix.NF_INET_PRE_ROUTING, netfilter.PriorityTunnelReplies)
 	replies.Add(nft.InputName().IsNot(name...), nft.Accept())
 	v4 := r.families[0]
+	// A source route among its options could take a reply into the host's networks.
+	const lengthMask, withoutOptions = 0x0f, 5
+	replies.Add(v4.Match(), nft.NetworkHeader(0, 1).Masked(lengthMask).IsNot(withoutOptions), drop)
 	isPing := func(address nft.Field) nft.Rule {
 		return nft.Join(v4.Match(), address.HasNone(v4.mask(0, laneBit-ping.Slots)...))
 	}
