@@ -22,19 +22,22 @@ const (
 	floodedPortHandshakes = 64
 	// The pause after a count of handshakes is a multiple of its CPU time.
 	evictionPauseFactor, handshakePauseFactor = 3, 50
+	// handshakePatience is the least time that a flooded tenant's handshake gets while source ports are left.
+	handshakePatience = time.Second
 )
 
 // floodProtection keeps load balancer ports available during a SYN flood.
 //
 // Each forwarded SYN takes a conntrack entry and a source port for a minute, even if its sender does
 // not exist. floodProtection counts incomplete handshakes, and turns on the SYN proxy for the ports that
-// have too many. It also deletes the entries that a fast flood has created before that.
+// have too many. It also deletes the stalled entries from before that. They hold source ports, and the
+// SYN proxy cannot serve a client that reuses the port of one, as happens after an outage of the targets.
 type floodProtection struct {
 	d     *Dataplane
 	proxy *synProxy
 	// next is the earliest time for the next count.
 	next time.Time
-	// suspects holds the handshakes of the tenants that had evictionHandshakes at the last count.
+	// suspects holds the handshakes of the tenants that were flooded or had evictionHandshakes at the last count.
 	suspects map[handshakeID]bool
 	// tunneled holds the tenants that have targets behind a tunnel in config.
 	tunneled map[lb.TenantID]bool
@@ -104,21 +107,26 @@ func (p *floodProtection) findFloodedPorts() ([]lb.Socket, error) {
 	}
 
 	var flooded []lb.Socket
+	needsSourcePorts := false
 	p.suspects = map[handshakeID]bool{}
 	for tenant, all := range byTenant {
 		flooded = append(flooded, all.floodedPorts(p.threshold(tenant))...)
-		if len(all) >= p.evictionHandshakes() {
+		needsSourcePorts = needsSourcePorts || len(all) >= p.evictionHandshakes()
+		if len(all) >= min(p.threshold(tenant), p.evictionHandshakes()) {
 			for _, id := range all {
 				p.suspects[id] = true
 			}
 		}
 	}
 
-	if len(p.suspects) > 0 {
-		p.next = time.Now().Add(max(limitInterval, evictionPauseFactor*took))
-	} else {
-		p.next = time.Now().Add(handshakePauseFactor * took)
+	pause := handshakePauseFactor * took
+	switch {
+	case needsSourcePorts:
+		pause = max(limitInterval, evictionPauseFactor*took)
+	case len(p.suspects) > 0:
+		pause = max(handshakePatience, pause)
 	}
+	p.next = time.Now().Add(pause)
 	return flooded, nil
 }
 
@@ -162,6 +170,6 @@ func (h handshakes) floodedPorts(threshold int) []lb.Socket {
 	return flooded
 }
 
-// evictionHandshakes returns the number at which a tenant's stalled handshakes are deleted, because they
-// can take half of the source ports toward one target.
+// evictionHandshakes returns the number at which a tenant's stalled handshakes are deleted quickly, because
+// they can take half of the source ports toward one target.
 func (p *floodProtection) evictionHandshakes() int { return p.d.layout.sourcePorts.size() / 2 }
