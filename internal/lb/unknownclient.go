@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// NoClients returns Sources that allow nobody, in the IP family of a. No packet comes from a multicast address.
+// NoClients returns Sources that allow no client, in the IP family of a. No packet comes from a multicast address.
 func NoClients(a netip.Addr) []netip.Prefix {
 	if a.Is4() {
 		return []netip.Prefix{netip.MustParsePrefix("224.0.0.0/32")}

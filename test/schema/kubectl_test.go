@@ -49,6 +49,7 @@ func testTables(t *testing.T, h *hub) {
 		"fairlead.dev/v1alpha1/addresspools": `
 			NAME        RANGES FREE ALLOCATED RELEASING READY
 			full-dhcp   -      0    1       0         -
+			full-external ["198.19.0.0/28"] - - -     -
 			full-hosts  -      -    -       -         -
 			full-ipam   -      -    -       -         -
 			full-ranges ["192.0.2.0/26","192.0.2.128-192.0.2.140","fd00::/120"] 40 20 1 True`,

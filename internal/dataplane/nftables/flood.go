@@ -22,8 +22,8 @@ const (
 	floodedPortHandshakes = 64
 	// The pause after a count of handshakes is a multiple of its CPU time.
 	evictionPauseFactor, handshakePauseFactor = 3, 50
-	// handshakePatience is the least time that a flooded tenant's handshake gets while source ports are left.
-	handshakePatience = time.Second
+	// handshakeGrace is the least time that a flooded tenant's handshake gets while source ports are left.
+	handshakeGrace = time.Second
 )
 
 // floodProtection keeps load balancer ports available during a SYN flood.
@@ -124,7 +124,7 @@ func (p *floodProtection) findFloodedPorts() ([]lb.Socket, error) {
 	case needsSourcePorts:
 		pause = max(limitInterval, evictionPauseFactor*took)
 	case len(p.suspects) > 0:
-		pause = max(handshakePatience, pause)
+		pause = max(handshakeGrace, pause)
 	}
 	p.next = time.Now().Add(pause)
 	return flooded, nil

@@ -98,11 +98,11 @@ type backlog struct {
 }
 
 func (b *backlog) wait() {
-	const limit, patience = 256, 2 * time.Millisecond
+	const limit, maxWait = 256, 2 * time.Millisecond
 	for b.packets.Load() > limit {
 		select {
 		case <-b.progress:
-		case <-time.After(patience):
+		case <-time.After(maxWait):
 			b.packets.Store(0) // wireguard-go does not report the packets that it drops.
 		}
 	}

@@ -118,8 +118,8 @@ func (e *evidence) brokeByMixing(record serviceRecord) bool {
 	return len(before) > 0 && !kept && mixesProtocols(record.ports()) && !mixesProtocols(record.Accepted)
 }
 
-// judge returns the outcome of the record's trial. Both results are zero while it is open.
-func (e *evidence) judge(record serviceRecord, elapsed time.Duration, isRetry bool) (accepted bool, failure string) {
+// outcome returns the result of the record's trial. Both values are zero while it is open.
+func (e *evidence) outcome(record serviceRecord, elapsed time.Duration, isRetry bool) (accepted bool, failure string) {
 	t := record.Trial
 	if e.brokeByMixing(record) {
 		return false, mixingMessage

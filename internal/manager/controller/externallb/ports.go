@@ -101,7 +101,7 @@ func (p *portPlanner) conclude(d *demand, record serviceRecord, e *evidence, now
 	ports := record.Trial.Ports
 	elapsed := now.Sub(p.trialStart)
 	isRetry := p.refused[ports[0]].Reason == v1alpha1.ReasonExternalPortRefused
-	accepted, failure := e.judge(record, elapsed, isRetry)
+	accepted, failure := e.outcome(record, elapsed, isRetry)
 	abandoned := elapsed >= settleTime && slices.ContainsFunc(ports, func(port ipam.Port) bool { return !d.held.Has(port) })
 
 	switch {
