@@ -37,14 +37,18 @@ type floodProtection struct {
 	proxy *synProxy
 	// next is the earliest time for the next count.
 	next time.Time
-	// suspects holds the handshakes of the tenants that were flooded or had evictionHandshakes at the last count.
+	// suspects holds the handshakes that the next count deletes unless they have made progress.
 	suspects map[handshakeID]bool
 	// tunneled holds the tenants that have targets behind a tunnel in config.
 	tunneled map[lb.TenantID]bool
 	config   *lb.Config
 }
 
-type handshakeID struct{ client, vip netip.AddrPort }
+type handshakeID struct {
+	client, vip netip.AddrPort
+	// answered is true once the target has sent its SYN-ACK.
+	answered bool
+}
 
 // handshakes holds one tenant's incomplete handshakes.
 type handshakes []handshakeID
@@ -111,9 +115,13 @@ func (p *floodProtection) findFloodedPorts() ([]lb.Socket, error) {
 	p.suspects = map[handshakeID]bool{}
 	for tenant, all := range byTenant {
 		flooded = append(flooded, all.floodedPorts(p.threshold(tenant))...)
-		needsSourcePorts = needsSourcePorts || len(all) >= p.evictionHandshakes()
-		if len(all) >= min(p.threshold(tenant), p.evictionHandshakes()) {
-			for _, id := range all {
+		holdsSourcePorts := len(all) >= p.evictionHandshakes()
+		isFlooded := len(all) >= p.threshold(tenant)
+		needsSourcePorts = needsSourcePorts || holdsSourcePorts
+		for _, id := range all {
+			// A target that has answered keeps its half-open socket, and would ignore the next
+			// connection from the same source port. Those entries stay while other ports are free.
+			if holdsSourcePorts || isFlooded && !id.answered {
 				p.suspects[id] = true
 			}
 		}
@@ -136,7 +144,7 @@ func (p *floodProtection) countHandshakes() (byTenant map[lb.TenantID]handshakes
 	tenants := p.d.tenantsByMark()
 	byTenant = map[lb.TenantID]handshakes{}
 	err = dumpHandshakes(p.d.counts, func(f *flow) {
-		id := handshakeID{client: f.client, vip: f.vip}
+		id := handshakeID{client: f.client, vip: f.vip, answered: f.state > tcpSynSent}
 		if p.suspects[id] {
 			stalled = append(stalled, f.clone())
 			return
