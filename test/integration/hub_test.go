@@ -102,6 +102,7 @@ func TestScenarios(t *testing.T) {
 		"targets":            testTargetGroupStatus,
 		"overlap":            testPoolOverlap,
 		"quarantine":         testQuarantine,
+		"reservation":        testReservation,
 		"foreign-finalizer":  testForeignFinalizer,
 		"epochs":             testEpochs,
 		"fencing":            testProxyFencing,
