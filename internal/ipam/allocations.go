@@ -5,7 +5,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"time"
 
 	"fairlead.dev/fairlead/internal/diag"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -25,10 +24,12 @@ type Allocations struct {
 	usage         map[string]*Usage
 	pools         map[string]*poolState
 	frozen        map[string]diag.Problem
-	hosts         map[string][]netip.Addr  // proxy host addresses, by proxy pool
-	inactiveHosts map[string][]netip.Addr  // addresses of proxy hosts that are out of service, by proxy pool
-	reserved      map[netip.Addr]time.Time // when each reservation ends
-	supplies      map[string]*supply       // by pool, for the pools that use IPAM
+	hosts         map[string][]netip.Addr // proxy host addresses, by proxy pool
+	inactiveHosts map[string][]netip.Addr // addresses of proxy hosts that are out of service, by proxy pool
+	supplies      map[string]*supply      // by pool, for the pools that use IPAM
+	// reservations holds each pool's reservations, oldest first. reserved indexes them.
+	reservations map[string][]*Reservation
+	reserved     map[Key][]*Reservation
 	// translated holds the names of the entries with public addresses, by their own and by each public IP address.
 	translated map[netip.Addr]map[string]struct{}
 	// occupants holds the arguments of SetOccupied.
@@ -101,7 +102,8 @@ func New() *Allocations {
 	return &Allocations{
 		entries: map[string]Entry{}, byAddress: map[netip.Addr]string{}, byPort: map[Key]string{}, portEntries: map[netip.Addr]int{}, byHolder: map[Ref]map[string]struct{}{},
 		byKey: map[sharingGroup]map[string]struct{}{}, usage: map[string]*Usage{}, pools: map[string]*poolState{},
-		reserved: map[netip.Addr]time.Time{}, occupants: map[string]Hosts{}, suspects: sets.New[netip.Addr](),
+		reservations: map[string][]*Reservation{}, reserved: map[Key][]*Reservation{},
+		occupants: map[string]Hosts{}, suspects: sets.New[netip.Addr](),
 		translated: map[netip.Addr]map[string]struct{}{},
 	}
 }
@@ -235,9 +237,17 @@ func (l *Allocations) Delete(name string) {
 		delete(l.byAddress, e.Address)
 	}
 	if p, i, a := l.poolAt(e.Address); !l.isHeld(e.Address) && p != nil && i >= 0 {
-		a.markFree(i, e.Address)
+		a.markFree(e.Address)
+		l.offer(e.Address)
 	}
 	l.updateSpare(e.Address)
+}
+
+// offer returns an address to the search for free ones, unless it is held or reserved.
+func (l *Allocations) offer(address netip.Addr) {
+	if p, i, a := l.poolAt(address); p != nil && i >= 0 && !l.isHeld(address) && !l.isReserved(address) {
+		a.revisit(i, address)
+	}
 }
 
 // isHeld reports whether an Address object exists for the IP address a or for any of its ports.

@@ -297,14 +297,11 @@ func (c *chooser) tryAllocate(want netip.Addr, implicit bool) ([]Step, *diag.Pro
 	if p := c.checkVacant(pool, want); p != nil {
 		return nil, p
 	}
-	if p := c.checkReserved(want); p != nil {
+	if p := c.checkReserved(pool, want); p != nil {
 		return nil, p
 	}
 	if c.Excluded.Has(want) && !c.isHeld(want) {
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is reserved for another Service, which shows it in its status. Request another address.", want)
-	}
-	if e, _ := c.At(want); e.Phase != Allocated && slices.Contains(c.Request.Denied, want) {
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The address %s was in use in another namespace when it was requested, so it is not handed over automatically. Recreate %s to request it again.", want, c.requesterName())
 	}
 	if pool.ByPort {
 		return c.portsAt(pool, want)

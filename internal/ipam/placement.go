@@ -113,25 +113,6 @@ func (c *chooser) checkConsent(pool *poolState, e Entry) *diag.Problem {
 		e.Address, v1alpha1.AnnotationSharingNamespaces)
 }
 
-// Denied returns the requested addresses that another namespace of the same cluster uses without
-// consenting to share them, or did when n.Denied was computed. Otherwise, a waiting request would
-// take over the address of a Service that is being recreated. The result also has the reserved addresses
-// that the request waits for.
-func (l *Allocations) Denied(n Request) (out []netip.Addr) {
-	n = l.Resolve(n)
-	c := chooser{Allocations: l, Request: n}
-	for _, a := range n.Addresses {
-		denied := slices.Contains(n.Denied, a)
-		if e, held := l.At(a); held && e.Phase == Allocated && !c.isForeign(e) && l.pools[e.Pool] != nil {
-			denied = c.checkConsent(l.pools[e.Pool], e) != nil
-		}
-		if denied {
-			out = append(out, a)
-		}
-	}
-	return append(out, c.waitedForReserved()...)
-}
-
 // withSameKey returns the allocations of other LoadBalancers with the request's sharing key, oldest
 // first. Across namespaces, consent must be mutual, so that a guessed key attracts no Service.
 func (c *chooser) withSameKey() (out []Entry) {
@@ -168,22 +149,29 @@ func (c *chooser) allocateAny() ([]Step, *diag.Problem) {
 			return s, nil
 		}
 	}
+	if s, p := c.tryReserved(); len(s) > 0 || p != nil {
+		return s, p
+	}
 	return c.allocateNew()
 }
 
-// firstFree returns the lowest free address that the request does not exclude.
+// firstFree returns the lowest free address that the request does not exclude. It returns a
+// reserved one only if there is no other.
 func (c *chooser) firstFree(pool *poolState, a *rangeAllocator) (netip.Addr, bool) {
 	inUse := func(at netip.Addr) bool { return c.isHeld(at) || c.isOccupied(pool, at) }
 	usable := func(at netip.Addr) bool {
-		return !inUse(at) && !c.Excluded.Has(at) && !c.isReserved(at) && !c.avoids(at)
+		return !inUse(at) && !c.Excluded.Has(at) && !c.isKeptForHub(at) && !c.avoids(at)
 	}
 	if c.search == forAny {
 		return c.lowestSuspect(a, usable) // The previous search has tried the others.
 	}
 
-	at, ok := a.lowestFree(func(at netip.Addr) bool { return inUse(at) || c.suspects.Has(at) })
+	at, ok := a.lowestFree(func(at netip.Addr) bool { return inUse(at) || c.suspects.Has(at) || c.isReserved(at) })
+	if !ok {
+		at, ok = c.nextToYield(pool, a)
+	}
 	if !ok || usable(at) {
 		return at, ok
 	}
-	return a.find(usable)
+	return a.find(func(at netip.Addr) bool { return usable(at) && !c.isReserved(at) })
 }

@@ -63,9 +63,6 @@ func (l *Allocations) SetPools(pools []Pool) {
 	var taken []ownedRange
 	for _, p := range pools {
 		s := &poolState{Pool: p, servedBy: map[string]int{}, portNumbers: map[addressPort]int{}, addressesPerPort: map[familyPort]int{}}
-		for address, until := range p.Reserved {
-			l.Reserve(address, until)
-		}
 		var own []Range
 		var cuts []ownedRange
 		for _, r := range p.Ranges {
@@ -107,6 +104,9 @@ func (l *Allocations) SetPools(pools []Pool) {
 		l.pools[p.Name] = s
 	}
 	l.syncSupplies()
+	for pool := range l.reservations {
+		l.endReservations(pool, func(r *Reservation) bool { return !l.canReserve(pool, *r) })
+	}
 	for _, e := range l.entries {
 		if p := l.pools[e.Pool]; p != nil {
 			p.tally(e, 1)

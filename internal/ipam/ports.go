@@ -147,6 +147,7 @@ func (c *chooser) allocatePorts(pool *poolState, explicit bool) ([]Step, *diag.P
 }
 
 // firstAvailable returns the first address of the pool on which all requested ports are available.
+// It prefers one on which none is reserved.
 func (c *chooser) firstAvailable(pool *poolState) (netip.Addr, bool) {
 	usable := func(at netip.Addr) bool {
 		return !c.Excluded.Has(at) && !c.isOccupied(pool, at) && !c.avoids(at) && c.allAvailable(pool, at)
@@ -154,6 +155,9 @@ func (c *chooser) firstAvailable(pool *poolState) (netip.Addr, bool) {
 	for _, a := range pool.allocators(c.family) {
 		if a.size == 0 || slices.ContainsFunc(c.Ports, func(p Port) bool { return c.portExhausted(pool, a, p) }) {
 			continue
+		}
+		if at, ok := a.find(func(at netip.Addr) bool { return usable(at) && !c.hasReservedPort(at) }); ok {
+			return at, true
 		}
 		if at, ok := a.find(usable); ok {
 			return at, true

@@ -135,13 +135,15 @@ func (a *rangeAllocator) markUsed(addr netip.Addr) {
 	}
 }
 
-// markFree records that addr, which is in range i, is free again.
-func (a *rangeAllocator) markFree(i int, addr netip.Addr) {
-	if a.skips(addr) {
-		return
+func (a *rangeAllocator) markFree(addr netip.Addr) {
+	if !a.skips(addr) {
+		a.held--
 	}
-	a.held--
-	if p := (position{i, addr}); p.less(position{a.rangeIndex, a.next}) {
+}
+
+// revisit makes lowestFree consider addr, which is in range i, again.
+func (a *rangeAllocator) revisit(i int, addr netip.Addr) {
+	if p := (position{i, addr}); !a.skips(addr) && p.less(position{a.rangeIndex, a.next}) {
 		heap.Push(&a.freed, p)
 	}
 }

@@ -6,70 +6,249 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/diag"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// Reserve keeps Tenants from getting an address while it is free. Clients still send the traffic for a
-// deleted LoadBalancer of the hub to its address. Reserve never shortens a reservation.
-func (l *Allocations) Reserve(address netip.Addr, until time.Time) {
-	if until.After(l.reserved[address]) {
-		l.reserved[address] = until
+// Reservation keeps an address or port for the LoadBalancer that released it, because clients still
+// use it. A shared address has one for each former holder.
+type Reservation struct {
+	Key    Key
+	Holder Ref
+	// Settings are the holder's. They say which other Services may request the address.
+	Settings     Settings
+	Since, Until time.Time
+	// HubOnly keeps the address from all Tenants, even if the pool is exhausted.
+	HubOnly bool
+}
+
+// Reserve records a reservation in place of the holder's previous one for the same key, if the pool
+// can keep it. At the pool's limit, the namespace with the most reservations loses its oldest.
+func (l *Allocations) Reserve(pool string, r Reservation) {
+	if !l.canReserve(pool, r) {
+		return
+	}
+
+	l.reserved[r.Key] = append(l.reserved[r.Key], &r)
+	l.endReservations(pool, func(old *Reservation) bool { return old.Key == r.Key && old.Holder == r.Holder })
+	l.reservations[pool] = append(l.reservations[pool], &r)
+	if all := l.reservations[pool]; len(all) > v1alpha1.MaxReservedAddresses {
+		first := firstToYield(all)
+		l.endReservations(pool, func(old *Reservation) bool { return old == first })
 	}
 }
 
-// ExpireReservations ends the reservations that are due. It returns how many ended, and when the next
-// one does, or the zero time.
-func (l *Allocations) ExpireReservations(now time.Time) (ended int, next time.Time) {
-	for address, until := range l.reserved {
-		if !until.After(now) {
-			delete(l.reserved, address)
-			ended++
-		} else if next.IsZero() || until.Before(next) {
-			next = until
+// canReserve refuses Tenants what is outside a pool's ranges, such as IPAM claims, which they could
+// hoard beyond their quota. The public address of an external load balancer ends with its release.
+func (l *Allocations) canReserve(pool string, r Reservation) bool {
+	p := l.pools[pool]
+	if p == nil {
+		return false
+	}
+	return r.HubOnly || !p.Deleting && !p.ExternalLoadBalancer && p.allocator(r.Key.Address).index(r.Key.Address) >= 0
+}
+
+// firstToYield returns the oldest reservation of the namespace that has the most, so that a tenant
+// that churns Services displaces its own. The hub's come last. candidates is sorted by age, and not empty.
+func firstToYield(candidates []*Reservation) *Reservation {
+	counts := map[string]int{}
+	most := 0
+	for _, r := range candidates {
+		if !r.HubOnly {
+			counts[r.Holder.Namespace]++
+			most = max(most, counts[r.Holder.Namespace])
+		}
+	}
+
+	for _, r := range candidates {
+		if !r.HubOnly && counts[r.Holder.Namespace] == most {
+			return r
+		}
+	}
+	return candidates[0]
+}
+
+// ReservationsOf returns the reservations of a pool, oldest first.
+func (l *Allocations) ReservationsOf(pool string) (out []Reservation) {
+	for _, r := range l.reservations[pool] {
+		out = append(out, *r)
+	}
+	return out
+}
+
+// endReservations removes the matching reservations of a pool, and reports whether there were any.
+func (l *Allocations) endReservations(pool string, matches func(*Reservation) bool) bool {
+	all := l.reservations[pool]
+	kept := all[:0]
+	for _, r := range all {
+		if !matches(r) {
+			kept = append(kept, r)
+			continue
+		}
+		l.reserved[r.Key] = slices.DeleteFunc(l.reserved[r.Key], func(other *Reservation) bool { return other == r })
+		if len(l.reserved[r.Key]) == 0 {
+			delete(l.reserved, r.Key)
+			l.offer(r.Key.Address)
+		}
+	}
+
+	if len(kept) == 0 {
+		delete(l.reservations, pool)
+	} else {
+		l.reservations[pool] = kept
+	}
+	return len(kept) < len(all)
+}
+
+// ConsumeReservations ends the reservations of the holders of a persisted allocation. If its Address
+// is new and they had none, the address has changed hands, and all its reservations end. The result
+// reports whether any ended.
+func (l *Allocations) ConsumeReservations(name string, isNew bool) bool {
+	e := l.entries[name]
+	key := e.Key()
+	if e.Phase != Allocated || len(l.reserved[key]) == 0 {
+		return false
+	}
+
+	hasReturned := func(r *Reservation) bool {
+		_, holds := e.Holder(r.Holder)
+		return holds
+	}
+	changedHands := isNew && !slices.ContainsFunc(l.reserved[key], hasReturned)
+	return l.endReservations(e.Pool, func(r *Reservation) bool { return r.Key == key && (changedHands || hasReturned(r)) })
+}
+
+// ExpireReservations ends the reservations of a pool that are due. It reports whether any ended, and
+// when the next one does, or the zero time.
+func (l *Allocations) ExpireReservations(pool string, now time.Time) (ended bool, next time.Time) {
+	ended = l.endReservations(pool, func(r *Reservation) bool { return !r.Until.After(now) })
+	for _, r := range l.reservations[pool] {
+		if next.IsZero() || r.Until.Before(next) {
+			next = r.Until
 		}
 	}
 	return ended, next
 }
 
-// isReserved reports whether a free address is unavailable to the request. A pool that is being restored
-// ignores reservations, so that the hub administrator can hand an address over.
-func (c *chooser) isReserved(address netip.Addr) bool {
-	_, reserved := c.reserved[address]
-	if !reserved || c.Owner.Tenant == "" || c.isHeld(address) {
-		return false
-	}
-	pool, _, _ := c.poolAt(address)
-	return pool != nil && !pool.Restoring
+// isReserved reports whether a whole address has a reservation.
+func (l *Allocations) isReserved(address netip.Addr) bool {
+	return len(l.reserved[Key{Address: address}]) > 0
 }
 
-func (c *chooser) checkReserved(address netip.Addr) *diag.Problem {
-	if !c.isReserved(address) {
-		return nil
-	}
-	return diag.Problemf(clusterv1.ReasonAddressInUse,
-		"The requested address %s is reserved because a load balancer of the hub used it recently. Request another address, "+
-			"or recreate %s after %s. The hub administrator can free it sooner with the pool's spec.restoring.",
-		address, c.requesterName(), c.reserved[address].UTC().Format(time.RFC3339))
+// isKeptForHub reports whether the request cannot get a free address even if there is no other.
+func (c *chooser) isKeptForHub(address netip.Addr) bool {
+	return c.Owner.Tenant != "" && slices.ContainsFunc(c.reserved[Key{Address: address}], func(r *Reservation) bool { return r.HubOnly })
 }
 
-// waitedForReserved returns the addresses for [Allocations.Denied] that the request wants during their
-// reservation, so that it cannot get them by waiting for the end.
-func (c *chooser) waitedForReserved() (out []netip.Addr) {
-	for _, address := range slices.Concat(c.Addresses, c.Published) {
-		// Denied itself remembers the requested addresses.
-		remembered := slices.Contains(c.Request.Denied, address) && !slices.Contains(c.Addresses, address)
-		if remembered || c.isReserved(address) {
-			out = append(out, address)
+// hasReservedPort reports whether one of the requested ports is reserved on an address.
+func (c *chooser) hasReservedPort(address netip.Addr) bool {
+	return slices.ContainsFunc(c.Ports, func(p Port) bool { return len(c.reserved[Key{Address: address, Port: p}]) > 0 })
+}
+
+// tryReserved allocates an address that is reserved for the LoadBalancer. It returns a problem if
+// the LoadBalancer should wait for one, and nil, nil if it needs another address.
+func (c *chooser) tryReserved() ([]Step, *diag.Problem) {
+	for _, address := range c.ownReserved() {
+		steps, problem := c.tryAllocate(address, true)
+		if problem == nil || problem.Reason == clusterv1.ReasonPending {
+			return steps, problem
+		}
+
+		e, _ := c.At(address)
+		_, mine := e.Holder(c.Ref)
+		if problem.Reason == clusterv1.ReasonAddressInUse && e.Phase == Releasing && !mine {
+			return nil, diag.Problemf(clusterv1.ReasonPending,
+				"Waiting for the previous address %s, which a load balancer that shared it is still releasing.", address)
+		}
+	}
+	return nil, nil
+}
+
+// ownReserved returns the LoadBalancer's reserved addresses in the current family, by pool and newest first.
+func (c *chooser) ownReserved() (out []netip.Addr) {
+	for _, pool := range c.Pools {
+		if c.isRestoring(pool) {
+			continue // The reservations may come from an outdated backup.
+		}
+		for _, r := range slices.Backward(c.reservations[pool]) {
+			address := r.Key.Address
+			if r.Holder == c.Ref && c.family.Has(address) && !c.avoids(address) && !slices.Contains(out, address) {
+				out = append(out, address)
+			}
 		}
 	}
 	return out
 }
 
-func (c *chooser) hasReserved(pool *poolState) bool {
-	for address := range c.reserved {
-		if pool.allocator(address).index(address) >= 0 && c.isReserved(address) {
-			return true
+// nextToYield returns the reserved address that the request gets because a has no other. It ignores
+// Excluded, with which a tenant could select its victim.
+func (c *chooser) nextToYield(pool *poolState, a *rangeAllocator) (netip.Addr, bool) {
+	if a.free() <= 0 {
+		return netip.Addr{}, false
+	}
+
+	var all, own []*Reservation
+	seen := sets.New[netip.Addr]()
+	for _, r := range c.reservations[pool.Name] {
+		at := r.Key.Address
+		if c.isHeld(at) || seen.Has(at) || a.index(at) < 0 || a.skips(at) || c.isOccupied(pool, at) || c.avoids(at) || c.isKeptForHub(at) {
+			continue
+		}
+		seen.Insert(at)
+		all = append(all, r)
+		if r.Holder.Namespace == c.Namespace {
+			own = append(own, r)
 		}
 	}
-	return false
+
+	switch {
+	case len(all) == 0:
+		return netip.Addr{}, false
+	case len(own) > 0 && c.checkQuota(pool, usageDelta{len(own) + 1, len(own) + 1}) != nil:
+		// A tenant displaces no more reservations than it could by keeping its addresses.
+		return own[0].Key.Address, true
+	}
+	return firstToYield(all).Key.Address, true
+}
+
+// checkReserved returns a problem if reservations keep a free address from a request for it. A pool that
+// is being restored ignores them, so that the hub administrator can hand an address over.
+func (c *chooser) checkReserved(pool *poolState, address netip.Addr) *diag.Problem {
+	reservations := c.reserved[Key{Address: address}]
+	if len(reservations) == 0 || c.Owner.Tenant == "" || pool.Restoring || c.isHeld(address) {
+		return nil
+	}
+	if !c.isKeptForHub(address) && slices.ContainsFunc(reservations, func(r *Reservation) bool { return c.mayRequest(pool, r) }) {
+		return nil
+	}
+
+	last := slices.MaxFunc(reservations, func(a, b *Reservation) int { return a.Until.Compare(b.Until) })
+	return diag.Problemf(clusterv1.ReasonAddressInUse,
+		"The requested address %s is reserved until %s for the load balancer that released it. Wait, or request another address. "+
+			"The hub administrator can hand it over sooner with the pool's spec.restoring.",
+		address, last.Until.UTC().Format(time.RFC3339))
+}
+
+// mayRequest reports whether r gives way to a request for its address.
+func (c *chooser) mayRequest(pool *poolState, r *Reservation) bool {
+	sameTenant := r.Holder.Namespace == c.Namespace
+	switch {
+	case r.Holder == c.Ref, sameTenant && (c.Settings.ServiceNamespace == "" || r.Settings.admits(c.Settings)):
+		return true
+	case c.Created.Before(r.Since.Truncate(time.Second)): //wallclock: skew only shifts which requests count as older
+		return false // A waiting request must not capture the address of a Service that is being recreated.
+	case sameTenant:
+		return true
+	}
+	next, ok := c.firstFree(pool, pool.allocator(r.Key.Address))
+	return ok && next == r.Key.Address
+}
+
+// hasReserved reports whether a pool has a reserved address of the current family that is otherwise free.
+func (c *chooser) hasReserved(pool *poolState) bool {
+	hasFree := slices.ContainsFunc(pool.allocators(c.family), func(a *rangeAllocator) bool { return a.free() > 0 })
+	return hasFree && slices.ContainsFunc(c.reservations[pool.Name], func(r *Reservation) bool {
+		return c.family.Has(r.Key.Address) && !c.isHeld(r.Key.Address)
+	})
 }

@@ -212,7 +212,7 @@ func (c *chooser) allocateSupplied(pool *poolState) ([]Step, *diag.Problem) {
 
 	s := c.supplies[pool.Name]
 	for _, address := range slices.SortedFunc(maps.Keys(s.spare), netip.Addr.Compare) {
-		if !family.Has(address) || c.isReserved(address) || c.promised.Has(address) {
+		if !family.Has(address) || c.isKeptForHub(address) || c.promised.Has(address) {
 			continue
 		}
 		// The pool keeps an excluded address too, because the provider would assign it again.
@@ -293,9 +293,8 @@ func (l *Allocations) DemandOf(pool string, waiting []Request) Demand {
 	}
 
 	for address := range s.spare {
-		_, reserved := l.reserved[address]
 		// Reservations end with the pool, as they do for a pool of ranges.
-		if !promised.Has(address) && (!reserved || l.pools[pool].Deleting) {
+		if !promised.Has(address) && (!l.isReserved(address) || l.pools[pool].Deleting) {
 			d.Unused.Insert(address)
 		}
 	}

@@ -134,7 +134,7 @@ func TestLaterPoolIsUsedOnlyIfIPAMFails(t *testing.T) {
 func TestUnavailableSpareAddressesKeepTheirClaims(t *testing.T) {
 	l, n := withPools(ipamPool(t, "public", IPv4)), newRequest("a", "x", 80)
 	supplyPublic(l, "192.0.2.7", "192.0.2.8")
-	l.Reserve(netip.MustParseAddr("192.0.2.7"), time.Unix(1, 0))
+	l.Reserve("public", Reservation{Key: Key{Address: netip.MustParseAddr("192.0.2.7")}, Until: time.Unix(1, 0), HubOnly: true})
 	n.Excluded = sets.New(netip.MustParseAddr("192.0.2.8"))
 
 	if d := l.DemandOf("public", []Request{n}); d.Missing[IPv4] != 1 || len(d.Unused) != 0 {

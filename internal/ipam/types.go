@@ -130,8 +130,6 @@ type Pool struct {
 	IgnoreUnreachable bool
 	// NAT maps the addresses to public ones.
 	NAT NAT
-	// Reserved holds the end of each reservation. See [Allocations.Reserve].
-	Reserved map[netip.Addr]time.Time
 	// Unusable describes the configuration error that prevents allocation, or is empty.
 	Unusable string
 }
@@ -297,10 +295,7 @@ type Request struct {
 	Excluded sets.Set[netip.Addr]
 	// Foreign lists the LoadBalancer's addresses that have never served because other hosts answer for
 	// them. They are replaced unless they are requested or published.
-	Foreign []netip.Addr
-	// Denied is the result of [Allocations.Denied]. These addresses can be shared with consent, but not
-	// taken over.
-	Denied   []netip.Addr
+	Foreign  []netip.Addr
 	Settings Settings
 	// ProxyPool is the proxy pool that will serve the addresses.
 	ProxyPool string

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -41,6 +42,8 @@ type state struct {
 	services  *service.Backend
 	synced    []func() bool
 
+	loadReservations sync.Once
+
 	// These controllers are notified when the manager's in-memory state changes.
 	loadBalancers *kube.Queue
 	addresses     *address.Reconciler
@@ -59,7 +62,7 @@ func newState(m *setup.Manager, o Options) *state {
 	s.allocator = allocator.New(allocator.Options{
 		Logger: o.Logger.With("part", "allocator"), Client: m.Client, Reader: m.GetAPIReader(),
 		Applied: s.addressesApplied, OutOfSync: s.tracker.OutOfSync, PoolsOf: s.poolsOf, Classes: s.classes,
-		Enqueue: enqueue, UsageChanged: s.usageChanged,
+		Enqueue: enqueue, UsageChanged: s.usageChanged, Reservation: allocator.DefaultReservation,
 	})
 	s.external = externallb.New(externallb.Options{
 		Logger:      s.logger("externallb"),
@@ -183,7 +186,7 @@ func (s *state) recordRollback(resource, before, now string) {
 	}
 }
 
-// waitForSync blocks until the in-memory state has synced.
+// waitForSync blocks until the in-memory state has synced. Only the leader's controllers call it.
 func (s *state) waitForSync(ctx context.Context) error {
 	for !s.hasSynced() {
 		select {
@@ -192,6 +195,7 @@ func (s *state) waitForSync(ctx context.Context) error {
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
+	s.loadReservations.Do(s.pools.LoadReservations)
 	return s.runner.WaitForSync(ctx)
 }
 

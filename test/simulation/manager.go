@@ -35,6 +35,10 @@ const (
 	retryError    = 500 * time.Millisecond
 )
 
+// reservation is short, so that reservations also expire during a schedule. The converged state does
+// not depend on them.
+const reservation = 5 * time.Second
+
 // manager is one `fairlead manager` process. It runs the production allocator, proxy tracker and
 // reconcilers on a cache that lags behind the API server. Event handlers lag behind the cache.
 type manager struct {
@@ -96,7 +100,7 @@ func newManager(w *World, name string) *manager {
 	m.tracker = proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now, Lease: m.readLease, OnRollback: m.recordRollback})
 	m.allocator = allocator.New(allocator.Options{
 		Logger: quiet, Client: cached, Reader: live, Applied: m.addressesApplied, OutOfSync: m.outOfSync, PoolsOf: func(string) []string { return []string{poolName} },
-		Enqueue: func(r ipam.Ref) { m.lbs.Enqueue(r) }, UsageChanged: func([]string, []string) {},
+		Enqueue: func(r ipam.Ref) { m.lbs.Enqueue(r) }, UsageChanged: func([]string, []string) {}, Reservation: reservation,
 	})
 	m.allocator.SetPools(w.pools())
 	m.addrs = address.New(address.Options{
@@ -205,6 +209,7 @@ func (m *manager) start() {
 // managers do this too.
 func (m *manager) trackProxies() {
 	m.tracker.Flush()
+	m.allocator.ExpireReservations(poolName, time.Now()) // The AddressPool controller is not simulated.
 	if m.link.synced() {
 		m.tracker.ExpireLeases(context.Background())
 	}

@@ -243,11 +243,31 @@ type AddressPoolSpec struct {
 // MaxReservedAddresses is the maximum length of an AddressPool's status.reserved.
 const MaxReservedAddresses = 1024
 
-// ReservedAddress is an address that Tenants cannot get for a time.
+// ReservedAddress is an address that is kept for the LoadBalancer that released it.
 type ReservedAddress struct {
 	// address is the IP address.
 	// +kubebuilder:validation:MaxLength=45
 	Address string `json:"address"`
+	// port is the reserved port, such as TCP/80, if the pool allocates ports.
+	// +optional
+	// +kubebuilder:validation:MaxLength=10
+	Port string `json:"port,omitempty"`
+	// namespace is the namespace of the LoadBalancer.
+	// +kubebuilder:validation:MaxLength=63
+	Namespace string `json:"namespace"`
+	// name is the name of the LoadBalancer.
+	// +kubebuilder:validation:MaxLength=63
+	Name string `json:"name"`
+	// serviceNamespace is the namespace of the LoadBalancer's Service or Gateway in the tenant cluster.
+	// +optional
+	// +kubebuilder:validation:MaxLength=63
+	ServiceNamespace string `json:"serviceNamespace,omitempty"`
+	// hubOnly is true if a namespace without a Tenant released the address. Tenants then cannot get it,
+	// even if the pool is exhausted.
+	// +optional
+	HubOnly bool `json:"hubOnly,omitempty"`
+	// since is when the reservation began.
+	Since metav1.Time `json:"since"`
 	// until is when the reservation ends.
 	Until metav1.Time `json:"until"`
 }
@@ -279,8 +299,8 @@ type AddressPoolStatus struct {
 	// +kubebuilder:validation:MaxItems=64
 	// +listType=atomic
 	Leases []DHCPLease `json:"leases,omitempty"`
-	// reserved lists addresses that were released by a namespace without a Tenant, such as
-	// fairlead-system. They count as free, but Tenants cannot get them until the reservation ends.
+	// reserved lists the addresses that deleted LoadBalancers get back if they are recreated, oldest
+	// first. Reservations do not reduce free.
 	// +optional
 	// +kubebuilder:validation:MaxItems=1024
 	// +listType=atomic

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -182,6 +183,13 @@ func poolStage(o *inspect.Objects, a netip.Addr) output.Stage {
 		// An AddressPool that is not ready is only a warning, because allocated addresses keep working.
 		r.State, r.Reason, r.Since = output.Warning, c.Reason, &c.LastTransitionTime
 		r.Evidence = append(r.Evidence, output.Evidence{State: output.Warning, Text: c.Message})
+	}
+	for _, x := range p.Status.Reserved {
+		if sameAddress(x.Address, a) {
+			text := fmt.Sprintf("%s is reserved for LoadBalancer %s/%s until %s",
+				cmp.Or(x.Port, "the address"), x.Namespace, x.Name, x.Until.UTC().Format(time.RFC3339))
+			r.Evidence = append(r.Evidence, output.Evidence{State: output.OK, Text: text})
+		}
 	}
 	for _, other := range pools {
 		if other != p && other.Spec.ProxyHosts == nil {

@@ -95,6 +95,8 @@ type PoolLine struct {
 	Free      int64  `json:"free"`
 	Allocated int64  `json:"allocated"`
 	Releasing int64  `json:"releasing"`
+	// Reservations is the length of the pool's status.reserved.
+	Reservations int `json:"reservations,omitempty"`
 }
 
 // ProxyLine summarizes a Proxy.

@@ -64,7 +64,7 @@ func (v *Overview) addCondition(object string, c *metav1.Condition, want metav1.
 
 func (v *Overview) addPools(o *inspect.Objects) {
 	for _, p := range o.Pools {
-		v.Pools = append(v.Pools, PoolLine{p.Name, p.Status.Free, p.Status.Allocated, p.Status.Releasing})
+		v.Pools = append(v.Pools, PoolLine{p.Name, p.Status.Free, p.Status.Allocated, p.Status.Releasing, len(p.Status.Reserved)})
 		c := inspect.CurrentCondition(p.Status.Conditions, v1alpha1.ConditionReady, p.Generation)
 		v.addCondition("AddressPool "+p.Name, c, metav1.ConditionTrue, output.Broken)
 		degraded := inspect.CurrentCondition(p.Status.Conditions, clusterv1.ConditionDegraded, p.Generation)

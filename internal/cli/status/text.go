@@ -58,14 +58,14 @@ func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 	}
 	var pools, proxies, lbs [][]string
 	for _, x := range v.Pools {
-		pools = append(pools, []string{x.Name, fmt.Sprint(x.Free), fmt.Sprint(x.Allocated), fmt.Sprint(x.Releasing)})
+		pools = append(pools, []string{x.Name, fmt.Sprint(x.Free), fmt.Sprint(x.Allocated), fmt.Sprint(x.Releasing), fmt.Sprint(x.Reservations)})
 	}
 	for _, x := range v.Proxies {
 		state := x.State.Symbol() + " " + x.Text
 		proxies = append(proxies, []string{x.Name, x.Pool, state, x.Dataplane, formatCount(x.Frontends), formatCount(x.Announced)})
 	}
 	v.writeTenants(p)
-	p.Table("POOL FREE ALLOCATED RELEASING", pools)
+	p.Table("POOL FREE ALLOCATED RELEASING RESERVATIONS", pools)
 	p.Table("PROXY POOL STATE DATAPLANE FRONTENDS ANNOUNCED", proxies)
 	if width == Wide {
 		for _, x := range v.Lines {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
@@ -139,13 +140,6 @@ func (k *Allocator) foreignPools(n ipam.Request) (foreign []string) {
 // object.
 func (k *Allocator) decide(n ipam.Request) ipam.Decision {
 	n.ForeignPools = k.foreignPools(n)
-	n.Denied = k.denied[n.Ref]
-	n.Denied = k.allocations.Denied(n)
-	if len(n.Denied) > 0 {
-		k.denied[n.Ref] = n.Denied
-	} else {
-		delete(k.denied, n.Ref)
-	}
 	d := k.allocations.Decide(n, func(e ipam.Entry) bool {
 		_, pending := k.unwritten[e.Name] // Proxies cannot have applied a change that exists only in memory.
 		if r := k.objects[e.Name]; r != nil && !pending && k.Applied(e.ProxyPool, r.version) {
@@ -186,7 +180,6 @@ func (k *Allocator) Release(ctx context.Context, ref ipam.Ref) error {
 	k.mu.Lock()
 	delete(k.waiters, ref)
 	delete(k.partial, ref)
-	delete(k.denied, ref)
 	names := k.unwrittenFor(ref)
 	for _, e := range k.allocations.HeldBy(ref) {
 		if !slices.Contains(names, e.Name) {
@@ -195,7 +188,7 @@ func (k *Allocator) Release(ctx context.Context, ref ipam.Ref) error {
 	}
 	k.unlockAndNotify()
 	for _, name := range names {
-		if err := k.RemoveHolder(ctx, name, ref); err != nil {
+		if err := k.leave(ctx, name, ref, k.Reservation); err != nil {
 			return err
 		}
 	}
@@ -238,10 +231,15 @@ func (k *Allocator) Move(ctx context.Context, ref ipam.Ref) (moved []string, err
 // RemoveHolder ends LoadBalancer ref's use of the named Address. If other LoadBalancers share the
 // Address, it stays allocated to them. Otherwise, it enters phase Releasing.
 func (k *Allocator) RemoveHolder(ctx context.Context, name string, ref ipam.Ref) error {
+	return k.leave(ctx, name, ref, 0)
+}
+
+// leave is like RemoveHolder, and reserves the address for ref for the given time.
+func (k *Allocator) leave(ctx context.Context, name string, ref ipam.Ref, reservation time.Duration) error {
 	for range maxAttempts {
 		k.mu.Lock()
 		e, ok := k.allocations.Get(name)
-		_, holds := e.Holder(ref)
+		holder, holds := e.Holder(ref)
 		if !ok || !holds || e.Phase != ipam.Allocated {
 			_, pending := k.unwritten[name]
 			k.unlockAndNotify()
@@ -249,6 +247,11 @@ func (k *Allocator) RemoveHolder(ctx context.Context, name string, ref ipam.Ref)
 				return nil
 			}
 		} else {
+			if reservation > 0 {
+				k.allocations.Reserve(e.Pool, ipam.Reservation{
+					Key: e.Key(), Holder: ref, Settings: holder.Settings, Since: now(), Until: now().Add(reservation),
+				})
+			}
 			if len(e.Holders) > 1 {
 				e = e.Without(ref)
 			} else {

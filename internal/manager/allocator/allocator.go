@@ -45,6 +45,8 @@ type Options struct {
 	PoolsOf func(proxyPool string) []string
 	// Classes returns all LoadBalancerClasses. It may be nil.
 	Classes func() []v1alpha1.LoadBalancerClass
+	// Reservation is how long a deleted LoadBalancer's addresses are reserved for it. 0 disables this.
+	Reservation time.Duration
 	// Enqueue is called for each LoadBalancer whose allocation has changed or may now change.
 	Enqueue func(ipam.Ref)
 	// UsageChanged is called with the pools and namespaces whose number of allocations has changed,
@@ -67,11 +69,10 @@ type Allocator struct {
 	adopted         map[string][]ipam.Claim // what proxies report serving, used to recreate lost Addresses
 	conflicts       map[string]ClaimConflict
 	waiters         map[ipam.Ref]waiter
-	partial         map[ipam.Ref]waiter       // requests that have an address but are not fully satisfied
-	denied          map[ipam.Ref][]netip.Addr // see ipam.Allocations.Denied
-	published       map[netip.Addr]bool       // the published addresses of waiters
-	dirty           bool                      // whether the queued requests need to be retried
-	awaitingProxies bool                      // whether a queued request is waiting for proxies
+	partial         map[ipam.Ref]waiter // requests that have an address but are not fully satisfied
+	published       map[netip.Addr]bool // the published addresses of waiters
+	dirty           bool                // whether the queued requests need to be retried
+	awaitingProxies bool                // whether a queued request is waiting for proxies
 	toEnqueue       []ipam.Ref
 	changedPools    map[string]struct{} // pools to pass to UsageChanged
 	changedNS       map[string]struct{}
@@ -117,7 +118,7 @@ func New(o Options) *Allocator {
 	return &Allocator{
 		Options: o, allocations: ipam.New(), objects: map[string]*record{}, transient: map[string]*record{}, tombstones: map[types.UID]struct{}{}, inFlight: map[string][]types.UID{}, unwritten: map[string]refSet{},
 		waiters: map[ipam.Ref]waiter{}, partial: map[ipam.Ref]waiter{}, changedPools: map[string]struct{}{}, changedNS: map[string]struct{}{},
-		adopted: map[string][]ipam.Claim{}, conflicts: map[string]ClaimConflict{}, denied: map[ipam.Ref][]netip.Addr{}, published: map[netip.Addr]bool{},
+		adopted: map[string][]ipam.Claim{}, conflicts: map[string]ClaimConflict{}, published: map[netip.Addr]bool{},
 	}
 }
 
@@ -223,7 +224,6 @@ func (k *Allocator) SetPools(pools []ipam.Pool) {
 	before := k.allocations.NATs()
 	k.allocations.SetPools(pools)
 	k.toEnqueue = append(k.toEnqueue, k.allocations.HoldersWithChangedNAT(before)...)
-	k.allocations.ExpireReservations(now())
 	for _, p := range pools {
 		k.changedPools[p.Name] = struct{}{}
 	}
@@ -316,7 +316,6 @@ func (k *Allocator) RemoveWaiter(r ipam.Ref) {
 	defer k.mu.Unlock()
 	delete(k.waiters, r)
 	delete(k.partial, r)
-	delete(k.denied, r)
 }
 
 // Waiting returns the LoadBalancers that are waiting for an address. If namespace is not empty, it

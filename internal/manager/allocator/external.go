@@ -52,7 +52,6 @@ func (k *Allocator) releaseFor(ctx context.Context, ref ipam.Ref, by server) err
 	for _, queue := range []map[ipam.Ref]waiter{k.waiters, k.partial} {
 		if w, queued := queue[ref]; queued && w.server() == by {
 			delete(queue, ref)
-			delete(k.denied, ref)
 		}
 	}
 
@@ -70,7 +69,7 @@ func (k *Allocator) releaseFor(ctx context.Context, ref ipam.Ref, by server) err
 	k.unlockAndNotify()
 
 	for name := range names {
-		if err := k.RemoveHolder(ctx, name, ref); err != nil {
+		if err := k.leave(ctx, name, ref, k.Reservation); err != nil {
 			return err
 		}
 	}

@@ -44,6 +44,7 @@ func (k *Allocator) observe(a *v1alpha1.Address) {
 	} else if IsOrphaned(a) {
 		k.changedPools[a.Spec.Pool] = struct{}{}
 	}
+	isNew := k.objects[a.Name] == nil
 	// Record the new resource version even if the spec looks unchanged. Addresses have no status
 	// updates, so the spec may have been changed and then changed back.
 	k.objects[a.Name] = &record{a, version}
@@ -53,6 +54,9 @@ func (k *Allocator) observe(a *v1alpha1.Address) {
 		delete(k.transient, a.Name)
 	}
 	k.syncEntry(a)
+	if k.allocations.ConsumeReservations(a.Name, isNew) {
+		k.changedPools[a.Spec.Pool] = struct{}{}
+	}
 }
 
 // syncEntry replaces the allocator's in-memory entry for an Address with the object's spec. It

@@ -59,7 +59,6 @@ func (k *Allocator) DemandOf(pool string) ipam.Demand {
 	var waiting []ipam.Request
 	for _, queue := range []map[ipam.Ref]waiter{k.waiters, k.partial} {
 		for _, w := range queue {
-			w.Denied = k.denied[w.Ref]
 			waiting = append(waiting, w.Request)
 		}
 	}

@@ -10,14 +10,13 @@ import (
 
 func TestWaiterInheritsAddressOnlyWithinItsNamespace(t *testing.T) {
 	for namespace, want := range map[string]int{"shop": 1, "other": 0} {
-		k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.1/32")
+		k := newReservingPool(t, "192.0.2.1/32")
 		holder, guest := newRequest(0), newRequest(3) // of the same tenant
 		holder.Settings.ServiceNamespace, guest.Settings.ServiceNamespace = "shop", namespace
 		guest.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.1")}
 		k.AddWaiters([]ipam.Request{holder, guest})
-		k.mu.Lock()
-		k.drop(ipam.AddressName(guest.Addresses[0]))
-		k.unlockAndNotify()
+		k.create(holder)
+		k.remove(holder)
 		if got := k.HeldBy(guest.Ref); len(got) != want {
 			t.Errorf("namespace %s: got %+v, want %d addresses", namespace, got, want)
 		}

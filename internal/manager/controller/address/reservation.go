@@ -3,8 +3,6 @@ package address
 import (
 	"context"
 	"fmt"
-	"net/netip"
-	"slices"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -20,11 +18,9 @@ const DefaultReservation = 24 * time.Hour
 // reserve keeps Tenants from getting an address that the hub itself used. It records the reservation in
 // the pool's status for the next manager, so it must succeed before the Address is deleted.
 func (r *Reconciler) reserve(ctx context.Context, a *v1alpha1.Address) error {
-	if r.Reservation == 0 {
-		return nil
-	}
-	address, isWhole := wholeAddress(a)
-	if !isWhole {
+	key, err := ipam.ParseName(a.Name)
+	isWhole := err == nil && key.Port == ipam.Port{} // All tenants share the IP address of a port.
+	if r.Reservation == 0 || !isWhole {
 		return nil
 	}
 	usedByHub, err := r.isUsedByHub(ctx, a)
@@ -36,21 +32,20 @@ func (r *Reconciler) reserve(ctx context.Context, a *v1alpha1.Address) error {
 	if err := r.Reader.Get(ctx, client.ObjectKey{Name: a.Spec.Pool}, pool); err != nil {
 		return client.IgnoreNotFound(err)
 	}
-	until := r.Now().Add(r.Reservation)
+	r.Allocator.Reserve(pool.Name, ipam.Reservation{
+		Key:     key,
+		Holder:  ipam.Ref{Namespace: a.Spec.Holders[0].Namespace, Name: a.Spec.Holders[0].Name},
+		Since:   r.Now(),
+		Until:   r.Now().Add(r.Reservation),
+		HubOnly: true,
+	})
+
 	next := pool.DeepCopy()
-	next.Status.Reserved = withReservation(pool.Status.Reserved, address, r.Now(), until)
+	next.Status.Reserved = r.Allocator.ReservationsOf(pool.Name)
 	if _, err := kube.PatchStatusWithLock(ctx, r.Client, pool, next); err != nil {
-		return fmt.Errorf("reserving address %s in pool %s: %w", address, pool.Name, err)
+		return fmt.Errorf("reserving address %s in pool %s: %w", key, pool.Name, err)
 	}
-
-	r.Allocator.ReserveForHub(address, until)
 	return nil
-}
-
-// wholeAddress returns false for the Address of one port, whose IP address all tenants share.
-func wholeAddress(a *v1alpha1.Address) (netip.Addr, bool) {
-	address, err := netip.ParseAddr(a.Spec.Address)
-	return address, err == nil && a.Name == ipam.AddressName(address)
 }
 
 // isUsedByHub reports whether a holder of an Address is in a namespace without a Tenant.
@@ -76,13 +71,4 @@ func (r *Reconciler) isUsedByHub(ctx context.Context, a *v1alpha1.Address) (bool
 		}
 	}
 	return false, nil
-}
-
-// withReservation returns a new list with the address last, and without the reservations that have ended.
-func withReservation(reserved []v1alpha1.ReservedAddress, address netip.Addr, now, until time.Time) []v1alpha1.ReservedAddress {
-	out := slices.DeleteFunc(slices.Clone(reserved), func(r v1alpha1.ReservedAddress) bool {
-		return r.Address == address.String() || !r.Until.After(now)
-	})
-	out = append(out, v1alpha1.ReservedAddress{Address: address.String(), Until: metav1.NewTime(until)})
-	return out[max(0, len(out)-v1alpha1.MaxReservedAddresses):]
 }

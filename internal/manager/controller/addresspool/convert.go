@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
-	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ipam"
@@ -65,7 +64,6 @@ func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 			out.Ranges = append(out.Ranges, ipam.Range{First: a, Last: a})
 		}
 	}
-	out.Reserved = reservations(p)
 	out.ReservedPorts = p.Spec.ReservedPorts
 	if u := p.Spec.AllowedConsumers; u != nil {
 		var err error
@@ -92,18 +90,4 @@ func unusable(p *v1alpha1.AddressPool) string {
 		return leasesUnusable(p.Status.Leases)
 	}
 	return ""
-}
-
-func reservations(p *v1alpha1.AddressPool) map[netip.Addr]time.Time {
-	if len(p.Status.Reserved) == 0 {
-		return nil
-	}
-
-	out := map[netip.Addr]time.Time{}
-	for _, r := range p.Status.Reserved {
-		if address, err := netip.ParseAddr(r.Address); err == nil {
-			out[address] = r.Until.Time
-		}
-	}
-	return out
 }

@@ -72,6 +72,16 @@ func (r *Reconciler) Forget(p *v1alpha1.AddressPool) {
 	r.Allocator.SetPools(r.pools())
 }
 
+// LoadReservations passes the previous leader's reservations to the allocator. Call it once, before the
+// first allocation. From then on, the pools' status follows the allocator.
+func (r *Reconciler) LoadReservations() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, p := range r.known {
+		r.Allocator.LoadReservations(p.Name, p.Status.Reserved)
+	}
+}
+
 func (r *Reconciler) pools() []ipam.Pool {
 	var out []ipam.Pool
 	for _, p := range r.known {
@@ -135,6 +145,11 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		supply = *status
 	}
 
+	nextExpiry := r.Allocator.ExpireReservations(p.Name, time.Now())
+	if nextExpiry > 0 {
+		nextExpiry = max(nextExpiry, StatusInterval)
+	}
+
 	counts := r.Allocator.CountsOf(p.Name)
 	blockedMessage := ""
 	if p.DeletionTimestamp != nil && counts.Allocated+counts.Releasing == 0 {
@@ -168,7 +183,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		conditions.Put(&next.Status.Conditions, c)
 	}
 	kube.SetDeletionBlocked(&next.Status.Conditions, p.Generation, blockedMessage)
-	wrote, err := kube.PatchStatus(ctx, r.Client, p, next)
+	next.Status.Reserved = r.Allocator.ReservationsOf(p.Name)
+	patchStatus := kube.PatchStatus
+	if !equality.Semantic.DeepEqual(p.Status.Reserved, next.Status.Reserved) {
+		patchStatus = kube.PatchStatusWithLock // The Address controller may have saved a newer list.
+	}
+	wrote, err := patchStatus(ctx, r.Client, p, next)
 	if err != nil {
 		return reconcile.Result{}, fmt.Errorf("updating AddressPool %s: %w", p.Name, err)
 	}
@@ -176,7 +196,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if c := meta.FindStatusCondition(next.Status.Conditions, clusterv1.ConditionDegraded); wrote && !wasDegraded && c.Status == metav1.ConditionTrue && r.Events != nil {
 		r.Events.Event(p, "Warning", c.Reason, c.Message)
 	}
-	return reconcile.Result{RequeueAfter: r.Allocator.ExpireReservations()}, nil
+	return reconcile.Result{RequeueAfter: nextExpiry}, nil
 }
 
 // leftoversMessage says what blocks the deletion of a pool that has no Addresses, or returns "".

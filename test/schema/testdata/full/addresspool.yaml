@@ -20,7 +20,15 @@ status:
   allocated: 20
   releasing: 1
   orphaned: 1
-  reserved: [{address: 192.0.2.7, until: "2026-01-02T03:04:05Z"}]
+  reserved:
+  - address: 192.0.2.7
+    port: TCP/80
+    namespace: prod
+    name: web
+    serviceNamespace: shop
+    hubOnly: true
+    since: "2026-01-01T03:04:05Z"
+    until: "2026-01-02T03:04:05Z"
   conditions: [{type: Ready, status: "True", reason: Ready, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
 ---
 apiVersion: fairlead.dev/v1alpha1
