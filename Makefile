@@ -100,9 +100,9 @@ bench-fleet: build kube envoy contour ## Measure 1,000 tenants in 10 pools, 100 
 	go run ./test/bench/dataplane -only connections $(QUICK) || status=1; \
 	exit $$status
 
-bench-dataplane: ## Compare the data planes with plain nftables and HAProxy (needs root); takes 22 minutes, or 3 with ARGS=-quick
-	@hack/deps.sh nft haproxy
-	go run ./test/bench/dataplane $(ARGS)
+bench-dataplane: kube kube-proxy ## Compare the data planes with plain nftables, kube-proxy and HAProxy (needs root); takes about 30 minutes, or 3 with ARGS=-quick
+	@hack/deps.sh nft iptables haproxy
+	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench/dataplane $(ARGS)
 
 bench-failover: build kube envoy ## Measure failover beside keepalived, and the cost of the relay (needs root); takes an hour
 	@hack/deps.sh nft ip conntrack bird keepalived
@@ -200,6 +200,11 @@ contour: ## Build Contour for tests
 traefik: ## Install Traefik for benchmarks
 	@mkdir -p bin
 	@programs=$$(hack/conda.sh traefik 3.7.1 traefik) && ln -sf "$$programs/traefik" bin/
+
+.PHONY: kube-proxy
+kube-proxy: ## Install kube-proxy for benchmarks
+	@mkdir -p bin
+	@programs=$$(hack/conda.sh kubernetes 1.34.3 kubernetes-server kubernetes-node kubernetes-client) && ln -sf "$$programs/kube-proxy" bin/
 
 .PHONY: neighbors
 neighbors: ## Build cert-manager and external-dns for tests

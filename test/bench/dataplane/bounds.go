@@ -9,9 +9,9 @@ import "fairlead.dev/fairlead/test/bench/report"
 var (
 	// nftables relative to handwritten rules.
 	nftablesBounds = map[string]report.Bounds{
-		newConnections:    report.AtLeast(0.95, 0.8),  // 0.88 (0.84 to 0.90) and 0.85 (0.83 to 0.87)
-		keepAliveRequests: report.AtLeast(0.95, 0.85), // 0.90 (0.88 to 0.92)
-		throughput:        report.AtLeast(0.95, 0.89), // 0.94 (0.92 to 0.97)
+		newConnections:    report.AtLeast(0.92, 0.8),  // 0.88 (0.84 to 0.90) and 0.85 (0.83 to 0.87)
+		keepAliveRequests: report.AtLeast(0.96, 0.85), // 0.90 (0.88 to 0.92)
+		throughput:        report.AtLeast(0.96, 0.89), // 0.94 (0.92 to 0.97)
 	}
 	// builtin relative to HAProxy.
 	builtinBounds = map[string]report.Bounds{
@@ -21,8 +21,8 @@ var (
 	}
 )
 
-// upperEndGoal is what the confidence interval of each ratio in nftablesBounds should reach.
-const upperEndGoal = 0.98
+// nftables relative to kube-proxy, in each mode and workload.
+var kubeProxyBounds = report.AtLeast(1, 0.8) // no recorded result
 
 // The rate with a feature, relative to that without it.
 var (

@@ -5,6 +5,7 @@
 // `make bench-dataplane` runs these parts:
 //   - flows: the CPU time needed to forward one packet.
 //   - traffic: HTTP performance, compared with HAProxy and handwritten nftables rules.
+//   - kube-proxy: the same workloads, compared with kube-proxy and 1,000 Services. It needs `make kube kube-proxy`.
 //   - changes: the time for a change to take effect with 10, 1,000 and 10,000 frontends.
 //   - open: the cost of counting 50,000 open connections while a target drains.
 //   - direct: the CPU time and the time for a change with direct forwarding, compared with masquerading.
@@ -38,6 +39,7 @@ type options struct {
 	quick          bool
 	profile        string
 	only           string
+	kubeProxy      string
 	rounds         int
 	samples        int
 	sampleDuration time.Duration
@@ -69,7 +71,8 @@ func main() {
 	flag.Var(&o.output, "o", report.FormatUsage+"; JSON samples have durations in nanoseconds, memory in bytes and latencies in microseconds")
 	flag.BoolVar(&o.quick, "quick", false, "make a trial run with fewer samples, to which most limits do not apply; explicitly set flags take precedence")
 	flag.StringVar(&o.profile, "profile", "", "directory to write CPU profiles of Fairlead's data planes to")
-	flag.StringVar(&o.only, "only", "flows,traffic,changes,open,direct,limits,counters,handshakes", "comma-separated parts to run; the others are relay and connections")
+	flag.StringVar(&o.only, "only", "flows,traffic,kube-proxy,changes,open,direct,limits,counters,handshakes", "comma-separated parts to run; the others are relay and connections")
+	flag.StringVar(&o.kubeProxy, "kube-proxy", "bin/kube-proxy", "path of the kube-proxy to compare with")
 	flag.IntVar(&o.flows, "flows", 20, fmt.Sprintf("number of times to send %d batches of packets, or %d of connections, through each load balancer", batchesPerFlush, roundsPerFlowsFlag))
 	flag.IntVar(&o.rounds, "rounds", 21, "number of rounds of the traffic measurement")
 	flag.IntVar(&o.samples, "turns", 8, "number of traffic samples per load balancer and workload in each round")
@@ -106,8 +109,8 @@ func (o *options) shorten() {
 func run(ctx context.Context, o options) (err error) {
 	only := strings.Split(o.only, ",")
 	for _, part := range only {
-		if !slices.Contains([]string{"flows", "traffic", "changes", "open", "direct", "limits", "counters", "handshakes", "relay", "connections"}, part) {
-			return fmt.Errorf("-only %q: must be one of flows, traffic, changes, open, direct, limits, counters, handshakes, relay, connections", part)
+		if !slices.Contains([]string{"flows", "traffic", "kube-proxy", "changes", "open", "direct", "limits", "counters", "handshakes", "relay", "connections"}, part) {
+			return fmt.Errorf("-only %q: must be one of flows, traffic, kube-proxy, changes, open, direct, limits, counters, handshakes, relay, connections", part)
 		}
 	}
 	if o.rounds < 1 || o.repeats < 1 || o.samples < 1 || o.sampleDuration <= 0 || o.period <= 0 || o.frontends < 1 || o.flows < 1 {
@@ -126,6 +129,7 @@ func run(ctx context.Context, o options) (err error) {
 	}{
 		{"flows", "measuring the CPU time per packet", b.measureFlows},
 		{"traffic", fmt.Sprintf("measuring traffic in %d rounds of %d samples of %s", o.rounds, o.samples, o.sampleDuration), b.measureTraffic},
+		{"kube-proxy", "comparing nftables with kube-proxy", b.measureKubeProxy},
 		{"changes", fmt.Sprintf("measuring each configuration change %d times", o.repeats), b.measureChanges},
 		{"open", fmt.Sprintf("measuring a drain with %d open connections", o.hold), b.measureOpen},
 		{"direct", "comparing direct forwarding with masquerading", b.measureDirect},

@@ -35,6 +35,7 @@ const (
 func newDataplane(name string) (dataplane.Dataplane, error) {
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	metrics := prometheus.NewRegistry()
+	name = strings.TrimSuffix(name, withMasquerading)
 	name, disable := strings.CutSuffix(strings.TrimSuffix(strings.TrimSuffix(name, withRelay), withQuota), withoutLimits)
 	name, uncounted := strings.CutSuffix(name, withoutCounters)
 	name, sampled := strings.CutSuffix(name, withHandshakes)

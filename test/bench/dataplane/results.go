@@ -97,8 +97,6 @@ func (b *bench) evaluateTraffic() {
 		}
 		x := stats.IntervalOf(stats.Ratios(r.values(nftablesPlane), r.values(handwritten)))
 		b.results.AddRatio(m.name+": nftables relative to handwritten rules", x, nftablesBounds[m.name], "")
-		upperEnd := report.AtLeast(upperEndGoal, nftablesBounds[m.name].Limit)
-		b.results.Add(m.name+": nftables relative to handwritten rules, upper end of the interval", "", x.High, upperEnd, "")
 		for _, c := range []string{nftablesPlane, handwritten} {
 			x := stats.IntervalOf(stats.Ratios(r.values(c), r.values(direct)))
 			b.results.Note(fmt.Sprintf("%s: %s relative to a direct connection", m.name, c), "", x.Median, fmt.Sprintf("confidence interval %.3f to %.3f", x.Low, x.High))

@@ -173,6 +173,8 @@ func (t *traffic) startVariant(ctx context.Context, net *network, lb *balancer, 
 		return func() {}, net.routeDirect(lb)
 	case handwritten:
 		return func() {}, lb.nft(ctx, handwrittenRules(lb.service, addresses))
+	case kubeProxyDefault, kubeProxyTuned:
+		return func() {}, t.installKubeProxyRules(ctx, lb, addresses)
 	case haproxy:
 		return t.startHAProxy(ctx, lb, addresses)
 	}
@@ -182,6 +184,9 @@ func (t *traffic) startVariant(ctx context.Context, net *network, lb *balancer, 
 	}
 	t.planes[lb.Name()] = p
 	s := configSpec{Frontends: t.frontends, Targets: addresses, Service: lb.service, TargetPort: httpPort, PreserveSourceIP: strings.HasPrefix(lb.Name(), nftablesPlane)}
+	if strings.HasSuffix(lb.Name(), withMasquerading) {
+		s.PreserveSourceIP = false
+	}
 	if strings.HasSuffix(lb.Name(), withQuota) {
 		s.Limits.Connections = benchQuota
 	}

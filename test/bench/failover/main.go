@@ -73,7 +73,7 @@ func main() {
 	flag.IntVar(&b.rounds, "rounds", defaultRounds, "number of failovers per row; with fewer than the default, the limits of gaps do not apply")
 	flag.DurationVar(&b.saturate, "saturate", 10*time.Minute, "duration of the part cpu")
 	flag.DurationVar(&b.quietFor, "quiet-for", 10*time.Minute, "duration of the part quiet")
-	parts := flag.String("parts", allParts, "comma-separated parts to run")
+	parts := flag.String("parts", allParts, "comma-separated parts to run; keepalived runs only the first comparison of gaps")
 	var output report.Format
 	flag.Var(&output, "o", report.FormatUsage)
 	flag.Parse()
@@ -104,17 +104,18 @@ func (b *bench) run(parts []string) (err error) {
 			run func()
 			lab lan.Options
 		}{
-			"gaps":      {b.gaps, three},
-			"faults":    {b.faults, three},
-			"pauses":    {b.pauses, three},
-			"planned":   {b.planned, three},
-			"bgp":       {b.bgp, three},
-			"direct":    {b.direct, three},
-			"cpu":       {b.cpu, three},
-			"warning":   {b.warning, twoWithEnvoy},
-			"blackhole": {b.blackhole, twoWithEnvoy},
-			"flood":     {b.flood, twoWithEnvoy},
-			"quiet":     {b.quiet, twoWithEnvoy},
+			"gaps":       {b.gaps, three},
+			"keepalived": {func() { b.besideKeepalived() }, three},
+			"faults":     {b.faults, three},
+			"pauses":     {b.pauses, three},
+			"planned":    {b.planned, three},
+			"bgp":        {b.bgp, three},
+			"direct":     {b.direct, three},
+			"cpu":        {b.cpu, three},
+			"warning":    {b.warning, twoWithEnvoy},
+			"blackhole":  {b.blackhole, twoWithEnvoy},
+			"flood":      {b.flood, twoWithEnvoy},
+			"quiet":      {b.quiet, twoWithEnvoy},
 		}[name]
 		if !ok {
 			return fmt.Errorf("unknown part %q", name)
@@ -206,11 +207,12 @@ func (b *bench) keepalived(id int, advert string) traffic.Route {
 	return r
 }
 
-// gaps unplugs a host that has Fairlead's and keepalived's addresses, so each round measures all.
-func (b *bench) gaps() {
+// besideKeepalived unplugs a host that has Fairlead's and keepalived's addresses, so each round measures all.
+// It returns Fairlead's route and gaps.
+func (b *bench) besideKeepalived() ([]traffic.Route, []time.Duration) {
 	p := b.Proxies[0]
 	routes := append(b.ownedBy(p, 1), b.keepalived(1, "1"), b.keepalived(2, "0.1"))
-	var own, standard, fast, hubDown, many []time.Duration
+	var own, standard, fast []time.Duration
 	for range b.rounds {
 		for _, r := range routes {
 			b.waitForOwner(r, p)
@@ -219,13 +221,20 @@ func (b *bench) gaps() {
 		own, standard, fast = append(own, gaps[0]), append(standard, gaps[1]), append(fast, gaps[2])
 	}
 	b.results.Note("link lost: gap of keepalived at 1 s (default)", "s", medianSeconds(standard), describeGaps(standard))
-	b.results.Note("link lost: gap of keepalived at 100 ms", "s", medianSeconds(fast), describeGaps(fast))
+	b.results.Note("link lost: gap of keepalived at 100 ms (tuned)", "s", medianSeconds(fast), describeGaps(fast))
 	b.addGapRatio("link lost: gap of Fairlead, relative to keepalived's default", own, standard, linkLostBounds)
+	return routes[:1], own
+}
+
+func (b *bench) gaps() {
+	p := b.Proxies[0]
+	routes, own := b.besideKeepalived()
+	var hubDown, many []time.Duration
 
 	must(b.Hub.StopAPIServer(b.ctx))
 	for range b.rounds {
 		b.waitForOwner(routes[0], p)
-		hubDown = append(hubDown, b.unplug(p, routes[:1])[0])
+		hubDown = append(hubDown, b.unplug(p, routes)[0])
 	}
 	b.addGapRatio("link lost: gap without the hub, relative to that with it", hubDown, own, hubDownBounds)
 	must(b.Hub.StartAPIServer(b.ctx))

@@ -21,13 +21,17 @@ const proxyTimeout = 60 * time.Second
 // kubeProxyUser gets kube-proxy's permissions from the default RBAC policy.
 const kubeProxyUser = "system:kube-proxy"
 
-// KubeProxy configures a real kube-proxy in nftables mode for one node.
+// KubeProxy configures a real kube-proxy for one node.
 type KubeProxy struct {
 	// Node is the name of an existing Node whose first InternalIP is an address of Host.
 	Node string
 	// Host is the node's network namespace. It must have IP forwarding enabled and be able to reach
 	// the API server's address.
 	Host Host
+	// Mode is the proxy mode. It defaults to nftables.
+	Mode string
+	// Binary is the absolute path of a kube-proxy to use instead of that in Options.KubeBinary.
+	Binary string
 	// ClusterCIDRs are the Pod CIDRs, at most one per IP family. Leave it empty for a cluster without
 	// Pods.
 	ClusterCIDRs []netip.Prefix
@@ -48,7 +52,11 @@ func (c *ControlPlane) StartKubeProxy(ctx context.Context, k KubeProxy) (*Proces
 	if err != nil {
 		return nil, err
 	}
-	p, err := c.startComponentOn(k.Host, "kube-proxy-"+k.Node, []string{"kube-proxy", "--config=" + config})
+	path, args := c.kube, []string{"kube-proxy", "--config=" + config}
+	if k.Binary != "" {
+		path, args = k.Binary, args[1:]
+	}
+	p, err := c.startProgram(k.Host, "kube-proxy-"+k.Node, path, args)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +88,7 @@ func (c *ControlPlane) writeKubeProxyConfig(k KubeProxy, kubeconfig string) (str
 	config := map[string]any{
 		"apiVersion":         "kubeproxy.config.k8s.io/v1alpha1",
 		"kind":               "KubeProxyConfiguration",
-		"mode":               "nftables",
+		"mode":               cmp.Or(k.Mode, "nftables"),
 		"hostnameOverride":   k.Node,
 		"clientConnection":   map[string]any{"kubeconfig": kubeconfig},
 		"nodePortAddresses":  []string{"primary"},
