@@ -25,7 +25,10 @@ groups:
     for: 5m
     annotations:
       summary: "Proxy {{ $labels.proxy }} of pool {{ $labels.pool }} has a fault: {{ $labels.reason }}"
-      description: The pool has lost redundancy, or some connections fail. Run "fairlead status" for the cause and the fix.
+      description: >-
+        The pool has lost redundancy, or some connections fail. Run "fairlead status" for the cause and the fix.
+        With the reason LeaseExpired, drains and address releases wait for the proxy. Restart it, or make sure
+        that its host is off and run "kubectl fairlead fence {{ $labels.proxy }}".
   - alert: FairleadAddressPoolAlmostFull
     expr: sum by (pool) (fairlead_pool_addresses{state="free"}) / sum by (pool) (fairlead_pool_addresses) < 0.1
     for: 15m

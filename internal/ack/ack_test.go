@@ -141,7 +141,7 @@ func TestFindBlockers(t *testing.T) {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
-	if text := FrozenMessage(got.Frozen); !strings.Contains(text, "configuration: b.") || !strings.Contains(text, "unreachable: c.") || !strings.Contains(text, "spec.fenced") {
+	if text := FrozenMessage(got.Frozen); !strings.Contains(text, "configuration: b.") || !strings.Contains(text, "c is unreachable") || !strings.Contains(text, "fairlead fence c") {
 		t.Error(text)
 	}
 }

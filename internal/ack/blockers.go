@@ -67,8 +67,7 @@ func FrozenMessage(frozen []*Proxy) string {
 		out = append(out, fmt.Sprintf("Proxies on their last known configuration: %s.", diag.List(live, 3)))
 	}
 	if len(expired) > 0 {
-		out = append(out, fmt.Sprintf("Proxies that are unreachable: %s.", diag.List(expired, 3)),
-			"Reconnect each or, if it has stopped serving, set spec.fenced on its Proxy or delete the object.")
+		out = append(out, diag.Sentence(diag.UnreachableProxies(expired...)))
 	}
 	return strings.Join(out, " ")
 }

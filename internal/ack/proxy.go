@@ -248,11 +248,32 @@ func (p Problem) repeats(other Problem) bool {
 }
 
 // FormatWaiting returns a message that names up to three proxies, says why each has not confirmed a
-// change, and gives the number of remaining proxies.
+// change, and gives the number of remaining proxies. Unreachable proxies follow, with the way to end the wait.
 func FormatWaiting(waiting []Waiting) string {
 	var names []string
 	for _, w := range waiting {
-		names = append(names, w.Proxy+" "+w.Reason)
+		if !w.Unreachable {
+			names = append(names, w.Proxy+" "+w.Reason)
+		}
 	}
-	return diag.Clauses(names, 3)
+
+	unreachable := UnreachableNames(waiting)
+	switch {
+	case len(unreachable) == 0:
+		return diag.Clauses(names, 3)
+	case len(names) == 0:
+		return diag.UnreachableProxies(unreachable...)
+	}
+	return diag.Clauses(names, 3) + "; " + diag.UnreachableProxies(unreachable...)
+}
+
+// UnreachableNames returns the names of the unreachable proxies in waiting, in the given order.
+func UnreachableNames(waiting []Waiting) []string {
+	var names []string
+	for _, w := range waiting {
+		if w.Unreachable {
+			names = append(names, w.Proxy)
+		}
+	}
+	return names
 }

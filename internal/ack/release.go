@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 )
 
 // Release identifies an Address that can be reused once every proxy has stopped serving it.
@@ -132,4 +133,9 @@ func (p *Proxy) unreportedReason() string {
 		return "has never connected to this hub (start the proxy, mark it as out of service with spec.fenced, or delete its Proxy object)"
 	}
 	return "has not reported its status yet"
+}
+
+// ReleaseBlockedMessage returns a condition message about the unreachable proxies that block releases.
+func ReleaseBlockedMessage(proxies ...string) string {
+	return "Addresses cannot be released because " + diag.UnreachableProxies(proxies...) + "."
 }

@@ -302,6 +302,10 @@ func whyNotDeleted(o *unstructured.Unstructured) error {
 			return fmt.Errorf("%v", condition["message"])
 		}
 	}
+	if o.GetKind() == "DaemonSet" {
+		return fmt.Errorf("it is terminating; if `kubectl -n %s get pods -o wide` shows a Pod on a node that is off, "+
+			"delete that Pod with --force", o.GetNamespace())
+	}
 	return errors.New("it is terminating")
 }
 

@@ -103,6 +103,7 @@ func (c *chooser) tryShare(pool *poolState, e Entry) ([]Step, *diag.Problem) {
 	case e.Phase == Moved:
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is reserved for a load balancer that moved to another hub cluster. Request another address, or ask the hub administrator to delete Address %s once it is unused.", e.Address, e.Name)
 	case e.Phase != Allocated:
+		c.awaitRelease(clusterv1.ReasonAddressInUse, Scope{Name: e.Name})
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is still being released by %s. It will be allocated once all proxies have stopped serving it.", e.Address, holder)
 	case c.External:
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is held by %s, and a provider cannot share it. Request another address, or remove the request.", e.Address, holder)
@@ -190,6 +191,7 @@ func (c *chooser) checkQuota(pool *poolState, m usageDelta) *diag.Problem {
 	case morePorts > 0 && q.Ports != Unlimited && u.Ports+u.moved.ports+morePorts > q.Ports:
 		return c.quotaProblem("ports", u.Ports, q.Ports, 0, u.moved.ports, morePorts)
 	case addresses > 0 && q.Addresses != Unlimited && u.Addresses+u.moved.addresses+addresses > q.Addresses:
+		c.awaitRelease(clusterv1.ReasonQuotaExceeded, Scope{Namespace: c.Namespace})
 		return c.quotaProblem("addresses", u.Addresses, q.Addresses, u.Releasing, u.moved.addresses, addresses)
 	}
 	return c.checkMaxPerTenant(pool, m.entries)
@@ -208,6 +210,7 @@ func (c *chooser) checkMaxPerTenant(pool *poolState, newEntries int) *diag.Probl
 		releasing = u.Releasing
 	}
 	if newEntries > 0 && pool.MaxPerTenant != Unlimited && held+moved+c.newEntries[pool.Name]+newEntries-c.releasedPorts[pool.Name] > pool.MaxPerTenant {
+		c.awaitRelease(clusterv1.ReasonQuotaExceeded, Scope{Namespace: c.Namespace})
 		return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The tenant holds %d %s of pool %s%s, and the limit is %d. Delete an unused %s, or ask the hub administrator to raise the pool's maxPerTenant%s.",
 			held+moved, resource, pool.Name, describeInactive(releasing, moved), pool.MaxPerTenant, c.deletableKinds(), movedFix(moved))
 	}

@@ -39,6 +39,8 @@ type chooser struct {
 
 	wants    []Want               // what the request needs from IPAM providers
 	promised sets.Set[netip.Addr] // spare addresses that older requests want
+
+	awaited map[string][]Scope // by reason; see awaitRelease
 }
 
 func (c *chooser) recordProblem(p *diag.Problem) {
@@ -416,6 +418,7 @@ func (c *chooser) exhausted(pool *poolState) *diag.Problem {
 	}
 	releasing := ""
 	if n := c.CountsOf(pool.Name).Releasing; n > 0 {
+		c.awaitRelease(clusterv1.ReasonPoolExhausted, Scope{Pool: pool.Name})
 		releasing = fmt.Sprintf(" (%d are being released)", n)
 	}
 	if c.hasReserved(pool) {

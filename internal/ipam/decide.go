@@ -36,6 +36,8 @@ type Decision struct {
 	Surplus []Entry
 	// Wants lists the addresses that the request needs from IPAM providers.
 	Wants []Want
+	// AwaitedReleases selects the Addresses whose release could end the problem in Reason.
+	AwaitedReleases []Scope
 	// MissingFamily is true if the LoadBalancer has an address but lacks a required IP family.
 	MissingFamily bool
 	// Reason and Message explain why the request is not fully satisfied, for use in a condition. They
@@ -65,6 +67,7 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 	c := l.newChooser(n, applied)
 	d := c.decide()
 	d.Wants = c.wants
+	d.AwaitedReleases = c.awaited[d.Reason]
 	d.Message = l.publicMessage(n, d.Message)
 	return d
 }

@@ -291,6 +291,7 @@ func (c *chooser) portStep(pool *poolState, at netip.Addr, p Port) (Step, *diag.
 	case e.Phase == Moved:
 		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is reserved for a load balancer that moved to another hub cluster. Use another port, or ask the hub administrator to delete Address %s once it is unused.", diag.Capitalize(w.String()), e.Name)
 	case e.Phase == Releasing:
+		c.awaitRelease(clusterv1.ReasonPortInUse, Scope{Name: e.Name})
 		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is still being released by %s. It will be allocated once all proxies have stopped serving it.", diag.Capitalize(w.String()), c.describeHolder(e))
 	case pool.Hosts != "":
 		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is held by %s. Use another port.", diag.Capitalize(w.String()), c.describeHolder(e))

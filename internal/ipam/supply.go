@@ -229,6 +229,7 @@ func (c *chooser) allocateSupplied(pool *poolState) ([]Step, *diag.Problem) {
 		return nil, diag.Problemf(clusterv1.ReasonPending,
 			"Waiting for the IPAM provider of address pool %s to assign an %s address.", pool.Name, family)
 	case clusterv1.ReasonPoolExhausted:
+		c.awaitRelease(clusterv1.ReasonPoolExhausted, Scope{Pool: pool.Name})
 		return nil, diag.Problemf(clusterv1.ReasonPoolExhausted,
 			"The IPAM provider of address pool %s has no free %s address. Delete an unused %s, or ask the hub administrator "+
 				"to extend the provider's pool. Allocation is retried automatically.", pool.Name, family, c.deletableKinds())

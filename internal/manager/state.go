@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -62,7 +63,8 @@ func newState(m *setup.Manager, o Options) *state {
 	s.allocator = allocator.New(allocator.Options{
 		Logger: o.Logger.With("part", "allocator"), Client: m.Client, Reader: m.GetAPIReader(),
 		Applied: s.addressesApplied, OutOfSync: s.tracker.OutOfSync, PoolsOf: s.poolsOf, Classes: s.classes,
-		Enqueue: enqueue, UsageChanged: s.usageChanged, Reservation: allocator.DefaultReservation,
+		Enqueue: enqueue, UsageChanged: s.usageChanged, Unreachable: s.unreachableProxies,
+		Reservation: allocator.DefaultReservation,
 	})
 	s.external = externallb.New(externallb.Options{
 		Logger:      s.logger("externallb"),
@@ -216,12 +218,21 @@ func (s *state) readLease(ctx context.Context, name string) (*coordinationv1.Lea
 // addressesApplied reports whether every proxy in a pool has applied all changes to Address objects
 // up to the given resource version. It ignores proxies that were taken out of service.
 func (s *state) addressesApplied(proxyPool string, addresses ack.Version) bool {
+	return !slices.ContainsFunc(s.tracker.Pool(proxyPool), func(p *ack.Proxy) bool { return lacksAddresses(p, addresses) })
+}
+
+// unreachableProxies returns the unreachable proxies because of which addressesApplied is false.
+func (s *state) unreachableProxies(proxyPool string, addresses ack.Version) (names []string) {
 	for _, p := range s.tracker.Pool(proxyPool) {
-		if !p.OutOfService && (!p.Reported || p.Applied[ack.Addresses] < addresses) {
-			return false
+		if !p.Live && lacksAddresses(p, addresses) {
+			names = append(names, p.Name)
 		}
 	}
-	return true
+	return names
+}
+
+func lacksAddresses(p *ack.Proxy, addresses ack.Version) bool {
+	return !p.OutOfService && (!p.Reported || p.Applied[ack.Addresses] < addresses)
 }
 
 // classes returns the cached LoadBalancerClasses, which the caller must not change.

@@ -50,11 +50,11 @@ func (w *fixture) checkWhileUnreachable(t *testing.T, h contention, node, proxy 
 	t.Helper()
 	annotateNode(t, h.holder, node, clusterv1.DisabledAnnotation, "")
 	changeToNodePort(t, h.holder, "scarce")
-	waits := fleet.WaitingMessage(proxy)
-	w.waitForTargetState(t, h.holder, node, "draining", waits)
+	waits := func(ctx context.Context) error { return w.CheckDrainWaits(ctx, h.holder, node, proxy) }
+	poll.Eventually(t, waitTimeout, "the drain to wait for "+proxy, waits)
 	poll.Eventually(t, waitTimeout, "phase Releasing on Address "+h.address.String(), func(ctx context.Context) error { return w.CheckReleasing(ctx, h.holder, h.address) })
 	consistently(t, unreachableAfter, "the drain and the release wait for "+proxy, func(ctx context.Context) error {
-		if err := w.CheckTarget(ctx, h.holder, node, "draining", waits); err != nil {
+		if err := waits(ctx); err != nil {
 			return err
 		}
 		return w.checkReserved(ctx, h)

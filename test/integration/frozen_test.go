@@ -89,7 +89,7 @@ func testFrozenPool(h *hub) {
 
 	// When the proxy becomes unreachable, the message explains how to recover.
 	one.expireLease()
-	h.waitForPoolCondition("Degraded=True/HubRestored", one.name, "unreachable", "spec.fenced", "delete the object")
+	h.waitForPoolCondition("Degraded=True/HubRestored", one.name, "unreachable", "kubectl fairlead fence "+one.name)
 	two.catchUp()
 	h.waitFor(fresh, "AddressAllocated=False/HubChanged")
 	h.update(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: one.name}}, func(o client.Object) {

@@ -80,6 +80,7 @@ func TestScenarios(t *testing.T) {
 		"proxy-membership":   testProxyMembership,
 		"rejected-port":      testRejectedPort,
 		"unreachable-proxy":  testUnreachableProxy,
+		"dead-proxy":         testDeadProxyIsNamed,
 		"expired-proxy":      testExpiredProxyStatus,
 		"release-policy":     testReleasePolicy,
 		"pending-order":      testPendingOrder,

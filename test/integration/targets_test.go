@@ -69,7 +69,7 @@ func TestTargetLifecycle(t *testing.T) {
 		{"drained", testDrainCommand}, {"paused", testPausedCluster}, {"deleted", testLoadBalancerDeletion}, {"hook-removed", testHookRemovedManually},
 		{"selectors", testMachineSelectors}, {"maxwait", testMaxWait}, {"cluster-deleted", testClusterDeletion}, {"name-conflict", testTargetGroupNameConflict}, {"no-cluster-name", testWithoutClusterName}, {"sync-blocked", testSyncBlocked}, {"replacement", testLoadBalancerReplacement},
 		{"hooktypes", testHookTypes}, {"control-plane-deleted", testControlPlaneDeletion}, {"machine-pool", testMachinePool},
-		{"late-addresses", testLateAddresses},
+		{"late-addresses", testLateAddresses}, {"dead-proxy", testDeadProxyBlocksMachine},
 	} {
 		slots <- struct{}{}
 		running.Go(func() {

@@ -29,6 +29,7 @@ func NewRoot() *cobra.Command {
 		newCheckCommand(),
 		newDrainCommand(),
 		newExplainCommand(),
+		newFenceCommand(),
 		newJoinCommand(),
 		newLeaveCommand(),
 		newLogsCommand(),

@@ -180,7 +180,7 @@ func drainBlocker(o *inspect.Objects, p targetRef) (text, fix string) {
 		if m.Message != "" {
 			text += "; " + strings.TrimSuffix(m.Message, ".")
 		}
-		return text, "Wait for the drain timeout, or close the client connections. If a proxy is permanently down, set spec.fenced on its Proxy so that the drain stops waiting for it."
+		return text, "If connections are open, wait for the drain timeout or close them."
 	}
 	if text := machineDrainBlocker(o, p); text != "" {
 		return text, explainHint(g)

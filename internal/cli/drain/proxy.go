@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/diag"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -50,11 +51,14 @@ func PlanProxy(o *inspect.Objects, name string, force bool) (*ProxyResult, error
 		return nil, fmt.Errorf("proxy %s announces no addresses because it runs with --announce=false or has never started; route traffic away from its host instead", name)
 	}
 	d := &ProxyResult{Proxy: name, State: Draining, Addresses: a.Addresses, OpenConnections: a.OpenConnections}
+	view := inspect.ProxyView(o, p)
 	switch {
 	case !force && !slices.ContainsFunc(o.Proxies, func(other *v1alpha1.Proxy) bool { return canTakeOver(o, p, other) }):
 		d.State, d.Message = Rejected, fmt.Sprintf("no other proxy in pool %s is ready to take over; check them with fairlead status, or use --force", p.Spec.Pool)
-	case !inspect.ProxyView(o, p).Live:
-		d.Message = "the proxy is unreachable, so its progress is unknown"
+	case !view.Live && view.OutOfService:
+		d.State, d.Message = Drained, "the proxy is out of service"
+	case !view.Live:
+		d.Message = diag.UnreachableProxies(name)
 	case p.ExternalTraffic() == v1alpha1.ExternalRequired:
 		d.Message = "the external load balancers keep this proxy, because no other can replace it"
 	case p.ExternalTraffic() == v1alpha1.ExternalLeaving:

@@ -219,7 +219,7 @@ func allocationStage(o *inspect.Objects, a netip.Addr, entry *v1alpha1.Address) 
 		r.State, r.Reason, r.Since = output.Waiting, clusterv1.ReasonPending, entry.Spec.ReleasingSince
 		r.Message = "the address is being released by " + holderNames(entry) + inspect.DescribeReleaseBlockers(o, entry)
 		if inspect.DescribeReleaseBlockers(o, entry) != "" {
-			r.Fix = "Restart or reconnect the listed proxies. If a proxy is permanently down, delete its Proxy object or mark it as out of service with spec.fenced, so that the address can be reused."
+			r.Fix = "Check the listed proxies with: fairlead explain proxy NAME"
 		}
 	case entry.Spec.Phase == v1alpha1.AddressMoved:
 		r.Message = "the address stays reserved for a LoadBalancer that was migrated to another hub: " + holderNames(entry)

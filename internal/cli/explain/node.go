@@ -164,6 +164,9 @@ func drainStage(o *inspect.Objects, n *corev1.Node, g *v1alpha1.TargetGroup, i i
 	if m := inspect.TargetStatus(g, i); m != nil {
 		r.Message += "; the target is " + m.State
 		r.Since = m.Since
+		if m.State == inspect.TargetDraining && m.Message != "" {
+			r.Evidence = append(r.Evidence, output.Evidence{State: output.Waiting, Text: m.Message})
+		}
 	}
 	for _, s := range targetReports(o, g, i) {
 		switch s.entry.State {

@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -93,11 +94,6 @@ func DescribeReleaseBlockers(o *Objects, a *v1alpha1.Address) string {
 		return ""
 	}
 	waiting := ReleaseBlockers(o, a, ProxyViews(o, a.Spec.ProxyPool)...)
-	for i := range waiting {
-		if waiting[i].Unreachable {
-			waiting[i].Reason = "is unreachable"
-		}
-	}
 	if len(waiting) == 0 {
 		return ""
 	}
@@ -130,7 +126,7 @@ func ProxyProcessStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) output.Stage
 	case p.Status.Phase == v1alpha1.ProxyDecommissioned:
 		r.State, r.Reason = output.Broken, "Decommissioned"
 	case !v.Live:
-		r.Fix = "Check that the proxy is running and can reach the hub. If its host is permanently down, set spec.fenced on the Proxy to mark it as out of service, so that drains and address releases stop waiting for it."
+		r.Fix = "Drains and address releases wait while " + diag.UnreachableProxies(p.Name) + "."
 	case state == output.Waiting:
 		r.Reason = clusterv1.ReasonPending
 		r.Fix = "Wait, or check the proxy's logs for progress."

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/ipam"
@@ -140,14 +141,24 @@ func (k *Allocator) foreignPools(n ipam.Request) (foreign []string) {
 // object.
 func (k *Allocator) decide(n ipam.Request) ipam.Decision {
 	n.ForeignPools = k.foreignPools(n)
+	var lagging []string
 	d := k.allocations.Decide(n, func(e ipam.Entry) bool {
 		_, pending := k.unwritten[e.Name] // Proxies cannot have applied a change that exists only in memory.
 		if r := k.objects[e.Name]; r != nil && !pending && k.Applied(e.ProxyPool, r.version) {
 			return true
 		}
+		if r := k.objects[e.Name]; r != nil && k.Unreachable != nil {
+			lagging = append(lagging, k.Unreachable(e.ProxyPool, r.version)...)
+		}
 		k.awaitingProxies = true
 		return false
 	})
+	blocking := k.blocked.proxies(d.AwaitedReleases...)
+	if d.Reason == clusterv1.ReasonPending {
+		blocking = lagging
+	}
+	d.Message = withBlockingProxies(d.Message, blocking)
+
 	for _, w := range d.Wants {
 		k.changedPools[w.Pool] = struct{}{}
 	}

@@ -37,6 +37,8 @@ type Options struct {
 	// Applied reports whether every proxy in the pool that may be serving has applied all Addresses
 	// up to the given resource version.
 	Applied func(proxyPool string, addresses ack.Version) bool
+	// Unreachable returns the unreachable proxies because of which Applied is false. It may be nil.
+	Unreachable func(proxyPool string, addresses ack.Version) []string
 	// OutOfSync returns the proxies that may be serving addresses unknown to the hub, for example
 	// after the hub is restored from a backup. Allocation pauses in the AddressPools that those
 	// proxies serve. OutOfSync may be nil.
@@ -76,6 +78,8 @@ type Allocator struct {
 	toEnqueue       []ipam.Ref
 	changedPools    map[string]struct{} // pools to pass to UsageChanged
 	changedNS       map[string]struct{}
+
+	blocked blockedReleases
 
 	stripes [64]sync.Mutex // serialize the writes to each Address
 }

@@ -10,6 +10,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -87,10 +89,13 @@ func (f *Fleet) CheckTarget(ctx context.Context, t *Tenant, node, state, message
 	return err
 }
 
-// WaitingMessage returns the status message that a draining target has until the given proxy
-// confirms the drain.
-func WaitingMessage(proxy string) string {
-	return "Waiting for proxies: " + proxy + " has not applied the change yet."
+// CheckDrainWaits returns an error unless the drain of a node waits for this proxy and no other. The
+// message changes when the proxy's Lease expires.
+func (f *Fleet) CheckDrainWaits(ctx context.Context, t *Tenant, node, proxy string) error {
+	if f.CheckTarget(ctx, t, node, "draining", "Waiting for proxies: "+proxy+" has not applied the change yet.") == nil {
+		return nil
+	}
+	return f.CheckTarget(ctx, t, node, "draining", "Waiting for proxies: "+diag.UnreachableProxies(proxy)+".")
 }
 
 // CheckReleaseBlocked returns an error unless an AddressPool reports that it cannot release
@@ -101,7 +106,7 @@ func (f *Fleet) CheckReleaseBlocked(ctx context.Context, pool, proxy string) err
 		return err
 	}
 	c := meta.FindStatusCondition(o.Status.Conditions, clusterv1.ConditionDegraded)
-	want := fmt.Sprintf("Addresses cannot be released because proxies are unreachable: %s. Restart each proxy or, if it no longer serves traffic, set spec.fenced on its Proxy or delete the Proxy.", proxy)
+	want := ack.ReleaseBlockedMessage(proxy)
 	if c == nil || c.Reason != clusterv1.ReasonReleaseBlocked || c.Message != want {
 		return fmt.Errorf("got Degraded condition %v, want reason ReleaseBlocked and message %q", c, want)
 	}

@@ -8,8 +8,10 @@ import (
 	"sync"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
@@ -69,7 +71,9 @@ func (r *Reconciler) proxiesChanged(c proxytracker.Change) {
 	for pool := range c.Pools {
 		for _, a := range r.Allocator.Releasing(pool) {
 			waiting, err := r.pendingProxies(context.Background(), a)
-			if err != nil || len(waiting) == 0 { // On error, enqueue the Address too, so that Reconcile repeats the check and logs any failure.
+			recorded := r.Allocator.BlockingProxies(ipam.Scope{Name: a.Object.Name})
+			// On error, enqueue the Address too, so that Reconcile repeats the check and logs any failure.
+			if err != nil || len(waiting) == 0 || !slices.Equal(recorded, ack.UnreachableNames(waiting)) {
 				r.Queue.Add("", a.Object.Name)
 			}
 		}
@@ -100,6 +104,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if !ok {
 		return reconcile.Result{}, nil
 	}
+	if a.Object.Spec.Phase != v1alpha1.AddressReleasing {
+		r.Allocator.SetBlockingProxies(req.Name, nil)
+	}
 	switch a.Object.Spec.Phase {
 	case v1alpha1.AddressAllocated:
 		return r.reconcileOrphan(ctx, a.Object)
@@ -116,6 +123,7 @@ func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcil
 	if err != nil {
 		return reconcile.Result{}, err
 	}
+	r.reportBlocked(a.Object, ack.UnreachableNames(waiting))
 	if len(waiting) > 0 {
 		r.forget(a.Object.UID)
 		r.Logger.Debug("waiting for proxies to release address", "address", a.Object.Name, "proxies", ack.FormatWaiting(waiting))
@@ -148,6 +156,14 @@ func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcil
 	return reconcile.Result{}, nil
 }
 
+// reportBlocked names the unreachable proxies to those who wait for the release of an Address.
+func (r *Reconciler) reportBlocked(a *v1alpha1.Address, proxies []string) {
+	changed := r.Allocator.SetBlockingProxies(a.Name, proxies)
+	if changed && len(proxies) > 0 && r.Events != nil {
+		r.Events.Event(a, "Warning", clusterv1.ReasonReleaseBlocked, diag.Sentence(diag.UnreachableProxies(proxies...)))
+	}
+}
+
 // isReleasePaused reports whether the release of an Address must wait because the hub may have been
 // restored from a backup. The Address is enqueued again once the hub has recovered.
 func (r *Reconciler) isReleasePaused(ctx context.Context, a *v1alpha1.Address) (bool, error) {
@@ -170,7 +186,10 @@ func (r *Reconciler) isReleasePaused(ctx context.Context, a *v1alpha1.Address) (
 }
 
 // Forget drops the state of a deleted Address.
-func (r *Reconciler) Forget(a *v1alpha1.Address) { r.forget(a.UID) }
+func (r *Reconciler) Forget(a *v1alpha1.Address) {
+	r.forget(a.UID)
+	r.Allocator.SetBlockingProxies(a.Name, nil)
+}
 
 func (r *Reconciler) forget(uid types.UID) {
 	r.mu.Lock()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -59,7 +58,7 @@ func degraded(p *v1alpha1.AddressPool, t problems) metav1.Condition {
 		c.Reason, c.Message = t.claims.Reason, t.claims.Message
 	case len(t.blocked) > 0:
 		c.Reason = clusterv1.ReasonReleaseBlocked
-		c.Message = fmt.Sprintf("Addresses cannot be released because proxies are unreachable: %s. Restart each proxy or, if it no longer serves traffic, set spec.fenced on its Proxy or delete the Proxy.", strings.Join(t.blocked, ", "))
+		c.Message = ack.ReleaseBlockedMessage(t.blocked...)
 	case p.Spec.Restoring:
 		c.Reason = v1alpha1.ReasonRestoring
 		c.Message = "During a migration or hub restore, the pool allocates only explicitly requested addresses and releases none. Set spec.restoring to false once all proxies and agents have reconnected."

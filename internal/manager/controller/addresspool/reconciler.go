@@ -172,6 +172,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err != nil {
 		return reconcile.Result{}, err
 	}
+	if p.DeletionTimestamp != nil && counts.Allocated == 0 && len(t.blocked) > 0 {
+		blockedMessage = ack.ReleaseBlockedMessage(t.blocked...)
+	}
 	t.claims = claimProblem(supply)
 	next := p.DeepCopy()
 	next.Status.Free, next.Status.Allocated, next.Status.Releasing = counts.Free, counts.Allocated, counts.Releasing

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // Names returns the names of all Cluster API controllers.
@@ -89,6 +90,7 @@ func add(m *setup.Manager, o Options, component contract.Component, hub RemoteHu
 				Clusters:  clusterendpoint.New(clusterendpoint.Options{Logger: log, Client: m.Client, Reader: reader, Mapper: mapper}),
 				RemoteHub: hub, ProxyTracker: o.ProxyTracker, Backends: o.Backends, Versions: o.Versions,
 				Events: setup.Recorder[*clusterv1.LoadBalancer](m, "Release"), Now: time.Now,
+				TargetEvents: setup.Recorder[client.Object](m, "Drain"),
 			})
 			o.Metrics.MustRegister(targetsync.NewCollector(r))
 			queue, err = r.Queue, r.SetupWithManager(m)

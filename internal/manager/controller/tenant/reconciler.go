@@ -419,7 +419,7 @@ func (r *Reconciler) revokeAgent(ctx context.Context, t *v1alpha1.Tenant) error 
 // reportDeleting writes the number of remaining LoadBalancers and addresses to the Ready condition.
 func (r *Reconciler) reportDeleting(ctx context.Context, t *v1alpha1.Tenant, loadBalancers, addresses int) error {
 	next := t.DeepCopy()
-	next.Status = deletingStatus(t, loadBalancers, addresses)
+	next.Status = deletingStatus(t, loadBalancers, addresses, r.Allocator.BlockingProxies(ipam.Scope{Namespace: t.NamespaceName()}))
 	if _, err := kube.PatchStatus(ctx, r.Client, t, next); err != nil {
 		return fmt.Errorf("tenant %s: %w", t.Name, err)
 	}

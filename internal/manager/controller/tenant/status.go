@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -9,6 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
@@ -171,10 +173,17 @@ func targetQuotaMessage(t *v1alpha1.Tenant, u v1alpha1.TenantUsage) string {
 	return fmt.Sprintf("The Tenant has %d targets, but its quota is %d. Targets that were already admitted keep working, and newer ones get no traffic (see the TargetGroups' status). Remove Nodes or targets, or raise spec.quota.targets.", u.Targets, *q.Targets)
 }
 
-func deletingStatus(t *v1alpha1.Tenant, loadBalancers, addresses int) v1alpha1.TenantStatus {
+func deletingStatus(t *v1alpha1.Tenant, loadBalancers, addresses int, blockingProxies []string) v1alpha1.TenantStatus {
+	blocked := ""
+	if len(blockingProxies) > 0 {
+		blocked = ack.ReleaseBlockedMessage(blockingProxies...)
+	}
+	waiting := fmt.Sprintf("Waiting for %d LoadBalancers and %d addresses to be released. "+
+		"If this persists, check the AddressPools' conditions.", loadBalancers, addresses)
+
 	s := *t.Status.DeepCopy()
-	kube.SetDeletionBlocked(&s.Conditions, t.Generation, "")
+	kube.SetDeletionBlocked(&s.Conditions, t.Generation, blocked)
 	conditions.Set(&s.Conditions, t.Generation, v1alpha1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonDeleting,
-		fmt.Sprintf("Waiting for %d LoadBalancers and %d addresses to be released. If this persists, check the AddressPools' conditions for a proxy that blocks the release.", loadBalancers, addresses))
+		cmp.Or(blocked, waiting))
 	return s
 }

@@ -62,6 +62,8 @@ type Options struct {
 	Versions *kube.Versions
 	Events   kube.Recorder[*clusterv1.LoadBalancer]
 	Now      func() time.Time
+	// TargetEvents records events on Machines and Nodes. It can be nil.
+	TargetEvents kube.Recorder[client.Object]
 }
 
 // Reconciler syncs the Machine or Node targets of LoadBalancers.

@@ -3,8 +3,10 @@ package targetsync
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/capi/machines"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
@@ -23,6 +25,7 @@ func (r *Reconciler) updateStatus(ctx context.Context, v *snapshot, plan *machin
 	next := l.DeepCopy()
 	if v.Shared.FrozenReason == "" {
 		setTargetStatus(&next.Status, &l.Status, plan, metav1.NewTime(r.Now()))
+		r.reportBlockedDrains(v, plan, l.Status.Targets, next.Status.Targets)
 	}
 	c := metav1.Condition{Type: clusterv1.ConditionTargetsSynced, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, ObservedGeneration: l.Generation}
 	if v.problem != nil {
@@ -33,6 +36,27 @@ func (r *Reconciler) updateStatus(ctx context.Context, v *snapshot, plan *machin
 		return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
 	return nil
+}
+
+// reportBlockedDrains records an event on each Machine or Node whose drain waits for an unreachable
+// proxy, unless the LoadBalancer's status has said so before.
+func (r *Reconciler) reportBlockedDrains(v *snapshot, plan *machines.Plan, before, after []clusterv1.TargetStatus) {
+	if r.TargetEvents == nil {
+		return
+	}
+	for i := range plan.Targets {
+		m := &plan.Targets[i]
+		object := v.objects[m.Machine.UID]
+		if object == nil || m.Reason != rules.ReasonDraining || len(ack.UnreachableNames(m.Observed.Observation.PendingProxies)) == 0 {
+			continue
+		}
+		hasMessage := func(t clusterv1.TargetStatus) bool {
+			return t.Name == m.Machine.Name && t.Message == diag.Sentence(m.Message)
+		}
+		if slices.ContainsFunc(after, hasMessage) && !slices.ContainsFunc(before, hasMessage) {
+			r.TargetEvents.Event(object, "Warning", m.Reason, diag.Sentence("LoadBalancer "+v.LoadBalancer.Name+": "+m.Message))
+		}
+	}
 }
 
 // setTargetStatus fills in s.Targets from plan. before is the previous status; a target whose state
