@@ -101,6 +101,7 @@ func mergeHosts(routes []Attachment, port HTTPPort, sharedTLS map[TenantID]TLSPo
 	routes = slices.SortedStableFunc(slices.Values(routes), compareAttachments)
 	m.index = indexAliases(routes)
 	m.lastResorts = map[string]*Rule{}
+	m.canaryPassthrough = map[string]bool{}
 	m.fallbacks = map[string]CertificateID{}
 	m.defaultCertificate = indexDefaultCertificate(routes)
 	m.sharedTLS = sharedTLS
@@ -126,6 +127,7 @@ func mergeHosts(routes []Attachment, port HTTPPort, sharedTLS map[TenantID]TLSPo
 		h.ClientAuth = clientAuthOf(h)
 		h.Rules = port.applyClientAuth(h.Rules, h.ClientAuth)
 		slices.SortStableFunc(h.Rules, compareRules)
+		attributeToMainRoutes(h.Rules)
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(m.declared)) {
@@ -148,6 +150,8 @@ type hostMerger struct {
 	index  aliasIndex
 	// lastResorts is keyed like declared.
 	lastResorts map[string]*Rule
+	// canaryPassthrough is true for the declared hosts whose Passthrough comes from a canary.
+	canaryPassthrough map[string]bool
 
 	// fallbacks holds the first fallback certificate of each declared host.
 	fallbacks          map[string]CertificateID
@@ -200,10 +204,7 @@ func (m *hostMerger) addVirtualHost(tenant TenantID, route string, v *VirtualHos
 	h.Block = cmp.Or(h.Block, v.Block)
 	m.addRules(h, v.Rules)
 	h.TLS = cmp.Or(h.TLS, v.TLS)
-	if h.Passthrough == nil && v.Passthrough != nil {
-		h.Passthrough = v.Passthrough
-		h.PassthroughRoute = route
-	}
+	m.addPassthrough(h, route, v)
 	certificate := CertificateID{Tenant: tenant, Name: v.Certificate}
 	switch {
 	case h.Certificate != CertificateID{} || !m.port.HasCertificate(certificate):

@@ -93,12 +93,18 @@ type Match struct {
 	First bool
 	// Canary is true if another rule has the same path and restrictions, so that this one can be omitted.
 	Canary bool
+	// ToMain marks a Canary whose requests belong to that other rule. In a Host, it has that rule's Route.
+	ToMain bool
 }
 
 // MatchesAll reports whether every request for the host matches.
 func (m *Match) MatchesAll() bool {
-	unconditional := m.Method == "" && len(m.Headers) == 0 && len(m.Query) == 0 && m.Percent == 0
-	return m.PathType == PathPrefix && m.Path == "/" && unconditional
+	return m.PathType == PathPrefix && m.Path == "/" && m.isUnconditional()
+}
+
+// isUnconditional reports whether every request for the path matches.
+func (m *Match) isUnconditional() bool {
+	return m.Method == "" && len(m.Headers) == 0 && len(m.Query) == 0 && m.Percent == 0
 }
 
 // PathType selects how a Rule matches the request path, which excludes the query.

@@ -38,6 +38,7 @@ func otherRestrictions(rule v1alpha1.RouteRule) v1alpha1.RouteRule {
 	rule.QueryParams = nil
 	rule.Percent = 0
 	rule.Canary = false
+	rule.ToMain = false
 	rule.LastResort = false
 
 	rule.Backend = ""

@@ -15,6 +15,7 @@ func (c *ruleConverter) convertMatch() error {
 	m := pathMatch(c.in.Path)
 	m.Method = c.in.Method
 	m.Canary = c.in.Canary
+	m.ToMain = c.in.Canary && c.in.ToMain
 	if c.in.Percent < 100 {
 		m.Percent = int(c.in.Percent)
 	}

@@ -31,6 +31,7 @@ const validHosts = `
     method: GET
     percent: 10
     canary: true
+    toMain: true
     backend: web
     mirrors: [{backend: web, perMillion: 10}]
     requestHeaders: &changes {set: [{name: a, value: b, template: true}], add: [{name: a, value: b, template: true}], remove: [a]}

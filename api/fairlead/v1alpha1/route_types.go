@@ -295,6 +295,10 @@ type RouteRule struct {
 	// access restrictions. If a canary cannot be applied, it is omitted and that rule gets the requests.
 	// +optional
 	Canary bool `json:"canary,omitempty"`
+	// toMain marks a canary rule that keeps its requests on the backend of that other rule. They count
+	// toward the metrics, access logs and client limits of that rule's Route. It has no effect without canary.
+	// +optional
+	ToMain bool `json:"toMain,omitempty"`
 	// denyHost refuses all requests for the hostnames with status 503, including those that other rules
 	// and Routes match. The other fields are ignored. It replaces a rule that restricts access if its
 	// match cannot be expressed, because another rule might serve the restricted requests.

@@ -313,6 +313,7 @@ func (t *translation) canaryRules(in Input, mainRule v1alpha1.RouteRule, mainEnt
 		rule := mainRule
 		rule.Headers = s.headers
 		rule.Percent = s.percent
+		rule.ToMain = s.toMain
 		if s.toMain {
 			rule.Backend = t.useMainBackend(in, mainEntry.backend)
 			t.fallBackIfIdle(in, &rule, mainEntry.backend.Service)

@@ -87,6 +87,7 @@ func Closed(rule *v1alpha1.RouteRule) v1alpha1.RouteRule {
 		QueryParams: rule.QueryParams,
 		Percent:     rule.Percent,
 		Canary:      rule.Canary,
+		ToMain:      rule.ToMain,
 		LastResort:  rule.LastResort,
 		DenyHost:    rule.DenyHost,
 		ClientAuth:  rule.ClientAuth,

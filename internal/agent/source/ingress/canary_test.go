@@ -81,6 +81,31 @@ func TestCanaryInMergedNamespaceFollowsItsMainIngress(t *testing.T) {
 	})
 }
 
+func TestCanaryMarksRequestsThatStayWithMainIngress(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.settings.tenant.MergeIngressNamespaces = true
+		site := ingressIn(namespace, "site", shopHost)
+		site.Annotations[nginx+"affinity"] = "cookie"
+		canary := newForeignCanary()
+		canary.Annotations[nginx+"canary-by-header"] = "x-canary"
+		canary.Annotations[nginx+"canary-by-cookie"] = "canary"
+		backend := newService("web", 81)
+		backend.Namespace = canaryNamespace
+		f.create(newService("web", 80), backend)
+		f.createInOrder(site, canary)
+		f.start()
+
+		var got []bool
+		for _, rule := range f.route(canary).Spec.VirtualHosts[0].Rules {
+			got = append(got, rule.ToMain)
+		}
+		// The header, the cookie and the affinity each have a rule for either side. The weight comes last.
+		if want := []bool{false, true, false, true, false, true, false}; !slices.Equal(got, want) {
+			f.Errorf("got toMain %v, want %v", got, want)
+		}
+	})
+}
+
 func TestCanaryWithoutReadyPodsTakesNoRequests(t *testing.T) {
 	run(t, func(f *fixture) {
 		canary := withSetting(newWeightedCanary("10"), "canary-by-header", "x-canary")

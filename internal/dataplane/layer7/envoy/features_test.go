@@ -118,8 +118,8 @@ func exampleRules() []*lb.Rule {
 }
 
 func TestEveryFieldOfARuleReachesEnvoy(t *testing.T) {
-	// Package layer7 applies the first five before a rule gets here. Mirrors share their type with Split.
-	irrelevant := regexp.MustCompile(`^(Match\.(Rank|Fallback|First|Canary|LastResort)|Split\.Priority|Mirrors\.(Priority|Headers\..*))$`)
+	// Package layer7 applies the first six before a rule gets here. Mirrors share their type with Split.
+	irrelevant := regexp.MustCompile(`^(Match\.(Rank|Fallback|First|Canary|ToMain|LastResort)|Split\.Priority|Mirrors\.(Priority|Headers\..*))$`)
 	ignored := fields.Ignored(exampleRules, func(rule *lb.Rule) any { return encodeRule(&lb.Host{}, rule) })
 	ignored = slices.DeleteFunc(ignored, irrelevant.MatchString)
 	// Envoy reads Host.ClientAuth instead.

@@ -127,6 +127,8 @@ func scenarios() []scenario {
 		{name: "access-log", behavior: "Access logs", run: testAccessLog},
 		{name: "metrics", behavior: "Request metrics per tenant", run: testMetrics, only: func(d *dataplane) bool { return d.metrics != nil }},
 		{name: "counters", behavior: "Requests, latencies and bytes per route", run: testCounters, only: reportsTraffic},
+		{name: "canary-traffic", behavior: "A canary's counters and logs have only its own requests",
+			run: testCanaryTraffic, only: reportsTraffic},
 		{name: "passthrough-counters", behavior: "Connections and bytes per route with TLS passthrough",
 			run: testPassthroughCounters, features: lb.FeaturePassthrough, only: reportsTraffic},
 		{name: "dials", behavior: "Failed connections to backends are counted for passive health checks",

@@ -31,6 +31,7 @@ spec:
     rules:
     - path: {type: RegularExpression, value: /(.*), rank: 1, stringPrefix: true}
       canary: true
+      toMain: true
       denyHost: true
       clientAuth: true
       headers: [{name: canary, value: a.*, regularExpression: true}]
