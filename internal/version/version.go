@@ -1,4 +1,4 @@
-// Package version reports the version of this build.
+// Package version reports the version of this build, and decides which versions work together.
 package version
 
 import "runtime/debug"

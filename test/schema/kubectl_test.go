@@ -61,8 +61,8 @@ func testTables(t *testing.T, h *hub) {
 			full-http   -     -         shop.example.com -       -
 			full-layer4 True  192.0.2.9 -                1/1     Ready`,
 		"fairlead.dev/v1alpha1/tenants": `
-			NAME READY AGENT LOADBALANCERS ADDRESSES
-			full True  -     1             1`,
+			NAME READY AGENT VERSION LOADBALANCERS ADDRESSES
+			full True  -     v       1             1`,
 		"fairlead.dev/v1alpha1/proxies": `
 			NAME   POOL STATUS  DATAPLANE FRONTENDS ANNOUNCED BGP ANNOUNCEMENT
 			edge-1 edge Serving builtin   312       7         1/1 -`,

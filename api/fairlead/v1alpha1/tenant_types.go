@@ -326,6 +326,7 @@ type TenantStatus struct {
 // +kubebuilder:resource:path=tenants,scope=Cluster,categories=fairlead
 // +kubebuilder:printcolumn:name="Ready",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].status`
 // +kubebuilder:printcolumn:name="Agent",type=string,JSONPath=`.status.conditions[?(@.type=="AgentConnected")].status`
+// +kubebuilder:printcolumn:name="Version",type=string,JSONPath=`.status.agentVersion`
 // +kubebuilder:printcolumn:name="LoadBalancers",type=integer,JSONPath=`.status.usage.loadBalancers`
 // +kubebuilder:printcolumn:name="Addresses",type=integer,JSONPath=`.status.usage.addresses`
 // +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`,priority=1

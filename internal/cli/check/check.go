@@ -5,9 +5,7 @@ package check
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -197,40 +195,6 @@ func (r *Report) checkPermissions(all []Permissions) {
 	if good > 0 {
 		r.add(Result{Area: all[0].Area, Object: output.Count(good, "identity"), State: output.OK, Message: "all required permissions granted"})
 	}
-}
-
-// checkVersions warns if any component runs a different version than the CLI.
-func (r *Report) checkVersions(f *Facts) {
-	by := map[string][]string{}
-	if lease := f.Lease(v1alpha1.SystemNamespace, v1alpha1.ManagerLease); lease != nil {
-		if v := lease.Annotations[v1alpha1.AnnotationVersion]; v != "" {
-			by[v] = append(by[v], "manager")
-		}
-	}
-	for _, p := range f.Proxies {
-		if v := p.Status.Version; v != "" && p.Status.Phase != v1alpha1.ProxyDecommissioned {
-			by[v] = append(by[v], "proxy "+p.Name)
-		}
-	}
-	for _, t := range f.Tenants {
-		if v := cmp.Or(f.AgentLeases[t.NamespaceName()].Version, t.Status.AgentVersion); v != "" {
-			by[v] = append(by[v], "agent of "+t.Name)
-		}
-	}
-	c := Result{Area: areaVersions, Object: "manager, proxies and agents", State: output.OK, Message: fmt.Sprintf("all run version %s", f.Version)}
-	var texts []string
-	for _, v := range slices.Sorted(maps.Keys(by)) {
-		slices.Sort(by[v])
-		texts = append(texts, fmt.Sprintf("%s: %s", v, diag.List(by[v], output.MaxListedNames)))
-	}
-	switch {
-	case len(by) == 0:
-		c.State, c.Message = output.Skipped, "no component has reported its version"
-	case len(by) > 1 || by[f.Version] == nil:
-		c.State, c.Message = output.Warning, fmt.Sprintf("version skew: the CLI is %s; %s", f.Version, strings.Join(texts, "; "))
-		c.Fix = "This is expected during an upgrade. Otherwise, upgrade all components to the same version."
-	}
-	r.add(c)
 }
 
 func (r *Report) checkManager(f *Facts) {

@@ -138,7 +138,7 @@ func agentLeases(ctx context.Context, h *inspect.Hub) (map[string]AgentLease, er
 	out := map[string]AgentLease{}
 	for _, l := range leases {
 		if l.Spec.RenewTime != nil {
-			out[l.Namespace] = AgentLease{RenewTime: l.Spec.RenewTime.Time, Version: l.Annotations[v1alpha1.AnnotationVersion], RejectedCluster: l.Annotations[v1alpha1.AnnotationRejectedCluster],
+			out[l.Namespace] = AgentLease{RenewTime: l.Spec.RenewTime.Time, RejectedCluster: l.Annotations[v1alpha1.AnnotationRejectedCluster],
 				TokenExpires: l.Annotations[v1alpha1.AnnotationTokenExpires]}
 		}
 	}

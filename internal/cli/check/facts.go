@@ -69,7 +69,6 @@ type Server struct {
 // AgentLease holds the renewal time and annotations of an agent's Lease.
 type AgentLease struct {
 	RenewTime       time.Time
-	Version         string
 	RejectedCluster string
 	// TokenExpires is in RFC 3339 format, or empty if the agent does not renew a token.
 	TokenExpires string

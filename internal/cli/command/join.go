@@ -11,6 +11,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/credential"
 	"fairlead.dev/fairlead/internal/install"
+	"fairlead.dev/fairlead/internal/version"
 	"github.com/spf13/cobra"
 )
 
@@ -107,6 +108,9 @@ A Tenant is bound to one cluster. For a rebuilt cluster, the command prints how 
 				return nil, "", errors.New("select the tenant cluster with --tenant-context or --tenant-kubeconfig")
 			}
 			if err := checkBeforeJoin(ctx, cluster, hub.Progress); err != nil {
+				return nil, "", err
+			}
+			if err := hub.CheckJoinSkew(ctx, version.String(), join); err != nil {
 				return nil, "", err
 			}
 			joined, err := hub.Join(ctx, cluster, join)

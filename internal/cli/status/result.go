@@ -15,6 +15,8 @@ import (
 type Overview struct {
 	// Healthy is true if no problem is Broken or Waiting.
 	Healthy bool `json:"healthy"`
+	// HubVersion is the version of the leading manager. It is omitted if it is unknown.
+	HubVersion string `json:"hubVersion,omitempty"`
 	// Problems is sorted with the most severe first.
 	Problems []Problem    `json:"problems"`
 	Tenants  []TenantLine `json:"tenants"`
@@ -71,6 +73,8 @@ type TenantLine struct {
 	LoadBalancers int    `json:"loadBalancers"`
 	Addresses     int    `json:"addresses"`
 	Targets       string `json:"targets"`
+	// AgentVersion is the last version that the agent reported, if any.
+	AgentVersion string `json:"agentVersion,omitempty"`
 	// Tunnel is the status of the condition TunnelConnected. It is omitted if the Tenant has no tunnel.
 	Tunnel string `json:"tunnel,omitempty"`
 }

@@ -42,6 +42,7 @@ func Summarize(o *inspect.Objects) Overview {
 	v.addTargetGroups(o, faults)
 	v.addAddresses(o)
 	v.addDNSRecords(o)
+	v.addVersions(o)
 
 	for i := range v.Problems {
 		p := &v.Problems[i]
@@ -223,6 +224,7 @@ func (v *Overview) addTenants(o *inspect.Objects) {
 			Name: t.Name, Namespace: t.NamespaceName(),
 			Ready:         statusOf(t.Status.Conditions, v1alpha1.ConditionReady),
 			Agent:         statusOf(t.Status.Conditions, v1alpha1.ConditionAgentConnected),
+			AgentVersion:  t.Status.AgentVersion,
 			Tunnel:        tunnelStatus(t),
 			LoadBalancers: lbs[n], Addresses: addresses[n], Targets: fmt.Sprintf("%d/%d", active[n], targets[n]),
 		})
@@ -238,6 +240,13 @@ func (v *Overview) addTenants(o *inspect.Objects) {
 		}
 	}
 	slices.SortFunc(v.Tenants, func(a, b TenantLine) int { return cmp.Compare(a.Name, b.Name) })
+}
+
+func (v *Overview) addVersions(o *inspect.Objects) {
+	v.HubVersion = o.HubVersion()
+	for _, u := range inspect.UnsupportedVersions(o) {
+		v.add(Problem{State: output.Warning, Object: u.Object, Message: u.Message, Fix: u.Fix})
+	}
 }
 
 func tunnelStatus(t *v1alpha1.Tenant) string {

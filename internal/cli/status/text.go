@@ -83,7 +83,7 @@ func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 }
 
 func (v *Overview) writeTenants(p *output.Printer) {
-	header := "TENANT NAMESPACE READY AGENT LOADBALANCERS ADDRESSES TARGETS"
+	header := "TENANT NAMESPACE READY AGENT VERSION LOADBALANCERS ADDRESSES TARGETS"
 	hasTunnels := slices.ContainsFunc(v.Tenants, func(x TenantLine) bool { return x.Tunnel != "" })
 	if hasTunnels {
 		header += " TUNNEL"
@@ -91,7 +91,7 @@ func (v *Overview) writeTenants(p *output.Printer) {
 
 	var rows [][]string
 	for _, x := range v.Tenants {
-		row := []string{x.Name, x.Namespace, x.Ready, x.Agent, fmt.Sprint(x.LoadBalancers), fmt.Sprint(x.Addresses), x.Targets}
+		row := []string{x.Name, x.Namespace, x.Ready, x.Agent, x.AgentVersion, fmt.Sprint(x.LoadBalancers), fmt.Sprint(x.Addresses), x.Targets}
 		if hasTunnels {
 			row = append(row, x.Tunnel)
 		}

@@ -2,6 +2,7 @@ package tenant
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -109,5 +110,34 @@ func TestAgentHeartbeatMetric(t *testing.T) {
 			t.Errorf("%s: got %v in %d series, want %v in %d", step.what, timestamp, series, step.heard, step.series)
 		}
 		now = now.Add(10 * time.Second)
+	}
+}
+
+func TestAgentInfoMetricHasOnlyWellFormedVersions(t *testing.T) {
+	for reported, want := range map[string]string{"v0.1.0": "v0.1.0", "v1\x1b[2J": "", strings.Repeat("1", 64): ""} {
+		lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "web", Name: v1alpha1.AgentLease}}
+		lease.Annotations = map[string]string{v1alpha1.AnnotationVersion: reported}
+		c := fake.NewClientBuilder().WithObjects(lease).Build()
+		r := New(Options{Client: c, Reader: c, Now: time.Now})
+		web := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "web"}}
+		if _, err := r.observeAgent(t.Context(), web, &statusInputs{}); err != nil {
+			t.Fatal(err)
+		}
+
+		registry := prometheus.NewPedanticRegistry()
+		registry.MustRegister(NewCollector(r))
+		families, err := registry.Gather()
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		for _, family := range families {
+			if family.GetName() == "fairlead_tenant_agent_info" {
+				got = family.Metric[0].Label[1].GetValue()
+			}
+		}
+		if got != want {
+			t.Errorf("the agent reports %q: got version %q, want %q", reported, got, want)
+		}
 	}
 }

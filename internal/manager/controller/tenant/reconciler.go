@@ -70,6 +70,8 @@ type Reconciler struct {
 type heartbeats struct {
 	tenant          types.UID
 	agent, rejected heartbeat
+	// version is the last well-formed version on the Lease.
+	version string
 }
 
 // heartbeat holds a Lease value that changes whenever an agent checks in, and the local time at
@@ -443,6 +445,9 @@ func (r *Reconciler) observeAgent(ctx context.Context, t *v1alpha1.Tenant, f *st
 	s := r.agents[t.Name]
 	if s.tenant != t.UID {
 		s = heartbeats{tenant: t.UID}
+	}
+	if v := lease.Annotations[v1alpha1.AnnotationVersion]; versionPattern.MatchString(v) {
+		s.version = v
 	}
 	left := s.agent.observe(renewal, r.Now())
 	f.lease, f.leaseExpired = lease, left <= 0
