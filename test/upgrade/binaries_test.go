@@ -20,13 +20,12 @@ const fromEnv = "FAIRLEAD_UPGRADE_FROM"
 // sourceDirs lists the directories that are compared to decide whether two versions differ.
 var sourceDirs = []string{"api", "cmd", "internal", "config"}
 
-// buildBinaries builds the old version from an earlier commit and the new one from the working
-// tree.
-func buildBinaries(t *testing.T) (commit, before, now string) {
+// buildBinaries builds the old version from one of the commits, and the new one from the working tree.
+func buildBinaries(t *testing.T, commits []string) (commit, before, now string) {
 	t.Helper()
 	root, err := testkit.ModuleRoot()
 	kubetest.Must(t, err)
-	if commit, err = chooseBaseline(root, candidates(t)); err != nil {
+	if commit, err = chooseBaseline(root, commits); err != nil {
 		t.Fatal(err)
 	}
 	before = filepath.Join(root, "bin", "fairlead-"+commit[:12])

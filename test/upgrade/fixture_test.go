@@ -61,21 +61,32 @@ type fixture struct {
 func start(t *testing.T, dataplane string) *fixture {
 	t.Helper()
 	s := &fixture{t: t, dataplane: dataplane}
-	s.commit, s.oldBinary, s.newBinary = buildBinaries(t)
-	f := kubetest.StartFleet(t, envoytest.Enable(fleet.Options{
-		Binary: s.oldBinary, Dataplane: dataplane, Namespaces: dataplane == "nftables", HostAddresses: true, Tenants: 1,
-		OnCrash: func(what string) { t.Error(what) },
-	}))
-	s.Fleet = f
+	s.commit, s.oldBinary, s.newBinary = buildBinaries(t, candidates(t))
+	s.startFleet(s.oldBinary)
 	s.startEnvoys()
-	s.tenant = f.Tenants[0]
-	kubetest.Must(s.t, s.installOld(t.Context()))
-	objects, err := f.Network.Example("web.yaml")
+	kubetest.Must(t, s.installOld(t.Context()))
+	s.serveExamples()
+	return s
+}
+
+func (s *fixture) startFleet(binary string) {
+	s.t.Helper()
+	s.Fleet = kubetest.StartFleet(s.t, envoytest.Enable(fleet.Options{
+		Binary: binary, Dataplane: s.dataplane, Namespaces: s.dataplane == "nftables", HostAddresses: true, Tenants: 1,
+		OnCrash: func(what string) { s.t.Error(what) },
+	}))
+	s.tenant = s.Tenants[0]
+}
+
+// serveExamples creates the web Service and the Ingress.
+func (s *fixture) serveExamples() {
+	t := s.t
+	t.Helper()
+	objects, err := s.Network.Example("web.yaml")
 	kubetest.Must(t, err)
 	kubetest.Must(t, s.tenant.Apply(t.Context(), objects...))
 	s.web = s.mustWaitForService(t.Context(), "web")
-	s.ingress = envoytest.ServeIngress(t, f, s.tenant)
-	return s
+	s.ingress = envoytest.ServeIngress(t, s.Fleet, s.tenant)
 }
 
 // startEnvoys uses the old version's bootstrap configuration, because an upgrade does not restart Envoy.
@@ -103,9 +114,13 @@ func (s *fixture) waitForService(ctx context.Context, name string) (a netip.Addr
 	if err != nil {
 		return a, err
 	}
-	return a, s.poll(ctx, name+" to respond through each proxy", func(ctx context.Context) error {
+	return a, s.waitForResponses(ctx, name, a, webPort)
+}
+
+func (s *fixture) waitForResponses(ctx context.Context, name string, a netip.Addr, port uint16) error {
+	return s.poll(ctx, name+" to respond through each proxy", func(ctx context.Context) error {
 		for _, p := range s.Proxies {
-			route := p.Route(a, webPort)
+			route := p.Route(a, port)
 			if _, err := route.Request(ctx, "/"); err != nil {
 				return fmt.Errorf("%s: %w", p.Name, err)
 			}

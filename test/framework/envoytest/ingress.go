@@ -105,13 +105,26 @@ func (i *Ingress) CheckNewIngress(ctx context.Context) error {
 	return i.tenant.API.Delete(ctx, &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, Name: name}})
 }
 
+// CheckChangedIngress creates another such Ingress, changes its host, and checks both versions.
+func (i *Ingress) CheckChangedIngress(ctx context.Context) error {
+	i.added++
+	name := fmt.Sprint("changed-", i.added)
+	if err := i.serve(ctx, name); err != nil {
+		return err
+	}
+	return i.serveAt(ctx, name, name+"-moved")
+}
+
 func (i *Ingress) hostname(name string) string { return name + "." + i.domain }
 
-func (i *Ingress) serve(ctx context.Context, name string) error {
+func (i *Ingress) serve(ctx context.Context, name string) error { return i.serveAt(ctx, name, name) }
+
+// serveAt applies the named Ingress with a host whose first label is subdomain.
+func (i *Ingress) serveAt(ctx context.Context, name, subdomain string) error {
 	for _, manifest := range []string{
 		fmt.Sprintf(usersManifest, name, user, rightPassword),
 		fmt.Sprintf(tlsManifest, name, i.chain, i.key),
-		fmt.Sprintf(ingressManifest, name, i.hostname(name)),
+		fmt.Sprintf(ingressManifest, name, i.hostname(subdomain)),
 	} {
 		object := &unstructured.Unstructured{}
 		if err := yaml.Unmarshal([]byte(manifest), &object.Object); err != nil {
@@ -122,7 +135,7 @@ func (i *Ingress) serve(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	return i.waitUntilServed(ctx, name)
+	return i.waitUntilServed(ctx, subdomain)
 }
 
 // waitUntilServed fails at once if the Ingress is served without its password in the meantime.
