@@ -62,3 +62,23 @@ func TestOlderCanaryDoesNotCountPassthroughConnections(t *testing.T) {
 		t.Errorf("the connections count toward the Route %q, want main", got)
 	}
 }
+
+func TestGuardOfWeightedCanaryIsUnattributed(t *testing.T) {
+	main := openRule("main", "/app(.*)")
+	main.PathType = lb.PathRegex
+	main.RewritePath = "/inner/$1"
+	canary := *main
+	canary.Canary = true
+	canary.Percent = 10
+
+	host := &lb.Host{Rules: []*lb.Rule{&canary, main}}
+	var got []bool
+	for _, step := range host.Steps(lb.EscapedPaths) {
+		if step.Guard == lb.GuardCapture {
+			got = append(got, step.Unattributed)
+		}
+	}
+	if got := slices.Compact(got); !slices.Equal(got, []bool{true, false}) {
+		t.Errorf("got the unattributed guards %v, want only those of the canary", got)
+	}
+}

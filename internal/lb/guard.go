@@ -40,6 +40,9 @@ func (g Guard) Status() int {
 type Step struct {
 	*Rule
 	Guard Guard
+	// Unattributed is true for the guard of a rule with a Percent. It refuses more than that share, so its
+	// requests must not appear in the metrics and logs of the rule's Route.
+	Unattributed bool
 }
 
 // Steps returns what a data plane evaluates for the host, in order: its rules, and the guards that they
@@ -155,7 +158,7 @@ func newGuard(guard Guard, rule *Rule, expression string) Step {
 		Headers:  rule.Headers,
 		Query:    rule.Query,
 	}
-	return Step{Rule: &Rule{Tenant: rule.Tenant, Route: rule.Route, Match: match}, Guard: guard}
+	return Step{Rule: &Rule{Tenant: rule.Tenant, Route: rule.Route, Match: match}, Guard: guard, Unattributed: rule.Percent > 0}
 }
 
 func spellingGuards(rule *Rule, form PathForm) []Step {

@@ -62,6 +62,9 @@ func TestAffinityKeepsClientsOnTheirSideOfACanary(t *testing.T) {
 
 		var got []string
 		for _, rule := range translateIngress(Input{Main: main, Canary: canary}).hosts[0].Rules {
+			if rule.ToMain != (rule.Backend == "old:80") {
+				t.Errorf("%s: the rule for %s has toMain %t", behavior, rule.Backend, rule.ToMain)
+			}
 			got = append(got, rule.Backend+" "+rule.Affinity.Cookie.Name)
 		}
 		if !slices.Equal(got, want) {

@@ -85,7 +85,6 @@ func TestCanaryMarksRequestsThatStayWithMainIngress(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.settings.tenant.MergeIngressNamespaces = true
 		site := ingressIn(namespace, "site", shopHost)
-		site.Annotations[nginx+"affinity"] = "cookie"
 		canary := newForeignCanary()
 		canary.Annotations[nginx+"canary-by-header"] = "x-canary"
 		canary.Annotations[nginx+"canary-by-cookie"] = "canary"
@@ -99,8 +98,8 @@ func TestCanaryMarksRequestsThatStayWithMainIngress(t *testing.T) {
 		for _, rule := range f.route(canary).Spec.VirtualHosts[0].Rules {
 			got = append(got, rule.ToMain)
 		}
-		// The header, the cookie and the affinity each have a rule for either side. The weight comes last.
-		if want := []bool{false, true, false, true, false, true, false}; !slices.Equal(got, want) {
+		// The header and the cookie each have a rule for either side. The weight comes last.
+		if want := []bool{false, true, false, true, false}; !slices.Equal(got, want) {
 			f.Errorf("got toMain %v, want %v", got, want)
 		}
 	})

@@ -21,7 +21,11 @@ func encodeStep(h *lb.Host, step lb.Step) []byte {
 		return refuseDotSegments()
 	}
 	if step.Guard != lb.NoGuard {
-		return refuse(h, step.Rule, step.Guard.Status(), layer7.GuardReason(step.Guard))
+		guard := *step.Rule
+		if step.Unattributed {
+			guard.Route = ""
+		}
+		return refuse(h, &guard, step.Guard.Status(), layer7.GuardReason(step.Guard))
 	}
 	return append(refuseLargeUpgrades(h, step.Rule), encodeRule(h, step.Rule)...)
 }
