@@ -23,7 +23,8 @@ func TestNodePortBypassRemedies(t *testing.T) {
 	hub, tenant := setup(t)
 	text, err := os.ReadFile("docs/guides/protect-node-ports.md")
 	kubetest.Must(t, err)
-	ingress := "-H 'Host: admin.example.com' http://" + serveAdminIngress(hub, tenant)
+	address := serveAdminIngress(hub, tenant)
+	ingress := "-H 'Host: admin.example.com' http://" + address
 	port := tenant.kubectl("get %s -o jsonpath='{..nodePort}'", companions)
 
 	expect := func(e env, fromNodePorts string) {
@@ -39,6 +40,10 @@ func TestNodePortBypassRemedies(t *testing.T) {
 	expect(tenant, "200")
 	tenant.eventually("the bypass is reported", func() error {
 		return contains("the events", strings.Join(tenant.eventsOfIngresses([]string{"admin"}), "\n"), feedback.ReasonNodePortBypass)
+	})
+
+	t.Run("no status 502 from a new Ingress", func(t *testing.T) {
+		expectNoBadGateway(env{tenant.Cluster, t, tenant.hub}, address)
 	})
 
 	t.Run("firewall rule", func(t *testing.T) {
@@ -71,6 +76,38 @@ func TestNodePortBypassRemedies(t *testing.T) {
 		})
 		expect(g.env, noResponse)
 	})
+}
+
+// expectNoBadGateway requests a host from before the creation of its Ingress until that works. The Service
+// gets its Pods last, as when they are deployed together.
+func expectNoBadGateway(tenant env, address string) {
+	tenant.t.Cleanup(func() { tenant.kubectl("delete ingress,service fresh --ignore-not-found --timeout=2m") })
+	const script = `export KUBECONFIG=%s
+		request() { curl -s --noproxy '*' -m 5 -o /dev/null -w '%%{http_code}\n' -H 'Host: fresh.example.com' http://%s || true; }
+		request
+		{
+			selector=$(kubectl get service admin -o jsonpath='{.spec.selector}')
+			kubectl expose deployment web --name fresh --port 80 --target-port http --selector app=none
+			kubectl create ingress fresh --class fairlead --rule 'fresh.example.com/*=fresh:80'
+			kubectl wait ingress/fresh --for=jsonpath='{.status.loadBalancer.ingress[0].ip}' --timeout=1m
+			kubectl patch service fresh --type json -p '[{"op": "replace", "path": "/spec/selector", "value": '"$selector"'}]'
+		} >/dev/null &
+		served=0
+		while ((served < 10 && SECONDS < 90)); do
+			status=$(request)
+			echo "$status"
+			if [[ $status == 200 ]]; then served=$((served + 1)); fi
+			sleep 0.02
+		done
+		wait $!`
+
+	counts := map[string]int{}
+	for status := range strings.FieldsSeq(tenant.on(client, fmt.Sprintf(script, tenant.Kubeconfig, address))) {
+		counts[status]++
+	}
+	if counts["502"] > 0 || counts["404"] == 0 || counts["200"] == 0 {
+		tenant.t.Errorf("got the statuses %v, want 404 and 200, but never 502", counts)
+	}
 }
 
 // serveAdminIngress puts the ClusterIP Service "admin" behind a password until the test ends.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -71,9 +72,15 @@ func TestRouteIsProgrammedOnceNodePortIsOpen(t *testing.T) {
 		s.patchNow(s.route, `spec: {hostnames: [a.example.com], rules: [{`+otherBackend+`}]}`)
 		s.advance(1500 * time.Millisecond)
 		s.expectRoute(feedback.ConditionProgrammed, "False/Pending", "node ports")
+		if syncer.SelectsNodes(s.servedRoute()) {
+			s.Error("requests go to the closed node port")
+		}
 
 		s.advance(settleTime)
 		s.expectRoute(feedback.ConditionProgrammed, "True/Programmed")
+		if !syncer.SelectsNodes(s.servedRoute()) {
+			s.Error("no requests go to the open node port")
+		}
 	})
 }
 
@@ -89,6 +96,9 @@ func TestRouteIsNotProgrammedBeforeItHasReadyPod(t *testing.T) {
 			s.patch(s.route, `spec: {rules: [{`+otherBackend+`}]}`)
 			s.advance(time.Minute)
 			s.expectRoute(feedback.ConditionProgrammed, "False/NoReadyPods", "shop/other")
+			if syncer.SelectsNodes(s.servedRoute()) {
+				s.Error("requests go to a node port that has never had a Pod")
+			}
 
 			s.patch(pods, `endpoints: [{addresses: [10.244.0.5]}]`)
 			s.expectRoute(feedback.ConditionProgrammed, "True/Programmed")

@@ -79,6 +79,31 @@ func TestPortProberWaitsUntilPortIsOpen(t *testing.T) {
 	}
 }
 
+type hubWithoutNodes struct {
+	client.Client
+	err error
+}
+
+func (h hubWithoutNodes) List(context.Context, client.ObjectList, ...client.ListOption) error {
+	return h.err
+}
+
+func TestPortProberWaitsIfItKnowsNoNodes(t *testing.T) {
+	for _, err := range []error{nil, context.DeadlineExceeded} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			p := NewPortProber(&syncer.Env{Hub: hubWithoutNodes{err: err}, Log: slog.New(slog.DiscardHandler)})
+			port := syncer.NodePort{Service: &v1.Service{}, Pods: syncer.PodsReady}
+			for wait := p.Wait(port); wait > 0; wait = p.Wait(port) {
+				time.Sleep(wait) // fake clock
+			}
+			if got := time.Since(start); got < silenceTimeout || got >= 2*silenceTimeout {
+				t.Errorf("waited for %s with the error %v, want about %s", got, err, silenceTimeout)
+			}
+		})
+	}
+}
+
 func TestSilentUDPPortIsOpen(t *testing.T) {
 	listener, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
