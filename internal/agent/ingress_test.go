@@ -234,8 +234,12 @@ func TestIngressLifecycle(t *testing.T) {
 	w.must(w.tenant.api.Delete(ctx, secret))
 
 	t.Log("An Ingress that moves to another class is released.")
-	program(blogRoute)
-	w.waitFor(w.tenant, blog, "the address", func() bool { return len(blog.Status.LoadBalancer.Ingress) == 1 })
+	w.waitFor(w.tenant, blog, "the address", func() bool {
+		// The certificate may still change the Route, and only its current generation counts.
+		w.must(w.hub.api.Get(ctx, client.ObjectKeyFromObject(blogRoute), blogRoute))
+		program(blogRoute)
+		return len(blog.Status.LoadBalancer.Ingress) == 1
+	})
 	patch(blog, `{"spec":{"ingressClassName":"other"}}`)
 	w.waitFor(w.tenant, blog, "the release", func() bool { return len(blog.Finalizers)+len(blog.Status.LoadBalancer.Ingress) == 0 })
 	w.waitForGone(w.hub, blogRoute)

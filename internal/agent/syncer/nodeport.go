@@ -43,8 +43,9 @@ func (e *Env) NodePortWait(port *NodePort) time.Duration {
 
 // KubeProxyWait is like NodePortWait, but does not wait for missing Pods.
 func (e *Env) KubeProxyWait(port *NodePort) time.Duration {
+	wait := e.NodePortWait(port) // Without Pods, this discards the result of an earlier probe.
 	if port != nil && port.Pods == PodsMissing {
 		return 0
 	}
-	return e.NodePortWait(port)
+	return wait
 }

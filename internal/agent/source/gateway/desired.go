@@ -28,6 +28,10 @@ type desired struct {
 	// postponed holds the objects that wait for a backend, unless they tighten access. The value is when
 	// to check again, or 0.
 	postponed map[client.Object]time.Duration
+	// opening holds the Routes in which a backend lacks targets until a probe ends, and when to check again.
+	opening map[*v1alpha1.Route]time.Duration
+	// inUse caches the results of isInUse.
+	inUse map[*servicePort]bool
 	// nodePortWait returns when to check a closed node port again, or 0.
 	nodePortWait func(*syncer.NodePort) time.Duration
 	// earlier is from the previous passes.
@@ -43,6 +47,8 @@ func (m *model) desired(nodePortWait func(*syncer.NodePort) time.Duration, earli
 		routes:        map[hubID]*v1alpha1.Route{},
 		origins:       map[client.Object][]string{},
 		postponed:     map[client.Object]time.Duration{},
+		opening:       map[*v1alpha1.Route]time.Duration{},
+		inUse:         map[*servicePort]bool{},
 	}
 	for _, g := range m.gateways {
 		if g.rejected == nil {
@@ -181,12 +187,37 @@ func (d *desired) addBindingRoute(b *binding, current *v1alpha1.Route) {
 		if b.route.kind == kindGRPC && !used.ofPolicy {
 			out.Protocol = grpcProtocol(out.Protocol)
 		}
-		next.Spec.Backends = append(next.Spec.Backends, out)
+
+		// A probe can end at any time. In this order, that cannot cause a needless write without targets.
 		d.postponeUntilReady(next, used.port, portsInUse)
+		gate := routing.NodePortGate{
+			Current: current,
+			Wait:    d.nodePortWait,
+			InUse:   func(int32) bool { return d.isInUse(used.port) },
+		}
+		if wait := gate.Apply(&out, used.port.NodePort); wait > 0 {
+			d.opening[next] = syncer.Soonest(d.opening[next], wait)
+		}
+		next.Spec.Backends = append(next.Spec.Backends, out)
 	}
 	if b.route.kind == kindGRPC {
 		makeInvalidSharesUnavailable(&next.Spec)
 	}
+}
+
+// isInUse reports whether a Route in the hub sends requests to the node port of port.
+func (d *desired) isInUse(port *servicePort) bool {
+	if inUse, known := d.inUse[port]; known {
+		return inUse
+	}
+
+	usesPort := func(b *binding) bool {
+		return routing.UsesNodePort(findOwn(b.model.hub.routes, b.hubID()), port.Backend.Port)
+	}
+	d.inUse[port] = slices.ContainsFunc(port.routes.UnsortedList(), func(r *route) bool {
+		return slices.ContainsFunc(r.bindings, usesPort)
+	})
+	return d.inUse[port]
 }
 
 // addRoute adds an empty Route on the LoadBalancer of g, for a tenant object of the given kind.

@@ -61,11 +61,18 @@ func (s *source) newPass(ctx context.Context, hubReader client.Reader) (*pass, e
 	p.keepLoadedCopies(ctx)
 	s.postponements.update(p.desired)
 	for o, wait := range p.desired.postponed {
-		result := p.about(subjectOf(o)).outcome
-		result.markIncomplete()
-		result.requeue(wait)
+		p.completeLater(subjectOf(o), wait)
+	}
+	for o, wait := range p.desired.opening {
+		p.completeLater(subjectOf(o), wait)
 	}
 	return p, nil
+}
+
+func (p *pass) completeLater(subject reference, wait time.Duration) {
+	result := p.about(subject).outcome
+	result.markIncomplete()
+	result.requeue(wait)
 }
 
 func (p *pass) keepLoadedCopies(ctx context.Context) {

@@ -146,5 +146,5 @@ func (p *servicePort) routeBackend() v1alpha1.RouteBackend {
 }
 
 func backendWithoutTargets(port int32) v1alpha1.RouteBackend {
-	return v1alpha1.RouteBackend{Selector: map[string]string{v1alpha1.LabelPods: "none"}, Port: port}
+	return v1alpha1.RouteBackend{Selector: routing.NoTargets(), Port: port}
 }

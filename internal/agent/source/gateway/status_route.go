@@ -57,6 +57,9 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 	}
 
 	problem, hubWarning := p.attachmentProblem(a)
+	if hubWarning != nil && hubWarning.Reason == clusterv1.ReasonNoTargets && p.opensNodePort(b) {
+		hubWarning = nil
+	}
 	problem = firstProblem(problem, b.destinationProblem(), b.podProblem())
 	if problem == nil && b.isOutage(hubWarning) {
 		problem = hubWarning
@@ -108,14 +111,23 @@ func (p *pass) attachmentProblem(a attachment) (problem, warning *diag.Problem) 
 }
 
 // nodePortProblem returns a problem while the agent waits for the node port of a backend.
-func (p *pass) nodePortProblem(b *binding) (problem *diag.Problem) {
+func (p *pass) nodePortProblem(b *binding) *diag.Problem {
+	waits := p.opensNodePort(b)
 	for _, used := range b.backends {
 		if wait := p.NodePortWait(used.port.NodePort); wait > 0 {
 			p.outcome.requeue(wait)
-			problem = &diag.Problem{Reason: reasonPending, Message: "waiting for the Pods and node ports of the backends"}
+			waits = true
 		}
 	}
-	return problem
+	if !waits {
+		return nil
+	}
+	return &diag.Problem{Reason: reasonPending, Message: "waiting for the Pods and node ports of the backends"}
+}
+
+// opensNodePort reports whether the Route of b lacks the targets of a backend until a probe ends.
+func (p *pass) opensNodePort(b *binding) bool {
+	return p.desired.opening[p.desired.routes[b.hubID()]] > 0
 }
 
 // isOutage reports whether the hub's warning, which may be nil, shows that the route does not work.

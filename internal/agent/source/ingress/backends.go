@@ -166,6 +166,9 @@ func (b *builder) useTargets(targets routing.Targets) {
 	b.set.Dependencies = append(b.set.Dependencies, targets.Changes...)
 	b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, targets.RequeueAfter)
 
+	if targets.NodePort != nil {
+		b.nodePorts[targets.Backend.Port] = targets.NodePort
+	}
 	if gainsNodePort(b.route, targets.Backend.Port) {
 		b.nodePortWait = max(b.nodePortWait, b.KubeProxyWait(targets.NodePort))
 	}
@@ -184,9 +187,7 @@ func gainsNodePort(route *v1alpha1.Route, port int32) bool {
 		// A canary with the weight 0 has no hosts, so its main Ingress serves the requests.
 		return len(route.Spec.VirtualHosts) == 0
 	}
-	return !slices.ContainsFunc(route.Spec.Backends, func(backend v1alpha1.RouteBackend) bool {
-		return backend.NodePort && backend.Port == port
-	})
+	return !routing.UsesNodePort(route, port)
 }
 
 // companionOwners returns the Ingresses that use svc, if it is a companion.

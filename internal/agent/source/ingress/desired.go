@@ -63,6 +63,12 @@ type builder struct {
 	podless []string
 	// lacksPods is true if that applies to all backends.
 	lacksPods bool
+	// nodePorts holds the node ports of the backends by number.
+	nodePorts map[int32]*syncer.NodePort
+	// opensNodePort is true if a backend lacks targets, in route or in the desired Route, only because of a probe.
+	opensNodePort bool
+	// restoresRoute is true if the hub may have lost a version of the Route that the proxies still serve.
+	restoresRoute bool
 	// nodePortWait is when to check again whether the node ports that the Route gains are open, or 0.
 	nodePortWait time.Duration
 	// addressWait is the same for all node ports of an Ingress that shows no address yet. Ingresses have
@@ -127,10 +133,13 @@ func (r *adapter) newBuilder(
 
 		hasOwnAuthURL: strings.TrimSpace(ing.Annotations[annotationAuthURL]) != "",
 		ownNodePorts:  sets.New[string](),
+		nodePorts:     map[int32]*syncer.NodePort{},
 	}
 	if r.owns(ing, current) {
 		b.route = current
 	}
+	wasServed := hasFinalizer(ing) && len(shownAddresses(ing)) > 0
+	b.restoresRoute = wasServed && (b.route == nil || snapshot != nil)
 
 	if snapshot != nil {
 		b.hub = r.HubLive
@@ -288,6 +297,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	b.reportNodePortBypass(t, route.Spec.Backends)
 	route.Spec.Backends = append(route.Spec.Backends, t.BorrowedBackends(mainRoute)...)
 	route.Spec.Backends = append(route.Spec.Backends, in.Prepared.Backends...)
+	b.gateNodePorts(ctx, route.Spec.Backends)
 	route.Spec.UnlistedHosts = in.UnlistedHosts(fallback.name)
 	route.Spec.VirtualHosts = ingressnginx.KeepBackends(t.Hosts, route.Spec.Backends)
 	if err := b.keepLoadedCopies(ctx, route); err != nil {

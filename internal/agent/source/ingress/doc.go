@@ -24,6 +24,7 @@
 // Translate: package ingressnginx converts the Ingress and its annotations to virtual hosts.
 //
 // Desired objects: backends.go resolves Services to node ports or Pods, and desired.go assembles the
-// Route and its dependencies. takeover.go can delay a new Route until its node ports are open. After the
-// writes, status.go publishes the addresses and emits events.
+// Route and its dependencies. takeover.go can delay a new Route until its node ports are open, and
+// nodeports.go keeps requests from closed ones.
+// After the writes, status.go publishes the addresses and emits events.
 package ingress

@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
@@ -54,6 +55,8 @@ func (o observation) withCauses(fromHub feedback.Problems) (out feedback.Problem
 		isUnreachable := p.Reason == clusterv1.ReasonTargetsUnreachable || p.Reason == clusterv1.ReasonBackendFailing
 		switch {
 		case p.Reason == clusterv1.ReasonRequestsRefused && len(o.problems) > 0:
+		case p.Reason == clusterv1.ReasonNoTargets && (o.awaitsNodePorts || len(o.podless) > 0):
+			// The agent withholds the targets. checkPods reports Pods that stay missing.
 		case isUnreachable && len(o.podless) > 0:
 			if cause := noReadyPods(o.podless); !slices.Contains(o.problems, cause) {
 				out = append(out, cause)
@@ -124,7 +127,7 @@ func (b *builder) addresses() []string {
 		// DNS follows the status, so a new address would move working hosts to one that refuses them.
 		return shownAddresses(b.ingress)
 	}
-	if b.route != nil && len(b.route.Status.Addresses) > 0 && b.addressWait == 0 {
+	if b.route != nil && len(b.route.Status.Addresses) > 0 && !b.awaitsNodePorts() && !routing.WaitsForProxies(b.route) {
 		return b.route.Status.Addresses
 	}
 	// A Route that was recreated after a hub restore has no addresses yet. Keep the published ones,
@@ -136,7 +139,7 @@ func (b *builder) observe(result syncer.Result) observation {
 	now := observation{
 		problems:        b.problems,
 		refusesRequests: b.refusesRequests,
-		awaitsNodePorts: b.addressWait > 0,
+		awaitsNodePorts: b.awaitsNodePorts(),
 		podless:         b.podless,
 		lacksPods:       b.lacksPods,
 	}

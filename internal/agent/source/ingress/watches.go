@@ -86,6 +86,7 @@ func (r *adapter) Watches() []syncer.Watch {
 		syncer.IndexValues(syncer.Tenant, &v1.Service{}, aliasIndex, aliasedServiceNames),
 		syncer.Index(syncer.Hub, &v1alpha1.TargetGroup{}, ownerIndex, ingressOf),
 		syncer.IndexValues(syncer.Hub, &v1alpha1.Route{}, claimIndex, routeClaims),
+		syncer.IndexValues(syncer.Hub, &v1alpha1.Route{}, nodePortIndex, usedNodePorts),
 
 		watchChanges(r.affectedByIngressClass),
 		r.watchParameters(func(ctx context.Context) []syncer.Key { return r.listKeys(ctx) }),

@@ -27,7 +27,7 @@ const probeTimeout = time.Second
 const (
 	// portTimeout limits the wait for a port, which may work for the proxies although it refuses the agent.
 	portTimeout = 15 * time.Second
-	// silenceTimeout limits the wait for a Node that does not answer, and for a first EndpointSlice.
+	// silenceTimeout limits the wait for a Node that is unknown or does not answer, and for a first EndpointSlice.
 	silenceTimeout = 2 * time.Second
 	// udpTimeout is how long to wait for the ICMP error of a closed UDP port.
 	udpTimeout = 250 * time.Millisecond
@@ -132,7 +132,6 @@ func (p *portProber) probe(ctx context.Context, port syncer.NodePort) {
 		groups := &v1alpha1.TargetGroupList{}
 		if err := p.env.Hub.List(ctx, groups, client.InNamespace(p.env.Namespace), client.MatchingLabels(nodetargets.Labels())); err != nil {
 			p.env.Log.Debug("failed to list the Nodes for a node port probe", "err", err)
-			return
 		}
 
 		pending := slices.DeleteFunc(portAddresses(groupsOf(groups), port), settled.Has)
@@ -142,7 +141,9 @@ func (p *portProber) probe(ctx context.Context, port syncer.NodePort) {
 				settled.Insert(pending[i])
 			}
 		}
-		if settled.HasAll(pending...) {
+		// A new agent may not have published the Nodes yet.
+		awaitsNodes := len(groups.Items) == 0 && time.Since(started) < silenceTimeout
+		if settled.HasAll(pending...) && !awaitsNodes {
 			return
 		}
 
