@@ -15,6 +15,7 @@
 //
 // These run only with -only:
 //   - relay: the cost of the relay rules, for `make bench-failover`.
+//   - breakdown: nftables with and without its traffic counters, compared with handwritten rules.
 //   - connections: the first comparison of the part traffic, for `make bench-fleet`.
 package main
 
@@ -71,7 +72,7 @@ func main() {
 	flag.Var(&o.output, "o", report.FormatUsage+"; JSON samples have durations in nanoseconds, memory in bytes and latencies in microseconds")
 	flag.BoolVar(&o.quick, "quick", false, "make a trial run with fewer samples, to which most limits do not apply; explicitly set flags take precedence")
 	flag.StringVar(&o.profile, "profile", "", "directory to write CPU profiles of Fairlead's data planes to")
-	flag.StringVar(&o.only, "only", "flows,traffic,kube-proxy,changes,open,direct,limits,counters,handshakes", "comma-separated parts to run; the others are relay and connections")
+	flag.StringVar(&o.only, "only", "flows,traffic,kube-proxy,changes,open,direct,limits,counters,handshakes", "comma-separated parts to run; the others are relay, breakdown and connections")
 	flag.StringVar(&o.kubeProxy, "kube-proxy", "bin/kube-proxy", "path of the kube-proxy to compare with")
 	flag.IntVar(&o.flows, "flows", 20, fmt.Sprintf("number of times to send %d batches of packets, or %d of connections, through each load balancer", batchesPerFlush, roundsPerFlowsFlag))
 	flag.IntVar(&o.rounds, "rounds", 21, "number of rounds of the traffic measurement")
@@ -109,8 +110,8 @@ func (o *options) shorten() {
 func run(ctx context.Context, o options) (err error) {
 	only := strings.Split(o.only, ",")
 	for _, part := range only {
-		if !slices.Contains([]string{"flows", "traffic", "kube-proxy", "changes", "open", "direct", "limits", "counters", "handshakes", "relay", "connections"}, part) {
-			return fmt.Errorf("-only %q: must be one of flows, traffic, kube-proxy, changes, open, direct, limits, counters, handshakes, relay, connections", part)
+		if !slices.Contains([]string{"flows", "traffic", "kube-proxy", "changes", "open", "direct", "limits", "counters", "handshakes", "relay", "breakdown", "connections"}, part) {
+			return fmt.Errorf("-only %q: must be one of flows, traffic, kube-proxy, changes, open, direct, limits, counters, handshakes, relay, breakdown, connections", part)
 		}
 	}
 	if o.rounds < 1 || o.repeats < 1 || o.samples < 1 || o.sampleDuration <= 0 || o.period <= 0 || o.frontends < 1 || o.flows < 1 {
@@ -137,6 +138,7 @@ func run(ctx context.Context, o options) (err error) {
 		{"counters", "measuring the cost and accuracy of the traffic counters", b.measureCounters},
 		{"handshakes", "measuring the cost of the passive health checks", b.measureHandshakes},
 		{"relay", "measuring the cost of the relay rules", b.measureRelay},
+		{"breakdown", "comparing nftables with handwritten rules, with and without counters", b.measureBreakdown},
 		{"connections", "comparing new connections through nftables with handwritten rules", b.measureConnections},
 	} {
 		if !slices.Contains(only, part.name) {

@@ -109,6 +109,26 @@ func (b *bench) measureConnections(ctx context.Context) error {
 	})
 }
 
+// measureBreakdown shows how much of the difference from the handwritten rules is the cost of counting traffic.
+func (b *bench) measureBreakdown(ctx context.Context) error {
+	const uncounted = nftablesPlane + withoutCounters
+	return b.withTraffic(ctx, []string{nftablesPlane, uncounted, handwritten}, func(t *traffic) error {
+		failures := 0
+		for _, m := range workloads {
+			for _, name := range []string{nftablesPlane, uncounted} {
+				x, failed, err := t.compare(ctx, name, handwritten, m, b.rounds, report.Bounds{})
+				if err != nil {
+					return err
+				}
+				failures += failed
+				b.results.AddRatio(m.name+": "+name+" relative to handwritten rules", x, report.Bounds{}, "")
+			}
+		}
+		b.results.Add("breakdown: failed requests", "", float64(failures), report.None(), "")
+		return nil
+	})
+}
+
 // withTraffic starts and warms up the named load balancers, and calls measure.
 func (b *bench) withTraffic(ctx context.Context, names []string, measure func(*traffic) error) error {
 	t := &traffic{bench: b, targets: map[string][]netip.AddrPort{}, planes: map[string]*helper{}}
