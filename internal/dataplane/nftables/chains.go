@@ -14,6 +14,7 @@ const (
 	chainTerminate         = "terminate"
 	chainInvalid           = "invalid"
 	chainUnserved          = "unserved"
+	chainSYNACK            = "forward_syn_ack"
 	chainSourceNAT         = "source_nat"
 	chainSourcePort        = "source_port"
 )
