@@ -27,7 +27,6 @@ manager, but new ones stay pending.`,
 		Args: cobra.NoArgs,
 		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
-			go app.LimitHeapGrowth(ctx)
 			return app.RunManager(ctx, o)
 		}),
 	}

@@ -29,7 +29,6 @@ with both.`,
 		Args: cobra.NoArgs,
 		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
-			go app.LimitHeapGrowth(ctx)
 			return app.RunProxy(ctx, o)
 		}),
 	}

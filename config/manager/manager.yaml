@@ -52,7 +52,7 @@ spec:
         # There are no limits, so that bursts can use spare capacity and one tenant's objects cannot get
         # the manager OOM-killed.
         resources:
-          requests: {cpu: 100m, memory: 192Mi}
+          requests: {cpu: 100m, memory: 256Mi}
         securityContext:
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true

@@ -87,10 +87,10 @@ spec:
         readinessProbe:
           httpGet: {path: /readyz, port: 9443, scheme: HTTPS}
           periodSeconds: 5
-        # The proxy uses 140 MB with 4,000 LoadBalancers. There are no limits, because an OOM-killed
+        # The request is sized for 10,000 LoadBalancers. There are no limits, because an OOM-killed
         # proxy applies no changes until it restarts.
         resources:
-          requests: {cpu: 100m, memory: 192Mi}
+          requests: {cpu: 100m, memory: 256Mi}
         securityContext:
           runAsUser: 0
           allowPrivilegeEscalation: false

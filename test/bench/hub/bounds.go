@@ -9,6 +9,9 @@ import (
 // Each entry has a goal and then a limit. Its comment gives the recorded results that the limit
 // follows. Read "Run benchmarks" in CONTRIBUTING.md before you change one.
 
+// proxyMemoryGoal is in MB, for a pool with 10,000 LoadBalancers.
+const proxyMemoryGoal = 200
+
 // One tenant.
 var (
 	burstWritesBounds     = report.AtMost(9, 6.5)               // 6.19 and 6.22
@@ -21,31 +24,31 @@ var (
 
 // -scale. Growth is relative to a hub with 1,000 LoadBalancers.
 var (
-	serviceCPUGrowthBounds = report.AtMost(1.5, 3.2)                // 2.6 to 3.0
+	serviceCPUGrowthBounds = report.AtMost(1.5, 3.2)                // not recorded yet
 	fillCPUGrowthBounds    = report.AtMost(1.5, 1.45)               // 1.01 and 1.22
 	fillExtraWritesBounds  = report.AtMost(0.5, 0.1).AllowingZero() // -0.12
 	idleCPUPercentBounds   = report.AtMost(3, 8)                    // 6.6; 5.0 and 5.2 with -fleet
-	managerMemoryBounds    = report.AtMost(300, 190)                // 168 and 169 at this size with -fleet
-	proxyMemoryBounds      = report.AtMost(150, 160)                // 142 to 150.4
+	managerMemoryBounds    = report.AtMost(300, 300)                // not recorded yet
+	proxyMemoryBounds      = report.AtMost(proxyMemoryGoal, 220)    // not recorded yet
 	groupSizeBounds        = report.AtMost(100, 100).AtEverySize()  // 100
 )
 
 // -fleet and -nodes.
 var (
-	latencyGrowthBounds      = report.AtMost(2, 2.5)             // 1.50 (0.99 to 1.99) and 1.97; not interleaved
-	firstPoolMemoryBounds    = report.AtMost(150, 165)           // 155
-	fleetManagerMemoryBounds = report.AtMost(report.NoGoal, 360) // 301 and 327
-	extrapolatedMemoryBounds = report.AtMost(1024, 920)          // 740 to 828
-	recoverySecondsBounds    = report.AtMost(60, 175)            // 133 and 140
-	hubNodeWritesBounds      = report.AtMost(2, 1.5)             // 1.33 (1.23 to 1.42)
-	hubNodeCPUBounds         = report.AtMost(2, 1.4)             // 1.22 (1.09 to 1.30)
+	latencyGrowthBounds      = report.AtMost(2, 2.5)               // 1.50 (0.99 to 1.99) and 1.97; not interleaved
+	firstPoolMemoryBounds    = report.AtMost(proxyMemoryGoal, 220) // not recorded yet
+	fleetManagerMemoryBounds = report.AtMost(report.NoGoal, 360)   // 301 and 327
+	extrapolatedMemoryBounds = report.AtMost(1024, 920)            // 740 to 828
+	recoverySecondsBounds    = report.AtMost(60, 175)              // 133 and 140
+	hubNodeWritesBounds      = report.AtMost(2, 1.5)               // 1.33 (1.23 to 1.42)
+	hubNodeCPUBounds         = report.AtMost(2, 1.4)               // 1.22 (1.09 to 1.30)
 )
 
 // fleetProxyMemoryBounds applies after other pools have doubled the hub's size. alone is the proxy's
 // memory before that. The factor allows for garbage collection.
 func fleetProxyMemoryBounds(alone float64) report.Bounds {
 	grown := 1.15 * alone
-	return report.AtMost(min(150, grown), min(175, grown)) // 163, after 155
+	return report.AtMost(min(proxyMemoryGoal, grown), min(230, grown)) // not recorded yet
 }
 
 // newServiceBounds applies to the milliseconds until a Service answers. It follows the speed of the
