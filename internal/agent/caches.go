@@ -20,6 +20,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -69,7 +70,6 @@ func newRESTMapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 		"namespaces":          v1.SchemeGroupVersion.WithKind("Namespace"),
 		"ingressclasses":      networkingv1.SchemeGroupVersion.WithKind("IngressClass"),
 		"servicecidrs":        networkingv1.SchemeGroupVersion.WithKind("ServiceCIDR"),
-		"tenants":             v1alpha1.GroupVersion.WithKind("Tenant"),
 		"loadbalancerclasses": v1alpha1.GroupVersion.WithKind("LoadBalancerClass"),
 	} {
 		addMapping(m, kind, resource, meta.RESTScopeRoot)
@@ -170,13 +170,16 @@ type withoutStreamingList struct{ *toolscache.ListWatch }
 // IsWatchListSemanticsUnSupported is called by client-go's reflector.
 func (withoutStreamingList) IsWatchListSemanticsUnSupported() bool { return true }
 
-// defaultsCache returns the options for a cache of one Tenant and all LoadBalancerClasses.
-func defaultsCache(tenant string) cache.Options {
+// defaultsCache returns the options for a cache of the Tenant's copy and all LoadBalancerClasses.
+func defaultsCache(namespace string) cache.Options {
 	return cache.Options{
 		DefaultTransform:             cache.TransformStripManagedFields(),
 		DefaultUnsafeDisableDeepCopy: &disableDeepCopy,
 		ByObject: map[client.Object]cache.ByObject{
-			&v1alpha1.Tenant{}: {Field: fields.OneTermEqualSelector("metadata.name", tenant)},
+			&v1.ConfigMap{}: {
+				Namespaces: map[string]cache.Config{namespace: {}},
+				Field:      fields.OneTermEqualSelector("metadata.name", tenantcopy.Name),
+			},
 		},
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
@@ -30,6 +31,7 @@ import (
 	eventsv1 "k8s.io/api/events/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -189,22 +191,12 @@ func newTestEnv(t *testing.T) *testEnv {
 	return w
 }
 
-// createTenant creates a Tenant that is bound to the tenant cluster, and the cluster-scoped RBAC
-// rules that the manager would create for its agent.
+// createTenant creates a Tenant that is bound to the tenant cluster.
 func (w *testEnv) createTenant() {
 	w.Helper()
 	system := &v1.Namespace{}
 	w.must(w.tenant.api.Get(w.Context(), client.ObjectKey{Name: metav1.NamespaceSystem}, system))
 	name := metav1.ObjectMeta{Name: w.hubNamespace}
-	read := []string{"get", "list", "watch"}
-	w.createInHub(&rbacv1.ClusterRole{ObjectMeta: name, Rules: []rbacv1.PolicyRule{
-		{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{"tenants"}, ResourceNames: []string{w.hubNamespace}, Verbs: read},
-		{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{"loadbalancerclasses"}, Verbs: read},
-		{APIGroups: []string{""}, Resources: []string{"namespaces"}, ResourceNames: []string{metav1.NamespaceSystem}, Verbs: []string{"get"}},
-	}})
-	w.createInHub(&rbacv1.ClusterRoleBinding{ObjectMeta: name,
-		Subjects: []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: w.hubNamespace, Name: v1alpha1.AgentServiceAccount}},
-		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: w.hubNamespace}})
 	// Most tests write EndpointSlices without Pods.
 	w.createInHub(&v1alpha1.Tenant{ObjectMeta: name, Spec: v1alpha1.TenantSpec{ExternalEndpointNamespaces: []string{"*"}}})
 	w.updateTenant(func(t *v1alpha1.Tenant) { t.Status.ClusterUID = string(system.UID) })
@@ -219,6 +211,29 @@ func (w *testEnv) updateTenant(change func(*v1alpha1.Tenant)) {
 	status := t.DeepCopy()
 	w.must(w.hub.api.Patch(w.Context(), t, client.MergeFrom(old)))
 	w.must(w.hub.api.Status().Patch(w.Context(), status, client.MergeFrom(old)))
+	w.publishTenant(status)
+}
+
+func (w *testEnv) patchTenant(patch string) {
+	w.Helper()
+	t := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: w.hubNamespace}}
+	w.must(w.hub.api.Patch(w.Context(), t, jsonMerge(patch)))
+	w.publishTenant(t)
+}
+
+// publishTenant writes the copy of t that the manager would write.
+func (w *testEnv) publishTenant(t *v1alpha1.Tenant) {
+	w.Helper()
+	system := &v1.Namespace{}
+	w.must(w.hub.api.Get(w.Context(), client.ObjectKey{Name: metav1.NamespaceSystem}, system))
+	published, err := tenantcopy.Encode(t, string(system.UID))
+	w.must(err)
+
+	err = w.hub.api.Update(w.Context(), published)
+	if apierrors.IsNotFound(err) {
+		err = w.hub.api.Create(w.Context(), published)
+	}
+	w.must(err)
 }
 
 func (w *testEnv) createInHub(o client.Object) {

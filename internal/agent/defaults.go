@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 
@@ -12,8 +13,10 @@ import (
 	"fairlead.dev/fairlead/internal/agent/aliases"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
+	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	toolscache "k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
@@ -25,14 +28,15 @@ import (
 // objects. The agent does not wait for the cache at startup. Until the cache has synced, the agent
 // creates LoadBalancers without a class, and the manager sets the default.
 type defaults struct {
-	hub    cache.Cache
-	tenant string
-	synced atomic.Bool
+	hub        cache.Cache
+	tenantName string
+	log        *slog.Logger
+	synced     atomic.Bool
 	// changed is called when the Tenant is bound to another cluster or reports a hub restore.
 	changed func()
-	// lastTargetType holds the Tenant's v1alpha1.TargetType once it is known.
-	lastTargetType atomic.Value
-	aliases        *aliases.Table
+	// tenant is the last copy that was read. It outlives its ConfigMap, whose deletion must not affect traffic.
+	tenant  atomic.Pointer[v1alpha1.Tenant]
+	aliases *aliases.Table
 
 	mu          sync.Mutex
 	subscribers []chan event.GenericEvent
@@ -40,27 +44,55 @@ type defaults struct {
 
 // Start fills the cache until ctx ends.
 func (d *defaults) Start(ctx context.Context) error {
-	for _, kind := range []client.Object{&v1alpha1.Tenant{}, &v1alpha1.LoadBalancerClass{}} {
+	handlers := map[client.Object]toolscache.ResourceEventHandlerFuncs{
+		&v1.ConfigMap{}:               {AddFunc: d.observeTenant, UpdateFunc: func(_, next any) { d.observeTenant(next) }},
+		&v1alpha1.LoadBalancerClass{}: {AddFunc: func(any) { d.notify() }, UpdateFunc: d.updateClass},
+	}
+	var delivered []toolscache.InformerSynced
+	for kind, handler := range handlers {
 		informer, err := d.hub.GetInformer(ctx, kind, cache.BlockUntilSynced(false))
 		if err != nil {
-			return fmt.Errorf("watching classes: %w", err)
-		}
-		if _, err := informer.AddEventHandler(toolscache.ResourceEventHandlerFuncs{AddFunc: d.observe, UpdateFunc: d.update}); err != nil {
 			return fmt.Errorf("watching %T: %w", kind, err)
 		}
+		registration, err := informer.AddEventHandler(handler)
+		if err != nil {
+			return fmt.Errorf("watching %T: %w", kind, err)
+		}
+		delivered = append(delivered, registration.HasSynced)
 	}
+
 	go func() {
-		d.synced.Store(d.hub.WaitForCacheSync(ctx))
+		d.synced.Store(d.hub.WaitForCacheSync(ctx) && toolscache.WaitForCacheSync(ctx.Done(), delivered...))
 		d.notify()
 	}()
 	return d.hub.Start(ctx)
 }
 
-func (d *defaults) observe(obj any) {
-	if t, ok := obj.(*v1alpha1.Tenant); ok {
-		d.lastTargetType.Store(cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort))
+func (d *defaults) observeTenant(configMap any) {
+	published, err := tenantcopy.Decode(configMap.(*v1.ConfigMap), d.tenantName)
+	if err != nil {
+		d.log.Error("failed to read the Tenant's settings", "err", err)
+		return
 	}
-	d.notify()
+
+	next := published.Tenant
+	old := d.tenant.Swap(next)
+	if old == nil || specChanged(old, next) {
+		d.notify()
+	}
+	if old != nil && (old.BoundClusterUID() != next.BoundClusterUID() || old.Status.HubEpoch != next.Status.HubEpoch) {
+		d.changed()
+	}
+}
+
+func (d *defaults) updateClass(old, next any) {
+	if specChanged(old.(client.Object), next.(client.Object)) {
+		d.notify()
+	}
+}
+
+func specChanged(old, next client.Object) bool {
+	return old.GetGeneration() != next.GetGeneration() || old.GetUID() != next.GetUID()
 }
 
 func (d *defaults) notify() {
@@ -93,8 +125,10 @@ func (d *defaults) TargetType() v1alpha1.TargetType {
 	if d.aliases != nil && d.aliases.Active() {
 		return syncer.TargetTypeTunnel
 	}
-	t, _ := d.lastTargetType.Load().(v1alpha1.TargetType)
-	return t
+	if t := d.tenant.Load(); t != nil {
+		return cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort)
+	}
+	return ""
 }
 
 // SettingsChanged signals a change of the Tenant or a class.
@@ -108,10 +142,10 @@ func (d *defaults) SettingsChanged() <-chan event.GenericEvent {
 
 // Tenant implements syncer.Defaults.
 func (d *defaults) Tenant() *v1alpha1.Tenant {
-	if t := (&v1alpha1.Tenant{}); d.lookup(d.tenant, t) {
-		return t
+	if !d.Synced() {
+		return nil
 	}
-	return nil
+	return d.tenant.Load()
 }
 
 // LoadBalancerClass implements syncer.Defaults.
@@ -122,17 +156,6 @@ func (d *defaults) LoadBalancerClass(name string) *v1alpha1.LoadBalancerClass {
 	return nil
 }
 
-func (d *defaults) update(old, next any) {
-	if a, b := old.(client.Object), next.(client.Object); a.GetGeneration() != b.GetGeneration() || a.GetUID() != b.GetUID() {
-		d.observe(next)
-	}
-	before, ok := old.(*v1alpha1.Tenant)
-	after, ok2 := next.(*v1alpha1.Tenant)
-	if ok && ok2 && (before.BoundClusterUID() != after.BoundClusterUID() || before.Status.HubEpoch != after.Status.HubEpoch) {
-		d.changed()
-	}
-}
-
 // Class returns the Tenant's default class, or else the oldest class that is marked as default. It
 // returns "" if there is none or the cache has not synced.
 func (d *defaults) Class() string {
@@ -140,21 +163,17 @@ func (d *defaults) Class() string {
 		return ""
 	}
 	ctx := context.Background() // cache reads do not block
-	t := &v1alpha1.Tenant{}
-	if d.hub.Get(ctx, types.NamespacedName{Name: d.tenant}, t) != nil {
-		t = nil
-	}
 	list := &v1alpha1.LoadBalancerClassList{}
 	if d.hub.List(ctx, list, client.UnsafeDisableDeepCopy) != nil {
 		return ""
 	}
-	return policy.DefaultClass(t, policy.Items(list.Items))
+	return policy.DefaultClass(d.Tenant(), policy.Items(list.Items))
 }
 
 // CheckClass implements syncer.Defaults.
 func (d *defaults) CheckClass(name string) *diag.Problem {
-	t, class := &v1alpha1.Tenant{}, &v1alpha1.LoadBalancerClass{}
-	if !d.lookup(d.tenant, t) {
+	t, class := d.Tenant(), &v1alpha1.LoadBalancerClass{}
+	if t == nil {
 		return diag.Problemf(clusterv1.ReasonPending, "the load balancer classes have not been read yet")
 	}
 	if !d.lookup(name, class) {

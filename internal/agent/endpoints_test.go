@@ -20,8 +20,7 @@ func TestEndpointsMustBePodsOfTheNamespace(t *testing.T) {
 	const own, foreign, apiServer = "10.244.9.1", "10.244.9.2", "10.96.0.1"
 	w := newTestEnv(t)
 	allowExternal := func(namespaces string) {
-		tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: w.hubNamespace}}
-		w.must(w.hub.api.Patch(t.Context(), tenant, jsonMerge(`{"spec":{"externalEndpointNamespaces":`+namespaces+`}}`)))
+		w.patchTenant(`{"spec":{"externalEndpointNamespaces":` + namespaces + `}}`)
 	}
 	createPod := func(namespace, address string) {
 		account := &v1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "default"}}

@@ -65,7 +65,7 @@ func TestLeaseRenewalWaitsForSlowHub(t *testing.T) {
 	}
 	api := fake.NewClientBuilder().WithScheme(scheme).WithObjects(
 		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: "cluster"}},
-		&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "t"}},
+		encodeTenant(t, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "t"}}, "cluster"),
 	).Build()
 	abandoned := 0
 	slowly := func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, _ ...client.GetOption) error {

@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
+	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -184,7 +185,7 @@ type identity struct {
 // identityLookup caches the cluster UIDs and the Tenant, so that a retry repeats only failed reads.
 type identityLookup struct {
 	clusterUID, hubUID cachedResponse[string]
-	tenant             cachedResponse[*v1alpha1.Tenant]
+	tenant             cachedResponse[tenantcopy.Copy]
 	responses          int // total number of successful responses
 }
 
@@ -219,13 +220,11 @@ func (c *Registrar) resumeLookup(ctx context.Context, l *identityLookup, timeout
 		return s, err
 	}
 	s.clusterUID = l.clusterUID.value
-	if err := l.tenant.get(l, func() (*v1alpha1.Tenant, error) {
-		t := &v1alpha1.Tenant{}
-		return t, c.hub.Get(ctx, client.ObjectKey{Name: c.tenantName}, t)
+	if err := l.tenant.get(l, func() (tenantcopy.Copy, error) {
+		return tenantcopy.Read(ctx, c.hub, c.namespace, c.tenantName)
 	}); err != nil {
-		return s, fmt.Errorf("reading Tenant %s in the hub: %w", c.tenantName, err)
+		return s, fmt.Errorf("reading the manager's copy of Tenant %s in the hub: %w", c.tenantName, err)
 	}
-	s.boundUID, s.epoch = l.tenant.value.BoundClusterUID(), l.tenant.value.Status.HubEpoch
 	if err := l.hubUID.get(l, func() (string, error) {
 		uid, err := clusterUID(ctx, c.hub)
 		if apierrors.IsForbidden(err) {
@@ -236,6 +235,11 @@ func (c *Registrar) resumeLookup(ctx context.Context, l *identityLookup, timeout
 		return s, fmt.Errorf("in the hub: %w", err)
 	}
 	s.hubUID = l.hubUID.value
+
+	// A copy from another hub's backup has that hub's epoch. The Tenant counts as unbound until the manager replaces it.
+	if published := l.tenant.value; s.hubUID == "" || published.HubUID == s.hubUID {
+		s.boundUID, s.epoch = published.Tenant.BoundClusterUID(), published.Tenant.Status.HubEpoch
+	}
 	return s, nil
 }
 

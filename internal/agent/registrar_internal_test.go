@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -20,6 +22,15 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
+
+func encodeTenant(t *testing.T, tenant *v1alpha1.Tenant, hubUID string) *v1.ConfigMap {
+	t.Helper()
+	published, err := tenantcopy.Encode(tenant, hubUID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return published
+}
 
 // newFlakyRegistrar returns a Registrar whose Tenant is already bound to this cluster. Each hub
 // read increments *requested, and fails unless answers returns true.
@@ -35,7 +46,8 @@ func newFlakyRegistrar(t *testing.T, answers func(client.Object) bool, requested
 		return &v1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: uid}}
 	}
 	bound := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "shop"}, Status: v1alpha1.TenantStatus{ClusterUID: "ours", HubEpoch: 3}}
-	hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(system("hub"), bound).WithInterceptorFuncs(interceptor.Funcs{
+	published := encodeTenant(t, bound, "hub")
+	hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(system("hub"), published).WithInterceptorFuncs(interceptor.Funcs{
 		Get: func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, opts ...client.GetOption) error {
 			*requested++
 			if !answers(o) {
@@ -70,11 +82,31 @@ func TestRegisterToleratesFlakyHub(t *testing.T) {
 	}
 }
 
+func TestCopyFromAnotherHubIsNotTrusted(t *testing.T) {
+	c := newFlakyRegistrar(t, func(client.Object) bool { return true }, new(int))
+	session, err := c.Register(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	system := &v1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: "new hub"}}
+	if err := errors.Join(c.hub.Delete(t.Context(), system), c.hub.Create(t.Context(), system)); err != nil {
+		t.Fatal(err)
+	}
+
+	now, err := c.resumeLookup(t.Context(), &identityLookup{}, requestTimeout)
+	if err != nil || now.boundUID != "" || now.epoch != 0 {
+		t.Errorf("got %+v and %v, want an unbound Tenant without an epoch", now, err)
+	}
+	if err := session.validate(now); !errors.Is(err, errHubReplaced) {
+		t.Errorf("got %v, want errHubReplaced", err)
+	}
+}
+
 func TestRegisterBacksOff(t *testing.T) {
 	for name, answers := range map[string]func(client.Object) bool{
 		"all reads fail": func(client.Object) bool { return false },
 		"reading the hub UID fails": func(o client.Object) bool {
-			_, current := o.(*v1alpha1.Tenant)
+			_, current := o.(*v1.ConfigMap)
 			return current
 		},
 		"reading the Lease fails": func(o client.Object) bool {

@@ -120,14 +120,14 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 	if err != nil {
 		return nil, err
 	}
-	defaultsOptions := defaultsCache(o.TenantName)
+	defaultsOptions := defaultsCache(o.HubNamespace)
 	defaultsOptions.Scheme, defaultsOptions.Mapper = o.Scheme, restMapper
 	defaultsHub, err := cache.New(hubConfig, defaultsOptions)
 	if err != nil {
 		return nil, fmt.Errorf("creating Tenant and LoadBalancerClass cache: %w", err)
 	}
 	l.newest = newestObjects(hub.GetCache(), o.HubNamespace)
-	d := &defaults{hub: defaultsHub, tenant: o.TenantName, changed: l.renewNow}
+	d := &defaults{hub: defaultsHub, tenantName: o.TenantName, changed: l.renewNow, log: o.Logger}
 	events := newRecorder(mgr.GetClient(), o.Instance, b.clusterUID, o.Logger, m)
 	env := &syncer.Env{
 		Tenant: mgr.GetClient(), TenantLive: mgr.GetAPIReader(), Hub: hub.GetClient(), HubLive: hub.GetAPIReader(),
@@ -199,6 +199,7 @@ func addConnectorKeeper(mgr manager.Manager, hub client.Writer, settings cache.C
 		Enabled:     o.Tunnel,
 		KeyLifetime: o.TunnelKeyLifetime,
 		TenantName:  o.TenantName,
+		Namespace:   o.HubNamespace,
 		Settings:    settings,
 		ClusterLive: mgr.GetAPIReader(),
 		Cluster:     mgr.GetClient(),

@@ -76,14 +76,13 @@ func TestInternalServiceIsNeverPublic(t *testing.T) {
 		t.Errorf("got ingress %v and ports %v, want neither", s.Status.LoadBalancer.Ingress, l.Spec.Ports)
 	}
 
-	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: w.hubNamespace}}
-	w.must(w.hub.api.Patch(t.Context(), tenant, jsonMerge(`{"spec":{"internalClass":"private"}}`)))
+	w.patchTenant(`{"spec":{"internalClass":"private"}}`)
 	w.expectClass("new", "private")
 	w.expectClass("later", "private")
 
 	// Existing Services keep their class when the Tenant changes.
 	w.stop()
-	w.must(w.hub.api.Patch(t.Context(), tenant, jsonMerge(`{"spec":{"internalClass":null}}`)))
+	w.patchTenant(`{"spec":{"internalClass":null}}`)
 	w.start()
 	w.patch("new", port81)
 	w.waitForLoadBalancer("new", "has port 81", hasPort81)

@@ -17,6 +17,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/compact"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	hubmanager "fairlead.dev/fairlead/internal/manager"
 	"fairlead.dev/fairlead/internal/manager/controller/proxyplacement"
 	"fairlead.dev/fairlead/internal/manager/controller/tunnel"
@@ -221,8 +222,7 @@ func managerCache() cache.Options {
 			&corev1.ServiceAccount{}:     tenantOwned,
 			&corev1.ResourceQuota{}:      tenantOwned,
 			&rbacv1.RoleBinding{}:        tenantOwned,
-			&rbacv1.ClusterRole{}:        tenantOwned,
-			&rbacv1.ClusterRoleBinding{}: tenantOwned,
+			&corev1.ConfigMap{}:          {Field: fields.OneTermEqualSelector("metadata.name", tenantcopy.Name)},
 		},
 	}
 }

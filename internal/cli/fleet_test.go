@@ -323,14 +323,15 @@ func testCompletion(t *testing.T, s *testEnv) {
 	}
 }
 
-// testCheckPermissions removes a rule from the proxy's ClusterRole and expects check to report it
+// testCheckPermissions removes a verb from the proxy's ClusterRole and expects check to report it
 // with a fix.
 func testCheckPermissions(t *testing.T, s *testEnv) {
 	role := &rbacv1.ClusterRole{}
 	kubetest.Must(t, s.Hub.API.Get(t.Context(), types.NamespacedName{Name: "fairlead-proxy"}, role))
-	role.Rules = slices.DeleteFunc(role.Rules, func(r rbacv1.PolicyRule) bool { return slices.Contains(r.Resources, "namespaces") })
+	i := slices.IndexFunc(role.Rules, func(r rbacv1.PolicyRule) bool { return slices.Contains(r.Resources, "proxies/status") })
+	role.Rules[i].Verbs = []string{"update", "patch"}
 	kubetest.Must(t, s.Hub.API.Update(t.Context(), role))
-	s.eventually(t, s.hubArgs("check"), 1, "lacks permission to get namespaces kube-system", "→ helm upgrade fairlead ", "ClusterRole fairlead-proxy: differs from this version's manifest")
+	s.eventually(t, s.hubArgs("check"), 1, "lacks permission to get proxies/status", "→ helm upgrade fairlead ", "ClusterRole fairlead-proxy: differs from this version's manifest")
 	after := &rbacv1.ClusterRole{}
 	kubetest.Must(t, s.Hub.API.Get(t.Context(), types.NamespacedName{Name: "fairlead-proxy"}, after))
 	if after.ResourceVersion != role.ResourceVersion {

@@ -53,8 +53,7 @@ func TestTenantDeletionAndRecreation(t *testing.T) {
 	stopAgent()
 	for _, o := range []client.Object{
 		&v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: address}},
-		&rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-tenant-" + h.name}},
-		&rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-tenant-" + h.name}},
+		h.tenantCopy(),
 		&rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: v1alpha1.AgentServiceAccount}},
 	} {
 		h.WaitDeleted(h.t, o)

@@ -8,6 +8,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
@@ -55,7 +56,9 @@ func testTenantLifecycle(h *hub) {
 		}
 		return checkCondition(t.Status.Conditions, "AgentConnected=True")
 	})
+	h.waitForCopyBoundTo("cluster-a")
 	h.testClusterBinding(tn, lease)
+	h.waitForCopyBoundTo("cluster-b")
 
 	p := h.startFakeProxy("1")
 	p.catchUp()
@@ -84,7 +87,6 @@ func testTenantLifecycle(h *hub) {
 	h.WaitDeleted(h.t, address)
 	h.WaitDeleted(h.t, tn)
 	h.WaitDeleted(h.t, kubetest.Namespace(h.name))
-	h.WaitDeleted(h.t, &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-tenant-" + h.name}})
 }
 
 // testClusterBinding checks that a Tenant accepts only the first cluster whose agent connects,
@@ -125,25 +127,19 @@ func (h *hub) testClusterBinding(tn *v1alpha1.Tenant, lease *coordinationv1.Leas
 	})
 }
 
-// testTenantDrift checks that the manager restores the agent's RBAC objects, ResourceQuota and
-// ServiceAccount.
+// testTenantDrift checks that the manager restores the agent's RoleBinding, ResourceQuota,
+// ServiceAccount and copy of the Tenant.
 func (h *hub) testTenantDrift() {
 	h.t.Helper()
 	other := []rbacv1.Subject{{Kind: rbacv1.UserKind, APIGroup: rbacv1.GroupName, Name: "mallory"}}
 	binding := &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: v1alpha1.AgentServiceAccount}}
 	h.update(binding, func(client.Object) { binding.Subjects = other })
-	cluster := &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-tenant-" + h.name}}
-	h.update(cluster, func(client.Object) { cluster.Subjects = other })
-	role := &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-tenant-" + h.name}}
-	h.update(role, func(client.Object) { role.Rules = nil })
 	kubetest.Wait(h.t, h.API, binding, "restored", func(b *rbacv1.RoleBinding) error { return checkAgentSubject(b.Subjects) })
-	kubetest.Wait(h.t, h.API, cluster, "restored", func(b *rbacv1.ClusterRoleBinding) error { return checkAgentSubject(b.Subjects) })
-	kubetest.Wait(h.t, h.API, role, "restored", func(r *rbacv1.ClusterRole) error {
-		if len(r.Rules) != 3 {
-			return fmt.Errorf("rules %v", r.Rules)
-		}
-		return nil
-	})
+	published := h.tenantCopy()
+	h.update(published, func(client.Object) { published.Data = nil })
+	h.waitForCopyBoundTo("")
+	h.Delete(h.t, published)
+	h.waitForCopyBoundTo("")
 	counts := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "fairlead"}}
 	h.update(counts, func(client.Object) { counts.Spec.Hard = nil })
 	kubetest.Wait(h.t, h.API, counts, "restored", func(q *corev1.ResourceQuota) error {
@@ -155,6 +151,24 @@ func (h *hub) testTenantDrift() {
 	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: v1alpha1.AgentServiceAccount}}
 	h.Delete(h.t, account)
 	kubetest.Wait(h.t, h.API, account, "recreated", func(*corev1.ServiceAccount) error { return nil })
+}
+
+func (h *hub) tenantCopy() *corev1.ConfigMap {
+	return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: tenantcopy.Name}}
+}
+
+func (h *hub) waitForCopyBoundTo(clusterUID string) {
+	h.t.Helper()
+	kubetest.Wait(h.t, h.API, h.tenantCopy(), "current", func(m *corev1.ConfigMap) error {
+		published, err := tenantcopy.Decode(m, h.name)
+		if err != nil {
+			return err
+		}
+		if got := published.Tenant.BoundClusterUID(); got != clusterUID {
+			return fmt.Errorf("bound to %q, want %q", got, clusterUID)
+		}
+		return nil
+	})
 }
 
 func checkAgentSubject(subjects []rbacv1.Subject) error {
@@ -189,7 +203,12 @@ func (h *hub) testAgentPermissions() {
 		{"update", "coordination.k8s.io", "leases", h.name, "other", false},
 		{"get", "", "namespaces", "", metav1.NamespaceSystem, true},
 		{"get", "", "namespaces", "", h.name, false},
-		{"get", "fairlead.dev", "tenants", "", h.name, true},
+		{"watch", "", "configmaps", h.name, tenantcopy.Name, true},
+		{"patch", "", "configmaps", h.name, tenantcopy.Name, false},
+		{"delete", "", "configmaps", h.name, tenantcopy.Name, false},
+		{"list", "", "configmaps", h.name, "", false},
+		{"get", "", "configmaps", "other", tenantcopy.Name, false},
+		{"list", "", "configmaps", "", tenantcopy.Name, false},
 		{"get", "fairlead.dev", "tenants", "", "other", false},
 		{"watch", "fairlead.dev", "loadbalancerclasses", "", "", true},
 		{"get", "fairlead.dev", "addresses", "", "192.0.2.1", false},
@@ -242,6 +261,7 @@ func testNamespaceConflict(h *hub) {
 	})
 	h.Delete(h.t, tn)
 	h.WaitDeleted(h.t, tn)
+	h.WaitDeleted(h.t, h.tenantCopy())
 	if err := h.API.Get(h.t.Context(), client.ObjectKeyFromObject(n), n); err != nil || n.DeletionTimestamp != nil {
 		h.t.Errorf("the adopted namespace was deleted with its Tenant: %v", err)
 	}

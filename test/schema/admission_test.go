@@ -160,12 +160,23 @@ func testManagerConfinement(t *testing.T, h *hub) {
 	h.Install(t, rbac.InstallServiceBackend)
 	manager.create(labeled, "")
 	manager.delete(service, "of LoadBalancers")
-	manager.delete(rbacObject("ClusterRoleBinding", "name: cluster-admin", "subjects: []"), "of Tenants")
+	manager.delete(rbacObject("ClusterRoleBinding", "name: cluster-admin", "subjects: []"), "cannot delete resource")
 	manager.create(rbacObject("RoleBinding", "namespace: foreign, name: fairlead-agent", bind("fairlead-agent", agent)), "Tenant's namespace")
 	manager.create(rbacObject("RoleBinding", "namespace: confined, name: fairlead-agent", bind("fairlead-agent", anonymous)), "can bind only")
 	manager.create(rbacObject("RoleBinding", "namespace: confined, name: fairlead-agent", bind("fairlead-agent", agent)), "")
-	manager.create(rbacObject("ClusterRoleBinding", "name: fairlead-tenant-confined", bind("fairlead-cluster-api", agent)), "can bind only")
-	manager.create(rbacObject("ClusterRole", "name: fairlead-tenant-confined", `rules: [{apiGroups: [""], resources: [namespaces], verbs: [delete]}]`), "can grant only")
+	manager.create(rbacObject("ClusterRoleBinding", "name: confined", bind("fairlead-agent", agent)), "cannot create resource")
+	manager.create(rbacObject("ClusterRole", "name: confined", "rules: []"), "cannot create resource")
+
+	tenantCopy := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "confined", Name: "fairlead-tenant"}}
+	otherMap := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "confined", Name: "other"}}
+	manager.create(tenantCopy, "")
+	manager.create(otherMap, "only the ConfigMap")
+	h.Create(t,
+		&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: "confined", Name: "owner"}},
+		rbacObject("RoleBinding", "namespace: confined, name: owner", bind("cluster-admin", `{kind: ServiceAccount, name: owner}`)))
+	namespaceOwner := dryRun{t, kubetest.Client(t, h.ConfigFor(t, "confined", "owner"))}
+	namespaceOwner.create(otherMap, "")
+	namespaceOwner.create(tenantCopy, "copy of a Tenant")
 
 	manager.patch(node, `{"spec":{"unschedulable":true}}`, "change the spec")
 	manager.patch(node, `{"metadata":{"labels":{"a":"b"}}}`, "only the label")

@@ -56,10 +56,4 @@ items:
   metadata: {name: fairlead-local-agent, namespace: fairlead-local, labels: {fairlead.dev/tenant: local}}
   roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: fairlead-agent}
   subjects: [{kind: ServiceAccount, name: fairlead-agent, namespace: fairlead-system}]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata: {name: fairlead-local-agent}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: fairlead-tenant-local}
-subjects: [{kind: ServiceAccount, name: fairlead-agent, namespace: fairlead-system}]
 {{- end }}

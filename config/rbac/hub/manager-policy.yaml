@@ -12,7 +12,7 @@ spec:
     - apiGroups: [""]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE, DELETE]
-      resources: [namespaces, serviceaccounts, resourcequotas, services]
+      resources: [namespaces, serviceaccounts, resourcequotas, services, configmaps]
     - apiGroups: [discovery.k8s.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE, DELETE]
@@ -20,7 +20,7 @@ spec:
     - apiGroups: [rbac.authorization.k8s.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE, DELETE]
-      resources: [rolebindings, clusterroles, clusterrolebindings]
+      resources: [rolebindings]
   matchConditions:
   - name: by-the-manager
     expression: >-
@@ -64,25 +64,16 @@ spec:
       the manager can write only its own ServiceAccount, RoleBinding and ResourceQuota in a Tenant's namespace
     reason: Forbidden
   - expression: >-
-      !(variables.resource in ['clusterroles', 'clusterrolebindings']) ||
-      ('fairlead.dev/tenant' in variables.labels && variables.target.metadata.name.startsWith('fairlead-tenant-'))
+      variables.resource != 'configmaps' || variables.target.metadata.name == 'fairlead-tenant'
     message: >-
-      the manager can write only the ClusterRoles and ClusterRoleBindings of Tenants
+      the manager can write only the ConfigMap fairlead-tenant
     reason: Forbidden
   - expression: >-
-      !(variables.resource in ['rolebindings', 'clusterrolebindings']) || request.operation == 'DELETE' || variables.bindsKeys ||
+      variables.resource != 'rolebindings' || request.operation == 'DELETE' || variables.bindsKeys ||
       (object.roleRef.kind == 'ClusterRole' && object.roleRef.name == object.metadata.name &&
-      object.subjects.all(s, s.kind == 'ServiceAccount' && s.name == 'fairlead-agent' &&
-      (variables.resource == 'clusterrolebindings' || s.namespace == object.metadata.namespace)))
+      object.subjects.all(s, s.kind == 'ServiceAccount' && s.name == 'fairlead-agent' && s.namespace == object.metadata.namespace))
     message: >-
       the manager can bind only an agent's roles to its ServiceAccount
-    reason: Forbidden
-  - expression: >-
-      variables.resource != 'clusterroles' || request.operation == 'DELETE' ||
-      object.rules.all(r, r.verbs.all(v, v in ['get', 'list', 'watch']) &&
-      r.resources.all(x, x in ['tenants', 'loadbalancerclasses', 'namespaces']))
-    message: >-
-      the manager can grant only read access to Tenants, LoadBalancerClasses and namespaces
     reason: Forbidden
   - expression: >-
       !(variables.resource in ['services', 'endpointslices']) || 'fairlead.dev/loadbalancer-name' in variables.labels ||

@@ -70,8 +70,16 @@ rules:
   resources: [resourcequotas]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [rbac.authorization.k8s.io]
-  resources: [rolebindings, clusterroles, clusterrolebindings]
+  resources: [rolebindings]
   verbs: [get, list, watch, create, patch, delete]
+# Copy each Tenant to its namespace, where its agent can read it.
+- apiGroups: [""]
+  resources: [configmaps]
+  verbs: [create]
+- apiGroups: [""]
+  resources: [configmaps]
+  verbs: [get, list, watch, patch, delete]
+  resourceNames: [fairlead-tenant]
 # Bind the agent's role in Tenant namespaces, and let proxies read the TLS keys of their pool.
 - apiGroups: [rbac.authorization.k8s.io]
   resources: [clusterroles]

@@ -10,6 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/tunnel"
 	v1 "k8s.io/api/core/v1"
@@ -60,11 +61,11 @@ func (t *Table) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.R
 	defer cancel()
 	tenant := t.env.Defaults.Tenant()
 	if tenant == nil && !t.isDecided() {
-		tenant = &v1alpha1.Tenant{}
-		err := t.env.HubLive.Get(ctx, syncer.Key{Name: t.tenantName}, tenant)
+		published, err := tenantcopy.Read(ctx, t.env.HubLive, t.env.Namespace, t.tenantName)
 		if err != nil {
 			return reconcile.Result{}, fmt.Errorf("reading the Tenant: %w", err)
 		}
+		tenant = published.Tenant
 	}
 
 	t.mu.Lock()

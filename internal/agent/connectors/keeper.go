@@ -17,6 +17,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
+	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/connectorstate"
 	"fairlead.dev/fairlead/internal/wake"
@@ -52,7 +53,9 @@ type Keeper struct {
 	// KeyLifetime defaults to DefaultKeyLifetime.
 	KeyLifetime time.Duration
 	TenantName  string
-	// Settings reads the cached Tenant and LoadBalancerClasses.
+	// Namespace is the Tenant's namespace in the hub.
+	Namespace string
+	// Settings reads the cached copy of the Tenant and the LoadBalancerClasses.
 	Settings client.Reader
 	// ClusterLive reads from the tenant cluster's API server.
 	ClusterLive  client.Reader
@@ -70,7 +73,7 @@ func (k *Keeper) Run(ctx context.Context, settings cache.Informers) error {
 	changed := make(chan struct{}, 1)
 	signal := func(any) { wake.Signal(changed) }
 	handler := toolscache.ResourceEventHandlerFuncs{AddFunc: signal, DeleteFunc: signal, UpdateFunc: func(_, o any) { signal(o) }}
-	for _, kind := range []client.Object{&v1alpha1.Tenant{}, &v1alpha1.LoadBalancerClass{}} {
+	for _, kind := range []client.Object{&corev1.ConfigMap{}, &v1alpha1.LoadBalancerClass{}} {
 		informer, err := settings.GetInformer(ctx, kind, cache.BlockUntilSynced(false))
 		if err == nil {
 			_, err = informer.AddEventHandler(handler)
@@ -100,10 +103,11 @@ func (k *Keeper) sync(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*apiretry.RequestTimeout)
 	defer cancel()
 
-	tenant := &v1alpha1.Tenant{}
-	if err := k.Settings.Get(ctx, client.ObjectKey{Name: k.TenantName}, tenant); err != nil {
+	published, err := tenantcopy.Read(ctx, k.Settings, k.Namespace, k.TenantName)
+	if err != nil {
 		return client.IgnoreNotFound(err)
 	}
+	tenant := published.Tenant
 	if !k.Enabled {
 		return k.publish(ctx, tenant, []v1alpha1.TunnelConnector{})
 	}

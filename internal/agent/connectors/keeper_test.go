@@ -9,6 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/tunnel/connectorstate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -42,10 +43,10 @@ func withFixture(t *testing.T, test func(*fixture)) {
 		scheme, err := kubeclient.Scheme()
 		f.must(err)
 		f.api = fake.NewClientBuilder().WithScheme(scheme).Build()
-		f.must(f.api.Create(t.Context(), f.tenant))
+		f.must(f.api.Create(t.Context(), f.tenantCopy()))
 		f.must(f.api.Create(t.Context(), f.lease))
 		f.keeper = &Keeper{
-			Enabled: true, TenantName: "prod", Logger: slog.New(slog.DiscardHandler),
+			Enabled: true, TenantName: "prod", Namespace: "prod", Logger: slog.New(slog.DiscardHandler),
 			Settings: f.api, ClusterLive: f.api, Cluster: f.api, Hub: f.api,
 		}
 		test(f)
@@ -57,6 +58,13 @@ func (f *fixture) must(err error) {
 	if err != nil {
 		f.Fatal(err)
 	}
+}
+
+func (f *fixture) tenantCopy() *corev1.ConfigMap {
+	f.Helper()
+	published, err := tenantcopy.Encode(f.tenant, "hub")
+	f.must(err)
+	return published
 }
 
 func (f *fixture) sync() *connectorstate.State {
@@ -73,7 +81,7 @@ func (f *fixture) accept() {
 	f.Helper()
 	f.must(f.api.Get(f.Context(), client.ObjectKeyFromObject(f.lease), f.lease))
 	f.must(json.Unmarshal([]byte(f.lease.Annotations[v1alpha1.AnnotationTunnelConnectors]), &f.tenant.Status.Tunnel.Connectors))
-	f.must(f.api.Update(f.Context(), f.tenant))
+	f.must(f.api.Patch(f.Context(), f.tenantCopy(), client.Merge))
 }
 
 func TestKeysRotateOneAtATime(t *testing.T) {

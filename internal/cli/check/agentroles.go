@@ -30,12 +30,12 @@ func agentRoles(ctx context.Context, cluster client.Reader) ([]*unstructured.Uns
 		return nil, err
 	}
 
-	err = cluster.Get(ctx, client.ObjectKey{Name: localAgentBinding}, &rbacv1.ClusterRoleBinding{})
+	err = cluster.Get(ctx, client.ObjectKey{Namespace: localNamespace, Name: localAgentBinding}, &rbacv1.RoleBinding{})
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
 		return roles, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("reading ClusterRoleBinding %s: %w", localAgentBinding, err)
+		return nil, fmt.Errorf("reading RoleBinding %s/%s: %w", localNamespace, localAgentBinding, err)
 	}
 	return slices.DeleteFunc(roles, func(o *unstructured.Unstructured) bool { return o.GetName() == tokenRole }), nil
 }

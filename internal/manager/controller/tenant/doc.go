@@ -1,5 +1,5 @@
 // Package tenant reconciles Tenants. It creates each Tenant's hub namespace and its agent's
-// ServiceAccount and RBAC permissions. It reports quota usage, and whether the agent renews its
+// ServiceAccount, RoleBinding and copy of the Tenant. It reports quota usage, and whether the agent renews its
 // Lease.
 //
 // Deletion of a Tenant is blocked until it has no LoadBalancers or is suspended. The controller

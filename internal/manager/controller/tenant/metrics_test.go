@@ -38,7 +38,7 @@ func TestAgentHeartbeatMetric(t *testing.T) {
 		at := metav1.NewMicroTime(time.Unix(second, 0))
 		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "web", Name: v1alpha1.AgentLease}, Spec: coordinationv1.LeaseSpec{RenewTime: &at}}
 	}
-	c := fake.NewClientBuilder().WithScheme(scheme).WithStatusSubresource(&v1alpha1.Tenant{}).
+	c := fake.NewClientBuilder().WithScheme(scheme).WithObjects(systemNamespace()).WithStatusSubresource(&v1alpha1.Tenant{}).
 		WithIndex(&clusterv1.LoadBalancer{}, retainedByNamespace, namespaceIfRetained).Build()
 	alloc := allocator.New(allocator.Options{Logger: slog.New(slog.DiscardHandler), Client: c, Reader: c, Enqueue: func(ipam.Ref) {}, UsageChanged: func(_, _ []string) {}})
 	r := New(Options{Logger: slog.New(slog.DiscardHandler), Client: c, Reader: c, Allocator: alloc, Services: func(string) int { return 0 }, Now: func() time.Time { return now }})

@@ -33,8 +33,6 @@ func namespaceOf(t *v1alpha1.Tenant) *corev1.Namespace {
 	}}
 }
 
-func clusterRoleName(t *v1alpha1.Tenant) string { return "fairlead-tenant-" + t.Name }
-
 func serviceAccount(t *v1alpha1.Tenant) *corev1.ServiceAccount {
 	return &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{
 		Namespace: t.NamespaceName(), Name: v1alpha1.AgentServiceAccount, Labels: labelsOf(t),
@@ -50,27 +48,5 @@ func roleBinding(t *v1alpha1.Tenant) *rbacv1.RoleBinding {
 		ObjectMeta: metav1.ObjectMeta{Namespace: t.NamespaceName(), Name: v1alpha1.AgentServiceAccount, Labels: labelsOf(t), OwnerReferences: ownedBy(t)},
 		Subjects:   subjects(t),
 		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: AgentRole},
-	}
-}
-
-// clusterRole lets the agent read its own Tenant, the LoadBalancerClasses, and the kube-system
-// namespace, whose UID identifies the hub.
-func clusterRole(t *v1alpha1.Tenant) *rbacv1.ClusterRole {
-	read := []string{"get", "list", "watch"}
-	return &rbacv1.ClusterRole{
-		ObjectMeta: metav1.ObjectMeta{Name: clusterRoleName(t), Labels: labelsOf(t), OwnerReferences: ownedBy(t)},
-		Rules: []rbacv1.PolicyRule{
-			{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{"tenants"}, ResourceNames: []string{t.Name}, Verbs: read},
-			{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{"loadbalancerclasses"}, Verbs: read},
-			{APIGroups: []string{corev1.GroupName}, Resources: []string{"namespaces"}, ResourceNames: []string{metav1.NamespaceSystem}, Verbs: []string{"get"}},
-		},
-	}
-}
-
-func clusterRoleBinding(t *v1alpha1.Tenant) *rbacv1.ClusterRoleBinding {
-	return &rbacv1.ClusterRoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: clusterRoleName(t), Labels: labelsOf(t), OwnerReferences: ownedBy(t)},
-		Subjects:   subjects(t),
-		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: clusterRoleName(t)},
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/kube/throttle"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/overlap"
@@ -137,6 +138,11 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err := r.recordClaim(ctx, t, namespace, f.owned); err != nil {
 		return reconcile.Result{}, err
 	}
+	if !f.terminating && (f.owned || hasLostLabel(t, namespace)) {
+		if err := r.ensureCopy(ctx, t); err != nil {
+			return reconcile.Result{}, err
+		}
+	}
 	if f.owned && !f.terminating {
 		if err := r.ensureRBAC(ctx, t); err != nil {
 			return reconcile.Result{}, err
@@ -244,28 +250,16 @@ func (r *Reconciler) namespace(ctx context.Context, t *v1alpha1.Tenant) (*metav1
 	return n, nil
 }
 
-// ensureRBAC reconciles the agent's ServiceAccount, role and bindings.
+// ensureRBAC reconciles the agent's ServiceAccount and RoleBinding.
 func (r *Reconciler) ensureRBAC(ctx context.Context, t *v1alpha1.Tenant) error {
 	account := serviceAccount(t)
 	if err := ensure(ctx, r.Client, account, &corev1.ServiceAccount{}, func(have *corev1.ServiceAccount) bool { return true }, nil); err != nil {
 		return err
 	}
 	binding := roleBinding(t)
-	if err := ensure(ctx, r.Client, binding, &rbacv1.RoleBinding{}, func(have *rbacv1.RoleBinding) bool {
+	return ensure(ctx, r.Client, binding, &rbacv1.RoleBinding{}, func(have *rbacv1.RoleBinding) bool {
 		return equality.Semantic.DeepEqual(have.Subjects, binding.Subjects) && have.RoleRef == binding.RoleRef
-	}, func(have *rbacv1.RoleBinding) { have.Subjects = binding.Subjects }); err != nil {
-		return err
-	}
-	role := clusterRole(t)
-	if err := ensure(ctx, r.Client, role, &rbacv1.ClusterRole{}, func(have *rbacv1.ClusterRole) bool {
-		return equality.Semantic.DeepEqual(have.Rules, role.Rules)
-	}, func(have *rbacv1.ClusterRole) { have.Rules = role.Rules }); err != nil {
-		return err
-	}
-	clusterBinding := clusterRoleBinding(t)
-	return ensure(ctx, r.Client, clusterBinding, &rbacv1.ClusterRoleBinding{}, func(have *rbacv1.ClusterRoleBinding) bool {
-		return equality.Semantic.DeepEqual(have.Subjects, clusterBinding.Subjects) && have.RoleRef == clusterBinding.RoleRef
-	}, func(have *rbacv1.ClusterRoleBinding) { have.Subjects = clusterBinding.Subjects })
+	}, func(have *rbacv1.RoleBinding) { have.Subjects = binding.Subjects })
 }
 
 // ensure creates want, or patches the existing object if it is out of date. want must have the
@@ -381,7 +375,8 @@ func (r *Reconciler) delete(ctx context.Context, t *v1alpha1.Tenant, namespace *
 				return fmt.Errorf("deleting namespace %s: %w", namespace.Name, err)
 			}
 		} else {
-			for _, o := range []client.Object{serviceAccount(t), resourceQuota(t)} {
+			published := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: namespace.Name, Name: tenantcopy.Name}}
+			for _, o := range []client.Object{serviceAccount(t), resourceQuota(t), published} {
 				if err := r.Client.Delete(ctx, o); client.IgnoreNotFound(err) != nil {
 					return fmt.Errorf("deleting %T %s of Tenant %s: %w", o, o.GetName(), t.Name, err)
 				}
@@ -403,7 +398,7 @@ func (r *Reconciler) revokeAgent(ctx context.Context, t *v1alpha1.Tenant) error 
 	if err := r.Client.List(ctx, bindings, client.InNamespace(t.NamespaceName()), client.MatchingLabels{v1alpha1.LabelTenant: t.Name}); err != nil {
 		return fmt.Errorf("listing the RoleBindings of Tenant %s: %w", t.Name, err)
 	}
-	objects := []client.Object{roleBinding(t), clusterRoleBinding(t), clusterRole(t)}
+	objects := []client.Object{roleBinding(t)}
 	for i, binding := range bindings.Items {
 		if binding.RoleRef.Name == AgentRole && binding.Name != v1alpha1.AgentServiceAccount {
 			objects = append(objects, &bindings.Items[i])

@@ -82,8 +82,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		m.Kind(&corev1.ServiceAccount{}, byLabel, setup.CreatedOrDeleted),
 		m.Kind(&corev1.ResourceQuota{}, byLabel, quotaChanged),
 		m.Kind(&rbacv1.RoleBinding{}, byLabel), // RBAC objects have no generation to filter on.
-		m.Kind(&rbacv1.ClusterRole{}, byLabel),
-		m.Kind(&rbacv1.ClusterRoleBinding{}, byLabel),
+		m.Kind(&corev1.ConfigMap{}, byNamespace),
 		m.Barrier(r.Queue, nil),
 	)
 }

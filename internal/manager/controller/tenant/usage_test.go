@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -23,6 +24,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
+
+func systemNamespace() *corev1.Namespace {
+	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: "hub"}}
+}
 
 // If a Tenant's resource usage changes constantly, the manager writes it to the Tenant's status
 // about every 15 seconds, and always writes the final value.
@@ -35,7 +40,7 @@ func TestUsageWritesAreRateLimited(t *testing.T) {
 	}
 	writes, now := 0, time.Unix(1000, 0)
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "web", UID: "uid"}}
-	c := fake.NewClientBuilder().WithScheme(scheme).WithObjects(tenant).WithStatusSubresource(&v1alpha1.Tenant{}).
+	c := fake.NewClientBuilder().WithScheme(scheme).WithObjects(tenant, systemNamespace()).WithStatusSubresource(&v1alpha1.Tenant{}).
 		WithIndex(&clusterv1.LoadBalancer{}, retainedByNamespace, namespaceIfRetained).
 		WithInterceptorFuncs(interceptor.Funcs{SubResourcePatch: func(ctx context.Context, c client.Client, sub string, o client.Object, p client.Patch, opts ...client.SubResourcePatchOption) error {
 			writes++
