@@ -96,6 +96,7 @@ bench-fleet: build kube envoy contour ## Measure 1,000 tenants in 10 pools, 100 
 	@export PATH="$$PATH:/usr/sbin:/sbin"; status=0; \
 	go run ./test/bench/hub -fleet -results bin/bench-fleet.json $(ARGS) || status=1; \
 	go run ./test/bench/hub -nodes || status=1; \
+	go run ./test/bench/hub -bindings $(QUICK) || status=1; \
 	go run ./test/bench/http -parts https,httproute,throughput $(QUICK) || status=1; \
 	go run ./test/bench/dataplane -only connections $(QUICK) || status=1; \
 	exit $$status

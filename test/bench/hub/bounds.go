@@ -44,6 +44,12 @@ var (
 	hubNodeCPUBounds         = report.AtMost(2, 1.4)               // 1.22 (1.09 to 1.30)
 )
 
+// -bindings. The control must miss the goal, which shows that the profile reveals the cost.
+var (
+	bindingsCPUPercentBounds = report.AtMost(2, 2).AllowingZero() // not recorded yet
+	bindingsControlBounds    = report.AtLeast(report.NoGoal, 2)
+)
+
 // fleetProxyMemoryBounds applies after other pools have doubled the hub's size. alone is the proxy's
 // memory before that. The factor allows for garbage collection.
 func fleetProxyMemoryBounds(alone float64) report.Bounds {

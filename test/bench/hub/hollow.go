@@ -223,11 +223,11 @@ func (h *tenantSimulator) checkReady(ctx context.Context, t *simulatedTenant) er
 	return nil
 }
 
-// join gives the tenant a token, and starts its agent.
-func (h *tenantSimulator) join(ctx context.Context, t *simulatedTenant) error {
+// connect gives the tenant a client with its agent's credentials, and returns the client's configuration.
+func (h *tenantSimulator) connect(ctx context.Context, t *simulatedTenant) (*rest.Config, error) {
 	token, err := credential.Request(ctx, h.Hub.RESTConfig(), t.name, v1alpha1.AgentServiceAccount, 24*time.Hour)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	config := rest.AnonymousClientConfig(h.Hub.RESTConfig())
@@ -235,6 +235,12 @@ func (h *tenantSimulator) join(ctx context.Context, t *simulatedTenant) error {
 	// client-go shares one connection among all clients whose TLS settings are equal.
 	config.CAData = slices.Concat(config.CAData, []byte(t.name))
 	t.hub, err = client.New(config, client.Options{Scheme: h.Hub.API.Scheme(), Mapper: h.Hub.API.RESTMapper()})
+	return config, err
+}
+
+// join gives the tenant a token, and starts its agent.
+func (h *tenantSimulator) join(ctx context.Context, t *simulatedTenant) error {
+	config, err := h.connect(ctx, t)
 	if err != nil {
 		return err
 	}

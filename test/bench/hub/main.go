@@ -12,6 +12,8 @@
 // sizes, and restarts the hub's API server.
 //
 // With -nodes, it compares the default installation on 100 nodes with that on 3.
+//
+// With -bindings, it measures the API server's CPU time for ClusterRoleBindings with 1,000 tenants.
 package main
 
 import (
@@ -46,18 +48,19 @@ const (
 )
 
 type options struct {
-	output  report.Format
-	profile string
-	kube    string
-	parts   string
-	burst   int
-	inPlace int
-	singles int
-	scale   bool
-	fleet   bool
-	quick   bool
-	results string
-	pools   int
+	output   report.Format
+	profile  string
+	kube     string
+	parts    string
+	burst    int
+	inPlace  int
+	singles  int
+	scale    bool
+	fleet    bool
+	bindings bool
+	quick    bool
+	results  string
+	pools    int
 	// The number of simulated tenants, and the total number of their LoadBalancers.
 	tenants, loadBalancers int
 	idlePeriod             time.Duration
@@ -89,11 +92,12 @@ func main() {
 	flag.DurationVar(&o.growFor, "grow-for", 0, "with -fleet, stop filling the other pools this long after the start, and measure the size reached (default: no limit)")
 	flag.BoolVar(&o.quick, "quick", false, "with -fleet, make a trial run with a small fleet and few samples, to which most limits do not apply")
 	flag.StringVar(&o.results, "results", "", "file to write all results to, as JSON")
+	flag.BoolVar(&o.bindings, "bindings", false, "only measure what ClusterRoleBindings cost the API server, by default with 1000 tenants")
 	nodes := flag.Bool("nodes", false, "only compare the default installation on 100 nodes with that on 3; requires root and nft")
 	isClient := flag.Bool("client", false, "run as the client process that -fleet starts")
 	isResponder := flag.Bool("responder", false, "run as the process that answers for simulated nodes")
 	flag.Parse()
-	if o.fleet {
+	if o.fleet || o.bindings {
 		o.setFleetDefaults()
 		flag.Parse() // Explicit flags take precedence.
 	}
@@ -128,7 +132,8 @@ func (o *options) setFleetDefaults() {
 
 // isTrial reports whether the flags change the conditions for which the limits were set.
 func (o *options) isTrial() bool {
-	return o.fleet && o.quick || report.IsAnyFlagSet("burst", "in-place", "singles", "tenants", "load-balancers", "pools", "rest", "profile")
+	return (o.fleet || o.bindings) && o.quick ||
+		report.IsAnyFlagSet("burst", "in-place", "singles", "tenants", "load-balancers", "pools", "rest", "profile")
 }
 
 func (o *options) fleetOptions(binary, dir string) fleet.Options {
@@ -140,11 +145,11 @@ func (o *options) fleetOptions(binary, dir string) fleet.Options {
 		Traffic:    o.scale || o.fleet,
 		Fairness:   true,
 		Seats:      seatsPerProcessor * runtime.NumCPU(),
-		Audit:      true,
+		Audit:      !o.bindings,
 		Profiles:   o.profile != "",
 		Logf:       logf,
 	}
-	if o.fleet {
+	if o.fleet || o.bindings {
 		options.Seats = 0 // Keep the defaults of Kubernetes. The low limit leaves all tenants two requests at a time.
 		// Trade memory for CPU time in Kubernetes, which shares this machine with the whole fleet.
 		options.HubEnv = []string{"GOGC=400", "GOMEMLIMIT=8GiB"}
@@ -209,6 +214,9 @@ func run(ctx context.Context, o options) (err error) {
 	measure := b.measureParts
 	if o.fleet {
 		measure = b.measureFleet
+	}
+	if o.bindings {
+		measure = b.measureBindings
 	}
 	err = measure(ctx)
 	if crashes := f.TakeCrashes(); len(crashes) > 0 {
