@@ -33,7 +33,7 @@ type nic struct {
 }
 
 // facesClients tells a bridge that is the host's uplink from one that only connects containers.
-func (n *nic) facesClients(addresses map[netip.Addr]bool) bool {
+func (n *nic) facesClients(addresses addressCounts) bool {
 	if !n.virtual || n.hasDefault {
 		return true
 	}

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"net/netip"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -80,14 +78,14 @@ func (r *Router) Run(ctx context.Context, log *slog.Logger) {
 type poller struct {
 	table     *table
 	config    *lb.Config
-	addresses map[netip.Addr]bool
+	addresses addressCounts
 	nextSync  time.Time
 }
 
 func (p *poller) poll(config *lb.Config) error {
 	t := p.table
 	if config != p.config {
-		p.config, p.addresses = config, t.addressesOf(config)
+		p.setConfig(config)
 		if t.installed != nil {
 			if err := t.commitAddresses(&nl.Batch{}, p.addresses); err != nil {
 				return err
@@ -109,16 +107,12 @@ func (p *poller) poll(config *lb.Config) error {
 	return err
 }
 
-func (f family) addressesOf(c *lb.Config) map[netip.Addr]bool {
-	addresses := map[netip.Addr]bool{}
-	for _, tenant := range c.Tenants {
-		for _, frontend := range slices.Concat(tenant.Frontends, tenant.HTTPFrontends) {
-			if a := frontend.ID.Address; a.BitLen() == f.addressBits() && !a.IsLoopback() {
-				addresses[a] = true
-			}
-		}
+func (p *poller) setConfig(config *lb.Config) {
+	if p.config == nil {
+		p.config, p.addresses = &lb.Config{}, addressCounts{}
 	}
-	return addresses
+	p.addresses.update(p.table.family, p.config.Tenants, config.Tenants)
+	p.config = config
 }
 
 // Purge undoes all changes that a Router has made to the host. It does nothing without CAP_NET_ADMIN.

@@ -130,7 +130,7 @@ func (t *table) readRouters() (changed bool) {
 }
 
 // sync reads the host's interfaces and routes, and installs or repairs the paths.
-func (t *table) sync(addresses map[netip.Addr]bool) error {
+func (t *table) sync(addresses addressCounts) error {
 	if err := t.load(); err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func (t *table) syncSysctls(nics []*nic) error {
 }
 
 // syncChains replaces the table in one transaction, unless it is up to date.
-func (t *table) syncChains(paths []path, addresses map[netip.Addr]bool) error {
+func (t *table) syncChains(paths []path, addresses addressCounts) error {
 	chains := t.chains(paths)
 	if reflect.DeepEqual(chains, t.installed) && t.verifier.VerifyRules() == nil {
 		return nil
@@ -222,7 +222,7 @@ func (t *table) syncChains(paths []path, addresses map[netip.Addr]bool) error {
 	t.kernel.Replace(&b, t.sets(paths), chains)
 	t.kernel.EnsureElements(&b, t.routerSet, routers)
 	t.kernel.EnsureElements(&b, t.interfaceSet, interfaces)
-	t.installed, t.addresses = nil, nil
+	t.installed, t.addresses = nil, map[netip.Addr]bool{}
 	if err := t.commitAddresses(&b, addresses); err != nil {
 		return err
 	}
@@ -250,21 +250,35 @@ func (t *table) clientSet(p path) *nft.Set {
 }
 
 // commitAddresses adds an update of the addresses to a batch, and commits it.
-func (t *table) commitAddresses(b *nl.Batch, addresses map[netip.Addr]bool) error {
-	t.kernel.DeleteElements(b, t.addressSet, difference(t.addresses, addresses))
-	t.kernel.EnsureElements(b, t.addressSet, difference(addresses, t.addresses))
+func (t *table) commitAddresses(b *nl.Batch, addresses addressCounts) error {
+	removed, added := difference(t.addresses, addresses), difference(addresses, t.addresses)
+	t.kernel.DeleteElements(b, t.addressSet, addressElements(removed))
+	t.kernel.EnsureElements(b, t.addressSet, addressElements(added))
 	if err := t.conn.Commit(b); err != nil {
 		return fmt.Errorf("writing nftables table %s: %w", tableName, err)
 	}
-	t.addresses = addresses
+
+	for _, a := range removed {
+		delete(t.addresses, a)
+	}
+	for _, a := range added {
+		t.addresses[a] = true
+	}
 	return nil
 }
 
-func difference(all, except map[netip.Addr]bool) (elements []nft.Element) {
+func difference[A, B any](all map[netip.Addr]A, except map[netip.Addr]B) (rest []netip.Addr) {
 	for a := range all {
-		if !except[a] {
-			elements = append(elements, nft.Element{Key: a.AsSlice()})
+		if _, found := except[a]; !found {
+			rest = append(rest, a)
 		}
+	}
+	return rest
+}
+
+func addressElements(addresses []netip.Addr) (elements []nft.Element) {
+	for _, a := range addresses {
+		elements = append(elements, nft.Element{Key: a.AsSlice()})
 	}
 	return elements
 }
