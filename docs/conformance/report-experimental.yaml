@@ -4,10 +4,10 @@ gatewayAPIChannel: experimental
 gatewayAPIVersion: v1.6.3
 implementation:
   contact:
-  - https://fairlead.dev
+  - unpublished
   organization: Fairlead
   project: fairlead
-  url: https://fairlead.dev
+  url: unpublished
   version: v0.1.0
 kind: ConformanceReport
 mode: default
