@@ -30,6 +30,13 @@ test-e2e: ## Run the end-to-end tests (needs root); filter with RUN=<pattern> or
 test-long: ## Run the fault, limit, upgrade, Cluster API, conformance, simulation and race tests (needs root); filter with RUN or PART
 	@RUN='$(value RUN)' hack/test.sh long
 
+.PHONY: long-parts ci
+long-parts: ## List the parts of test-long as a JSON array
+	@hack/test.sh long_parts
+
+ci: ## Run the linters, the unit tests, the demo's tour and, as root, the end-to-end tests
+	@.ci/run
+
 ifeq ($(CHANNEL),experimental)
 CONFORMANCE_PART := experimental
 CONFORMANCE_REPORT := report-experimental.yaml
@@ -66,6 +73,13 @@ check: plugins ## Run linters, and verify that go.mod and generated files are up
 	@hack/lint.sh
 	$(BIG) go -C hack/kube vet ./...
 	go -C hack/image vet .
+	command -v actionlint >/dev/null || PATH="$$PATH:$$(hack/conda.sh actionlint 1.7.12 actionlint)"; actionlint .github/workflows/*.yaml
+
+.PHONY: vulncheck
+vulncheck: ## Look for known vulnerabilities in the released modules; needs the Go vulnerability database
+	@status=0; for m in . api bootstrap providers/aws; do \
+		echo "module $$m"; go -C $$m run golang.org/x/vuln/cmd/govulncheck@v1.11.0 -tags grpcnotrace ./... || status=1; \
+	done; exit $$status
 
 .PHONY: plugin plugins helm kubectl
 plugin: ## Build bin/kubectl-fairlead
@@ -139,11 +153,12 @@ image: ## Build the container image bin/fairlead.tar; accepts IMAGE=<name>, ARCH
 		-entrypoint /fairlead -user 65532:65532 -push=$(or $(PUSH),false)
 
 AWS_IMAGE ?= fairlead-aws:latest
-CA_BUNDLE ?= /etc/ssl/certs/ca-certificates.crt
-aws-image: ## Build the AWS provider's image bin/fairlead-aws.tar; accepts AWS_IMAGE=<name>, ARCH, PUSH and CA_BUNDLE=<file>
+aws-image: ## Build the AWS provider's image bin/fairlead-aws.tar; accepts AWS_IMAGE=<name>, ARCH and PUSH
 	GOOS=linux GOARCH=$(ARCH) $(BIG) go build -C providers/aws -ldflags=-s -o ../../bin/aws-build/fairlead-aws .
 	go build -C hack/image -o ../../bin/image .
-	hack/aws-image.sh bin/aws-build/fairlead-aws $(CA_BUNDLE) -o bin/fairlead-aws.tar -tag $(AWS_IMAGE) -arch $(ARCH) -push=$(or $(PUSH),false)
+	chmod 755 bin/aws-build/fairlead-aws
+	tar -C bin/aws-build -cf - fairlead-aws | bin/image -o bin/fairlead-aws.tar -tag $(AWS_IMAGE) -arch $(ARCH) \
+		-entrypoint /fairlead-aws -user 65532:65532 -push=$(or $(PUSH),false)
 
 .PHONY: haproxy-image
 HAPROXY_IMAGE ?= fairlead-haproxy:latest
@@ -243,9 +258,14 @@ VERSION ?= v0.1.0
 components: ## Write the manifests for "clusterctl init --addon fairlead" to bin/clusterctl/repository; accepts VERSION
 	go run ./hack/components -version=$(VERSION)
 
-.PHONY: release
-release: IMAGE = fairlead:$(VERSION)
-release: AWS_IMAGE = fairlead-aws:$(VERSION)
-release: HAPROXY_IMAGE = fairlead-haproxy:$(VERSION)
-release: components helm ## Write binaries, images, charts and checksums to bin/release; accepts VERSION, IMAGE, AWS_IMAGE, HAPROXY_IMAGE and CA_BUNDLE
-	$(BIG) hack/release.sh $(VERSION) $(IMAGE) $(AWS_IMAGE) $(CA_BUNDLE) $(HAPROXY_IMAGE)
+.PHONY: release release-tools
+# The default VERSION must not be published by accident.
+release: ## Publish VERSION to REGISTRY, and write its files to bin/release; see docs/releasing.md
+	@VERSION='$(if $(filter file,$(origin VERSION)),,$(VERSION))' $(BIG) hack/release.sh
+
+release-tools: helm ## Install the programs that a release needs in bin/tools
+	@mkdir -p bin/tools
+	@for tool in goreleaser=2.11.2 syft=1.44.0 cosign=3.0.4 crane=0.21.6; do \
+		name=$${tool%=*}; programs=$$(hack/conda.sh $$name $${tool#*=} $$name) && ln -sf "$$programs/$$name" bin/tools/ || exit; \
+	done
+	go build -C hack/image -o ../../bin/image .

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Usage: [PART="name ..."] [RUN=pattern] hack/test.sh unit|e2e|long
+# Usage: [PART="name ..."] [RUN=pattern] hack/test.sh unit|e2e|long|long_parts
 # Runs one test tier and prints its slowest packages. See CONTRIBUTING.md.
 set -uo pipefail
 cd "$(dirname "$0")/.."
@@ -63,7 +63,7 @@ long() {
   part bootstrap "cluster-images bootstrap named conntrack" test/bootstrap
   part clouds "kube moto" bootstrap/test
   part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns
-  except='Cilium|Conformance|UpstreamLoadBalancers|NodeLifecycle|SlowAPIServers|CertManager|ExternalDNS|OldestVersions|IPv6Only|EnvoyUpgrade|HubBehind|Tunnel' \
+  except='Cilium|Conformance|UpstreamLoadBalancers|NodeLifecycle|SlowAPIServers|CertManager|ExternalDNS|OldestVersions|IPv6Only|EnvoyUpgrade|HubBehind|Tunnel|^TestRelease$' \
     part cluster "cluster-images conntrack" test/cluster
   only=TestConformance part conformance "cluster-images conformance-suite" test/cluster
   only=ExperimentalConformance part experimental "cluster-images conformance-suite" test/cluster
@@ -77,6 +77,8 @@ long() {
   only=NodeLifecycle part lifecycle cluster-images test/cluster
   only=SlowAPIServers part slowapi "cluster-images curl" test/cluster
   only='CertManager|ExternalDNS' part neighbors "cluster-images neighbors pebble named openssl curl" test/cluster
+  # The test's network has no module proxy, so the prerequisites build each module once.
+  only='^TestRelease$' part release "cluster-images release-tools components aws-image haproxy-image bootstrap curl jq openssl" test/cluster
   part kernel "build kube kernel" test/kernel
   part providers "build kube" test/providers
   part haproxy "build kube haproxy" providers/haproxy/test
@@ -86,6 +88,13 @@ long() {
   only=IPv6Only part ipv6 "cluster-images curl" test/cluster
   part simulation "" test/simulation
   race internal/dataplane/nftables && race_unit && race_tour
+}
+
+# long_parts prints the names of those parts as a JSON array, and exits.
+long_parts() {
+  PART=none long
+  echo "[$(printf '"%s"\n' $parts | sort -u | paste -sd,)]"
+  exit
 }
 
 # tested MODULE prints each package that has untagged tests, followed by its imports and theirs.

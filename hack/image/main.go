@@ -38,6 +38,7 @@ func run() error {
 		tag        = flag.String("tag", "", "image name and tag")
 		output     = flag.String("o", "", "write the image to this file, in the format of docker save")
 		push       = flag.Bool("push", false, "also push the image, with the credentials of docker or podman login")
+		compress   = flag.Bool("compress", false, "compress the layers, as -push does")
 		entrypoint = flag.String("entrypoint", "", "command and arguments, separated by spaces")
 		user       = flag.String("user", "", "UID:GID to run as")
 		arch       = flag.String("arch", runtime.GOARCH, "CPU architecture of the files")
@@ -63,7 +64,7 @@ func run() error {
 		return err
 	}
 	level := gzip.NoCompression // Compression only slows down a local import.
-	if *push {
+	if *push || *compress {
 		level = gzip.DefaultCompression
 	}
 	for _, content := range [][]byte{certificates, files} {

@@ -105,6 +105,8 @@ type Options struct {
 	// BehindNAT puts the nodes behind their own router, and implies IPv4Only. All such clusters have nodes
 	// in 192.168.0.0/24 and Pods in 10.244.0.0/16. The only way in is from the client to the API server.
 	BehindNAT bool
+	// WithoutFairleadImage makes the nodes start without the image of `make image`.
+	WithoutFairleadImage bool
 }
 
 func (p *Namespaces) boot(ctx context.Context, name string, size, controlPlanes int, o Options) (*Cluster, string, error) {
@@ -135,7 +137,10 @@ func (p *Namespaces) boot(ctx context.Context, name string, size, controlPlanes 
 			continue
 		}
 
-		images := `fairlead.tar "$1"/node/*`
+		images := `"$1"/node/*`
+		if !o.WithoutFairleadImage {
+			images += " fairlead.tar"
+		}
 		if i < controlPlanes {
 			images += ` "$1"/control-plane/*`
 		}

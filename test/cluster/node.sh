@@ -143,6 +143,7 @@ version = 2
 sandbox_image = "test.invalid/pause:1"
 restrict_oom_score_adj = true # lowering it needs CAP_SYS_RESOURCE
 cni.bin_dir = "/usr/lib/cni"
+registry.config_path = "/etc/containerd/certs.d"
 END
   # This is all that kubeadm needs of systemd.
   install /dev/stdin /usr/local/sbin/systemctl <<'END'
