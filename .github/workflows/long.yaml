@@ -1,0 +1,34 @@
+name: Long tests
+on:
+  schedule:
+  - cron: 17 2 * * 6
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+    - uses: actions/checkout@v5
+      with: {persist-credentials: false}
+    - id: list
+      run: echo "parts=$(make long-parts)" >>"$GITHUB_OUTPUT"
+  test:
+    needs: list
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list.outputs.parts) }}
+    steps:
+    # The upgrade tests build an earlier commit.
+    - uses: actions/checkout@v5
+      with: {persist-credentials: false, fetch-depth: 0}
+    - uses: ./.github/actions/debian
+    - run: docker exec debian make test-long PART="$PART"
+      env:
+        PART: ${{ matrix.part }}

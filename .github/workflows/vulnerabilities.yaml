@@ -1,0 +1,19 @@
+name: Vulnerabilities
+on:
+  schedule:
+  - cron: 43 4 * * *
+  pull_request:
+    paths: ["**/go.mod"]
+  workflow_call:
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  scan:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+    - uses: actions/checkout@v5
+      with: {persist-credentials: false}
+    - uses: ./.github/actions/setup
+    - run: make vulncheck
