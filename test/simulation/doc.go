@@ -74,7 +74,7 @@
 //   - Ports that are allocated after a LoadBalancer became Programmed are not checked.
 //   - The traffic of two proxies with the same name is not checked.
 //
-// The known safety gaps are listed in docs/known-limitations.md under "Rare combinations of faults".
+// The known safety gaps are listed in docs/concepts/reliability.md under "Rare combinations of faults".
 // The simulation avoids or tolerates them in World.portReleasedUnseen, World.resolveClaimConflict,
 // World.exemptInterruptedRecovery, backup.undetectableBy, host.missingFromCheckpoint,
 // host.servesDeletedGroup, manager.cannotDetectRestore, change.mixed, change.exempt and plane.exempt.

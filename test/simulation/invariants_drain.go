@@ -51,7 +51,7 @@ func (w *World) checkDrained(before, g *v1alpha1.TargetGroup) {
 
 // servesDeletedGroup reports whether h has restarted without reaching the hub, and serves an earlier
 // TargetGroup of the same name as g from its checkpoint. The manager may not wait for such a proxy.
-// See "A TargetGroup is deleted and recreated" in docs/known-limitations.md.
+// See "A TargetGroup is deleted and recreated" in docs/concepts/reliability.md.
 func (h *host) servesDeletedGroup(g *v1alpha1.TargetGroup) bool {
 	if !h.up || h.proxy.Applied().FromHub {
 		return false

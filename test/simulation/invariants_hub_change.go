@@ -133,7 +133,7 @@ func (w *World) exemptNamespace(namespace string) {
 
 // exemptInterruptedRecovery excludes connections from the invariant checks if their Address is
 // missing because the hub was restored while h was recovering from a replacement. See "A replaced
-// hub is itself restored" in docs/known-limitations.md.
+// hub is itself restored" in docs/concepts/reliability.md.
 func (w *World) exemptInterruptedRecovery(h *host) {
 	if w.change == nil || !w.change.interrupted[h] || h.syncedHub == w.incarnation {
 		return
