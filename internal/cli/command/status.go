@@ -71,7 +71,8 @@ func exitStatus(served bool, err error) error {
 
 func newStatusCommand() *cobra.Command {
 	o := hubFlags{}
-	watch := time.Duration(0)
+	var watch bool
+	var interval time.Duration
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show problems and a summary of the hub",
@@ -88,23 +89,27 @@ proxy and the hub are synchronized.
   fairlead status -o json | jq '.problems[] | select(.state == "broken")'
 
   # Refresh every two seconds
-  fairlead status --watch 2s`,
+  fairlead status --watch`,
 		Args:              cobra.NoArgs,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if interval <= 0 {
+				return ExitError{2, fmt.Errorf("--watch-interval %s: must be positive", interval)}
+			}
 			hub, err := o.hub()
 			if err != nil {
 				return ExitError{2, err}
 			}
-			if watch <= 0 {
+			if !watch {
 				return exitStatus(o.status(cmd.Context(), hub, cmd.OutOrStdout()))
 			}
 			o.continuous = true
-			return o.watchStatus(cmd.Context(), hub, cmd.OutOrStdout(), watch)
+			return o.watchStatus(cmd.Context(), hub, cmd.OutOrStdout(), interval)
 		},
 	}
 	o.add(c, "json", "yaml", "wide")
-	c.Flags().DurationVar(&watch, "watch", 0, "refresh at this interval until interrupted; 0 prints the status once")
+	c.Flags().BoolVarP(&watch, "watch", "w", false, "refresh until interrupted")
+	c.Flags().DurationVar(&interval, "watch-interval", 2*time.Second, "time between the refreshes of --watch")
 	return withUsageExitCode(c)
 }
 
