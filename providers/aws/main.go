@@ -4,6 +4,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -35,8 +36,8 @@ func run(ctx context.Context) error {
 	o.LeaseDuration, o.RenewDeadline = new(30*time.Second), new(25*time.Second) // A missed renewal ends the process.
 	flag.BoolVar(&o.LeaderElection, "leader-elect", true, "use leader election")
 	flag.StringVar(&o.LeaderElectionNamespace, "leader-election-namespace", "", "`namespace` of the leader election Lease; defaults to the namespace of the Pod")
-	flag.StringVar(&o.Metrics.BindAddress, "metrics-address", "0", "`address` to serve metrics on, or 0 to disable metrics")
-	flag.StringVar(&o.HealthProbeBindAddress, "health-address", "0", "`address` to serve /healthz on, or 0 to disable it")
+	flag.StringVar(&o.Metrics.BindAddress, "metrics-address", "", "listen `address` for /metrics (default: disabled)")
+	flag.StringVar(&o.HealthProbeBindAddress, "health-address", "", "listen `address` for /healthz (default: disabled)")
 	flag.StringVar(&c.IdentityNamespace, "identity-namespace", "capa-system", "`namespace` of the Secrets that AWSClusterStaticIdentities refer to")
 	flag.DurationVar(&c.Settle, "settle", elb.DefaultSettle, "minimum time between deregistering a target and reporting it as removed")
 	flag.DurationVar(&c.Resync, "resync", provider.DefaultResync, "minimum interval between checks for drift, and between retries of rejected AWS calls")
@@ -59,6 +60,7 @@ func run(ctx context.Context) error {
 	if err := errors.Join(provider.AddToScheme(o.Scheme), api.AddToScheme(o.Scheme)); err != nil {
 		return err
 	}
+	o.Metrics.BindAddress = cmp.Or(o.Metrics.BindAddress, "0") // controller-runtime would default to :8080.
 	mgr, err := ctrl.NewManager(cfg, o)
 	if err != nil {
 		return fmt.Errorf("creating the controller manager: %w", err)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -45,8 +46,8 @@ func controllerCommand(tlsDir *string) *cobra.Command {
 	flags.AddGoFlagSet(flag.CommandLine) // controller-runtime registers --kubeconfig there.
 	flags.BoolVar(&o.LeaderElection, "leader-elect", true, "use leader election")
 	flags.StringVar(&o.LeaderElectionNamespace, "leader-election-namespace", "", "namespace of the leader election Lease; defaults to the Pod's")
-	flags.StringVar(&o.Metrics.BindAddress, "metrics-address", "0", "address to serve metrics on, or 0 to disable metrics")
-	flags.StringVar(&o.HealthProbeBindAddress, "health-address", "0", "address to serve /healthz on, or 0 to disable it")
+	flags.StringVar(&o.Metrics.BindAddress, "metrics-address", "", "listen address for /metrics (default: disabled)")
+	flags.StringVar(&o.HealthProbeBindAddress, "health-address", "", "listen address for /healthz (default: disabled)")
 	flags.DurationVar(&resync, "resync", provider.DefaultResync, "interval between checks for drift, and between retries of rejected changes")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -69,6 +70,7 @@ func runController(ctx context.Context, o ctrl.Options, options provider.Options
 		return err
 	}
 
+	o.Metrics.BindAddress = cmp.Or(o.Metrics.BindAddress, "0") // controller-runtime would default to :8080.
 	mgr, err := ctrl.NewManager(cfg, o)
 	if err != nil {
 		return fmt.Errorf("creating the controller manager: %w", err)
@@ -86,7 +88,7 @@ func hostCommand(tlsDir *string) *cobra.Command {
 
 	cmd := &cobra.Command{Use: "host", Short: "Let the controller configure the local HAProxy", Args: cobra.NoArgs}
 	flags := cmd.Flags()
-	flags.StringVar(&listen, "listen", ":5557", "address to serve the controller on")
+	flags.StringVar(&listen, "listen", ":5557", "listen address for the controller's requests")
 	flags.StringSliceVar(&addresses, "addresses", nil, "CIDRs that load balancers may listen on")
 	flags.StringVar(&fallback, "fallback-addresses", "", "CIDR for load balancers that have no address; it must not overlap an AddressPool")
 	flags.StringSliceVar(&allowedTargets, "allow-targets", nil, "CIDRs that can be targets although they are on this host or link-local")
