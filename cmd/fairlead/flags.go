@@ -22,6 +22,13 @@ func runWithLogger(log *app.LogOptions, run func(context.Context, *slog.Logger) 
 	}
 }
 
+// hideTestFlags removes flags that only the tests and the demo need from the help and the reference.
+func hideTestFlags(c *cobra.Command, names ...string) {
+	for _, name := range names {
+		c.Flags().Lookup(name).Hidden = true
+	}
+}
+
 // addLeaderElectionFlags adds the leader election timing flags. The caller adds --leader-elect.
 func addLeaderElectionFlags(c *cobra.Command, e *app.LeaderElection) {
 	f := c.Flags()

@@ -40,6 +40,7 @@ manager, but new ones stay pending.`,
 	f.BoolVar(&o.LeaderElection.Enabled, "leader-elect", o.LeaderElection.Enabled, "enable leader election")
 	addLeaderElectionFlags(c, &o.LeaderElection)
 	f.StringSliceVar(&o.Controllers, "controllers", manager.ControllerNames(), "controllers to run: "+strings.Join(manager.ControllerNames(), ", "))
+	hideTestFlags(c, "controllers")
 	f.StringVar(&o.TunnelAliasRange, "tunnel-alias-range", tunnel.DefaultAliasRange,
 		"unused IPv4 CIDR that stands for tunneled Pods on the proxy hosts; it needs one /16 for each tunnel, and one more")
 	f.StringVar(&o.AutoJoinServer, "auto-join-server", "", "URL at which agents reach the hub; if set, Cluster API Clusters with the label fairlead.dev/join=true become tenants, which needs more permissions (Helm value autoJoin.server, or config/rbac/auto-join)")

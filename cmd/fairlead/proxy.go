@@ -73,6 +73,7 @@ with both.`,
 	f.StringVar(&o.DaemonSet, "daemonset", "", "name of this Pod's DaemonSet in the hub's namespace fairlead-hosts; the proxy decommissions itself when its Node is deleted or no longer selected")
 	addMetricsFlags(c, &o.Metrics)
 	f.DurationVar(&o.ShutdownTimeout, "shutdown-timeout", 10*time.Second, "how long to drain connections after SIGTERM")
+	hideTestFlags(c, "bind-as", "connect-attempts")
 	c.AddCommand(newDecommissionCommand(log), newProxyJoinCommand(), newProxyCleanupCommand(log))
 	return c
 }

@@ -51,6 +51,9 @@ func writeCommand(w *strings.Builder, c *cobra.Command, owners map[string]string
 
 	rows, shared := "", map[string][]string{}
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		if f.Hidden {
+			return
+		}
 		row := flagRow(f)
 		if owner, ok := owners[row]; ok {
 			shared[owner] = append(shared[owner], "`--"+f.Name+"`")

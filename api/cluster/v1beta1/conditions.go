@@ -112,7 +112,7 @@ const (
 	// CAP_NET_BIND_SERVICE.
 	ReasonPortNotPermitted = "PortNotPermitted"
 	// ReasonAddressNotLocal: the address is not assigned to the proxy host; add it to a network
-	// interface, or map it to a local address with the proxy's --bind-as flag. If the address pool
+	// interface. Behind NAT, use private addresses and the AddressPool's spec.nat. If the address pool
 	// uses spec.proxyHosts, pass the host's IP to the proxy with --address.
 	ReasonAddressNotLocal = "AddressNotLocal"
 	// ReasonDataplaneUnavailable: the HTTP data plane, such as Envoy or nginx, is not running on a proxy

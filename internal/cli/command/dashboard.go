@@ -50,6 +50,6 @@ login, so it listens only on a loopback address. Other users of this machine can
 	o.addConnection(c)
 	o.continuous = true
 	o.setDefaultTimeout(c, 30*time.Second) // The page shows the error, and tries again.
-	c.Flags().StringVar(&address, "listen", "127.0.0.1:8780", "loopback address and port to serve on")
+	c.Flags().StringVar(&address, "listen", "127.0.0.1:8780", "listen address for the browser, which must be a loopback address")
 	return c
 }

@@ -231,7 +231,7 @@ func (o *Options) bindProblem(id lb.FrontendID, err error) lb.Problem {
 			fmt.Sprintf("another process on the proxy host is listening on %s; stop it, or use another port", addr))
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return problem(id, "status.addresses", reasonAddressNotLocal,
-			fmt.Sprintf("address %s is not configured on the proxy host; add it there, or start the proxy with --bind-as", bind))
+			fmt.Sprintf("address %s is not configured on the proxy host; add it to a network interface", bind))
 	case isResourceExhausted(err):
 		return problem(id, "spec.ports.port", reasonPending,
 			fmt.Sprintf("the proxy ran out of file descriptors or memory for this tenant while opening %s and will retry; raise its open file limit", addr))

@@ -114,7 +114,7 @@ func TestBindErrorsHaveReasons(t *testing.T) {
 		{syscall.EACCES, "PortNotPermitted", "the proxy is not permitted to bind 192.0.2.7:80; use a port above 1023, or grant the proxy CAP_NET_BIND_SERVICE"},
 		{syscall.EPERM, "PortNotPermitted", "the proxy is not permitted to bind 192.0.2.7:80; use a port above 1023, or grant the proxy CAP_NET_BIND_SERVICE"},
 		{syscall.EADDRINUSE, "PortInUse", "another process on the proxy host is listening on 192.0.2.7:80; stop it, or use another port"},
-		{syscall.EADDRNOTAVAIL, "AddressNotLocal", "address 192.0.2.7 is not configured on the proxy host; add it there, or start the proxy with --bind-as"},
+		{syscall.EADDRNOTAVAIL, "AddressNotLocal", "address 192.0.2.7 is not configured on the proxy host; add it to a network interface"},
 		{syscall.EMFILE, "Pending", "the proxy ran out of file descriptors or memory for this tenant while opening 192.0.2.7:80 and will retry; raise its open file limit"},
 	} {
 		err := &net.OpError{Op: "listen", Err: os.NewSyscallError("bind", test.errno)}

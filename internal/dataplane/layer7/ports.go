@@ -100,7 +100,7 @@ func BindProblem(id lb.FrontendID, local netip.Addr, err error) lb.Problem {
 			fmt.Sprintf("another process on the proxy host is listening on %s; stop it, or use another port", public))
 	case errors.Is(err, unix.EADDRNOTAVAIL):
 		return l.Problem("AddressNotLocal",
-			fmt.Sprintf("address %s is not configured on the proxy host; add it there, or start the proxy with --bind-as", local))
+			fmt.Sprintf("address %s is not configured on the proxy host; add it to a network interface", local))
 	}
 	return l.Problem("DataplaneUnavailable", fmt.Sprintf("the proxy failed to listen on %s and will retry: %v", public, err))
 }
