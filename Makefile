@@ -93,6 +93,13 @@ generate: ## Generate deep copy functions, CRDs, and the API and command referen
 	go run ./hack/crdgen
 	$(BIG) go test -count=1 -vet=off ./cmd/fairlead -run TestCLIReference -update
 
+.PHONY: site site-serve
+site: ## Build the documentation site in bin/site, and check its links (needs Python and npm)
+	@hack/site/build.sh
+
+site-serve: site ## Build the site and serve it on 127.0.0.1:8000; accepts PORT
+	python3 -m http.server --bind 127.0.0.1 --directory bin/site $(or $(PORT),8000)
+
 .PHONY: golden
 golden: ## Write the expected output of the cases in test/golden; review the difference
 	go test -count=1 -vet=off ./internal/agent/ingressnginx ./internal/agent/source/gateway ./internal/agent/source/ingress -run Golden -update
