@@ -58,6 +58,7 @@ long() {
   part capi "cluster-images kube capi clusterctl conntrack haproxy openssl" test/capi
   except=Kine part demo "build kube nft envoy" test/demo
   only=Kine part kine "build kine" test/demo
+  part screenshot "build kube chromium" test/dashboard
   part install "build kube nft" test/install
   part differential "build kube metallb contour envoy nft conntrack" test/differential
   part bootstrap "cluster-images bootstrap named conntrack" test/bootstrap

@@ -3,13 +3,8 @@
 package dashboard
 
 import (
-	"bufio"
-	"context"
-	"fmt"
 	"net/netip"
-	"os"
 	"os/exec"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -67,7 +62,7 @@ func TestDashboard(t *testing.T) {
 	b.Run(`document.querySelector("#list td a").click()`)
 	b.Await(`text("h1") == "Ingress default/shop" && count("path.ok, path.warning") == 8`)
 	b.Await(hasLine("Rate", "primary") + " && " + hasLine("Latency", "primary"))
-	b.Screenshot("route") // The source of docs/images/dashboard.png.
+	b.Screenshot("route")
 
 	t.Log("Typing filters the list, and a refresh keeps the input.")
 	b.Open(url + "loadbalancers")
@@ -129,28 +124,4 @@ func TestDashboard(t *testing.T) {
 	b.Screenshot("outage")
 	kubetest.Must(t, stop())
 	b.Await(`text("#offline") && text("#tenants").includes("prod-eu")`)
-}
-
-// hasLine returns the condition that a chart shows a line that has several points and rises above zero.
-func hasLine(chart, class string) string {
-	box := fmt.Sprintf(`document.querySelector("[data-chart=%s] .area.%s")?.getBoundingClientRect()`, chart, class)
-	return box + "?.width > 0 && " + box + "?.height > 0"
-}
-
-// startDashboard runs the command and returns the URL that it prints. stop interrupts it.
-func startDashboard(t *testing.T, f *fleet.Fleet) (url string, stop func() error) {
-	plugin := kubetest.Build(t, "cmd/kubectl-fairlead")
-	c := exec.CommandContext(context.WithoutCancel(t.Context()), plugin, "dashboard", "--listen=127.0.0.1:0", "--kubeconfig="+f.Hub.Kubeconfig())
-	c.Stderr = t.Output()
-	out, err := c.StdoutPipe()
-	kubetest.Must(t, err)
-	kubetest.Must(t, c.Start())
-	stop = func() error {
-		c.Process.Signal(os.Interrupt)
-		return c.Wait()
-	}
-	t.Cleanup(func() { stop() })
-	line, err := bufio.NewReader(out).ReadString('\n')
-	kubetest.Must(t, err)
-	return regexp.MustCompile(`http://\S+`).FindString(line), stop
 }
