@@ -127,8 +127,8 @@ type PowerDNS struct {
 	URL string `json:"url"`
 	// apiKeySecretRef selects the API key.
 	APIKeySecretRef SecretKeyReference `json:"apiKeySecretRef"`
-	// caBundle holds the PEM certificates that verify an https URL. Defaults to the system's, but
-	// Fairlead's image has none.
+	// caBundle holds the PEM certificates that verify an https URL. Defaults to the system's, which
+	// are Mozilla's root CAs in Fairlead's image.
 	// +optional
 	// +kubebuilder:validation:MaxLength=65536
 	CABundle string `json:"caBundle,omitempty"`
