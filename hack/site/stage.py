@@ -172,7 +172,9 @@ class Site:
         return f"# {source}\n\n<ul>{items}</ul>\n"
 
     def file_page(self, source):
-        download = f'<p><a href="{self.copy(source, source)}" download>Download this file</a></p>'
+        download = ""
+        if source.suffix != ".go":  # "go test ./..." would compile a copy under bin.
+            download = f'<p><a href="{self.copy(source, source)}" download>Download this file</a></p>'
         return f"# {source}\n\n{download}\n\n{code_block(source.read_text(), source.suffix[1:])}"
 
     def markdown_page(self, source):
