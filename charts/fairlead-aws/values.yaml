@@ -7,7 +7,8 @@ imagePullSecrets: []
 
 # Annotations of the provider's ServiceAccount, such as eks.amazonaws.com/role-arn. Without an IAM
 # role, put an access key in the Secret fairlead-aws-system/fairlead-aws.
-serviceAccountAnnotations: {}
+serviceAccount:
+  annotations: {}
 
 provider:
   replicas: 2

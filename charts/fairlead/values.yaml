@@ -46,7 +46,7 @@ envoy:
   # Defaults to the image in config/proxy-envoy/envoy.yaml.
   image: ""
   # How long a replaced Envoy keeps its WebSockets and other long connections. "helm --wait" includes this time.
-  drainSeconds: 120
+  shutdownTimeoutSeconds: 120
   # Merged with the resources in envoy.yaml. limits.memory (2Gi) also determines when Envoy sheds load,
   # and how many connections it accepts: about 16,000 per GiB.
   resources: {}

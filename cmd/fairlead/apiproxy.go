@@ -21,7 +21,7 @@ knows no healthy API server, it uses --fallback. It needs no hub.`,
 	}
 	f := c.Flags()
 	f.StringVar(&o.Fallback, "fallback", "", "host:port of the API load balancer (required)")
-	f.StringVar(&o.Listen, "listen", "127.0.0.1:7445", "listen address for the kubelet")
+	f.StringVar(&o.Listen, "listen-address", "127.0.0.1:7445", "listen address for the kubelet")
 	f.StringVar(&o.Service, "service", "kube-system/internal-lb", "NAMESPACE/NAME of the Service that selects the API servers")
 	f.StringVar(&o.Kubeconfig, "kubeconfig", "/etc/kubernetes/kubelet.conf", "kubeconfig that can list and watch the Service's EndpointSlices")
 	f.StringVar(&o.StateDir, "state-dir", "/var/lib/fairlead-api-proxy", "directory in which to save the API servers' addresses")

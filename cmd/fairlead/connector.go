@@ -35,7 +35,7 @@ the agent or the hub is down. On SIGTERM, it moves new connections to the other 
 	f.StringVar(&o.Kubeconfig, "kubeconfig", "",
 		"path to the tenant cluster's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
 	f.StringVar(&o.PodName, "pod-name", "", "name of this Pod, fairlead-connector-0 or fairlead-connector-1; required")
-	f.DurationVar(&o.DrainTimeout, "drain-timeout", time.Minute, "how long open connections can continue after SIGTERM")
+	f.DurationVar(&o.DrainTimeout, "shutdown-timeout", time.Minute, "how long open connections can continue after SIGTERM")
 	f.IntVar(&o.MaxConnections, "max-connections", 0, "limit of open TCP connections (default: suits 512 MiB of memory)")
 	f.IntVar(&o.MaxUDPFlows, "max-udp-flows", 0, "limit of UDP flows (default: suits 512 MiB of memory)")
 	f.Int64Var(&memoryLimit, "memory-limit", 0, "the container's memory limit in bytes, for the garbage collector (default: none)")

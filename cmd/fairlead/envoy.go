@@ -34,7 +34,7 @@ func newEnvoyRunCommand(s *app.EnvoySupervisor, log *app.LogOptions) *cobra.Comm
 	}
 	c.Flags().StringVar(&s.HealthAddress, "health-address", "", "listen address for liveness probes (default: disabled)")
 	c.Flags().Int64Var(&s.MemoryLimit, "memory-limit", 0, "bytes of memory that Envoy can use; 0 means 2 GiB")
-	c.Flags().DurationVar(&s.DrainTime, "drain-time", 2*time.Minute, "how long to keep open connections after SIGTERM")
+	c.Flags().DurationVar(&s.DrainTime, "shutdown-timeout", 2*time.Minute, "how long to keep open connections after SIGTERM")
 	return c
 }
 

@@ -24,7 +24,7 @@ spec:
         app.kubernetes.io/component: connector
     spec:
       serviceAccountName: fairlead-connector
-      # The process exits after --drain-timeout at the latest. The rest leaves room to raise that flag.
+      # The process exits after --shutdown-timeout at the latest. The rest leaves room to raise that flag.
       terminationGracePeriodSeconds: 600
       tolerations:
       - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}

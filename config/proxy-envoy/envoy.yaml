@@ -25,15 +25,15 @@ spec:
         app.kubernetes.io/component: envoy
     spec:
       nodeSelector:
-        fairlead.dev/pool: edge
+        fairlead.dev/proxy-pool: edge
       tolerations:
-      - {key: fairlead.dev/pool, operator: Exists}
+      - {key: fairlead.dev/proxy-pool, operator: Exists}
       - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
       hostNetwork: true
       # Envoy resolves only the name of an OpenTelemetry collector, which can be a Service.
       dnsPolicy: ClusterFirstWithHostNet
       priorityClassName: system-node-critical
-      # This must exceed --drain-time by 10 seconds.
+      # This must exceed --shutdown-timeout by 10 seconds.
       terminationGracePeriodSeconds: 130
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -45,7 +45,7 @@ spec:
         image: envoyproxy/envoy:distroless-v1.40.0
         imagePullPolicy: IfNotPresent
         # The supervisor drains Envoy on SIGTERM, and exits if Envoy hangs. Envoy sheds load near the memory limit.
-        command: [/supervisor/fairlead, envoy, run, --memory-limit=$(MEMORY_LIMIT), "--health-address=127.0.0.1:9444", --drain-time=120s]
+        command: [/supervisor/fairlead, envoy, run, --memory-limit=$(MEMORY_LIMIT), "--health-address=127.0.0.1:9444", --shutdown-timeout=120s]
         # Only components that see no requests log warnings and errors. The others would quote queries.
         args: [--, envoy, --config-path, /etc/envoy/envoy.json, --disable-hot-restart, --ignore-unknown-dynamic-fields,
           --log-level, critical, --component-log-level, "main:warn,config:warn,upstream:warn,runtime:warn,conn_handler:warn"]

@@ -6,7 +6,7 @@ metadata:
   labels:
     pod-security.kubernetes.io/enforce: privileged
 ---
-# Runs a proxy on each node labeled fairlead.dev/pool=edge. With the nftables data plane, the kernel
+# Runs a proxy on each node labeled fairlead.dev/proxy-pool=edge. With the nftables data plane, the kernel
 # keeps forwarding while a Pod is replaced. The builtin data plane would drop connections.
 apiVersion: apps/v1
 kind: DaemonSet
@@ -34,9 +34,9 @@ spec:
         app.kubernetes.io/component: proxy
     spec:
       nodeSelector:
-        fairlead.dev/pool: edge
+        fairlead.dev/proxy-pool: edge
       tolerations:
-      - {key: fairlead.dev/pool, operator: Exists}
+      - {key: fairlead.dev/proxy-pool, operator: Exists}
       - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
       hostNetwork: true
       # Resolve the DNS names of targets with the node's name servers.

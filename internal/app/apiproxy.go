@@ -27,7 +27,7 @@ type APIProxyOptions struct {
 func RunAPIProxy(ctx context.Context, flags APIProxyOptions, logger *slog.Logger) error {
 	listen, err := netip.ParseAddrPort(flags.Listen)
 	if err != nil || listen.Port() == 0 || listen.Addr().IsUnspecified() {
-		return fmt.Errorf("--listen is %q: use an address of this host and a port, such as 127.0.0.1:7445", flags.Listen)
+		return fmt.Errorf("--listen-address is %q: use an address of this host and a port, such as 127.0.0.1:7445", flags.Listen)
 	}
 	namespace, service, _ := strings.Cut(flags.Service, "/")
 	if namespace == "" || service == "" {

@@ -35,18 +35,18 @@ func run(ctx context.Context) error {
 	o := ctrl.Options{Scheme: runtime.NewScheme(), LeaderElectionID: "fairlead-aws", LeaderElectionReleaseOnCancel: true}
 	o.LeaseDuration, o.RenewDeadline = new(30*time.Second), new(25*time.Second) // A missed renewal ends the process.
 	flag.BoolVar(&o.LeaderElection, "leader-elect", true, "use leader election")
-	flag.StringVar(&o.LeaderElectionNamespace, "leader-election-namespace", "", "`namespace` of the leader election Lease; defaults to the namespace of the Pod")
+	flag.StringVar(&o.LeaderElectionNamespace, "leader-elect-resource-namespace", "", "`namespace` of the leader election Lease; defaults to the namespace of the Pod")
 	flag.StringVar(&o.Metrics.BindAddress, "metrics-address", "", "listen `address` for /metrics (default: disabled)")
 	flag.StringVar(&o.HealthProbeBindAddress, "health-address", "", "listen `address` for /healthz (default: disabled)")
 	flag.StringVar(&c.IdentityNamespace, "identity-namespace", "capa-system", "`namespace` of the Secrets that AWSClusterStaticIdentities refer to")
-	flag.DurationVar(&c.Settle, "settle", elb.DefaultSettle, "minimum time between deregistering a target and reporting it as removed")
-	flag.DurationVar(&c.Resync, "resync", provider.DefaultResync, "minimum interval between checks for drift, and between retries of rejected AWS calls")
+	flag.DurationVar(&c.Settle, "settle-period", elb.DefaultSettle, "minimum time between deregistering a target and reporting it as removed")
+	flag.DurationVar(&c.Resync, "resync-period", provider.DefaultResync, "minimum interval between checks for drift, and between retries of rejected AWS calls")
 	flag.Parse() // controller-runtime registers --kubeconfig.
 	if flag.NArg() > 0 {
 		return fmt.Errorf("unexpected argument %q; see --help", flag.Arg(0))
 	}
 	if c.Settle < 0 || c.Resync < time.Second {
-		return errors.New("--settle must not be negative, and --resync must be at least 1s")
+		return errors.New("--settle-period must not be negative, and --resync-period must be at least 1s")
 	}
 	log := slog.New(slog.NewJSONHandler(os.Stderr, nil))
 	ctrl.SetLogger(logr.FromSlogHandler(log.Handler()))

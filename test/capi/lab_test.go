@@ -171,14 +171,14 @@ func (l *lab) startHAProxy() {
 	program := kubetest.Build(l.t, "providers/haproxy/cmd/fairlead-haproxy")
 	dir, socket := filepath.Join(l.dir, "fairlead.d"), filepath.Join(l.dir, "master")
 	l.startOn(host, "HAProxy", "haproxy", "-W", "-S", socket, "-f", config, "-f", dir)
-	l.startOn(host, "fairlead-haproxy host", program, "host", "--tls-dir", filepath.Join(l.dir, "host"),
+	l.startOn(host, "fairlead-haproxy host", program, "host", "--cert-dir", filepath.Join(l.dir, "host"),
 		"--config", config, "--dir", dir, "--master-socket", socket, "--addresses", haproxyRange)
 
 	l.sh("kubectl apply --server-side -k providers/haproxy/config")
 	l.sh("kubectl wait --for=condition=Established -f providers/haproxy/config/infrastructure.cluster.x-k8s.io_haproxyloadbalancertemplates.yaml")
 	l.apply(l.placeholders.Replace(l.read("providers/haproxy/examples/class.yaml")))
 	kubetest.StartProcess(l.t, testkit.Command{Name: "fairlead-haproxy controller", Path: program, Args: []string{
-		"controller", "--leader-elect=false", "--tls-dir", filepath.Join(l.dir, "controller"),
+		"controller", "--leader-elect=false", "--cert-dir", filepath.Join(l.dir, "controller"),
 		"--kubeconfig", l.KubeconfigFor(l.t, "fairlead-haproxy-system", "fairlead-haproxy"),
 	}})
 }

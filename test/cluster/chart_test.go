@@ -89,12 +89,12 @@ func TestQuickStart(t *testing.T) {
 func TestProxyRemoval(t *testing.T) {
 	hub, tenant := setup(t)
 	route := tenant.expose("removal", "")
-	hub.kubectl("label node --all fairlead.dev/pool-")
+	hub.kubectl("label node --all fairlead.dev/proxy-pool-")
 	hub.kubectl("-n fairlead-hosts wait pod -l app.kubernetes.io/component=proxy --for=delete --timeout=1m")
 	if err := errors.Join(hub.checkHostIsClean(), contains("the Proxy", hub.kubectl("get proxies"), "Decommissioned")); err != nil {
 		t.Error(err)
 	}
-	hub.kubectl("label node --all fairlead.dev/pool=edge")
+	hub.kubectl("label node --all fairlead.dev/proxy-pool=edge")
 	tenant.waitForResponses(route)
 	hub.eventually("the proxy is no longer drained", func() error {
 		return contains("spec.draining", "["+hub.kubectl("get proxies -o jsonpath='{.items[?(@.spec.draining==true)].metadata.name}'")+"]", "[]")

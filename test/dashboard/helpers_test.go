@@ -24,7 +24,7 @@ func hasLine(chart, class string) string {
 // startDashboard runs the command and returns the URL that it prints. stop interrupts it.
 func startDashboard(t *testing.T, f *fleet.Fleet) (url string, stop func() error) {
 	plugin := kubetest.Build(t, "cmd/kubectl-fairlead")
-	c := exec.CommandContext(context.WithoutCancel(t.Context()), plugin, "dashboard", "--listen=127.0.0.1:0", "--kubeconfig="+f.Hub.Kubeconfig())
+	c := exec.CommandContext(context.WithoutCancel(t.Context()), plugin, "dashboard", "--listen-address=127.0.0.1:0", "--kubeconfig="+f.Hub.Kubeconfig())
 	c.Stderr = t.Output()
 	out, err := c.StdoutPipe()
 	kubetest.Must(t, err)

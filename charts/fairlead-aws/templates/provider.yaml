@@ -11,7 +11,7 @@ kind: ServiceAccount
 metadata:
   name: fairlead-aws
   namespace: fairlead-aws-system
-  annotations: {{ toJson .Values.serviceAccountAnnotations }}
+  annotations: {{ toJson .Values.serviceAccount.annotations }}
 {{- $image := required "set the value image to the AWS provider's image; see docs/guides/aws.md" .Values.image }}
-{{- $annotations := dict "fairlead.dev/account-checksum" (toJson .Values.serviceAccountAnnotations | sha256sum) }}
+{{- $annotations := dict "fairlead.dev/account-checksum" (toJson .Values.serviceAccount.annotations | sha256sum) }}
 {{ include "fairlead.workload" (dict "root" . "file" "config/deployment.yaml" "values" .Values.provider "image" $image "annotations" $annotations) }}

@@ -53,8 +53,8 @@ rules:
 {{- $daemonSet := include "fairlead.workload" $options | fromYaml }}
 {{- $pod := $daemonSet.spec.template.spec }}
 {{- $container := first $pod.containers }}
-{{- with .Values.envoy.drainSeconds }}
-{{- $_ = set $container "command" (append (initial $container.command) (printf "--drain-time=%ds" (int .))) }}
+{{- with .Values.envoy.shutdownTimeoutSeconds }}
+{{- $_ = set $container "command" (append (initial $container.command) (printf "--shutdown-timeout=%ds" (int .))) }}
 {{- $_ = set $pod "terminationGracePeriodSeconds" (add . 10) }}
 {{- end }}
 ---

@@ -25,13 +25,13 @@ login, so it listens only on a loopback address. Other users of this machine can
   kubectl fairlead dashboard --context hub
 
   # Use any free port
-  kubectl fairlead dashboard --listen 127.0.0.1:0`,
+  kubectl fairlead dashboard --listen-address 127.0.0.1:0`,
 		Args:              cobra.NoArgs,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			l, err := dashboard.Listen(address)
 			if err != nil {
-				return fmt.Errorf("--listen %s: %w", address, err)
+				return fmt.Errorf("--listen-address %s: %w", address, err)
 			}
 			defer l.Close()
 			hub, err := o.hub()
@@ -50,6 +50,6 @@ login, so it listens only on a loopback address. Other users of this machine can
 	o.addConnection(c)
 	o.continuous = true
 	o.setDefaultTimeout(c, 30*time.Second) // The page shows the error, and tries again.
-	c.Flags().StringVar(&address, "listen", "127.0.0.1:8780", "listen address for the browser, which must be a loopback address")
+	c.Flags().StringVar(&address, "listen-address", "127.0.0.1:8780", "listen address for the browser, which must be a loopback address")
 	return c
 }

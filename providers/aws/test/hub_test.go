@@ -68,7 +68,7 @@ func (c *cloud) startProvider(t testing.TB, hub *kubetest.Cluster, args ...strin
 	pod := d.Spec.Template.Spec
 	return kubetest.StartProcess(t, testkit.Command{
 		Path: binary, Env: []string{"AWS_ENDPOINT_URL=" + c.url, "AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret"},
-		Args: append(pod.Containers[0].Args, "--kubeconfig", hub.KubeconfigFor(t, d.Namespace, pod.ServiceAccountName), "--leader-election-namespace", d.Namespace),
+		Args: append(pod.Containers[0].Args, "--kubeconfig", hub.KubeconfigFor(t, d.Namespace, pod.ServiceAccountName), "--leader-elect-resource-namespace", d.Namespace),
 	})
 }
 
@@ -79,7 +79,7 @@ func (c *cloud) startClusterAPIHub(t *testing.T, installers ...kubetest.Installe
 	hub.GrantKubeconfigAccess(t)
 	hub.InstallClusterAPIKinds(t, "Cluster", "Machine")
 	apply(t, hub, readFile(t, "testdata/crds.yaml"))
-	c.startProvider(t, hub, "--settle=0s")
+	c.startProvider(t, hub, "--settle-period=0s")
 	startManager(t, hub)
 	return hub
 }

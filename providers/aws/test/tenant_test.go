@@ -27,7 +27,7 @@ func testTenantService(t *testing.T) {
 	c := startCloud(t)
 	hub := kubetest.StartHub(t, testkit.Options{Name: "hub"}, rbac.InstallTenant)
 	kubetest.StartNodes(t, hub.ControlPlane, "node-1")
-	c.startProvider(t, hub, "--settle=0s", "--resync=2s")
+	c.startProvider(t, hub, "--settle-period=0s", "--resync-period=2s")
 	startManager(t, hub)
 	apply(t, hub, strings.NewReplacer("10.0.0.0/24", hub.Subnet().String(), "loadBalancers: 5", "loadBalancers: 1").Replace(c.fill(readFile(t, "../examples/tenant-class.yaml"))))
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "prod-eu"}}

@@ -86,8 +86,8 @@ func startAppliance(t *testing.T, hub *kubetest.Cluster, binary string) *applian
 		Path: binary,
 		Args: []string{
 			"host",
-			"--listen", listen.String(),
-			"--tls-dir", a.serverTLS,
+			"--listen-address", listen.String(),
+			"--cert-dir", a.serverTLS,
 			"--config", a.config,
 			"--dir", a.dir,
 			"--master-socket", a.socket,

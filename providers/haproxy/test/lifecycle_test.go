@@ -47,9 +47,9 @@ func startLifecycle(t *testing.T, binary string) *lifecycle {
 	}})
 	kubetest.StartProcess(t, testkit.Command{Name: "controller", Path: binary, Args: []string{
 		"controller",
-		"--resync=1s",
-		"--tls-dir", l.clientTLS,
-		"--leader-election-namespace", systemNamespace,
+		"--resync-period=1s",
+		"--cert-dir", l.clientTLS,
+		"--leader-elect-resource-namespace", systemNamespace,
 		"--kubeconfig", hub.KubeconfigFor(t, systemNamespace, "fairlead-haproxy"),
 	}})
 

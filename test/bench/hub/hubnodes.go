@@ -146,7 +146,7 @@ func newHubNode(number int) *corev1.Node {
 	return &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{
 			Name:   fmt.Sprint("edge-", number),
-			Labels: map[string]string{"fairlead.dev/pool": "edge", corev1.LabelTopologyZone: fmt.Sprint("zone-", number%3)},
+			Labels: map[string]string{"fairlead.dev/proxy-pool": "edge", corev1.LabelTopologyZone: fmt.Sprint("zone-", number%3)},
 		},
 		Status: corev1.NodeStatus{
 			Addresses:  []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: fmt.Sprint("10.1.0.", 10+number)}},

@@ -23,7 +23,7 @@ END
 case $1 in
 install)
   objects | kubectl --context hub apply -f -
-  kubectl --context tenant label node --all fairlead.dev/pool=edge
+  kubectl --context tenant label node --all fairlead.dev/proxy-pool=edge
   kubectl kustomize config/proxy-remote | sed s/--pool=edge/--pool=failover/ | kubectl --context tenant apply -f -
   kubectl --context tenant -n fairlead-hosts rollout status daemonset/fairlead-proxy --timeout=2m
   ;;

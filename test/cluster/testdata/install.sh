@@ -1,8 +1,8 @@
 # Installs the charts and the Deployment "web" in the contexts "hub" and "tenant".
 set -euo pipefail
-kubectl --context hub label node --all fairlead.dev/pool=edge
+kubectl --context hub label node --all fairlead.dev/proxy-pool=edge
 helm --kube-context hub install fairlead charts/fairlead --set image=fairlead:latest --set "addresses={$RANGE}" \
-  --set agent.targetType=NodePort --set 'proxy.nodeSelector.fairlead\.dev/pool=edge'
+  --set agent.targetType=NodePort --set 'proxy.nodeSelector.fairlead\.dev/proxy-pool=edge'
 for c in hub tenant; do
   kubectl --context $c taint node -l node-role.kubernetes.io/control-plane node-role.kubernetes.io/control-plane-
   kubectl --context $c apply -f - <<END

@@ -29,14 +29,14 @@ func main() {
 	ctrl.SetLogger(logr.FromSlogHandler(slog.Default().Handler()))
 
 	root := &cobra.Command{Use: "fairlead-haproxy", Short: "Implement LoadBalancers on HAProxy hosts", SilenceUsage: true}
-	tlsDir := root.PersistentFlags().String("tls-dir", "/etc/fairlead-haproxy", "directory with ca.crt, tls.crt and tls.key")
-	root.AddCommand(controllerCommand(tlsDir), hostCommand(tlsDir))
+	certDir := root.PersistentFlags().String("cert-dir", "/etc/fairlead-haproxy", "directory with ca.crt, tls.crt and tls.key")
+	root.AddCommand(controllerCommand(certDir), hostCommand(certDir))
 	if err := root.ExecuteContext(ctrl.SetupSignalHandler()); err != nil {
 		os.Exit(1)
 	}
 }
 
-func controllerCommand(tlsDir *string) *cobra.Command {
+func controllerCommand(certDir *string) *cobra.Command {
 	o := ctrl.Options{Scheme: runtime.NewScheme(), LeaderElectionID: "fairlead-haproxy", LeaderElectionReleaseOnCancel: true}
 	o.LeaseDuration, o.RenewDeadline = new(30*time.Second), new(25*time.Second) // A missed renewal ends the process.
 	var resync time.Duration
@@ -45,16 +45,16 @@ func controllerCommand(tlsDir *string) *cobra.Command {
 	flags := cmd.Flags()
 	flags.AddGoFlagSet(flag.CommandLine) // controller-runtime registers --kubeconfig there.
 	flags.BoolVar(&o.LeaderElection, "leader-elect", true, "use leader election")
-	flags.StringVar(&o.LeaderElectionNamespace, "leader-election-namespace", "", "namespace of the leader election Lease; defaults to the Pod's")
+	flags.StringVar(&o.LeaderElectionNamespace, "leader-elect-resource-namespace", "", "namespace of the leader election Lease; defaults to the Pod's")
 	flags.StringVar(&o.Metrics.BindAddress, "metrics-address", "", "listen address for /metrics (default: disabled)")
 	flags.StringVar(&o.HealthProbeBindAddress, "health-address", "", "listen address for /healthz (default: disabled)")
-	flags.DurationVar(&resync, "resync", provider.DefaultResync, "interval between checks for drift, and between retries of rejected changes")
+	flags.DurationVar(&resync, "resync-period", provider.DefaultResync, "interval between checks for drift, and between retries of rejected changes")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if resync < time.Second {
-			return errors.New("--resync must be at least 1s")
+			return errors.New("--resync-period must be at least 1s")
 		}
-		options := channel.Options(*tlsDir)
+		options := channel.Options(*certDir)
 		options.Resync = resync
 		return runController(cmd.Context(), o, options)
 	}
@@ -81,14 +81,14 @@ func runController(ctx context.Context, o ctrl.Options, options provider.Options
 	return mgr.Start(ctx)
 }
 
-func hostCommand(tlsDir *string) *cobra.Command {
+func hostCommand(certDir *string) *cobra.Command {
 	var o host.Options
 	var listen, fallback string
 	var addresses, allowedTargets []string
 
 	cmd := &cobra.Command{Use: "host", Short: "Let the controller configure the local HAProxy", Args: cobra.NoArgs}
 	flags := cmd.Flags()
-	flags.StringVar(&listen, "listen", ":5557", "listen address for the controller's requests")
+	flags.StringVar(&listen, "listen-address", ":5557", "listen address for the controller's requests")
 	flags.StringSliceVar(&addresses, "addresses", nil, "CIDRs that load balancers may listen on")
 	flags.StringVar(&fallback, "fallback-addresses", "", "CIDR for load balancers that have no address; it must not overlap an AddressPool")
 	flags.StringSliceVar(&allowedTargets, "allow-targets", nil, "CIDRs that can be targets although they are on this host or link-local")
@@ -123,7 +123,7 @@ func hostCommand(tlsDir *string) *cobra.Command {
 		}
 
 		slog.Info("starting", "address", listen, "dir", o.Dir)
-		return channel.Serve(cmd.Context(), listen, *tlsDir, host.New(o))
+		return channel.Serve(cmd.Context(), listen, *certDir, host.New(o))
 	}
 	return cmd
 }
