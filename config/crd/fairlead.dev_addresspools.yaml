@@ -746,16 +746,47 @@ spec:
                 type: integer
               reserved:
                 description: |-
-                  reserved lists addresses that were released by a namespace without a Tenant, such as
-                  fairlead-system. They count as free, but Tenants cannot get them until the reservation ends.
+                  reserved lists the addresses that deleted LoadBalancers get back if they are recreated, oldest
+                  first. Reservations do not reduce free.
                 items:
-                  description: ReservedAddress is an address that Tenants cannot get
-                    for a time.
+                  description: ReservedAddress is an address that is kept for the
+                    LoadBalancer that released it.
                   properties:
                     address:
                       description: address is the IP address.
                       maxLength: 45
                       type: string
+                    hubOnly:
+                      description: |-
+                        hubOnly is true if a namespace without a Tenant released the address. Tenants then cannot get it,
+                        even if the pool is exhausted.
+                      type: boolean
+                    name:
+                      description: name is the name of the LoadBalancer.
+                      maxLength: 63
+                      type: string
+                    namespace:
+                      description: namespace is the namespace of the LoadBalancer.
+                      maxLength: 63
+                      type: string
+                    port:
+                      description: port is the reserved port, such as TCP/80, if the
+                        pool allocates ports.
+                      maxLength: 10
+                      type: string
+                    serviceNamespace:
+                      description: serviceNamespace is the namespace of the LoadBalancer's
+                        Service or Gateway in the tenant cluster.
+                      maxLength: 63
+                      type: string
+                    since:
+                      description: since is when the reservation began.
+                      maxLength: 35
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\.[0-9]{1,9})?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                      type: string
+                      x-kubernetes-validations:
+                      - message: must be a time, such as 2026-01-02T03:04:05Z
+                        rule: timestamp(self).getFullYear() >= 0
                     until:
                       description: until is when the reservation ends.
                       maxLength: 35
@@ -766,6 +797,9 @@ spec:
                         rule: timestamp(self).getFullYear() >= 0
                   required:
                   - address
+                  - name
+                  - namespace
+                  - since
                   - until
                   type: object
                 maxItems: 1024

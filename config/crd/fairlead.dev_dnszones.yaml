@@ -165,8 +165,8 @@ spec:
                     type: object
                   caBundle:
                     description: |-
-                      caBundle holds the PEM certificates that verify an https URL. Defaults to the system's, but
-                      Fairlead's image has none.
+                      caBundle holds the PEM certificates that verify an https URL. Defaults to the system's, which
+                      are Mozilla's root CAs in Fairlead's image.
                     maxLength: 65536
                     type: string
                   url:

@@ -1839,6 +1839,11 @@ spec:
                                 such as 30s
                               rule: duration(self) >= duration('0s') && duration(self)
                                 <= duration('720h')
+                          toMain:
+                            description: |-
+                              toMain marks a canary rule that keeps its requests on the backend of that other rule. They count
+                              toward the metrics, access logs and client limits of that rule's Route. It has no effect without canary.
+                            type: boolean
                         type: object
                       maxItems: 256
                       type: array

@@ -23,6 +23,9 @@ spec:
     - jsonPath: .status.conditions[?(@.type=="AgentConnected")].status
       name: Agent
       type: string
+    - jsonPath: .status.agentVersion
+      name: Version
+      type: string
     - jsonPath: .status.usage.loadBalancers
       name: LoadBalancers
       type: integer

@@ -16,7 +16,7 @@ func reasonText(reason string) string {
 	case "AddressNotInPool":
 		return "The requested address is outside the address pools that the LoadBalancer can use; request another address, or remove the request."
 	case "AddressNotLocal":
-		return "The address is not assigned to the proxy host; add it to a network interface, or map it to a local address with the proxy's --bind-as flag. If the address pool uses spec.proxyHosts, pass the host's IP to the proxy with --address."
+		return "The address is not assigned to the proxy host; add it to a network interface. Behind NAT, use private addresses and the AddressPool's spec.nat. If the address pool uses spec.proxyHosts, pass the host's IP to the proxy with --address."
 	case "AddressNotRequestable":
 		return "The address pool does not allow requests for specific addresses; remove the requested address."
 	case "AddressNotShared":

@@ -769,7 +769,7 @@ virtual_hosts:
         string_match:
           exact: never
       prefix: /
-    name: prod/all-splits-otizi2syjs
+    name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s
@@ -817,7 +817,7 @@ virtual_hosts:
           safe_regex:
             regex: (?:.*; *)?canary=never(?:;.*)?
       prefix: /
-    name: prod/all-splits-otizi2syjs
+    name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
       timeout: 0s

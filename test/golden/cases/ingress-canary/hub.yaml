@@ -69,6 +69,7 @@ spec:
         value: /
       sourceRanges:
       - 10.0.0.0/8
+      toMain: true
     - backend: api:80
       canary: true
       headers:
@@ -91,6 +92,7 @@ spec:
         value: /
       sourceRanges:
       - 10.0.0.0/8
+      toMain: true
     - backend: api:80
       canary: true
       path:
