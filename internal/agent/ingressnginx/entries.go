@@ -110,12 +110,21 @@ func MainIngress(canary *networkingv1.Ingress, candidates []*networkingv1.Ingres
 // ServiceBackends maps the names of the backends of ing to their Services.
 func ServiceBackends(ing *networkingv1.Ingress) map[string]string {
 	services := map[string]string{}
-	for _, e := range entries(ing) {
-		if e.backend.Service != nil {
-			services[backendName(e.backend.Service)] = e.backend.Service.Name
-		}
+	for ref := range ServicePorts(ing) {
+		services[backendName(&ref)] = ref.Name
 	}
 	return services
+}
+
+// ServicePorts returns the Service ports to which ing sends requests.
+func ServicePorts(ing *networkingv1.Ingress) sets.Set[networkingv1.IngressServiceBackend] {
+	refs := sets.New[networkingv1.IngressServiceBackend]()
+	for _, e := range entries(ing) {
+		if e.backend.Service != nil {
+			refs.Insert(*e.backend.Service)
+		}
+	}
+	return refs
 }
 
 // WithOtherPaths returns the names of the foreign Ingresses that have a path on host that no served one has.

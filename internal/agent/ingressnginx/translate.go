@@ -38,8 +38,8 @@ type Input struct {
 	// Canary, if set, is the Ingress being translated. Its Route repeats the rules of Main for the
 	// paths that both have, with additional conditions and other backends.
 	Canary *networkingv1.Ingress
-	// IdleCanaryServices names the Services of Canary that are missing or have no ready Pods.
-	IdleCanaryServices sets.Set[string]
+	// IdleCanaryBackends holds the Service ports of Canary that are missing or have no ready Pods.
+	IdleCanaryBackends sets.Set[networkingv1.IngressServiceBackend]
 	// Hostname is the generated name of Main, or "".
 	Hostname string
 	// SharedByTenants is true if the LoadBalancer also serves other tenants.
@@ -302,9 +302,9 @@ func (t *translation) canaryRules(in Input, mainRule v1alpha1.RouteRule, mainEnt
 
 	// As in ingress-nginx, this includes the requests that select the canary by header or cookie.
 	svc := backend.Service
-	if !t.rejected && svc != nil && in.IdleCanaryServices.Has(svc.Name) {
+	if !t.rejected && svc != nil && in.IdleCanaryBackends.Has(*svc) {
 		t.problems.Add(feedback.ReasonInvalidBackend, "Requests for Service %s go to the main Ingress because the Service "+
-			"does not exist or has no ready endpoints; check the Service and its Pods", svc.Name)
+			"does not exist, lacks that TCP port or has no ready endpoints; check the Service and its Pods", backendName(svc))
 		return nil
 	}
 

@@ -114,12 +114,12 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	}
 
 	if targetType == v1alpha1.TargetTypePod {
-		targets.Pods = podState(s, verified.Slices)
+		targets.Pods = PodState(s, verified.Slices)
 		r.usePods(ctx, &targets, request, verified.Slices)
 		return targets, nil
 	}
 
-	targets.Pods = podState(s, slices.Concat(podtargets.SelectorSlices(s, endpoints), verified.Slices))
+	targets.Pods = PodState(s, slices.Concat(podtargets.SelectorSlices(s, endpoints), verified.Slices))
 	targets.Backend.Selector = nodetargets.Labels()
 	targets.Backend.NodePort = true
 	// With the policy Local, the Service's own node port works only on some Nodes. It also forwards to
@@ -141,8 +141,8 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	return targets, nil
 }
 
-// podState returns the state of the Pods in the EndpointSlices that proxies may use.
-func podState(s *v1.Service, usable []discoveryv1.EndpointSlice) syncer.PodState {
+// PodState returns the state of the Pods in the EndpointSlices that proxies may use.
+func PodState(s *v1.Service, usable []discoveryv1.EndpointSlice) syncer.PodState {
 	if len(usable) == 0 && len(s.Spec.Selector) == 0 {
 		return syncer.PodsMissing // Kubernetes writes no EndpointSlice for such a Service.
 	}

@@ -7,6 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
@@ -137,4 +138,23 @@ func TestCanaryWithoutServiceTakesNoRequests(t *testing.T) {
 		f.remove(backend)
 		f.wantHosts(canary)
 	})
+}
+
+func TestCanaryWithUnusableServiceTakesNoRequests(t *testing.T) {
+	for name, change := range map[string]func(*v1.Service){
+		"missing port":                 func(s *v1.Service) { s.Spec.Ports[0].Name = "metrics" },
+		"no selector or EndpointSlice": func(s *v1.Service) { s.Spec.Selector = nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				canary, backend := newWeightedCanary("10"), newService("next", 81)
+				change(backend)
+				f.create(newService("web", 80), backend, newIngress("site", "/"), canary)
+				f.start()
+
+				f.wantHosts(canary)
+				f.wantWarning(canary, feedback.ReasonInvalidBackend, "go to the main Ingress")
+			})
+		})
+	}
 }

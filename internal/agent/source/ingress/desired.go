@@ -394,7 +394,7 @@ func (b *builder) gatherInput(
 	}
 	if ingressnginx.IsCanary(b.ingress) {
 		in.Canary = b.ingress
-		in.IdleCanaryServices, err = b.servicesWithoutPods(ctx)
+		in.IdleCanaryBackends, err = b.backendsWithoutPods(ctx)
 		if err != nil {
 			return ingressnginx.Input{}, err
 		}

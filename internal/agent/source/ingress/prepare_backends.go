@@ -238,21 +238,20 @@ func (r *adapter) idleServices(ctx context.Context, ing *networkingv1.Ingress, o
 	return idle, nil
 }
 
-// servicesWithoutPods returns the Services of the Ingress that do not exist, or whose EndpointSlices
-// show no ready Pod.
-func (b *builder) servicesWithoutPods(ctx context.Context) (sets.Set[string], error) {
-	names := sets.New[string]()
-	for _, name := range ingressnginx.ServiceBackends(b.ingress) {
-		key := syncer.Key{Namespace: b.key.Namespace, Name: name}
+// backendsWithoutPods returns the Service ports of the Ingress that do not exist or have no ready Pod.
+func (b *builder) backendsWithoutPods(ctx context.Context) (sets.Set[networkingv1.IngressServiceBackend], error) {
+	idle := sets.New[networkingv1.IngressServiceBackend]()
+	for ref := range ingressnginx.ServicePorts(b.ingress) {
+		key := syncer.Key{Namespace: b.key.Namespace, Name: ref.Name}
 		svc, err := syncer.Get[*v1.Service](ctx, b.Tenant, key)
 		if err != nil {
 			return nil, err
 		}
-		if svc == nil {
-			names.Insert(name)
+		if svc != nil && svc.Spec.Type == v1.ServiceTypeExternalName {
 			continue
 		}
-		if svc.Spec.Type == v1.ServiceTypeExternalName {
+		if _, problem := findPort(svc, ref.Port); problem != "" {
+			idle.Insert(ref)
 			continue
 		}
 
@@ -260,11 +259,11 @@ func (b *builder) servicesWithoutPods(ctx context.Context) (sets.Set[string], er
 		if err := b.Tenant.List(ctx, list, client.MatchingFields{podtargets.OwnerIndex: key.String()}); err != nil {
 			return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", key, err)
 		}
-		if len(list.Items) > 0 && !slices.ContainsFunc(list.Items, hasReadyEndpoint) {
-			names.Insert(name)
+		if routing.PodState(svc, list.Items) != syncer.PodsUnknown && !slices.ContainsFunc(list.Items, hasReadyEndpoint) {
+			idle.Insert(ref)
 		}
 	}
-	return names, nil
+	return idle, nil
 }
 
 func hasReadyEndpoint(slice discoveryv1.EndpointSlice) bool {
