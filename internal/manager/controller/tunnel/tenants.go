@@ -38,6 +38,8 @@ const (
 	keyInterval = 30 * time.Second
 	// reportGrace is how long TunnelConnected stays true while a proxy's report is outdated, as after a restart.
 	reportGrace = 30 * time.Second
+	// startupGrace is how long a new tunnel may take to connect before its Tenant gets a warning event.
+	startupGrace = 2 * time.Minute
 	// recheckInterval applies while a tunnel is in a transitional state. A check reads only the cache.
 	recheckInterval = 2 * time.Second
 	// drainMargin lets the proxies apply the removal of the last alias, which starts their drain timeouts.
@@ -78,6 +80,10 @@ type tenantState struct {
 	classUnknownSince map[string]time.Time
 	// unusedSince is zero while the tunnel is wanted or has targets. A new leader starts again.
 	unusedSince time.Time
+	// startingSince is when the first keys arrived. It is zero once the tunnel has connected.
+	startingSince time.Time
+	// eventDelayed is true while the event for the current condition waits for startupGrace.
+	eventDelayed bool
 }
 
 // proxyState holds the properties of a proxy that affect all tunnels.
@@ -157,6 +163,9 @@ func (r *tenantReconciler) Reconcile(ctx context.Context, req reconcile.Request)
 		}
 	}
 	r.report(t, condition)
+	if state.takeEvent(connectedCondition(t), condition, time.Now()) {
+		r.recordEvent(t, condition)
+	}
 
 	if observed.Reason == v1alpha1.ReasonTunnelConnected && t.Spec.Tunnel {
 		return reconcile.Result{}, nil
@@ -356,7 +365,7 @@ func (s *tenantState) connectedClasses(t *v1alpha1.Tenant, version ack.Version, 
 	return names
 }
 
-// report updates the metric, and emits an event if c differs from the condition of old.
+// report updates the metric.
 func (r *tenantReconciler) report(old *v1alpha1.Tenant, c metav1.Condition) {
 	value := 0.0
 	if c.Status == metav1.ConditionTrue {
@@ -367,13 +376,33 @@ func (r *tenantReconciler) report(old *v1alpha1.Tenant, c metav1.Condition) {
 	} else {
 		r.connected.WithLabelValues(old.Name).Set(value)
 	}
+}
 
-	switch before := connectedCondition(old); {
-	case c.Status == metav1.ConditionUnknown, before != nil && before.Reason == c.Reason:
-	case c.Reason == v1alpha1.ReasonTunnelConnected, c.Reason == v1alpha1.ReasonWaitingForConnectors:
-		r.events.Event(old, "Normal", c.Reason, c.Message)
+// takeEvent reports whether an event for c is due. before is the previous condition, or nil.
+func (s *tenantState) takeEvent(before *metav1.Condition, c metav1.Condition, now time.Time) bool {
+	if before == nil || before.Reason == v1alpha1.ReasonWaitingForConnectors {
+		s.startingSince = now
+	}
+
+	starting := false
+	switch c.Reason {
+	case v1alpha1.ReasonTunnelConnected:
+		s.startingSince = time.Time{}
+	case v1alpha1.ReasonTunnelUnavailable, clusterv1.ReasonTunnelDown, v1alpha1.ReasonConnectorUnreachable:
+		starting = now.Sub(s.startingSince) < startupGrace // A healthy tunnel passes through these states.
+	}
+
+	unreported := s.eventDelayed || before == nil || before.Reason != c.Reason
+	s.eventDelayed = unreported && starting
+	return unreported && !starting && c.Status != metav1.ConditionUnknown
+}
+
+func (r *tenantReconciler) recordEvent(t *v1alpha1.Tenant, c metav1.Condition) {
+	switch c.Reason {
+	case v1alpha1.ReasonTunnelConnected, v1alpha1.ReasonWaitingForConnectors:
+		r.events.Event(t, "Normal", c.Reason, c.Message)
 	default:
-		r.events.Event(old, "Warning", c.Reason, diag.Shorten(c.Message, conditions.MaxMessage))
+		r.events.Event(t, "Warning", c.Reason, diag.Shorten(c.Message, conditions.MaxMessage))
 	}
 }
 

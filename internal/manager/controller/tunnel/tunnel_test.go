@@ -238,3 +238,27 @@ func TestSuspendedTenantHasNoMetric(t *testing.T) {
 		t.Error("the series still exists, so the alert fires")
 	}
 }
+
+func TestNewTunnelWarnsOnlyOfLastingFailure(t *testing.T) {
+	const waiting, failed, connected = v1alpha1.ReasonWaitingForConnectors, clusterv1.ReasonTunnelDown, v1alpha1.ReasonTunnelConnected
+	for name, tc := range map[string]struct{ reasons, want []string }{
+		"healthy":       {[]string{waiting, failed, v1alpha1.ReasonConnectorUnreachable, connected}, []string{waiting, connected}},
+		"blocked":       {[]string{waiting, failed, failed, failed, failed}, []string{waiting, failed}},
+		"later failure": {[]string{waiting, connected, failed}, []string{waiting, connected, failed}},
+	} {
+		state, now := &tenantState{}, time.Now()
+		var before *metav1.Condition
+		var got []string
+		for _, reason := range tc.reasons {
+			c := metav1.Condition{Reason: reason}
+			if state.takeEvent(before, c, now) {
+				got = append(got, reason)
+			}
+			before = &c
+			now = now.Add(startupGrace / 2)
+		}
+		if !slices.Equal(got, tc.want) {
+			t.Errorf("%s: got the events %q, want %q", name, got, tc.want)
+		}
+	}
+}
