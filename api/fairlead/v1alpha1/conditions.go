@@ -132,6 +132,9 @@ const (
 	// ReasonHeartbeatsMissing: another proxy's heartbeats do not arrive; start that proxy, repair the
 	// network, or allow the heartbeat UDP port between the hosts.
 	ReasonHeartbeatsMissing = "HeartbeatsMissing"
+	// ReasonFlowExchangeFailed: the proxy cannot share flows with another proxy, so directly forwarded
+	// connections may break in a failover; allow TCP on the heartbeat port between the hosts.
+	ReasonFlowExchangeFailed = "FlowExchangeFailed"
 	// ReasonNoDefaultRoute: the proxy's host has lost its default route, or lacks one that other hosts of
 	// its pool have; add the route.
 	ReasonNoDefaultRoute = "NoDefaultRoute"

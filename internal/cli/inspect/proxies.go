@@ -189,7 +189,7 @@ func ProxyKernelStages(p *v1alpha1.Proxy, v *ack.Proxy) []output.Stage {
 // AnnouncementSeverity returns the state for an Announcing condition that is not true.
 func AnnouncementSeverity(c *metav1.Condition) output.State {
 	switch c.Reason {
-	case v1alpha1.ReasonProxyDraining, v1alpha1.ReasonPeerClaimIgnored, v1alpha1.ReasonPeerConflict:
+	case v1alpha1.ReasonProxyDraining, v1alpha1.ReasonPeerClaimIgnored, v1alpha1.ReasonPeerConflict, v1alpha1.ReasonFlowExchangeFailed:
 		return output.Warning
 	default:
 		return output.Broken

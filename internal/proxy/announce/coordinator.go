@@ -384,6 +384,7 @@ func (c *Coordinator) maintain() {
 	c.lastMaintenance = time.Now()
 	c.statusOutdated = true
 	c.trackFaults()
+	c.trackFlowFailures()
 	c.countArrivals()
 
 	mustReconfigure := c.announceErr != nil || c.bgp.err != nil

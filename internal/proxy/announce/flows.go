@@ -1,23 +1,29 @@
 package announce
 
 import (
+	"cmp"
 	"context"
 	"crypto/ecdh"
 	"net/netip"
 	"slices"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/proxy/announce/flowsync"
 )
 
 // flowWait limits how long a starting proxy waits for the displaced flows of its peers.
 const flowWait = time.Second
 
+// flowFailureGrace is how long the exchange with a live peer may fail before that is reported.
+const flowFailureGrace = 15 * time.Second
+
 // flowExchange has the methods of flowsync.Exchange.
 type flowExchange interface {
 	Run(context.Context, *ecdh.PrivateKey)
 	Configure(flowsync.Config)
 	Awaited() []string
+	Failing(name string) bool
 	PeerLost()
 }
 
@@ -34,6 +40,8 @@ type flowState struct {
 	waitUntil time.Time
 	// livePeers holds the peers that could attract traffic in the last tick.
 	livePeers map[livePeer]bool
+	// failingSince holds the live peers with which the exchange fails, by name.
+	failingSince map[string]time.Time
 }
 
 type flowInputs struct {
@@ -131,6 +139,28 @@ func (c *Coordinator) detectLostPeers() {
 		}
 	}
 	c.flows.livePeers = live
+}
+
+func (c *Coordinator) trackFlowFailures() {
+	since := map[string]time.Time{}
+	for p := range c.flows.livePeers { // Empty without an exchange.
+		if c.flows.exchange.Failing(p.name) {
+			since[p.name] = cmp.Or(c.flows.failingSince[p.name], time.Now())
+		}
+	}
+	c.flows.failingSince = since
+}
+
+// flowProblem describes the first live peer with which the exchange keeps failing.
+func (c *Coordinator) flowProblem() Problem {
+	for _, p := range c.config.Peers {
+		if since, failing := c.flows.failingSince[p.Name]; failing && time.Since(since) >= flowFailureGrace {
+			return problemf(v1alpha1.ReasonFlowExchangeFailed,
+				"the proxy cannot exchange flows with proxy %s, so directly forwarded connections may break in a failover; "+
+					"allow TCP port %d between their hosts, or check their logs", p.Name, c.heartbeatPort())
+		}
+	}
+	return Problem{}
 }
 
 func (c *Coordinator) sharesSubnetWith(name string) bool {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/flowsync"
 )
@@ -19,6 +20,8 @@ type fakeExchange struct {
 }
 
 func (*fakeExchange) Run(context.Context, *ecdh.PrivateKey) {}
+
+func (*fakeExchange) Failing(string) bool { return true }
 
 func (e *fakeExchange) Configure(config flowsync.Config) {
 	e.mu.Lock()
@@ -110,5 +113,21 @@ func TestDataplaneLearnsOfLostPeers(t *testing.T) {
 		c.fenced = true
 		l.settle()
 		exchange.expectLosses(t, 2)
+	})
+}
+
+func TestLastingFailureOfFlowExchangeIsReported(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, b := l.add("a"), l.add("b")
+		a.exchange = &fakeExchange{}
+		l.start(viaLayer2(address4))
+		a.expectHealthy()
+
+		l.run(flowFailureGrace + 2*maintenanceInterval)
+		a.expectProblem(v1alpha1.ReasonFlowExchangeFailed, "TCP port 7980")
+
+		b.powerOff()
+		l.run(afterFailover + 2*maintenanceInterval)
+		a.expectHealthy()
 	})
 }

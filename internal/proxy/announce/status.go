@@ -92,6 +92,7 @@ func (c *Coordinator) computeStatus() *Status {
 		c.conflictProblem(),
 		c.peerProblem(),
 		c.partitionProblem(),
+		c.flowProblem(),
 	)
 	status := &Status{
 		ProxyAnnouncement: v1alpha1.ProxyAnnouncement{

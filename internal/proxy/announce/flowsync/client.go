@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -78,6 +79,8 @@ type peer struct {
 	stop                      context.CancelFunc
 	// handshakes and replies hold the incoming connections before and after their authentication.
 	handshakes, replies connections
+	// failing counts the kinds of requests whose last attempt failed.
+	failing atomic.Int32
 }
 
 // startPeer starts the goroutines that send requests to a peer. The caller must hold e.mu.
@@ -125,8 +128,14 @@ func (e *Exchange) repeat(
 			return
 		}
 		if err == nil {
+			if failures > 0 {
+				p.failing.Add(-1)
+			}
 			failures = 0
 		} else {
+			if failures == 0 {
+				p.failing.Add(1)
+			}
 			failures++
 			pathIndex = (pathIndex + 1) % len(p.Paths)
 			e.options.Metrics.failures.WithLabelValues(operation).Inc()

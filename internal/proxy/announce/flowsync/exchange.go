@@ -112,6 +112,15 @@ func (e *Exchange) Awaited() []string {
 	return names
 }
 
+// Failing reports whether a request to the named peer has failed and is being retried.
+func (e *Exchange) Failing(name string) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+
+	p := e.peers[name]
+	return p != nil && p.failing.Load() > 0
+}
+
 // Run exchanges flows until ctx is done. key is the X25519 key of this proxy's heartbeats.
 func (e *Exchange) Run(ctx context.Context, key *ecdh.PrivateKey) {
 	defer e.goroutines.Wait()

@@ -282,6 +282,15 @@ func TestUnresponsivePeerGetsFlowsWhenItRecovers(t *testing.T) {
 	b.expectLearned(a, flows)
 }
 
+func TestPeerIsFailingUntilItAnswers(t *testing.T) {
+	a, b, _ := newPool(t)
+	a.start()
+	poll.True(t, testTimeout, "requests to b fail", func() bool { return a.exchange.Failing(b.name) })
+
+	b.start()
+	poll.True(t, testTimeout, "requests to b succeed", func() bool { return !a.exchange.Failing(b.name) })
+}
+
 func TestFailureToLearnIsRetried(t *testing.T) {
 	a, b, _ := newPool(t)
 	a.start()
