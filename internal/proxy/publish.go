@@ -74,7 +74,7 @@ func (l *loop) queueLayer4Frontends(changes []lb.FrontendChange) {
 	}
 }
 
-// merge combines Updates into one that also describes the HTTP data plane.
+// merge combines Updates into one that also describes the HTTP data plane and the announcer.
 func (l *loop) merge(due []heldUpdate) report.Update {
 	var merged report.Update
 	for _, held := range due {
@@ -82,6 +82,10 @@ func (l *loop) merge(due []heldUpdate) report.Update {
 	}
 
 	merged.State = l.withHTTPResults(merged.State)
+	if l.o.Announcer != nil {
+		// The report that confirms a frontend must already say that its address is not announced.
+		merged.State.Failures = l.o.Announcer.Failures(l.applied, merged.State.Failures)
+	}
 	if due[len(due)-1].awaited <= l.unconfirmed.confirmed {
 		l.unconfirmed.confirmRoutes(merged.State)
 	} else {

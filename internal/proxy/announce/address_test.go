@@ -190,6 +190,20 @@ func TestAddressIsAnnouncedInSmallestSubnet(t *testing.T) {
 	})
 }
 
+func TestUnannouncedAddressIsReportedWhenApplyReturns(t *testing.T) {
+	for _, f := range []*lb.Frontend{viaLayer2(remoteAddress), viaBGP(remoteAddress)} {
+		simulate(t, func(t *testing.T, l *lan) {
+			a := l.add("a")
+			l.start()
+			a.serve(viaLayer2(address4))
+			a.expectHealthy()
+
+			a.serve(f)
+			a.expectUnreachable(f, clusterv1.ReasonNotAnnounced, "cannot announce")
+		})
+	}
+}
+
 func TestAddressOutsideOfSubnetsNeedsInterfaceInPool(t *testing.T) {
 	simulate(t, func(t *testing.T, l *lan) {
 		a := l.add("a")

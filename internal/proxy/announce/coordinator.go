@@ -163,7 +163,8 @@ func (c *Coordinator) Configure(config *Config) {
 }
 
 // Apply records what the data plane serves now. When it returns, this proxy no longer announces
-// the addresses that have neither frontends nor open connections.
+// the addresses that have neither frontends nor open connections, and Status lists the new routes
+// that it cannot announce.
 func (c *Coordinator) Apply(changes []lb.FrontendChange, d Dataplane) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -191,6 +192,9 @@ func (c *Coordinator) Apply(changes []lb.FrontendChange, d Dataplane) {
 	}
 	if fenceChanged || failedChanged || withheldChanged {
 		c.decideAll()
+	}
+	if c.active && c.hasUnreportedProblem(touched) {
+		c.publishStatus()
 	}
 }
 

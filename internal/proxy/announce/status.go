@@ -133,13 +133,7 @@ func (c *Coordinator) describeRoutes(bgpFamilies map[family]bool) (unreachable m
 			continue
 		}
 
-		var problems routeProblems
-		if r.Mode == lb.AnnounceBGP {
-			problems = c.bgpProblems(r, bgpFamilies)
-		} else {
-			problems = c.layer2Problems(r)
-		}
-
+		problems := c.problemsOf(r, bgpFamilies)
 		if problems.forTenant.exists() {
 			unreachable[r.Route] = problems.forTenant
 		}
@@ -149,6 +143,26 @@ func (c *Coordinator) describeRoutes(bgpFamilies map[family]bool) (unreachable m
 		}
 	}
 	return unreachable, first
+}
+
+// hasUnreportedProblem reports whether clients cannot use one of the routes, and the status does not say so.
+func (c *Coordinator) hasUnreportedProblem(routes []*route) bool {
+	status := c.status.Load()
+	if status == nil || len(routes) == 0 {
+		return false
+	}
+
+	families := c.describeSessions().families
+	return slices.ContainsFunc(routes, func(r *route) bool {
+		return r.frontends > 0 && !status.Unreachable[r.Route].exists() && c.problemsOf(r, families).forTenant.exists()
+	})
+}
+
+func (c *Coordinator) problemsOf(r *route, bgpFamilies map[family]bool) routeProblems {
+	if r.Mode == lb.AnnounceBGP {
+		return c.bgpProblems(r, bgpFamilies)
+	}
+	return c.layer2Problems(r)
 }
 
 func notAnnounced(a netip.Addr, cause string) Problem {
