@@ -372,8 +372,8 @@ func (h *Hub) Leave(ctx context.Context, name string, cluster *Cluster, force bo
 	return h.waitForExternalLoadBalancers(ctx, services.Has)
 }
 
-// removeRoutesAndKeys deletes the agent's Routes and RouteCertificates from a namespace that outlives
-// its Tenant. The manager may not delete RouteCertificates, because the response can contain their keys.
+// removeRoutesAndKeys deletes the agent's objects from a namespace that outlives its Tenant.
+// The manager may not delete RouteCertificates, because the response can contain their keys.
 func (h *Hub) removeRoutesAndKeys(ctx context.Context, t *v1alpha1.Tenant) error {
 	namespace := &corev1.Namespace{}
 	if err := h.Get(ctx, client.ObjectKey{Name: t.NamespaceName()}, namespace); err != nil {
@@ -382,16 +382,22 @@ func (h *Hub) removeRoutesAndKeys(ctx context.Context, t *v1alpha1.Tenant) error
 	if namespace.DeletionTimestamp != nil || namespace.Labels[v1alpha1.LabelTenant] != t.Name {
 		return nil
 	}
+	return h.deleteAgentObjects(ctx, namespace.Name)
+}
 
+// deleteAgentObjects deletes the Routes, RouteCertificates and TargetGroups that agents created in a
+// namespace. "" means all namespaces.
+func (h *Hub) deleteAgentObjects(ctx context.Context, namespace string) error {
 	deleteIfFromAgent := func(o client.Object) error {
 		if o.GetAnnotations()[v1alpha1.AnnotationOrigin] == "" {
 			return nil
 		}
 		return client.IgnoreNotFound(h.Delete(ctx, o))
 	}
-	routesErr := h.each(ctx, &v1alpha1.RouteList{}, namespace.Name, deleteIfFromAgent)
-	keysErr := h.each(ctx, &v1alpha1.RouteCertificateList{}, namespace.Name, deleteIfFromAgent)
-	return cmp.Or(keysErr, routesErr)
+	routesErr := h.each(ctx, &v1alpha1.RouteList{}, namespace, deleteIfFromAgent)
+	keysErr := h.each(ctx, &v1alpha1.RouteCertificateList{}, namespace, deleteIfFromAgent)
+	groupsErr := h.each(ctx, &v1alpha1.TargetGroupList{}, namespace, deleteIfFromAgent)
+	return cmp.Or(keysErr, routesErr, groupsErr)
 }
 
 // removeTenant deletes a Tenant and waits until it is gone. refused is the result of checkUnused.
@@ -536,6 +542,11 @@ func (h *Hub) PrepareUninstall(ctx context.Context) error {
 	if err := h.each(ctx, &v1alpha1.TenantList{}, "", removeTenant); err != nil {
 		return err
 	}
+	// Namespaces that users created outlive their Tenants, including those that were deleted earlier.
+	if err := h.deleteAgentObjects(ctx, ""); err != nil {
+		return fmt.Errorf("deleting the objects that agents left in the hub: %w", err)
+	}
+
 	remove := func(o client.Object) error { return h.remove(ctx, h.Cluster, o) }
 	for _, list := range []client.ObjectList{&v1alpha1.LoadBalancerClassList{}, &v1alpha1.AddressPoolList{}} {
 		if err := h.each(ctx, list, "", remove); err != nil {

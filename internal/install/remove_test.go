@@ -350,3 +350,19 @@ func TestLeaveWaitsOnlyForExternalLoadBalancersOfItsTenant(t *testing.T) {
 		f.expectError(f.hub.Leave(f.ctx, "prod", nil, withForce), "may be billed: for-prod;")
 	})
 }
+
+func TestPrepareUninstallDeletesWhatAgentsLeft(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.addTenant("prod", testUID)
+		group := &v1alpha1.TargetGroup{ObjectMeta: annotated("prod", "web", v1alpha1.AnnotationOrigin, "Service/shop/web")}
+		key := &v1alpha1.RouteCertificate{ObjectMeta: annotated("former", "tls", v1alpha1.AnnotationOrigin, "Secret/shop/tls")}
+		manual := &v1alpha1.RouteCertificate{ObjectMeta: named("prod", "manual")}
+		f.hubAPI.add(group, key, manual)
+
+		f.must(f.hub.PrepareUninstall(f.ctx))
+
+		if f.hubAPI.load(group) || f.hubAPI.load(key) || !f.hubAPI.load(manual) {
+			f.Errorf("got writes %q, want the deletion of only the agents' objects", f.hubAPI.writes)
+		}
+	})
+}
