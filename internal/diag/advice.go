@@ -32,3 +32,14 @@ func UnreachableProxies(names ...string) string {
 	}
 	return fmt.Sprintf(format, List(names, shown), "kubectl fairlead fence "+strings.Join(names[:shown], " "))
 }
+
+// StuckProxyPods is like UnreachableProxies for a DaemonSet in namespace that waits for its Pods. Fencing
+// does not end that wait. A DaemonSet's proxy has the name of its Node. names must not be empty.
+func StuckProxyPods(namespace string, names ...string) string {
+	names = slices.Sorted(slices.Values(names))
+	command := fmt.Sprintf("kubectl -n %s delete pods --force --field-selector spec.nodeName=%s", namespace, names[0])
+	if len(names) == 1 {
+		return fmt.Sprintf("proxy %s is unreachable; if its Node is off, run `%s`", names[0], command)
+	}
+	return fmt.Sprintf("proxies %s are unreachable; for each whose Node is off, run a command like `%s`", List(names, 10), command)
+}

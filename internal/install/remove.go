@@ -20,6 +20,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/credential"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
@@ -289,6 +290,9 @@ func (h *Hub) remove(ctx context.Context, in *Cluster, o client.Object, options 
 		if err := in.Get(ctx, client.ObjectKeyFromObject(o), current); err != nil {
 			return client.IgnoreNotFound(err)
 		}
+		if kind.Kind == "DaemonSet" {
+			return h.whyProxyPodsRemain(ctx)
+		}
 		return whyNotDeleted(current)
 	})
 }
@@ -302,11 +306,29 @@ func whyNotDeleted(o *unstructured.Unstructured) error {
 			return fmt.Errorf("%v", condition["message"])
 		}
 	}
-	if o.GetKind() == "DaemonSet" {
-		return fmt.Errorf("it is terminating; if `kubectl -n %s get pods -o wide` shows a Pod on a node that is off, "+
-			"delete that Pod with --force", o.GetNamespace())
-	}
 	return errors.New("it is terminating")
+}
+
+// whyProxyPodsRemain explains why the proxies' deleted DaemonSet still exists. It reads the Proxies,
+// because Helm's hooks may not read Pods or Nodes.
+func (h *Hub) whyProxyPodsRemain(ctx context.Context) error {
+	proxies := &v1alpha1.ProxyList{}
+	if err := h.List(ctx, proxies); err != nil {
+		return fmt.Errorf("listing Proxies: %w", err)
+	}
+
+	var unreachable []string
+	for _, p := range proxies.Items {
+		ready := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady)
+		if ready != nil && ready.Reason == v1alpha1.ReasonLeaseExpired {
+			unreachable = append(unreachable, p.Name)
+		}
+	}
+	if len(unreachable) > 0 {
+		return errors.New(diag.StuckProxyPods(v1alpha1.ProxyPodNamespace, unreachable...))
+	}
+	return fmt.Errorf("it is terminating; if `kubectl -n %s get pods -o wide` shows a Pod on a node that is off, "+
+		"delete that Pod with --force", v1alpha1.ProxyPodNamespace)
 }
 
 // Abandon deletes a Tenant together with its load balancers. It does not wait.

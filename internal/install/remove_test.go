@@ -366,3 +366,16 @@ func TestPrepareUninstallDeletesWhatAgentsLeft(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitForProxyPodsNamesUnreachableProxy(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		set := &appsv1.DaemonSet{ObjectMeta: named(v1alpha1.ProxyPodNamespace, "fairlead-proxy")}
+		set.Finalizers = []string{metav1.FinalizerDeleteDependents}
+		dead := &v1alpha1.Proxy{ObjectMeta: named("", "hub-2")}
+		dead.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Reason: v1alpha1.ReasonLeaseExpired}}
+		f.hubAPI.add(set, dead, &v1alpha1.Proxy{ObjectMeta: named("", "hub-1")})
+
+		f.expectError(f.hub.RemoveProxyPods(f.ctx), "proxy hub-2 is unreachable; if its Node is off, "+
+			"run `kubectl -n fairlead-hosts delete pods --force --field-selector spec.nodeName=hub-2`")
+	})
+}
