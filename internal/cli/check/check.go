@@ -235,6 +235,7 @@ func (r *Report) checkProxies(f *Facts) {
 			live[v.Pool]++
 		}
 	}
+	r.checkEnvoyRollout(f)
 	for _, class := range f.Classes {
 		if class.Spec.Proxy == nil || live[class.Spec.Proxy.Pool] > 0 {
 			continue

@@ -21,6 +21,8 @@ type Facts struct {
 	OptIns []OptIn
 	// EnvoyMemory is the memory limit of the hub's Envoy DaemonSet in bytes, or 0 if it is unknown.
 	EnvoyMemory int64
+	// EnvoyUpdating is true while that DaemonSet has Pods left to replace.
+	EnvoyUpdating bool
 	// Version is the version of the CLI.
 	Version string
 	// Cluster describes a tenant cluster. It is nil if none was checked.

@@ -1,17 +1,13 @@
 package check
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
 
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/translate"
-	appsv1 "k8s.io/api/apps/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/sets"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 const (
@@ -20,19 +16,6 @@ const (
 	// overloadPercent is the part of its limit at which Envoy starts to shed load.
 	overloadPercent = 60
 )
-
-// collectEnvoyMemory returns the memory limit of the hub's Envoy DaemonSet in bytes, or 0 if it is unknown.
-func collectEnvoyMemory(ctx context.Context, hub client.Reader) (int64, error) {
-	envoy := &appsv1.DaemonSet{}
-	err := hub.Get(ctx, client.ObjectKey{Namespace: "fairlead-hosts", Name: "fairlead-envoy"}, envoy)
-	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		return 0, nil
-	}
-	if err != nil {
-		return 0, fmt.Errorf("reading DaemonSet fairlead-envoy: %w", err)
-	}
-	return envoy.Spec.Template.Spec.Containers[0].Resources.Limits.Memory().Value(), nil
-}
 
 // checkRouteMemory warns about each pool whose tenants can together overload Envoy within their quotas.
 func (r *Report) checkRouteMemory(f *Facts) {
