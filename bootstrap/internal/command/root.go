@@ -38,7 +38,8 @@ that platform's flags. Flags override the install directory.`,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.AddCommand(newReserve(clouds), newRelease(clouds), newRender(clouds), newDNS(clouds, zones), newWait(clouds), newCheck(clouds), newPublish(clouds), newUnpublish(clouds))
+	root.AddCommand(newReserve(clouds), newRelease(clouds), newRender(clouds), newDNS(clouds, zones),
+		newWait(clouds), newCheck(clouds), newPublish(clouds), newUnpublish(clouds))
 	return root
 }
 
@@ -71,22 +72,30 @@ func (in *invocation) bind(cmd *cobra.Command, format string, run func(context.C
 	f.StringVarP(&in.output, "output", "o", format, "output format: "+format+" or json")
 	f.DurationVar(&in.timeout, "timeout", 10*time.Minute, "time limit for the command")
 	f.StringVar(&in.installDir, "install-dir", "", `directory written by "openshift-install create manifests"`)
-	f.StringVar((*string)(&c.Profile), "profile", "", "openshift or kubeadm (default openshift with --install-dir, otherwise kubeadm)")
+	f.StringVar((*string)(&c.Profile), "profile", "",
+		"openshift or kubeadm (default openshift with --install-dir, otherwise kubeadm)")
 	f.StringVar((*string)(&c.Platform), "platform", "", "aws, azure, gcp or generic")
-	f.StringVar((*string)(&c.Controller), "controller", "", "Service controller: cloud-controller-manager (default) or aws-load-balancer-controller on clouds, fairlead (default) or metallb on generic")
+	f.StringVar((*string)(&c.Controller), "controller", "",
+		"Service controller: cloud-controller-manager (default) or aws-load-balancer-controller on clouds, "+
+			"fairlead (default) or metallb on generic")
 	f.StringVar(&c.InfraID, "infra-id", "", "prefix of the cluster's cloud resource names")
-	f.StringVar((*string)(&c.Publish), "publish", "", "External (default) for a public and a private address, or Internal for only a private one")
+	f.StringVar((*string)(&c.Publish), "publish", "",
+		"External (default) for a public and a private address, or Internal for only a private one")
 	f.StringSliceVar(&in.families, "ip-families", nil, "IPv4 (default), IPv6, or both with the primary family first")
 	f.Int32Var(&c.APIPort, "api-port", 6443, "port of the API servers and their load balancers")
 	f.BoolVar(&c.UserManaged, "user-managed", false, "you provide the load balancers, so the cluster needs no addresses or Services")
 	f.StringVar(&c.Region, "region", "", "cloud region")
 	f.StringVar(&c.Subnet, "subnet", "", "Azure or GCP subnet of the private address (default INFRA_ID-master-subnet)")
-	f.StringSliceVar(&c.AWS.PublicSubnets, "aws-public-subnets", nil, "IDs of the public subnets, one per zone (default: found by tags)")
-	f.StringSliceVar(&c.AWS.PrivateSubnets, "aws-private-subnets", nil, "IDs of the private subnets, one per zone (default: found by tags)")
+	f.StringSliceVar(&c.AWS.PublicSubnets, "aws-public-subnets", nil,
+		"IDs of the public subnets, one per zone (default: found by tags)")
+	f.StringSliceVar(&c.AWS.PrivateSubnets, "aws-private-subnets", nil,
+		"IDs of the private subnets, one per zone (default: found by tags)")
 	f.StringVar(&c.Azure.Cloud, "azure-cloud", "", "AzurePublicCloud (default), AzureUSGovernmentCloud or AzureChinaCloud")
-	f.StringVar(&c.Azure.Subscription, "azure-subscription", "", "subscription ID (default: from the credentials file or $AZURE_SUBSCRIPTION_ID)")
+	f.StringVar(&c.Azure.Subscription, "azure-subscription", "",
+		"subscription ID (default: from the credentials file or $AZURE_SUBSCRIPTION_ID)")
 	f.StringVar(&c.Azure.ResourceGroup, "azure-resource-group", "", "resource group of the cluster (default INFRA_ID-rg)")
-	f.StringVar(&c.Azure.NetworkResourceGroup, "azure-network-resource-group", "", "resource group of the virtual network (default: the cluster's)")
+	f.StringVar(&c.Azure.NetworkResourceGroup, "azure-network-resource-group", "",
+		"resource group of the virtual network (default: the cluster's)")
 	f.StringVar(&c.Azure.VirtualNetwork, "azure-virtual-network", "", "name of the virtual network (default INFRA_ID-vnet)")
 	f.StringVar(&c.GCP.Project, "gcp-project", "", "project of the cluster")
 	f.StringVar(&c.GCP.NetworkProject, "gcp-network-project", "", "host project of a Shared VPC (default: the cluster's)")
@@ -125,7 +134,8 @@ func (in *invocation) addAddressFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringSliceVar(&in.public, "public-address", nil, "public IP address of each family, instead of looking it up")
 	f.StringSliceVar(&in.private, "private-address", nil, "private IP address of each family, instead of looking it up")
-	f.StringVar(&in.addressesFile, "addresses-file", "", `file with the output of "reserve -o json", instead of looking up the addresses`)
+	f.StringVar(&in.addressesFile, "addresses-file", "",
+		`file with the output of "reserve -o json", instead of looking up the addresses`)
 }
 
 // manager authenticates to the cluster's cloud. The platform must not be the generic one.
@@ -154,7 +164,8 @@ func (in *invocation) addresses(ctx context.Context, slots []address.Slot) ([]ad
 	missing := slices.Clone(slots)
 	for _, a := range given {
 		if !slices.Contains(slots, a.Slot) {
-			in.progress.Printf("Ignoring %s, because no %s %s address is needed; see --publish and --ip-families", a.IP, a.Scope, a.Family)
+			in.progress.Printf("Ignoring %s, because no %s %s address is needed; see --publish and --ip-families",
+				a.IP, a.Scope, a.Family)
 			continue
 		}
 		out = append(out, a)
@@ -168,7 +179,8 @@ func (in *invocation) addresses(ctx context.Context, slots []address.Slot) ([]ad
 		if slot.Scope == address.Public {
 			alternative = "--publish Internal"
 		}
-		return nil, fmt.Errorf("the cluster needs a %s %s address, which the generic platform cannot look up: set --%[1]s-address, or %[3]s", slot.Scope, slot.Family, alternative)
+		return nil, fmt.Errorf("the cluster needs a %s %s address, which the generic platform cannot look up: "+
+			"set --%[1]s-address, or %[3]s", slot.Scope, slot.Family, alternative)
 	}
 	m, err := in.manager(ctx)
 	if err != nil {
@@ -213,7 +225,8 @@ func (in *invocation) givenAddresses() ([]address.Address, error) {
 			return nil, fmt.Errorf("--%s-address is %q: use an IP address such as 192.0.2.10", scope, value)
 		}
 		if slices.ContainsFunc(out, func(a address.Address) bool { return a.IP == ip && a.Scope != scope }) {
-			return nil, fmt.Errorf("%s is both the public and the private address: use two addresses, or set --publish Internal and only --private-address", ip)
+			return nil, fmt.Errorf("%s is both the public and the private address: "+
+				"use two addresses, or set --publish Internal and only --private-address", ip)
 		}
 		out = append(out, address.Address{Slot: address.Slot{Scope: scope, Family: cluster.FamilyOf(ip)}, IP: ip})
 	}

@@ -29,7 +29,12 @@ type Change struct {
 }
 
 func newChange() Change {
-	return Change{map[string]struct{}{}, map[types.NamespacedName]struct{}{}, map[types.NamespacedName]struct{}{}, map[types.NamespacedName]struct{}{}, nil}
+	return Change{
+		Pools:         map[string]struct{}{},
+		LoadBalancers: map[types.NamespacedName]struct{}{},
+		TargetGroups:  map[types.NamespacedName]struct{}{},
+		Routes:        map[types.NamespacedName]struct{}{},
+	}
 }
 
 func (c *Change) empty() bool {
@@ -260,7 +265,8 @@ func (f *Tracker) SetLease(l *coordinationv1.Lease) {
 	}
 	parsed, err := ack.ParseLease(l.Annotations)
 	if err != nil {
-		f.log.Warn("proxy Lease has invalid annotations, so the manager cannot tell which changes the proxy has applied", "proxy", l.Name, "err", err)
+		f.log.Warn("proxy Lease has invalid annotations, so the manager cannot tell which changes the proxy has applied",
+			"proxy", l.Name, "err", err)
 	}
 	before, known := f.leases[l.Name]
 	changed := !known || !reflect.DeepEqual(parsed, before) || wasRenewed != f.liveness.Renewed(l.Name) || !wasLive

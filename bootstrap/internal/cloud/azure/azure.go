@@ -85,10 +85,13 @@ func (o Connector) authenticate(
 	ctx context.Context, c *cluster.Cluster, secret map[string]string,
 ) (azcore.TokenCredential, *arm.ClientOptions, error) {
 	environment, ok := map[string]azcloud.Configuration{
-		"AzurePublicCloud": azcloud.AzurePublic, "AzureUSGovernmentCloud": azcloud.AzureGovernment, "AzureChinaCloud": azcloud.AzureChina,
+		"AzurePublicCloud":       azcloud.AzurePublic,
+		"AzureUSGovernmentCloud": azcloud.AzureGovernment,
+		"AzureChinaCloud":        azcloud.AzureChina,
 	}[c.Azure.Cloud]
 	if !ok {
-		return nil, nil, fmt.Errorf("the Azure cloud %q is not supported: correct --azure-cloud, or reserve the addresses yourself and pass them to render", c.Azure.Cloud)
+		return nil, nil, fmt.Errorf("the Azure cloud %q is not supported: "+
+			"correct --azure-cloud, or reserve the addresses yourself and pass them to render", c.Azure.Cloud)
 	}
 
 	options := azcore.ClientOptions{Cloud: environment, Transport: o.Transport}
@@ -96,13 +99,16 @@ func (o Connector) authenticate(
 	var err error
 	fix := "check " + c.CredentialsFile
 	if password := secret["azure_client_secret"]; password != "" {
-		credential, err = azidentity.NewClientSecretCredential(secret["azure_tenant_id"], secret["azure_client_id"], password, &azidentity.ClientSecretCredentialOptions{ClientOptions: options})
+		credential, err = azidentity.NewClientSecretCredential(secret["azure_tenant_id"], secret["azure_client_id"], password,
+			&azidentity.ClientSecretCredentialOptions{ClientOptions: options})
 	} else {
 		fix = `run "az login", or set AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET`
 		credential, err = azidentity.NewDefaultAzureCredential(&azidentity.DefaultAzureCredentialOptions{ClientOptions: options})
 	}
 	if err == nil {
-		_, err = credential.GetToken(ctx, policy.TokenRequestOptions{Scopes: []string{environment.Services[azcloud.ResourceManager].Audience + "/.default"}})
+		_, err = credential.GetToken(ctx, policy.TokenRequestOptions{
+			Scopes: []string{environment.Services[azcloud.ResourceManager].Audience + "/.default"},
+		})
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("failed to authenticate to Azure: %s: %w", fix, err)
@@ -112,15 +118,20 @@ func (o Connector) authenticate(
 
 // HasOutbound reports whether the control plane's subnet has a NAT gateway or a default route.
 func (c *cloud) HasOutbound(ctx context.Context) (bool, error) {
-	got, err := c.subnets.Get(ctx, c.cluster.Azure.NetworkResourceGroup, c.cluster.Azure.VirtualNetwork, c.cluster.Subnet, &armnetwork.SubnetsClientGetOptions{Expand: new("routeTable")})
+	got, err := c.subnets.Get(ctx, c.cluster.Azure.NetworkResourceGroup, c.cluster.Azure.VirtualNetwork, c.cluster.Subnet,
+		&armnetwork.SubnetsClientGetOptions{Expand: new("routeTable")})
 	if err != nil {
 		return false, err
 	}
 	p := value(got.Properties)
 	// With UserDefinedRouting, the route can also come from a gateway by BGP, which the subnet does not show.
-	return p.NatGateway != nil || c.cluster.Azure.OutboundType == "UserDefinedRouting" || slices.ContainsFunc(value(value(p.RouteTable).Properties).Routes, func(r *armnetwork.Route) bool {
+	if p.NatGateway != nil || c.cluster.Azure.OutboundType == "UserDefinedRouting" {
+		return true, nil
+	}
+	return slices.ContainsFunc(value(value(p.RouteTable).Properties).Routes, func(r *armnetwork.Route) bool {
 		hop := value(value(r.Properties).NextHopType)
-		return value(value(r.Properties).AddressPrefix) == "0.0.0.0/0" && hop != armnetwork.RouteNextHopTypeInternet && hop != armnetwork.RouteNextHopTypeNone
+		return value(value(r.Properties).AddressPrefix) == "0.0.0.0/0" &&
+			hop != armnetwork.RouteNextHopTypeInternet && hop != armnetwork.RouteNextHopTypeNone
 	}), nil
 }
 
@@ -194,7 +205,8 @@ func (c *cloud) Create(ctx context.Context, a *address.Address) error {
 		Location: &c.region, Tags: map[string]*string{address.OwnerTag: &c.infraID},
 		SKU: &armnetwork.PublicIPAddressSKU{Name: new(armnetwork.PublicIPAddressSKUNameStandard)},
 		Properties: &armnetwork.PublicIPAddressPropertiesFormat{
-			PublicIPAllocationMethod: new(armnetwork.IPAllocationMethodStatic), PublicIPAddressVersion: new(armnetwork.IPVersion(a.Family)),
+			PublicIPAllocationMethod: new(armnetwork.IPAllocationMethodStatic),
+			PublicIPAddressVersion:   new(armnetwork.IPVersion(a.Family)),
 		},
 	}, nil)
 	got, err := wait(ctx, poller, err)
@@ -255,8 +267,12 @@ func (c *cloud) Delete(ctx context.Context, a address.Address) error {
 		return err
 	}
 	p := lb.Properties
-	p.FrontendIPConfigurations = slices.DeleteFunc(p.FrontendIPConfigurations, func(f *armnetwork.FrontendIPConfiguration) bool { return value(f.Name) == a.Name })
-	p.InboundNatRules = slices.DeleteFunc(p.InboundNatRules, func(r *armnetwork.InboundNatRule) bool { return value(r.Name) == pinName(a.Name) })
+	p.FrontendIPConfigurations = slices.DeleteFunc(p.FrontendIPConfigurations, func(f *armnetwork.FrontendIPConfiguration) bool {
+		return value(f.Name) == a.Name
+	})
+	p.InboundNatRules = slices.DeleteFunc(p.InboundNatRules, func(r *armnetwork.InboundNatRule) bool {
+		return value(r.Name) == pinName(a.Name)
+	})
 	if len(p.FrontendIPConfigurations)+len(p.LoadBalancingRules) > 0 || !c.owns(lb.Tags) {
 		_, err = c.putInternal(ctx, lb)
 		return err

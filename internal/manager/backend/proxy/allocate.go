@@ -43,7 +43,8 @@ func (b *Backend) allocate(ctx context.Context, f *evaluation) error {
 	f.allocation = allocation
 	for _, e := range allocation.Entries {
 		if a, ok := b.Allocator.Get(e.Name); ok && allocator.IsOrphaned(a.Object) {
-			b.Addresses.Add("", e.Name) // The Address is marked as having no LoadBalancer. Enqueue it so that its controller removes the mark.
+			// The Address is marked as having no LoadBalancer. Enqueue it so that its controller removes the mark.
+			b.Addresses.Add("", e.Name)
 		}
 	}
 	switch {
@@ -61,10 +62,12 @@ func (b *Backend) allocate(ctx context.Context, f *evaluation) error {
 // same ones after a move to another hub. It skips LoadBalancers that an agent manages, that request
 // other addresses, or whose address a DHCP server or an external load balancer can change.
 func (b *Backend) pinAddresses(ctx context.Context, l *clusterv1.LoadBalancer, allocation allocator.Result) error {
-	allocated := slices.DeleteFunc(allocation.Addresses(), func(a string) bool { return a == ipam.HostsIPv4 || a == ipam.HostsIPv6 }) // Omit the placeholders for the proxies' own addresses, which spec.addresses cannot request.
+	// Omit the placeholders for the proxies' own addresses, which spec.addresses cannot request.
+	allocated := slices.DeleteFunc(allocation.Addresses(), func(a string) bool { return a == ipam.HostsIPv4 || a == ipam.HostsIPv6 })
 	foreign := func(a string) bool { return !slices.Contains(allocated, a) }
 	canChange := func(e ipam.Entry) bool { return e.External != nil || b.Allocator.IsLeased(e.Pool) }
-	if l.Annotations[v1alpha1.AnnotationOrigin] != "" || len(allocated) <= len(l.Spec.Addresses) || slices.ContainsFunc(l.Spec.Addresses, foreign) || slices.ContainsFunc(allocation.Entries, canChange) {
+	if l.Annotations[v1alpha1.AnnotationOrigin] != "" || len(allocated) <= len(l.Spec.Addresses) ||
+		slices.ContainsFunc(l.Spec.Addresses, foreign) || slices.ContainsFunc(allocation.Entries, canChange) {
 		return nil
 	}
 	old := l.DeepCopy()
@@ -80,9 +83,14 @@ func (b *Backend) pinAddresses(ctx context.Context, l *clusterv1.LoadBalancer, a
 func (b *Backend) AllocationRequest(req *backend.Request) ipam.Request {
 	l, services := req.LoadBalancer, b.QuotaUsed(req.LoadBalancer.Namespace)
 	n := ipam.Request{
-		Ref:       ipam.Ref{Namespace: l.Namespace, Name: l.Name},
-		Created:   l.CreationTimestamp.Time,
-		Owner:     ipam.Owner{Namespace: l.Namespace, System: l.Namespace == v1alpha1.SystemNamespace, Labels: req.NamespaceLabels, Quota: ipam.NoQuota},
+		Ref:     ipam.Ref{Namespace: l.Namespace, Name: l.Name},
+		Created: l.CreationTimestamp.Time,
+		Owner: ipam.Owner{
+			Namespace: l.Namespace,
+			System:    l.Namespace == v1alpha1.SystemNamespace,
+			Labels:    req.NamespaceLabels,
+			Quota:     ipam.NoQuota,
+		},
 		Ports:     allocator.PortsOf(translate.Ports(l)),
 		Pools:     l.Spec.AddressPools,
 		Addresses: parseAddresses(l.Spec.Addresses),
@@ -111,7 +119,11 @@ func (b *Backend) AllocationRequest(req *backend.Request) ipam.Request {
 	if req.Tenant != nil {
 		n.Owner.Tenant, n.Owner.TenantLabels = req.Tenant.Name, req.Tenant.Labels
 		if q := req.Tenant.Spec.Quota; q != nil {
-			n.Owner.Quota = ipam.Quota{LoadBalancers: remainingQuota(quotaLimit(q.LoadBalancers), services), Addresses: quotaLimit(q.Addresses), Ports: quotaLimit(q.Ports)}
+			n.Owner.Quota = ipam.Quota{
+				LoadBalancers: remainingQuota(quotaLimit(q.LoadBalancers), services),
+				Addresses:     quotaLimit(q.Addresses),
+				Ports:         quotaLimit(q.Ports),
+			}
 		}
 	}
 	return n
