@@ -93,6 +93,8 @@ func reasonText(reason string) string {
 		return "The proxy serves no traffic because spec.fenced is set; remove the field to return the proxy to service."
 	case "FieldConflict":
 		return "Another controller keeps reverting the agent's changes to the object; stop or reconfigure that controller. The message lists the object's other field managers."
+	case "FlowExchangeFailed":
+		return "The proxy cannot share flows with another proxy, so directly forwarded connections may break in a failover; allow TCP on the heartbeat port between the hosts."
 	case "Forbidden":
 		return "The manager, or a management cluster's agent, lacks an RBAC permission; grant it as the message says."
 	case "ForwardingBlocked":
