@@ -204,7 +204,7 @@ func harmlessFields() (paths []string) {
 			"Redirect", "Response", // They exclude Backend and Split, whose removal counts.
 			"Percent", "Affinity", "Retry", "Mirrors", "MirrorHostname", "ErrorPages", "RequestHeaders", "ResponseHeaders",
 			"ResponseRewrites", "RedirectToHTTPS", "RewritePath", "RewritePrefix", "RewriteHostname", "Timeout", "IdleTimeout",
-			"MaxBodyBytes", "ClientLimits", "CORS", "Compression",
+			"MaxBodyBytes", "ClientLimits", "CORS", "Compression", "ToMain",
 		},
 	} {
 		for _, name := range names {
