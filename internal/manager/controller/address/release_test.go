@@ -54,6 +54,9 @@ func TestReleaseIsRetriedAfterError(t *testing.T) {
 	// A proxy report that is evaluated successfully but does not confirm the release must not enqueue
 	// the Address.
 	s.Client = s.hub
+	if _, err := s.Reconcile(t.Context(), key); err != nil {
+		t.Fatal(err)
+	}
 	setProxy("b")
 	if n := queue.Len(); n != 0 {
 		t.Errorf("got %d enqueued Addresses while the proxy is pending, want 0", n)
