@@ -114,7 +114,9 @@ func startReleaseServer(t *testing.T) *releaseServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := &http.Server{Handler: mux}
+	// This registry reads one upload at a time. With HTTP/2, the others would fill the connection's window.
+	server := &http.Server{Handler: mux, Protocols: new(http.Protocols)}
+	server.Protocols.SetHTTP1(true)
 	go server.ServeTLS(listener, filepath.Join(s.dir, "tls.crt"), filepath.Join(s.dir, "tls.key"))
 	t.Cleanup(func() { server.Close() })
 
