@@ -94,7 +94,7 @@ generate: ## Generate deep copy functions, CRDs, and the API and command referen
 	$(BIG) go test -count=1 -vet=off ./cmd/fairlead -run TestCLIReference -update
 
 .PHONY: site site-serve
-site: ## Build the documentation site in bin/site, and check its links (needs Python and npm)
+site: ## Build the documentation site in bin/site, and check its links and search (needs Python and npm)
 	@hack/site/build.sh
 
 site-serve: site ## Build the site and serve it on 127.0.0.1:8000; accepts PORT

@@ -11,6 +11,7 @@ markdown_extensions:
 - attr_list
 - toc: {permalink: true, toc_depth: 3}
 theme:
+  custom_dir: overrides
   font: false
   logo: assets/logo.svg
   favicon: assets/logo.svg
