@@ -33,13 +33,16 @@ function sectionLink({ location, title, text, terms }) {
 }
 
 async function update() {
+  const query = input.value;
   try {
     loading ??= load();
     const search = await loading;
-    const pages = search(input.value);
+    if (query !== input.value) return; // The reader kept typing while the index loaded.
+
+    const pages = search(query);
     results.replaceChildren(...pages.flatMap((page) => [element("h2", page.title), ...page.sections.map(sectionLink)]));
     results.scrollTop = 0;
-    status.textContent = input.value && !pages.length ? "No results" : "";
+    status.textContent = query && !pages.length ? "No results" : "";
   } catch (error) {
     loading = undefined;
     status.textContent = `Search failed: ${error.message}`;

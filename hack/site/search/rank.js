@@ -31,6 +31,7 @@ async function createIndex(documents, boost) {
     processTerm: toTerm,
     searchOptions: {
       boost,
+      weights: { prefix: 0.1 },
       prefix: (term, i, terms) => i === terms.length - 1,
       // Only a word that no page has is taken for a typing error.
       fuzzy: (term) => (index.search(term, { fuzzy: false, processTerm: String }).length ? false : 0.25),
