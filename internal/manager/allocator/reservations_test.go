@@ -263,3 +263,60 @@ func TestReservationOfTheHubNeverYieldsToTenant(t *testing.T) {
 		})
 	}
 }
+
+func TestChurnSparesReservationsOfOtherNamespaces(t *testing.T) {
+	for name, c := range map[string]struct {
+		pool  string
+		quota int
+	}{
+		"large pool": {pool: "10.0.0.1-10.0.255.1", quota: ipam.Unlimited},
+		"small pool": {pool: "10.0.0.1-10.0.0.3", quota: ipam.Unlimited},
+		"quota":      {pool: "10.0.0.1-10.0.0.9", quota: 3},
+		"both":       {pool: "10.0.0.1-10.0.0.3", quota: 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, web := newReservingPool(t, c.pool), serviceRequest("a", "web")
+			p.create(web)
+			p.remove(web)
+
+			for i := range v1alpha1.MaxReservedAddresses + 10 {
+				n := serviceRequest("a", fmt.Sprint("churn-", i))
+				n.Settings.ServiceNamespace = "hostile"
+				n.Owner.Quota.Addresses = c.quota
+				if got := p.create(n); got == "" || got == "10.0.0.1" {
+					t.Fatalf("%s got the address %q", n.Ref, got)
+				}
+				p.remove(n)
+			}
+			p.expect(web, "10.0.0.1")
+		})
+	}
+}
+
+func TestTenantCannotReserveWholePoolWithSmallQuota(t *testing.T) {
+	for name, c := range map[string]struct{ quota, maxPerTenant int }{
+		"quota":        {quota: 1, maxPerTenant: ipam.Unlimited},
+		"maxPerTenant": {quota: 1000, maxPerTenant: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			requestFor := func(tenant string, i byte) ipam.Request {
+				n := serviceRequest(tenant, fmt.Sprint("web-", i))
+				n.Addresses = []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, i})}
+				n.Owner.Quota.Addresses = c.quota
+				return n
+			}
+			p := newReservingPool(t)
+			ranges := []ipam.Range{{First: netip.MustParseAddr("192.0.2.1"), Last: netip.MustParseAddr("192.0.2.9")}}
+			p.SetPools([]ipam.Pool{{Name: "public", Ranges: ranges, Requestable: true, MaxPerTenant: c.maxPerTenant}})
+
+			for i := range byte(9) {
+				n := requestFor("hostile", i+1)
+				p.expect(n, n.Addresses[0].String())
+				p.remove(n)
+			}
+
+			p.expect(requestFor("a", 7), "192.0.2.7")
+			p.expect(requestFor("b", 9), "")
+		})
+	}
+}
