@@ -24,7 +24,7 @@ type Reservation struct {
 }
 
 // Reserve records a reservation in place of the holder's previous one for the same key, if the pool
-// can keep it. At the pool's limit, the namespace with the most reservations loses its oldest.
+// can keep it. At the pool's limit, firstToYield selects one to end.
 func (l *Allocations) Reserve(pool string, r Reservation) {
 	if !l.canReserve(pool, r) {
 		return
@@ -49,24 +49,60 @@ func (l *Allocations) canReserve(pool string, r Reservation) bool {
 	return r.HubOnly || !p.Deleting && !p.ExternalLoadBalancer && p.allocator(r.Key.Address).index(r.Key.Address) >= 0
 }
 
-// firstToYield returns the oldest reservation of the namespace that has the most, so that a tenant
-// that churns Services displaces its own. The hub's come last. candidates is sorted by age, and not empty.
+// firstToYield returns the oldest reservation of the tenant that has the most, and within it of the Service
+// namespace that has the most. Whoever churns Services thus displaces their own. The hub's come last.
+// candidates is sorted by age, and not empty.
 func firstToYield(candidates []*Reservation) *Reservation {
-	counts := map[string]int{}
-	most := 0
-	for _, r := range candidates {
-		if !r.HubOnly {
-			counts[r.Holder.Namespace]++
-			most = max(most, counts[r.Holder.Namespace])
+	ofTenants := slices.DeleteFunc(slices.Clone(candidates), func(r *Reservation) bool { return r.HubOnly })
+	if len(ofTenants) == 0 {
+		return candidates[0]
+	}
+
+	ofTenant := largestGroup(ofTenants, func(r *Reservation) string { return r.Holder.Namespace })
+	return largestGroup(ofTenant, func(r *Reservation) string { return r.Settings.ServiceNamespace })[0]
+}
+
+// largestGroup returns the reservations with the most frequent key. In a tie, the key that appears first wins.
+func largestGroup(reservations []*Reservation, key func(*Reservation) string) (largest []*Reservation) {
+	groups := map[string][]*Reservation{}
+	for _, r := range reservations {
+		groups[key(r)] = append(groups[key(r)], r)
+	}
+
+	for _, r := range reservations {
+		if group := groups[key(r)]; len(group) > len(largest) {
+			largest = group
+		}
+	}
+	return largest
+}
+
+// TrimReservations ends a tenant's reservations of the addresses in a pool that exceed what it could hold at
+// once, and reports whether any ended. They would let it keep the whole pool from requests for specific addresses.
+func (l *Allocations) TrimReservations(pool string, owner Owner) (ended bool) {
+	p := l.pools[pool]
+	if p == nil || p.ByPort || owner.Tenant == "" {
+		return false
+	}
+
+	var own []*Reservation
+	seen := sets.New[Key]()
+	for _, r := range l.reservations[pool] {
+		if r.Holder.Namespace == owner.Namespace && !r.HubOnly && !l.isHeld(r.Key.Address) && !seen.Has(r.Key) {
+			seen.Insert(r.Key)
+			own = append(own, r)
 		}
 	}
 
-	for _, r := range candidates {
-		if !r.HubOnly && counts[r.Holder.Namespace] == most {
-			return r
-		}
+	exceeds := func(limit int) bool { return limit != Unlimited && len(own) > limit }
+	for exceeds(owner.Quota.Addresses) || exceeds(p.MaxPerTenant) {
+		key := firstToYield(own).Key
+		matches := func(r *Reservation) bool { return r.Key == key && r.Holder.Namespace == owner.Namespace && !r.HubOnly }
+		own = slices.DeleteFunc(own, matches)
+		l.endReservations(pool, matches)
+		ended = true
 	}
-	return candidates[0]
+	return ended
 }
 
 // ReservationsOf returns the reservations of a pool, oldest first.
@@ -207,7 +243,7 @@ func (c *chooser) nextToYield(pool *poolState, a *rangeAllocator) (netip.Addr, b
 		return netip.Addr{}, false
 	case len(own) > 0 && c.checkQuota(pool, usageDelta{len(own) + 1, len(own) + 1}) != nil:
 		// A tenant displaces no more reservations than it could by keeping its addresses.
-		return own[0].Key.Address, true
+		return firstToYield(own).Key.Address, true
 	}
 	return firstToYield(all).Key.Address, true
 }

@@ -69,7 +69,7 @@ func (k *Allocator) Allocate(ctx context.Context, n ipam.Request) (Result, error
 			return Result{Reason: d.Reason, Message: d.Message}, nil
 		}
 		delete(k.waiters, n.Ref)
-		k.reserve(d, n.Ref)
+		k.reserve(d, n)
 		if d.Reason != "" {
 			k.partial[n.Ref] = waiter{n, d.Reason, d.Message}
 		}

@@ -196,7 +196,7 @@ func (k *Allocator) retryWaiters() {
 		d := k.decide(w.Request)
 		switch {
 		case !d.IsPending():
-			k.reserve(d, w.Ref)
+			k.reserve(d, w.Request)
 			delete(k.waiters, w.Ref)
 			k.toEnqueue = append(k.toEnqueue, w.Ref)
 		case d.Reason != w.reason || d.Message != w.message:
@@ -213,11 +213,14 @@ func (k *Allocator) retryWaiters() {
 }
 
 // reserve applies an allocation decision in memory and records which Addresses need to be written.
-func (k *Allocator) reserve(d ipam.Decision, r ipam.Ref) {
+func (k *Allocator) reserve(d ipam.Decision, n ipam.Request) {
 	for _, s := range d.Steps {
 		if s.Action != ipam.Keep {
 			k.put(s.Entry)
-			k.markUnwritten(s.Entry.Name, r)
+			k.markUnwritten(s.Entry.Name, n.Ref)
+		}
+		if s.Action == ipam.Create && k.allocations.TrimReservations(s.Entry.Pool, n.Owner) {
+			k.dirty = true
 		}
 	}
 }
