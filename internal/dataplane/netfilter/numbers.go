@@ -11,7 +11,7 @@ const MainTable = "fairlead"
 
 // Priorities of filter and route chains.
 const (
-	// PriorityForwardFirst precedes the host's firewall, including iptables-legacy.
+	// PriorityForwardFirst and PriorityForwardLast enclose the host's firewall, including iptables-legacy.
 	PriorityForwardFirst = math.MinInt16
 	// PriorityReturnUnmark clears a return path's mark before other programs see it.
 	PriorityReturnUnmark = -400
@@ -47,13 +47,12 @@ const (
 	PriorityTunnelLeave = 290
 	// PriorityRelayResets is after source NAT, so replies have the load balancer's address again.
 	PriorityRelayResets = 300
+	PriorityForwardLast = math.MaxInt16
 )
 
 // Priorities of NAT chains. They see only the first packet of a connection, and the first chain that
 // translates it is the last one. kube-proxy has -100 and 100, in both iptables and nftables mode.
 const (
-	// PriorityForwarded is the lowest that the kernel allows, so it sees a connection before any source NAT.
-	PriorityForwarded = -199
 	// PrioritySYNProxySkipNAT hides an ACK with a cookie from the other NAT chains.
 	PrioritySYNProxySkipNAT = -140
 	// PriorityPortsRedirect sends the clients of a listener to its private port.

@@ -14,7 +14,6 @@ const (
 	chainTerminate         = "terminate"
 	chainInvalid           = "invalid"
 	chainUnserved          = "unserved"
-	chainSYNACK            = "forward_syn_ack"
 	chainSourceNAT         = "source_nat"
 	chainSourcePort        = "source_port"
 )

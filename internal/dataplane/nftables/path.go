@@ -37,33 +37,26 @@ func (l *layout) newForwardCheck() pathCheck {
 	return pathCheck{attempted: marks("forward_attempted"), succeeded: marks("forward_succeeded")}
 }
 
-// pathChains returns the chains that run before and after the host's forward chains, including those of
-// iptables-legacy. A connection whose first packet reaches only the former was dropped by the firewall.
+// pathChains returns two chains that run before and after all other forward chains, including those
+// of iptables-legacy. A packet that reaches only the first was dropped by the host's firewall.
 func (l *layout) pathChains() []nft.Chain {
+	isNew := nft.HasState(nft.StateNew)
 	ours := markBitsAre(markMask, markBase)
 
-	unanswered := nft.Chain{Name: "forward_unanswered"}
-	unanswered.Add(ours, nft.LacksStatus(nft.StatusConfirmed), l.forward.attempted.Record(nft.ConntrackMark()))
-	unanswered.Add(nft.Goto(chainUnserved))
+	first := nft.FilterChain("forward_first", unix.NF_INET_FORWARD, netfilter.PriorityForwardFirst)
+	first.Add(isNew, ours, l.forward.attempted.Record(nft.ConntrackMark()))
 
-	before := nft.FilterChain("forward", unix.NF_INET_FORWARD, netfilter.PriorityForwardFirst)
-	before.Add(nft.LacksState(nft.StateEstablished), nft.Goto(unanswered.Name))
+	last := nft.FilterChain("forward_last", unix.NF_INET_FORWARD, netfilter.PriorityForwardLast)
+	last.Add(isNew, ours, l.forward.succeeded.Record(nft.ConntrackMark()))
+	last.Add(nft.LacksState(nft.StateEstablished), nft.Jump(chainUnserved))
 	if !l.disableHandshakes {
-		before.Add(nft.HasTCPFlag(nft.SYN), nft.Goto(chainSYNACK))
+		// Most packets can skip the remaining rules.
+		last.Add(nft.LacksTCPFlag(nft.SYN), nft.Accept())
+		for _, f := range l.families() {
+			last.Add(l.handshakes.For(f.IP).DetectLostACK())
+		}
 	}
-
-	synACK := nft.Chain{Name: chainSYNACK}
-	for _, f := range l.families() {
-		synACK.Add(l.handshakes.For(f.IP).DetectLostACK())
-	}
-
-	// This chain translates nothing. It has the type nat so that the later packets of a connection skip it.
-	after := nft.NATChain("forwarded", unix.NF_INET_POST_ROUTING, netfilter.PriorityForwarded)
-	succeed := l.forward.succeeded.Record(nft.ConntrackMark())
-	after.Add(ours, isIncoming(), succeed, nft.Accept())
-	after.Add(ours, nft.SourceIsNotLocal(), succeed) // A bridged packet has no input interface here.
-
-	return []nft.Chain{unanswered, synACK, before, after}
+	return []nft.Chain{first, last}
 }
 
 // readLost returns the keys whose connections are being lost, each with the time of its last attempt.

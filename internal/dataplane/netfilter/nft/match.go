@@ -21,9 +21,7 @@ const (
 // Bits for HasStatus.
 const (
 	StatusAssured = 1 << 2
-	// StatusConfirmed is set once the first packet has left the host or reached a socket.
-	StatusConfirmed = 1 << 3
-	StatusDNAT      = 1 << 5
+	StatusDNAT    = 1 << 5
 )
 
 const (
@@ -113,9 +111,6 @@ func LacksState(bits uint32) Rule { return conntrack(expr.CtKeySTATE, 4).HasNone
 // HasStatus matches if the conntrack status has one of the bits.
 func HasStatus(bits uint32) Rule { return conntrack(expr.CtKeySTATUS, 4).HasAny(Host32(bits)...) }
 
-// LacksStatus matches if the packet has a conntrack entry whose status has none of the bits.
-func LacksStatus(bits uint32) Rule { return conntrack(expr.CtKeySTATUS, 4).HasNone(Host32(bits)...) }
-
 // HasLabel matches the connections that have a conntrack label, from 0 to 127.
 func HasLabel(label int) Rule {
 	return conntrack(expr.CtKeyLABELS, labelsLen).HasAny(labelBits(label)...)
@@ -140,11 +135,6 @@ func DestinationIsLocal() Rule { return destinationType().Is(Host32(unix.RTN_LOC
 
 // DestinationIsNotLocal matches all other packets.
 func DestinationIsNotLocal() Rule { return destinationType().IsNot(Host32(unix.RTN_LOCAL)...) }
-
-// SourceIsNotLocal matches the packets whose source is no address of this host.
-func SourceIsNotLocal() Rule {
-	return route(expr.Fib{FlagSADDR: true, ResultADDRTYPE: true}).IsNot(Host32(unix.RTN_LOCAL)...)
-}
 
 // ReachesWildcardSocket matches the packets for a socket that is bound to all addresses.
 func ReachesWildcardSocket() Rule {
