@@ -39,10 +39,13 @@ async function update() {
     const search = await loading;
     if (query !== input.value) return; // The reader kept typing while the index loaded.
 
-    const pages = search(query);
-    results.replaceChildren(...pages.flatMap((page) => [element("h2", page.title), ...page.sections.map(sectionLink)]));
+    const hits = search(query);
+    results.replaceChildren(...hits.flatMap((hit, i) => {
+      const startsPage = hit.page !== hits[i - 1]?.page;
+      return startsPage ? [element("h2", hit.pageTitle), sectionLink(hit)] : [sectionLink(hit)];
+    }));
     results.scrollTop = 0;
-    status.textContent = query && !pages.length ? "No results" : "";
+    status.textContent = query && !hits.length ? "No results" : "";
   } catch (error) {
     loading = undefined;
     status.textContent = `Search failed: ${error.message}`;

@@ -2,22 +2,45 @@
 import MiniSearch from "./minisearch/index.js";
 import { stemmer } from "./stemmer/index.js";
 
-const MAX_PAGES = 12;
-const SECTIONS_PER_PAGE = 2;
-const STOP_WORDS = new Set(`a an and are as at be by can do does for from how i if in is it many me must my of on or our
-  s should still t that the this to we what when where which why will with you your`.split(/\s+/));
+const MAX_RESULTS = 20;
+const SECTIONS_PER_PAGE = 3;
+const PASSAGE_TERMS = 10;
+const STOP_WORDS = new Set(`a an and are as at be by can do does for from how i if in is it me must my of on or our
+  s should still t that the this to vs we what when where which why will with you your`.split(/\s+/));
+// Words that readers type, and the words that the documentation uses for them.
+const SYNONYMS = new Map(Object.entries({
+  auth: "authentication",
+  cert: "certificate",
+  comparison: "compare",
+  config: "configuration",
+  ip: "address",
+  k8s: "kubernetes",
+  max: "maximum",
+  ssl: "tls",
+  vip: "address",
+  whitelist: "allowlist",
+}).map((words) => words.map(stemmer)));
 const ENTITIES = { "&lt;": "<", "&gt;": ">", "&amp;": "&", "&quot;": '"', "&#x27;": "'", "&#39;": "'" };
 
 export const WORD = /[\p{L}\p{N}]+(?:\.\d+)*/gu;
 
 function weight(page) {
-  if (page.startsWith("guides/")) return 1.4;
-  if (/^(source\/|reference\/(api|cli|rbac)\.|architecture|decisions|proposals|releasing)/.test(page)) return 0.5;
+  if (/^(guides\/|faq|getting-started|troubleshooting)/.test(page)) return 1.25;
+  if (/^(source\/|reference\/(api|cli|rbac)\.|architecture|decisions|proposals|releasing)/.test(page)) return 0.6;
   return 1;
 }
 
 export function toTerm(word) {
-  return STOP_WORDS.has(word.toLowerCase()) ? null : stemmer(word);
+  const lower = word.toLowerCase();
+  if (STOP_WORDS.has(lower)) return null;
+  if (lower === "https") return lower; // The stemmer takes it for a plural.
+
+  const stem = stemmer(lower);
+  return SYNONYMS.get(stem) ?? stem;
+}
+
+function toTerms(text) {
+  return (text.match(WORD) ?? []).map(toTerm).filter(Boolean);
 }
 
 function plainText(html) {
@@ -41,29 +64,59 @@ async function createIndex(documents, boost) {
   return index;
 }
 
-// Returns a function that finds the best pages for a query, each with its best sections.
+// Returns the share of terms that are in others.
+function share(terms, others) {
+  return terms.filter((term) => others.includes(term)).length / (terms.length || 1);
+}
+
+// Rewards a section whose heading says what the query says, or that has the query's words near each other.
+function closeness(section, queryTerms, matchedTerms) {
+  const heading = share(queryTerms, section.headingTerms) * (1 + share(section.headingTerms, matchedTerms));
+  let passage = 0;
+  section.textTerms.forEach((term, i, terms) => {
+    if (queryTerms.includes(term)) passage = Math.max(passage, share(queryTerms, terms.slice(i, i + PASSAGE_TERMS)));
+  });
+  return 1 + heading ** 2 / 4 + passage ** 2;
+}
+
+// Returns a function that finds the best sections for a query.
 export async function createSearch(items) {
-  const sections = items.map((item, id) => ({
-    id,
-    location: item.location,
-    page: item.location.split("#")[0],
-    title: plainText(item.title),
-    text: plainText(item.text),
-  }));
-  const pages = new Map();
-  for (const { page, title, text } of sections) {
-    if (!pages.has(page)) pages.set(page, { id: page, title, introduction: text, text: "" });
-    pages.get(page).text += ` ${title} ${text}`;
-  }
-  const pageIndex = await createIndex([...pages.values()], { title: 2, introduction: 1, text: 2 });
-  const sectionIndex = await createIndex(sections, { title: 1.5, text: 1 });
+  const pageTitles = new Map();
+  const sections = items.map((item, id) => {
+    const page = item.location.split("#")[0];
+    const title = plainText(item.title);
+    if (!pageTitles.has(page)) pageTitles.set(page, title);
+
+    const prose = plainText(item.text.replace(/<pre.*?<\/pre>/gs, " "));
+    return {
+      id,
+      location: item.location,
+      page,
+      pageTitle: pageTitles.get(page),
+      title,
+      text: plainText(item.text),
+      prose,
+      headingTerms: toTerms(title),
+      textTerms: toTerms(`${title} ${prose}`),
+    };
+  });
+  // Words outside code blocks are in both text and prose, and so count twice.
+  const boost = { title: 1.2, pageTitle: 0.5, text: 0.5, prose: 0.5 };
+  const index = await createIndex(sections.filter(({ text }) => text.trim()), boost);
 
   return (query) => {
-    const sectionHits = sectionIndex.search(query).map((hit) => ({ ...sections[hit.id], score: hit.score, terms: hit.terms }));
-    const results = pageIndex.search(query).map(({ id, score }) => {
-      const best = sectionHits.filter((hit) => hit.page === id).slice(0, SECTIONS_PER_PAGE);
-      return { page: id, title: pages.get(id).title, sections: best, score: (score + best[0].score) * weight(id) };
+    const queryTerms = toTerms(query);
+    const hits = index.search(query).map(({ id, score, terms }) => {
+      const section = sections[id];
+      return { ...section, terms, score: score * closeness(section, queryTerms, terms) * weight(section.page) };
     });
-    return results.sort((a, b) => b.score - a.score).slice(0, MAX_PAGES);
+    hits.sort((a, b) => b.score - a.score);
+
+    const results = [];
+    for (const hit of hits) {
+      if (results.filter(({ page }) => page === hit.page).length < SECTIONS_PER_PAGE) results.push(hit);
+      if (results.length === MAX_RESULTS) break;
+    }
+    return results;
   };
 }
