@@ -22,7 +22,8 @@ const SYNONYMS = new Map(Object.entries({
 }).map((words) => words.map(stemmer)));
 const ENTITIES = { "&lt;": "<", "&gt;": ">", "&amp;": "&", "&quot;": '"', "&#x27;": "'", "&#39;": "'" };
 
-export const WORD = /[\p{L}\p{N}]+(?:\.\d+)*/gu;
+// "Load balancer" is one word, or it would outweigh the rest of a query.
+export const WORD = /load balanc(?:ers?|ing)|[\p{L}\p{N}]+(?:\.\d+)*/giu;
 
 function weight(page) {
   if (/^(guides\/|faq|getting-started|troubleshooting)/.test(page)) return 1.25;
@@ -31,7 +32,7 @@ function weight(page) {
 }
 
 export function toTerm(word) {
-  const lower = word.toLowerCase();
+  const lower = word.toLowerCase().replace(" ", "");
   if (STOP_WORDS.has(lower)) return null;
   if (lower === "https") return lower; // The stemmer takes it for a plural.
 
@@ -39,8 +40,18 @@ export function toTerm(word) {
   return SYNONYMS.get(stem) ?? stem;
 }
 
+// Splits names such as PoolExhausted, so that "pool exhausted" finds them too.
+function withParts(word) {
+  const parts = word.split(/(?<=[a-z])(?=[A-Z][a-z])/);
+  return parts.length > 1 ? [word, ...parts] : [word];
+}
+
+function toWords(text) {
+  return text.match(WORD) ?? [];
+}
+
 function toTerms(text) {
-  return (text.match(WORD) ?? []).map(toTerm).filter(Boolean);
+  return toWords(text).flatMap(withParts).map(toTerm).filter(Boolean);
 }
 
 function plainText(html) {
@@ -50,10 +61,11 @@ function plainText(html) {
 async function createIndex(documents, boost) {
   const index = new MiniSearch({
     fields: Object.keys(boost),
-    tokenize: (text) => text.match(WORD) ?? [],
+    tokenize: (text) => toWords(text).flatMap(withParts),
     processTerm: toTerm,
     searchOptions: {
       boost,
+      tokenize: toWords,
       weights: { prefix: 0.1 },
       prefix: (term, i, terms) => i === terms.length - 1,
       // Only a word that no page has is taken for a typing error.
