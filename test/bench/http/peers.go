@@ -70,7 +70,12 @@ func (b *bench) tls() {
 		key:         b.write("peer.key", string(pair[v1.TLSPrivateKeyKey])),
 	}
 	byHand := b.startHandwrittenTLS(files)
-	peers := []*variant{byHand, b.startTraefik(files), b.startNginxProxy(files)}
+	peers := []*variant{
+		byHand,
+		b.startTraefik("Traefik", 9002, files),
+		b.startTraefik("Traefik with fastProxy", 9004, files, "--experimental.fastProxy"),
+		b.startNginxProxy(files),
+	}
 
 	own.compareWith(byHand, sharedTLSRateBounds)
 	b.sampleInRounds(append([]*variant{own}, peers...))
@@ -99,15 +104,16 @@ func (b *bench) startHandwrittenTLS(files keyFiles) *variant {
 	return v
 }
 
-func (b *bench) startTraefik(files keyFiles) *variant {
-	const port = 9002
+func (b *bench) startTraefik(name string, port int, files keyFiles, flags ...string) *variant {
 	routes := fmt.Sprintf(traefikRoutes, peerHost, b.formatEndpoints(`{url: "http://%s:%d"},`), files.certificate, files.key)
-	process := b.background("traefik", binary("traefik"),
+	id := fmt.Sprint("traefik-", port)
+	flags = append(flags,
 		"--global.checkNewVersion=false",
 		fmt.Sprint("--entryPoints.web.address=127.0.0.1:", port),
 		"--providers.file.watch=false",
-		"--providers.file.filename="+b.write("routes.yaml", routes))
-	return &variant{name: "Traefik", url: httpsURL(peerHost, port), host: peerHost, process: process}
+		"--providers.file.filename="+b.write(id+".yaml", routes))
+	process := b.background(id, binary("traefik"), flags...)
+	return &variant{name: name, url: httpsURL(peerHost, port), host: peerHost, process: process}
 }
 
 func (b *bench) startNginxProxy(files keyFiles) *variant {
