@@ -23,6 +23,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/proxy/announce"
 	"fairlead.dev/fairlead/internal/proxy/certificates"
+	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"fairlead.dev/fairlead/internal/tunnel/connector"
 	tunnelserver "fairlead.dev/fairlead/internal/tunnel/server"
 	"github.com/prometheus/client_golang/prometheus"
@@ -118,6 +119,7 @@ func registeredMetrics(t *testing.T) map[string]metric {
 	loadbalancer.NewMetrics(registrar{"manager", all})
 	registrar{"manager", all}.MustRegister(proxyhealth.NewCollector(nil), tunnel.NewMetric())
 	proxy.NewMetrics(registrar{"proxy", all})
+	monitor.New(monitor.Options{Logger: log, Registerer: registrar{"proxy", all}})
 	announce.NewMetrics(registrar{"proxy", all})
 	certificates.NewExpiryMetric(registrar{"proxy", all})
 	if _, err := httpbuiltin.New(httpbuiltin.Options{Registerer: registrar{"proxy, builtin or Envoy", all}}); err != nil {
