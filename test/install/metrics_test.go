@@ -119,7 +119,7 @@ func registeredMetrics(t *testing.T) map[string]metric {
 	loadbalancer.NewMetrics(registrar{"manager", all})
 	registrar{"manager", all}.MustRegister(proxyhealth.NewCollector(nil), tunnel.NewMetric())
 	proxy.NewMetrics(registrar{"proxy", all})
-	monitor.New(monitor.Options{Logger: log, Registerer: registrar{"proxy", all}})
+	monitor.New(monitor.Options{Registry: registrar{"proxy", all}})
 	announce.NewMetrics(registrar{"proxy", all})
 	certificates.NewExpiryMetric(registrar{"proxy", all})
 	if _, err := httpbuiltin.New(httpbuiltin.Options{Registerer: registrar{"proxy, builtin or Envoy", all}}); err != nil {
