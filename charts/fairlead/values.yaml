@@ -8,6 +8,8 @@ imagePullSecrets: []
 # Unused addresses in the proxy nodes' subnet, as CIDRs or FIRST-LAST ranges. They form the
 # AddressPool "public" of the default class "edge". Without them, create your own pools and classes.
 addresses: []
+# Names of your own AddressPools, which the class "edge" uses after those of the chart.
+extraAddressPools: []
 
 # Instead of addresses, put the proxies behind this cluster's own load balancers, such as a cloud's or
 # MetalLB's. See docs/guides/cloud-hub.md.

@@ -102,6 +102,19 @@ func TestChartsRefuseOldKubernetes(t *testing.T) {
 	}
 }
 
+func TestChartAddsExtraAddressPools(t *testing.T) {
+	for values, want := range map[string]string{
+		"addresses={192.0.2.0/28}":          `addressPools: [public, "gold", "10"]`,
+		"externalLoadBalancer.enabled=true": `addressPools: [shared, dedicated, "gold", "10"]`,
+	} {
+		out, err := exec.CommandContext(t.Context(), "../../bin/helm", "template", "../../charts/fairlead",
+			chartValues, "--set="+values, "--set-string=extraAddressPools={gold,10}").CombinedOutput()
+		if err != nil || !strings.Contains(string(out), want) {
+			t.Errorf("%s: got error %v, want %q in:\n%.2000s", values, err, want, out)
+		}
+	}
+}
+
 func helm(t *testing.T, c *kubetest.Cluster, args ...string) string {
 	t.Helper()
 	var stderr strings.Builder

@@ -46,7 +46,7 @@ metadata:
   annotations: {fairlead.dev/is-default-class: "true"}
 spec:
   proxy: {pool: edge}
-  addressPools: [shared, dedicated{{ if $values.proxyProtocol }}, ingress{{ end }}]
+  addressPools: [shared, dedicated{{ if $values.proxyProtocol }}, ingress{{ end }}{{ range $.Values.extraAddressPools }}, {{ quote . }}{{ end }}]
   ingress: {sharedLoadBalancer: ingress}
 ---
 apiVersion: fairlead.dev/v1alpha1

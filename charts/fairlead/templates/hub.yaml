@@ -51,5 +51,5 @@ kind: LoadBalancerClass
 metadata:
   name: edge
   annotations: {fairlead.dev/is-default-class: "true"}
-spec: {proxy: {pool: edge}, addressPools: [public]}
+spec: {proxy: {pool: edge}, addressPools: [public{{ range $.Values.extraAddressPools }}, {{ quote . }}{{ end }}]}
 {{- end }}
