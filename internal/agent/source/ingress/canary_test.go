@@ -51,6 +51,18 @@ func TestCanaryInOtherNamespaceNeedsConsentOfHostOwner(t *testing.T) {
 	})
 }
 
+func TestCanaryWithWeightZeroGetsNoWarning(t *testing.T) {
+	run(t, func(f *fixture) {
+		canary := ingressIn(namespace, "canary", shopHost)
+		canary.Annotations[nginx+"canary"] = "true"
+		canary.Annotations[nginx+"canary-weight"] = "0"
+		f.create(newService("web", 80))
+		f.createInOrder(ingressIn(namespace, "site", shopHost), canary)
+		f.start()
+		f.wantReasons(canary)
+	})
+}
+
 func TestCanaryInMergedNamespaceFollowsItsMainIngress(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.settings.tenant.MergeIngressNamespaces = true
