@@ -320,3 +320,26 @@ func TestTenantCannotReserveWholePoolWithSmallQuota(t *testing.T) {
 		})
 	}
 }
+
+func TestNewLeaderRecoversUnsavedReservations(t *testing.T) {
+	p := newReservingPool(t, "192.0.2.1-192.0.2.9")
+	web, moved := serviceRequest("a", "web"), serviceRequest("a", "moved")
+	p.create(web)
+	p.release(web)
+	p.create(moved)
+	p.release(moved)
+	if err := p.RemoveHolder(t.Context(), p.create(moved), moved.Ref); err != nil {
+		t.Fatal(err)
+	}
+
+	next := newReservingPool(t, "192.0.2.1-192.0.2.9")
+	next.Client, next.Reader = p.Client, p.Reader
+	for _, a := range p.Releasing("edge") {
+		next.Observe(a.Object)
+	}
+	next.LoadReservations("public", nil)
+	next.remove()
+
+	next.expect(serviceRequest("b", "other"), "192.0.2.2")
+	next.expect(web, "192.0.2.1")
+}
