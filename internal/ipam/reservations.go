@@ -113,6 +113,16 @@ func (l *Allocations) ReservationsOf(pool string) (out []Reservation) {
 	return out
 }
 
+// ReservationFor returns the reservation of the last holder of an entry that is being released.
+func (l *Allocations) ReservationFor(e Entry) (Reservation, bool) {
+	for _, r := range l.reserved[e.Key()] {
+		if _, holds := e.Holder(r.Holder); holds && e.Phase == Releasing {
+			return *r, true
+		}
+	}
+	return Reservation{}, false
+}
+
 // endReservations removes the matching reservations of a pool, and reports whether there were any.
 func (l *Allocations) endReservations(pool string, matches func(*Reservation) bool) bool {
 	all := l.reservations[pool]

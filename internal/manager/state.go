@@ -79,7 +79,7 @@ func newState(m *setup.Manager, o Options) *state {
 	s.addresses = address.New(address.Options{
 		Logger: s.logger("address"), Client: m.Client, Reader: m.GetAPIReader(),
 		Allocator: s.allocator, Tracker: s.tracker, Enqueue: enqueue, Events: setup.Recorder[*v1alpha1.Address](m, "Retain"), Now: time.Now,
-		Reservation: address.DefaultReservation, ReleaseExternal: s.external.Release,
+		Reservation: address.DefaultReservation, SaveTimeout: address.DefaultSaveTimeout, ReleaseExternal: s.external.Release,
 	})
 	s.services = service.New(service.Options{
 		Logger: o.Logger.With("part", "service"), Client: m.Client, Reader: m.GetAPIReader(), Now: time.Now,

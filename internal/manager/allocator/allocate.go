@@ -291,6 +291,7 @@ func (k *Allocator) write(ctx context.Context, name string) (bool, error) {
 	_, pending := k.unwritten[name]
 	r, claims := k.objects[name], k.adopted[name]
 	public, external := k.publicOf(e)
+	reservation, isReserved := k.allocations.ReservationFor(e)
 	k.mu.Unlock()
 	if !known || !pending {
 		return false, nil
@@ -305,6 +306,10 @@ func (k *Allocator) write(ctx context.Context, name string) (bool, error) {
 		written.Spec.Public, written.Spec.External = public, external
 		if e.Phase == ipam.Releasing {
 			clearHolderAnnotations(written)
+		}
+		delete(written.Annotations, annotationReservedUntil)
+		if isReserved {
+			metav1.SetMetaDataAnnotation(&written.ObjectMeta, annotationReservedUntil, reservation.Until.UTC().Format(time.RFC3339))
 		}
 		if len(claims) > 0 {
 			setAdoptedFrom(written, claims)

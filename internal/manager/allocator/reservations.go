@@ -2,6 +2,7 @@ package allocator
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -11,6 +12,10 @@ import (
 
 // DefaultReservation leaves time to reinstall an application.
 const DefaultReservation = 10 * time.Minute
+
+// annotationReservedUntil records a reservation in the write that starts the release of an Address,
+// because the pool's status follows later.
+const annotationReservedUntil = "fairlead.dev/reserved-until"
 
 // Reserve records a reservation. See [ipam.Allocations.Reserve].
 func (k *Allocator) Reserve(pool string, r ipam.Reservation) {
@@ -27,25 +32,47 @@ func (k *Allocator) ReservationsOf(pool string) (out []v1alpha1.ReservedAddress)
 	k.mu.Unlock()
 
 	for _, r := range reservations {
-		saved := v1alpha1.ReservedAddress{
-			Address:          r.Key.Address.String(),
-			Namespace:        r.Holder.Namespace,
-			Name:             r.Holder.Name,
-			ServiceNamespace: r.Settings.ServiceNamespace,
-			HubOnly:          r.HubOnly,
-			// The API stores seconds, and an unchanged list must compare as equal.
-			Since: metav1.NewTime(r.Since.Truncate(time.Second)),
-			Until: metav1.NewTime(r.Until.Truncate(time.Second)),
-		}
-		if r.Key.Port != (ipam.Port{}) {
-			saved.Port = r.Key.Port.String()
-		}
-		out = append(out, saved)
+		out = append(out, toReservedAddress(r))
 	}
 	return out
 }
 
-// LoadReservations records the reservations in a pool's status.reserved. It skips malformed ones.
+func toReservedAddress(r ipam.Reservation) v1alpha1.ReservedAddress {
+	saved := v1alpha1.ReservedAddress{
+		Address:          r.Key.Address.String(),
+		Namespace:        r.Holder.Namespace,
+		Name:             r.Holder.Name,
+		ServiceNamespace: r.Settings.ServiceNamespace,
+		HubOnly:          r.HubOnly,
+		// The API stores seconds, and an unchanged list must compare as equal.
+		Since: metav1.NewTime(r.Since.Truncate(time.Second)),
+		Until: metav1.NewTime(r.Until.Truncate(time.Second)),
+	}
+	if r.Key.Port != (ipam.Port{}) {
+		saved.Port = r.Key.Port.String()
+	}
+	return saved
+}
+
+// HasUnsavedReservation reports whether an Address that is being released has a reservation that is
+// missing from saved, its pool's status.reserved.
+func (k *Allocator) HasUnsavedReservation(name string, saved []v1alpha1.ReservedAddress) bool {
+	k.mu.Lock()
+	e, _ := k.allocations.Get(name)
+	r, isReserved := k.allocations.ReservationFor(e)
+	k.mu.Unlock()
+	if !isReserved {
+		return false
+	}
+
+	want := toReservedAddress(r)
+	return !slices.ContainsFunc(saved, func(s v1alpha1.ReservedAddress) bool {
+		sameHolder := s.Namespace == want.Namespace && s.Name == want.Name
+		return sameHolder && s.Address == want.Address && s.Port == want.Port && !s.Until.Before(&want.Until)
+	})
+}
+
+// LoadReservations records the reservations in a pool's status.reserved and on its Addresses. It skips malformed ones.
 func (k *Allocator) LoadReservations(pool string, reserved []v1alpha1.ReservedAddress) {
 	for _, saved := range reserved {
 		address, err := netip.ParseAddr(saved.Address)
@@ -66,7 +93,33 @@ func (k *Allocator) LoadReservations(pool string, reserved []v1alpha1.ReservedAd
 			HubOnly:  saved.HubOnly,
 		})
 	}
+	for _, r := range k.reservationsOnAddresses(pool) {
+		k.Reserve(pool, r)
+	}
 	k.ExpireReservations(pool, now())
+}
+
+// reservationsOnAddresses returns the reservations that only a pool's Addresses record, oldest first.
+func (k *Allocator) reservationsOnAddresses(pool string) (out []ipam.Reservation) {
+	releasing := k.ReleasingInPool(pool)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	for _, a := range releasing {
+		e, _ := k.allocations.Get(a.Object.Name)
+		until, err := time.Parse(time.RFC3339, a.Object.Annotations[annotationReservedUntil])
+		known, _ := k.allocations.ReservationFor(e)
+		if err != nil || !until.After(known.Until) || !until.After(now()) { //wallclock: skew only shifts the end of a reservation
+			continue
+		}
+		for _, h := range e.Holders {
+			out = append(out, ipam.Reservation{
+				Key: e.Key(), Holder: h.Ref, Settings: h.Settings, Since: until.Add(-k.Reservation), Until: until,
+			})
+		}
+	}
+	slices.SortFunc(out, func(a, b ipam.Reservation) int { return a.Since.Compare(b.Since) })
+	return out
 }
 
 // ExpireReservations ends the reservations of a pool that are due. It returns the time until the next

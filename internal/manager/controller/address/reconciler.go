@@ -39,6 +39,8 @@ type Options struct {
 	Now     func() time.Time
 	// Reservation is how long Tenants cannot get an address that the hub has released. 0 disables this.
 	Reservation time.Duration
+	// SaveTimeout is how long a release waits for its reservation to appear in the pool's status. 0 disables this.
+	SaveTimeout time.Duration
 	// ReleaseExternal reports whether an Address with spec.external can be freed.
 	ReleaseExternal func(context.Context, *v1alpha1.Address) (bool, error)
 }
@@ -50,12 +52,16 @@ type Reconciler struct {
 
 	mu          sync.Mutex
 	releasedAt  map[types.UID]time.Time // When all proxies had confirmed the release of each Address.
+	unsavedAt   map[types.UID]time.Time // When each release began to wait for its reservation to be saved.
 	frozenPools map[string]struct{}     // AddressPools whose address releases are paused until the proxies are in sync with the hub.
 }
 
 // New returns a Reconciler that is subscribed to proxy changes.
 func New(o Options) *Reconciler {
-	r := &Reconciler{Options: o, Queue: &kube.Queue{}, releasedAt: map[types.UID]time.Time{}, frozenPools: map[string]struct{}{}}
+	r := &Reconciler{
+		Options: o, Queue: &kube.Queue{}, frozenPools: map[string]struct{}{},
+		releasedAt: map[types.UID]time.Time{}, unsavedAt: map[types.UID]time.Time{},
+	}
 	o.Tracker.Subscribe(r.proxiesChanged)
 	return r
 }
@@ -145,6 +151,9 @@ func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcil
 			return reconcile.Result{RequeueAfter: externalInterval}, nil
 		}
 	}
+	if r.awaitsSave(ctx, a.Object) {
+		return reconcile.Result{RequeueAfter: saveInterval}, nil
+	}
 	if err := r.reserve(ctx, a.Object); err != nil {
 		return reconcile.Result{}, err
 	}
@@ -195,6 +204,7 @@ func (r *Reconciler) forget(uid types.UID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.releasedAt, uid)
+	delete(r.unsavedAt, uid)
 }
 
 // remainingQuarantine returns how long a released Address must stay unavailable. The quarantine

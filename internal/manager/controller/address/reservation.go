@@ -15,6 +15,28 @@ import (
 // DefaultReservation leaves time to recreate a LoadBalancer, or to change its DNS records.
 const DefaultReservation = 24 * time.Hour
 
+// DefaultSaveTimeout covers several status updates of a pool.
+const DefaultSaveTimeout = 10 * time.Second
+
+// saveInterval is how often a release checks the cached pool for its reservation.
+const saveInterval = 200 * time.Millisecond
+
+// awaitsSave reports whether an Address must stay because it is the only record of its reservation.
+func (r *Reconciler) awaitsSave(ctx context.Context, a *v1alpha1.Address) bool {
+	pool := &v1alpha1.AddressPool{}
+	err := r.Client.Get(ctx, client.ObjectKey{Name: a.Spec.Pool}, pool)
+	if err != nil || !r.Allocator.HasUnsavedReservation(a.Name, pool.Status.Reserved) {
+		return false
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if _, ok := r.unsavedAt[a.UID]; !ok {
+		r.unsavedAt[a.UID] = r.Now()
+	}
+	return r.Now().Sub(r.unsavedAt[a.UID]) < r.SaveTimeout
+}
+
 // reserve keeps Tenants from getting an address that the hub itself used. It records the reservation in
 // the pool's status for the next manager, so it must succeed before the Address is deleted.
 func (r *Reconciler) reserve(ctx context.Context, a *v1alpha1.Address) error {
