@@ -42,3 +42,19 @@ func TestInvalidRuleRefusesItsRequests(t *testing.T) {
 		}
 	}
 }
+
+// A canary with the weight 0 has such a Route.
+func TestRouteWithoutHostsIsValid(t *testing.T) {
+	class := &v1alpha1.LoadBalancerClass{}
+	class.Name = "edge"
+	class.Spec = v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}, AddressPools: []string{"public"}}
+	route := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{ClassName: "edge", LoadBalancer: "web"}}
+	if model, problems := translate.Route(route, class, nil, nil); model == nil || len(problems) > 0 {
+		t.Errorf("got %+v with the problems %+v, want an empty Route", model, problems)
+	}
+
+	route.Spec.VirtualHosts = []v1alpha1.VirtualHost{{Hostnames: []string{"not a name"}}}
+	if model, _ := translate.Route(route, class, nil, nil); model != nil {
+		t.Errorf("got %+v for a Route whose only host is invalid, want nil", model)
+	}
+}
