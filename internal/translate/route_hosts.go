@@ -50,7 +50,9 @@ func (c *routeConverter) convert() *lb.Route {
 	}
 	c.addUnlistedHosts(c.in.Spec.UnlistedHosts)
 
-	if len(c.out.Hosts)+len(c.out.Listeners) == 0 {
+	// A Route can ask for nothing, like that of a canary with the weight 0.
+	isIdle := len(c.in.Spec.VirtualHosts)+len(c.in.Spec.Listeners) == 0
+	if !isIdle && len(c.out.Hosts)+len(c.out.Listeners) == 0 {
 		c.degrade("spec.virtualHosts", clusterv1.ReasonInvalid, "no hostname is served; add a hostname")
 		c.problems[0].Effect = lb.Rejected // The first problem is the most likely cause.
 		if len(c.out.Unserved) == 0 {

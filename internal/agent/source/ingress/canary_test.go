@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	v1 "k8s.io/api/core/v1"
@@ -59,7 +60,7 @@ func TestCanaryWithWeightZeroGetsNoWarning(t *testing.T) {
 		f.create(newService("web", 80))
 		f.createInOrder(ingressIn(namespace, "site", shopHost), canary)
 		f.start()
-		f.wantReasons(canary)
+		f.wantReasons(canary, clusterv1.ReasonProgrammed)
 	})
 }
 

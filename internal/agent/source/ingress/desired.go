@@ -276,8 +276,8 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	t := ingressnginx.Translate(in)
 	b.problems = append(b.problems, t.Problems...)
 	t.Hosts = allowedHosts(in.Access, t.Hosts) // Not even a denial may reach the host of another namespace.
-	if b.hasConflict && len(t.Hosts) == 0 {
-		return nil, nil
+	if len(t.Hosts) == 0 && (b.hasConflict || in.Canary == nil) {
+		return nil, nil // Only a canary works as intended without hosts.
 	}
 	b.refusesRequests = t.Rejected || len(routespec.RefusedHosts(t.Hosts)) > 0
 

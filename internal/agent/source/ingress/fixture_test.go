@@ -316,12 +316,7 @@ func wantCount[T client.Object](f *fixture, in *syncertest.Cluster, want int) {
 
 // program is the admission of a hub whose proxies serve each Route at once.
 func program(obj client.Object) error {
-	route, ok := obj.(*v1alpha1.Route)
-	switch {
-	case !ok:
-	case len(route.Spec.VirtualHosts) == 0:
-		setProgrammed(route, metav1.ConditionFalse, clusterv1.ReasonInvalid)
-	default:
+	if route, ok := obj.(*v1alpha1.Route); ok {
 		setProgrammed(route, metav1.ConditionTrue, clusterv1.ReasonProgrammed)
 	}
 	return nil

@@ -36,7 +36,6 @@ type observation struct {
 	podless []string
 	// lacksPods is true if that applies to all backends.
 	lacksPods bool
-	isCanary  bool
 }
 
 func (o observation) isReady() bool {
@@ -50,11 +49,6 @@ func (o observation) hasOutage() bool {
 	return failing || o.lacksPods || o.lacksBackends() || translate.ServesNothing(o.route.Spec.VirtualHosts)
 }
 
-// isIdleCanary reports whether a canary takes no requests, as with the weight 0. Its Route needs no hosts.
-func (o observation) isIdleCanary() bool {
-	return o.isCanary && o.route != nil && len(o.route.Spec.VirtualHosts) == 0
-}
-
 // withCauses replaces the symptoms that the hub reports if the agent knows their cause.
 func (o observation) withCauses(fromHub feedback.Problems) (out feedback.Problems) {
 	for _, p := range fromHub {
@@ -63,7 +57,6 @@ func (o observation) withCauses(fromHub feedback.Problems) (out feedback.Problem
 		case p.Reason == clusterv1.ReasonRequestsRefused && len(o.problems) > 0:
 		case p.Reason == clusterv1.ReasonNoTargets && (o.awaitsNodePorts || len(o.podless) > 0):
 			// The agent withholds the targets. checkPods reports Pods that stay missing.
-		case p.Reason == clusterv1.ReasonInvalid && o.isIdleCanary():
 		case isUnreachable && len(o.podless) > 0:
 			if cause := noReadyPods(o.podless); !slices.Contains(o.problems, cause) {
 				out = append(out, cause)
@@ -149,7 +142,6 @@ func (b *builder) observe(result syncer.Result) observation {
 		awaitsNodePorts: b.awaitsNodePorts(),
 		podless:         b.podless,
 		lacksPods:       b.lacksPods,
-		isCanary:        ingressnginx.IsCanary(b.ingress),
 	}
 	if result.InSync {
 		now.route = b.route

@@ -3,19 +3,6 @@ kind: Route
 metadata:
   annotations:
     fairlead.dev/class: ""
-    fairlead.dev/origin: Ingress/shop/hostless
-    fairlead.dev/origin-uid: uid-shop-hostless
-  name: hostless-ntafoltxk5
-  namespace: prod
-spec:
-  className: default
-  precedence: 2000-01-01T00:00:03Z/shop/hostless
----
-apiVersion: fairlead.dev/v1alpha1
-kind: Route
-metadata:
-  annotations:
-    fairlead.dev/class: ""
     fairlead.dev/origin: Ingress/shop/shop
     fairlead.dev/origin-uid: uid-shop-shop
   name: shop-bnsvh5bsiz

@@ -1,7 +1,6 @@
 events:
 - Warning (NotSupported) Rules without a host are not served because other clusters
   share the address; set spec.rules[].host
-- Warning (Invalid) message from the hub
 object: Ingress shop/hostless
 status:
   loadBalancer: {}
