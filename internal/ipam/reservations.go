@@ -50,7 +50,7 @@ func (l *Allocations) canReserve(pool string, r Reservation) bool {
 }
 
 // firstToYield returns the oldest reservation of the tenant that has the most, and within it of the Service
-// namespace that has the most. Whoever churns Services thus displaces their own. The hub's come last.
+// namespace that has the most. A namespace that churns Services thus displaces its own. The hub's come last.
 // candidates is sorted by age, and not empty.
 func firstToYield(candidates []*Reservation) *Reservation {
 	ofTenants := slices.DeleteFunc(slices.Clone(candidates), func(r *Reservation) bool { return r.HubOnly })

@@ -107,32 +107,19 @@ func (o *options) shorten() {
 	}
 }
 
-func run(ctx context.Context, o options) (err error) {
-	only := strings.Split(o.only, ",")
-	for _, part := range only {
-		if !slices.Contains([]string{"flows", "traffic", "kube-proxy", "changes", "open", "direct", "limits", "counters", "handshakes", "relay", "breakdown", "connections"}, part) {
-			return fmt.Errorf("-only %q: must be one of flows, traffic, kube-proxy, changes, open, direct, limits, counters, handshakes, relay, breakdown, connections", part)
-		}
-	}
-	if o.rounds < 1 || o.repeats < 1 || o.samples < 1 || o.sampleDuration <= 0 || o.period <= 0 || o.frontends < 1 || o.flows < 1 {
-		return fmt.Errorf("-rounds, -turns, -turn, -repeats, -period, -flows and -frontends must be positive")
-	}
-	b := &bench{options: o, traffic: map[string]rounds{}}
-	b.results.Progress = os.Stderr
-	b.results.IsTrial = o.quick || report.IsAnyFlagSet("flows", "rounds", "turns", "turn", "frontends", "repeats", "hold", "period")
-	if b.cpus, err = pinToTwoCPUs(); err != nil {
-		return err
-	}
-	began := time.Now()
-	for _, part := range []struct {
-		name, description string
-		do                func(context.Context) error
-	}{
+// part is a measurement that -only can select.
+type part struct {
+	name, description string
+	do                func(context.Context) error
+}
+
+func (b *bench) parts() []part {
+	return []part{
 		{"flows", "measuring the CPU time per packet", b.measureFlows},
-		{"traffic", fmt.Sprintf("measuring traffic in %d rounds of %d samples of %s", o.rounds, o.samples, o.sampleDuration), b.measureTraffic},
+		{"traffic", fmt.Sprintf("measuring traffic in %d rounds of %d samples of %s", b.rounds, b.samples, b.sampleDuration), b.measureTraffic},
 		{"kube-proxy", "comparing nftables with kube-proxy", b.measureKubeProxy},
-		{"changes", fmt.Sprintf("measuring each configuration change %d times", o.repeats), b.measureChanges},
-		{"open", fmt.Sprintf("measuring a drain with %d open connections", o.hold), b.measureOpen},
+		{"changes", fmt.Sprintf("measuring each configuration change %d times", b.repeats), b.measureChanges},
+		{"open", fmt.Sprintf("measuring a drain with %d open connections", b.hold), b.measureOpen},
 		{"direct", "comparing direct forwarding with masquerading", b.measureDirect},
 		{"limits", "measuring the cost of the connection limits", b.measureLimits},
 		{"counters", "measuring the cost and accuracy of the traffic counters", b.measureCounters},
@@ -140,7 +127,31 @@ func run(ctx context.Context, o options) (err error) {
 		{"relay", "measuring the cost of the relay rules", b.measureRelay},
 		{"breakdown", "comparing nftables with handwritten rules, with and without counters", b.measureBreakdown},
 		{"connections", "comparing new connections through nftables with handwritten rules", b.measureConnections},
-	} {
+	}
+}
+
+func run(ctx context.Context, o options) (err error) {
+	b := &bench{options: o, traffic: map[string]rounds{}}
+	var names []string
+	for _, p := range b.parts() {
+		names = append(names, p.name)
+	}
+	only := strings.Split(o.only, ",")
+	for _, name := range only {
+		if !slices.Contains(names, name) {
+			return fmt.Errorf("-only %q: must be one of %s", name, strings.Join(names, ", "))
+		}
+	}
+	if o.rounds < 1 || o.repeats < 1 || o.samples < 1 || o.sampleDuration <= 0 || o.period <= 0 || o.frontends < 1 || o.flows < 1 {
+		return fmt.Errorf("-rounds, -turns, -turn, -repeats, -period, -flows and -frontends must be positive")
+	}
+	b.results.Progress = os.Stderr
+	b.results.IsTrial = o.quick || report.IsAnyFlagSet("flows", "rounds", "turns", "turn", "frontends", "repeats", "hold", "period")
+	if b.cpus, err = pinToTwoCPUs(); err != nil {
+		return err
+	}
+	began := time.Now()
+	for _, part := range b.parts() {
 		if !slices.Contains(only, part.name) {
 			continue
 		}
