@@ -10,8 +10,11 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"runtime"
 	"sync"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // helper is a child process that runs this program in one role, such as server or load generator,
@@ -53,7 +56,26 @@ func (h *host) start(role string) (*helper, error) {
 // signals do not reach it, and is killed when this process exits.
 func (h *host) spawn(cmd *exec.Cmd) error {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	if err := h.Start(cmd); err != nil {
+	started := make(chan error)
+	go func() {
+		// The kernel sends the signal when the parent thread exits, so keep that thread until the command does.
+		runtime.LockOSThread()
+		err := h.Enter()
+		if err == nil {
+			err = cmd.Start()
+		}
+		if err != nil {
+			started <- err
+			return
+		}
+
+		pid := cmd.Process.Pid
+		close(started)
+		for errors.Is(unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil), unix.EINTR) {
+			continue
+		}
+	}()
+	if err := <-started; err != nil {
 		return fmt.Errorf("starting %s on %s: %w", cmd.Path, h.Name(), err)
 	}
 	return nil
