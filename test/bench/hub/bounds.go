@@ -24,19 +24,19 @@ var (
 
 // -scale. Growth is relative to a hub with 1,000 LoadBalancers.
 var (
-	serviceCPUGrowthBounds = report.AtMost(1.5, 3.2)                // not recorded yet
+	serviceCPUGrowthBounds = report.AtMost(1.5, 1.5)                // 0.82
 	fillCPUGrowthBounds    = report.AtMost(1.5, 1.45)               // 1.01 and 1.22
 	fillExtraWritesBounds  = report.AtMost(0.5, 0.1).AllowingZero() // -0.12
 	idleCPUPercentBounds   = report.AtMost(3, 8)                    // 6.6; 5.0 and 5.2 with -fleet
-	managerMemoryBounds    = report.AtMost(300, 300)                // not recorded yet
-	proxyMemoryBounds      = report.AtMost(proxyMemoryGoal, 220)    // not recorded yet
+	managerMemoryBounds    = report.AtMost(300, 230)                // 196
+	proxyMemoryBounds      = report.AtMost(proxyMemoryGoal, 240)    // 218 and 220 with -scale
 	groupSizeBounds        = report.AtMost(100, 100).AtEverySize()  // 100
 )
 
 // -fleet and -nodes.
 var (
 	latencyGrowthBounds      = report.AtMost(2, 2.5)               // 1.50 (0.99 to 1.99) and 1.97; not interleaved
-	firstPoolMemoryBounds    = report.AtMost(proxyMemoryGoal, 220) // not recorded yet
+	firstPoolMemoryBounds    = report.AtMost(proxyMemoryGoal, 240) // 218 and 220 with -scale
 	fleetManagerMemoryBounds = report.AtMost(report.NoGoal, 360)   // 301 and 327
 	extrapolatedMemoryBounds = report.AtMost(1024, 920)            // 740 to 828
 	recoverySecondsBounds    = report.AtMost(60, 175)              // 133 and 140
@@ -46,7 +46,7 @@ var (
 
 // -bindings. The control must miss the goal, which shows that the profile reveals the cost.
 var (
-	bindingsCPUPercentBounds = report.AtMost(2, 2).AllowingZero() // not recorded yet
+	bindingsCPUPercentBounds = report.AtMost(2, 2.5).AllowingZero() // 1.75, from 40 of 2,281 samples
 	bindingsControlBounds    = report.AtLeast(report.NoGoal, 2)
 )
 
@@ -54,7 +54,7 @@ var (
 // memory before that. The factor allows for garbage collection.
 func fleetProxyMemoryBounds(alone float64) report.Bounds {
 	grown := 1.15 * alone
-	return report.AtMost(min(proxyMemoryGoal, grown), min(230, grown)) // not recorded yet
+	return report.AtMost(min(proxyMemoryGoal, grown), min(250, grown)) // not recorded yet
 }
 
 // newServiceBounds applies to the milliseconds until a Service answers. It follows the speed of the
