@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"strings"
 
 	"fairlead.dev/fairlead/test/bench/report"
@@ -25,9 +26,26 @@ const traefikRoutes = `http:
 tls: {certificates: [{certFile: %s, keyFile: %s}]}
 `
 
-// nginxProxy has the parameters directory, servers, port, certificate and key. It runs in one process,
-// so that all of its CPU time is counted.
-const nginxProxy = `daemon off; master_process off; pid %s/proxy.pid; events {}
+// defaultNginx has the parameters path prefix, servers, port, certificate and key. It runs in one
+// process, so that all of its CPU time is counted. It enables TLS 1.3, which the other proxies use.
+//
+// Each request opens an upstream connection. That does not exhaust the ephemeral ports: a sample
+// lasts one second, after which Linux reuses a loopback port in TIME_WAIT (tcp_tw_reuse=2).
+const defaultNginx = `daemon off; master_process off; pid %[1]s.pid; events {}
+http {
+  access_log %[1]s-access.log;
+  upstream web { %[2]s }
+  server {
+    listen 127.0.0.1:%[3]d ssl;
+    ssl_protocols TLSv1.2 TLSv1.3;
+    ssl_certificate %[4]s;
+    ssl_certificate_key %[5]s;
+    location / { proxy_pass http://web; }
+  }
+}`
+
+// tunedNginx has the same parameters as defaultNginx.
+const tunedNginx = `daemon off; master_process off; pid %s.pid; events {}
 http {
   access_log off;
   keepalive_requests 1000000;
@@ -55,7 +73,7 @@ const peerHost = "localhost"
 type keyFiles struct{ certificate, key string }
 
 // tls compares the shared TLS listener with a handwritten Envoy, Traefik and nginx. All have one host
-// with an ECDSA certificate, and no access log.
+// with an ECDSA certificate. Only nginx with its defaults writes an access log.
 func (b *bench) tls() {
 	b.start("tls")
 	b.startBackend(1)
@@ -74,7 +92,8 @@ func (b *bench) tls() {
 		byHand,
 		b.startTraefik("Traefik", 9002, files),
 		b.startTraefik("Traefik with fastProxy", 9004, files, "--experimental.fastProxy"),
-		b.startNginxProxy(files),
+		b.startNginxProxy("nginx with its defaults", 9005, files, defaultNginx),
+		b.startNginxProxy("tuned nginx", 9003, files, tunedNginx),
 	}
 
 	own.compareWith(byHand, sharedTLSRateBounds)
@@ -116,11 +135,12 @@ func (b *bench) startTraefik(name string, port int, files keyFiles, flags ...str
 	return &variant{name: name, url: httpsURL(peerHost, port), host: peerHost, process: process}
 }
 
-func (b *bench) startNginxProxy(files keyFiles) *variant {
-	const port = 9003
-	config := fmt.Sprintf(nginxProxy, b.Dir, b.formatEndpoints("server %s:%d;"), port, files.certificate, files.key)
-	process := b.background("nginx", value(exec.LookPath("nginx")), "-e", "stderr", "-c", b.write("proxy.conf", config))
-	return &variant{name: "nginx", url: httpsURL(peerHost, port), host: peerHost, process: process}
+func (b *bench) startNginxProxy(name string, port int, files keyFiles, format string) *variant {
+	id := fmt.Sprint("nginx-", port)
+	servers := b.formatEndpoints("server %s:%d;")
+	config := fmt.Sprintf(format, filepath.Join(b.Dir, id), servers, port, files.certificate, files.key)
+	process := b.background(id, value(exec.LookPath("nginx")), "-e", "stderr", "-c", b.write(id+".conf", config))
+	return &variant{name: name, url: httpsURL(peerHost, port), host: peerHost, process: process}
 }
 
 // formatEndpoints repeats format for the address of each Node and the first node port.
