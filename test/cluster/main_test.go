@@ -57,13 +57,13 @@ func run(m *testing.M) error {
 		return err
 	}
 	network, client = p, p.Client()
-	created = sync.OnceValues(func() ([2]*cluster.Cluster, error) { return create(cluster.Options{}) })
+	created = sync.OnceValues(func() ([2]*cluster.Cluster, error) { return create(network, cluster.Options{}) })
 	installed = sync.OnceValues(install)
 	m.Run()
 	return p.Close()
 }
 
-func create(tenant cluster.Options) (c [2]*cluster.Cluster, err error) {
+func create(network *cluster.Namespaces, tenant cluster.Options) (c [2]*cluster.Cluster, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	var wg sync.WaitGroup

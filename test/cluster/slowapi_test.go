@@ -129,7 +129,7 @@ func newSlowClusters(t *testing.T) slowClusters {
 
 	c := slowClusters{t: t, began: time.Now()}
 	network := newPrivateNetwork(t)
-	hub, tenant := setupWith(t, func() ([2]*cluster.Cluster, error) { return create(cluster.Options{}) })
+	hub, tenant := setupWith(t, func() ([2]*cluster.Cluster, error) { return create(network, cluster.Options{}) })
 	c.hub, c.tenant = startSlowAPI(hub, network, seed), startSlowAPI(tenant, network, seed)
 	t.Cleanup(c.hub.logFaults)
 	t.Cleanup(c.tenant.logFaults)

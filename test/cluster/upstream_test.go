@@ -85,7 +85,7 @@ func TestUpstreamLoadBalancers(t *testing.T) {
 // installWithCiliumTenant gives the tenant's nodes no IPv6 addresses. The suite would connect to them from
 // Pods, which get only IPv4 from Cilium.
 func installWithCiliumTenant(ctx context.Context, mode cluster.CiliumMode) ([2]*cluster.Cluster, error) {
-	c, err := create(cluster.Options{Families: cluster.IPv4Only})
+	c, err := create(network, cluster.Options{Families: cluster.IPv4Only})
 	if err != nil {
 		return c, err
 	}
