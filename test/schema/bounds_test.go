@@ -72,7 +72,9 @@ func violations(s *apiextensionsv1.JSONSchemaProps, good any) []violation {
 		add("too large", int64(*s.Maximum)+1, fmt.Sprintf("less than or equal to %d", int64(*s.Maximum)))
 	}
 	if items, ok := good.([]any); ok && s.MaxItems != nil {
-		add("too many", repeat(int(*s.MaxItems)+1, func(int) any { return items[0] }), fmt.Sprintf("at most %d items", *s.MaxItems))
+		// A busy API server can time out while it validates hundreds of complete items.
+		item := withoutOptionalFields(s.Items.Schema, items[0])
+		add("too many", repeat(int(*s.MaxItems)+1, func(int) any { return item }), fmt.Sprintf("at most %d items", *s.MaxItems))
 	}
 	if s.MinItems != nil {
 		add("none", []any{}, fmt.Sprintf("at least %d items", *s.MinItems))
@@ -85,6 +87,19 @@ func violations(s *apiextensionsv1.JSONSchemaProps, good any) []violation {
 		add("too many", many, fmt.Sprintf("at most %d", *s.MaxProperties))
 	}
 	return out
+}
+
+// withoutOptionalFields returns a copy of an object with only the fields that s requires. It returns
+// other values unchanged.
+func withoutOptionalFields(s *apiextensionsv1.JSONSchemaProps, value any) any {
+	object, ok := value.(map[string]any)
+	if !ok {
+		return value
+	}
+
+	required := maps.Clone(object)
+	maps.DeleteFunc(required, func(name string, _ any) bool { return !slices.Contains(s.Required, name) })
+	return required
 }
 
 // testEveryBound violates every schema constraint and checks that the error names the field and the
