@@ -206,16 +206,22 @@ spec:
 - {apiGroups: [networking.k8s.io], resources: [ingresses, ingresses/status], verbs: [list, patch]}
 {{- end -}}
 
-{{/* fairlead.releaseAccess lets .account restore the status of the release after it has refused to uninstall it. */}}
+{{/* fairlead.agentCheckRules prints the RBAC rules with which a hook looks for fields that its agent does not know. */}}
+{{- define "fairlead.agentCheckRules" -}}
+- {apiGroups: [gateway.fairlead.dev], resources: [routepolicies], verbs: [list]}
+- {apiGroups: [ingress.fairlead.dev], resources: [ingressclassparameters], verbs: [list]}
+{{- end -}}
+
+{{/* fairlead.releaseAccess lets .account restore the status of the release after its hook has refused one of the .events. */}}
 {{- define "fairlead.releaseAccess" }}
-{{- $annotations := include "fairlead.hookAnnotations" "pre-delete" }}
+{{- $annotations := include "fairlead.hookAnnotations" .events }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: {{ .account }}, namespace: {{ quote .root.Release.Namespace }}, annotations: {{ $annotations }}}
 rules:
 # The Secret's name is unknown here, because a rollback reuses this manifest for a new revision.
-- {apiGroups: [""], resources: [secrets], verbs: [list, update]}
+- {apiGroups: [""], resources: [secrets], verbs: [list, update, delete]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

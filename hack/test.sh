@@ -64,7 +64,7 @@ long() {
   part bootstrap "cluster-images bootstrap named conntrack" test/bootstrap
   part clouds "kube moto" bootstrap/test
   part dns "build kube nft ip pdns_server sqlite3 named kadmin.local dnsmasq pebble lego openssl" test/dns
-  except='Cilium|Conformance|UpstreamLoadBalancers|NodeLifecycle|SlowAPIServers|CertManager|ExternalDNS|OldestVersions|IPv6Only|EnvoyUpgrade|HubBehind|Tunnel|^TestRelease$' \
+  except='Cilium|Conformance|UpstreamLoadBalancers|NodeLifecycle|SlowAPIServers|CertManager|ExternalDNS|OldestVersions|IPv6Only|EnvoyUpgrade|HubBehind|Tunnel|Rollback|^TestRelease$' \
     part cluster "cluster-images conntrack" test/cluster
   only=TestConformance part conformance "cluster-images conformance-suite" test/cluster
   only=ExperimentalConformance part experimental "cluster-images conformance-suite" test/cluster
@@ -76,6 +76,7 @@ long() {
   only=TunnelClusters part tunnelclusters "cluster-images curl" test/cluster
   only=TunnelConformance part tunnelclusters "cluster-images conformance-suite curl" test/cluster
   only=NodeLifecycle part lifecycle cluster-images test/cluster
+  only=Rollback part rollback cluster-images test/cluster
   only=SlowAPIServers part slowapi "cluster-images curl" test/cluster
   only='CertManager|ExternalDNS' part neighbors "cluster-images neighbors pebble named openssl curl" test/cluster
   # The test's network has no module proxy, so the prerequisites build each module once.

@@ -17,12 +17,12 @@ import (
 func newHookCommand() *cobra.Command {
 	var kubeconfig, name string
 	var release client.ObjectKey
-	c := &cobra.Command{Use: "hook", Short: "Run the steps that the Helm charts run before an upgrade or a removal"}
+	c := &cobra.Command{Use: "hook", Short: "Run the steps that the Helm charts run before an upgrade, a rollback or a removal"}
 	c.PersistentFlags().StringVar(&kubeconfig, "kubeconfig", "", "path to the cluster's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
 	c.PersistentFlags().StringVar(&name, "context", "", "name of the kubeconfig context to use")
-	c.PersistentFlags().StringVar(&release.Name, "release", "", "Helm release to keep installed if load balancers are in use")
+	c.PersistentFlags().StringVar(&release.Name, "release", "", "Helm release whose status to restore if the step refuses a rollback or a removal")
 	c.PersistentFlags().StringVar(&release.Namespace, "release-namespace", "default", "namespace of that release")
-	withAgent := c.PersistentFlags().Bool("with-agent", false, "make uninstall-hub also remove the agent in the hub")
+	withAgent := c.PersistentFlags().Bool("with-agent", false, "make the steps for the hub include its own agent")
 	add := func(use, short string, run func(context.Context, *install.Hub) error) {
 		c.AddCommand(&cobra.Command{Use: use, Short: short, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), 4*time.Minute) // Helm waits for 5 minutes.
@@ -42,19 +42,29 @@ func newHookCommand() *cobra.Command {
 			}
 
 			err = apiretry.Do(ctx, func() error { return run(ctx, hub) })
-			if !errors.As(err, &install.InUseError{}) || release.Name == "" {
+			if err == nil || release.Name == "" {
 				return err
 			}
-			keepCtx, cancelKeep := context.WithTimeout(cmd.Context(), 30*time.Second) // ctx may have ended.
-			defer cancelKeep()
-			keepErr := apiretry.Do(keepCtx, func() error { return hub.KeepRelease(keepCtx, release) })
-			if keepErr != nil {
-				return fmt.Errorf("%w. To keep the release instead, run helm rollback with its current revision (%w)", err, keepErr)
-			}
-			return fmt.Errorf("%w. The release stays installed", err)
+			return restoreRelease(cmd.Context(), hub, release, err) // ctx may have ended.
 		}})
 	}
-	add("update-crds", "Apply the CRDs of this version", func(ctx context.Context, h *install.Hub) error { return crd.Install(ctx, h.Config) })
+
+	checkHub := func(ctx context.Context, h *install.Hub) error {
+		if err := h.CheckHubFields(ctx); err != nil || !*withAgent {
+			return err
+		}
+		return h.CheckAgentFields(ctx)
+	}
+	add("check-hub", "Fail if the hub's configuration has fields that this version does not know", checkHub)
+	add("check-agent", "Fail if the agent's configuration has fields that this version does not know", func(ctx context.Context, h *install.Hub) error {
+		return h.CheckAgentFields(ctx)
+	})
+	add("update-crds", "Run check-hub, and apply the CRDs of this version", func(ctx context.Context, h *install.Hub) error {
+		if err := checkHub(ctx, h); err != nil {
+			return err
+		}
+		return crd.Install(ctx, h.Config)
+	})
 	add("uninstall-hub", "Fail if load balancers are in use; otherwise, delete all Tenants, classes, pools and proxies", func(ctx context.Context, h *install.Hub) error {
 		if err := h.PrepareUninstall(ctx); err != nil || !*withAgent {
 			return err
@@ -74,4 +84,25 @@ func newHookCommand() *cobra.Command {
 		return h.RemoveTunnelState(ctx)
 	})
 	return c
+}
+
+// restoreRelease reverts what Helm recorded before it ran a hook that failed. It returns that failure with the outcome.
+func restoreRelease(ctx context.Context, hub *install.Hub, release client.ObjectKey, failure error) error {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+
+	var restore func(context.Context, client.ObjectKey) error
+	switch {
+	case errors.As(failure, &install.InUseError{}):
+		restore = hub.KeepRelease
+	case errors.Is(failure, install.ErrUnknownFields):
+		restore = hub.CancelRollback
+	default:
+		return failure
+	}
+
+	if err := apiretry.Do(ctx, func() error { return restore(ctx, release) }); err != nil {
+		return fmt.Errorf("%w. To keep the release instead, run helm rollback with its current revision (%w)", failure, err)
+	}
+	return fmt.Errorf("%w. The release stays installed", failure)
 }

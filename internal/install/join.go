@@ -122,6 +122,11 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	if installed != nil && slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, ingressFlag) {
 		o.Ingress = true
 	}
+	if o.Ingress {
+		if err := cluster.CheckAgentFields(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if o.DefaultController == nil {
 		isDefault, err := h.chooseDefaultController(ctx, cluster, installed)
 		if err != nil {

@@ -31,6 +31,6 @@ kind: RoleBinding
 metadata: {name: {{ $account }}-tunnel, namespace: fairlead-system, annotations: {{ $annotations }}}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $account }}-tunnel}
 subjects: [{kind: ServiceAccount, name: {{ $account }}, namespace: fairlead-system}]
-{{ include "fairlead.releaseAccess" (dict "root" . "account" $account) }}
+{{ include "fairlead.releaseAccess" (dict "root" . "account" $account "events" "pre-delete") }}
 {{ include "fairlead.hook" (dict "root" . "name" "uninstall-agent" "event" "pre-delete" "account" $account "values" .Values.agent) }}
 {{- end }}

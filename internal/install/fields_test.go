@@ -1,0 +1,100 @@
+package install
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/yaml"
+)
+
+// newerAPI lists manifests with all their fields, which the fake client would drop. It puts them on a second page.
+type newerAPI struct {
+	client.Client
+	manifests []string
+}
+
+func (a newerAPI) List(ctx context.Context, list client.ObjectList, options ...client.ListOption) error {
+	page, ok := list.(*unstructured.UnstructuredList)
+	if !ok {
+		return a.Client.List(ctx, list, options...)
+	}
+	if new(client.ListOptions).ApplyOptions(options).Continue == "" {
+		page.SetContinue("second")
+		return nil
+	}
+
+	for _, manifest := range a.manifests {
+		var o unstructured.Unstructured
+		if err := yaml.Unmarshal([]byte(manifest), &o); err != nil {
+			return err
+		}
+		if o.GetKind()+"List" == page.GetKind() {
+			page.Items = append(page.Items, o)
+		}
+	}
+	return nil
+}
+
+func ingressOptions() JoinOptions {
+	o := prodOptions()
+	o.Ingress = true
+	return o
+}
+
+func TestJoinRefusesToDropNewerFields(t *testing.T) {
+	for _, c := range []struct{ manifest, want string }{
+		{
+			manifest: `{kind: RoutePolicy, metadata: {namespace: shop, name: admin}, spec: {newer: true}}`,
+			want:     `RoutePolicy shop/admin has the unknown field "spec.newer"`,
+		},
+		{
+			manifest: `{kind: IngressClassParameters, metadata: {name: public}, spec: {block: {newer: true}}}`,
+			want:     `IngressClassParameters public has the unknown field "spec.block.newer"`,
+		},
+	} {
+		withFixture(t, func(f *fixture) {
+			f.cluster.Client = newerAPI{Client: f.cluster.Client, manifests: []string{c.manifest}}
+			_, err := f.hub.Join(f.ctx, f.cluster, ingressOptions())
+			f.expectRefusal(err, c.want)
+		})
+	}
+}
+
+func TestJoinNeedsToReadExistingPolicies(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.clusterAPI.listErrors = map[string]error{"RoutePolicyList": errors.New("timeout")}
+		_, err := f.hub.Join(f.ctx, f.cluster, ingressOptions())
+		f.expectRefusal(err, "timeout")
+
+		f.clusterAPI.listErrors["RoutePolicyList"] = &meta.NoKindMatchError{}
+		f.join(ingressOptions())
+	})
+}
+
+func TestFieldChecksAcceptCurrentSpecs(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		manifests := []string{
+			`{kind: Tenant, metadata: {name: prod, newer: true}, status: {newer: true}}`,
+			`{kind: Route, metadata: {namespace: prod, name: shop}, spec: {newer: true}}`,
+		}
+		const complete = "../../test/schema/testdata/full"
+		files, err := os.ReadDir(complete)
+		f.must(err)
+		for _, file := range files {
+			content, err := os.ReadFile(filepath.Join(complete, file.Name()))
+			f.must(err)
+			manifests = append(manifests, strings.Split(string(content), "\n---\n")...)
+		}
+
+		f.hub.Client = newerAPI{Client: f.hub.Client, manifests: manifests}
+		f.must(f.hub.CheckHubFields(f.ctx))
+		f.must(f.hub.CheckAgentFields(f.ctx))
+	})
+}
