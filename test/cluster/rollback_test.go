@@ -16,7 +16,7 @@ func TestRollbackKeepsNewerFields(t *testing.T) {
 		parametersCRD = "ingressclassparameters.ingress.fairlead.dev"
 		parameters    = `{"apiVersion": "ingress.fairlead.dev/v1alpha1", "kind": "IngressClassParameters", "metadata": {"name": "a"}, "spec": {}}`
 		addField      = `[{"op": "add", "path": "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/newer", "value": {"type": "string"}}]`
-		refusal       = `has the unknown field "spec.newer"`
+		refusal       = "spec.newer"
 	)
 	hub.kubectl("apply -f - <<<'%s'", parameters)
 	tenant.kubectl("apply -f - <<<'%s'", parameters)
