@@ -109,6 +109,8 @@ type state struct {
 	cooldown         time.Duration
 	hint             hint
 	history          portHistory
+	// handingOver is true while the probe stays Healthy because of awaitsSuccessor.
+	handingOver bool
 	// fallback is set if the running check also tests node ports.
 	fallback *fallbackRun
 	// notBefore is the earliest time that chargeFallback allows for the next check.
@@ -368,6 +370,7 @@ func (c *Checker) recordResult(s *state, err error, now time.Time) {
 	} else {
 		s.passed, s.failed = 0, s.failed+1
 	}
+	s.handingOver = c.awaitsSuccessor(s, now)
 	c.setStatus(s, s.nextStatus(now), now)
 	if err != nil && s.Status != lb.Unhealthy {
 		delay = max(delay-took, min(delay, maxRecheckInterval)) // A timeout must not delay the retry.
@@ -404,6 +407,8 @@ func (s *state) nextStatus(now time.Time) lb.HealthStatus {
 		if hinted || s.Status == lb.Unchecked || s.passed >= s.Check.Rise {
 			return lb.Healthy
 		}
+	case s.handingOver:
+		return lb.Healthy
 	case hinted && s.Status == lb.Healthy:
 		// kube-proxy still forwards to a terminating Pod, so keep its node until another one passes.
 		if s.hint.hasHealthySuccessor() {
@@ -440,7 +445,7 @@ func (s *state) earlyDelay(now time.Time) (time.Duration, bool) {
 		s.cooldown = 0
 	}
 	s.suspect = s.recheck
-	if s.hint.active(now) {
+	if s.hint.active(now) || (s.handingOver && s.failed >= s.Check.Fall) {
 		return hintInterval, true
 	}
 	return s.cooldown, s.recheck
