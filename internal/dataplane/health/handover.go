@@ -8,23 +8,13 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// handoverTimeout is how long the last Node of a Local Service stays Healthy after its health port last passed.
+// handoverTimeout limits how long a Node whose Pod terminates waits for a successor. It starts at the last passed check.
 const handoverTimeout = 15 * time.Second
 
-// awaitsSuccessor reports whether s is the last Healthy Node of a Local Service whose Pod may be moving. Its health port
-// fails once the Pod terminates, but kube-proxy still forwards to that Pod. Removing the Node before the kube-proxy
-// of another one has caught up would refuse all clients. The caller must hold c.mu.
+// awaitsSuccessor reports whether s is the last Healthy Node of a Local Service, and may still forward although its
+// check fails. Removing it before another Node passes would refuse all clients. The caller must hold c.mu.
 func (c *Checker) awaitsSuccessor(s *state, now time.Time) bool {
-	if s.Err == nil || s.Status != lb.Healthy || now.Sub(s.history.answered) >= handoverTimeout {
-		return false
-	}
-
-	// If the hub is slow or unreachable, the fallback still lists the old Pod's Node.
-	hasReadyPod := slices.ContainsFunc(c.fallbacks[s.owner][s.Check], func(f *lb.Fallback) bool {
-		return f.Local && len(f.Nodes) > 0
-	})
-	var status statusError
-	if !hasReadyPod || !errors.As(s.Err, &status) {
+	if s.Err == nil || s.Status != lb.Healthy || !c.mayStillForward(s, now) {
 		return false
 	}
 
@@ -38,4 +28,24 @@ func (c *Checker) awaitsSuccessor(s *state, now time.Time) bool {
 		}
 	}
 	return true
+}
+
+// mayStillForward reports whether the failure of a Local Service's health port can be due to a slow kube-proxy.
+func (c *Checker) mayStillForward(s *state, now time.Time) bool {
+	fallbacks := c.fallbacks[s.owner]
+	// If the hub is slow or unreachable, the fallback still lists the old Pod's Node.
+	hasReadyPod := slices.ContainsFunc(fallbacks[s.Check], func(f *lb.Fallback) bool { return f.Local && len(f.Nodes) > 0 })
+	if !hasReadyPod {
+		return false
+	}
+
+	// The kernel forwards without kube-proxy, which gets little CPU time on a busy Node.
+	stalled := errors.Is(s.Err, errTimedOut) && !errors.Is(s.Err, errConnecting)
+	if stalled && fallbacks.For(s.Probe) != nil {
+		return true
+	}
+
+	// The health port fails as soon as the Pod terminates, but the Node still forwards to that Pod.
+	var status statusError
+	return (stalled || errors.As(s.Err, &status)) && now.Sub(s.history.answered) < handoverTimeout
 }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"errors"
 	"net/netip"
 	"testing"
 	"testing/synctest"
@@ -60,11 +61,20 @@ func TestLastNodeOfLocalServiceIsRemovedWithoutSuccessor(t *testing.T) {
 		within  time.Duration
 	}{
 		"no Pod is ready":            {statusError(503), nil, 5 * time.Second},
-		"the Node is dead":           {errDown, []netip.Addr{a2}, 5 * time.Second},
+		"the Node is dead":           {errors.Join(errConnecting, errTimedOut), []netip.Addr{a1}, 5 * time.Second},
 		"the successor never passes": {statusError(503), []netip.Addr{a2}, handoverTimeout + hintInterval},
 	} {
 		if removed, _ := movePod(t, c.failure, time.Hour, c.ready...); removed > c.within {
 			t.Errorf("%s: the Node was removed after %s, want at most %s", name, removed, c.within)
 		}
+	}
+}
+
+func TestLastNodeOfLocalServiceSurvivesStalledKubeProxy(t *testing.T) {
+	if removed, _ := movePod(t, errTimedOut, time.Hour, a1); removed < time.Minute {
+		t.Errorf("the only Node with a ready Pod was removed after %s", removed)
+	}
+	if removed, added := movePod(t, errTimedOut, 5*time.Second, a1, a2); removed > added+2*hintInterval {
+		t.Errorf("the stalled Node was removed after %s, although another one passed after %s", removed, added)
 	}
 }
