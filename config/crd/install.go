@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"sync"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -65,26 +64,28 @@ func Install(ctx context.Context, cfg *rest.Config) error {
 	if err != nil {
 		return fmt.Errorf("creating client: %w", err)
 	}
-	failures := make([]error, len(crds))
-	var all sync.WaitGroup
-	for i, c := range crds {
-		all.Go(func() { failures[i] = install(ctx, client, c) })
-	}
-	all.Wait()
-	return errors.Join(failures...)
-}
 
-func install(ctx context.Context, client dynamic.Interface, c *unstructured.Unstructured) error {
-	if _, err := client.Resource(definitions).Apply(ctx, c.GetName(), c, metav1.ApplyOptions{FieldManager: FieldManager, Force: true}); err != nil {
-		return fmt.Errorf("applying CRD %s: %w", c.GetName(), err)
+	// Compiling the validation rules takes much CPU time. Concurrent requests would slow each other
+	// down until the largest CRDs exceed the request timeout of a busy API server.
+	options := metav1.ApplyOptions{FieldManager: FieldManager, Force: true}
+	for _, c := range crds {
+		if _, err := client.Resource(definitions).Apply(ctx, c.GetName(), c, options); err != nil {
+			return fmt.Errorf("applying CRD %s: %w", c.GetName(), err)
+		}
 	}
-	return waitServed(ctx, client, c)
+
+	for _, c := range crds {
+		if err := waitServed(ctx, client, c); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // waitServed waits until c is Established and every version can be listed.
 func waitServed(ctx context.Context, client dynamic.Interface, c *unstructured.Unstructured) error {
 	var last error
-	err := wait.PollUntilContextCancel(ctx, 200*time.Millisecond, false, func(ctx context.Context) (bool, error) {
+	err := wait.PollUntilContextCancel(ctx, 200*time.Millisecond, true, func(ctx context.Context) (bool, error) {
 		last = checkServed(ctx, client, c)
 		return last == nil, nil
 	})
