@@ -54,6 +54,9 @@ func TestOldestVersions(t *testing.T) {
 
 	g.variables += "IMAGE=fairlead:next\n"
 	g.run("Upgrade")
+	// This version of Helm does not print the logs of a failed hook.
+	const orLogs = "--wait || { kubectl -n fairlead-system logs -l job-name; false; }"
+	g.rollBackPastNewerField("fairlead", orLogs, "tenants.fairlead.dev", "local")
 	g.run("Uninstall")
 	kubetest.Must(t, hub.checkHostIsClean())
 	expectUninstalled(hub, tenant)
