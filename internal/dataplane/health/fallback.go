@@ -54,6 +54,8 @@ type portHistory struct {
 	// answered is when the health port last passed. bridged is when the fallback last passed while
 	// that port was unreachable.
 	answered, bridged time.Time
+	// passed is when the check last passed, with or without the fallback.
+	passed time.Time
 	// responded is when the health port last accepted or refused a connection.
 	responded time.Time
 	// checks rotates the choice of node ports and peers.
@@ -67,6 +69,9 @@ func (h *portHistory) record(r checkResult, now time.Time) {
 		h.openPort = r.openPort
 	}
 
+	if r.err == nil {
+		h.passed = now
+	}
 	if isResponse(r.healthErr) {
 		h.responded = now
 	}
@@ -82,6 +87,11 @@ func isResponse(healthErr error) bool {
 	return !errors.Is(healthErr, errConnecting) || errors.Is(healthErr, syscall.ECONNREFUSED)
 }
 
+// isStall reports whether a health port accepted the connection, but did not answer.
+func isStall(healthErr error) bool {
+	return errors.Is(healthErr, errTimedOut) && !errors.Is(healthErr, errConnecting)
+}
+
 // respondedRecently reports whether the health port is known not to be behind a firewall.
 func (h *portHistory) respondedRecently(now time.Time) bool {
 	return now.Before(h.responded.Add(healthPortMemory))
@@ -89,7 +99,7 @@ func (h *portHistory) respondedRecently(now time.Time) bool {
 
 // isFiltered reports whether the last check passed although the health port did not respond.
 func (h *portHistory) isFiltered() bool {
-	return h.last.err == nil && errors.Is(h.last.healthErr, errTimedOut)
+	return h.last.err == nil && errors.Is(h.last.healthErr, errTimedOut) && !isStall(h.last.healthErr)
 }
 
 // nextPorts chooses the TCP node ports to try. While one is open, it is the only one. Namespaces take
@@ -124,6 +134,8 @@ type fallbackRun struct {
 	starting, hadHealthPort bool
 	// recovering is true if the probe is Unhealthy.
 	recovering bool
+	// toleratesStall is true if the node ports also decide for a health port that stalls.
+	toleratesStall bool
 	// peer is another Node to compare with, if there is one.
 	peer netip.Addr
 	// needsResponse is true if only the health port can show that the Node is alive.
@@ -159,6 +171,11 @@ func (c *Checker) planFallback(s *state, now time.Time) *fallbackRun {
 	if h.last.openPort != 0 {
 		run.otherPort = 0
 	}
+	// kube-proxy gets little CPU time on a busy Node, and the kernel forwards without it. The Node's
+	// Pods may be frozen too, so Nodes whose health port answers take precedence.
+	if f.Local && isStall(h.last.healthErr) {
+		run.toleratesStall = !c.hasHealthyPeer(s, func(peer *state) bool { return peer.history.last.healthErr == nil })
+	}
 	for i := range f.Nodes {
 		peer := c.probes[lb.Probe{Check: s.Check, Address: f.Nodes[(h.checks+i)%len(f.Nodes)]}]
 		if peer != nil && peer != s && peer.Status != lb.Unhealthy {
@@ -188,7 +205,8 @@ func (c *Checker) runWithFallback(p lb.Probe, f *fallbackRun) checkResult {
 		// After a reboot, kube-proxy reports success before it has written its rules.
 		result.err = c.compareWithPeer(f, p.Check, tcp.refused)
 	}
-	if healthErr == nil || IsLocalError(healthErr) || !errors.Is(healthErr, errConnecting) && !f.starting {
+	nodePortsDecide := errors.Is(healthErr, errConnecting) || f.starting || f.toleratesStall && isStall(healthErr)
+	if healthErr == nil || IsLocalError(healthErr) || !nodePortsDecide {
 		return result
 	}
 
@@ -213,7 +231,7 @@ func (c *Checker) judgeClosedNode(check lb.Check, f *fallbackRun, healthErr erro
 		refused = append(refused, check.Port)
 	}
 	var status statusError
-	alive := len(refused)+len(other.refused) > 0 || other.open != 0 || errors.As(healthErr, &status)
+	alive := len(refused)+len(other.refused) > 0 || other.open != 0 || errors.As(healthErr, &status) || isStall(healthErr)
 
 	switch {
 	case !alive, f.local && len(f.tcpPorts) > 0:

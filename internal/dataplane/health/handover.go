@@ -17,35 +17,32 @@ func (c *Checker) awaitsSuccessor(s *state, now time.Time) bool {
 	if s.Err == nil || s.Status != lb.Healthy || !c.mayStillForward(s, now) {
 		return false
 	}
+	return !c.hasHealthyPeer(s, func(*state) bool { return true })
+}
 
+// hasHealthyPeer reports whether another Healthy Node of the same Local Service and IP family matches.
+func (c *Checker) hasHealthyPeer(s *state, matches func(*state) bool) bool {
 	for address, health := range c.statuses.get()[s.Check] {
-		if health != lb.Healthy || address == s.Address {
+		if health != lb.Healthy || address == s.Address || address.Is4() != s.Address.Is4() {
 			continue
 		}
 		// Another tenant can have a Service with the same health port.
-		if other := c.probes[lb.Probe{Check: s.Check, Address: address}]; other.owner == s.owner && address.Is4() == s.Address.Is4() {
-			return false
+		if other := c.probes[lb.Probe{Check: s.Check, Address: address}]; other.owner == s.owner && matches(other) {
+			return true
 		}
 	}
-	return true
+	return false
 }
 
 // mayStillForward reports whether the failure of a Local Service's health port can be due to a slow kube-proxy.
 func (c *Checker) mayStillForward(s *state, now time.Time) bool {
-	fallbacks := c.fallbacks[s.owner]
 	// If the hub is slow or unreachable, the fallback still lists the old Pod's Node.
-	hasReadyPod := slices.ContainsFunc(fallbacks[s.Check], func(f *lb.Fallback) bool { return f.Local && len(f.Nodes) > 0 })
+	hasReadyPod := slices.ContainsFunc(c.fallbacks[s.owner][s.Check], func(f *lb.Fallback) bool { return f.Local && len(f.Nodes) > 0 })
 	if !hasReadyPod {
 		return false
 	}
 
-	// The kernel forwards without kube-proxy, which gets little CPU time on a busy Node.
-	stalled := errors.Is(s.Err, errTimedOut) && !errors.Is(s.Err, errConnecting)
-	if stalled && fallbacks.For(s.Probe) != nil {
-		return true
-	}
-
 	// The health port fails as soon as the Pod terminates, but the Node still forwards to that Pod.
 	var status statusError
-	return (stalled || errors.As(s.Err, &status)) && now.Sub(s.history.answered) < handoverTimeout
+	return (isStall(s.Err) || errors.As(s.Err, &status)) && now.Sub(s.history.passed) < handoverTimeout
 }

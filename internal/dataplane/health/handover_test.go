@@ -3,6 +3,8 @@ package health
 import (
 	"errors"
 	"net/netip"
+	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -74,7 +76,44 @@ func TestLastNodeOfLocalServiceSurvivesStalledKubeProxy(t *testing.T) {
 	if removed, _ := movePod(t, errTimedOut, time.Hour, a1); removed < time.Minute {
 		t.Errorf("the only Node with a ready Pod was removed after %s", removed)
 	}
-	if removed, added := movePod(t, errTimedOut, 5*time.Second, a1, a2); removed > added+2*hintInterval {
-		t.Errorf("the stalled Node was removed after %s, although another one passed after %s", removed, added)
-	}
+}
+
+func TestNodePortsDecideWhileEveryKubeProxyStalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var healthPorts, nodePorts sync.Map
+		result := func(ports *sync.Map, address netip.Addr) error {
+			value, _ := ports.Load(address)
+			err, _ := value.(error)
+			return err
+		}
+		c := newChecker(Options{}, func(p lb.Probe) error { return result(&healthPorts, p.Address) })
+		defer c.Close()
+		c.connect = func(to netip.AddrPort, _ lb.Check) error { return result(&nodePorts, to.Addr()) }
+		expect := func(step string, first, second lb.HealthStatus) {
+			t.Helper()
+			advance(10 * time.Second)
+			if got := c.Statuses()[check]; got[a1] != first || got[a2] != second {
+				t.Fatalf("%s: got %v, want %v and %v", step, got, first, second)
+			}
+		}
+
+		healthPorts.Store(a1, errTimedOut)
+		healthPorts.Store(a2, errTimedOut)
+		c.SetFallbacks("shop", lb.Fallbacks{check: {{Local: true, Nodes: []netip.Addr{a1, a2}, TCPPorts: [][]uint16{{30080}}}}})
+		c.SetProbes(singleTenant(p1, p2))
+		expect("the proxy starts during the stall", lb.Healthy, lb.Healthy)
+
+		healthPorts.Delete(a1)
+		expect("one health port answers", lb.Healthy, lb.Unhealthy)
+
+		healthPorts.Store(a1, errTimedOut)
+		expect("it stalls again", lb.Healthy, lb.Healthy)
+
+		nodePorts.Store(a1, syscall.ECONNREFUSED)
+		expect("a node port closes", lb.Unhealthy, lb.Healthy)
+
+		healthPorts.Store(a2, statusError(503))
+		expect("a handover follows the stall", lb.Unhealthy, lb.Healthy)
+		expect("the handover times out", lb.Unhealthy, lb.Unhealthy)
+	})
 }
