@@ -63,6 +63,9 @@ func newHookCommand() *cobra.Command {
 		if err := checkHub(ctx, h); err != nil {
 			return err
 		}
+		if err := h.CheckCRDUpdate(ctx); err != nil {
+			return err
+		}
 		return crd.Install(ctx, h.Config)
 	})
 	add("uninstall-hub", "Fail if load balancers are in use; otherwise, delete all Tenants, classes, pools and proxies", func(ctx context.Context, h *install.Hub) error {

@@ -3,6 +3,7 @@ package install
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -55,6 +56,10 @@ func TestJoinRefusesToDropNewerFields(t *testing.T) {
 			want:     `RoutePolicy shop/admin has the unknown field "spec.newer"`,
 		},
 		{
+			manifest: `{kind: RoutePolicy, metadata: {name: wider}, spec: {maxBodyBytes: 1Mi, targetRefs: [{newer: true}]}}`,
+			want:     `RoutePolicy wider has the unknown field "spec.targetRefs[0].newer"`,
+		},
+		{
 			manifest: `{kind: IngressClassParameters, metadata: {name: public}, spec: {block: {newer: true}}}`,
 			want:     `IngressClassParameters public has the unknown field "spec.block.newer"`,
 		},
@@ -96,5 +101,45 @@ func TestFieldChecksAcceptCurrentSpecs(t *testing.T) {
 		f.hub.Client = newerAPI{Client: f.hub.Client, manifests: manifests}
 		f.must(f.hub.CheckHubFields(f.ctx))
 		f.must(f.hub.CheckAgentFields(f.ctx))
+	})
+}
+
+func TestFieldCheckQuotesLittleOfHugeObject(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		var fields []string
+		for i := range 100 {
+			fields = append(fields, fmt.Sprintf("f%d: true", i))
+		}
+		name := strings.Repeat("a", 100_000)
+		manifest := fmt.Sprintf("{kind: RoutePolicy, metadata: {name: %s}, spec: {%s}}", name, strings.Join(fields, ", "))
+		f.cluster.Client = newerAPI{Client: f.cluster.Client, manifests: []string{manifest}}
+
+		err := f.cluster.CheckAgentFields(f.ctx)
+		if !errors.Is(err, ErrUnknownFields) || len(err.Error()) > 10_000 {
+			t.Errorf("got %.200v, want a short ErrUnknownFields", err)
+		}
+	})
+}
+
+func TestCRDUpdateDoesNotPruneLoadBalancers(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		const manifest = `{kind: LoadBalancer, metadata: {namespace: prod, name: shop}, spec: {newer: true}}`
+		f.hub.Client = newerAPI{Client: f.hub.Client, manifests: []string{manifest}}
+		definitions, err := hubCRDs("LoadBalancer")
+		f.must(err)
+		installed := definitions[0]
+		f.must(f.hub.Create(f.ctx, installed))
+		f.must(f.hub.CheckCRDUpdate(f.ctx)) // Nothing is listed while the schema stays the same.
+
+		versions, _, _ := unstructured.NestedFieldNoCopy(installed.Object, "spec", "versions")
+		for _, version := range versions.([]any) {
+			path := strings.Fields("schema openAPIV3Schema properties spec properties newer type")
+			f.must(unstructured.SetNestedField(version.(map[string]any), "boolean", path...))
+		}
+		f.must(f.hub.Update(f.ctx, installed))
+
+		if err := f.hub.CheckCRDUpdate(f.ctx); !errors.Is(err, ErrUnknownFields) {
+			t.Errorf("got %v, want ErrUnknownFields", err)
+		}
 	})
 }

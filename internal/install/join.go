@@ -22,6 +22,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/sets"
 	corev1apply "k8s.io/client-go/applyconfigurations/core/v1"
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -223,39 +224,42 @@ func (c *Cluster) agent(ctx context.Context) (*appsv1.Deployment, error) {
 	return d, nil
 }
 
+// maxProposedCIDRs bounds the memory for an endless list of Nodes. A Tenant accepts fewer.
+const maxProposedCIDRs = 1000
+
 // proposeCIDRs returns the /24 and /64 subnets of the nodes. For Pod targets, it adds the /16 and
 // /56 networks around the nodes' Pod CIDRs. The margins leave room for more nodes.
 func (c *Cluster) proposeCIDRs(ctx context.Context, targets v1alpha1.TargetType) ([]string, error) {
-	nodes := &corev1.NodeList{}
-	if err := c.List(ctx, nodes); err != nil {
-		return nil, fmt.Errorf("listing the cluster's Nodes: %w", err)
-	}
-
-	var cidrs []string
-	for i := range nodes.Items {
-		node := &nodes.Items[i]
+	cidrs := sets.New[string]()
+	err := eachItem(ctx, c, &corev1.NodeList{}, func(node *corev1.Node) error {
+		if len(cidrs) > maxProposedCIDRs {
+			return errors.New("they are in too many subnets; set --target-cidr")
+		}
 		for _, address := range nodeAddresses(node) {
-			cidrs = append(cidrs, networkAround(address, 24, 64))
+			cidrs.Insert(networkAround(address, 24, 64))
 		}
 
 		if targets != v1alpha1.TargetTypePod {
-			continue
+			return nil
 		}
 		if len(node.Spec.PodCIDRs) == 0 {
-			return nil, fmt.Errorf("the Node %s has no spec.podCIDRs; set --target-cidr to the cluster's Pod network", node.Name)
+			return fmt.Errorf("the Node %s has no spec.podCIDRs; set --target-cidr to the cluster's Pod network", node.Name)
 		}
 		for _, text := range node.Spec.PodCIDRs {
 			if pods, err := netip.ParsePrefix(text); err == nil {
-				cidrs = append(cidrs, networkAround(pods.Addr(), min(16, pods.Bits()), min(56, pods.Bits())))
+				cidrs.Insert(networkAround(pods.Addr(), min(16, pods.Bits()), min(56, pods.Bits())))
 			}
 		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("listing the cluster's Nodes: %w", err)
 	}
 
 	if len(cidrs) == 0 {
 		return nil, errors.New("the cluster has no Node with an IP address; wait for one, or set --target-cidr")
 	}
-	slices.Sort(cidrs)
-	return slices.Compact(cidrs), nil
+	return sets.List(cidrs), nil
 }
 
 // nodeAddresses returns a Node's internal addresses, or its external ones if it has none.

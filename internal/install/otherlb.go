@@ -59,31 +59,37 @@ type OtherLoadBalancer struct {
 
 // FindOtherLoadBalancer looks for another controller that serves Services without a class.
 func FindOtherLoadBalancer(ctx context.Context, c client.Client) (OtherLoadBalancer, error) {
-	services, nodes := &corev1.ServiceList{}, &corev1.NodeList{}
-	if err := c.List(ctx, services); err != nil {
+	var other OtherLoadBalancer
+	err := eachItem(ctx, c, &corev1.ServiceList{}, func(s *corev1.Service) error {
+		if s.Spec.LoadBalancerClass != nil || len(s.Status.LoadBalancer.Ingress) == 0 {
+			return nil
+		}
+		if hasStatusFromAgent(*s) {
+			other.AgentWasDefault = true
+		} else if other.Evidence == "" {
+			other.Evidence = fmt.Sprintf("Service %s already has an address", client.ObjectKeyFromObject(s))
+		}
+		return nil
+	})
+	if err != nil {
 		return OtherLoadBalancer{}, fmt.Errorf("listing the cluster's Services: %w", err)
 	}
-	if err := c.List(ctx, nodes); err != nil {
+
+	err = eachItem(ctx, c, &corev1.NodeList{}, func(node *corev1.Node) error {
+		if remedy := serviceLBRemedy(node); remedy != "" && other.Remedy == "" {
+			other.Evidence = "ServiceLB is enabled on Node " + node.Name
+			other.Remedy = remedy
+		}
+		return nil
+	})
+	if err != nil {
 		return OtherLoadBalancer{}, fmt.Errorf("listing the cluster's Nodes: %w", err)
 	}
-	unclassed := slices.DeleteFunc(services.Items, func(s corev1.Service) bool {
-		return s.Spec.LoadBalancerClass != nil || len(s.Status.LoadBalancer.Ingress) == 0
-	})
-	other := OtherLoadBalancer{AgentWasDefault: slices.ContainsFunc(unclassed, hasStatusFromAgent)}
-
-	for i := range nodes.Items {
-		if remedy := serviceLBRemedy(&nodes.Items[i]); remedy != "" {
-			other.Evidence = "ServiceLB is enabled on Node " + nodes.Items[i].Name
-			other.Remedy = remedy
-			return other, nil
-		}
-	}
-	if foreign := slices.DeleteFunc(unclassed, hasStatusFromAgent); len(foreign) > 0 {
-		other.Evidence = fmt.Sprintf("Service %s already has an address", client.ObjectKeyFromObject(&foreign[0]))
+	if other.Evidence != "" {
 		return other, nil
 	}
 
-	_, err := c.RESTMapper().RESTMapping(schema.GroupKind{Group: "metallb.io", Kind: "IPAddressPool"}, "v1beta1")
+	_, err = c.RESTMapper().RESTMapping(schema.GroupKind{Group: "metallb.io", Kind: "IPAddressPool"}, "v1beta1")
 	if meta.IsNoMatchError(err) {
 		return other, nil
 	}

@@ -45,7 +45,8 @@ const (
 	parametersCRD  = "ingressclassparameters.ingress.fairlead.dev"
 )
 
-// each lists objects and calls do for each one, until it fails.
+// each lists objects and calls do for each one, until it fails. Unlike eachItem, it makes one
+// request, because a continue token could expire while do waits.
 func (c *Cluster) each(ctx context.Context, list client.ObjectList, namespace string, do func(client.Object) error) error {
 	if err := c.List(ctx, list, client.InNamespace(namespace)); err != nil {
 		return err

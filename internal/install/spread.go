@@ -13,18 +13,18 @@ import (
 // scheduler otherwise counts those Nodes, and the second replica would wait for them forever. The
 // template fairlead.allowSharedNode makes the same decision for the charts.
 func (c *Cluster) allowSharedNode(ctx context.Context, pod *corev1.PodSpec) error {
-	nodes := &corev1.NodeList{}
-	if err := c.List(ctx, nodes); err != nil {
-		return fmt.Errorf("listing the cluster's Nodes: %w", err)
-	}
-
-	usable := 0
-	for _, node := range nodes.Items {
+	total, usable := 0, 0
+	err := eachItem(ctx, c, &corev1.NodeList{}, func(node *corev1.Node) error {
+		total++
 		if !slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return excludesForGood(t, pod) }) {
 			usable++
 		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("listing the cluster's Nodes: %w", err)
 	}
-	if usable != 1 || len(nodes.Items) == 1 {
+	if usable != 1 || total == 1 {
 		return nil
 	}
 

@@ -141,7 +141,7 @@ func describeJoin(j *install.Joined) string {
 	case "", j.Image:
 		result = fmt.Sprintf("✓ Tenant %s has joined.", j.Tenant)
 	default:
-		result = fmt.Sprintf("✓ Upgraded the agent of Tenant %s from %s to %s.", j.Tenant, j.PreviousImage, j.Image)
+		result = fmt.Sprintf("✓ Updated the agent of Tenant %s from %s to %s.", j.Tenant, j.PreviousImage, j.Image)
 	}
 
 	if j.DefaultController {
