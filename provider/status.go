@@ -85,7 +85,7 @@ func (p *scope) handleProviderError(ctx context.Context, err error) requeueMode 
 }
 
 func (p *scope) event(kind, reason, action, format string, args ...any) {
-	p.events.Eventf(p.object, nil, kind, reason, action, format, args...)
+	p.events.Eventf(p.object, nil, kind, reason, action, "%s", diag.Message(fmt.Sprintf(format, args...)))
 }
 
 // describeTargets computes status.targetKind and status.targetSelector.
