@@ -41,12 +41,16 @@ func Connect(ctx context.Context, cfg *rest.Config) (*Cluster, error) {
 
 // ConnectWithoutTimeout is like Connect, for a configuration that limits and retries requests itself.
 func ConnectWithoutTimeout(ctx context.Context, cfg *rest.Config) (*Cluster, error) {
+	return connect(ctx, cfg, gatewayapi.NewClient)
+}
+
+func connect(ctx context.Context, cfg *rest.Config, newClient client.NewClientFunc) (*Cluster, error) {
 	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return nil, err
 	}
 
-	c, err := gatewayapi.NewClient(cfg, client.Options{Scheme: scheme, FieldOwner: fieldManager})
+	c, err := newClient(cfg, client.Options{Scheme: scheme, FieldOwner: fieldManager})
 	if err != nil {
 		return nil, fmt.Errorf("connecting to %s: %w", cfg.Host, err)
 	}

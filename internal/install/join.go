@@ -221,6 +221,9 @@ func (c *Cluster) agent(ctx context.Context) (*appsv1.Deployment, error) {
 		return nil, fmt.Errorf("the agent in the cluster at %s belongs to the Helm release %s; "+
 			"check --tenant-context, or use helm to upgrade or remove it", c.Config.Host, release)
 	}
+	if len(d.Spec.Template.Spec.Containers) == 0 {
+		return nil, fmt.Errorf("the agent's Deployment in the cluster at %s has no containers", c.Config.Host)
+	}
 	return d, nil
 }
 

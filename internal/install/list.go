@@ -8,8 +8,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// pageSize keeps the responses of a large cluster within the limits of an automatic join.
-const pageSize = 50
+// pageSize keeps the responses of a large cluster within the limits of ConnectUntrusted.
+const pageSize = 25
 
 // eachItem lists objects page by page and calls do for each one, until it fails. empty selects the
 // kind, and is not modified. c must not read from a cache.

@@ -1,4 +1,4 @@
-package autojoin
+package install
 
 import (
 	"bytes"
@@ -9,15 +9,19 @@ import (
 	"net/http"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/install"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/rest"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 const (
 	maxResponseBytes = 8 << 20
 	// maxResponseValues is needed too, because an empty list item of three bytes decodes into a whole Node.
-	maxResponseValues = 100_000
+	maxResponseValues = 50_000
 )
 
 var (
@@ -25,13 +29,56 @@ var (
 	errResponseNotJSON  = errors.New("the API server's response is not JSON")
 )
 
-// connectUntrusted connects to an API server whose responses must not exhaust the manager's memory.
-func connectUntrusted(ctx context.Context, cfg *rest.Config) (*install.Cluster, error) {
+// ConnectUntrusted connects to an API server whose responses must not exhaust the manager's memory.
+func ConnectUntrusted(ctx context.Context, cfg *rest.Config) (*Cluster, error) {
 	cfg = rest.CopyConfig(cfg)
+	cfg.Timeout = requestTimeout
 	cfg.ContentType = runtime.ContentTypeJSON
 	cfg.QPS, cfg.Burst = 50, 50 // A large cluster's lists have hundreds of pages.
 	cfg.Wrap(func(next http.RoundTripper) http.RoundTripper { return responseLimiter{next} })
-	return install.Connect(ctx, cfg)
+
+	resources, err := discovery.NewDiscoveryClientForConfig(cfg)
+	if err != nil {
+		return nil, err
+	}
+	mapper := singleKindMapper{RESTMapper: meta.NewDefaultRESTMapper(nil), resources: resources}
+	return connect(ctx, cfg, func(cfg *rest.Config, options client.Options) (client.Client, error) {
+		options.Mapper = mapper
+		return client.New(cfg, options)
+	})
+}
+
+// singleKindMapper implements only RESTMapping, with explicit versions. The usual mapper indexes all
+// groups, versions and resources, for which a small discovery document can require gigabytes.
+type singleKindMapper struct {
+	meta.RESTMapper
+	resources discovery.ServerResourcesInterface
+}
+
+func (m singleKindMapper) RESTMapping(groupKind schema.GroupKind, versions ...string) (*meta.RESTMapping, error) {
+	for _, version := range versions {
+		kind := groupKind.WithVersion(version)
+		list, err := m.resources.ServerResourcesForGroupVersion(kind.GroupVersion().String())
+		if apierrors.IsNotFound(err) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+
+		for _, resource := range list.APIResources {
+			isSubresource := strings.Contains(resource.Name, "/")
+			if resource.Kind != kind.Kind || isSubresource {
+				continue
+			}
+			scope := meta.RESTScopeRoot
+			if resource.Namespaced {
+				scope = meta.RESTScopeNamespace
+			}
+			return &meta.RESTMapping{Resource: kind.GroupVersion().WithResource(resource.Name), GroupVersionKind: kind, Scope: scope}, nil
+		}
+	}
+	return nil, &meta.NoKindMatchError{GroupKind: groupKind, SearchedVersions: versions}
 }
 
 // responseLimiter checks each response after decompression and before decoding. It does not support watches.
@@ -58,6 +105,7 @@ func (l responseLimiter) RoundTrip(request *http.Request) (*http.Response, error
 		return nil, errResponseTooLarge
 	}
 
+	response.Header.Del("Warning") // client-go would log it.
 	response.Body = io.NopCloser(bytes.NewReader(body))
 	return response, nil
 }

@@ -1,4 +1,4 @@
-package autojoin
+package install
 
 import (
 	"compress/gzip"
@@ -31,8 +31,33 @@ func TestJoinRefusesResponsesThatCouldExhaustMemory(t *testing.T) {
 		}))
 		t.Cleanup(server.Close)
 
-		if _, err := connectUntrusted(t.Context(), &rest.Config{Host: server.URL}); !errors.Is(err, c.want) {
+		if _, err := ConnectUntrusted(t.Context(), &rest.Config{Host: server.URL}); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}
+	}
+}
+
+func TestUntrustedClusterIsAskedOnlyForKindsInUse(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		switch r.URL.Path {
+		case "/api/v1":
+			fmt.Fprint(w, `{"resources": [{"name": "namespaces/status", "kind": "Namespace"}, {"name": "namespaces", "kind": "Namespace"}]}`)
+		case "/api/v1/namespaces/kube-system":
+			fmt.Fprint(w, `{"metadata": {"uid": "1"}}`)
+		case "/api", "/apis":
+			t.Errorf("the client requested %s", r.URL.Path)
+		default:
+			http.NotFound(w, r)
+		}
+	}))
+	defer server.Close()
+
+	cluster, err := ConnectUntrusted(t.Context(), &rest.Config{Host: server.URL})
+	if err != nil || cluster.UID != "1" {
+		t.Fatalf("got %v and error %v, want the UID 1", cluster, err)
+	}
+	if err := cluster.CheckAgentFields(t.Context()); err != nil {
+		t.Errorf("missing CRDs must pass: %v", err)
 	}
 }

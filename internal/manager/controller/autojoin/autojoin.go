@@ -85,7 +85,7 @@ func Setup(m *setup.Manager, o Options) error {
 			Server:   o.Server,
 			Progress: func(string) {},
 		},
-		connect:      connectUntrusted,
+		connect:      install.ConnectUntrusted,
 		events:       setup.Recorder[*unstructured.Unstructured](m, "Join"),
 		tenantEvents: setup.Recorder[*v1alpha1.Tenant](m, "Join"),
 	}
