@@ -45,7 +45,7 @@ func TestJoin(t *testing.T) {
 			spec: {replicas: 0, selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: {containers: [{name: manager, image: "fairlead:7"}]}}}}`))
 
 	cluster := h.newCluster("prod", nil)
-	cluster.SetLabels(map[string]string{v1alpha1.LabelJoin: "true"})
+	cluster.SetLabels(map[string]string{v1alpha1.LabelJoin: "true", v1alpha1.LabelJoinIngress: "true"})
 	cluster.SetFinalizers([]string{"cluster.cluster.x-k8s.io"})
 	h.Create(t, cluster)
 	agent := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-agent"}}
