@@ -129,7 +129,8 @@ func (p *floodProtection) findFloodedPorts() ([]lb.Socket, error) {
 
 	pause := handshakePauseFactor * took
 	switch {
-	case needsSourcePorts:
+	case needsSourcePorts, len(stalled) >= p.evictionHandshakes():
+		// After a large eviction, the next count is cheap. A long pause would hide a flood on another port.
 		pause = max(limitInterval, evictionPauseFactor*took)
 	case len(p.suspects) > 0:
 		pause = max(handshakeGrace, pause)

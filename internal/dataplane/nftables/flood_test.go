@@ -27,6 +27,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 const (
@@ -248,7 +249,11 @@ func TestSYNFlood(t *testing.T) {
 		w.apply(config)
 		w.waitForSYNProxy(registry)
 		flood.start()
-		w.eventually("all clients connect", func() bool { return w.countConnected(vip6, realClients) == realClients })
+		w.eventually("source ports are free", func() bool { return w.countConnected(vip6, realClients) > realClients*3/4 })
+
+		// Each half-open socket in the target blocks its source port until the target repeats its SYN-ACK
+		// or gives up. Linux waits up to 32 s for that.
+		poll.True(t, 40*time.Second, "all clients connect", func() bool { return w.countConnected(vip6, realClients) == realClients })
 	})
 
 	t.Run("source ranges stay closed", func(t *testing.T) {
