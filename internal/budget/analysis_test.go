@@ -24,9 +24,15 @@ func costlyRoutes(count, rulesEach int, expression string) (routes []Candidate) 
 }
 
 func TestAnalysisEndsAtAGuardThatCannotFit(t *testing.T) {
-	routes := costlyRoutes(1, 1200, "/"+strings.Repeat("(.)", 9)+strings.Repeat(`\w`, 150)+strings.Repeat("[ -~]", 110)+"x")
-	if got := testing.AllocsPerRun(1, func() { decide(DefaultBytes, routes...) }); got > 500_000 {
-		t.Errorf("got %.0f allocations, want at most 500,000", got)
+	expression := "/" + strings.Repeat("(.)", 9) + strings.Repeat(`\w`, 150) + strings.Repeat("[ -~]", 110) + "x"
+	allocations := func(rules int) float64 {
+		routes := costlyRoutes(1, rules, expression)
+		return testing.AllocsPerRun(1, func() { decide(DefaultBytes, routes...) })
+	}
+
+	// The bound is relative, because the race detector adds allocations.
+	if one, many := allocations(1), allocations(1200); many > 2*one {
+		t.Errorf("got %.0f allocations for 1,200 rules, want at most twice the %.0f for one", many, one)
 	}
 }
 
