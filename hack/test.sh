@@ -160,9 +160,10 @@ race() {
   CGO_ENABLED=1 gotest . -v -race -tags e2e -run "$RUN" "${@/#/./}"
 }
 
+# race_unit runs fewer tests at once than make test, because each needs several times the CPU time.
 race_unit() {
   prepare build kube
-  CGO_ENABLED=1 unit -race -count=1 -run "$RUN"
+  CGO_ENABLED=1 unit -race -count=1 -p 2 -parallel 4 -run "$RUN"
 }
 
 # race_tour runs the demo's tour with the race detector in the manager, agents, proxies and CLI.
