@@ -71,7 +71,7 @@ func TestObjectsArriveInAnyOrder(t *testing.T) {
 // Garbage collections scan the whole heap, so what a change allocates determines its cost in a large pool.
 func TestNewLoadBalancerAllocatesLittleForOthers(t *testing.T) {
 	const (
-		tenants, perTenant = 20, 200
+		tenants, perTenant = 60, 200
 		others             = tenants*perTenant + 1
 		changes            = 10
 		maxBytesPerOther   = 16
@@ -92,7 +92,8 @@ func TestNewLoadBalancerAllocatesLittleForOthers(t *testing.T) {
 	b.Config()
 
 	// The lowest result excludes buffers that a library allocates again after a garbage collection has
-	// emptied its sync.Pool. That of package regexp is as large as the list of listeners.
+	// emptied its sync.Pool. Each of package regexp has 37 kB. The race detector also drops pooled
+	// buffers at random, so the list of listeners must be several times as large.
 	var allocated []uint64
 	for number := 1; number <= changes; number++ {
 		add(tenants, number)
