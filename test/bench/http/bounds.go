@@ -7,10 +7,10 @@ import "fairlead.dev/fairlead/test/bench/report"
 
 // Requests per second, relative to Envoy configured by hand.
 var (
-	sameFeaturesBounds  = report.AtLeast(0.95, 0.86)          // 0.95 and 0.93 (0.88 to 0.97)
+	sameFeaturesBounds  = report.AtLeast(0.95, 0.86)          // set from 0.93 (0.88 to 0.97); now 0.86 and 0.80
 	checksBounds        = report.AtLeast(0.95, 0.79)          // 0.88 (0.82 to 0.94)
-	envoyRateBounds     = report.AtLeast(report.NoGoal, 0.77) // 0.87 (0.82 to 0.96)
-	sharedTLSRateBounds = report.AtLeast(report.NoGoal, 0.7)  // 0.85 (0.74 to 0.89), both with TLS
+	envoyRateBounds     = report.AtLeast(report.NoGoal, 0.77) // set from 0.87 (0.82 to 0.96); now 0.82 and 0.76
+	sharedTLSRateBounds = report.AtLeast(report.NoGoal, 0.7)  // 0.81 (0.73 to 0.86), both with TLS
 	builtinRateBounds   = report.AtLeast(report.NoGoal, 0.72) // 0.93 (0.77 to 1.15)
 	nginxRateBounds     = report.AtLeast(report.NoGoal, 2)    // 2.33 (2.18 to 2.70)
 )
