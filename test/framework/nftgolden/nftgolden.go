@@ -60,6 +60,8 @@ func Normalize(listed string) string {
 		// The epoch of a traffic counter is random.
 		{`comment "[0-9a-f]{8}"`, `comment "…"`},
 		{` expires \w+`, ""},
+		// An owned table names its process, which is the test binary.
+		{` # progname \S+`, ""},
 		// Interface indexes depend on the host's tunnel modules.
 		{`\b(interface|path_\d+)_\d+`, "${1}_INDEX"},
 	} {
